@@ -11,7 +11,7 @@ usage: cargo xtask bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5]
 
 /// Subject name that marks a binary as Envoy rather than `consul`. Envoy runs only the `calls`
 /// case.
-pub const ENVOY: &str = "envoy";
+pub const ENVOY_SUBJECT: &str = "envoy";
 
 /// Maximum `--seconds`, so that a typo cannot start a run that takes days.
 const MAX_SECONDS: f64 = 600.0;
@@ -57,30 +57,32 @@ impl Invocation {
     /// Parses the arguments after the program name.
     pub fn parse(args: &[String]) -> Result<Self, String> {
         match args.split_first() {
-            Some((verb, rest)) if verb == "serve" => serve(rest),
-            Some((verb, rest)) if verb == "profile" => profile(rest).map(Self::Profile),
-            _ => plan(args).map(Self::Run),
+            Some((subcommand, rest)) if subcommand == "serve" => parse_serve(rest),
+            Some((subcommand, rest)) if subcommand == "profile" => {
+                parse_profile(rest).map(Self::Profile)
+            }
+            _ => parse_plan(args).map(Self::Run),
         }
     }
 }
 
-fn serve(args: &[String]) -> Result<Invocation, String> {
+fn parse_serve(args: &[String]) -> Result<Invocation, String> {
     let [http, udp, dir] = args else { return Err(USAGE.to_owned()) };
     let port = |arg: &String| arg.parse().map_err(|_| format!("\"{arg}\" is not a port"));
     Ok(Invocation::Serve(port(http)?, port(udp)?, PathBuf::from(dir)))
 }
 
-fn profile(args: &[String]) -> Result<BenchPlan, String> {
+fn parse_profile(args: &[String]) -> Result<BenchPlan, String> {
     let (case, rest) = args.split_first().ok_or_else(|| USAGE.to_owned())?;
     let case = Case::from_name(case)?;
-    let plan = BenchPlan { cases: vec![case], rounds: 1, ..plan(rest)? };
+    let plan = BenchPlan { cases: vec![case], rounds: 1, ..parse_plan(rest)? };
     match plan.subjects.len() {
         1 => Ok(plan),
         _ => Err(format!("profile takes exactly one binary\n{USAGE}")),
     }
 }
 
-fn plan(args: &[String]) -> Result<BenchPlan, String> {
+fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
     let mut plan = BenchPlan {
         subjects: Vec::new(),
         cases: Case::ALL.to_vec(),

@@ -11,7 +11,7 @@ pub enum Case {
     /// KV writes and reads.
     Kv,
     /// A single sequential writer.
-    Lone,
+    SingleWriter,
     /// Write latency during Raft snapshots.
     Snapshots,
     /// KV transactions.
@@ -31,17 +31,17 @@ pub enum Case {
     /// DNS A and SRV queries.
     Dns,
     /// Blocking queries for one service.
-    Readers,
+    BlockingQueries,
     /// Establishing and syncing a peering.
     Peering,
     /// Requests between services, through their sidecars.
-    Calls,
+    SidecarCalls,
     /// Cost of single queries and writes with many instances.
     Growth,
     /// Cost of single queries and a restart with many keys.
     Keys,
     /// Cost of single queries and writes with many config entries.
-    Entries,
+    ConfigEntries,
     /// Cost of single writes and queries with many exported services.
     Exports,
     /// Fan-out of one change to many peers.
@@ -53,7 +53,7 @@ impl Case {
         Self::Start,
         Self::Idle,
         Self::Kv,
-        Self::Lone,
+        Self::SingleWriter,
         Self::Snapshots,
         Self::Txn,
         Self::Session,
@@ -63,12 +63,12 @@ impl Case {
         Self::Health,
         Self::Tokens,
         Self::Dns,
-        Self::Readers,
+        Self::BlockingQueries,
         Self::Peering,
-        Self::Calls,
+        Self::SidecarCalls,
         Self::Growth,
         Self::Keys,
-        Self::Entries,
+        Self::ConfigEntries,
         Self::Exports,
         Self::Hub,
     ];
@@ -79,7 +79,7 @@ impl Case {
             Self::Start => "start",
             Self::Idle => "idle",
             Self::Kv => "kv",
-            Self::Lone => "lone",
+            Self::SingleWriter => "lone",
             Self::Snapshots => "snapshots",
             Self::Txn => "txn",
             Self::Session => "session",
@@ -89,12 +89,12 @@ impl Case {
             Self::Health => "health",
             Self::Tokens => "tokens",
             Self::Dns => "dns",
-            Self::Readers => "readers",
+            Self::BlockingQueries => "readers",
             Self::Peering => "peering",
-            Self::Calls => "calls",
+            Self::SidecarCalls => "calls",
             Self::Growth => "growth",
             Self::Keys => "keys",
-            Self::Entries => "entries",
+            Self::ConfigEntries => "entries",
             Self::Exports => "exports",
             Self::Hub => "hub",
         }

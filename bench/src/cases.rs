@@ -14,11 +14,11 @@ mod idle;
 mod keys;
 mod kv;
 mod lock;
-mod lone;
 mod peering;
 mod readers;
 mod register;
 mod session;
+mod single_writer;
 mod snapshots;
 mod start;
 mod tokens;
@@ -30,7 +30,7 @@ use product_tests::poll::WAIT_TIMEOUT;
 
 use crate::case::Case;
 use crate::harness::{Harness, Target};
-use crate::load::{Job, LoadStats, drive};
+use crate::load::{Job, LoadStats, run_load};
 use crate::server::Server;
 use crate::statistics::percentile;
 
@@ -44,7 +44,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Start => start::run(harness, target).await,
             Case::Idle => idle::run(harness, target).await,
             Case::Kv => kv::run(harness, target).await,
-            Case::Lone => lone::run(harness, target).await,
+            Case::SingleWriter => single_writer::run(harness, target).await,
             Case::Snapshots => snapshots::run(harness, target).await,
             Case::Txn => txn::run(harness, target).await,
             Case::Session => session::run(harness, target).await,
@@ -54,13 +54,13 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Health => health::run(harness, target).await,
             Case::Tokens => tokens::run(harness, target).await,
             Case::Dns => dns::run(harness, target).await,
-            Case::Readers => readers::run(harness, target).await,
+            Case::BlockingQueries => readers::run(harness, target).await,
             Case::Peering => peering::run(harness, target).await,
-            Case::Calls => calls::run(harness, target).await,
+            Case::SidecarCalls => calls::run(harness, target).await,
             Case::Exports => exports::run(harness, target).await,
             Case::Growth => growth::run(harness, target).await,
             Case::Keys => keys::run(harness, target).await,
-            Case::Entries => entries::run(harness, target).await,
+            Case::ConfigEntries => entries::run(harness, target).await,
             Case::Hub => hub::run(harness, target).await,
         }
     });
@@ -76,10 +76,10 @@ async fn measure_load<J: Job>(
     jobs: Vec<J>,
     window: Duration,
 ) -> Result<(LoadStats, Vec<J>, f64), String> {
-    let before = server.cpu()?;
-    let outcome = drive(server.ports.http, jobs, window).await;
-    let (load, jobs) = outcome.map_err(|error| server.with_log(&error))?;
-    let cpu_micros = cpu_per_response(server.cpu()?.saturating_sub(before), load.responses);
+    let before = server.cpu_time()?;
+    let outcome = run_load(server.ports.http, jobs, window).await;
+    let (load, jobs) = outcome.map_err(|error| server.error_with_log(&error))?;
+    let cpu_micros = cpu_per_response(server.cpu_time()?.saturating_sub(before), load.responses);
     Ok((load, jobs, cpu_micros))
 }
 
@@ -89,12 +89,12 @@ fn cpu_per_response(used: Duration, responses: u64) -> f64 {
 }
 
 /// Returns the median, in microseconds.
-fn median(durations: &[Duration]) -> f64 {
+fn median_micros(durations: &[Duration]) -> f64 {
     let mut durations: Vec<u32> =
         durations.iter().map(|duration| duration.as_micros() as u32).collect();
     f64::from(percentile(&mut durations, 50).unwrap_or(0))
 }
 
-fn milliseconds(duration: Duration) -> f64 {
+fn to_millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use crate::load::{Connection, Template, request};
+use crate::load::{Connection, RequestTemplate, encode_request};
 use crate::server::Server;
 
 /// Number of concurrent clients used to populate a server.
@@ -13,7 +13,7 @@ pub const CONCURRENCY: usize = 25;
 
 /// Returns the registration body for an instance with a passing check on its own node. `change` is
 /// stored in the service metadata.
-pub fn instance(service: &str, number: usize, change: &str) -> String {
+pub fn registration_body(service: &str, number: usize, change: &str) -> String {
     let address = format!("10.0.{}.{}", number / 250, number % 250 + 1);
     json!({
         "Node": format!("node-{number:04}"),
@@ -23,7 +23,7 @@ pub fn instance(service: &str, number: usize, change: &str) -> String {
             "Service": service,
             "Tags": ["v1", "primary"],
             "Address": address,
-            "Port": port(number),
+            "Port": instance_port(number),
             "Meta": { "version": "1.4.2", "change": change },
         },
         "Check": {
@@ -37,12 +37,12 @@ pub fn instance(service: &str, number: usize, change: &str) -> String {
     .to_string()
 }
 
-pub fn port(number: usize) -> u16 {
+pub fn instance_port(number: usize) -> u16 {
     8000 + number as u16
 }
 
 /// Registers `instances` instances of a service sequentially and returns the maximum latency.
-pub async fn register(
+pub async fn register_instances(
     server: &Server,
     service: &str,
     instances: usize,
@@ -50,7 +50,11 @@ pub async fn register(
     let mut connection = Connection::open(server.ports.http).await?;
     let mut max_latency = Duration::ZERO;
     for number in 0..instances {
-        let request = request("PUT", "/v1/catalog/register", &instance(service, number, "none"));
+        let request = encode_request(
+            "PUT",
+            "/v1/catalog/register",
+            &registration_body(service, number, "none"),
+        );
         let elapsed = timed_write(&mut connection, &request).await;
         max_latency =
             max_latency.max(elapsed.map_err(|error| format!("register {service} {error}"))?);
@@ -67,7 +71,7 @@ pub async fn register_all(
 ) -> Result<Duration, String> {
     let mut max_latency = Duration::ZERO;
     for batch in services.chunks(CONCURRENCY) {
-        let work = batch.iter().map(|service| register(server, service, instances));
+        let work = batch.iter().map(|service| register_instances(server, service, instances));
         max_latency = max_latency.max(max_duration(join_all(work).await)?);
     }
     Ok(max_latency)
@@ -83,7 +87,7 @@ pub async fn put_keys(
 ) -> Result<Duration, String> {
     let per_client = count.div_ceil(CONCURRENCY);
     let path = format!("/v1/kv/{prefix}############");
-    let template = Template::new("PUT", &path, value);
+    let template = RequestTemplate::new("PUT", &path, value);
     let put = |client: usize| {
         let mut template = template.clone();
         async move {
@@ -102,7 +106,7 @@ pub async fn put_keys(
 /// Sends a write and returns its latency.
 async fn timed_write(connection: &mut Connection, request: &[u8]) -> Result<Duration, String> {
     let start = Instant::now();
-    connection.exchange_with_timeout(request).await?.succeeded()?;
+    connection.exchange_with_timeout(request).await?.ensure_success()?;
     Ok(start.elapsed())
 }
 
@@ -113,13 +117,13 @@ fn max_duration(outcomes: Vec<Result<Duration, String>>) -> Result<Duration, Str
 }
 
 /// Returns the length of a JSON array, or 0 for any other value.
-pub fn rows(json: &Value) -> usize {
+pub fn row_count(json: &Value) -> usize {
     json.as_array().map_or(0, Vec::len)
 }
 
 /// Fails unless `json` has the expected number of rows.
 pub fn expect_rows(description: &str, json: &Value, expected: usize) -> Result<(), String> {
-    match rows(json) {
+    match row_count(json) {
         found if found == expected => Ok(()),
         found => Err(format!("{description} has {found} rows instead of {expected}")),
     }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use product_tests::agent::{AgentSpec, consul};
+use product_tests::agent::{AgentSpec, consul_command};
 use product_tests::ports;
 use product_tests::process::Process;
 use product_tests::reaper::Reaper;
@@ -13,7 +13,7 @@ use product_tests::scratch::Scratch;
 
 use crate::case::Case;
 use crate::catalog::register_all;
-use crate::envoy::{self, CallRoute};
+use crate::envoy::{self, SidecarPorts};
 use crate::sampler::Sampler;
 use crate::server::{Ports, Server};
 
@@ -22,7 +22,7 @@ use crate::server::{Ports, Server};
 /// `raft_multiplier = 1`, Consul's production recommendation, cuts its election time from 5-10 s to
 /// 1-2 s. The per-client connection limit is raised from 200 because thousands of readers share one
 /// address.
-const SETTINGS: &str = "disable_update_check = true
+const COMMON_SETTINGS: &str = "disable_update_check = true
 performance { raft_multiplier = 1 }
 limits { http_max_conns_per_client = 10000 }";
 
@@ -41,7 +41,7 @@ pub enum Target {
     Envoy(String, PathBuf),
     /// The baseline server, which has no application logic and shows the best result achievable on
     /// this machine.
-    Limit,
+    Baseline,
 }
 
 impl Target {
@@ -49,13 +49,13 @@ impl Target {
     pub fn name(&self) -> &str {
         match self {
             Self::Consul(name, _) | Self::Envoy(name, _) => name,
-            Self::Limit => "limit",
+            Self::Baseline => "limit",
         }
     }
 
     /// Returns `true` if this target can run `case`.
     pub fn supports(&self, case: Case) -> bool {
-        !matches!(self, Self::Envoy(..)) || case == Case::Calls
+        !matches!(self, Self::Envoy(..)) || case == Case::SidecarCalls
     }
 }
 
@@ -71,7 +71,7 @@ pub struct Harness {
     // Declared after `scratch` so that processes are killed before their data is removed.
     _data_reaper: Reaper,
     bench_binary: PathBuf,
-    started: Cell<u32>,
+    servers_started: Cell<u32>,
     profile_dir: RefCell<Option<PathBuf>>,
 }
 
@@ -98,7 +98,7 @@ impl Harness {
             data,
             _data_reaper: data_reaper,
             bench_binary: bench_binary.to_path_buf(),
-            started: Cell::new(0),
+            servers_started: Cell::new(0),
             profile_dir: RefCell::new(None),
         })
     }
@@ -126,22 +126,24 @@ impl Harness {
 
     /// Starts a server with `settings` appended to the shared configuration.
     async fn launch(&self, target: &Target, settings: &str) -> Result<(Server, Duration), String> {
-        let number = self.started.get() + 1;
-        self.started.set(number);
+        let number = self.servers_started.get() + 1;
+        self.servers_started.set(number);
         let node = format!("{}-{number}", target.name());
         let data = self.data.join(&node);
         std::fs::create_dir_all(&data).map_err(|e| format!("{}: {e}", data.display()))?;
         let ports = Ports { http: ports::free_port(), dns: ports::free_port() };
-        let (command, plan) = match target {
+        let (command, spec) = match target {
             Target::Consul(_, binary) => {
                 // Each server is its own cluster, and peers need distinct datacenter names.
-                let mut plan = AgentSpec::new(binary, &node, &format!("dc-{node}"));
-                (plan.http, plan.dns) = (ports.http, Some(ports.dns));
-                plan.extra_hcl = format!("{SETTINGS}\n{settings}");
-                (plan.prepare_command(consul(binary), &self.scratch, &data)?, Some(plan))
+                let mut spec = AgentSpec::new(binary, &node, &format!("dc-{node}"));
+                (spec.http_port, spec.dns_port) = (ports.http, Some(ports.dns));
+                spec.extra_hcl = format!("{COMMON_SETTINGS}\n{settings}");
+                (spec.prepare_command(consul_command(binary), &self.scratch, &data)?, Some(spec))
             }
-            Target::Envoy(name, _) => return Err(format!("{name} is an Envoy binary and cannot run as a server")),
-            Target::Limit => {
+            Target::Envoy(name, _) => {
+                return Err(format!("{name} is an Envoy binary and cannot run as a server"));
+            }
+            Target::Baseline => {
                 let mut command = Command::new(&self.bench_binary);
                 let ports = [ports.http.to_string(), ports.dns.to_string()];
                 command.arg("serve").args(ports).arg(&data);
@@ -156,11 +158,11 @@ impl Harness {
         }
         let start = Instant::now();
         let process = self.scratch.spawn(&node, command).map_err(failed)?;
-        let mut server = Server::new(process, ports, data, plan);
-        server.first_write().await?;
+        let mut server = Server::new(process, ports, data, spec);
+        server.wait_for_first_write().await?;
         let elapsed = start.elapsed();
         if let Some(dir) = self.profile_dir.borrow().as_deref() {
-            server.sampler = Some(Sampler::start(&self.scratch, dir, &node, server.id())?);
+            server.sampler = Some(Sampler::start(&self.scratch, dir, &node, server.pid())?);
         }
         Ok((server, elapsed))
     }
@@ -168,12 +170,13 @@ impl Harness {
     /// Restarts a server with the same configuration and data. Returns the time from start to the
     /// first acknowledged write.
     pub async fn restart(&self, server: &mut Server) -> Result<Duration, String> {
-        let plan = server.plan.as_ref().ok_or("the baseline server cannot be restarted")?;
-        let command = plan.prepare_command(consul(&plan.binary), &self.scratch, &server.data)?;
+        let spec = server.spec.as_ref().ok_or("the baseline server cannot be restarted")?;
+        let command =
+            spec.prepare_command(consul_command(&spec.binary), &self.scratch, &server.data_dir)?;
         server.stop()?;
         let start = Instant::now();
         server.process = self.spawn(server.process.name(), command)?;
-        server.first_write().await?;
+        server.wait_for_first_write().await?;
         Ok(start.elapsed())
     }
 
@@ -186,15 +189,15 @@ impl Harness {
     pub(crate) fn configure_envoys(
         &self,
         name: &str,
-        route: CallRoute,
+        route: SidecarPorts,
     ) -> Result<[PathBuf; 2], String> {
-        envoy::configure(&self.scratch, name, route)
+        envoy::write_configs(&self.scratch, name, route)
     }
 
     /// Starts a server, preloads it according to `--size` and waits until it is idle.
     pub async fn start(&self, target: &Target) -> Result<Server, String> {
         let (server, _) = self.start_timed(target).await?;
-        if !server.is_limit() {
+        if !server.is_baseline() {
             let others: Vec<String> =
                 (SERVICES..self.size * SERVICES).map(|number| format!("other-{number}")).collect();
             register_all(&server, &others, INSTANCES).await?;

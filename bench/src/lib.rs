@@ -26,8 +26,8 @@ mod envoy;
 pub mod harness;
 pub mod sidecars;
 
+pub mod baseline;
 pub mod cases;
-pub mod limit;
 pub mod profile;
 
 pub mod results;

@@ -9,9 +9,9 @@ mod udp;
 
 pub use connection::Connection;
 pub use dns_query::{DnsQuery, RecordType};
-pub use reply::Reply;
-pub use template::{Template, go_client_request, request};
-pub use udp::{drive_dns, query_once};
+pub use reply::HttpResponse;
+pub use template::{RequestTemplate, encode_request, go_client_request};
+pub use udp::{query_once, run_dns_load};
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ pub trait Job: Send + 'static {
 
     /// Validates a response. An error fails the case, so that a wrong response cannot count as a
     /// fast one.
-    fn check(&mut self, reply: &Reply<'_>) -> Result<(), String>;
+    fn check(&mut self, reply: &HttpResponse<'_>) -> Result<(), String>;
 }
 
 /// Throughput and latency of a load run.
@@ -46,7 +46,7 @@ impl LoadStats {
     }
 
     /// Returns the latency percentile, in milliseconds.
-    pub fn latency(&mut self, percent: usize) -> f64 {
+    pub fn latency_percentile(&mut self, percent: usize) -> f64 {
         percentile(&mut self.latencies, percent).map_or(0.0, |us| f64::from(us) / 1000.0)
     }
 
@@ -63,7 +63,7 @@ impl LoadStats {
 
 /// Runs each job on its own loopback connection for `window`, connecting all before the clock
 /// starts. Returns the jobs so that their writes can be verified.
-pub async fn drive<J: Job>(
+pub async fn run_load<J: Job>(
     port: u16,
     jobs: Vec<J>,
     window: Duration,
@@ -75,7 +75,7 @@ pub async fn drive<J: Job>(
     let start = Instant::now();
     let mut tasks = JoinSet::new();
     for (connection, job) in ready {
-        tasks.spawn(repeat(connection, job, start + window));
+        tasks.spawn(run_client(connection, job, start + window));
     }
     let (mut load, mut jobs) = (LoadStats::default(), Vec::new());
     while let Some(finished) = tasks.join_next().await {
@@ -87,7 +87,7 @@ pub async fn drive<J: Job>(
     Ok((load, jobs))
 }
 
-async fn repeat<J: Job>(
+async fn run_client<J: Job>(
     mut connection: Connection,
     mut job: J,
     deadline: Instant,

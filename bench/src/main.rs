@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use bench::arguments::{BenchPlan, Invocation};
 use bench::harness::Harness;
-use bench::{limit, profile, rounds};
+use bench::{baseline, profile, rounds};
 use product_tests::project::root;
 
 fn main() -> ExitCode {
@@ -17,7 +17,7 @@ fn main() -> ExitCode {
     let outcome = match Invocation::parse(&args) {
         Ok(Invocation::Run(plan)) => run(&plan),
         Ok(Invocation::Profile(plan)) => run_profile(&plan),
-        Ok(Invocation::Serve(http, udp, output_dir)) => limit::serve(http, udp, &output_dir),
+        Ok(Invocation::Serve(http, udp, output_dir)) => baseline::serve(http, udp, &output_dir),
         Err(error) => Err(error),
     };
     match outcome {
@@ -31,7 +31,7 @@ fn main() -> ExitCode {
 
 fn run(plan: &BenchPlan) -> Result<(), String> {
     let results = rounds::run(plan, &create_harness(plan)?, &mut std::io::stderr())?;
-    println!("{}", results.table());
+    println!("{}", results.render_table());
     match results.failures().len() {
         0 => Ok(()),
         failures => Err(format!("{failures} runs failed")),
@@ -50,7 +50,7 @@ fn output_dir() -> std::path::PathBuf {
 }
 
 fn create_harness(plan: &BenchPlan) -> Result<Harness, String> {
-    let bench_binary =
-        std::env::current_exe().map_err(|e| format!("cannot determine the path of this executable: {e}"))?;
+    let bench_binary = std::env::current_exe()
+        .map_err(|e| format!("cannot determine the path of this executable: {e}"))?;
     Harness::new(&output_dir(), &bench_binary, plan.window, plan.size)
 }

@@ -10,19 +10,19 @@ pub struct Metric {
     pub id: &'static str,
     /// Row label, including the unit.
     pub label: &'static str,
-    pub target: Goal,
+    pub goal: Goal,
 }
 
 impl Metric {
     /// Returns `true` if the baseline server also reports this metric. The baseline has no session
     /// expiry, ACLs, sidecars or stored data, and for peering it simulates only one replicated
     /// change.
-    pub fn has_limit(&self) -> bool {
+    pub fn has_baseline(&self) -> bool {
         match self.case {
             Case::Expiry | Case::Tokens => false,
             Case::Peering => self.id == "change",
-            Case::Calls => ["rate", "p99", "stream"].contains(&self.id),
-            Case::Growth | Case::Keys | Case::Entries | Case::Exports | Case::Hub => false,
+            Case::SidecarCalls => ["rate", "p99", "stream"].contains(&self.id),
+            Case::Growth | Case::Keys | Case::ConfigEntries | Case::Exports | Case::Hub => false,
             _ => true,
         }
     }
@@ -39,61 +39,61 @@ pub enum Goal {
     AtMost(f64),
     /// At least the first factor times the other binary's value, or at least the second factor
     /// times the baseline's.
-    AtLeastOrLimit(f64, f64),
+    AtLeastOrNearBaseline(f64, f64),
     /// At most the first factor times the other binary's value, or at most the second factor times
     /// the baseline's.
-    AtMostOrLimit(f64, f64),
+    AtMostOrNearBaseline(f64, f64),
     /// At most this absolute value.
-    Below(f64),
+    AtMostAbsolute(f64),
 }
 
 impl Goal {
     /// Checks the medians against the goal. Returns `None` if there is nothing to compare with.
-    pub fn is_reached(self, first: f64, other: Option<f64>, limit: Option<f64>) -> Option<bool> {
+    pub fn is_met(self, first: f64, other: Option<f64>, baseline: Option<f64>) -> Option<bool> {
         let scaled_other = |factor: f64| other.map(|other| other * factor);
-        let scaled_limit = |factor: f64| limit.map(|limit| limit * factor);
+        let scaled_baseline = |factor: f64| baseline.map(|baseline| baseline * factor);
         match self {
             Self::None => None,
-            Self::Below(bound) => Some(first <= bound),
+            Self::AtMostAbsolute(bound) => Some(first <= bound),
             Self::AtLeast(factor) => scaled_other(factor).map(|bound| first >= bound),
             Self::AtMost(factor) => scaled_other(factor).map(|bound| first <= bound),
-            Self::AtLeastOrLimit(factor, limit_factor) => either(
+            Self::AtLeastOrNearBaseline(factor, baseline_factor) => either_met(
                 scaled_other(factor).map(|bound| first >= bound),
-                scaled_limit(limit_factor).map(|bound| first >= bound),
+                scaled_baseline(baseline_factor).map(|bound| first >= bound),
             ),
-            Self::AtMostOrLimit(factor, limit_factor) => either(
+            Self::AtMostOrNearBaseline(factor, baseline_factor) => either_met(
                 scaled_other(factor).map(|bound| first <= bound),
-                scaled_limit(limit_factor).map(|bound| first <= bound),
+                scaled_baseline(baseline_factor).map(|bound| first <= bound),
             ),
         }
     }
 
     /// Formats the goal for the table.
-    pub fn text(self) -> String {
+    pub fn label(self) -> String {
         match self {
             Self::None => String::new(),
             Self::AtLeast(factor) => format!("≥ {factor}×"),
-            Self::AtMost(factor) => format!("≤ {}", fraction(factor)),
-            Self::AtLeastOrLimit(factor, limit_factor) => {
-                format!("≥ {factor}×, or {:.0} % of the limit", limit_factor * 100.0)
+            Self::AtMost(factor) => format!("≤ {}", format_fraction(factor)),
+            Self::AtLeastOrNearBaseline(factor, baseline_factor) => {
+                format!("≥ {factor}×, or {:.0} % of the limit", baseline_factor * 100.0)
             }
-            Self::AtMostOrLimit(factor, limit_factor) => {
-                format!("≤ {}, or {limit_factor}× the limit", fraction(factor))
+            Self::AtMostOrNearBaseline(factor, baseline_factor) => {
+                format!("≤ {}, or {baseline_factor}× the limit", format_fraction(factor))
             }
-            Self::Below(bound) => format!("≤ {bound} (absolute)"),
+            Self::AtMostAbsolute(bound) => format!("≤ {bound} (absolute)"),
         }
     }
 }
 
-fn either(one: Option<bool>, two: Option<bool>) -> Option<bool> {
-    match (one, two) {
-        (None, known) | (known, None) => known,
-        (Some(one), Some(two)) => Some(one || two),
+fn either_met(left: Option<bool>, right: Option<bool>) -> Option<bool> {
+    match (left, right) {
+        (None, result) | (result, None) => result,
+        (Some(left), Some(right)) => Some(left || right),
     }
 }
 
 /// Formats a unit fraction as `1/3`, and anything else as a decimal.
-fn fraction(factor: f64) -> String {
+fn format_fraction(factor: f64) -> String {
     let parts = (1.0 / factor).round();
     if (parts * factor - 1.0).abs() < 1e-9 && parts > 1.0 {
         format!("1/{parts}")
@@ -102,12 +102,12 @@ fn fraction(factor: f64) -> String {
     }
 }
 
-const fn metric(case: Case, id: &'static str, label: &'static str, target: Goal) -> Metric {
-    Metric { case, id, label, target }
+const fn metric(case: Case, id: &'static str, label: &'static str, goal: Goal) -> Metric {
+    Metric { case, id, label, goal }
 }
 
 /// Defines a metric that grows with `--size` and must not exceed the other binary's at any size.
-const fn cost(case: Case, id: &'static str, label: &'static str) -> Metric {
+const fn scaling_metric(case: Case, id: &'static str, label: &'static str) -> Metric {
     metric(case, id, label, Goal::AtMost(1.0))
 }
 
@@ -127,21 +127,26 @@ pub const METRICS: &[Metric] = &[
     metric(Case::Kv, "get_rate", "KV get, 64 clients, per s", Goal::AtLeast(2.0)),
     metric(Case::Kv, "get_p99", "KV get, p99, ms", Goal::None),
     metric(Case::Kv, "get_cpu", "KV get, server CPU, µs each", Goal::None),
-    metric(Case::Lone, "p50", "one writer, 128 B, p50, ms", Goal::AtMost(1.0)),
-    metric(Case::Lone, "cpu", "one writer, server CPU, µs each", Goal::AtMost(1.0)),
-    metric(Case::Lone, "bytes", "one writer, written to disk, kB each", Goal::AtMost(1.5)),
+    metric(Case::SingleWriter, "p50", "one writer, 128 B, p50, ms", Goal::AtMost(1.0)),
+    metric(Case::SingleWriter, "cpu", "one writer, server CPU, µs each", Goal::AtMost(1.0)),
+    metric(Case::SingleWriter, "bytes", "one writer, written to disk, kB each", Goal::AtMost(1.5)),
     metric(
         Case::Snapshots,
         "instances",
         "max write latency while registering instances, ms",
-        Goal::Below(50.0),
+        Goal::AtMostAbsolute(50.0),
     ),
-    metric(Case::Snapshots, "keys", "max write latency while loading keys, ms", Goal::Below(50.0)),
+    metric(
+        Case::Snapshots,
+        "keys",
+        "max write latency while loading keys, ms",
+        Goal::AtMostAbsolute(50.0),
+    ),
     metric(
         Case::Snapshots,
         "longest",
         "max write latency during snapshots, ms",
-        Goal::AtMostOrLimit(1.0 / 3.0, 2.0),
+        Goal::AtMostOrNearBaseline(1.0 / 3.0, 2.0),
     ),
     metric(Case::Txn, "rate", "transaction of 64 keys, 16 clients, per s", Goal::AtLeast(3.0)),
     metric(Case::Txn, "p99", "transaction of 64 keys, p99, ms", Goal::None),
@@ -164,7 +169,7 @@ pub const METRICS: &[Metric] = &[
         Case::Expiry,
         "longest",
         "max write latency while 10,000 sessions expire, ms",
-        Goal::Below(50.0),
+        Goal::AtMostAbsolute(50.0),
     ),
     metric(Case::Register, "rate", "catalog register, 64 clients, per s", Goal::AtLeast(3.0)),
     metric(Case::Register, "p99", "catalog register, p99, ms", Goal::None),
@@ -173,7 +178,7 @@ pub const METRICS: &[Metric] = &[
         Case::Health,
         "rate",
         "health of 20 instances, 64 clients, per s",
-        Goal::AtLeastOrLimit(4.0, 0.85),
+        Goal::AtLeastOrNearBaseline(4.0, 0.85),
     ),
     metric(Case::Health, "p99", "health of 20 instances, p99, ms", Goal::None),
     metric(Case::Health, "cpu", "health of 20 instances, server CPU, µs each", Goal::AtMost(0.1)),
@@ -181,7 +186,7 @@ pub const METRICS: &[Metric] = &[
         Case::Health,
         "go_rate",
         "health of 20 instances, gzip, per s",
-        Goal::AtLeastOrLimit(4.0, 0.85),
+        Goal::AtLeastOrNearBaseline(4.0, 0.85),
     ),
     metric(
         Case::Health,
@@ -200,25 +205,35 @@ pub const METRICS: &[Metric] = &[
         Case::Tokens,
         "share",
         "health with 10,000 tokens, CPU relative to ACLs disabled",
-        Goal::Below(1.2),
+        Goal::AtMostAbsolute(1.2),
     ),
     metric(Case::Dns, "a_rate", "DNS A, 32 clients, per s", Goal::AtLeast(3.0)),
     metric(Case::Dns, "a_cpu", "DNS A, server CPU, µs each", Goal::AtMost(1.0 / 6.0)),
     metric(Case::Dns, "srv_rate", "DNS SRV, 32 clients, per s", Goal::AtLeast(3.0)),
     metric(Case::Dns, "srv_cpu", "DNS SRV, server CPU, µs each", Goal::AtMost(1.0 / 6.0)),
     metric(
-        Case::Readers,
+        Case::BlockingQueries,
         "last_wake",
         "2,000 blocked readers, time to wake all, ms",
-        Goal::AtMostOrLimit(1.0 / 3.0, 1.3),
+        Goal::AtMostOrNearBaseline(1.0 / 3.0, 1.3),
     ),
-    metric(Case::Readers, "memory", "2,000 blocked readers, memory, kB each", Goal::AtMost(0.5)),
-    metric(Case::Readers, "cpu", "2,000 blocked readers, waking, server CPU, µs each", Goal::None),
+    metric(
+        Case::BlockingQueries,
+        "memory",
+        "2,000 blocked readers, memory, kB each",
+        Goal::AtMost(0.5),
+    ),
+    metric(
+        Case::BlockingQueries,
+        "cpu",
+        "2,000 blocked readers, waking, server CPU, µs each",
+        Goal::None,
+    ),
     metric(
         Case::Peering,
         "active",
         "peering, establish to ACTIVE on both sides, ms",
-        Goal::Below(200.0),
+        Goal::AtMostAbsolute(200.0),
     ),
     metric(
         Case::Peering,
@@ -235,39 +250,47 @@ pub const METRICS: &[Metric] = &[
         Goal::AtMost(1.0 / 3.0),
     ),
     metric(
-        Case::Calls,
+        Case::SidecarCalls,
         "first",
         "sidecars, start to first successful call, ms",
-        Goal::Below(1000.0),
+        Goal::AtMostAbsolute(1000.0),
     ),
-    metric(Case::Calls, "rate", "sidecars, 64 callers, responses per s", Goal::AtLeast(1.0)),
-    metric(Case::Calls, "p99", "sidecars, 64 callers, p99, ms", Goal::AtMost(1.0)),
-    metric(Case::Calls, "cpu", "sidecars, CPU of both, µs per call", Goal::None),
-    metric(Case::Calls, "stream", "sidecars, one stream, MB per s", Goal::AtLeast(1.0)),
-    metric(Case::Calls, "rss", "sidecars, memory of both, MB", Goal::AtMost(1.0 / 3.0)),
-    cost(Case::Growth, "instance", "growth, add an exported instance, CPU, µs"),
-    cost(Case::Growth, "critical", "growth, critical checks, CPU, µs"),
-    cost(Case::Growth, "nodes", "growth, UI node list, CPU, µs"),
-    cost(Case::Growth, "services", "growth, UI service list, CPU, µs"),
-    cost(Case::Growth, "memory", "growth, memory, MB"),
-    cost(Case::Keys, "folders", "keys, list of folders, CPU, µs"),
-    cost(Case::Keys, "deleted", "keys, list a prefix with many deleted keys, CPU, µs"),
-    cost(Case::Keys, "memory", "keys, memory, MB"),
-    cost(Case::Keys, "restart", "keys, restart to first acknowledged write, ms"),
-    cost(Case::Keys, "memory_again", "keys, memory after the restart, MB"),
-    cost(Case::Entries, "source", "entries, add a source to a large intention, CPU, µs"),
-    cost(Case::Entries, "intention", "entries, write an intention, CPU, µs"),
-    cost(Case::Entries, "defaults", "entries, service-defaults, CPU, µs"),
-    cost(Case::Entries, "call", "entries, intention check, CPU, µs"),
-    cost(Case::Entries, "call_of_many", "entries, intention check with many sources, CPU, µs"),
-    cost(Case::Entries, "match", "entries, intention match, CPU, µs"),
-    cost(Case::Exports, "comes_out", "exports, add a service, exporter, CPU, µs"),
-    cost(Case::Exports, "comes_in", "exports, add a service, importer, CPU, µs"),
-    cost(Case::Exports, "goes_out", "exports, remove a service, exporter, CPU, µs"),
-    cost(Case::Exports, "goes_in", "exports, remove a service, importer, CPU, µs"),
-    cost(Case::Exports, "read", "exports, health of an imported service, CPU, µs"),
-    cost(Case::Hub, "cpu", "hub, add an instance, CPU, µs"),
-    cost(Case::Hub, "all", "hub, replication to all peers, ms"),
+    metric(Case::SidecarCalls, "rate", "sidecars, 64 callers, responses per s", Goal::AtLeast(1.0)),
+    metric(Case::SidecarCalls, "p99", "sidecars, 64 callers, p99, ms", Goal::AtMost(1.0)),
+    metric(Case::SidecarCalls, "cpu", "sidecars, CPU of both, µs per call", Goal::None),
+    metric(Case::SidecarCalls, "stream", "sidecars, one stream, MB per s", Goal::AtLeast(1.0)),
+    metric(Case::SidecarCalls, "rss", "sidecars, memory of both, MB", Goal::AtMost(1.0 / 3.0)),
+    scaling_metric(Case::Growth, "instance", "growth, add an exported instance, CPU, µs"),
+    scaling_metric(Case::Growth, "critical", "growth, critical checks, CPU, µs"),
+    scaling_metric(Case::Growth, "nodes", "growth, UI node list, CPU, µs"),
+    scaling_metric(Case::Growth, "services", "growth, UI service list, CPU, µs"),
+    scaling_metric(Case::Growth, "memory", "growth, memory, MB"),
+    scaling_metric(Case::Keys, "folders", "keys, list of folders, CPU, µs"),
+    scaling_metric(Case::Keys, "deleted", "keys, list a prefix with many deleted keys, CPU, µs"),
+    scaling_metric(Case::Keys, "memory", "keys, memory, MB"),
+    scaling_metric(Case::Keys, "restart", "keys, restart to first acknowledged write, ms"),
+    scaling_metric(Case::Keys, "memory_again", "keys, memory after the restart, MB"),
+    scaling_metric(
+        Case::ConfigEntries,
+        "source",
+        "entries, add a source to a large intention, CPU, µs",
+    ),
+    scaling_metric(Case::ConfigEntries, "intention", "entries, write an intention, CPU, µs"),
+    scaling_metric(Case::ConfigEntries, "defaults", "entries, service-defaults, CPU, µs"),
+    scaling_metric(Case::ConfigEntries, "call", "entries, intention check, CPU, µs"),
+    scaling_metric(
+        Case::ConfigEntries,
+        "call_of_many",
+        "entries, intention check with many sources, CPU, µs",
+    ),
+    scaling_metric(Case::ConfigEntries, "match", "entries, intention match, CPU, µs"),
+    scaling_metric(Case::Exports, "comes_out", "exports, add a service, exporter, CPU, µs"),
+    scaling_metric(Case::Exports, "comes_in", "exports, add a service, importer, CPU, µs"),
+    scaling_metric(Case::Exports, "goes_out", "exports, remove a service, exporter, CPU, µs"),
+    scaling_metric(Case::Exports, "goes_in", "exports, remove a service, importer, CPU, µs"),
+    scaling_metric(Case::Exports, "read", "exports, health of an imported service, CPU, µs"),
+    scaling_metric(Case::Hub, "cpu", "hub, add an instance, CPU, µs"),
+    scaling_metric(Case::Hub, "all", "hub, replication to all peers, ms"),
 ];
 
 #[cfg(test)]
@@ -276,34 +299,34 @@ mod tests {
 
     #[test]
     fn goal_bounds_are_inclusive() {
-        assert_eq!(Goal::AtLeast(2.0).is_reached(20.0, Some(10.0), None), Some(true));
-        assert_eq!(Goal::AtLeast(2.0).is_reached(19.0, Some(10.0), None), Some(false));
-        assert_eq!(Goal::AtMost(0.5).is_reached(5.0, Some(10.0), None), Some(true));
-        assert_eq!(Goal::AtMost(0.5).is_reached(6.0, Some(10.0), None), Some(false));
-        assert_eq!(Goal::AtMost(0.5).is_reached(6.0, None, Some(1.0)), None);
-        assert_eq!(Goal::Below(200.0).is_reached(201.0, None, None), Some(false));
-        assert_eq!(Goal::None.is_reached(1.0, Some(1.0), Some(1.0)), None);
+        assert_eq!(Goal::AtLeast(2.0).is_met(20.0, Some(10.0), None), Some(true));
+        assert_eq!(Goal::AtLeast(2.0).is_met(19.0, Some(10.0), None), Some(false));
+        assert_eq!(Goal::AtMost(0.5).is_met(5.0, Some(10.0), None), Some(true));
+        assert_eq!(Goal::AtMost(0.5).is_met(6.0, Some(10.0), None), Some(false));
+        assert_eq!(Goal::AtMost(0.5).is_met(6.0, None, Some(1.0)), None);
+        assert_eq!(Goal::AtMostAbsolute(200.0).is_met(201.0, None, None), Some(false));
+        assert_eq!(Goal::None.is_met(1.0, Some(1.0), Some(1.0)), None);
     }
 
     #[test]
     fn goal_can_be_met_relative_to_baseline() {
-        let target = Goal::AtLeastOrLimit(4.0, 0.85);
-        assert_eq!(target.is_reached(90.0, Some(50.0), Some(100.0)), Some(true));
-        assert_eq!(target.is_reached(80.0, Some(50.0), Some(100.0)), Some(false));
-        assert_eq!(target.is_reached(80.0, Some(20.0), Some(100.0)), Some(true));
-        let target = Goal::AtMostOrLimit(0.5, 1.3);
-        assert_eq!(target.is_reached(13.0, Some(20.0), Some(10.0)), Some(true));
-        assert_eq!(target.is_reached(14.0, Some(20.0), Some(10.0)), Some(false));
+        let goal = Goal::AtLeastOrNearBaseline(4.0, 0.85);
+        assert_eq!(goal.is_met(90.0, Some(50.0), Some(100.0)), Some(true));
+        assert_eq!(goal.is_met(80.0, Some(50.0), Some(100.0)), Some(false));
+        assert_eq!(goal.is_met(80.0, Some(20.0), Some(100.0)), Some(true));
+        let goal = Goal::AtMostOrNearBaseline(0.5, 1.3);
+        assert_eq!(goal.is_met(13.0, Some(20.0), Some(10.0)), Some(true));
+        assert_eq!(goal.is_met(14.0, Some(20.0), Some(10.0)), Some(false));
     }
 
     #[test]
     fn formats_goals() {
-        assert_eq!(Goal::AtMost(1.0 / 3.0).text(), "≤ 1/3");
-        assert_eq!(Goal::AtMost(0.4).text(), "≤ 0.4");
-        assert_eq!(Goal::AtMost(1.0).text(), "≤ 1");
-        assert_eq!(Goal::AtLeast(1.7).text(), "≥ 1.7×");
-        assert_eq!(Goal::AtLeast(3.0).text(), "≥ 3×");
-        assert_eq!(Goal::AtMostOrLimit(1.0 / 3.0, 1.3).text(), "≤ 1/3, or 1.3× the limit");
+        assert_eq!(Goal::AtMost(1.0 / 3.0).label(), "≤ 1/3");
+        assert_eq!(Goal::AtMost(0.4).label(), "≤ 0.4");
+        assert_eq!(Goal::AtMost(1.0).label(), "≤ 1");
+        assert_eq!(Goal::AtLeast(1.7).label(), "≥ 1.7×");
+        assert_eq!(Goal::AtLeast(3.0).label(), "≥ 3×");
+        assert_eq!(Goal::AtMostOrNearBaseline(1.0 / 3.0, 1.3).label(), "≤ 1/3, or 1.3× the limit");
     }
 
     #[test]

@@ -30,19 +30,19 @@ pub fn run(plan: &BenchPlan, harness: &Harness, dir: &Path) -> Result<String, St
     let binary = binary.map_err(|e| format!("{}: {e}", subject.binary.display()))?;
     harness.enable_profiling(&dir);
     let target = Target::Consul(subject.name.clone(), binary);
-    let measurements = rounds::runtime()?.block_on(cases::run(*case, harness, &target))?;
+    let measurements = rounds::build_runtime()?.block_on(cases::run(*case, harness, &target))?;
     let mut report = format!("{}, case {}:", subject.name, case.name());
     for (id, number) in measurements {
         let _ = write!(report, " {id} {number:.2}");
     }
     report.push('\n');
-    for threads in files(&dir, "threads")? {
-        report += &section(&threads)?;
+    for threads in files_with_extension(&dir, "threads")? {
+        report += &server_report(&threads)?;
     }
     Ok(report)
 }
 
-fn section(threads: &Path) -> Result<String, String> {
+fn server_report(threads: &Path) -> Result<String, String> {
     let text = std::fs::read_to_string(threads).map_err(|e| format!("{threads:?}: {e}"))?;
     let node = threads.file_stem().unwrap_or_default().to_string_lossy();
     let mut report = format!("\n{node}, CPU time by thread name:\n{text}");
@@ -50,25 +50,26 @@ fn section(threads: &Path) -> Result<String, String> {
         report += "perf is not installed, so there is no breakdown by function.\n";
         return Ok(report);
     }
-    let stacks = Stacks::parse(&perf_script(&threads.with_extension("perf"))?);
+    let stacks = Stacks::parse(&run_perf_script(&threads.with_extension("perf"))?);
     let folded = threads.with_extension("folded");
-    std::fs::write(&folded, stacks.folded()).map_err(|e| format!("{folded:?}: {e}"))?;
-    let _ = writeln!(report, "\n{} samples. Self time:", stacks.samples());
-    report += &list(&stacks.by_self_time(MAX_LISTED_FUNCTIONS), stacks.samples());
+    std::fs::write(&folded, stacks.to_folded()).map_err(|e| format!("{folded:?}: {e}"))?;
+    let _ = writeln!(report, "\n{} samples. Self time:", stacks.sample_count());
+    report += &format_ranking(&stacks.by_self_time(MAX_LISTED_FUNCTIONS), stacks.sample_count());
     let _ = writeln!(report, "\nTotal time, including callees:");
-    report += &list(&stacks.by_total_time(2 * MAX_LISTED_FUNCTIONS), stacks.samples());
+    report +=
+        &format_ranking(&stacks.by_total_time(2 * MAX_LISTED_FUNCTIONS), stacks.sample_count());
     let _ = writeln!(report, "\nFolded stacks, for any flame graph viewer: {}", folded.display());
     Ok(report)
 }
 
-fn list(functions: &[(String, u64)], samples: u64) -> String {
+fn format_ranking(functions: &[(String, u64)], samples: u64) -> String {
     let share = |count: u64| 100.0 * count as f64 / samples.max(1) as f64;
     let line = |(name, count): &(String, u64)| format!("{:>6.1} %  {name}\n", share(*count));
     functions.iter().map(line).collect()
 }
 
 /// Returns the `perf script` output for a recording.
-fn perf_script(file: &Path) -> Result<String, String> {
+fn run_perf_script(file: &Path) -> Result<String, String> {
     let output = Command::new("perf")
         .args(["script", "--no-inline", "-F", "comm,ip,sym", "-i"])
         .arg(file)
@@ -82,7 +83,7 @@ fn perf_script(file: &Path) -> Result<String, String> {
     }
 }
 
-fn files(dir: &Path, extension: &str) -> Result<Vec<PathBuf>, String> {
+fn files_with_extension(dir: &Path, extension: &str) -> Result<Vec<PathBuf>, String> {
     let entries = std::fs::read_dir(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let paths = entries.flatten().map(|entry| entry.path());
     let mut found: Vec<PathBuf> =

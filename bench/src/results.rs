@@ -40,7 +40,7 @@ impl Results {
     }
 
     /// Returns the number of rounds that reported this metric.
-    pub fn count(&self, case: Case, id: &'static str, column: &str) -> usize {
+    pub fn round_count(&self, case: Case, id: &'static str, column: &str) -> usize {
         self.values.get(&(case, id, column.to_owned())).map_or(0, Vec::len)
     }
 
@@ -50,7 +50,7 @@ impl Results {
 
     /// Renders a Markdown table with medians and ranges, the first binary's ratio to each other
     /// one, the goal, and whether it is met against all of them.
-    pub fn table(&self) -> String {
+    pub fn render_table(&self) -> String {
         let subjects = self.columns.len().saturating_sub(1);
         let (first, others) = match self.columns[..subjects].split_first() {
             Some((first, others)) => (first.as_str(), others),
@@ -60,13 +60,13 @@ impl Results {
         headings.extend(self.columns.iter().cloned());
         headings.extend(others.iter().map(|other| format!("{first}/{other}")));
         headings.extend(["target", "reached"].map(str::to_owned));
-        let mut text = line(&headings);
-        text += &line(&vec!["---".to_owned(); headings.len()]);
+        let mut text = format_row(&headings);
+        text += &format_row(&vec!["---".to_owned(); headings.len()]);
         for metric in METRICS {
-            let found: Vec<_> =
+            let summaries: Vec<_> =
                 self.columns.iter().map(|name| self.summary(metric, name)).collect();
-            if found.iter().any(Option::is_some) {
-                text += &line(&row(metric, &found, others.len()));
+            if summaries.iter().any(Option::is_some) {
+                text += &format_row(&metric_row(metric, &summaries, others.len()));
             }
         }
         for error in &self.failures {
@@ -77,23 +77,26 @@ impl Results {
     }
 }
 
-fn row(metric: &Metric, found: &[Option<Summary>], others: usize) -> Vec<String> {
-    let median = |index: usize| found.get(index).copied().flatten().map(|summary| summary.median);
-    let (first, limit) = (median(0), median(others + 1));
+fn metric_row(metric: &Metric, summaries: &[Option<Summary>], others: usize) -> Vec<String> {
+    let median =
+        |index: usize| summaries.get(index).copied().flatten().map(|summary| summary.median);
+    let (first, baseline) = (median(0), median(others + 1));
     let mut cells = vec![metric.label.to_owned()];
-    cells.extend(found.iter().map(|summary| summary.map_or_else(|| "–".to_owned(), cell)));
+    cells.extend(
+        summaries.iter().map(|summary| summary.map_or_else(|| "–".to_owned(), format_summary)),
+    );
     cells.extend((1..=others).map(|index| match (first, median(index)) {
         (Some(first), Some(other)) if other != 0.0 => format!("{:.3}", first / other),
         _ => "–".to_owned(),
     }));
-    cells.push(metric.target.text());
+    cells.push(metric.goal.label());
     let verdicts: Vec<bool> = match first {
         // An absolute goal needs no other binary.
         Some(first) if others == 0 => {
-            metric.target.is_reached(first, None, limit).into_iter().collect()
+            metric.goal.is_met(first, None, baseline).into_iter().collect()
         }
         Some(first) => (1..=others)
-            .filter_map(|index| metric.target.is_reached(first, median(index), limit))
+            .filter_map(|index| metric.goal.is_met(first, median(index), baseline))
             .collect(),
         None => Vec::new(),
     };
@@ -102,11 +105,11 @@ fn row(metric: &Metric, found: &[Option<Summary>], others: usize) -> Vec<String>
         all if all.iter().all(|reached| *reached) => "yes",
         _ => "**no**",
     };
-    cells.push(if metric.target == Goal::None { "" } else { mark }.to_owned());
+    cells.push(if metric.goal == Goal::None { "" } else { mark }.to_owned());
     cells
 }
 
-fn cell(summary: Summary) -> String {
+fn format_summary(summary: Summary) -> String {
     let Summary { median, min, max } = summary;
     format!("{} ({}..{})", format_number(median), format_number(min), format_number(max))
 }
@@ -120,7 +123,7 @@ fn format_number(value: f64) -> String {
     }
 }
 
-fn line(cells: &[String]) -> String {
+fn format_row(cells: &[String]) -> String {
     format!("| {} |\n", cells.join(" | "))
 }
 
@@ -142,18 +145,18 @@ mod tests {
 
     #[test]
     fn row_shows_median_range_ratio_and_verdict() {
-        let table = results_for(&[30.0, 10.0, 20.0], &[9.0, 11.0, 10.0]).table();
+        let table = results_for(&[30.0, 10.0, 20.0], &[9.0, 11.0, 10.0]).render_table();
         let last = table.lines().last().unwrap();
         assert_eq!(
             last,
             "| KV get, 64 clients, per s | 20.0 (10.0..30.0) | 10.0 (9.00..11.0) | – | 2.000 | ≥ 2× | yes |"
         );
-        assert!(results_for(&[19.0], &[10.0]).table().contains("| **no** |"));
+        assert!(results_for(&[19.0], &[10.0]).render_table().contains("| **no** |"));
     }
 
     #[test]
     fn missing_measurement_leaves_cells_blank() {
-        let table = results_for(&[19.0], &[]).table();
+        let table = results_for(&[19.0], &[]).render_table();
         assert!(
             table.lines().last().unwrap().ends_with("| 19.0 (19.0..19.0) | – | – | – | ≥ 2× |  |")
         );
@@ -163,6 +166,6 @@ mod tests {
     fn lists_failures_below_table() {
         let mut results = results_for(&[1.0], &[1.0]);
         results.add_failure("other, dns: wrong".to_owned());
-        assert!(results.table().ends_with("\nFailed: other, dns: wrong\n"));
+        assert!(results.render_table().ends_with("\nFailed: other, dns: wrong\n"));
     }
 }

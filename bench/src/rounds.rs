@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use crate::arguments::{BenchPlan, ENVOY};
+use crate::arguments::{BenchPlan, ENVOY_SUBJECT};
 use crate::cases;
 use crate::harness::{Harness, Target};
 use crate::results::Results;
@@ -20,13 +20,13 @@ pub fn run(
         let binary = binary.map_err(|e| format!("{}: {e}", subject.binary.display()))?;
         let name = subject.name.clone();
         targets.push(match name.as_str() {
-            ENVOY => Target::Envoy(name, binary),
+            ENVOY_SUBJECT => Target::Envoy(name, binary),
             _ => Target::Consul(name, binary),
         });
     }
-    targets.push(Target::Limit);
+    targets.push(Target::Baseline);
     let mut results = Results::new(plan.subjects.iter().map(|subject| subject.name.clone()));
-    let runtime = runtime()?;
+    let runtime = build_runtime()?;
     for round in 1..=plan.rounds {
         for case in &plan.cases {
             for target in targets.iter().filter(|target| target.supports(*case)) {
@@ -53,7 +53,7 @@ pub fn run(
 }
 
 /// Builds a single-threaded runtime, leaving the other core to the server.
-pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, String> {
+pub(crate) fn build_runtime() -> Result<tokio::runtime::Runtime, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|e| format!("cannot start the runtime: {e}"))
 }

@@ -11,7 +11,7 @@ use product_tests::scratch::Scratch;
 use crate::usage;
 
 /// Samples per second of CPU time. It is not a round number, to avoid lockstep with timers.
-const FREQUENCY: &str = "299";
+const SAMPLE_FREQUENCY_HZ: &str = "299";
 /// DWARF unwinding from 16 KiB stack copies, because release builds have no frame pointers.
 const CALL_GRAPH_MODE: &str = "dwarf,16384";
 /// Time allowed for perf to write its data.
@@ -21,7 +21,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Sampler {
     perf: Option<Process>,
-    threads: PathBuf,
+    threads_path: PathBuf,
 }
 
 impl Sampler {
@@ -37,7 +37,7 @@ impl Sampler {
                     "-e",
                     "cpu-clock",
                     "-F",
-                    FREQUENCY,
+                    SAMPLE_FREQUENCY_HZ,
                     "--call-graph",
                     CALL_GRAPH_MODE,
                 ])
@@ -48,19 +48,19 @@ impl Sampler {
         } else {
             None
         };
-        Ok(Self { perf, threads: dir.join(format!("{node}.threads")) })
+        Ok(Self { perf, threads_path: dir.join(format!("{node}.threads")) })
     }
 
     /// Stops profiling. The server must still be running.
     pub fn finish(mut self, pid: u32) -> Result<(), String> {
         let mut text = String::new();
-        for (name, used) in usage::by_thread(pid)? {
+        for (name, used) in usage::cpu_time_by_thread(pid)? {
             let _ = writeln!(text, "{:>8} ms  {name}", used.as_millis());
         }
-        std::fs::write(&self.threads, text)
-            .map_err(|e| format!("{}: {e}", self.threads.display()))?;
+        std::fs::write(&self.threads_path, text)
+            .map_err(|e| format!("{}: {e}", self.threads_path.display()))?;
         if let Some(perf) = &mut self.perf {
-            perf.signal("INT").map_err(|e| format!("cannot stop perf: {e}"))?;
+            perf.send_signal("INT").map_err(|e| format!("cannot stop perf: {e}"))?;
             perf.wait(FLUSH_TIMEOUT)?;
         }
         Ok(())

@@ -11,7 +11,7 @@ use product_tests::process::Process;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use crate::load::{Connection, request};
+use crate::load::{Connection, encode_request};
 use crate::sampler::Sampler;
 use crate::usage;
 
@@ -48,28 +48,28 @@ pub struct Server {
     /// Attached profiler, if any.
     pub(crate) sampler: Option<Sampler>,
     /// Agent parameters, or `None` for the baseline server.
-    pub(crate) plan: Option<AgentSpec>,
+    pub(crate) spec: Option<AgentSpec>,
     pub(crate) process: Process,
-    pub(crate) data: PathBuf,
+    pub(crate) data_dir: PathBuf,
 }
 
 impl Server {
     pub(crate) fn new(
         process: Process,
         ports: Ports,
-        data: PathBuf,
-        plan: Option<AgentSpec>,
+        data_dir: PathBuf,
+        spec: Option<AgentSpec>,
     ) -> Self {
-        Self { ports, sampler: None, plan, process, data }
+        Self { ports, sampler: None, spec, process, data_dir }
     }
 
     /// Returns `true` for the baseline server.
-    pub const fn is_limit(&self) -> bool {
-        self.plan.is_none()
+    pub const fn is_baseline(&self) -> bool {
+        self.spec.is_none()
     }
 
     /// Returns the process ID.
-    pub fn id(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.process.id()
     }
 
@@ -77,20 +77,20 @@ impl Server {
     pub(crate) fn stop(&mut self) -> Result<(), String> {
         self.finish_profile();
         self.process
-            .signal("TERM")
-            .map_err(|e| self.with_log(&format!("cannot be stopped: {e}")))?;
+            .send_signal("TERM")
+            .map_err(|e| self.error_with_log(&format!("cannot be stopped: {e}")))?;
         self.process.wait(WAIT_TIMEOUT).map(drop)
     }
 
     fn finish_profile(&mut self) {
         if let Some(sampler) = self.sampler.take() {
             // Ignore errors; missing output shows in the report.
-            drop(sampler.finish(self.id()));
+            drop(sampler.finish(self.pid()));
         }
     }
 
     /// Retries a KV write until it is acknowledged. Fails if the process exits or on timeout.
-    pub async fn first_write(&mut self) -> Result<(), String> {
+    pub async fn wait_for_first_write(&mut self) -> Result<(), String> {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         let mut attempt_timeout = INITIAL_ATTEMPT_TIMEOUT;
         loop {
@@ -101,10 +101,10 @@ impl Server {
             };
             attempt_timeout += attempt_timeout / 50;
             if let Some(status) = self.process.exit_status() {
-                return Err(self.with_log(&format!("exited ({status})")));
+                return Err(self.error_with_log(&format!("exited ({status})")));
             }
             if Instant::now() > deadline {
-                return Err(self.with_log(&format!("did not acknowledge a write: {error}")));
+                return Err(self.error_with_log(&format!("did not acknowledge a write: {error}")));
             }
             sleep(RETRY_INTERVAL).await;
         }
@@ -112,9 +112,10 @@ impl Server {
 
     async fn write_once(&self) -> Result<(), String> {
         let mut connection = Connection::open(self.ports.http).await?;
-        let reply =
-            connection.exchange_with_timeout(&request("PUT", "/v1/kv/first", "first")).await?;
-        reply.succeeded()
+        let reply = connection
+            .exchange_with_timeout(&encode_request("PUT", "/v1/kv/first", "first"))
+            .await?;
+        reply.ensure_success()
     }
 
     /// Sends a request that must return 200.
@@ -125,8 +126,8 @@ impl Server {
         body: &str,
     ) -> Result<JsonReply, String> {
         let mut connection = Connection::open(self.ports.http).await?;
-        let reply = connection.exchange_with_timeout(&request(method, path, body)).await?;
-        reply.succeeded().map_err(|error| format!("{method} {path} {error}"))?;
+        let reply = connection.exchange_with_timeout(&encode_request(method, path, body)).await?;
+        reply.ensure_success().map_err(|error| format!("{method} {path} {error}"))?;
         let (index, length) = (reply.index.unwrap_or(0), reply.body.len());
         Ok(JsonReply {
             index,
@@ -156,47 +157,49 @@ impl Server {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         let (duration, share) = IDLE_THRESHOLD;
         loop {
-            let (before, start) = (usage::precise_cpu(self.id())?, Instant::now());
+            let (before, start) = (usage::precise_cpu_time(self.pid())?, Instant::now());
             sleep(duration).await;
-            let used = usage::precise_cpu(self.id())?.saturating_sub(before);
+            let used = usage::precise_cpu_time(self.pid())?.saturating_sub(before);
             if used < start.elapsed().mul_f64(share) {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(self.with_log(&format!("did not become idle within {WAIT_TIMEOUT:?}")));
+                return Err(
+                    self.error_with_log(&format!("did not become idle within {WAIT_TIMEOUT:?}"))
+                );
             }
         }
     }
 
     /// Returns the CPU time used so far.
-    pub fn cpu(&self) -> Result<Duration, String> {
-        usage::cpu(self.id())
+    pub fn cpu_time(&self) -> Result<Duration, String> {
+        usage::cpu_time(self.pid())
     }
 
     /// Returns the resident memory, in MB (1,000,000 bytes).
     pub fn resident_mb(&self) -> Result<f64, String> {
-        Ok(usage::resident(self.id())? as f64 / 1e6)
+        Ok(usage::resident_bytes(self.pid())? as f64 / 1e6)
     }
 
     /// Returns the number of bytes written to disk so far.
     pub fn bytes_written(&self) -> Result<u64, String> {
-        usage::bytes_written(self.id())
+        usage::bytes_written(self.pid())
     }
 
     /// Returns the names of the complete snapshots, which are files for Proconsul and directories
     /// for Consul.
-    pub fn snapshots(&self) -> BTreeSet<String> {
-        let raft = self.data.join("raft");
+    pub fn snapshot_names(&self) -> BTreeSet<String> {
+        let raft = self.data_dir.join("raft");
         let names = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten();
-        let our_snapshots = names(raft.clone())
+        let proconsul_snapshots = names(raft.clone())
             .filter(|file| file.file_name().to_string_lossy().starts_with("snapshot-"));
-        let all = our_snapshots.chain(names(raft.join("snapshots")));
+        let all = proconsul_snapshots.chain(names(raft.join("snapshots")));
         let all = all.map(|file| file.file_name().to_string_lossy().into_owned());
         all.filter(|name| !name.ends_with(".tmp")).collect()
     }
 
     /// Formats an error with the server's name and the tail of its log.
-    pub fn with_log(&self, message: &str) -> String {
+    pub fn error_with_log(&self, message: &str) -> String {
         format!("{} {message}\n{}", self.process.name(), log::tail(&self.process.log(), 8))
     }
 }
@@ -206,7 +209,7 @@ impl Drop for Server {
         self.finish_profile();
         // Anything left over is removed when the run ends.
         if self.process.kill().is_ok() {
-            drop(std::fs::remove_dir_all(&self.data));
+            drop(std::fs::remove_dir_all(&self.data_dir));
         }
     }
 }

@@ -4,16 +4,16 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use product_tests::agent::consul;
+use product_tests::agent::consul_command;
 use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::ports;
 use product_tests::process::Process;
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::envoy::CallRoute;
+use crate::baseline;
+use crate::envoy::SidecarPorts;
 use crate::harness::{Harness, Target};
-use crate::limit;
 use crate::load::Connection;
 use crate::server::Server;
 use crate::usage;
@@ -27,7 +27,7 @@ pub struct Sidecars {
     /// Port that the caller connects to.
     pub port: u16,
     /// Time from starting the sidecars to the first successful call.
-    pub first_call: Duration,
+    pub time_to_first_call: Duration,
     proxies: Vec<Process>,
     _agent: Option<Server>,
     _service: Server,
@@ -37,20 +37,20 @@ impl Sidecars {
     /// Starts a canned-response service and the target's sidecars. The baseline has no sidecars and
     /// calls the service directly.
     pub async fn start(harness: &Harness, target: &Target) -> Result<Self, String> {
-        let service = harness.start(&Target::Limit).await?;
-        let route = CallRoute {
+        let service = harness.start(&Target::Baseline).await?;
+        let sidecar_ports = SidecarPorts {
             local: ports::free_port(),
             public: ports::free_port(),
             service: service.ports.http,
         };
-        let (mut agent, mut commands, mut port) = (None, Vec::new(), route.local);
+        let (mut agent, mut commands, mut port) = (None, Vec::new(), sidecar_ports.local);
         match target {
-            Target::Limit => port = route.service,
+            Target::Baseline => port = sidecar_ports.service,
             Target::Consul(_, binary) => {
                 let server = harness.start(target).await?;
-                register(&server, route).await?;
+                register_services(&server, sidecar_ports).await?;
                 for service in ["db", "web"] {
-                    let mut command = consul(binary);
+                    let mut command = consul_command(binary);
                     command.args(["connect", "proxy", "-sidecar-for", service]);
                     command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", server.ports.http));
                     commands.push(command);
@@ -58,7 +58,7 @@ impl Sidecars {
                 agent = Some(server);
             }
             Target::Envoy(name, binary) => {
-                for file in harness.configure_envoys(name, route)? {
+                for file in harness.configure_envoys(name, sidecar_ports)? {
                     let mut command = Command::new(binary);
                     command.arg("-c").arg(file).args(["--log-level", "warn"]);
                     // With hot restart, each Envoy would need a distinct base ID.
@@ -70,23 +70,26 @@ impl Sidecars {
         let start = Instant::now();
         let mut proxies = Vec::new();
         for (index, command) in commands.into_iter().enumerate() {
-            proxies.push(
-                harness.spawn(
-                    &format!("{}-sidecar-{}-{index}", target.name(), route.local),
-                    command,
-                )?,
-            );
+            proxies.push(harness.spawn(
+                &format!("{}-sidecar-{}-{index}", target.name(), sidecar_ports.local),
+                command,
+            )?);
         }
-        let mut sidecars =
-            Self { port, first_call: Duration::ZERO, proxies, _agent: agent, _service: service };
+        let mut sidecars = Self {
+            port,
+            time_to_first_call: Duration::ZERO,
+            proxies,
+            _agent: agent,
+            _service: service,
+        };
         sidecars.wait_for_first_call(start + WAIT_TIMEOUT).await?;
-        sidecars.first_call = start.elapsed();
+        sidecars.time_to_first_call = start.elapsed();
         Ok(sidecars)
     }
 
     async fn wait_for_first_call(&self, deadline: Instant) -> Result<(), String> {
         loop {
-            let Err(error) = self.call().await else { return Ok(()) };
+            let Err(error) = self.send_request().await else { return Ok(()) };
             if Instant::now() > deadline {
                 let logs: String = self.proxies.iter().map(Process::log).collect();
                 return Err(format!("no call succeeded: {error}\n{logs}"));
@@ -95,28 +98,31 @@ impl Sidecars {
         }
     }
 
-    async fn call(&self) -> Result<(), String> {
+    async fn send_request(&self) -> Result<(), String> {
         let mut connection = Connection::open(self.port).await?;
-        connection.exchange_with_timeout(&limit::fixed_request(limit::KEY_BYTES)).await?.succeeded()
+        connection
+            .exchange_with_timeout(&baseline::fixed_request(baseline::KV_RESPONSE_BYTES))
+            .await?
+            .ensure_success()
     }
 
     /// Returns the combined CPU time of both sidecars.
-    pub fn cpu(&self) -> Result<Duration, String> {
-        self.proxies.iter().map(|proxy| usage::cpu(proxy.id())).sum()
+    pub fn cpu_time(&self) -> Result<Duration, String> {
+        self.proxies.iter().map(|proxy| usage::cpu_time(proxy.id())).sum()
     }
 
     /// Returns the combined resident memory of both sidecars, in MB (1,000,000 bytes).
     pub fn resident_mb(&self) -> Result<f64, String> {
         let bytes: Result<u64, String> =
-            self.proxies.iter().map(|proxy| usage::resident(proxy.id())).sum();
+            self.proxies.iter().map(|proxy| usage::resident_bytes(proxy.id())).sum();
         Ok(bytes? as f64 / 1e6)
     }
 }
 
-async fn register(server: &Server, route: CallRoute) -> Result<(), String> {
-    let upstream = json!({"DestinationName": "db", "LocalBindPort": route.local});
+async fn register_services(server: &Server, sidecar_ports: SidecarPorts) -> Result<(), String> {
+    let upstream = json!({"DestinationName": "db", "LocalBindPort": sidecar_ports.local});
     let services = [
-        json!({"Name": "db", "Port": route.service, "Connect": {"SidecarService": {"Port": route.public}}}),
+        json!({"Name": "db", "Port": sidecar_ports.service, "Connect": {"SidecarService": {"Port": sidecar_ports.public}}}),
         json!({"Name": "web", "Port": ports::free_port(), "Connect": {"SidecarService":
             {"Port": ports::free_port(), "Proxy": {"Upstreams": [upstream]}}}}),
     ];

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 /// Returns the user and system CPU time of all threads, including exited ones. The resolution is
 /// one clock tick, usually 10 ms.
-pub fn cpu(pid: u32) -> Result<Duration, String> {
+pub fn cpu_time(pid: u32) -> Result<Duration, String> {
     let path = format!("/proc/{pid}/stat");
-    let ticks = parse_ticks(&read(&path)?).ok_or_else(|| format!("cannot parse {path}"))?;
+    let ticks =
+        parse_ticks(&read_proc_file(&path)?).ok_or_else(|| format!("cannot parse {path}"))?;
     let ticks_per_second = rustix::param::clock_ticks_per_second().max(1);
     Ok(Duration::from_secs_f64(ticks as f64 / ticks_per_second as f64))
 }
 
 /// Returns the CPU time of the live threads with nanosecond resolution, for nearly idle servers.
-pub fn precise_cpu(pid: u32) -> Result<Duration, String> {
+pub fn precise_cpu_time(pid: u32) -> Result<Duration, String> {
     let mut nanoseconds = 0;
     for_each_thread(pid, "schedstat", |_, text| {
         nanoseconds += first_number(text).unwrap_or(0);
@@ -22,7 +23,7 @@ pub fn precise_cpu(pid: u32) -> Result<Duration, String> {
 }
 
 /// Returns the CPU time by thread name, largest first.
-pub fn by_thread(pid: u32) -> Result<Vec<(String, Duration)>, String> {
+pub fn cpu_time_by_thread(pid: u32) -> Result<Vec<(String, Duration)>, String> {
     let mut names = BTreeMap::new();
     for_each_thread(pid, "comm", |thread, text| {
         names.insert(thread.to_owned(), text.trim().to_owned());
@@ -39,19 +40,20 @@ pub fn by_thread(pid: u32) -> Result<Vec<(String, Duration)>, String> {
 }
 
 /// Returns the resident memory, in bytes.
-pub fn resident(pid: u32) -> Result<u64, String> {
+pub fn resident_bytes(pid: u32) -> Result<u64, String> {
     let path = format!("/proc/{pid}/status");
-    parse_resident(&read(&path)?).ok_or_else(|| format!("{path} has no VmRSS field"))
+    parse_resident(&read_proc_file(&path)?).ok_or_else(|| format!("{path} has no VmRSS field"))
 }
 
 /// Returns the number of bytes that the process has caused to be written to disk, including pending
 /// writes.
 pub fn bytes_written(pid: u32) -> Result<u64, String> {
     let path = format!("/proc/{pid}/io");
-    parse_written(&read(&path)?).ok_or_else(|| format!("{path} has no write_bytes field"))
+    parse_write_bytes(&read_proc_file(&path)?)
+        .ok_or_else(|| format!("{path} has no write_bytes field"))
 }
 
-fn read(path: &str) -> Result<String, String> {
+fn read_proc_file(path: &str) -> Result<String, String> {
     std::fs::read_to_string(path).map_err(|e| format!("{path}: {e}"))
 }
 
@@ -85,7 +87,7 @@ fn parse_resident(status: &str) -> Option<u64> {
     first_number(line)?.checked_mul(1024)
 }
 
-fn parse_written(io: &str) -> Option<u64> {
+fn parse_write_bytes(io: &str) -> Option<u64> {
     first_number(io.lines().find_map(|line| line.strip_prefix("write_bytes:"))?)
 }
 
@@ -110,19 +112,19 @@ mod tests {
     #[test]
     fn parses_write_bytes_not_wchar() {
         assert_eq!(
-            parse_written("wchar: 7\nwrite_bytes: 4096\ncancelled_write_bytes: 0\n"),
+            parse_write_bytes("wchar: 7\nwrite_bytes: 4096\ncancelled_write_bytes: 0\n"),
             Some(4096)
         );
-        assert_eq!(parse_written("wchar: 7\n"), None);
+        assert_eq!(parse_write_bytes("wchar: 7\n"), None);
     }
 
     #[test]
     fn reads_usage_of_current_process() {
         let pid = std::process::id();
-        assert!(resident(pid).unwrap() > 100_000);
+        assert!(resident_bytes(pid).unwrap() > 100_000);
         bytes_written(pid).unwrap();
-        assert!(precise_cpu(pid).unwrap() > Duration::ZERO);
-        assert!(!by_thread(pid).unwrap().is_empty());
-        cpu(pid).unwrap();
+        assert!(precise_cpu_time(pid).unwrap() > Duration::ZERO);
+        assert!(!cpu_time_by_thread(pid).unwrap().is_empty());
+        cpu_time(pid).unwrap();
     }
 }

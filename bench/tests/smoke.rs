@@ -27,8 +27,12 @@ fn every_case_succeeds_and_reports_all_metrics() {
     let output = String::from_utf8_lossy(&output);
     assert_eq!(results.failures(), [] as [String; 0], "{output}");
     for metric in METRICS {
-        assert_eq!(results.count(metric.case, metric.id, "ours"), 1, "{metric:?}\n{output}");
-        let limit = usize::from(metric.has_limit());
-        assert_eq!(results.count(metric.case, metric.id, "limit"), limit, "{metric:?}\n{output}");
+        assert_eq!(results.round_count(metric.case, metric.id, "ours"), 1, "{metric:?}\n{output}");
+        let limit = usize::from(metric.has_baseline());
+        assert_eq!(
+            results.round_count(metric.case, metric.id, "limit"),
+            limit,
+            "{metric:?}\n{output}"
+        );
     }
 }

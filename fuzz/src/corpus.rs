@@ -13,7 +13,7 @@ pub struct Input {
 }
 
 /// Returns the root directory of all corpora.
-pub fn directory() -> PathBuf {
+pub fn root_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus")
 }
 
@@ -23,7 +23,7 @@ pub fn directory() -> PathBuf {
 /// Fails if the directory or a file cannot be read.
 pub fn load(target: &str) -> io::Result<Vec<Input>> {
     let mut paths = Vec::new();
-    for entry in fs::read_dir(directory().join(target))? {
+    for entry in fs::read_dir(root_dir().join(target))? {
         paths.push(entry?.path());
     }
     paths.sort();

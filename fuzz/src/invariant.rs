@@ -28,7 +28,10 @@ pub(crate) fn as_utf8(data: &[u8]) -> Option<&str> {
 }
 
 /// Selects one of `choices` by the first byte and returns it with the remaining input.
-pub(crate) fn choice<'d, T: Copy>(data: &'d [u8], choices: &[T]) -> Option<(T, &'d [u8])> {
+pub(crate) fn select_by_first_byte<'d, T: Copy>(
+    data: &'d [u8],
+    choices: &[T],
+) -> Option<(T, &'d [u8])> {
     let (first, rest) = data.split_first()?;
     let chosen = choices.get(usize::from(*first) % choices.len())?;
     Some((*chosen, rest))

@@ -18,7 +18,7 @@ impl Rng {
         Self(seed)
     }
 
-    const fn next(&mut self) -> u64 {
+    const fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut bits = self.0;
         bits = (bits ^ bits >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -27,25 +27,25 @@ impl Rng {
     }
 
     /// Returns a number in `0..end`, or 0 if `end` is 0.
-    pub fn below(&mut self, end: usize) -> usize {
+    pub fn next_below(&mut self, end: usize) -> usize {
         let end = u64::try_from(end).unwrap_or(u64::MAX).max(1);
-        usize::try_from(self.next() % end).unwrap_or(0)
+        usize::try_from(self.next_u64() % end).unwrap_or(0)
     }
 
-    fn byte(&mut self) -> u8 {
-        self.next().to_le_bytes()[0]
+    fn next_byte(&mut self) -> u8 {
+        self.next_u64().to_le_bytes()[0]
     }
 
     /// Returns a random slice of at most 64 bytes.
-    fn piece<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
-        let start = self.below(bytes.len());
-        let length = self.below(64.min(bytes.len() - start) + 1);
+    fn random_slice<'b>(&mut self, bytes: &'b [u8]) -> &'b [u8] {
+        let start = self.next_below(bytes.len());
+        let length = self.next_below(64.min(bytes.len() - start) + 1);
         &bytes[start..start + length]
     }
 }
 
 /// Byte sequences that are significant to many parsers.
-const INTERESTING: &[&[u8]] = &[
+const INTERESTING_BYTES: &[&[u8]] = &[
     b"\0",
     b"\xff",
     b"\n",
@@ -95,7 +95,7 @@ pub fn mutate(
     max_len: usize,
 ) -> Vec<u8> {
     let mut bytes = input.to_vec();
-    for _ in 0..=rng.below(4) {
+    for _ in 0..=rng.next_below(4) {
         mutate_once(rng, &mut bytes, other, dictionary);
         bytes.truncate(max_len);
     }
@@ -103,52 +103,52 @@ pub fn mutate(
 }
 
 fn mutate_once(rng: &mut Rng, bytes: &mut Vec<u8>, other: &[u8], dictionary: &[&str]) {
-    let offset = rng.below(bytes.len() + 1);
-    match rng.below(9) {
+    let offset = rng.next_below(bytes.len() + 1);
+    match rng.next_below(9) {
         0 => {
             if let Some(byte) = bytes.get_mut(offset) {
-                *byte ^= 1 << rng.below(8);
+                *byte ^= 1 << rng.next_below(8);
             }
         }
         1 => {
-            let new = rng.byte();
+            let new = rng.next_byte();
             if let Some(byte) = bytes.get_mut(offset) {
                 *byte = new;
             }
         }
         2 => bytes.truncate(offset),
         3 => {
-            let length = rng.below(bytes.len() - offset) + 1;
+            let length = rng.next_below(bytes.len() - offset) + 1;
             bytes.drain(offset..(offset + length).min(bytes.len()));
         }
         // Insert up to 16 copies of a slice.
         4 => {
-            let piece = rng.piece(bytes).to_vec();
-            let times = 1 << rng.below(5);
-            insert(bytes, offset, &piece.repeat(times));
+            let fragment = rng.random_slice(bytes).to_vec();
+            let times = 1 << rng.next_below(5);
+            insert_at(bytes, offset, &fragment.repeat(times));
         }
         // Crossover: a prefix of this input and a suffix of the other.
         5 => {
             bytes.truncate(offset);
-            bytes.extend_from_slice(&other[rng.below(other.len() + 1).min(other.len())..]);
+            bytes.extend_from_slice(&other[rng.next_below(other.len() + 1).min(other.len())..]);
         }
         6 => {
-            let piece = rng.piece(other);
-            insert(bytes, offset, piece);
+            let fragment = rng.random_slice(other);
+            insert_at(bytes, offset, fragment);
         }
         7 if !dictionary.is_empty() => {
-            let word = dictionary[rng.below(dictionary.len())];
-            insert(bytes, offset, word.as_bytes());
+            let token = dictionary[rng.next_below(dictionary.len())];
+            insert_at(bytes, offset, token.as_bytes());
         }
         _ => {
-            let token = INTERESTING[rng.below(INTERESTING.len())];
-            insert(bytes, offset, token);
+            let token = INTERESTING_BYTES[rng.next_below(INTERESTING_BYTES.len())];
+            insert_at(bytes, offset, token);
         }
     }
 }
 
-fn insert(bytes: &mut Vec<u8>, offset: usize, piece: &[u8]) {
-    bytes.splice(offset..offset, piece.iter().copied());
+fn insert_at(bytes: &mut Vec<u8>, offset: usize, fragment: &[u8]) {
+    bytes.splice(offset..offset, fragment.iter().copied());
 }
 
 #[cfg(test)]

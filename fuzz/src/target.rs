@@ -14,7 +14,7 @@ pub struct Target {
     /// Tokens that the mutator may insert.
     pub dictionary: &'static [&'static str],
     /// Maximum length of a mutated input, in bytes.
-    pub longest: usize,
+    pub max_len: usize,
 }
 
 /// Builds a `Target` from a module name, a mutation count and a maximum input length.
@@ -25,7 +25,7 @@ macro_rules! row {
             run: targets::$name::run,
             mutations: $mutations,
             dictionary: targets::$name::DICTIONARY,
-            longest: $longest,
+            max_len: $longest,
         }
     };
 }

@@ -19,13 +19,13 @@ const MAX_SLOWDOWN: u32 = 20;
 /// Run time below which an input passes regardless of growth.
 const NEGLIGIBLE_TIME: Duration = Duration::from_millis(400);
 /// Number of measurements before an input counts as too slow.
-const ATTEMPTS: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 /// Number of corpus fragments tested per target. Override it with `FUZZ_PIECES=500 cargo test -p
 /// fuzz --test growth`.
-const PIECES: usize = 2;
+const FRAGMENTS_PER_TARGET: usize = 2;
 
 /// Returns the thread CPU time that `run` spends on `input`.
-fn cpu_time(run: fn(&[u8]), input: &[u8]) -> Duration {
+fn measure_cpu_time(run: fn(&[u8]), input: &[u8]) -> Duration {
     let now = || {
         let time = clock_gettime(ClockId::ThreadCPUTime);
         Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or(0))
@@ -37,15 +37,15 @@ fn cpu_time(run: fn(&[u8]), input: &[u8]) -> Duration {
 
 /// Returns a description of the timings if run time grows superlinearly from `short` to `long`,
 /// which must be [`LENGTH_FACTOR`] times as long.
-fn superlinear_growth(run: fn(&[u8]), short: &[u8], long: &[u8]) -> Option<String> {
+fn detect_superlinear_growth(run: fn(&[u8]), short: &[u8], long: &[u8]) -> Option<String> {
     // Noise only adds time, so one passing attempt is enough.
     let mut text = None;
-    for _ in 0..ATTEMPTS {
-        let long_time = cpu_time(run, long);
+    for _ in 0..MAX_ATTEMPTS {
+        let long_time = measure_cpu_time(run, long);
         if long_time < NEGLIGIBLE_TIME {
             return None;
         }
-        let short_time = cpu_time(run, short);
+        let short_time = measure_cpu_time(run, short);
         if long_time <= short_time * MAX_SLOWDOWN {
             return None;
         }
@@ -57,7 +57,7 @@ fn superlinear_growth(run: fn(&[u8]), short: &[u8], long: &[u8]) -> Option<Strin
 }
 
 /// Returns `input` with `start..end` repeated until it is at least `length` bytes long.
-fn stretched(input: &[u8], start: usize, end: usize, length: usize) -> Vec<u8> {
+fn repeat_fragment(input: &[u8], start: usize, end: usize, length: usize) -> Vec<u8> {
     let mut bytes = input[..start].to_vec();
     while bytes.len() < length {
         bytes.extend_from_slice(&input[start..end]);
@@ -66,7 +66,7 @@ fn stretched(input: &[u8], start: usize, end: usize, length: usize) -> Vec<u8> {
     bytes
 }
 
-fn check_target(target: &Target, pieces: usize) -> Vec<String> {
+fn check_target(target: &Target, fragments: usize) -> Vec<String> {
     let inputs: Vec<Input> = corpus::load(target.name)
         .unwrap()
         .into_iter()
@@ -74,14 +74,14 @@ fn check_target(target: &Target, pieces: usize) -> Vec<String> {
         .collect();
     let mut rng = Rng::from_name(target.name);
     let mut problems = Vec::new();
-    for _ in 0..pieces {
-        let Input { path, bytes } = &inputs[rng.below(inputs.len())];
-        let start = rng.below(bytes.len() - 1) + 1;
-        let end = start + 1 + rng.below((bytes.len() - start).min(40));
+    for _ in 0..fragments {
+        let Input { path, bytes } = &inputs[rng.next_below(inputs.len())];
+        let start = rng.next_below(bytes.len() - 1) + 1;
+        let end = start + 1 + rng.next_below((bytes.len() - start).min(40));
         let end = end.min(bytes.len());
-        let short = stretched(bytes, start, end, SHORT_INPUT_LEN);
-        let long = stretched(bytes, start, end, SHORT_INPUT_LEN * LENGTH_FACTOR);
-        if let Some(text) = superlinear_growth(target.run, &short, &long) {
+        let short = repeat_fragment(bytes, start, end, SHORT_INPUT_LEN);
+        let long = repeat_fragment(bytes, start, end, SHORT_INPUT_LEN * LENGTH_FACTOR);
+        if let Some(text) = detect_superlinear_growth(target.run, &short, &long) {
             let location = path.display();
             problems.push(format!("{}: {location}, {start}..{end}: {text}", target.name));
         }
@@ -91,25 +91,26 @@ fn check_target(target: &Target, pieces: usize) -> Vec<String> {
 
 #[test]
 fn repeated_fragment_costs_linear_time() {
-    let pieces = std::env::var("FUZZ_PIECES").map_or(PIECES, |text| text.parse().unwrap());
+    let fragments =
+        std::env::var("FUZZ_PIECES").map_or(FRAGMENTS_PER_TARGET, |text| text.parse().unwrap());
     let problems: Vec<String> =
-        TARGETS.iter().flat_map(|target| check_target(target, pieces)).collect();
+        TARGETS.iter().flat_map(|target| check_target(target, fragments)).collect();
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
 #[test]
 fn detects_quadratic_parser() {
-    let planted = |data: &[u8]| {
+    let quadratic = |data: &[u8]| {
         let found = data.iter().filter(|byte| !data.contains(&byte.wrapping_add(1))).count();
         assert!(found <= data.len());
     };
     // Large enough to be slow even in an optimized build.
     let (short, long) =
         (vec![7; 4 * SHORT_INPUT_LEN], vec![7; 4 * SHORT_INPUT_LEN * LENGTH_FACTOR]);
-    assert!(superlinear_growth(planted, &short, &long).is_some());
+    assert!(detect_superlinear_growth(quadratic, &short, &long).is_some());
     let linear =
         |data: &[u8]| assert!(data.iter().map(|byte| u64::from(*byte)).sum::<u64>() < u64::MAX);
-    assert_eq!(superlinear_growth(linear, &short, &long), None);
+    assert_eq!(detect_superlinear_growth(linear, &short, &long), None);
 }
 
 /// Builds a JSON body with `count` distinct spellings of the same key.
@@ -131,7 +132,7 @@ fn key_case_variants(count: usize) -> Vec<u8> {
 
 #[test]
 fn many_spellings_of_one_key_cost_linear_time() {
-    let problem = superlinear_growth(
+    let problem = detect_superlinear_growth(
         targets::http_body::run,
         &key_case_variants(100_000 / LENGTH_FACTOR),
         &key_case_variants(100_000),

@@ -71,9 +71,9 @@ fn replay(target: &Target) -> Result<(), String> {
     }
     let mut rng = Rng::from_name(target.name);
     for number in 0..target.mutations {
-        let one = &inputs[rng.below(inputs.len())].bytes;
-        let other = &inputs[rng.below(inputs.len())].bytes;
-        let bytes = mutate(&mut rng, one, other, target.dictionary, target.longest);
+        let input = &inputs[rng.next_below(inputs.len())].bytes;
+        let other = &inputs[rng.next_below(inputs.len())].bytes;
+        let bytes = mutate(&mut rng, input, other, target.dictionary, target.max_len);
         if let Some(text) = panic_message(target, &bytes) {
             let path = save_failing_input(target.name, &bytes);
             let location = path.display();
@@ -113,7 +113,7 @@ fn corpus_and_mutations_uphold_invariants() {
 }
 
 /// A parser with a bug that no corpus input triggers.
-fn planted(data: &[u8]) {
+fn buggy_parser(data: &[u8]) {
     assert!(data.first() != Some(&b'#') || data.len() < 8, "planted");
 }
 
@@ -123,10 +123,10 @@ fn mutations_find_planted_panic() {
     // The seeds are DNS names, none of which begins with `#`.
     let target = Target {
         name: "dns_name",
-        run: planted,
+        run: buggy_parser,
         mutations: 20_000,
         dictionary: &["#"],
-        longest: 64,
+        max_len: 64,
     };
     let problem = replay(&target).expect_err("the planted bug should be found");
     assert!(problem.contains("mutation") && problem.ends_with("planted"), "{problem}");
@@ -139,7 +139,7 @@ fn mutations_find_planted_panic() {
 
 #[test]
 fn missing_corpus_is_an_error() {
-    let target = Target { name: "nobody", run: |_| {}, mutations: 1, dictionary: &[], longest: 1 };
+    let target = Target { name: "nobody", run: |_| {}, mutations: 1, dictionary: &[], max_len: 1 };
     assert!(replay(&target).unwrap_err().contains("failed to read the corpus"));
 }
 
@@ -147,14 +147,14 @@ fn missing_corpus_is_an_error() {
 fn every_target_has_corpus_and_libfuzzer_entry() {
     let names: BTreeSet<String> = TARGETS.iter().map(|target| target.name.to_owned()).collect();
     assert_eq!(names.len(), TARGETS.len(), "target names must be unique");
-    let listed = |directory: PathBuf| -> BTreeSet<String> {
+    let file_stems = |directory: PathBuf| -> BTreeSet<String> {
         let entries = fs::read_dir(directory).unwrap().map(Result::unwrap);
         let stem = |entry: fs::DirEntry| entry.path().file_stem().unwrap().to_owned();
         entries.map(|entry| stem(entry).into_string().unwrap()).collect()
     };
-    assert_eq!(listed(corpus::directory()), names);
+    assert_eq!(file_stems(corpus::root_dir()), names);
     let libfuzzer = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("libfuzzer");
-    assert_eq!(listed(libfuzzer.join("fuzz_targets")), names);
+    assert_eq!(file_stems(libfuzzer.join("fuzz_targets")), names);
     let manifest = fs::read_to_string(libfuzzer.join("Cargo.toml")).unwrap();
     for name in &names {
         assert!(manifest.contains(&format!("name = \"{name}\"\n")), "{name} has no [[bin]]");

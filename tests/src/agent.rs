@@ -19,15 +19,15 @@ pub struct AgentSpec {
     /// Node name, also used to name the agent's configuration file, log and data directory.
     pub node: String,
     pub datacenter: String,
-    pub http: u16,
+    pub http_port: u16,
     /// gRPC TLS port, used for peering.
-    pub grpc_tls: u16,
+    pub grpc_tls_port: u16,
     /// LAN gossip port.
-    pub serf_lan: u16,
+    pub serf_lan_port: u16,
     /// Server RPC port.
-    pub server: u16,
+    pub server_port: u16,
     /// DNS port, or `None` to disable DNS.
-    pub dns: Option<u16>,
+    pub dns_port: Option<u16>,
     /// HCL appended to the generated configuration.
     pub extra_hcl: String,
     /// Additional environment variables.
@@ -41,34 +41,43 @@ impl AgentSpec {
             binary: binary.to_path_buf(),
             node: node.to_owned(),
             datacenter: datacenter.to_owned(),
-            http: ports::free_port(),
-            grpc_tls: ports::free_port(),
-            serf_lan: ports::free_port(),
-            server: ports::free_port(),
-            dns: None,
+            http_port: ports::free_port(),
+            grpc_tls_port: ports::free_port(),
+            serf_lan_port: ports::free_port(),
+            server_port: ports::free_port(),
+            dns_port: None,
             extra_hcl: String::new(),
             env: Vec::new(),
         }
     }
 
     /// Renders the HCL configuration file.
-    pub fn config(&self, data: &Path) -> String {
-        let Self { node, datacenter, http, grpc_tls, serf_lan, server, extra_hcl, .. } = self;
-        let dns = self.dns.map_or_else(|| "-1".to_owned(), |port| port.to_string());
-        let data = data.display();
+    pub fn render_config(&self, data_dir: &Path) -> String {
+        let Self {
+            node,
+            datacenter,
+            http_port,
+            grpc_tls_port,
+            serf_lan_port,
+            server_port,
+            extra_hcl,
+            ..
+        } = self;
+        let dns = self.dns_port.map_or_else(|| "-1".to_owned(), |port| port.to_string());
+        let data_dir = data_dir.display();
         format!(
             r#"server = true
 bootstrap = true
 node_name = "{node}"
 datacenter = "{datacenter}"
-data_dir = "{data}"
+data_dir = "{data_dir}"
 bind_addr = "127.0.0.1"
 peering {{ enabled = true }}
 ports {{
-  http = {http}
-  grpc_tls = {grpc_tls}
-  serf_lan = {serf_lan}
-  server = {server}
+  http = {http_port}
+  grpc_tls = {grpc_tls_port}
+  serf_lan = {serf_lan_port}
+  server = {server_port}
   grpc = -1
   dns = {dns}
   serf_wan = -1
@@ -84,10 +93,10 @@ ports {{
         &self,
         mut command: Command,
         scratch: &Scratch,
-        data: &Path,
+        data_dir: &Path,
     ) -> Result<Command, String> {
         let file = scratch
-            .write(&format!("{}.hcl", self.node), &self.config(data))
+            .write(&format!("{}.hcl", self.node), &self.render_config(data_dir))
             .map_err(|e| format!("cannot write the configuration of {}: {e}", self.node))?;
         command.args(["agent", "-config-file"]).arg(file).current_dir(scratch.dir());
         command.envs(self.env.iter().map(|(name, value)| (name, value)));
@@ -98,7 +107,7 @@ ports {{
 /// A running agent.
 #[derive(Debug)]
 pub struct Agent {
-    pub plan: AgentSpec,
+    pub spec: AgentSpec,
     pub process: Process,
     /// ACL token sent with requests and CLI commands.
     pub token: Option<String>,
@@ -107,62 +116,62 @@ pub struct Agent {
 
 impl Agent {
     /// Starts the agent and waits for it to become leader.
-    pub fn start(scratch: &Scratch, plan: AgentSpec) -> Result<Self, String> {
-        let mut agent = Self::launch(scratch, plan)?;
+    pub fn start(scratch: &Scratch, spec: AgentSpec) -> Result<Self, String> {
+        let mut agent = Self::launch(scratch, spec)?;
         agent.wait_for_leader()?;
         Ok(agent)
     }
 
     /// Starts the agent without waiting for a leader.
-    pub fn launch(scratch: &Scratch, plan: AgentSpec) -> Result<Self, String> {
-        let command = consul(&plan.binary);
-        Self::launch_with_command(scratch, plan, command)
+    pub fn launch(scratch: &Scratch, spec: AgentSpec) -> Result<Self, String> {
+        let command = consul_command(&spec.binary);
+        Self::launch_with_command(scratch, spec, command)
     }
 
     /// Like `launch`, but runs the shell snippet `prelude` before executing the agent. Restarts do
     /// not repeat it.
     pub fn launch_with_prelude(
         scratch: &Scratch,
-        plan: AgentSpec,
+        spec: AgentSpec,
         prelude: &str,
     ) -> Result<Self, String> {
-        let command = shell(&plan.binary, prelude);
-        Self::launch_with_command(scratch, plan, command)
+        let command = shell_command(&spec.binary, prelude);
+        Self::launch_with_command(scratch, spec, command)
     }
 
     fn launch_with_command(
         scratch: &Scratch,
-        plan: AgentSpec,
+        spec: AgentSpec,
         command: Command,
     ) -> Result<Self, String> {
-        let data = scratch.path(&format!("{}-data", plan.node));
-        let command = plan.prepare_command(command, scratch, &data)?;
+        let data_dir = scratch.path(&format!("{}-data", spec.node));
+        let command = spec.prepare_command(command, scratch, &data_dir)?;
         let process = scratch
-            .spawn(&plan.node, command)
-            .map_err(|e| format!("cannot start {}: {e}", plan.node))?;
-        Ok(Self::attach(scratch, plan, process))
+            .spawn(&spec.node, command)
+            .map_err(|e| format!("cannot start {}: {e}", spec.node))?;
+        Ok(Self::attach(scratch, spec, process))
     }
 
     /// Wraps an agent process that was started elsewhere.
-    pub fn attach(scratch: &Scratch, plan: AgentSpec, process: Process) -> Self {
-        Self { plan, process, token: None, scratch: scratch.clone() }
+    pub fn attach(scratch: &Scratch, spec: AgentSpec, process: Process) -> Self {
+        Self { spec, process, token: None, scratch: scratch.clone() }
     }
 
     /// Kills the agent with SIGKILL and restarts it without waiting for a leader.
-    pub fn kill_and_launch(self) -> Result<Self, String> {
-        let Self { plan, mut process, token, scratch } = self;
-        process.kill().map_err(|e| format!("cannot kill {}: {e}", plan.node))?;
+    pub fn kill_and_relaunch(self) -> Result<Self, String> {
+        let Self { spec, mut process, token, scratch } = self;
+        process.kill().map_err(|e| format!("cannot kill {}: {e}", spec.node))?;
         drop(process);
-        Ok(Self { token, ..Self::launch(&scratch, plan)? })
+        Ok(Self { token, ..Self::launch(&scratch, spec)? })
     }
 
     /// Waits until `/v1/status/leader` reports a leader.
     pub fn wait_for_leader(&mut self) -> Result<(), String> {
-        let port = self.plan.http;
+        let port = self.spec.http_port;
         poll::until(WAIT_TIMEOUT, || {
             if let Some(status) = self.process.exit_status() {
                 // The process has exited, so fail without waiting for the timeout.
-                return Ok(Err(format!("{} exited ({status})", self.plan.node)));
+                return Ok(Err(format!("{} exited ({status})", self.spec.node)));
             }
             let response = http::request(port, "GET", "/v1/status/leader", "")?;
             if response.status == 200
@@ -175,13 +184,13 @@ impl Agent {
         })
         .unwrap_or_else(Err)
         .map_err(|e| {
-            format!("{e}\nlog of {}:\n{}", self.plan.node, log::tail(&self.process.log(), 20))
+            format!("{e}\nlog of {}:\n{}", self.spec.node, log::tail(&self.process.log(), 20))
         })
     }
 
     /// Sends a request to the HTTP API.
     pub fn request(&self, method: &str, path: &str, body: &str) -> Result<HttpReply, String> {
-        http::request_with_token(self.token.as_deref(), self.plan.http, method, path, body)
+        http::request_with_token(self.token.as_deref(), self.spec.http_port, method, path, body)
     }
 
     /// Sends a request and returns its JSON body. Any status other than 200 is an error.
@@ -191,14 +200,14 @@ impl Agent {
             200 => Ok(response.json()),
             status => Err(format!(
                 "{} {method} {path}: {status} {}",
-                self.plan.node,
+                self.spec.node,
                 response.body.trim()
             )),
         }
     }
 
     /// Polls `path` until its JSON body satisfies the predicate.
-    pub fn await_json(
+    pub fn wait_for_json(
         &self,
         path: &str,
         timeout: Duration,
@@ -213,23 +222,23 @@ impl Agent {
             let tail = log::tail(&self.process.log(), 15);
             format!(
                 "{}: timed out after {timeout:?} waiting for: {description}: {e}\nlog:\n{tail}",
-                self.plan.node
+                self.spec.node
             )
         })
     }
 
     /// Runs `consul ARGS` against this agent.
     pub fn cli(&self, args: &[&str]) -> Result<Output, String> {
-        let mut command = consul(&self.plan.binary);
-        command.args(args).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", self.plan.http));
+        let mut command = consul_command(&self.spec.binary);
+        command.args(args).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", self.spec.http_port));
         command.envs(self.token.iter().map(|token| ("CONSUL_HTTP_TOKEN", token)));
         let output = command.current_dir(self.scratch.dir()).stdin(Stdio::null()).output();
-        output.map_err(|e| format!("cannot start {}: {e}", self.plan.binary.display()))
+        output.map_err(|e| format!("cannot start {}: {e}", self.spec.binary.display()))
     }
 }
 
 /// Returns a command for the binary with all inherited `CONSUL_*` variables removed.
-pub fn consul(binary: &Path) -> Command {
+pub fn consul_command(binary: &Path) -> Command {
     let mut command = Command::new(binary);
     for (name, _) in
         std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CONSUL_"))
@@ -240,8 +249,8 @@ pub fn consul(binary: &Path) -> Command {
 }
 
 /// Returns a command that runs the shell snippet `prelude` and then executes the binary.
-pub fn shell(binary: &Path, prelude: &str) -> Command {
-    let mut command = consul(Path::new("sh"));
+pub fn shell_command(binary: &Path, prelude: &str) -> Command {
+    let mut command = consul_command(Path::new("sh"));
     command.args(["-c", &format!("{prelude}\nexec \"$0\" \"$@\"")]).arg(binary);
     command
 }

@@ -34,20 +34,22 @@ pub fn path(build: Build) -> Result<PathBuf, String> {
             (&FAILPOINTS, FAILPOINTS_BINARY_ENV, &["--features", "failpoints"], "failpoints")
         }
     };
-    cache.get_or_init(|| from_env(variable).unwrap_or_else(|| cargo_build(arguments, name))).clone()
+    cache
+        .get_or_init(|| path_from_env(variable).unwrap_or_else(|| cargo_build(arguments, name)))
+        .clone()
 }
 
 /// Builds the release binary with jemalloc, for long-running tests.
-pub fn optimized() -> Result<PathBuf, String> {
+pub fn build_optimized() -> Result<PathBuf, String> {
     cargo_build(&["--release", "--features", "jemalloc"], "optimized")
 }
 
 /// Builds the binary for packaging: the release build without debug information.
-pub fn distributed() -> Result<PathBuf, String> {
+pub fn build_for_distribution() -> Result<PathBuf, String> {
     cargo_build(&["--profile", "dist", "--features", "jemalloc"], "distributed")
 }
 
-fn from_env(variable: &str) -> Option<Result<PathBuf, String>> {
+fn path_from_env(variable: &str) -> Option<Result<PathBuf, String>> {
     let path = PathBuf::from(std::env::var_os(variable)?);
     Some(path.canonicalize().map_err(|e| format!("{variable}={}: {e}", path.display())))
 }
@@ -74,7 +76,7 @@ fn cargo_build(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
         return Err("failed to build the consul binary".to_owned());
     }
     let messages = String::from_utf8_lossy(&output.stdout);
-    let built = executable(&messages).ok_or("cargo's output lists no consul binary")?;
+    let built = find_executable(&messages).ok_or("cargo's output lists no consul binary")?;
     stash_binary(&built, name)
 }
 
@@ -87,7 +89,7 @@ pub fn stash_binary(built: &Path, name: &str) -> Result<PathBuf, String> {
 }
 
 /// Extracts the binary's path from cargo's JSON-lines output.
-fn executable(messages: &str) -> Option<PathBuf> {
+fn find_executable(messages: &str) -> Option<PathBuf> {
     let objects =
         messages.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
     let mut paths =
@@ -121,7 +123,7 @@ mod tests {
         let messages = r#"{"reason":"compiler-artifact","executable":null}
 {"reason":"compiler-artifact","executable":"/x/target/debug/consul"}
 {"reason":"build-finished","success":true}"#;
-        assert_eq!(executable(messages), Some(PathBuf::from("/x/target/debug/consul")));
-        assert_eq!(executable("{}"), None);
+        assert_eq!(find_executable(messages), Some(PathBuf::from("/x/target/debug/consul")));
+        assert_eq!(find_executable("{}"), None);
     }
 }

@@ -28,7 +28,7 @@ pub struct Browser {
 /// error explains how to install anything still missing.
 pub fn prepare() -> Result<Browser, String> {
     install_as_root(&missing_packages())?;
-    let chromium = chromium().ok_or(
+    let chromium = find_chromium().ok_or(
         "the web UI tests need Chromium: on Debian, apt-get install chromium; elsewhere, set \
          CHROMIUM=PATH",
     )?;
@@ -55,9 +55,9 @@ impl Browser {
         let scratch = Scratch::new("browser")
             .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let start = |node: &str, datacenter: &str, extra_hcl: &str| {
-            let mut plan = AgentSpec::new(consul, node, datacenter);
-            plan.extra_hcl = format!("ui_config {{ enabled = true }}\n{extra_hcl}");
-            Agent::start(&scratch, plan)
+            let mut spec = AgentSpec::new(consul, node, datacenter);
+            spec.extra_hcl = format!("ui_config {{ enabled = true }}\n{extra_hcl}");
+            Agent::start(&scratch, spec)
         };
         let acl_config = format!(
             "acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{MANAGEMENT_TOKEN}\" }} }}"
@@ -68,7 +68,7 @@ impl Browser {
             start("server-03", "dc3", &acl_config)?,
         ];
         let [first, second, third] =
-            clusters.each_ref().map(|agent| format!("http://127.0.0.1:{}", agent.plan.http));
+            clusters.each_ref().map(|agent| format!("http://127.0.0.1:{}", agent.spec.http_port));
         let mut node = Command::new("node");
         node.arg("--test-reporter=spec")
             .arg(self.dir.join(script))
@@ -88,14 +88,14 @@ impl Browser {
 /// Returns the required Debian packages that are not installed.
 fn missing_packages() -> Vec<&'static str> {
     let packages = [
-        ("chromium", chromium().is_some()),
+        ("chromium", find_chromium().is_some()),
         ("nodejs", is_installed("node")),
         ("npm", is_installed("npm")),
     ];
     packages.into_iter().filter(|(_, installed)| !installed).map(|(package, _)| package).collect()
 }
 
-fn chromium() -> Option<PathBuf> {
-    let named = std::env::var_os(CHROMIUM_ENV).map(PathBuf::from);
-    named.or_else(|| BROWSERS.into_iter().find_map(find_in_path))
+fn find_chromium() -> Option<PathBuf> {
+    let from_env = std::env::var_os(CHROMIUM_ENV).map(PathBuf::from);
+    from_env.or_else(|| BROWSERS.into_iter().find_map(find_in_path))
 }

@@ -31,10 +31,13 @@ pub fn prepare() -> Result<Clients, String> {
         }
     }
     let dir = project::root().join("tests/clients");
-    let installed = project::root().join("target/clients");
-    let python = programs::python(&dir.join("python/requirements.txt"), &installed.join("python"))?;
+    let install_dir = project::root().join("target/clients");
+    let python = programs::prepare_virtualenv(
+        &dir.join("python/requirements.txt"),
+        &install_dir.join("python"),
+    )?;
     programs::install_node_modules(&dir.join("javascript"))?;
-    let haproxy = programs::find_or_unpack("haproxy", &installed.join("debian"))?;
+    let haproxy = programs::find_or_unpack("haproxy", &install_dir.join("debian"))?;
     Ok(Clients { dir, python, haproxy })
 }
 
@@ -43,9 +46,9 @@ impl Clients {
     pub fn run(&self, consul: &Path) -> Result<(), String> {
         let scratch = Scratch::new("clients")
             .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
-        let mut plan = AgentSpec::new(consul, "server-01", "dc1");
-        plan.dns = Some(ports::free_port());
-        let agent = Agent::start(&scratch, plan)?;
+        let mut spec = AgentSpec::new(consul, "server-01", "dc1");
+        spec.dns_port = Some(ports::free_port());
+        let agent = Agent::start(&scratch, spec)?;
         let outcome = self.run_clients(&agent).and_then(|()| self.check_haproxy(&scratch, &agent));
         if outcome.is_err() {
             drop(scratch.keep_dir());
@@ -56,8 +59,8 @@ impl Clients {
 
     /// Runs the programs in `tests/clients`, which make their own assertions.
     fn run_clients(&self, agent: &Agent) -> Result<(), String> {
-        let address = format!("127.0.0.1:{}", agent.plan.http);
-        register(agent, "metrics", agent.plan.http)?;
+        let address = format!("127.0.0.1:{}", agent.spec.http_port);
+        register_service(agent, "metrics", agent.spec.http_port)?;
         let go = |dir| {
             let mut go = Command::new("go");
             go.args(["run", "."]).current_dir(self.dir.join(dir));
@@ -84,7 +87,7 @@ impl Clients {
     fn check_haproxy(&self, scratch: &Scratch, agent: &Agent) -> Result<(), String> {
         let (backend, port) = (ports::free_port(), ports::free_port());
         std::thread::spawn(move || serve_http::run(backend));
-        let dns = agent.plan.dns.ok_or("DNS is not enabled on the agent")?;
+        let dns = agent.spec.dns_port.ok_or("DNS is not enabled on the agent")?;
         let config = self.render_config("haproxy/haproxy.cfg", &[("DNS", dns), ("PROXY", port)])?;
         let config = scratch.write("haproxy.cfg", &config).map_err(|e| e.to_string())?;
         let mut haproxy = self.haproxy.command();
@@ -97,7 +100,7 @@ impl Clients {
             })
         };
         wait_for_status(503)?;
-        register(agent, "web", backend)?;
+        register_service(agent, "web", backend)?;
         let body = wait_for_status(200)?;
         if body.trim() != format!("ok from port {backend}") {
             return Err(format!("HAProxy routed to the wrong backend: {body}"));
@@ -119,7 +122,7 @@ impl Clients {
     }
 }
 
-fn register(agent: &Agent, name: &str, port: u16) -> Result<(), String> {
+fn register_service(agent: &Agent, name: &str, port: u16) -> Result<(), String> {
     let body = format!(r#"{{"Name":"{name}","Address":"127.0.0.1","Port":{port}}}"#);
     match agent.request("PUT", "/v1/agent/service/register", &body)? {
         response if response.status == 200 => Ok(()),

@@ -70,13 +70,16 @@ impl Reply {
             } else if let Some(rest) = line.strip_prefix("; CLIENT-SUBNET: ") {
                 reply.edns += &format!(" subnet: {rest}");
             } else if let Some(rest) = line.strip_prefix(";; MSG SIZE  rcvd: ") {
-                reply.size = rest.trim().parse().map_err(|_| format!("invalid message size in dig output: {line}"))?;
+                reply.size = rest
+                    .trim()
+                    .parse()
+                    .map_err(|_| format!("invalid message size in dig output: {line}"))?;
             } else if let Some(name) = line.strip_prefix(";; ") {
                 section = name.strip_suffix(" SECTION:");
             } else if let Some(section) = section
                 && !line.trim().is_empty()
             {
-                reply.section(section)?.push(normalize_record(line));
+                reply.section_mut(section)?.push(normalize_record(line));
             }
         }
         for section in [&mut reply.answer, &mut reply.authority, &mut reply.additional] {
@@ -85,7 +88,7 @@ impl Reply {
         if reply.status.is_empty() { Err("no response".to_owned()) } else { Ok(reply) }
     }
 
-    fn section(&mut self, name: &str) -> Result<&mut Vec<String>, String> {
+    fn section_mut(&mut self, name: &str) -> Result<&mut Vec<String>, String> {
         Ok(match name {
             "QUESTION" => &mut self.question,
             "ANSWER" => &mut self.answer,

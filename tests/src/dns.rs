@@ -10,7 +10,7 @@ use crate::poll::{self, WAIT_TIMEOUT};
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Sends a query over UDP, retrying on timeout like a real client.
-pub fn over_udp(port: u16, question: &[u8]) -> io::Result<Vec<u8>> {
+pub fn query_udp(port: u16, question: &[u8]) -> io::Result<Vec<u8>> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     socket.set_read_timeout(Some(RETRY_INTERVAL))?;
     socket.connect((Ipv4Addr::LOCALHOST, port))?;
@@ -24,7 +24,7 @@ pub fn over_udp(port: u16, question: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// Sends a length-prefixed query over TCP.
-pub fn over_tcp(port: u16, question: &[u8]) -> io::Result<Vec<u8>> {
+pub fn query_tcp(port: u16, question: &[u8]) -> io::Result<Vec<u8>> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let mut stream = TcpStream::connect_timeout(&address, WAIT_TIMEOUT)?;
     stream.set_read_timeout(Some(WAIT_TIMEOUT))?;

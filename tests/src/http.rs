@@ -45,22 +45,22 @@ pub fn request_with_token(
     body: &str,
 ) -> Result<HttpReply, String> {
     let token = token.map(|token| format!("X-Consul-Token: {token}\r\n")).unwrap_or_default();
-    let failed = |e: std::io::Error| format!("{method} {path}: {e}");
+    let describe_error = |e: std::io::Error| format!("{method} {path}: {e}");
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let mut stream = TcpStream::connect_timeout(&address, WAIT_TIMEOUT).map_err(failed)?;
-    stream.set_read_timeout(Some(WAIT_TIMEOUT)).map_err(failed)?;
+    let mut stream = TcpStream::connect_timeout(&address, WAIT_TIMEOUT).map_err(describe_error)?;
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).map_err(describe_error)?;
     let length = body.len();
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n{token}Content-Length: {length}\r\nConnection: close\r\n\r\n"
     );
-    stream.write_all(head.as_bytes()).map_err(failed)?;
-    stream.write_all(body.as_bytes()).map_err(failed)?;
+    stream.write_all(head.as_bytes()).map_err(describe_error)?;
+    stream.write_all(body.as_bytes()).map_err(describe_error)?;
     let mut bytes = Vec::new();
-    stream.read_to_end(&mut bytes).map_err(failed)?;
-    parse(&bytes).ok_or_else(|| format!("{method} {path}: truncated response"))
+    stream.read_to_end(&mut bytes).map_err(describe_error)?;
+    parse_response(&bytes).ok_or_else(|| format!("{method} {path}: truncated response"))
 }
 
-fn parse(bytes: &[u8]) -> Option<HttpReply> {
+fn parse_response(bytes: &[u8]) -> Option<HttpReply> {
     let end = bytes.windows(4).position(|window| window == b"\r\n\r\n")?;
     let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
     let mut lines = head.lines();
@@ -99,17 +99,22 @@ mod tests {
     #[test]
     fn parses_plain_and_chunked_responses_and_rejects_truncated() {
         let plain =
-            parse(b"HTTP/1.1 404 Not Found\r\ncontent-length: 2\r\nX-A: b\r\n\r\nno").unwrap();
+            parse_response(b"HTTP/1.1 404 Not Found\r\ncontent-length: 2\r\nX-A: b\r\n\r\nno")
+                .unwrap();
         assert_eq!(
             (plain.status, plain.body.as_str(), plain.header("x-a")),
             (404, "no", Some("b"))
         );
-        let chunked =
-            parse(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n[1]\r\n0\r\n\r\n")
-                .unwrap();
+        let chunked = parse_response(
+            b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n[1]\r\n0\r\n\r\n",
+        )
+        .unwrap();
         assert_eq!(chunked.json(), serde_json::json!([1]));
-        assert_eq!(parse(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nno"), None);
-        assert_eq!(parse(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n[1"), None);
-        assert_eq!(parse(b""), None);
+        assert_eq!(parse_response(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nno"), None);
+        assert_eq!(
+            parse_response(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n[1"),
+            None
+        );
+        assert_eq!(parse_response(b""), None);
     }
 }

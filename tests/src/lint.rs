@@ -9,7 +9,7 @@ use crate::programs::{self, run};
 use crate::project;
 
 /// Files exempt from linting because they predate their language's linter.
-const EXEMPT: &str = include_str!("../lint/exempt.txt");
+const EXEMPT_FILES: &str = include_str!("../lint/exempt.txt");
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Language {
@@ -28,14 +28,14 @@ pub fn prepare() -> Result<(), String> {
 
 /// Lints the scripts among `files` (root-relative path and contents) and returns their count.
 pub fn check<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Result<usize, String> {
-    let scripts = scripts(files);
+    let scripts = select_scripts(files);
     for group in scripts.chunk_by(|a, b| a.0 == b.0) {
         let paths: Vec<&str> = group.iter().map(|(_, path)| *path).collect();
         let lint = match group[0].0 {
-            Language::JavaScript => javascript,
-            Language::Python => python,
-            Language::Go => go,
-            Language::Shell => shell,
+            Language::JavaScript => lint_javascript,
+            Language::Python => lint_python,
+            Language::Go => lint_go,
+            Language::Shell => lint_shell,
         };
         lint(&project::root(), &paths)?;
     }
@@ -43,15 +43,15 @@ pub fn check<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Result<usiz
 }
 
 /// Returns the files to lint, sorted by language.
-fn scripts<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(Language, &'a str)> {
-    let files = files.filter(|(path, _)| !EXEMPT.lines().any(|exempt| exempt == *path));
+fn select_scripts<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(Language, &'a str)> {
+    let files = files.filter(|(path, _)| !EXEMPT_FILES.lines().any(|exempt| exempt == *path));
     let mut scripts: Vec<_> =
-        files.filter_map(|(path, text)| Some((language(path, text)?, path))).collect();
+        files.filter_map(|(path, text)| Some((detect_language(path, text)?, path))).collect();
     scripts.sort_unstable();
     scripts
 }
 
-fn language(path: &str, text: &str) -> Option<Language> {
+fn detect_language(path: &str, text: &str) -> Option<Language> {
     let interpreter = text.lines().next().and_then(|line| line.strip_prefix("#!/"));
     let words = interpreter.into_iter().flat_map(|line| line.split(['/', ' ']));
     let extension = Path::new(path).extension().and_then(|extension| extension.to_str());
@@ -65,7 +65,7 @@ fn language(path: &str, text: &str) -> Option<Language> {
 }
 
 /// Runs ESLint. Type checking is part of the browser tests.
-fn javascript(root: &Path, paths: &[&str]) -> Result<(), String> {
+fn lint_javascript(root: &Path, paths: &[&str]) -> Result<(), String> {
     let dir = root.join("tests/lint");
     programs::install_node_modules(&dir)?;
     let mut eslint = Command::new(dir.join("node_modules/.bin/eslint"));
@@ -73,9 +73,9 @@ fn javascript(root: &Path, paths: &[&str]) -> Result<(), String> {
     run(eslint.args(paths).current_dir(root))
 }
 
-fn python(root: &Path, paths: &[&str]) -> Result<(), String> {
+fn lint_python(root: &Path, paths: &[&str]) -> Result<(), String> {
     let lock = root.join("tests/lint/requirements.txt");
-    let python = programs::python(&lock, &root.join("target/lint/python"))?;
+    let python = programs::prepare_virtualenv(&lock, &root.join("target/lint/python"))?;
     let module = |arguments: &[&str], paths: &[&str]| {
         run(Command::new(&python).arg("-m").args(arguments).args(paths).current_dir(root))
     };
@@ -87,13 +87,13 @@ fn python(root: &Path, paths: &[&str]) -> Result<(), String> {
     }
 }
 
-fn go(root: &Path, paths: &[&str]) -> Result<(), String> {
+fn lint_go(root: &Path, paths: &[&str]) -> Result<(), String> {
     let packages: BTreeSet<_> = paths.iter().filter_map(|path| Path::new(path).parent()).collect();
     let vet = |package| run(Command::new("go").args(["vet", "."]).current_dir(root.join(package)));
     packages.into_iter().try_for_each(vet)
 }
 
-fn shell(root: &Path, paths: &[&str]) -> Result<(), String> {
+fn lint_shell(root: &Path, paths: &[&str]) -> Result<(), String> {
     let shellcheck = programs::find_or_unpack("shellcheck", &root.join("target/lint/debian"))?;
     run(shellcheck.command().args(paths).current_dir(root))
 }
@@ -118,12 +118,12 @@ mod tests {
             (Language::Go, "a/main.go"),
             (Language::Shell, "tools/run"),
         ];
-        assert_eq!(scripts(files.into_iter()), expected);
+        assert_eq!(select_scripts(files.into_iter()), expected);
     }
 
     #[test]
     fn every_exempt_file_exists() {
-        for path in EXEMPT.lines().filter(|line| !line.starts_with('#')) {
+        for path in EXEMPT_FILES.lines().filter(|line| !line.starts_with('#')) {
             assert!(project::root().join(path).is_file(), "remove {path} from exempt.txt");
         }
     }

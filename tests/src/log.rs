@@ -15,7 +15,7 @@ pub fn tail(text: &str, lines: usize) -> String {
 }
 
 /// Returns the first line that indicates a panic, allocation failure or stack overflow.
-pub fn panic_line(text: &str) -> Option<&str> {
+pub fn find_panic_line(text: &str) -> Option<&str> {
     text.lines().find(|line| {
         line.contains("panicked at")
             || line.contains("RUST_BACKTRACE")
@@ -30,8 +30,8 @@ mod tests {
     #[test]
     fn finds_panic_line_and_tail() {
         let text = "one\nthread 'main' panicked at src/main.rs:1\nthree";
-        assert_eq!(panic_line(text), Some("thread 'main' panicked at src/main.rs:1"));
-        assert_eq!(panic_line("all is well"), None);
+        assert_eq!(find_panic_line(text), Some("thread 'main' panicked at src/main.rs:1"));
+        assert_eq!(find_panic_line("all is well"), None);
         assert_eq!(tail(text, 1), "three");
         assert_eq!(tail("", 3), "");
     }

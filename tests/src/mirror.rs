@@ -25,7 +25,7 @@ pub fn check_service(
 /// services, except `consul`.
 pub fn check_all_services(exporter: &Agent, importer: &Agent, peer: &str) -> Result<(), String> {
     let exported = exporter.request_json("GET", "/v1/catalog/services", "")?;
-    let mut exported = names(&exported);
+    let mut exported = service_names(&exported);
     exported.remove("consul");
     let imported = imported_names(importer, peer)?;
     if let Some(name) = exported.symmetric_difference(&imported).next() {
@@ -41,7 +41,7 @@ pub fn check_all_services(exporter: &Agent, importer: &Agent, peer: &str) -> Res
 /// Returns the names of the services with instances imported from `peer`.
 pub fn imported_names(importer: &Agent, peer: &str) -> Result<BTreeSet<String>, String> {
     let path = format!("/v1/catalog/services?peer={peer}");
-    let mut imported = names(&importer.request_json("GET", &path, "")?);
+    let mut imported = service_names(&importer.request_json("GET", &path, "")?);
     // The importer synthesizes these proxies for mesh clients.
     imported.retain(|name| !name.ends_with("-sidecar-proxy"));
     Ok(imported)
@@ -49,8 +49,11 @@ pub fn imported_names(importer: &Agent, peer: &str) -> Result<BTreeSet<String>, 
 
 /// Compares the exporter's and the importer's health responses for one service.
 pub fn compare(exporter_rows: &Value, importer_rows: &Value, peer: &str) -> Result<(), String> {
-    let expected = sorted(rows(exporter_rows).iter().map(|row| exported(row, peer)).collect());
-    let found = sorted(rows(importer_rows).iter().cloned().map(without_indexes).collect());
+    let expected = sort_by_service_id(
+        as_rows(exporter_rows).iter().map(|row| expected_imported_row(row, peer)).collect(),
+    );
+    let found =
+        sort_by_service_id(as_rows(importer_rows).iter().cloned().map(without_indexes).collect());
     if expected == found {
         return Ok(());
     }
@@ -66,25 +69,25 @@ pub fn compare(exporter_rows: &Value, importer_rows: &Value, peer: &str) -> Resu
     ))
 }
 
-fn names(response: &Value) -> BTreeSet<String> {
+fn service_names(response: &Value) -> BTreeSet<String> {
     response.as_object().into_iter().flat_map(|services| services.keys().cloned()).collect()
 }
 
-fn rows(response: &Value) -> &[Value] {
+fn as_rows(response: &Value) -> &[Value] {
     response.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
-fn sorted(mut rows: Vec<Value>) -> Vec<Value> {
+fn sort_by_service_id(mut rows: Vec<Value>) -> Vec<Value> {
     rows.sort_by_key(|row| row["Service"]["ID"].to_string());
     rows
 }
 
 /// Converts an exporter's row to its expected imported form: peer name set and checks aggregated
 /// into one.
-fn exported(row: &Value, peer: &str) -> Value {
+fn expected_imported_row(row: &Value, peer: &str) -> Value {
     let mut row = without_indexes(row.clone());
     let statuses: Vec<&str> =
-        rows(&row["Checks"]).iter().filter_map(|check| check["Status"].as_str()).collect();
+        as_rows(&row["Checks"]).iter().filter_map(|check| check["Status"].as_str()).collect();
     let worst = ["critical", "warning", "passing"].into_iter().find(|s| statuses.contains(s));
     let check = worst.map(|worst| {
         json!({
@@ -113,16 +116,16 @@ fn exported(row: &Value, peer: &str) -> Value {
 
 /// Removes the Raft indexes, which differ between clusters.
 fn without_indexes(mut row: Value) -> Value {
-    let drop_from = |part: &mut Value| {
+    let remove_indexes = |part: &mut Value| {
         if let Some(fields) = part.as_object_mut() {
             fields.remove("CreateIndex");
             fields.remove("ModifyIndex");
         }
     };
-    drop_from(&mut row["Node"]);
-    drop_from(&mut row["Service"]);
+    remove_indexes(&mut row["Node"]);
+    remove_indexes(&mut row["Service"]);
     if let Some(checks) = row["Checks"].as_array_mut() {
-        checks.iter_mut().for_each(drop_from);
+        checks.iter_mut().for_each(remove_indexes);
     }
     row
 }
@@ -144,8 +147,10 @@ mod tests {
     #[test]
     fn detects_any_change_to_imported_row() {
         let exporter_rows = json!([instance("a"), instance("b")]);
-        let importer_rows =
-            json!([exported(&exporter_rows[1], "peer"), exported(&exporter_rows[0], "peer")]);
+        let importer_rows = json!([
+            expected_imported_row(&exporter_rows[1], "peer"),
+            expected_imported_row(&exporter_rows[0], "peer")
+        ]);
         assert_eq!(
             compare(&exporter_rows, &importer_rows, "peer"),
             Ok(()),

@@ -41,16 +41,16 @@ impl Cluster {
         predicate: impl FnMut(&Value) -> bool,
     ) -> Value {
         self.agent
-            .await_json(path, WAIT_TIMEOUT, description, predicate)
+            .wait_for_json(path, WAIT_TIMEOUT, description, predicate)
             .unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// Generates a peering token for the peer.
-    pub fn token(&self) -> String {
-        self.try_token().unwrap_or_else(|error| panic!("{error}"))
+    pub fn generate_token(&self) -> String {
+        self.try_generate_token().unwrap_or_else(|error| panic!("{error}"))
     }
 
-    fn try_token(&self) -> Result<String, String> {
+    fn try_generate_token(&self) -> Result<String, String> {
         let body = json!({ "PeerName": self.peer }).to_string();
         let response = self.agent.request_json("POST", "/v1/peering/token", &body)?;
         response["PeeringToken"]
@@ -71,7 +71,7 @@ impl Cluster {
         let description = format!("the peering is {state}");
         let result = self
             .agent
-            .await_json(&path, WAIT_TIMEOUT, &description, |peering| peering["State"] == state);
+            .wait_for_json(&path, WAIT_TIMEOUT, &description, |peering| peering["State"] == state);
         result.unwrap_or_else(|error| panic!("{error}"));
     }
 
@@ -84,7 +84,7 @@ impl Cluster {
     }
 
     /// Waits for `consul peering read -wait=synced` to succeed.
-    pub fn expect_synced(&self) {
+    pub fn assert_synced(&self) {
         let timeout = format!("{}s", WAIT_TIMEOUT.as_secs());
         self.wait_synced(&timeout).unwrap_or_else(|error| panic!("{error}"));
     }
@@ -117,7 +117,7 @@ impl Cluster {
 
     /// Exports exactly these services to the other cluster.
     pub fn export(&self, services: &[impl AsRef<str>]) {
-        self.request_json("PUT", "/v1/config", &exports(services, &[self.peer]));
+        self.request_json("PUT", "/v1/config", &exported_services_entry(services, &[self.peer]));
     }
 
     /// Waits until the imported service has one instance whose worst check is `status`.
@@ -148,14 +148,14 @@ impl Cluster {
     /// Kills the server with SIGKILL, restarts it and waits for it to become leader.
     pub fn kill_and_restart(self) -> Self {
         let Self { agent, peer } = self;
-        let mut agent = agent.kill_and_launch().unwrap_or_else(|error| panic!("{error}"));
+        let mut agent = agent.kill_and_relaunch().unwrap_or_else(|error| panic!("{error}"));
         agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
         Self { agent, peer }
     }
 }
 
 /// Returns an `exported-services` config entry that exports each of `services` to each of `peers`.
-pub fn exports(services: &[impl AsRef<str>], peers: &[impl AsRef<str>]) -> String {
+pub fn exported_services_entry(services: &[impl AsRef<str>], peers: &[impl AsRef<str>]) -> String {
     let consumers: Vec<Value> = peers.iter().map(|peer| json!({ "Peer": peer.as_ref() })).collect();
     let export = |name: &str| json!({ "Name": name, "Consumers": consumers });
     let services: Vec<Value> = services.iter().map(|name| export(name.as_ref())).collect();
@@ -166,7 +166,7 @@ pub fn exports(services: &[impl AsRef<str>], peers: &[impl AsRef<str>]) -> Strin
 /// yet.
 pub fn connect_with_retry(acceptor: &Cluster, dialer: &Cluster) {
     let attempt = || {
-        let token = acceptor.try_token()?;
+        let token = acceptor.try_generate_token()?;
         let body = json!({ "PeerName": dialer.peer, "PeeringToken": token }).to_string();
         dialer.agent.request_json("POST", "/v1/peering/establish", &body)
     };
@@ -177,7 +177,7 @@ pub fn connect_with_retry(acceptor: &Cluster, dialer: &Cluster) {
 
 /// Peers two clusters: the first generates the token and the second dials.
 pub fn connect(acceptor: &Cluster, dialer: &Cluster) {
-    dialer.establish(&acceptor.token());
+    dialer.establish(&acceptor.generate_token());
     acceptor.wait_for_state("ACTIVE");
     dialer.wait_for_state("ACTIVE");
 }

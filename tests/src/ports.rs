@@ -9,10 +9,10 @@ use crate::random::Random;
 
 /// Candidate ports. They lie below the usual ephemeral range so that an outgoing connection cannot
 /// take a port between allocation and use.
-const RANGE: Range<u16> = 12_000..31_000;
+const CANDIDATE_PORTS: Range<u16> = 12_000..31_000;
 
-/// Values to which the end of `RANGE` may be lowered while still leaving enough ports.
-const USABLE_RANGE_ENDS: Range<u16> = 14_000..RANGE.end;
+/// Values to which the end of `CANDIDATE_PORTS` may be lowered while still leaving enough ports.
+const USABLE_RANGE_ENDS: Range<u16> = 14_000..CANDIDATE_PORTS.end;
 
 /// Ports reserved for the data directories of earlier releases (`tests/data/released`).
 pub const RELEASE_DATA_PORTS: Range<u16> = 23_100..23_300;
@@ -29,7 +29,7 @@ const EPHEMERAL_RANGE_FILE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
 static ALLOCATED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// Returns `count` ports that are free for TCP and UDP and not yet allocated by this process.
-pub fn free(count: usize) -> Vec<u16> {
+pub fn free_ports(count: usize) -> Vec<u16> {
     let mut random = Random::seeded(Random::fresh_seed() ^ (u64::from(std::process::id()) << 32));
     let mut allocated = ALLOCATED.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let ephemeral = std::fs::read_to_string(EPHEMERAL_RANGE_FILE).unwrap_or_default();
@@ -47,14 +47,15 @@ pub fn free(count: usize) -> Vec<u16> {
 
 /// Allocates a single free port.
 pub fn free_port() -> u16 {
-    free(1)[0]
+    free_ports(1)[0]
 }
 
-/// Returns the candidate ports below the ephemeral range, or all of `RANGE` if that would leave too
+/// Returns the candidate ports below the ephemeral range, or all of `CANDIDATE_PORTS` if that would leave too
 /// few.
 fn range_below_ephemeral(ephemeral: &str) -> Range<u16> {
     let first = ephemeral.split_whitespace().next().and_then(|first| first.parse().ok());
-    RANGE.start..first.filter(|first| USABLE_RANGE_ENDS.contains(first)).unwrap_or(RANGE.end)
+    CANDIDATE_PORTS.start
+        ..first.filter(|first| USABLE_RANGE_ENDS.contains(first)).unwrap_or(CANDIDATE_PORTS.end)
 }
 
 fn is_free(port: u16) -> bool {
@@ -73,10 +74,10 @@ mod tests {
     #[test]
     fn range_ends_below_ephemeral_ports() {
         for (ephemeral, range) in [
-            ("32768\t60999\n", RANGE),
-            ("", RANGE),
+            ("32768\t60999\n", CANDIDATE_PORTS),
+            ("", CANDIDATE_PORTS),
             ("16000\t65535\n", 12_000..16_000),
-            ("1024 65535", RANGE),
+            ("1024 65535", CANDIDATE_PORTS),
         ] {
             assert_eq!(range_below_ephemeral(ephemeral), range, "{ephemeral}");
         }
@@ -87,7 +88,7 @@ mod tests {
         assert!(!is_free(RELEASE_DATA_PORTS.start));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, free_port())).unwrap();
         assert!(!is_free(listener.local_addr().unwrap().port()));
-        let ports: BTreeSet<u16> = free(50).into_iter().collect();
+        let ports: BTreeSet<u16> = free_ports(50).into_iter().collect();
         assert_eq!(ports.len(), 50);
     }
 }

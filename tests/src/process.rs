@@ -62,7 +62,7 @@ impl Process {
     }
 
     /// Sends a signal by its name, such as `INT`.
-    pub fn signal(&self, name: &str) -> io::Result<()> {
+    pub fn send_signal(&self, name: &str) -> io::Result<()> {
         let script = format!("kill -{name} {}", self.id());
         Command::new("sh").args(["-c", &script]).status().map(drop)
     }

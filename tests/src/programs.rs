@@ -23,10 +23,11 @@ pub(crate) fn run(command: &mut Command) -> Result<(), String> {
     }
 }
 
-/// Returns `true` if both files exist and `file` is at least as new as `than`.
-pub(crate) fn is_newer(file: &Path, than: &Path) -> bool {
+/// Returns `true` if both files exist and `file` is at least as new as `reference`.
+pub(crate) fn is_newer(file: &Path, reference: &Path) -> bool {
     let modified = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();
-    modified(file).is_some_and(|file| modified(than).is_some_and(|than| file >= than))
+    modified(file)
+        .is_some_and(|file| modified(reference).is_some_and(|reference| file >= reference))
 }
 
 /// Installs the packages in the directory's `package-lock.json` unless they are up to date.
@@ -42,7 +43,7 @@ pub(crate) fn install_node_modules(dir: &Path) -> Result<(), String> {
 }
 
 /// Returns the interpreter of a virtualenv with the lock file's packages, creating it if needed.
-pub(crate) fn python(lock: &Path, dir: &Path) -> Result<PathBuf, String> {
+pub(crate) fn prepare_virtualenv(lock: &Path, dir: &Path) -> Result<PathBuf, String> {
     let python = dir.join("bin/python");
     let marker = dir.join("installed");
     if !is_newer(&marker, lock) {
@@ -60,8 +61,8 @@ pub(crate) fn install_as_root(packages: &[&str]) -> Result<(), String> {
         return Ok(());
     }
     crate::print_notice(&format!("Installing {} …", packages.join(", ")));
-    run(apt().arg("update"))?;
-    run(apt().args(["install", "--yes", "--no-install-recommends"]).args(packages))
+    run(apt_command().arg("update"))?;
+    run(apt_command().args(["install", "--yes", "--no-install-recommends"]).args(packages))
 }
 
 fn can_install() -> bool {
@@ -70,7 +71,7 @@ fn can_install() -> bool {
     is_root && is_installed("apt-get")
 }
 
-fn apt() -> Command {
+fn apt_command() -> Command {
     let mut apt = Command::new("apt-get");
     apt.arg("--quiet=2").env("DEBIAN_FRONTEND", "noninteractive");
     apt
@@ -80,15 +81,15 @@ fn apt() -> Command {
 #[derive(Debug, Clone)]
 pub(crate) struct Program {
     program: PathBuf,
-    libraries: Option<PathBuf>,
+    library_dir: Option<PathBuf>,
 }
 
 impl Program {
     /// Returns a command that runs the program.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
-        if let Some(libraries) = &self.libraries {
-            command.env("LD_LIBRARY_PATH", libraries);
+        if let Some(library_dir) = &self.library_dir {
+            command.env("LD_LIBRARY_PATH", library_dir);
         }
         command
     }
@@ -98,7 +99,7 @@ impl Program {
 /// installing it or starting services.
 pub(crate) fn find_or_unpack(name: &str, dir: &Path) -> Result<Program, String> {
     if let Some(program) = find_in_path(name) {
-        return Ok(Program { program, libraries: None });
+        return Ok(Program { program, library_dir: None });
     }
     let root = dir.join(name);
     let program = |root: &Path| {
@@ -114,7 +115,7 @@ pub(crate) fn find_or_unpack(name: &str, dir: &Path) -> Result<Program, String> 
     }
     let program = program(&root)
         .ok_or_else(|| format!("Debian package {name} contains no program of that name"))?;
-    Ok(Program { program, libraries: libraries(&root) })
+    Ok(Program { program, library_dir: find_library_dir(&root) })
 }
 
 /// Downloads and unpacks a package and its missing dependencies.
@@ -139,18 +140,18 @@ fn unpack(package: &str, root: &Path) -> Result<(), String> {
 
 /// Returns the packages that `apt-get install` would install.
 fn packages_to_install(package: &str) -> Result<Vec<String>, String> {
-    let plan = Command::new("apt-get")
+    let simulation = Command::new("apt-get")
         .args(["install", "--simulate", "--no-install-recommends", package])
         .env("LC_ALL", "C")
         .output()
         .map_err(|e| format!("cannot start apt-get: {e}"))?;
-    let plan = String::from_utf8_lossy(&plan.stdout);
-    let names = plan.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next());
+    let simulation = String::from_utf8_lossy(&simulation.stdout);
+    let names = simulation.lines().filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next());
     Ok(names.map(str::to_owned).collect())
 }
 
 /// Returns the multiarch library directory, such as `usr/lib/x86_64-linux-gnu`.
-fn libraries(root: &Path) -> Option<PathBuf> {
+fn find_library_dir(root: &Path) -> Option<PathBuf> {
     let dirs = std::fs::read_dir(root.join("usr/lib")).ok()?;
     dirs.filter_map(Result::ok).map(|dir| dir.path()).find(|path| {
         path.file_name().is_some_and(|name| name.to_string_lossy().ends_with("-linux-gnu"))

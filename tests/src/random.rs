@@ -17,7 +17,7 @@ impl Random {
     }
 
     /// Returns the next 64 random bits.
-    pub fn bits(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -27,17 +27,17 @@ impl Random {
 
     /// Returns a number in `0..end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
-        self.bits() % end.max(1)
+        self.next_u64() % end.max(1)
     }
 
     /// Returns a name such as `amber-1f2e` that is valid as a DNS label, node name and datacenter.
-    pub fn name(&mut self) -> String {
+    pub fn next_name(&mut self) -> String {
         const WORDS: [&str; 16] = [
             "amber", "birch", "cedar", "delta", "ember", "fjord", "grove", "heron", "islet",
             "jetty", "knoll", "larch", "maple", "north", "olive", "pearl",
         ];
         let word = WORDS[self.below(WORDS.len() as u64) as usize];
-        format!("{word}-{:04x}", self.bits() & 0xffff)
+        format!("{word}-{:04x}", self.next_u64() & 0xffff)
     }
 }
 
@@ -49,7 +49,7 @@ mod tests {
     fn same_seed_yields_same_distinct_names() {
         let draw = |seed| {
             let mut random = Random::seeded(seed);
-            (0..20).map(|_| random.name()).collect::<Vec<_>>()
+            (0..20).map(|_| random.next_name()).collect::<Vec<_>>()
         };
         assert_eq!(draw(7), draw(7));
         assert_ne!(draw(7), draw(8));

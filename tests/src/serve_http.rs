@@ -29,7 +29,7 @@ fn handle_connection(stream: TcpStream, port: u16, healthy: &AtomicBool) -> io::
         header.clear();
     }
     let path = request.split(' ').nth(1).unwrap_or("/");
-    let (status, body) = reply(path, port, healthy);
+    let (status, body) = respond(path, port, healthy);
     let length = body.len();
     let mut stream = reader.into_inner();
     write!(
@@ -38,7 +38,7 @@ fn handle_connection(stream: TcpStream, port: u16, healthy: &AtomicBool) -> io::
     )
 }
 
-fn reply(path: &str, port: u16, healthy: &AtomicBool) -> (&'static str, String) {
+fn respond(path: &str, port: u16, healthy: &AtomicBool) -> (&'static str, String) {
     match path {
         "/fail" => {
             healthy.store(false, Ordering::Relaxed);
@@ -62,7 +62,7 @@ mod tests {
         let healthy = AtomicBool::new(true);
         let mut statuses = Vec::new();
         for path in ["/", "/fail", "/", "/any", "/ok", "/"] {
-            statuses.push(reply(path, 7, &healthy).0.split(' ').next());
+            statuses.push(respond(path, 7, &healthy).0.split(' ').next());
         }
         assert_eq!(statuses, ["200", "200", "503", "503", "200", "200"].map(Some));
     }

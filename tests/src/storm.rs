@@ -27,9 +27,9 @@ mod pair;
 mod peered;
 mod run;
 
-pub use ledger::{Content, Ledger, Loss, Table, check};
-pub use peered::{PeeredStorm, SERVICES, run_peered};
+pub use ledger::{Content, Ledger, Loss, Table, find_losses};
+pub use peered::{DEFAULT_SERVICE_COUNT, PeeredStorm, run_peered};
 pub use report::Report;
 pub use run::{Settings, Storm, run};
 pub use syncs::SyncStats;
-pub use view::{View, first_responses};
+pub use view::{View, collect_first_responses};

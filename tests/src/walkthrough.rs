@@ -7,9 +7,9 @@
 mod expectation;
 mod json_path;
 mod names;
+mod output_pattern;
 mod page;
 mod run;
 mod shell;
-mod shown;
 
 pub use run::{Failure, Outcome, Settings, run};

@@ -2,7 +2,7 @@
 
 /// Returns the arguments in order; a switch has no value. Anything else is an error that ends with
 /// `usage`.
-pub(crate) fn read<'a>(
+pub(crate) fn parse<'a>(
     args: &'a [String],
     switches: &[&str],
     usage: &str,
@@ -17,25 +17,27 @@ pub(crate) fn read<'a>(
         let pair = arg.split_once('=').or_else(|| Some((arg, args.next()?)));
         let (name, value) = pair
             .filter(|(name, _)| name.starts_with("--"))
-            .ok_or_else(|| unexpected(arg, usage))?;
+            .ok_or_else(|| unexpected_error(arg, usage))?;
         read.push((name, Some(value)));
     }
     Ok(read)
 }
 
 /// Formats the error for an unknown argument or an invalid value.
-pub(crate) fn unexpected(arg: &str, usage: &str) -> String {
+pub(crate) fn unexpected_error(arg: &str, usage: &str) -> String {
     format!("unexpected \"{arg}\"; usage: {usage}")
 }
 
 /// Parses a nonzero number.
-pub(crate) fn positive<N: std::str::FromStr + PartialEq + From<u8>>(value: &str) -> Option<N> {
+pub(crate) fn parse_positive<N: std::str::FromStr + PartialEq + From<u8>>(
+    value: &str,
+) -> Option<N> {
     value.parse().ok().filter(|number| *number != N::from(0))
 }
 
 /// Splits a command line into arguments.
 #[cfg(test)]
-pub(crate) fn words(line: &str) -> Vec<String> {
+pub(crate) fn split_args(line: &str) -> Vec<String> {
     line.split_whitespace().map(str::to_owned).collect()
 }
 
@@ -44,7 +46,7 @@ mod tests {
     use super::*;
 
     fn read_line(line: &str) -> Result<String, String> {
-        read(&words(line), &["--keep"], "verb").map(|pairs| format!("{pairs:?}"))
+        parse(&split_args(line), &["--keep"], "verb").map(|pairs| format!("{pairs:?}"))
     }
 
     #[test]

@@ -7,15 +7,15 @@ use product_tests::project::root;
 
 /// Benchmarks the named binaries and prints a table.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    start(&[], args)
+    run_bench_package(&[], args)
 }
 
 /// Profiles one case on one binary.
 pub(crate) fn profile(args: &[String]) -> Result<(), String> {
-    start(&["profile"], args)
+    run_bench_package(&["profile"], args)
 }
 
-fn start(subcommand: &[&str], args: &[String]) -> Result<(), String> {
+fn run_bench_package(subcommand: &[&str], args: &[String]) -> Result<(), String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     // Keep the working directory: binary paths are relative to it.
     let status = Command::new(cargo)

@@ -8,9 +8,9 @@ use crate::step;
 /// Runs the browser tests. The gate runs this as one of its jobs.
 pub(crate) fn run() -> Result<(), String> {
     let browser = prepare()?;
-    step::heading("type-check scripts");
+    step::print_heading("type-check scripts");
     browser.check_types()?;
-    step::heading("the web UI in a browser");
+    step::print_heading("the web UI in a browser");
     browser.run("test.js", &[], &binary::path(Build::Plain)?)
 }
 

@@ -8,6 +8,6 @@ use crate::step;
 /// Runs the client tests. The gate runs this as one of its jobs.
 pub(crate) fn run() -> Result<(), String> {
     let clients = prepare()?;
-    step::heading("published clients");
+    step::print_heading("published clients");
     clients.run(&binary::path(Build::Plain)?)
 }

@@ -27,7 +27,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let options = parse(args)?;
     let build = if options.fail_at_export { Build::Failpoints } else { Build::Plain };
     let mut settings = prepare(build, options.seed)?;
-    settings.keep = options.keep;
+    settings.keep_running = options.keep;
     run_walkthrough(&settings)
 }
 
@@ -56,7 +56,7 @@ fn prepare(build: Build, seed: Option<u64>) -> Result<Settings, String> {
         serve_http: format!("'{}' serve-http", xtask.display()),
         seed: seed.unwrap_or_else(Random::fresh_seed),
         env,
-        keep: false,
+        keep_running: false,
     })
 }
 
@@ -65,14 +65,16 @@ pub(crate) fn current_program() -> Result<PathBuf, String> {
     let running = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
     match running.exists() {
         true => Ok(running),
-        false => std::env::current_exe().map_err(|e| format!("cannot locate the xtask executable: {e}")),
+        false => {
+            std::env::current_exe().map_err(|e| format!("cannot locate the xtask executable: {e}"))
+        }
     }
 }
 
 fn parse(args: &[String]) -> Result<Options, String> {
     let mut options = Options::default();
-    for (name, value) in arguments::read(args, &["--keep"], USAGE)? {
-        let unexpected = || arguments::unexpected(name, USAGE);
+    for (name, value) in arguments::parse(args, &["--keep"], USAGE)? {
+        let unexpected = || arguments::unexpected_error(name, USAGE);
         match (name, value) {
             ("--keep", None) => options.keep = true,
             ("--fail-at", Some("export")) => options.fail_at_export = true,
@@ -91,7 +93,7 @@ mod tests {
 
     #[test]
     fn parses_arguments_and_rejects_unknown_ones() {
-        let parse = |line| parse(&arguments::words(line));
+        let parse = |line| parse(&arguments::split_args(line));
         let all = Options { keep: true, seed: Some(7), fail_at_export: true };
         assert_eq!(parse("--keep --seed 7 --fail-at=export"), Ok(all));
         assert_eq!(parse("--seed=9").map(|options| options.seed), Ok(Some(9)));

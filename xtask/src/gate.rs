@@ -18,14 +18,14 @@ use pool::Outcome;
 
 const USAGE: &str = "cargo xtask test [--quick]";
 
-const CLIPPY: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
+const CLIPPY_ARGS: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
 
 /// Runs the CI checks, cheapest first, to fail fast.
 pub(crate) fn test(args: &[String]) -> Result<(), String> {
-    let quick = match arguments::read(args, &["--quick"], USAGE)?.as_slice() {
+    let quick = match arguments::parse(args, &["--quick"], USAGE)?.as_slice() {
         [] => false,
         [("--quick", None)] => true,
-        [(name, _), ..] => return Err(arguments::unexpected(name, USAGE)),
+        [(name, _), ..] => return Err(arguments::unexpected_error(name, USAGE)),
     };
     let start = Instant::now();
     curl::require()?;
@@ -33,13 +33,13 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
         check_style()?;
         Selection::Quick
     } else {
-        let selection = step::timed("tools", prepare)?;
+        let selection = step::run_timed("tools", prepare_tools)?;
         check_sources()?;
         selection
     };
     let root = root();
-    let artifacts = step::timed("build", || build::run(&root))?;
-    step::timed("inventory", || {
+    let artifacts = step::run_timed("build", || build::run(&root))?;
+    step::run_timed("inventory", || {
         let tests = inventory::check(&root, &artifacts.suites)?;
         println!("{tests} tests in {} binaries", artifacts.suites.len());
         Ok(())
@@ -47,12 +47,12 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
     let (mut jobs, mut skipped_jobs) = jobs::plan(&root, &artifacts, selection)?;
     let logs = root.join("target/test-logs");
     if quick {
-        let unchanged = jobs.extract_if(.., |job| job.stamp(&logs).is_current()).count();
+        let unchanged = jobs.extract_if(.., |job| job.pass_record(&logs).is_current()).count();
         skipped_jobs.extend(["clippy".to_owned(), "linters".to_owned()]);
         skipped_jobs.push(format!("{unchanged} binaries that passed before and have not changed"));
     }
-    step::timed("tests", || report(&pool::run(jobs, jobs::concurrency(), &logs)))?;
-    println!("\nAll steps passed in {}.", step::duration(start.elapsed()));
+    step::run_timed("tests", || report_outcomes(&pool::run(jobs, jobs::concurrency(), &logs)))?;
+    println!("\nAll steps passed in {}.", step::format_duration(start.elapsed()));
     if !skipped_jobs.is_empty() {
         println!("Not run: {}.", skipped_jobs.join(", "));
     }
@@ -60,7 +60,7 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
 }
 
 /// Installs the non-Rust tools that the tests need.
-fn prepare() -> Result<Selection, String> {
+fn prepare_tools() -> Result<Selection, String> {
     is_available(dig::prepare())?;
     let browser = is_available(browser::prepare())?;
     Ok(Selection::Full { browser, clients: is_available(clients::prepare())? })
@@ -81,7 +81,7 @@ fn is_available<T>(prepared: Result<T, String>) -> Result<bool, String> {
 
 /// Prints the log of each failed job, and the reasons for tests that were skipped on this machine.
 /// Fails if any job failed.
-fn report(outcomes: &[Outcome]) -> Result<(), String> {
+fn report_outcomes(outcomes: &[Outcome]) -> Result<(), String> {
     let lines = outcomes.iter().flat_map(|outcome| outcome.log.lines());
     let skipped: BTreeSet<_> =
         lines.filter_map(|line| line.split_once("skipped: ")).map(|s| s.1).collect();
@@ -90,7 +90,7 @@ fn report(outcomes: &[Outcome]) -> Result<(), String> {
     }
     let mut failed = Vec::new();
     for Outcome { name, log, .. } in outcomes.iter().filter(|outcome| !outcome.passed) {
-        step::heading(&format!("output of {name}"));
+        step::print_heading(&format!("output of {name}"));
         log.lines().filter(|line| !line.ends_with(" ... ok")).for_each(|line| println!("{line}"));
         failed.push(name.as_str());
     }
@@ -99,7 +99,7 @@ fn report(outcomes: &[Outcome]) -> Result<(), String> {
 
 /// Lints the non-Rust scripts.
 pub(crate) fn lint() -> Result<(), String> {
-    step::timed("linters", || {
+    step::run_timed("linters", || {
         let files = tidy::files::read_all(&root())?;
         let count =
             product_tests::lint::check(files.iter().map(|file| (&*file.path, &*file.text)))?;
@@ -127,11 +127,11 @@ pub(crate) fn fix() -> Result<(), String> {
 
 fn check_style() -> Result<(), String> {
     step::cargo("fmt", &["fmt", "--all", "--check"], &[])?;
-    step::timed("tidy", tidy::run)
+    step::run_timed("tidy", tidy::run)
 }
 
 fn check_sources() -> Result<(), String> {
     check_style()?;
     is_available(product_tests::lint::prepare())?.then(lint).transpose()?;
-    step::cargo("clippy", &CLIPPY, &[])
+    step::cargo("clippy", &CLIPPY_ARGS, &[])
 }

@@ -62,19 +62,19 @@ fn main() -> ExitCode {
     let outcome = match args.first().map(String::as_str) {
         Some("demo") => demo::run(rest),
         Some("test") => gate::test(rest),
-        Some("lint") => no_arguments(rest).and_then(|()| gate::lint()),
-        Some("browser") => no_arguments(rest).and_then(|()| browser::run()),
-        Some("clients") => no_arguments(rest).and_then(|()| clients::run()),
+        Some("lint") => require_no_arguments(rest).and_then(|()| gate::lint()),
+        Some("browser") => require_no_arguments(rest).and_then(|()| browser::run()),
+        Some("clients") => require_no_arguments(rest).and_then(|()| clients::run()),
         Some("screenshot") => browser::screenshot(rest),
         Some("storm") => storm::run(rest),
         Some("soak") => soak::run(rest),
         Some("bench") => bench::run(rest),
         Some("profile") => bench::profile(rest),
         Some("package") => package::run(rest),
-        Some("verify") => no_arguments(rest).and_then(|()| gate::verify()),
-        Some("fix") => no_arguments(rest).and_then(|()| gate::fix()),
-        Some("tidy") => no_arguments(rest).and_then(|()| tidy::run()),
-        Some("docs") => no_arguments(rest).and_then(|()| docs::run()),
+        Some("verify") => require_no_arguments(rest).and_then(|()| gate::verify()),
+        Some("fix") => require_no_arguments(rest).and_then(|()| gate::fix()),
+        Some("tidy") => require_no_arguments(rest).and_then(|()| tidy::run()),
+        Some("docs") => require_no_arguments(rest).and_then(|()| docs::run()),
         Some("manual") => manual::run(rest),
         Some("serve-http") => serve_http(rest),
         Some("help" | "-h" | "--help") => {
@@ -93,7 +93,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn no_arguments(rest: &[String]) -> Result<(), String> {
+fn require_no_arguments(rest: &[String]) -> Result<(), String> {
     match rest.first() {
         Some(extra) => Err(format!("unexpected argument \"{extra}\"\n\n{USAGE}")),
         None => Ok(()),

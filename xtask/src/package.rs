@@ -27,20 +27,22 @@ use tarball::Member;
 const USAGE: &str = "cargo xtask package [--binary=PATH]";
 
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
-    let binary = match binary_argument(args)? {
+    let binary = match parse_binary_argument(args)? {
         Some(path) => path,
         None => {
             println!("Building consul for distribution; this takes about 28 CPU-minutes …");
-            binary::distributed()?
+            binary::build_for_distribution()?
         }
     };
     let bytes = std::fs::read(&binary).map_err(|e| format!("{}: {e}", binary.display()))?;
-    let release = Release::of(&bytes).map_err(|e| format!("{} is {e}", binary.display()))?;
+    let release =
+        Release::from_binary(&bytes).map_err(|e| format!("{} is {e}", binary.display()))?;
     let mut contents = Contents::read(&root())?;
-    let manual = manual(&binary)?;
-    let packed = tarball::gzip(&manual).map_err(|e| format!("cannot compress the manual page: {e}"))?;
-    contents.installed.push(Member::new("usr/share/man/man1/consul.1.gz", 0o644, packed));
-    contents.unpacked.push(Member::new("consul.1", 0o644, manual));
+    let manual = generate_manual(&binary)?;
+    let packed =
+        tarball::gzip(&manual).map_err(|e| format!("cannot compress the manual page: {e}"))?;
+    contents.deb_files.push(Member::new("usr/share/man/man1/consul.1.gz", 0o644, packed));
+    contents.tarball_files.push(Member::new("consul.1", 0o644, manual));
     let notices = notices::collect(release.executable.machine)?;
     contents.add(
         "usr/share/doc/proconsul/third-party-licenses",
@@ -49,22 +51,22 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         notices.as_bytes(),
     );
     let folder = root().join("target/package");
-    for (name, bytes) in archives(&release, &bytes, contents, &root())? {
-        write(&folder, &name, &bytes)?;
+    for (name, bytes) in build_archives(&release, &bytes, contents, &root())? {
+        write_archive(&folder, &name, &bytes)?;
     }
     Ok(())
 }
 
-fn binary_argument(args: &[String]) -> Result<Option<PathBuf>, String> {
-    match arguments::read(args, &[], USAGE)?.as_slice() {
+fn parse_binary_argument(args: &[String]) -> Result<Option<PathBuf>, String> {
+    match arguments::parse(args, &[], USAGE)?.as_slice() {
         [] => Ok(None),
         [("--binary", Some(path))] => Ok(Some(PathBuf::from(path))),
-        [(name, _), ..] => Err(arguments::unexpected(name, USAGE)),
+        [(name, _), ..] => Err(arguments::unexpected_error(name, USAGE)),
     }
 }
 
 /// Returns the manual page, which the binary itself prints.
-fn manual(binary: &Path) -> Result<Vec<u8>, String> {
+fn generate_manual(binary: &Path) -> Result<Vec<u8>, String> {
     let path = binary.canonicalize().map_err(|e| format!("{}: {e}", binary.display()))?;
     let output = Command::new(path).arg("-manual").output();
     let output = output.map_err(|e| {
@@ -81,7 +83,7 @@ fn manual(binary: &Path) -> Result<Vec<u8>, String> {
 }
 
 /// Builds both archives and returns them with their file names.
-fn archives(
+fn build_archives(
     release: &Release,
     binary: &[u8],
     mut contents: Contents,
@@ -92,19 +94,19 @@ fn archives(
         let bytes = contents::read(project, &format!("packaging/debian/{name}"))?;
         Ok(Member::new(*name, 0o755, bytes))
     };
-    let scripts = deb::SCRIPTS.iter().map(script).collect::<Result<Vec<_>, String>>()?;
-    let debian = deb::write(release, &contents.installed, &scripts)?;
+    let scripts = deb::MAINTAINER_SCRIPTS.iter().map(script).collect::<Result<Vec<_>, String>>()?;
+    let debian = deb::write(release, &contents.deb_files, &scripts)?;
 
     let folder = format!("proconsul-{}-linux-{}", release.version, release.executable.machine);
-    for member in &mut contents.unpacked {
+    for member in &mut contents.tarball_files {
         member.path = format!("{folder}/{}", member.path);
     }
-    let tarball = tarball::write(&contents.unpacked, release.date)
+    let tarball = tarball::write(&contents.tarball_files, release.date)
         .map_err(|e| format!("cannot write the .tar.gz: {e}"))?;
-    Ok([(deb::name(release), debian), (format!("{folder}.tar.gz"), tarball)])
+    Ok([(deb::file_name(release), debian), (format!("{folder}.tar.gz"), tarball)])
 }
 
-fn write(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), String> {
+fn write_archive(folder: &Path, name: &str, bytes: &[u8]) -> Result<(), String> {
     let path = folder.join(name);
     let written = std::fs::create_dir_all(folder).and_then(|()| std::fs::write(&path, bytes));
     written.map_err(|e| format!("{}: {e}", path.display()))?;

@@ -45,12 +45,12 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         }
         Binary::Optimized => {
             println!("Building consul for release …");
-            binary::optimized()?
+            binary::build_optimized()?
         }
     };
     let duration = Duration::from_secs(60 * options.minutes);
     println!("{} minutes with seed {seed}", options.minutes);
-    let settings = Settings { binary, duration, seed, stop: stop_at_interrupt()? };
+    let settings = Settings { binary, duration, seed, stop: install_interrupt_handler()? };
     let report = soak::run(&settings, &mut std::io::stdout().lock())?;
     println!("\n{report}");
     report.verdict()
@@ -58,7 +58,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 
 /// Installs a Ctrl-C handler. The first signal stops the run so that its report is printed; the
 /// second exits immediately.
-fn stop_at_interrupt() -> Result<StopSignal, String> {
+fn install_interrupt_handler() -> Result<StopSignal, String> {
     let failed = |e| format!("cannot install the Ctrl-C handler: {e}");
     let interrupted = Arc::new(AtomicBool::new(false));
     // Order matters: the first signal must not find the flag set.
@@ -70,12 +70,12 @@ fn stop_at_interrupt() -> Result<StopSignal, String> {
 
 fn parse(args: &[String]) -> Result<Options, String> {
     let mut options = Options { minutes: DEFAULT_MINUTES, seed: None, binary: Binary::Optimized };
-    for (name, value) in arguments::read(args, &["--debug"], USAGE)? {
-        let unexpected = || arguments::unexpected(name, USAGE);
+    for (name, value) in arguments::parse(args, &["--debug"], USAGE)? {
+        let unexpected = || arguments::unexpected_error(name, USAGE);
         match (name, value) {
             ("--debug", None) => options.binary = Binary::Debug,
             ("--minutes", Some(value)) => {
-                options.minutes = arguments::positive(value).ok_or_else(unexpected)?;
+                options.minutes = arguments::parse_positive(value).ok_or_else(unexpected)?;
             }
             ("--seed", Some(value)) => {
                 options.seed = Some(value.parse().map_err(|_| unexpected())?);
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn parses_arguments_and_rejects_unknown_ones() {
-        let parse = |line| parse(&arguments::words(line));
+        let parse = |line| parse(&arguments::split_args(line));
         let default = Options { minutes: 60, seed: None, binary: Binary::Optimized };
         assert_eq!(parse(""), Ok(default));
         let custom = Options { minutes: 5, seed: Some(9), binary: Binary::Path("a/b".into()) };

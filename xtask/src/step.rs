@@ -6,21 +6,24 @@ use std::time::{Duration, Instant};
 use product_tests::project::root;
 
 /// Prints the heading of a step.
-pub(crate) fn heading(title: &str) {
+pub(crate) fn print_heading(title: &str) {
     println!("\n== {title}");
 }
 
 /// Runs `work` under a heading and prints how long it took, also if it fails.
-pub(crate) fn timed<T>(title: &str, work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-    heading(title);
+pub(crate) fn run_timed<T>(
+    title: &str,
+    work: impl FnOnce() -> Result<T, String>,
+) -> Result<T, String> {
+    print_heading(title);
     let start = Instant::now();
     let outcome = work();
-    println!("-- {title}: {}", duration(start.elapsed()));
+    println!("-- {title}: {}", format_duration(start.elapsed()));
     outcome
 }
 
 /// Formats a duration as `4.2 s` or `3 min 05 s`.
-pub(crate) fn duration(elapsed: Duration) -> String {
+pub(crate) fn format_duration(elapsed: Duration) -> String {
     match elapsed.as_secs() {
         ..60 => format!("{:.1} s", elapsed.as_secs_f64()),
         seconds => format!("{} min {:02} s", seconds / 60, seconds % 60),
@@ -36,7 +39,7 @@ pub(crate) fn cargo_command(args: &[&str]) -> Command {
 
 /// Runs `cargo` with `args` as a step. The error names the step.
 pub(crate) fn cargo(title: &str, args: &[&str], env: &[(&str, &str)]) -> Result<(), String> {
-    timed(title, || {
+    run_timed(title, || {
         let status = cargo_command(args).envs(env.iter().copied()).status();
         let status = status.map_err(|e| format!("{title}: cannot start cargo: {e}"))?;
         if status.success() { Ok(()) } else { Err(format!("\n{title}: failed ({status})")) }
@@ -49,7 +52,7 @@ mod tests {
 
     #[test]
     fn durations_switch_to_minutes_at_sixty_seconds() {
-        assert_eq!(duration(Duration::from_millis(4_240)), "4.2 s");
-        assert_eq!(duration(Duration::from_secs(185)), "3 min 05 s");
+        assert_eq!(format_duration(Duration::from_millis(4_240)), "4.2 s");
+        assert_eq!(format_duration(Duration::from_secs(185)), "3 min 05 s");
     }
 }

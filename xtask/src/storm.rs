@@ -27,7 +27,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
     println!("{} rounds with seed {seed}", options.rounds);
     let mut out = std::io::stdout().lock();
     let report = if options.peered {
-        storm::run_peered(&settings, storm::SERVICES, &mut out)?
+        storm::run_peered(&settings, storm::DEFAULT_SERVICE_COUNT, &mut out)?
     } else {
         storm::run(&settings, &mut out)?
     };
@@ -38,12 +38,12 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 
 fn parse(args: &[String]) -> Result<Options, String> {
     let mut options = Options { peered: false, rounds: DEFAULT_ROUNDS, seed: None };
-    for (name, value) in arguments::read(args, &["--peered"], USAGE)? {
-        let unexpected = || arguments::unexpected(name, USAGE);
+    for (name, value) in arguments::parse(args, &["--peered"], USAGE)? {
+        let unexpected = || arguments::unexpected_error(name, USAGE);
         match (name, value) {
             ("--peered", None) => options.peered = true,
             ("--rounds", Some(value)) => {
-                options.rounds = arguments::positive(value).ok_or_else(unexpected)?;
+                options.rounds = arguments::parse_positive(value).ok_or_else(unexpected)?;
             }
             ("--seed", Some(value)) => {
                 options.seed = Some(value.parse().map_err(|_| unexpected())?);
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn parses_arguments_and_rejects_unknown_ones() {
-        let parse = |line| parse(&arguments::words(line));
+        let parse = |line| parse(&arguments::split_args(line));
         assert_eq!(parse(""), Ok(Options { peered: false, rounds: 200, seed: None }));
         let options = Options { peered: true, rounds: 7, seed: Some(9) };
         assert_eq!(parse("--rounds=7 --peered --seed 9"), Ok(options));

@@ -31,20 +31,20 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Finding {
     /// Path relative to the workspace root, followed by `:line` if known.
-    place: String,
+    location: String,
     /// The problem and its fix.
     text: String,
 }
 
 impl Finding {
     fn new(place: impl Into<String>, text: impl Into<String>) -> Self {
-        Self { place: place.into(), text: text.into() }
+        Self { location: place.into(), text: text.into() }
     }
 }
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.place, self.text)
+        write!(f, "{}: {}", self.location, self.text)
     }
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn run() -> Result<(), String> {
     findings.extend(layers::check(&files));
     findings.extend(purity::check(&root, &files)?);
     if findings.is_empty() {
-        let product = length::Summary::of(&files);
+        let product = length::Summary::from_files(&files);
         println!("{} files, {product}", files.len());
         return Ok(());
     }

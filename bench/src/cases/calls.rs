@@ -1,31 +1,31 @@
 //! Requests through a pair of sidecars: first 64 clients with small responses, then one client with
 //! large responses.
 
-use super::{Measurements, cpu_per_response, milliseconds};
+use super::{Measurements, cpu_per_response, to_millis};
+use crate::baseline;
 use crate::harness::{Harness, Target};
-use crate::limit;
-use crate::load::{Job, Reply, drive};
+use crate::load::{HttpResponse, Job, run_load};
 use crate::sidecars::Sidecars;
 
-const CALLERS: usize = 64;
+const CLIENTS: usize = 64;
 const LARGE_RESPONSE_BYTES: usize = 1 << 20;
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let sidecars = Sidecars::start(harness, target).await?;
-    let before = sidecars.cpu()?;
-    let callers = vec![Caller::new(limit::KEY_BYTES); CALLERS];
-    let (mut short, _) = drive(sidecars.port, callers, harness.window).await?;
-    let cpu = cpu_per_response(sidecars.cpu()?.saturating_sub(before), short.responses);
-    let (long, _) =
-        drive(sidecars.port, vec![Caller::new(LARGE_RESPONSE_BYTES)], harness.window).await?;
+    let before = sidecars.cpu_time()?;
+    let callers = vec![Client::new(baseline::KV_RESPONSE_BYTES); CLIENTS];
+    let (mut small_load, _) = run_load(sidecars.port, callers, harness.window).await?;
+    let cpu = cpu_per_response(sidecars.cpu_time()?.saturating_sub(before), small_load.responses);
+    let (large_load, _) =
+        run_load(sidecars.port, vec![Client::new(LARGE_RESPONSE_BYTES)], harness.window).await?;
     let mut results = vec![
-        ("rate", short.rate()),
-        ("p99", short.latency(99)),
-        ("stream", long.rate() * LARGE_RESPONSE_BYTES as f64 / 1e6),
+        ("rate", small_load.rate()),
+        ("p99", small_load.latency_percentile(99)),
+        ("stream", large_load.rate() * LARGE_RESPONSE_BYTES as f64 / 1e6),
     ];
-    if *target != Target::Limit {
+    if *target != Target::Baseline {
         results.extend([
-            ("first", milliseconds(sidecars.first_call)),
+            ("first", to_millis(sidecars.time_to_first_call)),
             ("cpu", cpu),
             ("rss", sidecars.resident_mb()?),
         ]);
@@ -34,27 +34,29 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 }
 
 #[derive(Clone)]
-struct Caller {
+struct Client {
     request: Vec<u8>,
-    length: usize,
+    response_len: usize,
 }
 
-impl Caller {
-    fn new(length: usize) -> Self {
-        Self { request: limit::fixed_request(length), length }
+impl Client {
+    fn new(response_len: usize) -> Self {
+        Self { request: baseline::fixed_request(response_len), response_len }
     }
 }
 
-impl Job for Caller {
+impl Job for Client {
     fn request(&mut self) -> &[u8] {
         &self.request
     }
 
-    fn check(&mut self, reply: &Reply<'_>) -> Result<(), String> {
-        reply.succeeded()?;
+    fn check(&mut self, reply: &HttpResponse<'_>) -> Result<(), String> {
+        reply.ensure_success()?;
         match reply.body.len() {
-            length if length == self.length => Ok(()),
-            length => Err(format!("received {length} bytes, expected {}", self.length)),
+            response_len if response_len == self.response_len => Ok(()),
+            response_len => {
+                Err(format!("received {response_len} bytes, expected {}", self.response_len))
+            }
         }
     }
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::median;
-use crate::load::{Connection, request};
+use super::median_micros;
+use crate::load::{Connection, encode_request};
 use crate::server::Server;
-use crate::usage::precise_cpu;
+use crate::usage::precise_cpu_time;
 
 /// Number of measurements per cost. The median is reported.
 pub(super) const REPETITIONS: usize = 7;
@@ -31,43 +31,43 @@ impl ExpectedBody {
 }
 
 /// Returns the median CPU time of a write and its follow-up work, in microseconds.
-pub(super) async fn write_cost(
+pub(super) async fn measure_write_cost(
     server: &Server,
-    change: impl Fn(usize) -> Vec<u8>,
+    make_write: impl Fn(usize) -> Vec<u8>,
 ) -> Result<f64, String> {
     let mut connection = Connection::open(server.ports.http).await?;
     let mut costs = Vec::new();
     for number in 0..REPETITIONS {
-        let before = precise_cpu(server.id())?;
-        connection.exchange_with_timeout(&change(number)).await?.succeeded()?;
+        let before = precise_cpu_time(server.pid())?;
+        connection.exchange_with_timeout(&make_write(number)).await?.ensure_success()?;
         sleep(SETTLE_DELAY).await;
-        costs.push(precise_cpu(server.id())?.saturating_sub(before));
+        costs.push(precise_cpu_time(server.pid())?.saturating_sub(before));
     }
-    Ok(median(&costs))
+    Ok(median_micros(&costs))
 }
 
 /// Returns the median CPU time of a query, in microseconds. Each query is preceded by a unique
 /// write, which invalidates any cached result.
-pub(super) async fn query_cost(
+pub(super) async fn measure_query_cost(
     server: &Server,
     (path, expected): (&str, ExpectedBody),
-    change: impl Fn(&str) -> Vec<u8>,
+    make_write: impl Fn(&str) -> Vec<u8>,
 ) -> Result<f64, String> {
     let mut connection = Connection::open(server.ports.http).await?;
     let mut costs = Vec::new();
     for number in 0..REPETITIONS {
         connection
-            .exchange_with_timeout(&change(&format!("{path} {number}")))
+            .exchange_with_timeout(&make_write(&format!("{path} {number}")))
             .await?
-            .succeeded()?;
+            .ensure_success()?;
         sleep(SETTLE_DELAY).await;
-        let before = precise_cpu(server.id())?;
-        let reply = connection.exchange_with_timeout(&request("GET", path, "")).await?;
-        costs.push(precise_cpu(server.id())?.saturating_sub(before));
-        reply.succeeded()?;
+        let before = precise_cpu_time(server.pid())?;
+        let reply = connection.exchange_with_timeout(&encode_request("GET", path, "")).await?;
+        costs.push(precise_cpu_time(server.pid())?.saturating_sub(before));
+        reply.ensure_success()?;
         if !expected.matches(&String::from_utf8_lossy(reply.body)) {
             return Err(format!("the response to {path} does not match {expected:?}"));
         }
     }
-    Ok(median(&costs))
+    Ok(median_micros(&costs))
 }

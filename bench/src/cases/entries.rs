@@ -8,19 +8,19 @@ use super::Measurements;
 use super::cost::{self, ExpectedBody};
 use crate::catalog::CONCURRENCY;
 use crate::harness::{Harness, Target};
-use crate::load::{Connection, request};
+use crate::load::{Connection, encode_request};
 use crate::server::Server;
 
 const DESTINATIONS: usize = 100;
 const EXPORTS: usize = 50;
 const SOURCES: usize = 50;
 /// Name of the one service that has many sources.
-const POPULAR: &str = "popular";
+const POPULAR_SERVICE: &str = "popular";
 
 const DENIED: ExpectedBody = ExpectedBody::Exactly(r#"{"Allowed":false}"#);
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    if *target == Target::Limit {
+    if *target == Target::Baseline {
         return Ok(Vec::new());
     }
     let server = harness.start_empty(target, "").await?;
@@ -28,36 +28,38 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     server.wait_until_idle().await?;
 
     let source = |number| {
-        let path =
-            format!("/v1/connect/intentions/exact?source=new-{number}&destination={POPULAR}");
-        request("PUT", &path, r#"{ "Action": "allow" }"#)
+        let path = format!(
+            "/v1/connect/intentions/exact?source=new-{number}&destination={POPULAR_SERVICE}"
+        );
+        encode_request("PUT", &path, r#"{ "Action": "allow" }"#)
     };
-    let intention = |number| write_request(&intentions(&format!("new-{number}"), harness.size()));
+    let intention =
+        |number| write_request(&intentions_entry(&format!("new-{number}"), harness.size()));
     let defaults = |number| {
         let name = format!("service-{number}");
         write_request(&json!({ "Kind": "service-defaults", "Name": name, "Protocol": "http" }))
     };
     let mut results = vec![
-        ("source", cost::write_cost(&server, source).await?),
-        ("intention", cost::write_cost(&server, intention).await?),
-        ("defaults", cost::write_cost(&server, defaults).await?),
+        ("source", cost::measure_write_cost(&server, source).await?),
+        ("intention", cost::measure_write_cost(&server, intention).await?),
+        ("defaults", cost::measure_write_cost(&server, defaults).await?),
     ];
     let check = |destination: &str| {
-        let source = caller(destination, 0);
+        let source = source_name(destination, 0);
         format!("/v1/connect/intentions/check?source={source}&destination={destination}")
     };
     let matching = "/v1/connect/intentions/match?by=destination&name=service-0".to_owned();
     for (id, destination, path, expected) in [
         ("call", "service-0", check("service-0"), DENIED),
-        ("call_of_many", POPULAR, check(POPULAR), DENIED),
+        ("call_of_many", POPULAR_SERVICE, check(POPULAR_SERVICE), DENIED),
         ("match", "service-0", matching, ExpectedBody::Containing("service-0-caller-0")),
     ] {
         let change = |text: &str| {
-            let mut entry = intentions(destination, harness.size());
+            let mut entry = intentions_entry(destination, harness.size());
             entry["Meta"] = json!({ "change": text });
             write_request(&entry)
         };
-        results.push((id, cost::query_cost(&server, (&path, expected), change).await?));
+        results.push((id, cost::measure_query_cost(&server, (&path, expected), change).await?));
     }
     Ok(results)
 }
@@ -66,8 +68,8 @@ async fn populate(server: &Server, size: usize) -> Result<(), String> {
     let client = |first: usize| async move {
         let mut connection = Connection::open(server.ports.http).await?;
         for number in (first..size * DESTINATIONS).step_by(CONCURRENCY) {
-            let entry = intentions(&format!("service-{number}"), size);
-            connection.exchange_with_timeout(&write_request(&entry)).await?.succeeded()?;
+            let entry = intentions_entry(&format!("service-{number}"), size);
+            connection.exchange_with_timeout(&write_request(&entry)).await?.ensure_success()?;
         }
         Ok::<_, String>(())
     };
@@ -76,7 +78,7 @@ async fn populate(server: &Server, size: usize) -> Result<(), String> {
         |number| json!({ "Name": format!("service-{number}"), "Consumers": [{ "Peer": "east" }] });
     let services: Vec<Value> = (0..size * EXPORTS).map(export).collect();
     let exports = json!({ "Kind": "exported-services", "Name": "default", "Services": services });
-    for entry in [exports, intentions(POPULAR, size)] {
+    for entry in [exports, intentions_entry(POPULAR_SERVICE, size)] {
         server.request_json("PUT", "/v1/config", &entry.to_string()).await?;
     }
     Ok(())
@@ -84,18 +86,18 @@ async fn populate(server: &Server, size: usize) -> Result<(), String> {
 
 /// Builds a `service-intentions` entry. It denies its sources, so that a match is distinguishable
 /// from the default allow.
-fn intentions(destination: &str, size: usize) -> Value {
-    let callers = if destination == POPULAR { size * SOURCES } else { 1 };
-    let source = |number| json!({ "Name": caller(destination, number), "Action": "deny" });
-    let sources: Vec<Value> = (0..callers).map(source).collect();
+fn intentions_entry(destination: &str, size: usize) -> Value {
+    let source_count = if destination == POPULAR_SERVICE { size * SOURCES } else { 1 };
+    let source = |number| json!({ "Name": source_name(destination, number), "Action": "deny" });
+    let sources: Vec<Value> = (0..source_count).map(source).collect();
     json!({ "Kind": "service-intentions", "Name": destination, "Sources": sources })
 }
 
 /// Returns a source name unique to `destination`, since Consul looks up intentions by source.
-fn caller(destination: &str, number: usize) -> String {
+fn source_name(destination: &str, number: usize) -> String {
     format!("{destination}-caller-{number}")
 }
 
 fn write_request(entry: &Value) -> Vec<u8> {
-    request("PUT", "/v1/config", &entry.to_string())
+    encode_request("PUT", "/v1/config", &entry.to_string())
 }

@@ -3,11 +3,11 @@
 
 use futures_util::future::join_all;
 
-use super::kv::{Put, VALUE_BYTES};
+use super::kv::{KvWriter, VALUE_BYTES};
 use super::{Measurements, measure_load};
-use crate::catalog::{CONCURRENCY, rows};
+use crate::catalog::{CONCURRENCY, row_count};
 use crate::harness::{Harness, Target};
-use crate::load::{Connection, request};
+use crate::load::{Connection, encode_request};
 use crate::server::Server;
 
 const CLIENTS: u64 = 8;
@@ -15,7 +15,7 @@ const SESSIONS: usize = 10_000;
 const SMOKE_TEST_SESSIONS: usize = 100;
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    if *target == Target::Limit {
+    if *target == Target::Baseline {
         return Ok(Vec::new());
     }
     let server = harness.start_empty(target, "session_ttl_min = \"1s\"").await?;
@@ -32,12 +32,13 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     if remaining < sessions {
         return Err(format!("{} of {sessions} sessions expired too early", sessions - remaining));
     }
-    let mut puts: Vec<Put> = (0..CLIENTS).map(|client| Put::new(client, VALUE_BYTES)).collect();
+    let mut puts: Vec<KvWriter> =
+        (0..CLIENTS).map(|client| KvWriter::new(client, VALUE_BYTES)).collect();
     let mut max_latency: f64 = 0.0;
     while remaining > 0 {
         let (mut load, returned, _) = measure_load(&server, puts, harness.window).await?;
         puts = returned;
-        max_latency = max_latency.max(load.latency(100));
+        max_latency = max_latency.max(load.latency_percentile(100));
         remaining = count_sessions(&server).await?;
     }
     Ok(vec![("longest", max_latency)])
@@ -53,17 +54,21 @@ async fn create_locked_sessions(
     let mut connection = Connection::open(server.ports.http).await?;
     let body = format!(r#"{{"Name":"bench","TTL":"{ttl}","Behavior":"delete"}}"#);
     for number in (client..sessions).step_by(CONCURRENCY) {
-        let reply =
-            connection.exchange_with_timeout(&request("PUT", "/v1/session/create", &body)).await?;
-        reply.succeeded()?;
+        let reply = connection
+            .exchange_with_timeout(&encode_request("PUT", "/v1/session/create", &body))
+            .await?;
+        reply.ensure_success()?;
         let text = String::from_utf8_lossy(reply.body);
         let id = text.split('"').nth(3).ok_or("the response contains no session ID")?;
         let path = format!("/v1/kv/held/{number}?acquire={id}");
-        connection.exchange_with_timeout(&request("PUT", &path, "x")).await?.succeeded()?;
+        connection
+            .exchange_with_timeout(&encode_request("PUT", &path, "x"))
+            .await?
+            .ensure_success()?;
     }
     Ok(())
 }
 
 async fn count_sessions(server: &Server) -> Result<usize, String> {
-    Ok(rows(&server.request_json("GET", "/v1/session/list", "").await?.json))
+    Ok(row_count(&server.request_json("GET", "/v1/session/list", "").await?.json))
 }

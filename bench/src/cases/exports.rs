@@ -7,13 +7,13 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::cost::REPETITIONS;
-use super::peering::{establish, export_everything};
-use super::{Measurements, cpu_per_response, median};
-use crate::catalog::{expect_rows, instance, register_all, rows};
+use super::peering::{establish_peering, export_all_services};
+use super::{Measurements, cpu_per_response, median_micros};
+use crate::catalog::{expect_rows, register_all, registration_body, row_count};
 use crate::harness::{Harness, Target};
-use crate::load::{Connection, request};
+use crate::load::{Connection, encode_request};
 use crate::server::Server;
-use crate::usage::precise_cpu;
+use crate::usage::precise_cpu_time;
 
 const SERVICES: usize = 200;
 /// Number of reads to average over.
@@ -21,43 +21,44 @@ const READS: u64 = 200;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Two peered clusters, one of which exports all its services.
-struct Pair {
+struct PeeredClusters {
     exporting: Server,
     importing: Server,
 }
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    if *target == Target::Limit {
+    if *target == Target::Baseline {
         return Ok(Vec::new());
     }
-    let pair = Pair::start_synced(harness, target).await?;
-    let register = |name: &str| instance(name, 0, "none");
-    let [add_export, add_import] = pair.change_cost("/v1/catalog/register", register, 1).await?;
+    let pair = PeeredClusters::start_synced(harness, target).await?;
+    let register = |name: &str| registration_body(name, 0, "none");
+    let [add_export, add_import] =
+        pair.measure_change_cost("/v1/catalog/register", register, 1).await?;
     let deregister =
         |name: &str| json!({ "Node": "node-0000", "ServiceID": format!("{name}-0") }).to_string();
     let [remove_export, remove_import] =
-        pair.change_cost("/v1/catalog/deregister", deregister, 0).await?;
+        pair.measure_change_cost("/v1/catalog/deregister", deregister, 0).await?;
     Ok(vec![
         ("comes_out", add_export),
         ("comes_in", add_import),
         ("goes_out", remove_export),
         ("goes_in", remove_import),
-        ("read", pair.read_cost().await?),
+        ("read", pair.measure_read_cost().await?),
     ])
 }
 
-impl Pair {
+impl PeeredClusters {
     async fn start_synced(harness: &Harness, target: &Target) -> Result<Self, String> {
         let exporting = harness.start_empty(target, "").await?;
         let importing = harness.start_empty(target, "").await?;
         let names: Vec<String> =
             (0..harness.size() * SERVICES).map(|number| format!("service-{number}")).collect();
         register_all(&exporting, &names, 1).await?;
-        establish(&exporting, &importing).await?;
-        export_everything(&exporting).await?;
+        establish_peering(&exporting, &importing).await?;
+        export_all_services(&exporting).await?;
         let pair = Self { exporting, importing };
         for name in &names {
-            pair.wait_for(name, 1).await?;
+            pair.wait_for_instances(name, 1).await?;
         }
         pair.wait_until_idle().await?;
         Ok(pair)
@@ -65,7 +66,7 @@ impl Pair {
 
     /// Returns the exporter's and importer's CPU time, in microseconds, for a write that leaves a
     /// service with `instances` instances. Includes 250 ms of idle time.
-    async fn change_cost(
+    async fn measure_change_cost(
         &self,
         path: &str,
         body: impl Fn(&str) -> String,
@@ -74,52 +75,52 @@ impl Pair {
         let mut connection = Connection::open(self.exporting.ports.http).await?;
         let (mut exporter, mut importer) = (Vec::new(), Vec::new());
         for name in (0..REPETITIONS).map(|number| format!("service-{number}-new")) {
-            let before = self.cpu()?;
+            let before = self.cpu_times()?;
             connection
-                .exchange_with_timeout(&request("PUT", path, &body(&name)))
+                .exchange_with_timeout(&encode_request("PUT", path, &body(&name)))
                 .await?
-                .succeeded()?;
+                .ensure_success()?;
             self.wait_until_idle().await?;
-            let mut after = self.cpu()?;
+            let mut after = self.cpu_times()?;
             // A server that is waiting for its disk also looks idle, so measure again if the change
             // had not arrived yet.
-            if !self.wait_for(&name, instances).await? {
+            if !self.wait_for_instances(&name, instances).await? {
                 self.wait_until_idle().await?;
-                after = self.cpu()?;
+                after = self.cpu_times()?;
             }
             exporter.push(after[0].saturating_sub(before[0]));
             importer.push(after[1].saturating_sub(before[1]));
         }
-        Ok([median(&exporter), median(&importer)])
+        Ok([median_micros(&exporter), median_micros(&importer)])
     }
 
     /// Waits until the importer has `instances` instances of a service. Returns `true` if it
     /// already had them.
-    async fn wait_for(&self, name: &str, instances: usize) -> Result<bool, String> {
-        let mut immediately = true;
-        while rows(&self.importing.request_json("GET", &health_path(name), "").await?.json)
+    async fn wait_for_instances(&self, name: &str, instances: usize) -> Result<bool, String> {
+        let mut was_already_synced = true;
+        while row_count(&self.importing.request_json("GET", &health_path(name), "").await?.json)
             != instances
         {
-            immediately = false;
+            was_already_synced = false;
             sleep(POLL_INTERVAL).await;
         }
-        Ok(immediately)
+        Ok(was_already_synced)
     }
 
     /// Returns the importer's CPU time per read of one service, in microseconds.
-    async fn read_cost(&self) -> Result<f64, String> {
+    async fn measure_read_cost(&self) -> Result<f64, String> {
         let path = health_path("service-0");
         let mut connection = Connection::open(self.importing.ports.http).await?;
-        let before = precise_cpu(self.importing.id())?;
+        let before = precise_cpu_time(self.importing.pid())?;
         for _ in 0..READS {
-            let reply = connection.exchange_with_timeout(&request("GET", &path, "")).await?;
+            let reply = connection.exchange_with_timeout(&encode_request("GET", &path, "")).await?;
             expect_rows(&path, &serde_json::from_slice(reply.body).unwrap_or_default(), 1)?;
         }
-        Ok(cpu_per_response(precise_cpu(self.importing.id())?.saturating_sub(before), READS))
+        Ok(cpu_per_response(precise_cpu_time(self.importing.pid())?.saturating_sub(before), READS))
     }
 
-    fn cpu(&self) -> Result<[Duration; 2], String> {
-        Ok([precise_cpu(self.exporting.id())?, precise_cpu(self.importing.id())?])
+    fn cpu_times(&self) -> Result<[Duration; 2], String> {
+        Ok([precise_cpu_time(self.exporting.pid())?, precise_cpu_time(self.importing.pid())?])
     }
 
     async fn wait_until_idle(&self) -> Result<(), String> {

@@ -8,10 +8,10 @@ use flate2::read::GzDecoder;
 use serde_json::Value;
 
 use super::{Measurements, measure_load};
-use crate::catalog::{expect_rows, register};
+use crate::baseline;
+use crate::catalog::{expect_rows, register_instances};
 use crate::harness::{Harness, Target};
-use crate::limit;
-use crate::load::{Connection, Job, Reply, go_client_request, request};
+use crate::load::{Connection, HttpResponse, Job, encode_request, go_client_request};
 use crate::server::Server;
 
 const CLIENTS: usize = 64;
@@ -22,14 +22,14 @@ const VERIFY_EVERY: u64 = 256;
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let server = harness.start(target).await?;
-    let (plain, gzip) = if server.is_limit() {
+    let (plain, gzip) = if server.is_baseline() {
         (
-            Reader::for_baseline(limit::HEALTH_BYTES),
-            Reader::for_baseline(limit::GZIPPED_HEALTH_BYTES),
+            Reader::for_baseline(baseline::HEALTH_RESPONSE_BYTES),
+            Reader::for_baseline(baseline::GZIPPED_HEALTH_RESPONSE_BYTES),
         )
     } else {
-        register(&server, SERVICE, INSTANCES).await?;
-        let plain = Reader::prime(&server, request("GET", PATH, "")).await?;
+        register_instances(&server, SERVICE, INSTANCES).await?;
+        let plain = Reader::prime(&server, encode_request("GET", PATH, "")).await?;
         (plain, Reader::prime(&server, go_client_request(PATH)).await?)
     };
     server.wait_until_idle().await?;
@@ -39,7 +39,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         measure_load(&server, vec![gzip; CLIENTS], harness.window).await?;
     Ok(vec![
         ("rate", load.rate()),
-        ("p99", load.latency(99)),
+        ("p99", load.latency_percentile(99)),
         ("cpu", cpu),
         ("go_rate", gzip_load.rate()),
         ("go_cpu", gzip_cpu),
@@ -58,14 +58,14 @@ struct Reader {
 
 impl Reader {
     fn for_baseline(length: usize) -> Self {
-        Self { request: limit::fixed_request(length), length, index: None, reads: 0 }
+        Self { request: baseline::fixed_request(length), length, index: None, reads: 0 }
     }
 
     /// Sends the request once and records the expected length and index.
     async fn prime(server: &Server, request: Vec<u8>) -> Result<Self, String> {
         let mut connection = Connection::open(server.ports.http).await?;
         let reply = connection.exchange_with_timeout(&request).await?;
-        reply.succeeded()?;
+        reply.ensure_success()?;
         expect_instances(reply.body)?;
         let (length, index) = (reply.body.len(), reply.index);
         Ok(Self { request, length, index, reads: 0 })
@@ -89,8 +89,8 @@ impl Job for Reader {
         &self.request
     }
 
-    fn check(&mut self, reply: &Reply<'_>) -> Result<(), String> {
-        reply.succeeded()?;
+    fn check(&mut self, reply: &HttpResponse<'_>) -> Result<(), String> {
+        reply.ensure_success()?;
         if reply.body.len() != self.length || reply.index != self.index {
             let (length, index) = (reply.body.len(), reply.index);
             return Err(format!(

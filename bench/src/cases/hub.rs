@@ -7,13 +7,13 @@ use futures_util::future::try_join_all;
 use tokio::time::sleep;
 
 use super::cost::{REPETITIONS, SETTLE_DELAY};
-use super::peering::{establish_as, export_everything_to};
-use super::{Measurements, median};
-use crate::catalog::{expect_rows, instance, register_all, rows};
+use super::peering::{establish_peering_as, export_all_services_to};
+use super::{Measurements, median_micros};
+use crate::catalog::{expect_rows, register_all, registration_body, row_count};
 use crate::harness::{Harness, Target};
-use crate::load::{Connection, Reply, request};
+use crate::load::{Connection, HttpResponse, encode_request};
 use crate::server::Server;
-use crate::usage::precise_cpu;
+use crate::usage::precise_cpu_time;
 
 const SERVICES: usize = 2_000;
 const SMOKE_TEST_SERVICES: usize = 10;
@@ -24,7 +24,7 @@ const MAX_PEERS: usize = 50;
 const HEALTH_PATH: &str = "/v1/health/service/service-0?peer=exporting";
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    if *target == Target::Limit {
+    if *target == Target::Baseline {
         return Ok(Vec::new());
     }
     let hub = harness.start_empty(target, "").await?;
@@ -38,18 +38,23 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     let mut writer = Connection::open(hub.ports.http).await?;
     let (mut costs, mut durations) = (Vec::new(), Vec::new());
     for before in (INSTANCES..).take(REPETITIONS) {
-        let readers = try_join_all(peers.iter().map(|peer| blocked_reader(peer, before))).await?;
+        let readers =
+            try_join_all(peers.iter().map(|peer| start_blocking_query(peer, before))).await?;
         sleep(SETTLE_DELAY).await;
-        let write = request("PUT", "/v1/catalog/register", &instance("service-0", before, "none"));
-        let (cpu, start) = (precise_cpu(hub.id())?, Instant::now());
-        writer.exchange_with_timeout(&write).await?.succeeded()?;
+        let write = encode_request(
+            "PUT",
+            "/v1/catalog/register",
+            &registration_body("service-0", before, "none"),
+        );
+        let (cpu, start) = (precise_cpu_time(hub.pid())?, Instant::now());
+        writer.exchange_with_timeout(&write).await?.ensure_success()?;
         try_join_all(readers.into_iter().map(|reader| wait_for_instances(reader, before + 1)))
             .await?;
         durations.push(start.elapsed());
         sleep(SETTLE_DELAY).await;
-        costs.push(precise_cpu(hub.id())?.saturating_sub(cpu));
+        costs.push(precise_cpu_time(hub.pid())?.saturating_sub(cpu));
     }
-    Ok(vec![("cpu", median(&costs)), ("all", median(&durations) / 1e3)])
+    Ok(vec![("cpu", median_micros(&costs)), ("all", median_micros(&durations) / 1e3)])
 }
 
 async fn connect_peers(
@@ -62,10 +67,10 @@ async fn connect_peers(
     let mut peers = Vec::new();
     for name in &names {
         let peer = harness.start_empty(target, "").await?;
-        establish_as(name, hub, &peer).await?;
+        establish_peering_as(name, hub, &peer).await?;
         peers.push(peer);
     }
-    export_everything_to(&names, hub).await?;
+    export_all_services_to(&names, hub).await?;
     Ok(peers)
 }
 
@@ -73,22 +78,23 @@ async fn connect_peers(
 async fn wait_for_import(peer: &Server, services: &[String]) -> Result<(), String> {
     let mut reader = Connection::open(peer.ports.http).await?;
     for service in services {
-        let query = request("GET", &format!("/v1/health/service/{service}?peer=exporting"), "");
-        while instances_in(&reader.exchange_with_timeout(&query).await?)? != INSTANCES {
+        let query =
+            encode_request("GET", &format!("/v1/health/service/{service}?peer=exporting"), "");
+        while count_instances(&reader.exchange_with_timeout(&query).await?)? != INSTANCES {
             sleep(SETTLE_DELAY).await;
         }
     }
     Ok(())
 }
 
-fn instances_in(reply: &Reply<'_>) -> Result<usize, String> {
-    reply.succeeded()?;
-    Ok(rows(&serde_json::from_slice(reply.body).unwrap_or_default()))
+fn count_instances(reply: &HttpResponse<'_>) -> Result<usize, String> {
+    reply.ensure_success()?;
+    Ok(row_count(&serde_json::from_slice(reply.body).unwrap_or_default()))
 }
 
 /// Checks that the service has `instances` instances and starts a blocking query for the next
 /// change.
-async fn blocked_reader(peer: &Server, instances: usize) -> Result<Connection, String> {
+async fn start_blocking_query(peer: &Server, instances: usize) -> Result<Connection, String> {
     let now = peer.request_json("GET", HEALTH_PATH, "").await?;
     expect_rows(HEALTH_PATH, &now.json, instances)?;
     let mut reader = Connection::open(peer.ports.http).await?;
@@ -100,7 +106,7 @@ async fn blocked_reader(peer: &Server, instances: usize) -> Result<Connection, S
 async fn wait_for_instances(mut reader: Connection, instances: usize) -> Result<(), String> {
     loop {
         let reply = reader.receive().await?;
-        if instances_in(&reply)? == instances {
+        if count_instances(&reply)? == instances {
             return Ok(());
         }
         let query = blocking_request(reply.index.unwrap_or(0));
@@ -109,5 +115,5 @@ async fn wait_for_instances(mut reader: Connection, instances: usize) -> Result<
 }
 
 fn blocking_request(index: u64) -> Vec<u8> {
-    request("GET", &format!("{HEALTH_PATH}&index={index}"), "")
+    encode_request("GET", &format!("{HEALTH_PATH}&index={index}"), "")
 }

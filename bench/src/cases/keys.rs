@@ -6,16 +6,16 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::cost::ExpectedBody::{self, Exactly};
-use super::{Measurements, cost, milliseconds};
+use super::{Measurements, cost, to_millis};
 use crate::harness::{Harness, Target};
-use crate::load::{Connection, request};
+use crate::load::{Connection, encode_request};
 use crate::server::Server;
 
 const KEYS: usize = 10_000;
-const DELETED: usize = 1_000;
+const DELETED_KEYS: usize = 1_000;
 const VALUE_BYTES: usize = 100;
 /// Number of keys in one transaction.
-const OPERATIONS: usize = 50;
+const KEYS_PER_TXN: usize = 50;
 
 /// Queries by metric ID.
 const QUERIES: [(&str, (&str, ExpectedBody)); 2] = [
@@ -24,29 +24,30 @@ const QUERIES: [(&str, (&str, ExpectedBody)); 2] = [
 ];
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    if *target == Target::Limit {
+    if *target == Target::Baseline {
         return Ok(Vec::new());
     }
     let mut server = harness.start_empty(target, "").await?;
     let keys = harness.size() * KEYS;
-    change_all(&server, "set", "folder", keys).await?;
+    apply_to_keys(&server, "set", "folder", keys).await?;
     server.request_json("PUT", "/v1/kv/gone/but-one", "a value").await?;
     for verb in ["set", "delete"] {
-        change_all(&server, verb, "gone", harness.size() * DELETED).await?;
+        apply_to_keys(&server, verb, "gone", harness.size() * DELETED_KEYS).await?;
     }
     server.wait_until_idle().await?;
 
     let mut results = Vec::new();
     for (id, query) in QUERIES {
-        let change = |text: &str| request("PUT", "/v1/kv/folder/changed", text);
-        results.push((id, cost::query_cost(&server, query, change).await?));
+        let change = |text: &str| encode_request("PUT", "/v1/kv/folder/changed", text);
+        results.push((id, cost::measure_query_cost(&server, query, change).await?));
     }
     results.push(("memory", server.resident_mb()?));
-    results.push(("restart", milliseconds(harness.restart(&mut server).await?)));
+    results.push(("restart", to_millis(harness.restart(&mut server).await?)));
     server.wait_until_idle().await?;
     results.push(("memory_again", server.resident_mb()?));
-    let last =
-        server.request_json("GET", &format!("/v1/kv/{}?raw", key("folder", keys - 1)), "").await?;
+    let last = server
+        .request_json("GET", &format!("/v1/kv/{}?raw", key_name("folder", keys - 1)), "")
+        .await?;
     match last.length {
         VALUE_BYTES => Ok(results),
         length => {
@@ -56,21 +57,26 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 }
 
 /// Sets or deletes `keys` keys under a prefix.
-async fn change_all(server: &Server, verb: &str, prefix: &str, keys: usize) -> Result<(), String> {
+async fn apply_to_keys(
+    server: &Server,
+    verb: &str,
+    prefix: &str,
+    keys: usize,
+) -> Result<(), String> {
     let mut connection = Connection::open(server.ports.http).await?;
     let value = STANDARD.encode([b'x'; VALUE_BYTES]);
     let operation =
-        |number| json!({ "KV": { "Verb": verb, "Key": key(prefix, number), "Value": value } });
-    for first in (0..keys).step_by(OPERATIONS) {
-        let body: Value = (first..keys.min(first + OPERATIONS)).map(operation).collect();
+        |number| json!({ "KV": { "Verb": verb, "Key": key_name(prefix, number), "Value": value } });
+    for first in (0..keys).step_by(KEYS_PER_TXN) {
+        let body: Value = (first..keys.min(first + KEYS_PER_TXN)).map(operation).collect();
         connection
-            .exchange_with_timeout(&request("PUT", "/v1/txn", &body.to_string()))
+            .exchange_with_timeout(&encode_request("PUT", "/v1/txn", &body.to_string()))
             .await?
-            .succeeded()?;
+            .ensure_success()?;
     }
     Ok(())
 }
 
-fn key(prefix: &str, number: usize) -> String {
+fn key_name(prefix: &str, number: usize) -> String {
     format!("{prefix}/{number:012}")
 }

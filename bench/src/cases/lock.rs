@@ -5,70 +5,81 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
-use super::{Measurements, median};
+use super::{Measurements, median_micros};
+use crate::baseline;
 use crate::harness::{Harness, Target};
-use crate::limit;
-use crate::load::{Connection, request};
+use crate::load::{Connection, encode_request};
 
 /// Number of handovers. The median is reported.
 const HANDOVERS: usize = 21;
 /// Delay that gives the waiting session's query time to start blocking.
 const BLOCK_DELAY: Duration = Duration::from_millis(20);
-const KEY: &str = "/v1/kv/bench/lock";
+const LOCK_PATH: &str = "/v1/kv/bench/lock";
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    if *target == Target::Limit {
-        return limit(harness, target).await;
+    if *target == Target::Baseline {
+        return run_baseline(harness, target).await;
     }
     let server = harness.start(target).await?;
     let mut ids = Vec::new();
     for _ in 0..2 {
         let response = server.request_with_retry("PUT", "/v1/session/create", "").await?;
-        ids.push(response.json["ID"].as_str().ok_or("the response contains no session ID")?.to_owned());
+        ids.push(
+            response.json["ID"].as_str().ok_or("the response contains no session ID")?.to_owned(),
+        );
     }
     let port = server.ports.http;
     let (mut holder, mut next) = (Connection::open(port).await?, Connection::open(port).await?);
-    put(&mut holder, "acquire", &ids[0]).await?;
+    send_lock_op(&mut holder, "acquire", &ids[0]).await?;
     let mut durations = Vec::new();
     for _ in 0..HANDOVERS {
-        let index =
-            holder.exchange_with_timeout(&request("GET", KEY, "")).await?.index.unwrap_or_default();
-        next.send(&request("GET", &format!("{KEY}?index={index}&wait=60s"), "")).await?;
+        let index = holder
+            .exchange_with_timeout(&encode_request("GET", LOCK_PATH, ""))
+            .await?
+            .index
+            .unwrap_or_default();
+        next.send(&encode_request("GET", &format!("{LOCK_PATH}?index={index}&wait=60s"), ""))
+            .await?;
         sleep(BLOCK_DELAY).await;
         let start = Instant::now();
-        put(&mut holder, "release", &ids[0]).await?;
-        next.receive().await?.succeeded()?;
-        put(&mut next, "acquire", &ids[1]).await?;
+        send_lock_op(&mut holder, "release", &ids[0]).await?;
+        next.receive().await?.ensure_success()?;
+        send_lock_op(&mut next, "acquire", &ids[1]).await?;
         durations.push(start.elapsed());
         ids.swap(0, 1);
         std::mem::swap(&mut holder, &mut next);
     }
-    Ok(vec![("hand_over", median(&durations) / 1e3)])
+    Ok(vec![("hand_over", median_micros(&durations) / 1e3)])
 }
 
 /// Measures the baseline: one write wakes a blocked reader, which then sends a second write.
-async fn limit(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+async fn run_baseline(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let server = harness.start(target).await?;
     let port = server.ports.http;
     let (mut holder, mut next) = (Connection::open(port).await?, Connection::open(port).await?);
     let mut durations = Vec::new();
     for turn in 0..HANDOVERS {
-        next.send(&limit::blocking_request(limit::KEY_BYTES, turn)).await?;
+        next.send(&baseline::blocking_request(baseline::KV_RESPONSE_BYTES, turn)).await?;
         sleep(BLOCK_DELAY).await;
         let start = Instant::now();
-        holder.exchange_with_timeout(&limit::waking_write("release")).await?.succeeded()?;
-        next.receive().await?.succeeded()?;
-        next.exchange_with_timeout(&request("PUT", KEY, "acquire")).await?.succeeded()?;
+        holder
+            .exchange_with_timeout(&baseline::write_and_wake_request("release"))
+            .await?
+            .ensure_success()?;
+        next.receive().await?.ensure_success()?;
+        next.exchange_with_timeout(&encode_request("PUT", LOCK_PATH, "acquire"))
+            .await?
+            .ensure_success()?;
         durations.push(start.elapsed());
     }
-    Ok(vec![("hand_over", median(&durations) / 1e3)])
+    Ok(vec![("hand_over", median_micros(&durations) / 1e3)])
 }
 
-async fn put(connection: &mut Connection, verb: &str, id: &str) -> Result<(), String> {
+async fn send_lock_op(connection: &mut Connection, verb: &str, id: &str) -> Result<(), String> {
     let reply = connection
-        .exchange_with_timeout(&request("PUT", &format!("{KEY}?{verb}={id}"), ""))
+        .exchange_with_timeout(&encode_request("PUT", &format!("{LOCK_PATH}?{verb}={id}"), ""))
         .await?;
-    reply.succeeded()?;
+    reply.ensure_success()?;
     match reply.body.starts_with(b"true") {
         true => Ok(()),
         false => Err(format!("lock operation failed: {verb}")),

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Measurements, milliseconds};
-use crate::catalog::{expect_rows, instance, register_all, rows};
+use super::{Measurements, to_millis};
+use crate::baseline;
+use crate::catalog::{expect_rows, register_all, registration_body, row_count};
 use crate::harness::{Harness, Target};
-use crate::limit;
-use crate::load::{Connection, request};
+use crate::load::{Connection, encode_request};
 use crate::server::Server;
 
 const SERVICES: usize = 200;
@@ -23,23 +23,23 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const BLOCK_DELAY: Duration = Duration::from_millis(20);
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    if *target == Target::Limit {
-        return limit(harness, target).await;
+    if *target == Target::Baseline {
+        return run_baseline(harness, target).await;
     }
     let services = if harness.is_smoke_test() { SMOKE_TEST_SERVICES } else { SERVICES };
     let exporting = harness.start(target).await?;
     let importing = harness.start(target).await?;
-    let names: Vec<String> = (0..services).map(service).collect();
+    let names: Vec<String> = (0..services).map(service_name).collect();
     register_all(&exporting, &names, INSTANCES).await?;
     exporting.wait_until_idle().await?;
-    let active = establish(&exporting, &importing).await?;
+    let active = establish_peering(&exporting, &importing).await?;
     exporting.wait_until_idle().await?;
     importing.wait_until_idle().await?;
 
-    let before = (exporting.cpu()?, importing.cpu()?);
+    let before = (exporting.cpu_time()?, importing.cpu_time()?);
     let sync = measure_sync(&exporting, &importing, services).await?;
-    let used =
-        exporting.cpu()?.saturating_sub(before.0) + importing.cpu()?.saturating_sub(before.1);
+    let used = exporting.cpu_time()?.saturating_sub(before.0)
+        + importing.cpu_time()?.saturating_sub(before.1);
     let memory = (exporting.resident_mb()? + importing.resident_mb()?) / 2.0;
 
     exporting.wait_until_idle().await?;
@@ -49,52 +49,58 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         changes.push(measure_change(&exporting, &importing, number).await?);
     }
     Ok(vec![
-        ("active", milliseconds(active)),
-        ("sync", milliseconds(sync)),
-        ("sync_cpu", milliseconds(used) / 2.0),
+        ("active", to_millis(active)),
+        ("sync", to_millis(sync)),
+        ("sync_cpu", to_millis(used) / 2.0),
         ("sync_rss", memory),
-        ("change", median(&changes)),
+        ("change", median_millis(&changes)),
     ])
 }
 
 /// Measures the baseline for one change: a write is relayed from one server to another, where a
 /// reader is blocked. Each server syncs the write to disk first.
-async fn limit(harness: &Harness, target: &Target) -> Result<Measurements, String> {
+async fn run_baseline(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let exporting = harness.start(target).await?;
     let importing = harness.start(target).await?;
     let mut changes = Vec::new();
     for number in 0..CHANGES {
         let mut reader = Connection::open(importing.ports.http).await?;
         let mut writer = Connection::open(exporting.ports.http).await?;
-        reader.send(&limit::blocking_request(limit::HEALTH_BYTES, number)).await?;
+        reader.send(&baseline::blocking_request(baseline::HEALTH_RESPONSE_BYTES, number)).await?;
         sleep(BLOCK_DELAY).await;
-        let write = limit::relayed_write(importing.ports.http, &instance(&service(0), 0, "change"));
+        let write = baseline::relayed_write_request(
+            importing.ports.http,
+            &registration_body(&service_name(0), 0, "change"),
+        );
         let start = Instant::now();
         let (written, seen) = tokio::join!(writer.exchange_with_timeout(&write), async {
-            reader.receive().await?.succeeded().map(|()| Instant::now())
+            reader.receive().await?.ensure_success().map(|()| Instant::now())
         });
-        written?.succeeded()?;
+        written?.ensure_success()?;
         changes.push(seen? - start);
     }
-    Ok(vec![("change", median(&changes))])
+    Ok(vec![("change", median_millis(&changes))])
 }
 
 /// Returns the median, in milliseconds.
-fn median(durations: &[Duration]) -> f64 {
-    super::median(durations) / 1e3
+fn median_millis(durations: &[Duration]) -> f64 {
+    super::median_micros(durations) / 1e3
 }
 
-fn service(number: usize) -> String {
+fn service_name(number: usize) -> String {
     format!("svc-{number:03}")
 }
 
 /// Peers the servers and returns the time from the establish request until both report ACTIVE.
-pub(super) async fn establish(exporting: &Server, importing: &Server) -> Result<Duration, String> {
-    establish_as("importing", exporting, importing).await
+pub(super) async fn establish_peering(
+    exporting: &Server,
+    importing: &Server,
+) -> Result<Duration, String> {
+    establish_peering_as("importing", exporting, importing).await
 }
 
 /// Like `establish`, with `name` as the exporter's name for the importer.
-pub(super) async fn establish_as(
+pub(super) async fn establish_peering_as(
     name: &str,
     exporting: &Server,
     importing: &Server,
@@ -115,11 +121,11 @@ pub(super) async fn establish_as(
     Ok(start.elapsed())
 }
 
-pub(super) async fn export_everything(exporting: &Server) -> Result<(), String> {
-    export_everything_to(&["importing".to_owned()], exporting).await
+pub(super) async fn export_all_services(exporting: &Server) -> Result<(), String> {
+    export_all_services_to(&["importing".to_owned()], exporting).await
 }
 
-pub(super) async fn export_everything_to(
+pub(super) async fn export_all_services_to(
     peers: &[String],
     exporting: &Server,
 ) -> Result<(), String> {
@@ -141,13 +147,13 @@ async fn measure_sync(
 ) -> Result<Duration, String> {
     let mut reader = Connection::open(importing.ports.http).await?;
     let start = Instant::now();
-    export_everything(exporting).await?;
+    export_all_services(exporting).await?;
     for number in 0..services {
-        let path = format!("/v1/health/service/{}?peer=exporting", service(number));
-        let query = request("GET", &path, "");
+        let path = format!("/v1/health/service/{}?peer=exporting", service_name(number));
+        let query = encode_request("GET", &path, "");
         loop {
-            let (_, found) = read(&mut reader, &query).await?;
-            match rows(&found) {
+            let (_, found) = read_json(&mut reader, &query).await?;
+            match row_count(&found) {
                 INSTANCES => break,
                 // Incomplete responses are cheap, and polling faster gains nothing.
                 _ => sleep(POLL_INTERVAL).await,
@@ -169,32 +175,34 @@ async fn measure_change(
     let expected = format!("number {number}");
     let mut reader = Connection::open(importing.ports.http).await?;
     let mut writer = Connection::open(exporting.ports.http).await?;
-    let (index, _) = read(&mut reader, &blocking_request(0)).await?;
+    let (index, _) = read_json(&mut reader, &blocking_request(0)).await?;
     reader.send(&blocking_request(index)).await?;
     sleep(BLOCK_DELAY).await;
-    let body = instance(&service(0), 0, &expected);
+    let body = registration_body(&service_name(0), 0, &expected);
     let start = Instant::now();
-    let write = request("PUT", "/v1/catalog/register", &body);
-    let (written, seen) =
-        tokio::join!(writer.exchange_with_timeout(&write), wait_for(&mut reader, index, &expected));
-    written?.succeeded()?;
+    let write = encode_request("PUT", "/v1/catalog/register", &body);
+    let (written, seen) = tokio::join!(
+        writer.exchange_with_timeout(&write),
+        wait_for_change(&mut reader, index, &expected)
+    );
+    written?.ensure_success()?;
     Ok(seen? - start)
 }
 
 fn blocking_request(index: u64) -> Vec<u8> {
     let path = format!("/v1/health/service/svc-000?peer=exporting&index={index}&wait=30s");
-    request("GET", &path, "")
+    encode_request("GET", &path, "")
 }
 
 /// Repeats the blocking query until it returns the change, and returns the time at which it did.
-async fn wait_for(
+async fn wait_for_change(
     reader: &mut Connection,
     mut index: u64,
     expected: &str,
 ) -> Result<Instant, String> {
     loop {
         let reply = reader.receive().await?;
-        reply.succeeded()?;
+        reply.ensure_success()?;
         let (now, new_index) = (Instant::now(), reply.index.unwrap_or(0));
         let json: Value = serde_json::from_slice(reply.body).map_err(|e| e.to_string())?;
         expect_rows("the blocking query's response", &json, INSTANCES)?;
@@ -212,9 +220,9 @@ async fn wait_for(
     }
 }
 
-async fn read(reader: &mut Connection, query: &[u8]) -> Result<(u64, Value), String> {
+async fn read_json(reader: &mut Connection, query: &[u8]) -> Result<(u64, Value), String> {
     let reply = reader.exchange_with_timeout(query).await?;
-    reply.succeeded()?;
+    reply.ensure_success()?;
     let json = serde_json::from_slice(reply.body).map_err(|e| e.to_string())?;
     Ok((reply.index.unwrap_or(0), json))
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{Measurements, measure_load};
 use crate::catalog::expect_rows;
 use crate::harness::{Harness, Target};
-use crate::load::{Job, Reply, Template};
+use crate::load::{HttpResponse, Job, RequestTemplate};
 
 const CLIENTS: u64 = 64;
 const COUNTER_PLACEHOLDER: &str = "############";
@@ -15,19 +15,19 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     let server = harness.start(target).await?;
     let clients: Vec<Registrar> = (0..CLIENTS).map(Registrar::new).collect();
     let (mut load, clients, cpu) = measure_load(&server, clients, harness.window).await?;
-    if !server.is_limit() {
+    if !server.is_baseline() {
         for client in &clients {
             let path = format!("/v1/catalog/service/{}", client.service);
             let response = server.request_json("GET", &path, "").await?;
             expect_rows(&path, &response.json, client.registered as usize)?;
         }
     }
-    Ok(vec![("rate", load.rate()), ("p99", load.latency(99)), ("cpu", cpu)])
+    Ok(vec![("rate", load.rate()), ("p99", load.latency_percentile(99)), ("cpu", cpu)])
 }
 
 struct Registrar {
     service: String,
-    template: Template,
+    template: RequestTemplate,
     registered: u64,
 }
 
@@ -52,7 +52,7 @@ impl Registrar {
                 "ServiceID": id,
             },
         });
-        let template = Template::new("PUT", "/v1/catalog/register", &body.to_string());
+        let template = RequestTemplate::new("PUT", "/v1/catalog/register", &body.to_string());
         Self { service, template, registered: 0 }
     }
 }
@@ -62,8 +62,8 @@ impl Job for Registrar {
         self.template.fill(self.registered)
     }
 
-    fn check(&mut self, reply: &Reply<'_>) -> Result<(), String> {
-        reply.succeeded()?;
+    fn check(&mut self, reply: &HttpResponse<'_>) -> Result<(), String> {
+        reply.ensure_success()?;
         self.registered += 1;
         Ok(())
     }

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use super::kv::Put;
-use super::{Measurements, measure_load, milliseconds};
+use super::kv::KvWriter;
+use super::{Measurements, measure_load, to_millis};
 use crate::catalog::{put_keys, register_all};
 use crate::harness::{Harness, Target};
 use crate::server::Server;
@@ -39,28 +39,28 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     let keys = put_keys(&server, "other/", keys, &"x".repeat(PRELOAD_VALUE_BYTES)).await?;
     server.wait_until_idle().await?;
     Ok(vec![
-        ("instances", milliseconds(instances)),
-        ("keys", milliseconds(keys)),
+        ("instances", to_millis(instances)),
+        ("keys", to_millis(keys)),
         ("longest", write_through_snapshots(harness, &server).await?),
     ])
 }
 
 /// Writes until enough snapshots were taken and returns the maximum latency, in milliseconds.
 async fn write_through_snapshots(harness: &Harness, server: &Server) -> Result<f64, String> {
-    let before = server.snapshots();
+    let before = server.snapshot_names();
     let mut taken = BTreeSet::new();
-    let mut puts: Vec<Put> =
-        (0..CLIENTS).map(|client| Put::new(client, LOAD_VALUE_BYTES)).collect();
+    let mut puts: Vec<KvWriter> =
+        (0..CLIENTS).map(|client| KvWriter::new(client, LOAD_VALUE_BYTES)).collect();
     let mut max_latency: f64 = 0.0;
     for round in 1.. {
         let (mut load, returned, _) = measure_load(server, puts, harness.window).await?;
         puts = returned;
-        max_latency = max_latency.max(load.latency(100));
-        taken.extend(server.snapshots().difference(&before).cloned());
+        max_latency = max_latency.max(load.latency_percentile(100));
+        taken.extend(server.snapshot_names().difference(&before).cloned());
         // The baseline takes no snapshots, so it stops after a fixed number of rounds instead.
         if harness.is_smoke_test()
             || taken.len() >= SNAPSHOTS
-            || server.is_limit() && round == SNAPSHOTS
+            || server.is_baseline() && round == SNAPSHOTS
         {
             break;
         }

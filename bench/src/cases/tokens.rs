@@ -5,9 +5,9 @@ use serde_json::json;
 
 use super::health::{INSTANCES, SERVICE};
 use super::{Measurements, measure_load};
-use crate::catalog::{CONCURRENCY, expect_rows, register};
+use crate::catalog::{CONCURRENCY, expect_rows, register_instances};
 use crate::harness::{Harness, Target};
-use crate::load::{Connection, Job, Reply, request};
+use crate::load::{Connection, HttpResponse, Job, encode_request};
 use crate::server::Server;
 
 const CLIENTS: usize = 64;
@@ -18,44 +18,51 @@ const SMOKE_TEST_COUNT: usize = 100;
 const PATH: &str = "/v1/health/service/web?passing";
 /// ACL settings. The default token is the management token, so that the harness can prepare the
 /// server.
-const SETTINGS: &str = r#"acl {
+const ACL_SETTINGS: &str = r#"acl {
   enabled = true
   default_policy = "deny"
   tokens { initial_management = "0b6ad1ac-5a39-4b1c-9a38-5a1b4f0cf3a1", default = "0b6ad1ac-5a39-4b1c-9a38-5a1b4f0cf3a1" }
 }"#;
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    if *target == Target::Limit {
+    if *target == Target::Baseline {
         return Ok(Vec::new());
     }
     let no_acls = harness.start_empty(target, "").await?;
-    register(&no_acls, SERVICE, INSTANCES).await?;
-    let without_acls = read(harness, &no_acls, vec![health_request(None)]).await?;
+    register_instances(&no_acls, SERVICE, INSTANCES).await?;
+    let without_acls = measure_read_cpu(harness, &no_acls, vec![health_request(None)]).await?;
     drop(no_acls);
-    let server = harness.start_empty(target, SETTINGS).await?;
-    register(&server, SERVICE, INSTANCES).await?;
+    let server = harness.start_empty(target, ACL_SETTINGS).await?;
+    register_instances(&server, SERVICE, INSTANCES).await?;
     let cap = if harness.is_smoke_test() { SMOKE_TEST_COUNT } else { usize::MAX };
     put_policies(&server, POLICIES.min(cap)).await?;
     let queries =
-        (0..TOKENS.min(cap)).map(|number| health_request(Some(&secret(number)))).collect();
+        (0..TOKENS.min(cap)).map(|number| health_request(Some(&token_secret(number)))).collect();
     put_tokens(&server, TOKENS.min(cap), POLICIES.min(cap)).await?;
-    let with_acls = read(harness, &server, queries).await?;
+    let with_acls = measure_read_cpu(harness, &server, queries).await?;
     Ok(vec![("cpu", with_acls), ("share", with_acls / without_acls)])
 }
 
 /// Returns the CPU time per response, after warming up with each request once.
-async fn read(harness: &Harness, server: &Server, queries: Vec<Vec<u8>>) -> Result<f64, String> {
+async fn measure_read_cpu(
+    harness: &Harness,
+    server: &Server,
+    queries: Vec<Vec<u8>>,
+) -> Result<f64, String> {
     let mut connection = Connection::open(server.ports.http).await?;
     let mut length = 0;
     for health_request in &queries {
         let reply = connection.exchange_with_timeout(health_request).await?;
-        reply.succeeded()?;
+        reply.ensure_success()?;
         length = reply.body.len();
     }
     let response = server.request_json("GET", PATH, "").await?;
     expect_rows(PATH, &response.json, INSTANCES)?;
     if response.length != length {
-        return Err(format!("a request with a token returned {length} bytes, expected {}", response.length));
+        return Err(format!(
+            "a request with a token returned {length} bytes, expected {}",
+            response.length
+        ));
     }
     server.wait_until_idle().await?;
     let client_queries =
@@ -70,7 +77,7 @@ fn health_request(token: Option<&str>) -> Vec<u8> {
     format!("GET {PATH} HTTP/1.1\r\nHost: 127.0.0.1\r\n{token}\r\n").into_bytes()
 }
 
-fn secret(number: usize) -> String {
+fn token_secret(number: usize) -> String {
     format!("5ec2e700-0000-4000-8000-{number:012}")
 }
 
@@ -78,31 +85,31 @@ async fn put_policies(server: &Server, count: usize) -> Result<(), String> {
     let reader = r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
     let reader = json!({ "Name": "reader", "Rules": reader }).to_string();
     server.request_with_retry("PUT", "/v1/acl/policy", &reader).await?;
-    put(server, "/v1/acl/policy", count, |number| {
+    put_concurrently(server, "/v1/acl/policy", count, |number| {
         let rules = ["service", "key", "session"].map(|resource| {
             format!(r#"{resource}_prefix "team-{number}-" {{ policy = "write" }}"#)
         });
-        json!({ "Name": policy(number), "Rules": rules.join("\n") }).to_string()
+        json!({ "Name": policy_name(number), "Rules": rules.join("\n") }).to_string()
     })
     .await
 }
 
-fn policy(number: usize) -> String {
+fn policy_name(number: usize) -> String {
     format!("team-{number}")
 }
 
 async fn put_tokens(server: &Server, count: usize, policies: usize) -> Result<(), String> {
-    put(server, "/v1/acl/token", count, |number| {
+    put_concurrently(server, "/v1/acl/token", count, |number| {
         let mut names = vec!["reader".to_owned()];
-        names.extend([0, 7, 13].map(|step| policy((number + step) % policies)));
+        names.extend([0, 7, 13].map(|step| policy_name((number + step) % policies)));
         let links: Vec<_> = names.iter().map(|name| json!({ "Name": name })).collect();
-        json!({ "SecretID": secret(number), "Policies": links }).to_string()
+        json!({ "SecretID": token_secret(number), "Policies": links }).to_string()
     })
     .await
 }
 
 /// Sends `count` PUT requests to `path` over several connections.
-async fn put(
+async fn put_concurrently(
     server: &Server,
     path: &str,
     count: usize,
@@ -113,9 +120,10 @@ async fn put(
         async move {
             let mut connection = Connection::open(server.ports.http).await?;
             for number in (client..count).step_by(CONCURRENCY) {
-                let reply =
-                    connection.exchange_with_timeout(&request("PUT", path, &body(number))).await?;
-                reply.succeeded().map_err(|error| format!("PUT {path} {error}"))?;
+                let reply = connection
+                    .exchange_with_timeout(&encode_request("PUT", path, &body(number)))
+                    .await?;
+                reply.ensure_success().map_err(|error| format!("PUT {path} {error}"))?;
             }
             Ok::<_, String>(())
         }
@@ -125,25 +133,25 @@ async fn put(
 }
 
 struct Reader {
-    questions: Vec<Vec<u8>>,
+    requests: Vec<Vec<u8>>,
     next: usize,
     length: usize,
 }
 
 impl Reader {
     const fn new(queries: Vec<Vec<u8>>, length: usize) -> Self {
-        Self { questions: queries, next: 0, length }
+        Self { requests: queries, next: 0, length }
     }
 }
 
 impl Job for Reader {
     fn request(&mut self) -> &[u8] {
-        self.next = (self.next + 1) % self.questions.len();
-        &self.questions[self.next]
+        self.next = (self.next + 1) % self.requests.len();
+        &self.requests[self.next]
     }
 
-    fn check(&mut self, reply: &Reply<'_>) -> Result<(), String> {
-        reply.succeeded()?;
+    fn check(&mut self, reply: &HttpResponse<'_>) -> Result<(), String> {
+        reply.ensure_success()?;
         match reply.body.len() == self.length {
             true => Ok(()),
             false => Err(format!("received {} bytes, expected {}", reply.body.len(), self.length)),

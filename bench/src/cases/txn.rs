@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use super::{Measurements, measure_load};
 use crate::catalog::expect_rows;
 use crate::harness::{Harness, Target};
-use crate::load::{Job, Reply, Template};
+use crate::load::{HttpResponse, Job, RequestTemplate};
 
 const CLIENTS: usize = 16;
-const OPERATIONS: usize = 64;
+const KEYS_PER_TXN: usize = 64;
 /// Placeholder for the counter in each key's flags, so that every write is a change.
 const COUNTER_PLACEHOLDER: &str = "############";
 
@@ -18,15 +18,15 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     let server = harness.start(target).await?;
     let clients: Vec<Writer> = (0..CLIENTS).map(Writer::new).collect();
     let (mut load, _, cpu) = measure_load(&server, clients, harness.window).await?;
-    if !server.is_limit() {
+    if !server.is_baseline() {
         let response = server.request_json("GET", "/v1/kv/bench/?keys", "").await?;
-        expect_rows("the list of keys", &response.json, CLIENTS * OPERATIONS)?;
+        expect_rows("the list of keys", &response.json, CLIENTS * KEYS_PER_TXN)?;
     }
-    Ok(vec![("rate", load.rate()), ("p99", load.latency(99)), ("cpu", cpu)])
+    Ok(vec![("rate", load.rate()), ("p99", load.latency_percentile(99)), ("cpu", cpu)])
 }
 
 struct Writer {
-    template: Template,
+    template: RequestTemplate,
     written: u64,
 }
 
@@ -37,10 +37,10 @@ impl Writer {
             let key = format!("bench/{client:02}/{key:02}");
             json!({"KV": {"Verb": "set", "Key": key, "Value": value, "Flags": 0}})
         };
-        let body = Value::from((0..OPERATIONS).map(operation).collect::<Vec<_>>()).to_string();
+        let body = Value::from((0..KEYS_PER_TXN).map(operation).collect::<Vec<_>>()).to_string();
         // Prefix the counter with 1, because a JSON number cannot have a leading zero.
         let body = body.replace("\"Flags\":0", &format!("\"Flags\":1{COUNTER_PLACEHOLDER}"));
-        Self { template: Template::new("PUT", "/v1/txn", &body), written: 0 }
+        Self { template: RequestTemplate::new("PUT", "/v1/txn", &body), written: 0 }
     }
 }
 
@@ -49,8 +49,8 @@ impl Job for Writer {
         self.template.fill(self.written)
     }
 
-    fn check(&mut self, reply: &Reply<'_>) -> Result<(), String> {
-        reply.succeeded()?;
+    fn check(&mut self, reply: &HttpResponse<'_>) -> Result<(), String> {
+        reply.ensure_success()?;
         self.written += 1;
         Ok(())
     }

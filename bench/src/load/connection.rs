@@ -6,7 +6,7 @@ use product_tests::poll::WAIT_TIMEOUT;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::reply::{BodyLength, Head, Reply, dechunk};
+use super::reply::{BodyLength, HttpResponse, ResponseHead, dechunk};
 
 /// Terminator of a chunked body.
 const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
@@ -28,7 +28,7 @@ impl Connection {
     }
 
     /// Sends a request and reads the response. Fails if the response is incomplete.
-    pub async fn exchange(&mut self, request: &[u8]) -> Result<Reply<'_>, String> {
+    pub async fn exchange(&mut self, request: &[u8]) -> Result<HttpResponse<'_>, String> {
         self.send(request).await?;
         self.receive().await
     }
@@ -38,7 +38,7 @@ impl Connection {
     }
 
     /// Reads the response to the last request.
-    pub async fn receive(&mut self) -> Result<Reply<'_>, String> {
+    pub async fn receive(&mut self) -> Result<HttpResponse<'_>, String> {
         self.bytes.clear();
         let mut head = None;
         loop {
@@ -47,12 +47,12 @@ impl Connection {
                 return Err("the server closed the connection before responding".to_owned());
             }
             if head.is_none() {
-                head = Head::parse(&self.bytes)?;
+                head = ResponseHead::parse(&self.bytes)?;
             }
-            let Some(Head { status, index, length, body_start }) = head else { continue };
+            let Some(ResponseHead { status, index, length, body_start }) = head else { continue };
             match length {
-                BodyLength::Known(length) if self.bytes.len() >= body_start + length => {
-                    return Ok(Reply {
+                BodyLength::Fixed(length) if self.bytes.len() >= body_start + length => {
+                    return Ok(HttpResponse {
                         status,
                         index,
                         body: &self.bytes[body_start..body_start + length],
@@ -62,7 +62,7 @@ impl Connection {
                     if self.bytes.ends_with(LAST_CHUNK)
                         && dechunk(&self.bytes[body_start..], &mut self.dechunked).is_some() =>
                 {
-                    return Ok(Reply { status, index, body: &self.dechunked });
+                    return Ok(HttpResponse { status, index, body: &self.dechunked });
                 }
                 _ => {}
             }
@@ -70,7 +70,10 @@ impl Connection {
     }
 
     /// Like [`Self::exchange`], with a timeout.
-    pub async fn exchange_with_timeout(&mut self, request: &[u8]) -> Result<Reply<'_>, String> {
+    pub async fn exchange_with_timeout(
+        &mut self,
+        request: &[u8],
+    ) -> Result<HttpResponse<'_>, String> {
         let response = tokio::time::timeout(WAIT_TIMEOUT, self.exchange(request)).await;
         response.map_err(|_| format!("request timed out after {WAIT_TIMEOUT:?}"))?
     }

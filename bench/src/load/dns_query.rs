@@ -20,13 +20,13 @@ impl RecordType {
 pub struct DnsQuery {
     packet: Vec<u8>,
     kind: RecordType,
-    answers: u16,
+    answer_count: u16,
 }
 
 impl DnsQuery {
     /// Creates a query for `name`, whose labels must be at most 63 bytes. It advertises a 4096-byte
     /// EDNS buffer like many stub resolvers.
-    pub fn new(name: &str, kind: RecordType, answers: u16) -> Self {
+    pub fn new(name: &str, kind: RecordType, answer_count: u16) -> Self {
         // Recursion desired, QDCOUNT 1, ARCOUNT 1.
         let mut packet = vec![0, 0, 1, 0, 0, 1, 0, 0, 0, 0, 0, 1];
         for label in name.split('.') {
@@ -38,7 +38,7 @@ impl DnsQuery {
         packet.extend_from_slice(&[0, 1]);
         // The OPT record (RFC 6891).
         packet.extend_from_slice(&[0, 0, 41, 0x10, 0, 0, 0, 0, 0, 0, 0]);
-        Self { packet, kind, answers }
+        Self { packet, kind, answer_count }
     }
 
     /// Sets the message ID and returns the packet.
@@ -50,18 +50,19 @@ impl DnsQuery {
     /// Checks the response header only: matching ID, no error, not truncated and the expected
     /// record count.
     pub fn check_response(&self, response: &[u8]) -> Result<(), String> {
-        let header: &[u8; 12] = response.first_chunk().ok_or("the response is shorter than a DNS header")?;
+        let header: &[u8; 12] =
+            response.first_chunk().ok_or("the response is shorter than a DNS header")?;
         let [flags, status] = [header[2], header[3] & 0x0f];
-        let answers = u16::from_be_bytes([header[6], header[7]]);
+        let answer_count = u16::from_be_bytes([header[6], header[7]]);
         if header[..2] != self.packet[..2] || flags & 0x80 == 0 {
             return Err("the response does not match the query".to_owned());
         }
-        if status != 0 || flags & 0x02 != 0 || answers != self.answers {
+        if status != 0 || flags & 0x02 != 0 || answer_count != self.answer_count {
             return Err(format!(
-                "{:?}: code {status}, truncated {}, {answers} answers instead of {}",
+                "{:?}: code {status}, truncated {}, {answer_count} answers instead of {}",
                 self.kind,
                 flags & 0x02 != 0,
-                self.answers
+                self.answer_count
             ));
         }
         Ok(())
@@ -84,22 +85,22 @@ impl DnsQuery {
 mod tests {
     use super::*;
 
-    fn answer(id: u16, flags: u8, code: u8, answers: u8) -> Vec<u8> {
+    fn response_header(id: u16, flags: u8, code: u8, answer_count: u8) -> Vec<u8> {
         let [high, low] = id.to_be_bytes();
-        vec![high, low, flags, code, 0, 1, 0, answers, 0, 0, 0, 0]
+        vec![high, low, flags, code, 0, 1, 0, answer_count, 0, 0, 0, 0]
     }
 
     #[test]
     fn accepts_only_matching_complete_response() {
         let mut query = DnsQuery::new("web.service.consul", RecordType::A, 3);
         assert_eq!(query.with_id(0x1234).len(), 12 + 20 + 4 + 11);
-        assert_eq!(query.check_response(&answer(0x1234, 0x85, 0, 3)), Ok(()));
+        assert_eq!(query.check_response(&response_header(0x1234, 0x85, 0, 3)), Ok(()));
         for wrong in [
-            answer(0x1235, 0x85, 0, 3),
-            answer(0x1234, 0x05, 0, 3),
-            answer(0x1234, 0x85, 3, 3),
-            answer(0x1234, 0x87, 0, 3),
-            answer(0x1234, 0x85, 0, 2),
+            response_header(0x1235, 0x85, 0, 3),
+            response_header(0x1234, 0x05, 0, 3),
+            response_header(0x1234, 0x85, 3, 3),
+            response_header(0x1234, 0x87, 0, 3),
+            response_header(0x1234, 0x85, 0, 2),
             vec![0x12, 0x34],
         ] {
             assert!(query.check_response(&wrong).is_err(), "{wrong:?}");

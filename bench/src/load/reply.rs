@@ -2,7 +2,7 @@
 
 /// An HTTP response that borrows its body from the connection.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Reply<'a> {
+pub struct HttpResponse<'a> {
     pub status: u16,
     /// Value of `X-Consul-Index`.
     pub index: Option<u64>,
@@ -10,9 +10,9 @@ pub struct Reply<'a> {
     pub body: &'a [u8],
 }
 
-impl Reply<'_> {
+impl HttpResponse<'_> {
     /// Fails unless the status is 200.
-    pub fn succeeded(&self) -> Result<(), String> {
+    pub fn ensure_success(&self) -> Result<(), String> {
         if self.status == 200 {
             return Ok(());
         }
@@ -24,13 +24,13 @@ impl Reply<'_> {
 /// Framing of a response body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum BodyLength {
-    Known(usize),
+    Fixed(usize),
     Chunked,
 }
 
 /// A parsed status line and headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct ResponseHead {
     pub(super) status: u16,
     pub(super) index: Option<u64>,
     pub(super) length: BodyLength,
@@ -38,7 +38,7 @@ pub(super) struct Head {
     pub(super) body_start: usize,
 }
 
-impl Head {
+impl ResponseHead {
     /// Parses a response head. Returns `None` if it is incomplete and an error if it is malformed.
     pub(super) fn parse(bytes: &[u8]) -> Result<Option<Self>, String> {
         let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
@@ -51,12 +51,12 @@ impl Head {
         let status = status.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)?.parse().ok());
         let status = status.ok_or("the response is not HTTP/1.1")?;
         let mut head =
-            Self { status, index: None, length: BodyLength::Known(0), body_start: end + 4 };
+            Self { status, index: None, length: BodyLength::Fixed(0), body_start: end + 4 };
         for (name, value) in lines.filter_map(|line| line.split_once(':')) {
             let value = value.trim();
             if name.eq_ignore_ascii_case("content-length") {
                 let length = value.parse().map_err(|_| format!("content-length: {value}"))?;
-                head.length = BodyLength::Known(length);
+                head.length = BodyLength::Fixed(length);
             } else if name.eq_ignore_ascii_case("transfer-encoding") {
                 head.length = BodyLength::Chunked;
             } else if name.eq_ignore_ascii_case("x-consul-index") {
@@ -91,13 +91,17 @@ mod tests {
     #[test]
     fn parses_headers_case_insensitively() {
         let bytes = b"HTTP/1.1 200 OK\r\ncontent-LENGTH: 12\r\nX-Consul-Index: 7\r\n\r\nabc";
-        let head =
-            Head { status: 200, index: Some(7), length: BodyLength::Known(12), body_start: 58 };
-        assert_eq!(Head::parse(bytes), Ok(Some(head)));
-        assert_eq!(Head::parse(&bytes[..40]), Ok(None));
-        assert!(Head::parse(b"SSH-2.0\r\n\r\n").is_err());
-        assert!(Head::parse(b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n").is_err());
-        let chunked = Head::parse(b"HTTP/1.1 500 No\r\nTransfer-Encoding: chunked\r\n\r\n");
+        let head = ResponseHead {
+            status: 200,
+            index: Some(7),
+            length: BodyLength::Fixed(12),
+            body_start: 58,
+        };
+        assert_eq!(ResponseHead::parse(bytes), Ok(Some(head)));
+        assert_eq!(ResponseHead::parse(&bytes[..40]), Ok(None));
+        assert!(ResponseHead::parse(b"SSH-2.0\r\n\r\n").is_err());
+        assert!(ResponseHead::parse(b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n").is_err());
+        let chunked = ResponseHead::parse(b"HTTP/1.1 500 No\r\nTransfer-Encoding: chunked\r\n\r\n");
         assert!(matches!(chunked, Ok(Some(head)) if head.length == BodyLength::Chunked));
     }
 

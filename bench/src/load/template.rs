@@ -4,7 +4,7 @@
 const COUNTER_PLACEHOLDER: &[u8] = b"############";
 
 /// Serializes a request. HTTP/1.1 keeps the connection alive by default.
-pub fn request(method: &str, path: &str, body: &str) -> Vec<u8> {
+pub fn encode_request(method: &str, path: &str, body: &str) -> Vec<u8> {
     let length = body.len();
     format!("{method} {path} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: {length}\r\n\r\n{body}")
         .into_bytes()
@@ -20,16 +20,16 @@ pub fn go_client_request(path: &str) -> Vec<u8> {
 
 /// A serialized request with counter placeholders.
 #[derive(Debug, Clone)]
-pub struct Template {
+pub struct RequestTemplate {
     bytes: Vec<u8>,
     offsets: Vec<usize>,
 }
 
-impl Template {
+impl RequestTemplate {
     /// Creates a template. Each `############` in the path or body is replaced by a zero-padded
     /// twelve-digit counter.
     pub fn new(method: &str, path: &str, body: &str) -> Self {
-        let bytes = request(method, path, body);
+        let bytes = encode_request(method, path, body);
         let marks = bytes.windows(COUNTER_PLACEHOLDER.len()).enumerate();
         let offsets = marks
             .filter(|(_, window)| *window == COUNTER_PLACEHOLDER)
@@ -57,7 +57,7 @@ mod tests {
 
     #[test]
     fn writes_counter_at_each_placeholder() {
-        let mut template = Template::new("PUT", "/k-############", "v-############-w");
+        let mut template = RequestTemplate::new("PUT", "/k-############", "v-############-w");
         for (counter, digits) in [(7, "000000000007"), (12345, "000000012345")] {
             let text = String::from_utf8(template.fill(counter).to_vec()).unwrap();
             assert_eq!(

@@ -14,7 +14,7 @@ const MAX_DATAGRAM_BYTES: usize = 4096;
 
 /// Sends queries from `clients` sockets for `window`. With `echo`, each response must equal its
 /// query.
-pub async fn drive_dns(
+pub async fn run_dns_load(
     port: u16,
     query: &DnsQuery,
     clients: u16,
@@ -28,7 +28,7 @@ pub async fn drive_dns(
     let start = Instant::now();
     let mut tasks = JoinSet::new();
     for socket in sockets {
-        tasks.spawn(repeat(socket, query.clone(), start + window, echo));
+        tasks.spawn(run_client(socket, query.clone(), start + window, echo));
     }
     let mut load = LoadStats::default();
     while let Some(finished) = tasks.join_next().await {
@@ -53,7 +53,7 @@ async fn connect(port: u16) -> std::io::Result<UdpSocket> {
     Ok(socket)
 }
 
-async fn repeat(
+async fn run_client(
     socket: UdpSocket,
     mut query: DnsQuery,
     deadline: Instant,

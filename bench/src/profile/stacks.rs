@@ -14,17 +14,17 @@ impl Stacks {
         let mut stack: Vec<String> = Vec::new();
         for line in text.lines().chain(std::iter::once("")) {
             if line.trim().is_empty() {
-                stacks.count(std::mem::take(&mut stack));
+                stacks.add_sample(std::mem::take(&mut stack));
             } else if stack.is_empty() && !line.starts_with(char::is_whitespace) {
                 stack.push(line.trim().to_owned());
             } else {
-                stack.push(function(line));
+                stack.push(parse_function_name(line));
             }
         }
         stacks
     }
 
-    fn count(&mut self, mut stack: Vec<String>) {
+    fn add_sample(&mut self, mut stack: Vec<String>) {
         // Split off the thread line and reverse the frames. There are none if the sample could not
         // be unwound.
         if let Some(frames) = stack.get_mut(1..) {
@@ -34,30 +34,30 @@ impl Stacks {
     }
 
     /// Returns the total number of samples.
-    pub fn samples(&self) -> u64 {
+    pub fn sample_count(&self) -> u64 {
         self.0.values().sum()
     }
 
     /// Renders the folded-stack format: frames joined by `;`, a space and the count.
-    pub fn folded(&self) -> String {
+    pub fn to_folded(&self) -> String {
         let line = |(stack, count): (&Vec<String>, &u64)| format!("{} {count}\n", stack.join(";"));
         self.0.iter().map(line).collect()
     }
 
     /// Ranks functions by the samples in which they are the innermost frame.
     pub fn by_self_time(&self, max: usize) -> Vec<(String, u64)> {
-        self.ranked(max, |stack| stack.last().into_iter().collect())
+        self.rank_functions(max, |stack| stack.last().into_iter().collect())
     }
 
     /// Ranks functions by the samples in which they appear at all. Standard library frames are
     /// omitted because they are in every stack.
     pub fn by_total_time(&self, max: usize) -> Vec<(String, u64)> {
-        self.ranked(max, |stack| {
+        self.rank_functions(max, |stack| {
             stack.iter().skip(1).filter(|name| !is_runtime_frame(name)).collect()
         })
     }
 
-    fn ranked<'a>(
+    fn rank_functions<'a>(
         &'a self,
         max: usize,
         functions: impl Fn(&'a [String]) -> BTreeSet<&'a String>,
@@ -77,13 +77,14 @@ impl Stacks {
 }
 
 fn is_runtime_frame(name: &str) -> bool {
-    const ROOTS: [&str; 6] = ["std::", "core::", "alloc::", "__rust", "clone3", "start_thread"];
+    const RUNTIME_PREFIXES: [&str; 6] =
+        ["std::", "core::", "alloc::", "__rust", "clone3", "start_thread"];
     let name = name.trim_start_matches('<');
-    ROOTS.iter().any(|root| name.starts_with(root))
+    RUNTIME_PREFIXES.iter().any(|root| name.starts_with(root))
 }
 
 /// Returns a frame's function name without its address and symbol hash.
-fn function(line: &str) -> String {
+fn parse_function_name(line: &str) -> String {
     let name = line.trim().split_once(' ').map_or("[unknown]", |(_, name)| name.trim());
     let name = match name.rsplit_once("::h") {
         Some((name, hash)) if hash.len() == 16 && hash.bytes().all(|b| b.is_ascii_hexdigit()) => {
@@ -98,7 +99,7 @@ fn function(line: &str) -> String {
 mod tests {
     use super::*;
 
-    const TEXT: &str = "\
+    const PERF_SCRIPT_OUTPUT: &str = "\
 worker-1
 	    55d0 serve::answer::h0123456789abcdef
 	    55d1 main
@@ -116,10 +117,10 @@ worker-1
 
     #[test]
     fn stacks_are_counted_and_folded() {
-        let stacks = Stacks::parse(TEXT);
-        assert_eq!(stacks.samples(), 3);
+        let stacks = Stacks::parse(PERF_SCRIPT_OUTPUT);
+        assert_eq!(stacks.sample_count(), 3);
         assert_eq!(
-            stacks.folded(),
+            stacks.to_folded(),
             "worker-1;main;serve::answer 1\nworker-1;main;serve::answer;<T as Encode>::encode 2\n"
         );
         assert_eq!(stacks.by_self_time(1), [("<T as Encode>::encode".to_owned(), 2)]);

@@ -6,18 +6,19 @@ use std::process::Command;
 fn main() {
     let format = ["log", "-1", "--abbrev=8", "--format=%h %cd", "--date=format-local:%FT%TZ"];
     // Sources unpacked inside an unrelated repository must not pick up its commit.
-    let commit = git(&["ls-files", "--error-unmatch", "build.rs"]).and_then(|_| git(&format));
+    let commit =
+        run_git(&["ls-files", "--error-unmatch", "build.rs"]).and_then(|_| run_git(&format));
     println!("cargo::rustc-env=BUILD_COMMIT={}", commit.unwrap_or_default());
     println!("cargo::rerun-if-changed=build.rs");
     for name in ["HEAD", "logs/HEAD"] {
-        let path = git(&["rev-parse", "--git-path", name]);
+        let path = run_git(&["rev-parse", "--git-path", name]);
         if let Some(path) = path.filter(|path| Path::new(path).exists()) {
             println!("cargo::rerun-if-changed={path}");
         }
     }
 }
 
-fn git(arguments: &[&str]) -> Option<String> {
+fn run_git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git").args(arguments).env("TZ", "UTC").output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -35,7 +35,8 @@ pub fn run(data: &[u8]) {
     let argv: Vec<&str> = text.split('\n').collect();
     match config::parse_args(&argv) {
         Ok(args) => {
-            let reparsed = config::parse_args(&argv).expect("arguments that parsed once parse again");
+            let reparsed =
+                config::parse_args(&argv).expect("arguments that parsed once parse again");
             assert_eq!(
                 (args.dev, args.help, &args.sources),
                 (reparsed.dev, reparsed.help, &reparsed.sources)

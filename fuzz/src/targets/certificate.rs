@@ -1,7 +1,9 @@
 //! Fuzzes certificate parsing (`pki`): token CAs, peer trust bundles and operator-provided files.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use pki::{ClientAuthority, OperatorChain, check_ca_pems, describe, peering_client_config};
+use pki::{
+    ClientAuthority, OperatorChain, check_ca_pems, describe_certificate, peering_client_config,
+};
 
 use crate::invariant;
 
@@ -44,7 +46,7 @@ fn check_pem(pem: &str) {
         }
         Err(error) => invariant::assert_one_line(&error.to_string(), pem.as_bytes()),
     }
-    match describe(pem) {
+    match describe_certificate(pem) {
         Ok(info) => {
             let is_hex = |text: &str| text.chars().all(|c| c.is_ascii_hexdigit() || c == ':');
             assert_eq!(info.id.len(), 59, "{}", info.id);

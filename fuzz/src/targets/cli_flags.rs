@@ -34,7 +34,7 @@ pub const DICTIONARY: &[&str] = &[
 
 /// One flag of each supported type.
 #[derive(Debug, Default, PartialEq)]
-struct Values {
+struct FlagValues {
     name: String,
     token: Option<String>,
     cas: bool,
@@ -45,11 +45,11 @@ struct Values {
     tag: Vec<String>,
 }
 
-fn parse(args: Vec<String>) -> Result<(Values, Vec<String>), FlagError> {
-    let mut values = Values::default();
+fn parse(args: Vec<String>) -> Result<(FlagValues, Vec<String>), FlagError> {
+    let mut values = FlagValues::default();
     let mut set = FlagSet::default();
     set.string(&mut values.name, "name", "");
-    set.optional(&mut values.token, "token", "value", "");
+    set.optional_string(&mut values.token, "token", "value", "");
     set.switch(&mut values.cas, "cas", "");
     set.int(&mut values.n, "n", "");
     set.uint(&mut values.index, "modify-index", "");
@@ -62,8 +62,8 @@ fn parse(args: Vec<String>) -> Result<(Values, Vec<String>), FlagError> {
 }
 
 /// Serializes parsed values into an equivalent command line.
-fn to_args(values: &Values, rest: &[String]) -> Vec<String> {
-    let Values { name, token, cas, n, index, wait, meta, tag } = values;
+fn to_args(values: &FlagValues, rest: &[String]) -> Vec<String> {
+    let FlagValues { name, token, cas, n, index, wait, meta, tag } = values;
     let mut args = vec![format!("-name={name}"), format!("-cas={cas}"), format!("--n={n}")];
     args.extend([format!("-modify-index={index}"), format!("-wait={wait}")]);
     args.extend(token.iter().map(|token| format!("-token={token}")));

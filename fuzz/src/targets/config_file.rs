@@ -74,7 +74,8 @@ fn check_build(source: SourceText<'_>, data: &[u8]) {
     for dev in [true, false] {
         let args = AgentArgs { dev, ..AgentArgs::default() };
         let build_config = || {
-            let (settings, _) = assemble(&args, &[source]).expect("a file that parsed once parses again");
+            let (settings, _) =
+                assemble(&args, &[source]).expect("a file that parsed once parses again");
             AgentConfig::build(settings, &environment).map_err(|error| error.to_string())
         };
         match (build_config(), build_config()) {

@@ -82,8 +82,8 @@ pub fn run(data: &[u8]) {
     let zone = Zone::new(settings, "dc1", "default", first & 4 != 0).expect("valid zone");
     let store = store::store();
 
-    let moment = AnswerContext { unix_seconds: 1_795_381_589, seed: u64::from(first >> 3) };
-    let responder = Responder::new(&zone, &store, moment);
+    let context = AnswerContext { unix_seconds: 1_795_381_589, seed: u64::from(first >> 3) };
+    let responder = Responder::new(&zone, &store, context);
     match responder.respond(packet, transport) {
         Step::Reply(reply) => check_reply(&reply, packet, transport),
         Step::Ignore => {}
@@ -105,7 +105,7 @@ pub fn run(data: &[u8]) {
                 "the same seed must yield the same result"
             );
             for name in &pending.names {
-                let outgoing = RecursorQuery::addresses(name, pending.kind, 9);
+                let outgoing = RecursorQuery::for_addresses(name, pending.kind, 9);
                 assert!(outgoing.packet().len() > codec::HEADER_LEN, "{name}");
             }
             let reply = responder.finish(&pending.request, &Resolved::new(), transport);
@@ -124,7 +124,7 @@ fn check_reply(reply: &[u8], packet: &[u8], transport: Transport) {
     assert!(reply[2] & 0x80 != 0, "the QR bit must be set");
     assert_eq!(
         codec::decode(reply),
-        Err(codec::Rejected::Drop),
+        Err(codec::PacketRejection::Drop),
         "a reply must not be accepted as a query"
     );
     let max_len = match (transport, codec::decode(packet)) {

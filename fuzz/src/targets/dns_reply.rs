@@ -25,7 +25,7 @@ pub const DICTIONARY: &[&str] = &[
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let name = DomainName::parse("db.example.com").expect("valid name");
-    let outgoing = RecursorQuery::addresses(&name, RecordType::A, 0x1234);
+    let outgoing = RecursorQuery::for_addresses(&name, RecordType::A, 0x1234);
     if outgoing.classify(data) == ReplyKind::Answer {
         assert_eq!(data.get(..2), outgoing.packet().get(..2), "accepted a reply with the wrong ID");
         let question = codec::HEADER_LEN..outgoing.packet().len();
@@ -41,7 +41,7 @@ pub fn run(data: &[u8]) {
     }
     let request = codec::decode(outgoing.packet()).expect("the outgoing query decodes");
     for (transport, max_len) in [(Transport::Udp, 512), (Transport::Tcp, usize::from(u16::MAX))] {
-        let relayed = recurse::relay(&request, data.to_vec(), transport).expect("something");
+        let relayed = recurse::relay_reply(&request, data.to_vec(), transport).expect("something");
         assert!(relayed.len() <= max_len, "{}", relayed.len());
         assert!(data.len() < 2 || relayed.get(..2) == outgoing.packet().get(..2));
     }

@@ -43,19 +43,20 @@ pub const DICTIONARY: &[&str] = &[
     "[",
 ];
 
-static ROW: [Field; 8] = [
+static ROW_FIELDS: [Field; 8] = [
     Field::new("Node", Kind::String),
     Field::new("Meta", Kind::Map(&Kind::String)),
-    Field::new("Checks", Kind::List(&Kind::Object(&CHECK))),
+    Field::new("Checks", Kind::List(&Kind::Object(&CHECK_FIELDS))),
     Field::new("Tags", Kind::List(&Kind::String)),
     Field::new("Port", Kind::Int),
     Field::new("Weight", Kind::Float),
     Field::new("Enabled", Kind::Bool),
     Field::new("Ports", Kind::List(&Kind::Int)),
 ];
-static CHECK: [Field; 2] = [Field::new("Status", Kind::String), Field::new("Node", Kind::String)];
+static CHECK_FIELDS: [Field; 2] =
+    [Field::new("Status", Kind::String), Field::new("Node", Kind::String)];
 
-static ROWS: LazyLock<[Value; 3]> = LazyLock::new(|| {
+static SAMPLE_ROWS: LazyLock<[Value; 3]> = LazyLock::new(|| {
     [
         json!({
             "Node": "web-1", "Meta": {"rack": "7", "a b": ""}, "Tags": ["a", "v1"], "Port": 80, "Weight": 1.5,
@@ -74,7 +75,7 @@ static ROWS: LazyLock<[Value; 3]> = LazyLock::new(|| {
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = invariant::as_utf8(data) else { return };
-    let filter = match Filter::new(text, &ROW) {
+    let filter = match Filter::new(text, &ROW_FIELDS) {
         Ok(filter) => filter,
         Err(error) => {
             let error = error.to_string();
@@ -85,19 +86,20 @@ pub fn run(data: &[u8]) {
             return invariant::assert_one_line(&error, data);
         }
     };
-    let evaluate = |filter: &Filter| ROWS.iter().map(|row| filter.matches(row)).collect::<Vec<_>>();
-    let found = evaluate(&filter);
+    let evaluate =
+        |filter: &Filter| SAMPLE_ROWS.iter().map(|row| filter.matches(row)).collect::<Vec<_>>();
+    let results = evaluate(&filter);
     if text.is_empty() {
-        assert!(found.iter().all(|matched| *matched), "an empty filter must match every row");
+        assert!(results.iter().all(|matched| *matched), "an empty filter must match every row");
         return;
     }
     // Wrapping the expression may exceed the depth or length limit.
-    if let Ok(parenthesized) = Filter::new(&format!("({text})"), &ROW) {
-        assert_eq!(evaluate(&parenthesized), found, "parentheses must not change the result");
+    if let Ok(parenthesized) = Filter::new(&format!("({text})"), &ROW_FIELDS) {
+        assert_eq!(evaluate(&parenthesized), results, "parentheses must not change the result");
     }
-    if let Ok(negated) = Filter::new(&format!("not ({text})"), &ROW) {
+    if let Ok(negated) = Filter::new(&format!("not ({text})"), &ROW_FIELDS) {
         assert!(
-            evaluate(&negated).iter().zip(&found).all(|(a, b)| a != b),
+            evaluate(&negated).iter().zip(&results).all(|(a, b)| a != b),
             "`not` must invert the result"
         );
     }

@@ -27,7 +27,7 @@ pub const DICTIONARY: &[&str] = &[
 ];
 
 /// One round-trip check per message type.
-const CHECKS: &[fn(&[u8])] = &[
+const ROUND_TRIP_CHECKS: &[fn(&[u8])] = &[
     check_round_trip::<ReplicationMessage>,
     check_round_trip::<ExportedService>,
     check_round_trip::<ExportedServiceList>,
@@ -44,7 +44,7 @@ const CHECKS: &[fn(&[u8])] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    if let Some((check, rest)) = invariant::choice(data, CHECKS) {
+    if let Some((check, rest)) = invariant::select_by_first_byte(data, ROUND_TRIP_CHECKS) {
         check(rest);
     }
 }

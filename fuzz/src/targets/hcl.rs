@@ -54,20 +54,20 @@ fn check_value(value: &Value, data: &[u8]) {
         // differently.
         assert_eq!(reparsed, plain, "reparsing must not change the shape");
     }
-    walk(value);
+    check_accessors(value);
 }
 
-fn walk(value: &Value) {
+fn check_accessors(value: &Value) {
     for item in as_list(value) {
         if !std::ptr::eq(item, value) {
-            walk(item);
+            check_accessors(item);
         }
     }
     if let Some(object) = as_object(value) {
         assert!(!object.is_empty() || value != &Value::Null);
     }
     if let Value::Object(object) = value {
-        object.values().for_each(walk);
+        object.values().for_each(check_accessors);
     }
 }
 

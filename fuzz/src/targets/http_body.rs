@@ -44,14 +44,14 @@ pub const DICTIONARY: &[&str] = &[
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let Some((kind, body)) = invariant::choice(data, &BodyKind::ALL) else { return };
-    match parsers::body(kind, body) {
+    let Some((kind, body)) = invariant::select_by_first_byte(data, &BodyKind::ALL) else { return };
+    match parsers::parse_body(kind, body) {
         Ok(text) => invariant::assert_bounded("a body", text.len(), body),
         Err(error) => {
             invariant::assert_one_line(&error, body);
             // Errors about conflicting tenancy fields intentionally echo the names.
             if !error.starts_with("Invalid body") {
-                check_error(kind, body, &error);
+                assert_no_leaked_strings(kind, body, &error);
             }
         }
     }
@@ -59,9 +59,9 @@ pub fn run(data: &[u8]) {
 
 /// Asserts that `error` echoes no string from the body. Text that also appears in the error for a
 /// masked body is part of the fixed message.
-fn check_error(kind: BodyKind, body: &[u8], error: &str) {
+fn assert_no_leaked_strings(kind: BodyKind, body: &[u8], error: &str) {
     let Ok(value) = serde_json::from_slice::<Value>(body) else { return };
-    let other = parsers::body(kind, masked(&value).to_string().as_bytes());
+    let other = parsers::parse_body(kind, mask_long_strings(&value).to_string().as_bytes());
     let is_fixed_text = |text: &str| other.as_ref().is_err_and(|other| other.contains(text));
     let leaked =
         long_strings(&value).into_iter().find(|text| error.contains(text) && !is_fixed_text(text));
@@ -69,11 +69,13 @@ fn check_error(kind: BodyKind, body: &[u8], error: &str) {
 }
 
 /// Replaces long strings with filler of the same length, leaving keys unchanged.
-fn masked(value: &Value) -> Value {
+fn mask_long_strings(value: &Value) -> Value {
     match value {
-        Value::String(text) if is_long(text) => Value::from("~".repeat(text.len())),
-        Value::Array(items) => items.iter().map(masked).collect(),
-        Value::Object(map) => map.iter().map(|(key, value)| (key.clone(), masked(value))).collect(),
+        Value::String(text) if could_be_secret(text) => Value::from("~".repeat(text.len())),
+        Value::Array(items) => items.iter().map(mask_long_strings).collect(),
+        Value::Object(map) => {
+            map.iter().map(|(key, value)| (key.clone(), mask_long_strings(value))).collect()
+        }
         other => other.clone(),
     }
 }
@@ -83,7 +85,7 @@ fn long_strings(value: &Value) -> Vec<&str> {
     let (mut strings, mut pending) = (Vec::new(), vec![value]);
     while let Some(value) = pending.pop() {
         match value {
-            Value::String(text) if is_long(text) => strings.push(text.as_str()),
+            Value::String(text) if could_be_secret(text) => strings.push(text.as_str()),
             Value::Array(items) => pending.extend(items),
             Value::Object(map) => pending.extend(map.values()),
             _ => {}
@@ -92,6 +94,6 @@ fn long_strings(value: &Value) -> Vec<&str> {
     strings
 }
 
-const fn is_long(text: &str) -> bool {
+const fn could_be_secret(text: &str) -> bool {
     text.len() >= 12
 }

@@ -35,11 +35,11 @@ pub fn run(data: &[u8]) {
         assert!(parsers::redirect_target(&clean).is_none(), "{clean}");
         assert!(clean.len() <= text.len() + 1);
     }
-    match parsers::path_suffix(text) {
+    match parsers::decode_path_suffix(text) {
         Ok(rest) => {
             assert!(!rest.contains(char::is_control), "{rest:?}");
             let encoded: String = rest.bytes().map(|byte| format!("%{byte:02x}")).collect();
-            assert_eq!(parsers::path_suffix(&encoded), Ok(rest));
+            assert_eq!(parsers::decode_path_suffix(&encoded), Ok(rest));
         }
         Err(error) => invariant::assert_one_line(&error, data),
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use http_api::parsers::{self, Waits};
+use http_api::parsers::{self, WaitTimes};
 
 use crate::invariant;
 
@@ -37,7 +37,8 @@ pub const DICTIONARY: &[&str] = &[
     "\nCache-Control: max-age=30",
 ];
 
-const WAITS: Waits = Waits { default: Duration::from_secs(300), max: Duration::from_secs(600) };
+const WAIT_LIMITS: WaitTimes =
+    WaitTimes { default: Duration::from_secs(300), max: Duration::from_secs(600) };
 
 /// Checks that query pairs round-trip and that the wait never exceeds the maximum plus 1/16 jitter.
 ///
@@ -47,8 +48,8 @@ pub fn run(data: &[u8]) {
     let Some(text) = invariant::as_utf8(data) else { return };
     let mut lines = text.split('\n');
     let raw = lines.next().unwrap_or_default();
-    let headers: HeaderMap = lines.filter_map(header).collect();
-    let pairs = match parsers::query(raw) {
+    let headers: HeaderMap = lines.filter_map(parse_header).collect();
+    let pairs = match parsers::parse_query(raw) {
         Ok(pairs) => pairs,
         Err(error) => return invariant::assert_one_line(&error, data),
     };
@@ -58,10 +59,10 @@ pub fn run(data: &[u8]) {
             format!("{}={}", parsers::encode_query(name), parsers::encode_query(value))
         })
         .collect();
-    assert_eq!(parsers::query(&encoded.join("&")), Ok(pairs));
-    match parsers::options(raw, &headers, WAITS) {
+    assert_eq!(parsers::parse_query(&encoded.join("&")), Ok(pairs));
+    match parsers::parse_options(raw, &headers, WAIT_LIMITS) {
         Ok(options) => {
-            assert!(options.wait <= WAITS.max + WAITS.max / 16, "{options:?}");
+            assert!(options.wait <= WAIT_LIMITS.max + WAIT_LIMITS.max / 16, "{options:?}");
             let names = [&options.partition, &options.namespace];
             let is_lowercase = |name: &String| name.to_lowercase() == *name;
             assert!(names.into_iter().flatten().all(is_lowercase), "{options:?}");
@@ -70,7 +71,7 @@ pub fn run(data: &[u8]) {
     }
 }
 
-fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
+fn parse_header(line: &str) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = line.split_once(':')?;
     Some((name.parse().ok()?, value.trim().parse().ok()?))
 }

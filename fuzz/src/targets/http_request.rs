@@ -88,23 +88,25 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    if let Some(request) = request(data) {
-        let mut cluster = CLUSTER.lock().unwrap_or_else(PoisonError::into_inner);
-        if cluster.as_ref().is_none_or(|cluster| cluster.requests_served >= MAX_REQUESTS_PER_AGENT)
+    if let Some(request) = parse_request(data) {
+        let mut dev_agent = DEV_AGENT.lock().unwrap_or_else(PoisonError::into_inner);
+        if dev_agent
+            .as_ref()
+            .is_none_or(|dev_agent| dev_agent.requests_served >= MAX_REQUESTS_PER_AGENT)
         {
-            if let Some(old) = cluster.take() {
+            if let Some(old) = dev_agent.take() {
                 old.shutdown();
             }
-            *cluster = Some(Cluster::start());
+            *dev_agent = Some(DevAgent::start());
         }
-        if let Some(cluster) = cluster.as_mut() {
-            cluster.check(request, data);
+        if let Some(dev_agent) = dev_agent.as_mut() {
+            dev_agent.check_response(request, data);
         }
     }
 }
 
 /// Parses the input into a request, or returns `None` if it is malformed or excluded.
-fn request(data: &[u8]) -> Option<Request<Full<Bytes>>> {
+fn parse_request(data: &[u8]) -> Option<Request<Full<Bytes>>> {
     let end = data.windows(2).position(|pair| pair == b"\n\n");
     let (head, body) = data.split_at(end.unwrap_or(data.len()));
     let body = body.get(2..).unwrap_or_default();
@@ -123,17 +125,17 @@ fn request(data: &[u8]) -> Option<Request<Full<Bytes>>> {
     request.body(Full::from(body.to_vec())).ok()
 }
 
-static CLUSTER: Mutex<Option<Cluster>> = Mutex::new(None);
+static DEV_AGENT: Mutex<Option<DevAgent>> = Mutex::new(None);
 
 /// A single dev-mode agent.
-struct Cluster {
+struct DevAgent {
     runtime: Runtime,
     agent: Agent,
     api: HttpApi,
     requests_served: u32,
 }
 
-impl Cluster {
+impl DevAgent {
     fn start() -> Self {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -149,14 +151,14 @@ impl Cluster {
         let (config, _) = agent::load(&args).expect("valid configuration");
         let (agent, _) = runtime.block_on(Agent::start(args, config)).expect("the agent starts");
         let api = HttpApi::new(agent.clone());
-        let mut cluster = Self { runtime, agent, api, requests_served: 0 };
-        let ready = |cluster: &mut Self| {
+        let mut dev_agent = Self { runtime, agent, api, requests_served: 0 };
+        let ready = |dev_agent: &mut Self| {
             let request =
                 Request::put("/v1/kv/ready").body(Full::default()).expect("valid request");
-            cluster.send(request).0 == StatusCode::OK
+            dev_agent.send(request).0 == StatusCode::OK
         };
-        assert!((0..1_000_000).any(|_| ready(&mut cluster)), "the agent never became leader");
-        cluster
+        assert!((0..1_000_000).any(|_| ready(&mut dev_agent)), "the agent never became leader");
+        dev_agent
     }
 
     fn shutdown(self) {
@@ -180,18 +182,18 @@ impl Cluster {
                     true => body.collect().await.expect("the body is readable").to_bytes(),
                     false => Bytes::new(),
                 };
-                let kind = if is_complete { text("content-type") } else { String::new() };
-                (parts.status, kind, text("location"), bytes)
+                let content_type = if is_complete { text("content-type") } else { String::new() };
+                (parts.status, content_type, text("location"), bytes)
             })
             .await
         });
         response.expect("the request timed out")
     }
 
-    fn check(&mut self, request: Request<Full<Bytes>>, data: &[u8]) {
+    fn check_response(&mut self, request: Request<Full<Bytes>>, data: &[u8]) {
         let target = request.uri().to_string();
-        let (status, kind, location, body) = self.send(request);
-        if kind == "application/json" && !body.is_empty() {
+        let (status, content_type, location, body) = self.send(request);
+        if content_type == "application/json" && !body.is_empty() {
             assert!(
                 serde_json::from_slice::<Value>(&body).is_ok(),
                 "{target}: invalid JSON: {body:?}"

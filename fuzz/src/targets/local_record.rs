@@ -1,7 +1,7 @@
 //! Fuzzes the agent's persisted service, check and check state files (`agent::local`), including
 //! Consul's formats.
 
-use agent::local::records::{RecordKind, rewritten};
+use agent::local::records::{RecordKind, reencode};
 
 use crate::invariant;
 
@@ -34,12 +34,12 @@ pub const DICTIONARY: &[&str] = &[
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     for kind in RecordKind::ALL {
-        match rewritten(kind, data) {
+        match reencode(kind, data) {
             Ok(record) => {
                 let name = &record.file_name;
                 assert!(name.len() < 250 && name.ends_with(".json"), "{name}");
                 assert!(!name.contains(['/', '\0']) && !name.starts_with(".."), "{name}");
-                assert_eq!(rewritten(kind, &record.content), Ok(record));
+                assert_eq!(reencode(kind, &record.content), Ok(record));
             }
             Err(error) => invariant::assert_one_line(&error, data),
         }

@@ -47,8 +47,8 @@ pub fn run(data: &[u8]) {
         input = rest;
         driver.apply_event(*event, &mut input);
     }
-    driver.commit();
-    driver.send(200);
+    driver.commit_imports();
+    driver.send_frames(200);
     assert_eq!(store::local_rows(&driver.store), driver.local_rows, "imports modified local rows");
     let text = format!("{:?}", driver.link.status().last_rejection);
     invariant::assert_bounded("a rejection", text.len(), data);
@@ -68,7 +68,9 @@ impl Driver {
     fn new(role: Role) -> Self {
         let mut store = store::store();
         let begin = Command::ImportBegin { id: store::ACCEPTOR_PEERING_ID.into(), peer_id: None };
-        let Reply::Index(epoch) = store::apply(&mut store, begin) else { panic!("expected `ImportBegin` to return an epoch") };
+        let Reply::Index(epoch) = store::apply(&mut store, begin) else {
+            panic!("expected `ImportBegin` to return an epoch")
+        };
         let options =
             LinkOptions { role, peer_name: store::PEER_NAME.into(), partition: "default".into() };
         let local_rows = store::local_rows(&store);
@@ -95,14 +97,14 @@ impl Driver {
                 }
             }
             FRAME_TAG_END..220 => {
-                self.handle(Event::ExportsChanged(exports_changed(next_byte(input))))
+                self.handle(Event::ExportsChanged(exports_changed_from_bits(next_byte(input))))
             }
-            220..230 => self.commit(),
+            220..230 => self.commit_imports(),
             230 => self.handle(Event::LocalDelete),
             231 => self.handle(Event::PeerEof),
             232 => self.handle(Event::Timer),
             233..240 => self.now += u64::from(next_byte(input)) * 500,
-            240..250 => self.send(usize::from(next_byte(input))),
+            240..250 => self.send_frames(usize::from(next_byte(input))),
             250.. => self.handle(Event::RequestProof { number: u64::from(next_byte(input)) + 1 }),
         }
     }
@@ -129,7 +131,7 @@ impl Driver {
     }
 
     /// Applies pending imports and reports the results to the link.
-    fn commit(&mut self) {
+    fn commit_imports(&mut self) {
         while let Some(step) = self.writer.next_step(&self.store) {
             match step {
                 ImportStep::Write(attempt) => {
@@ -148,7 +150,7 @@ impl Driver {
     }
 
     /// Sends up to `count` frames.
-    fn send(&mut self, count: usize) {
+    fn send_frames(&mut self, count: usize) {
         let exports = StoreExports {
             store: Arc::new(self.store.clone()),
             datacenter: &"dc1".into(),
@@ -174,7 +176,7 @@ fn next_byte(input: &mut &[u8]) -> u8 {
 }
 
 /// Builds an export change notification with one flag per bit.
-fn exports_changed(bits: u8) -> ExportsChanged {
+fn exports_changed_from_bits(bits: u8) -> ExportsChanged {
     let bit = |number: u8| bits & 1 << number != 0;
     let names = [("web", 0), ("db", 1), ("nobody", 2)];
     let names: BTreeSet<Str> =

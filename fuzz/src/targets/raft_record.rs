@@ -34,10 +34,15 @@ const CHECKSUM_LEN: usize = 4;
 /// # Panics
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
-    let readers = [records::entry, records::vote, records::snapshot_meta, records::snapshot];
+    let readers = [
+        records::round_trip_entry,
+        records::round_trip_vote,
+        records::round_trip_snapshot_meta,
+        records::round_trip_snapshot,
+    ];
     readers.iter().for_each(|read| check_round_trip(*read, data));
     if let Some(file) = with_valid_checksum(data) {
-        check_round_trip(records::snapshot, &file);
+        check_round_trip(records::round_trip_snapshot, &file);
     }
 }
 

@@ -11,7 +11,7 @@ use state::{
 };
 
 /// Snapshot written by the first release, with two peerings.
-const RECORDED: &[u8] =
+const RECORDED_SNAPSHOT: &[u8] =
     include_bytes!("../../../crates/pure/state/tests/data/release-0.1/snapshot.msgpack");
 
 /// ID of the recorded peering for which this store is the acceptor.
@@ -27,7 +27,7 @@ pub(super) fn apply(store: &mut Store, command: Command) -> Reply {
     store.apply(index, &envelope).reply
 }
 
-fn register(node: &str, address: &str, service: Value) -> Value {
+fn register_command(node: &str, address: &str, service: Value) -> Value {
     json!({"Register": {
         "scope": {"partition": "default", "peer": ""},
         "node": {"Node": node, "Address": address, "Datacenter": "dc1", "Meta": {"rack": "7", "rfc1035-a": "b"}},
@@ -36,27 +36,27 @@ fn register(node: &str, address: &str, service: Value) -> Value {
 }
 
 static STORE: LazyLock<Store> = LazyLock::new(|| {
-    let mut store = Store::read_snapshot(RECORDED).expect("the recorded snapshot decodes");
+    let mut store = Store::read_snapshot(RECORDED_SNAPSHOT).expect("the recorded snapshot decodes");
     let proxy = json!({
         "ID": "db-proxy", "Service": "db-sidecar-proxy", "Port": 21000, "Kind": "connect-proxy",
         "Proxy": {"DestinationServiceName": "db"},
     });
     let many = (0..40).map(|number| {
         let service = json!({"ID": format!("many-{number}"), "Service": "many", "Tags": ["a.b"], "Port": number});
-        register(&format!("node-{number}"), &format!("10.1.0.{number}"), service)
+        register_command(&format!("node-{number}"), &format!("10.1.0.{number}"), service)
     });
     let commands = [
-        register(
+        register_command(
             "node-2",
             "10.0.0.9",
             json!({"ID": "db", "Service": "db", "Address": "db.example.com", "Port": 5432}),
         ),
-        register(
+        register_command(
             "node-3",
             "2001:db8::7",
             json!({"ID": "db2", "Service": "db", "Tags": ["primary"], "Port": 1}),
         ),
-        register("node-2", "10.0.0.9", proxy),
+        register_command("node-2", "10.0.0.9", proxy),
     ];
     for command in commands.into_iter().chain(many) {
         let command = serde_json::from_value(command).expect("valid command");

@@ -57,14 +57,14 @@ pub fn run(data: &[u8]) {
     let bytes = envelope.encode().expect("every command encodes");
     let decoded = Envelope::decode(&bytes).expect("a re-encoded command decodes");
     assert_eq!(decoded.encode().as_ref(), Ok(&bytes));
-    let applied = |envelope: &Envelope| {
+    let apply_to_fixture = |envelope: &Envelope| {
         let mut store = store::store();
         let reply = store.apply(store.index() + 1, envelope).reply;
         (reply, store.write_snapshot().expect("every store encodes"))
     };
-    let (reply, snapshot) = applied(&envelope);
+    let (reply, snapshot) = apply_to_fixture(&envelope);
     assert!(
-        applied(&decoded) == (reply, snapshot.clone()),
+        apply_to_fixture(&decoded) == (reply, snapshot.clone()),
         "applying the command is not deterministic"
     );
     let restored = Store::read_snapshot(&snapshot).expect("a written snapshot decodes");

@@ -11,13 +11,13 @@ mod readers;
 mod services;
 
 pub(super) use bad_clients::BadClient;
-pub(super) use catalog::Catalog;
-pub(super) use dns_queries::DnsQueries;
-pub(super) use entries::ConfigEntries;
-pub(super) use keys::Keys;
-pub(super) use peerings::Peerings;
-pub(super) use readers::Reader;
-pub(super) use services::Services;
+pub(super) use catalog::CatalogWorkload;
+pub(super) use dns_queries::DnsWorkload;
+pub(super) use entries::ConfigEntryWorkload;
+pub(super) use keys::KvWorkload;
+pub(super) use peerings::PeeringWorkload;
+pub(super) use readers::BlockingQueryWorkload;
+pub(super) use services::ServiceWorkload;
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub(super) struct StepContext<'a> {
 impl StepContext<'_> {
     /// Increments the counter for a completed operation.
     pub(super) fn count(&self, counter: Counter) {
-        self.tally.add(counter);
+        self.tally.increment(counter);
     }
 
     /// Counts `outcome` as a write if it succeeded, and returns it.

@@ -15,7 +15,7 @@ pub(super) fn wait_for_convergence(clusters: [(&Agent, &Side); 2]) -> Result<Dur
     let [left, right] = clusters;
     for (exporter, importer) in [(left, right), (right, left)] {
         let left = WAIT_TIMEOUT.saturating_sub(started.elapsed());
-        poll::until(left, || compare(exporter, importer))?;
+        poll::until(left, || check_imports(exporter, importer))?;
     }
     for (agent, side) in clusters {
         wait_for_synced(agent, side)?;
@@ -23,8 +23,8 @@ pub(super) fn wait_for_convergence(clusters: [(&Agent, &Side); 2]) -> Result<Dur
     Ok(started.elapsed())
 }
 
-fn compare(exporter: (&Agent, &Side), importer: (&Agent, &Side)) -> Result<(), String> {
-    let exported = exported(exporter.1)?;
+fn check_imports(exporter: (&Agent, &Side), importer: (&Agent, &Side)) -> Result<(), String> {
+    let exported = exported_names(exporter.1)?;
     let imported = mirror::imported_names(importer.0, importer.1.peer)?;
     for name in exported.union(&imported) {
         if !exported.contains(name) {
@@ -37,7 +37,7 @@ fn compare(exporter: (&Agent, &Side), importer: (&Agent, &Side)) -> Result<(), S
 
 /// Returns the names of the services exported to the permanent peer, including those without
 /// instances.
-fn exported(side: &Side) -> Result<BTreeSet<String>, String> {
+fn exported_names(side: &Side) -> Result<BTreeSet<String>, String> {
     let rows = side.request_json("GET", "/v1/exported-services", "")?;
     let rows = rows.as_array().map(Vec::as_slice).unwrap_or_default();
     let to_peer = rows.iter().filter(|row| {

@@ -30,20 +30,20 @@ impl fmt::Display for MinuteStats {
         let seconds = self.end.as_secs();
         write!(f, "{:>4}:{:02}", seconds / 60, seconds % 60)?;
         for side in &self.sides {
-            let Sample { files, tasks, threads, .. } = side;
-            write!(f, "  {:>5.1} {:>5.1}", mib(side.resident), mib(side.anonymous))?;
-            write!(f, " {files:>4} {tasks:>5} {threads:>3}")?;
-            write!(f, " {:>5.1} {:>5.1}", mib(side.log), mib(side.data))?;
+            let Sample { open_files, tasks, threads, .. } = side;
+            write!(f, "  {:>5.1} {:>5.1}", to_mib(side.resident), to_mib(side.anonymous))?;
+            write!(f, " {open_files:>4} {tasks:>5} {threads:>3}")?;
+            write!(f, " {:>5.1} {:>5.1}", to_mib(side.log_bytes), to_mib(side.data_bytes))?;
         }
-        let Counts { writes, reads, cuts, peerings, errors } = self.counts;
-        write!(f, " {writes:>7} {reads:>7} {cuts:>6} {peerings:>8} {errors:>6}")?;
-        let oldest = self.sides.iter().map(|side| side.age).max().unwrap_or_default();
+        let Counts { writes, reads, aborted_connections, peerings, errors } = self.counts;
+        write!(f, " {writes:>7} {reads:>7} {aborted_connections:>6} {peerings:>8} {errors:>6}")?;
+        let oldest = self.sides.iter().map(|side| side.proof_age_ms).max().unwrap_or_default();
         write!(f, " {:>6.1}", oldest as f64 / 1000.0)
     }
 }
 
 /// Converts bytes to MiB.
-pub(super) fn mib(bytes: u64) -> f64 {
+pub(super) fn to_mib(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }
 
@@ -55,10 +55,10 @@ mod tests {
     fn row_shows_all_measurements() {
         let side = Sample {
             resident: 3 << 20,
-            files: 7,
+            open_files: 7,
             tasks: 8,
             threads: 9,
-            age: 1500,
+            proof_age_ms: 1500,
             ..Sample::default()
         };
         let counts = Counts { writes: 11, errors: 2, ..Counts::default() };

@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use super::minute::{MinuteStats, TABLE_HEADER, mib};
+use super::minute::{MinuteStats, TABLE_HEADER, to_mib};
 
 /// Churn time after which the baseline memory usage is taken.
 const WARM_UP: Duration = Duration::from_secs(5 * 60);
 /// Minimum run length for enforcing the memory growth limit.
 const MIN_RUN_FOR_MEMORY_CHECK: Duration = Duration::from_secs(10 * 60);
 /// Maximum ratio of final memory usage to that at [`WARM_UP`].
-const MAX_GROWTH: f64 = 1.1;
+const MAX_MEMORY_GROWTH: f64 = 1.1;
 
-const SIDES: [&str; 2] = ["left", "right"];
+const SIDE_NAMES: [&str; 2] = ["left", "right"];
 
 /// Resource usage of an idle server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct IdleUsage {
     /// Open file descriptors.
-    pub files: u64,
+    pub open_files: u64,
     /// Live runtime tasks.
     pub tasks: u64,
 }
@@ -34,7 +34,7 @@ pub struct FinalState {
     /// Differences between one side's exports and the other's imports.
     pub differences: Vec<String>,
     /// Acknowledged KV writes and deletions that were lost.
-    pub lost: Vec<String>,
+    pub lost_writes: Vec<String>,
 }
 
 /// Results of one soak run.
@@ -44,9 +44,9 @@ pub struct Report {
     /// One row per minute of churn.
     pub minutes: Vec<MinuteStats>,
     /// Idle usage of each server before the churn.
-    pub before: [IdleUsage; 2],
+    pub baseline: [IdleUsage; 2],
     /// `None` if the run was interrupted.
-    pub after: Option<FinalState>,
+    pub final_state: Option<FinalState>,
     /// Occurrence counts of unexpected responses, by message.
     pub errors: BTreeMap<String, u64>,
     /// Panic messages from the server logs.
@@ -82,48 +82,55 @@ impl Report {
     }
 
     fn findings(&self) -> Vec<Finding> {
-        let mut findings: Vec<Finding> = (0..2).map(|side| self.growth(side)).collect();
-        let inactive: u64 =
-            self.minutes.iter().flat_map(|minute| &minute.sides).map(|side| side.inactive).sum();
+        let mut findings: Vec<Finding> =
+            (0..2).map(|side| self.check_memory_growth(side)).collect();
+        let inactive: u64 = self
+            .minutes
+            .iter()
+            .flat_map(|minute| &minute.sides)
+            .map(|side| side.inactive_samples)
+            .sum();
         let text = format!("samples with the permanent peering not ACTIVE: {inactive}");
         findings.push(Finding::new(text, inactive == 0));
         findings.push(Finding::new(
             format!("panics: {}", summarize(&self.panics)),
             self.panics.is_empty(),
         ));
-        let Some(after) = &self.after else {
+        let Some(final_state) = &self.final_state else {
             findings.push(Finding::new("the run was interrupted".to_owned(), false));
             return findings;
         };
-        for (side, name) in SIDES.into_iter().enumerate() {
-            let (before, current) = (self.before[side], after.idle[side]);
+        for (side, name) in SIDE_NAMES.into_iter().enumerate() {
+            let (before, current) = (self.baseline[side], final_state.idle[side]);
             let text = format!(
                 "{name}: file descriptors {} before, {} after",
-                before.files, current.files
+                before.open_files, current.open_files
             );
-            findings.push(Finding::new(text, current.files <= before.files));
+            findings.push(Finding::new(text, current.open_files <= before.open_files));
             let text = format!("{name}: tasks {} before, {} after", before.tasks, current.tasks);
             findings.push(Finding::new(text, current.tasks <= before.tasks));
         }
         findings.extend(
-            after
+            final_state
                 .leaked_files
                 .iter()
                 .map(|leaked_files| Finding { text: leaked_files.clone(), passed: None }),
         );
-        let equal = after.differences.is_empty();
-        let text =
-            format!("differences between exported and imported: {}", summarize(&after.differences));
+        let equal = final_state.differences.is_empty();
+        let text = format!(
+            "differences between exported and imported: {}",
+            summarize(&final_state.differences)
+        );
         findings.push(Finding::new(text, equal));
-        let text = format!("lost writes: {}", summarize(&after.lost));
-        findings.push(Finding::new(text, after.lost.is_empty()));
+        let text = format!("lost writes: {}", summarize(&final_state.lost_writes));
+        findings.push(Finding::new(text, final_state.lost_writes.is_empty()));
         findings
     }
 
     /// Compares a server's final memory usage with its usage after five minutes. A run shorter than
     /// ten minutes is compared with its midpoint, and the limit is not enforced.
-    fn growth(&self, side: usize) -> Finding {
-        let name = SIDES[side];
+    fn check_memory_growth(&self, side: usize) -> Finding {
+        let name = SIDE_NAMES[side];
         let Some(last) = self.minutes.last() else {
             return Finding { text: format!("{name}: no memory was measured"), passed: None };
         };
@@ -133,13 +140,13 @@ impl Report {
         let ratio = current as f64 / before.max(1) as f64;
         let (from, to) = (format_time(first.end), format_time(last.end));
         let text = format!(
-            "{name}: RSS {:.1} MiB at {from}, {:.1} MiB at {to}: {ratio:.3} times, at most {MAX_GROWTH}",
-            mib(before),
-            mib(current)
+            "{name}: RSS {:.1} MiB at {from}, {:.1} MiB at {to}: {ratio:.3} times, at most {MAX_MEMORY_GROWTH}",
+            to_mib(before),
+            to_mib(current)
         );
         Finding {
             text,
-            passed: (last.end >= MIN_RUN_FOR_MEMORY_CHECK).then_some(ratio <= MAX_GROWTH),
+            passed: (last.end >= MIN_RUN_FOR_MEMORY_CHECK).then_some(ratio <= MAX_MEMORY_GROWTH),
         }
     }
 }
@@ -150,8 +157,8 @@ fn format_time(at: Duration) -> String {
 
 /// Formats the number of items followed by the first ten.
 fn summarize(items: &[String]) -> String {
-    let shown: String = items.iter().take(10).map(|item| format!("\n  {item}")).collect();
-    format!("{}{shown}", items.len())
+    let listed: String = items.iter().take(10).map(|item| format!("\n  {item}")).collect();
+    format!("{}{listed}", items.len())
 }
 
 impl fmt::Display for Report {
@@ -179,7 +186,7 @@ mod tests {
     use super::super::sample::Sample;
     use super::*;
 
-    const BEFORE: [IdleUsage; 2] = [IdleUsage { files: 20, tasks: 30 }; 2];
+    const BASELINE: [IdleUsage; 2] = [IdleUsage { open_files: 20, tasks: 30 }; 2];
 
     fn passing_report(minutes: u64) -> Report {
         let minute = |number| MinuteStats {
@@ -190,14 +197,14 @@ mod tests {
         Report {
             seed: 7,
             minutes: (1..=minutes).map(minute).collect(),
-            before: BEFORE,
-            after: Some(FinalState { idle: BEFORE, ..FinalState::default() }),
+            baseline: BASELINE,
+            final_state: Some(FinalState { idle: BASELINE, ..FinalState::default() }),
             ..Report::default()
         }
     }
 
-    fn after(report: &mut Report) -> &mut FinalState {
-        report.after.as_mut().unwrap()
+    fn final_state_mut(report: &mut Report) -> &mut FinalState {
+        report.final_state.as_mut().unwrap()
     }
 
     #[test]
@@ -205,13 +212,15 @@ mod tests {
         assert_eq!(passing_report(60).verdict(), Ok(()));
         type Mutation = fn(&mut Report);
         let cases: [(&str, Mutation); 8] = [
-            ("left: file descriptors 20 before, 21 after", |r| after(r).idle[0].files += 1),
-            ("right: tasks 30 before, 31 after", |r| after(r).idle[1].tasks += 1),
-            ("imported: 1\n  web", |r| after(r).differences.push("web".to_owned())),
-            ("lost writes: 1\n  key", |r| after(r).lost.push("key".to_owned())),
-            ("the run was interrupted", |r| r.after = None),
+            ("left: file descriptors 20 before, 21 after", |r| {
+                final_state_mut(r).idle[0].open_files += 1
+            }),
+            ("right: tasks 30 before, 31 after", |r| final_state_mut(r).idle[1].tasks += 1),
+            ("imported: 1\n  web", |r| final_state_mut(r).differences.push("web".to_owned())),
+            ("lost writes: 1\n  key", |r| final_state_mut(r).lost_writes.push("key".to_owned())),
+            ("the run was interrupted", |r| r.final_state = None),
             ("panics: 1\n  at", |r| r.panics.push("at".to_owned())),
-            ("not ACTIVE: 1", |r| r.minutes[3].sides[1].inactive = 1),
+            ("not ACTIVE: 1", |r| r.minutes[3].sides[1].inactive_samples = 1),
             ("right: RSS 100.0 MiB at 5:00, 111.0 MiB at 60:00: 1.110 times", |r| {
                 r.minutes[59].sides[1].resident = 111 << 20;
             }),
@@ -228,7 +237,7 @@ mod tests {
     #[test]
     fn allows_lower_usage_and_growth_during_warm_up() {
         let mut report = passing_report(60);
-        after(&mut report).idle[0] = IdleUsage { files: 19, tasks: 29 };
+        final_state_mut(&mut report).idle[0] = IdleUsage { open_files: 19, tasks: 29 };
         report.minutes[3].sides[0].resident = 10 << 20;
         report.minutes[59].sides[0].resident = 110 << 20;
         assert_eq!(report.verdict(), Ok(()));

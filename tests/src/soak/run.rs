@@ -22,7 +22,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// The two peered servers.
-struct Pair {
+struct ServerPair {
     agents: [Agent; 2],
     sides: [Side; 2],
     scratch: Scratch,
@@ -31,10 +31,10 @@ struct Pair {
 /// Runs the soak, streaming table rows to `out`. An error means the run could not complete; pass or
 /// fail is in the report.
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
-    let pair = Pair::start(settings)?;
+    let pair = ServerPair::start(settings)?;
     let mut report = Report { seed: settings.seed, ..Report::default() };
-    wait_for_convergence(pair.both())?;
-    for (side, usage) in report.before.iter_mut().enumerate() {
+    wait_for_convergence(pair.clusters())?;
+    for (side, usage) in report.baseline.iter_mut().enumerate() {
         *usage = wait_until_idle(&pair.sides[side], pair.agents[side].process.id())?;
     }
     let tally = Arc::new(Tally::default());
@@ -56,13 +56,13 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
              idle",
         )?;
         let mut after = FinalState::default();
-        after.differences.extend(wait_for_convergence(pair.both()).err());
+        after.differences.extend(wait_for_convergence(pair.clusters()).err());
         for keys in &keys {
-            after.lost.extend(keys.losses()?.iter().map(ToString::to_string));
+            after.lost_writes.extend(keys.lost_writes()?.iter().map(ToString::to_string));
         }
         pair.clean_up(workers, &mut after)?;
         pair.measure_idle_usage(&report, &mut after)?;
-        report.after = Some(after);
+        report.final_state = Some(after);
     }
     report.panics = pair.panics();
     if report.verdict().is_err() && !settings.stop.is_set() {
@@ -72,18 +72,18 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     Ok(report)
 }
 
-impl Pair {
+impl ServerPair {
     fn start(settings: &Settings) -> Result<Self, String> {
         let scratch = Scratch::new("soak")
             .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let [left, right] = side::start(&scratch, settings)?;
         let (agents, sides) = ([left.0, right.0], [left.1, right.1]);
-        sides.iter().try_for_each(Side::write_base)?;
+        sides.iter().try_for_each(Side::register_base_services)?;
         side::connect(&sides)?;
         Ok(Self { agents, sides, scratch })
     }
 
-    fn both(&self) -> [(&Agent, &Side); 2] {
+    fn clusters(&self) -> [(&Agent, &Side); 2] {
         [(&self.agents[0], &self.sides[0]), (&self.agents[1], &self.sides[1])]
     }
 
@@ -112,7 +112,7 @@ impl Pair {
                 let sample = Sample::take(&self.sides[side], id, &self.data_dir(side));
                 match sample {
                     Ok(sample) => taken.push(sample),
-                    Err(error) => tally.error("samples", &error),
+                    Err(error) => tally.record_error("samples", &error),
                 }
             }
             let minutes = report.minutes.len() as u32;
@@ -142,15 +142,15 @@ impl Pair {
                 .clean_up()
                 .map_err(|error| format!("cannot clean up {}: {error}", worker.name()))?;
         }
-        after.differences.extend(wait_for_convergence(self.both()).err());
+        after.differences.extend(wait_for_convergence(self.clusters()).err());
         Ok(())
     }
 
     fn measure_idle_usage(&self, report: &Report, after: &mut FinalState) -> Result<(), String> {
-        for (side, before) in report.before.into_iter().enumerate() {
+        for (side, before) in report.baseline.into_iter().enumerate() {
             let id = self.agents[side].process.id();
             after.idle[side] = wait_for_baseline(before, &self.sides[side], id)?;
-            if after.idle[side].files > before.files {
+            if after.idle[side].open_files > before.open_files {
                 after.leaked_files.push(format!(
                     "{}: open files: {}",
                     self.sides[side].node,
@@ -163,7 +163,7 @@ impl Pair {
 
     fn panics(&self) -> Vec<String> {
         let logs = self.agents.iter().map(|agent| agent.process.log());
-        logs.filter_map(|log| log::panic_line(&log).map(str::to_owned)).collect()
+        logs.filter_map(|log| log::find_panic_line(&log).map(str::to_owned)).collect()
     }
 }
 

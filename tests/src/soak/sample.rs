@@ -15,27 +15,28 @@ pub struct Sample {
     /// Anonymous resident memory, in bytes.
     pub anonymous: u64,
     /// Open file descriptors.
-    pub files: u64,
+    pub open_files: u64,
     pub threads: u64,
     /// Live runtime tasks.
     pub tasks: u64,
     /// Size of the Raft log, in bytes.
-    pub log: u64,
+    pub log_bytes: u64,
     /// Size of the data directory, in bytes.
-    pub data: u64,
+    pub data_bytes: u64,
     /// Age of the permanent peering's latest freshness proof, in milliseconds.
-    pub age: u64,
+    pub proof_age_ms: u64,
     /// Number of samples in which the permanent peering was not `ACTIVE`.
-    pub inactive: u64,
+    pub inactive_samples: u64,
 }
 
 impl Sample {
     pub(super) fn take(side: &Side, pid: u32, data: &Path) -> Result<Self, String> {
         let path = format!("/proc/{pid}/status");
         let status = std::fs::read_to_string(&path).map_err(|e| format!("{path}: {e}"))?;
-        let status_field =
-            |name| field(&status, name).ok_or_else(|| format!("{path} has no field {name}"));
-        let failed = |e: io::Error| format!("{}: {e}", data.display());
+        let status_field = |name| {
+            parse_status_field(&status, name).ok_or_else(|| format!("{path} has no field {name}"))
+        };
+        let describe_error = |e: io::Error| format!("{}: {e}", data.display());
         let path = format!("/v1/peering/{}", side.peer);
         let peering = http::request(side.http, "GET", &path, "")?;
         let age = peering.header("X-Consul-Peer-Age-Ms").and_then(|age| age.parse().ok());
@@ -43,12 +44,12 @@ impl Sample {
             resident: status_field("VmRSS:")?.saturating_mul(1024),
             anonymous: status_field("RssAnon:")?.saturating_mul(1024),
             threads: status_field("Threads:")?,
-            files: files(pid)?,
-            tasks: tasks(side)?,
-            log: log_bytes(&data.join("raft")).map_err(failed)?,
-            data: dir_size(data).map_err(failed)?,
-            age: age.ok_or("the permanent peering has no freshness proof")?,
-            inactive: (peering.json()["State"] != "ACTIVE").into(),
+            open_files: count_open_files(pid)?,
+            tasks: count_tasks(side)?,
+            log_bytes: raft_log_size(&data.join("raft")).map_err(describe_error)?,
+            data_bytes: dir_size(data).map_err(describe_error)?,
+            proof_age_ms: age.ok_or("the permanent peering has no freshness proof")?,
+            inactive_samples: (peering.json()["State"] != "ACTIVE").into(),
         })
     }
 
@@ -60,18 +61,18 @@ impl Sample {
         Self {
             resident: median(samples.iter().map(|sample| sample.resident)),
             anonymous: median(samples.iter().map(|sample| sample.anonymous)),
-            files: max(|sample| sample.files),
+            open_files: max(|sample| sample.open_files),
             threads: max(|sample| sample.threads),
             tasks: max(|sample| sample.tasks),
-            age: max(|sample| sample.age),
-            inactive: samples.iter().map(|sample| sample.inactive).sum(),
+            proof_age_ms: max(|sample| sample.proof_age_ms),
+            inactive_samples: samples.iter().map(|sample| sample.inactive_samples).sum(),
             ..last
         }
     }
 }
 
 /// Returns the total size of `raft.db` and the older log segments.
-fn log_bytes(raft: &Path) -> io::Result<u64> {
+fn raft_log_size(raft: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for file in std::fs::read_dir(raft)? {
         let file = file?;
@@ -90,14 +91,14 @@ fn median(values: impl Iterator<Item = u64>) -> u64 {
 }
 
 /// Counts the open file descriptors of a process.
-pub(super) fn files(pid: u32) -> Result<u64, String> {
+pub(super) fn count_open_files(pid: u32) -> Result<u64, String> {
     let path = format!("/proc/{pid}/fd");
-    let files = std::fs::read_dir(&path).map_err(|e| format!("{path}: {e}"))?;
-    Ok(files.count() as u64)
+    let entries = std::fs::read_dir(&path).map_err(|e| format!("{path}: {e}"))?;
+    Ok(entries.count() as u64)
 }
 
 /// Returns the server's live task count, including the task that serves this request.
-pub(super) fn tasks(side: &Side) -> Result<u64, String> {
+pub(super) fn count_tasks(side: &Side) -> Result<u64, String> {
     let metrics = side.request_json("GET", "/v1/agent/metrics", "")?;
     let gauges = metrics["Gauges"].as_array().map(Vec::as_slice).unwrap_or_default();
     let gauge = gauges.iter().find(|gauge| {
@@ -109,7 +110,7 @@ pub(super) fn tasks(side: &Side) -> Result<u64, String> {
 }
 
 /// Parses a numeric field of `/proc/PID/status`. Memory fields are in KiB.
-fn field(status: &str, name: &str) -> Option<u64> {
+fn parse_status_field(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
 }
@@ -120,7 +121,12 @@ mod tests {
 
     #[test]
     fn aggregates_median_memory_and_maximum_counts() {
-        let sample = |resident, files, log| Sample { resident, files, log, ..Sample::default() };
+        let sample = |resident, open_files, log_bytes| Sample {
+            resident,
+            open_files,
+            log_bytes,
+            ..Sample::default()
+        };
         let many = [sample(5, 9, 1), sample(90, 3, 2), sample(7, 4, 3)];
         assert_eq!(Sample::aggregate(&many), sample(7, 9, 3));
         assert_eq!(Sample::aggregate(&[]), Sample::default());
@@ -129,8 +135,11 @@ mod tests {
     #[test]
     fn parses_proc_status_fields() {
         let status = "VmRSS:\t  12 kB\nRssAnon:\t 8 kB\nThreads:\t7\n";
-        assert_eq!((field(status, "VmRSS:"), field(status, "Threads:")), (Some(12), Some(7)));
-        assert_eq!(field(status, "Vm:"), None);
-        assert!(files(std::process::id()).unwrap() > 0);
+        assert_eq!(
+            (parse_status_field(status, "VmRSS:"), parse_status_field(status, "Threads:")),
+            (Some(12), Some(7))
+        );
+        assert_eq!(parse_status_field(status, "Vm:"), None);
+        assert!(count_open_files(std::process::id()).unwrap() > 0);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::report::IdleUsage;
-use super::sample::{files, tasks};
+use super::sample::{count_open_files, count_tasks};
 use super::side::Side;
 use crate::poll::{self, WAIT_TIMEOUT};
 
@@ -34,7 +34,11 @@ pub(super) fn wait_for_baseline(
 ) -> Result<IdleUsage, String> {
     let outcome = poll::until(WAIT_TIMEOUT, || {
         let now = current_usage(side, pid).map_err(Err)?;
-        if now.files <= before.files && now.tasks <= before.tasks { Ok(now) } else { Err(Ok(now)) }
+        if now.open_files <= before.open_files && now.tasks <= before.tasks {
+            Ok(now)
+        } else {
+            Err(Ok(now))
+        }
     });
     outcome.or_else(|last| last)
 }
@@ -53,5 +57,5 @@ pub(super) fn describe_open_files(pid: u32) -> String {
 }
 
 fn current_usage(side: &Side, pid: u32) -> Result<IdleUsage, String> {
-    Ok(IdleUsage { files: files(pid)?, tasks: tasks(side)? })
+    Ok(IdleUsage { open_files: count_open_files(pid)?, tasks: count_tasks(side)? })
 }

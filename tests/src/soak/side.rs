@@ -13,7 +13,7 @@ use crate::scratch::Scratch;
 use crate::{http, ports};
 
 /// Number of permanent services, and of instances per service.
-pub(super) const BASE: (u64, u64) = (20, 3);
+pub(super) const BASE_SIZE: (u64, u64) = (20, 3);
 
 /// Parameters of a soak run.
 #[derive(Debug, Clone)]
@@ -41,19 +41,23 @@ pub(super) struct Side {
 }
 
 /// Node name, peer name and second peer name of each side.
-const NAMES: [[&str; 3]; 2] = [["left", "right", "right-again"], ["right", "left", "left-again"]];
+const SIDE_NAMES: [[&str; 3]; 2] =
+    [["left", "right", "right-again"], ["right", "left", "left-again"]];
 
 /// Starts both servers and waits for leadership and CA initialization.
 pub(super) fn start(scratch: &Scratch, settings: &Settings) -> Result<[(Agent, Side); 2], String> {
     let mut started = Vec::new();
-    for [node, peer, second_peer] in NAMES {
-        let mut plan = AgentSpec::new(&settings.binary, node, &format!("dc-{node}"));
-        let (http, grpc_tls, dns) = (plan.http, plan.grpc_tls, ports::free_port());
-        plan.dns = Some(dns);
-        let agent = Agent::start(scratch, plan)?;
-        agent.await_json("/v1/connect/ca/roots", WAIT_TIMEOUT, "an active CA root exists", |roots| {
-            roots["Roots"][0]["Active"] == true
-        })?;
+    for [node, peer, second_peer] in SIDE_NAMES {
+        let mut spec = AgentSpec::new(&settings.binary, node, &format!("dc-{node}"));
+        let (http, grpc_tls, dns) = (spec.http_port, spec.grpc_tls_port, ports::free_port());
+        spec.dns_port = Some(dns);
+        let agent = Agent::start(scratch, spec)?;
+        agent.wait_for_json(
+            "/v1/connect/ca/roots",
+            WAIT_TIMEOUT,
+            "an active CA root exists",
+            |roots| roots["Roots"][0]["Active"] == true,
+        )?;
         started.push((agent, Side { node, peer, second_peer, http, dns, grpc_tls }));
     }
     <[(Agent, Side); 2]>::try_from(started).map_err(|_| "expected two clusters".to_owned())
@@ -80,8 +84,8 @@ impl Side {
     }
 
     /// Registers and exports the permanent services.
-    pub(super) fn write_base(&self) -> Result<(), String> {
-        let (services, instances) = BASE;
+    pub(super) fn register_base_services(&self) -> Result<(), String> {
+        let (services, instances) = BASE_SIZE;
         for number in 0..services * instances {
             let (service, instance) = (number % services, number / services);
             let (name, node) = (format!("base-{service}"), format!("base-node-{instance}"));
@@ -114,7 +118,7 @@ impl Side {
     }
 
     /// Generates a peering token for `peer`.
-    pub(super) fn token(&self, peer: &str) -> Result<String, String> {
+    pub(super) fn generate_token(&self, peer: &str) -> Result<String, String> {
         let response = self.request_json(
             "POST",
             "/v1/peering/token",
@@ -160,6 +164,8 @@ impl Side {
 pub(super) fn connect(sides: &[Side; 2]) -> Result<(), String> {
     let [acceptor, dialer] = sides;
     // The peering service may not be ready yet, so retry with a new token each time.
-    poll::until(WAIT_TIMEOUT, || dialer.establish(dialer.peer, &acceptor.token(acceptor.peer)?))?;
+    poll::until(WAIT_TIMEOUT, || {
+        dialer.establish(dialer.peer, &acceptor.generate_token(acceptor.peer)?)
+    })?;
     sides.iter().try_for_each(|side| side.wait_for_active(side.peer))
 }

@@ -57,14 +57,14 @@ impl StopSignal {
 mod tests {
     use super::*;
 
-    const LONG: Duration = Duration::from_secs(3600);
+    const LONG_PAUSE: Duration = Duration::from_secs(3600);
 
     #[test]
     fn stop_interrupts_pause() {
         let stop = StopSignal::default();
         assert!(stop.pause(Duration::from_millis(1)) && !stop.is_set());
         let other = stop.clone();
-        let paused = std::thread::spawn(move || other.pause(LONG));
+        let paused = std::thread::spawn(move || other.pause(LONG_PAUSE));
         stop.set();
         assert!(!paused.join().unwrap() && stop.is_set());
     }
@@ -74,7 +74,7 @@ mod tests {
         let flag = Arc::new(AtomicBool::new(false));
         let stop = StopSignal::with_flag(Arc::clone(&flag));
         let other = stop.clone();
-        let paused = std::thread::spawn(move || other.pause(LONG));
+        let paused = std::thread::spawn(move || other.pause(LONG_PAUSE));
         flag.store(true, Ordering::Relaxed);
         assert!(!paused.join().unwrap() && stop.is_set());
     }

@@ -15,7 +15,7 @@ pub(super) enum Counter {
     /// Completed reads.
     Read,
     /// Connections aborted or left half-open.
-    Cut,
+    AbortedConnection,
     /// Peerings created and deleted.
     Peering,
 }
@@ -36,7 +36,7 @@ pub struct Counts {
     /// Completed reads.
     pub reads: u64,
     /// Connections aborted or left half-open.
-    pub cuts: u64,
+    pub aborted_connections: u64,
     /// Peerings created and deleted.
     pub peerings: u64,
     /// Unexpected or missing responses.
@@ -49,7 +49,7 @@ impl Counts {
         Self {
             writes: self.writes - earlier.writes,
             reads: self.reads - earlier.reads,
-            cuts: self.cuts - earlier.cuts,
+            aborted_connections: self.aborted_connections - earlier.aborted_connections,
             peerings: self.peerings - earlier.peerings,
             errors: self.errors - earlier.errors,
         }
@@ -57,12 +57,12 @@ impl Counts {
 }
 
 impl Tally {
-    pub(super) fn add(&self, counter: Counter) {
+    pub(super) fn increment(&self, counter: Counter) {
         self.counts[counter as usize].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Records a worker's error.
-    pub(super) fn error(&self, worker: &str, error: &str) {
+    pub(super) fn record_error(&self, worker: &str, error: &str) {
         self.errors.fetch_add(1, Ordering::Relaxed);
         // Mask digits so that errors differing only in generated names are grouped.
         let normalized = error.split(|c: char| c.is_ascii_digit()).collect::<Vec<_>>().join("#");
@@ -79,7 +79,7 @@ impl Tally {
         Counts {
             writes: load(Counter::Write),
             reads: load(Counter::Read),
-            cuts: load(Counter::Cut),
+            aborted_connections: load(Counter::AbortedConnection),
             peerings: load(Counter::Peering),
             errors: self.errors.load(Ordering::Relaxed),
         }
@@ -98,9 +98,9 @@ mod tests {
     #[test]
     fn groups_errors_that_differ_only_in_numbers() {
         let tally = Tally::default();
-        tally.add(Counter::Peering);
+        tally.increment(Counter::Peering);
         for number in 0..12 {
-            tally.error("keys", &format!("PUT /v1/kv/k-{number}: 500 no"));
+            tally.record_error("keys", &format!("PUT /v1/kv/k-{number}: 500 no"));
         }
         let errors = tally.errors();
         assert_eq!(errors.len(), 1);

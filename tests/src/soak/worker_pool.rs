@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use super::churn::{
-    BadClient, Catalog, ConfigEntries, DnsQueries, Keys, Peerings, Reader, Services, StepContext,
-    Workload,
+    BadClient, BlockingQueryWorkload, CatalogWorkload, ConfigEntryWorkload, DnsWorkload,
+    KvWorkload, PeeringWorkload, ServiceWorkload, StepContext, Workload,
 };
 use super::side::Side;
 use super::stop::StopSignal;
@@ -13,8 +13,8 @@ use super::tally::Tally;
 use crate::random::Random;
 
 /// Number of blocking readers per cluster.
-const READERS: u64 = 10;
-const BAD_CLIENTS: u64 = 3;
+const READERS_PER_CLUSTER: u64 = 10;
+const BAD_CLIENTS_PER_CLUSTER: u64 = 3;
 
 type Worker = Box<dyn Workload>;
 
@@ -23,28 +23,29 @@ pub(super) struct WorkerPool {
     stop: StopSignal,
     threads: Vec<JoinHandle<Worker>>,
     /// KV workloads, one per cluster, retained for their ledgers.
-    pub(super) keys: Vec<Keys>,
+    pub(super) keys: Vec<KvWorkload>,
 }
 
 impl WorkerPool {
     /// Spawns all workers.
     pub(super) fn start(sides: &[Side; 2], seed: u64, tally: &Arc<Tally>) -> Self {
         let mut random = Random::seeded(seed);
-        let mut workers: Vec<Worker> = vec![Box::new(Peerings::new(sides, random.bits()))];
+        let mut workers: Vec<Worker> =
+            vec![Box::new(PeeringWorkload::new(sides, random.next_u64()))];
         let mut keys = Vec::new();
         for side in sides {
-            let side_keys = Keys::new(side, random.bits());
+            let side_keys = KvWorkload::new(side, random.next_u64());
             keys.push(side_keys.clone());
             workers.push(Box::new(side_keys));
-            workers.push(Box::new(Catalog::new(side, random.bits())));
-            workers.push(Box::new(Services::new(side, random.bits())));
-            workers.push(Box::new(ConfigEntries::new(side, random.bits())));
-            workers.push(Box::new(DnsQueries::new(side, random.bits())));
-            for _ in 0..READERS {
-                workers.push(Box::new(Reader::new(side, random.bits())));
+            workers.push(Box::new(CatalogWorkload::new(side, random.next_u64())));
+            workers.push(Box::new(ServiceWorkload::new(side, random.next_u64())));
+            workers.push(Box::new(ConfigEntryWorkload::new(side, random.next_u64())));
+            workers.push(Box::new(DnsWorkload::new(side, random.next_u64())));
+            for _ in 0..READERS_PER_CLUSTER {
+                workers.push(Box::new(BlockingQueryWorkload::new(side, random.next_u64())));
             }
-            for _ in 0..BAD_CLIENTS {
-                workers.push(Box::new(BadClient::new(side, random.bits())));
+            for _ in 0..BAD_CLIENTS_PER_CLUSTER {
+                workers.push(Box::new(BadClient::new(side, random.next_u64())));
             }
         }
         // The workers have a separate stop signal because the run continues with its final checks
@@ -71,7 +72,7 @@ impl WorkerPool {
 fn run_worker(mut worker: Worker, stop: &StopSignal, tally: &Tally) -> Worker {
     while !stop.is_set() {
         if let Err(error) = worker.step(StepContext { stop, tally }) {
-            tally.error(worker.name(), &error);
+            tally.record_error(worker.name(), &error);
         }
         stop.pause(worker.interval());
     }

@@ -16,7 +16,7 @@ pub enum Table {
     /// Catalog-only nodes with one service each, by node name.
     Nodes,
     /// Instances of many services on catalog-only nodes, by instance ID.
-    Shared,
+    ExportedInstances,
 }
 
 /// The value stored under a name.
@@ -27,7 +27,7 @@ pub enum Content {
     /// The value of the write with this sequence number.
     Write(u64),
     /// A value that no writer produced.
-    Damaged,
+    Corrupt,
 }
 
 impl fmt::Display for Content {
@@ -35,7 +35,7 @@ impl fmt::Display for Content {
         match self {
             Self::Absent => f.write_str("nothing"),
             Self::Write(number) => write!(f, "write {number}"),
-            Self::Damaged => f.write_str("damaged bytes"),
+            Self::Corrupt => f.write_str("damaged bytes"),
         }
     }
 }
@@ -59,7 +59,7 @@ pub struct Ledger(BTreeMap<(Table, String), Record>);
 
 impl Ledger {
     /// Records a write that is about to be sent. Its outcome is unknown until acknowledged.
-    pub fn send(&mut self, table: Table, name: &str, content: Content) {
+    pub fn record_sent(&mut self, table: Table, name: &str, content: Content) {
         self.0.entry((table, name.to_owned())).or_default().in_flight.push(content);
     }
 
@@ -78,7 +78,7 @@ impl Ledger {
     }
 
     /// Returns a name in `table` that has an unacknowledged write.
-    pub(super) fn uncertain(&self, table: Table) -> Option<&str> {
+    pub(super) fn find_in_flight(&self, table: Table) -> Option<&str> {
         let mut records = self.0.iter().filter(|((entry_table, _), _)| *entry_table == table);
         records.find(|(_, record)| !record.in_flight.is_empty()).map(|((_, name), _)| name.as_str())
     }
@@ -122,7 +122,7 @@ impl fmt::Display for Loss {
 }
 
 /// Checks a response against the ledgers of all writers.
-pub fn check(ledgers: &[&Ledger], view: &View) -> Vec<Loss> {
+pub fn find_losses(ledgers: &[&Ledger], view: &View) -> Vec<Loss> {
     let absent = Record::default();
     let mut records: BTreeMap<&str, &Record> =
         view.contents.keys().map(|name| (name.as_str(), &absent)).collect();
@@ -145,7 +145,7 @@ pub fn check(ledgers: &[&Ledger], view: &View) -> Vec<Loss> {
 
 #[cfg(test)]
 mod tests {
-    use super::Content::{Absent, Damaged, Write};
+    use super::Content::{Absent, Corrupt, Write};
     use super::*;
 
     fn kv_view(contents: &[(&str, Content)]) -> View {
@@ -154,52 +154,56 @@ mod tests {
         View { source: "/v1/kv/?recurse", table: Table::Keys, contents }
     }
 
-    fn found(ledger: &Ledger, contents: &[(&str, Content)]) -> Vec<String> {
-        check(&[ledger], &kv_view(contents)).into_iter().map(|loss| loss.name).collect()
+    fn lost_names(ledger: &Ledger, contents: &[(&str, Content)]) -> Vec<String> {
+        find_losses(&[ledger], &kv_view(contents)).into_iter().map(|loss| loss.name).collect()
     }
 
     #[test]
     fn reports_absent_stale_or_damaged_acknowledged_write() {
         let mut ledger = Ledger::default();
         for number in [1, 2] {
-            ledger.send(Table::Keys, "a", Write(number));
+            ledger.record_sent(Table::Keys, "a", Write(number));
             ledger.acknowledge(Table::Keys, "a", Write(number));
         }
-        assert_eq!(found(&ledger, &[("a", Write(2))]), [""; 0]);
-        for content in [Absent, Write(1), Write(3), Damaged] {
-            assert_eq!(found(&ledger, &[("a", content)]), ["a"], "{content}");
+        assert_eq!(lost_names(&ledger, &[("a", Write(2))]), [""; 0]);
+        for content in [Absent, Write(1), Write(3), Corrupt] {
+            assert_eq!(lost_names(&ledger, &[("a", content)]), ["a"], "{content}");
         }
-        assert_eq!(found(&ledger, &[]), ["a"]);
+        assert_eq!(lost_names(&ledger, &[]), ["a"]);
     }
 
     #[test]
     fn unacknowledged_write_may_be_present_or_absent() {
         let mut ledger = Ledger::default();
         ledger.acknowledge(Table::Keys, "a", Write(1));
-        ledger.send(Table::Keys, "a", Absent);
-        ledger.send(Table::Keys, "b", Write(2));
-        assert_eq!(found(&ledger, &[("a", Write(1))]), [""; 0]);
-        assert_eq!(found(&ledger, &[("b", Write(2))]), [""; 0]);
-        assert_eq!(found(&ledger, &[("b", Write(3))]), ["b"]);
+        ledger.record_sent(Table::Keys, "a", Absent);
+        ledger.record_sent(Table::Keys, "b", Write(2));
+        assert_eq!(lost_names(&ledger, &[("a", Write(1))]), [""; 0]);
+        assert_eq!(lost_names(&ledger, &[("b", Write(2))]), [""; 0]);
+        assert_eq!(lost_names(&ledger, &[("b", Write(3))]), ["b"]);
     }
 
     #[test]
     fn reports_resurrected_and_never_written_names() {
         let mut ledger = Ledger::default();
         ledger.acknowledge(Table::Keys, "a", Absent);
-        assert_eq!(found(&ledger, &[]), [""; 0]);
-        assert_eq!(found(&ledger, &[("a", Write(1)), ("z", Write(1))]), ["a", "z"]);
+        assert_eq!(lost_names(&ledger, &[]), [""; 0]);
+        assert_eq!(lost_names(&ledger, &[("a", Write(1)), ("z", Write(1))]), ["a", "z"]);
     }
 
     #[test]
     fn value_seen_in_first_response_must_persist() {
         let mut ledger = Ledger::default();
-        ledger.send(Table::Keys, "a", Write(1));
-        ledger.send(Table::Services, "s", Write(2));
+        ledger.record_sent(Table::Keys, "a", Write(1));
+        ledger.record_sent(Table::Services, "s", Write(2));
         ledger.resolve_in_flight(&kv_view(&[("a", Write(1))]));
-        assert_eq!(found(&ledger, &[]), ["a"]);
-        assert_eq!(ledger.uncertain(Table::Services), Some("s"), "other tables are unaffected");
-        assert_eq!(ledger.uncertain(Table::Keys), None);
+        assert_eq!(lost_names(&ledger, &[]), ["a"]);
+        assert_eq!(
+            ledger.find_in_flight(Table::Services),
+            Some("s"),
+            "other tables are unaffected"
+        );
+        assert_eq!(ledger.find_in_flight(Table::Keys), None);
         assert!(ledger.is_present(Table::Keys, "a"));
     }
 
@@ -207,12 +211,12 @@ mod tests {
     fn reports_each_loss_once() {
         let mut ledger = Ledger::default();
         ledger.acknowledge(Table::Keys, "a", Write(1));
-        let losses = check(&[&ledger], &kv_view(&[]));
+        let losses = find_losses(&[&ledger], &kv_view(&[]));
         assert_eq!(
             losses[0].to_string(),
             "GET /v1/kv/?recurse: \"a\" holds nothing, last acknowledged: write 1"
         );
         ledger.mark_reported(&losses[0]);
-        assert_eq!(found(&ledger, &[]), [""; 0]);
+        assert_eq!(lost_names(&ledger, &[]), [""; 0]);
     }
 }

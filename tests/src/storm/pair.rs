@@ -4,35 +4,37 @@ use serde_json::{Value, json};
 
 use crate::agent::Agent;
 use crate::mirror;
-use crate::peers::exports;
+use crate::peers::exported_services_entry;
 use crate::poll::{self, WAIT_TIMEOUT};
 
 /// Names of the two servers, each used as both node name and peer name. The first server is the
 /// main exporter.
-pub(super) const NAMES: [&str; 2] = ["alpha", "beta"];
+pub(super) const SERVER_NAMES: [&str; 2] = ["alpha", "beta"];
 
-/// Both servers, in the order of [`NAMES`].
+/// Both servers, in the order of [`SERVER_NAMES`].
 #[derive(Debug)]
-pub(super) struct Pair<'a>(pub(super) [&'a Agent; 2]);
+pub(super) struct ServerPair<'a>(pub(super) [&'a Agent; 2]);
 
-impl Pair<'_> {
+impl ServerPair<'_> {
     /// Deletes any existing peering on both sides and re-establishes it. The given side deletes
     /// first and generates the token.
-    pub(super) fn connect(&self, acceptor: usize) -> Result<(), String> {
+    pub(super) fn recreate_peering(&self, acceptor: usize) -> Result<(), String> {
         let dialer = 1 - acceptor;
-        self.delete(acceptor)?;
-        self.delete(dialer)?;
+        self.delete_peering(acceptor)?;
+        self.delete_peering(dialer)?;
         for agent in self.0 {
-            agent.await_json("/v1/peerings", WAIT_TIMEOUT, "the peering is removed", |rows| {
-                rows.as_array().is_none_or(Vec::is_empty)
-            })?;
+            agent.wait_for_json(
+                "/v1/peerings",
+                WAIT_TIMEOUT,
+                "the peering is removed",
+                |rows| rows.as_array().is_none_or(Vec::is_empty),
+            )?;
         }
         // A newly started server may not be ready to sign, so retry with a new token each time.
         poll::until(WAIT_TIMEOUT, || {
-            let body = json!({ "PeerName": NAMES[dialer] }).to_string();
+            let body = json!({ "PeerName": SERVER_NAMES[dialer] }).to_string();
             let token = self.0[acceptor].request_json("POST", "/v1/peering/token", &body)?;
-            let body =
-                json!({ "PeerName": NAMES[acceptor], "PeeringToken": token["PeeringToken"] });
+            let body = json!({ "PeerName": SERVER_NAMES[acceptor], "PeeringToken": token["PeeringToken"] });
             self.0[dialer]
                 .request_json("POST", "/v1/peering/establish", &body.to_string())
                 .map(drop)
@@ -40,24 +42,24 @@ impl Pair<'_> {
     }
 
     /// Deletes the peering on one side.
-    pub(super) fn delete(&self, side: usize) -> Result<(), String> {
+    pub(super) fn delete_peering(&self, side: usize) -> Result<(), String> {
         self.0[side].request_json("DELETE", &peering_path(side), "").map(drop)
     }
 
     /// Exports exactly these services.
     pub(super) fn export(&self, side: usize, services: &[String]) -> Result<(), String> {
-        let entry = exports(services, &[NAMES[1 - side]]);
+        let entry = exported_services_entry(services, &[SERVER_NAMES[1 - side]]);
         self.0[side].request_json("PUT", "/v1/config", &entry).map(drop)
     }
 
     /// Counts the services with instances that `side` has imported.
-    pub(super) fn imported(&self, side: usize) -> Result<u64, String> {
-        mirror::imported_names(self.0[side], NAMES[1 - side]).map(|names| names.len() as u64)
+    pub(super) fn count_imported_services(&self, side: usize) -> Result<u64, String> {
+        mirror::imported_names(self.0[side], SERVER_NAMES[1 - side]).map(|names| names.len() as u64)
     }
 
     /// Waits until the second server has no imports from the first.
     pub(super) fn wait_for_no_imports(&self) -> Result<(), String> {
-        poll::until(WAIT_TIMEOUT, || match self.imported(1)? {
+        poll::until(WAIT_TIMEOUT, || match self.count_imported_services(1)? {
             0 => Ok(()),
             count => Err(format!("{count} services are still imported although none is exported")),
         })
@@ -68,7 +70,7 @@ impl Pair<'_> {
         let has_received = |row: &Value| !row["StreamStatus"]["LastReceive"].is_null();
         let path = peering_path(side);
         self.0[side]
-            .await_json(&path, WAIT_TIMEOUT, "the first resource from the peer", has_received)
+            .wait_for_json(&path, WAIT_TIMEOUT, "the first resource from the peer", has_received)
             .map(drop)
     }
 
@@ -86,9 +88,9 @@ impl Pair<'_> {
             let describe = |side: usize| match self.0[side].request("GET", &peering_path(side), "")
             {
                 Ok(response) => {
-                    format!("{}: {:?} {}", NAMES[side], response.headers, response.body)
+                    format!("{}: {:?} {}", SERVER_NAMES[side], response.headers, response.body)
                 }
-                Err(error) => format!("{}: {error}", NAMES[side]),
+                Err(error) => format!("{}: {error}", SERVER_NAMES[side]),
             };
             format!("{error}\n{}\n{}", describe(0), describe(1))
         })
@@ -97,12 +99,12 @@ impl Pair<'_> {
     /// Compares both sides once, without waiting.
     pub(super) fn check_converged(&self) -> Result<(), String> {
         let [alpha, beta] = self.0;
-        mirror::check_all_services(alpha, beta, NAMES[0])?;
-        mirror::check_all_services(beta, alpha, NAMES[1])
+        mirror::check_all_services(alpha, beta, SERVER_NAMES[0])?;
+        mirror::check_all_services(beta, alpha, SERVER_NAMES[1])
     }
 }
 
 /// Returns the API path of the peering on `side`.
 fn peering_path(side: usize) -> String {
-    format!("/v1/peering/{}", NAMES[1 - side])
+    format!("/v1/peering/{}", SERVER_NAMES[1 - side])
 }

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::sync::mpsc::sync_channel;
 use std::time::Instant;
 
-use super::pair::{NAMES, Pair};
+use super::pair::{SERVER_NAMES, ServerPair};
 use super::report::{Report, print_line};
 use super::run::Settings;
 use super::side::{Side, wait_for_kill_point};
@@ -18,9 +18,9 @@ use crate::random::Random;
 use crate::scratch::{Scratch, dir_size};
 
 /// Default number of exported services, with five instances each.
-pub const SERVICES: u64 = 200;
+pub const DEFAULT_SERVICE_COUNT: u64 = 200;
 /// Number of writers on the exporter and on the importer.
-const WRITERS: [u64; 2] = [8, 2];
+const WRITER_COUNTS: [u64; 2] = [8, 2];
 /// Ratio of the number of services that the main exporter exports to the number that the other
 /// server exports.
 const EXPORT_RATIO: u64 = 10;
@@ -52,11 +52,11 @@ enum SyncTrigger {
     Restart,
     /// The exports are cleared and then restored, either immediately or after the imports have been
     /// removed.
-    Rewrite { immediately: bool },
+    Reexport { immediately: bool },
     /// The peering is deleted on both sides and re-established.
-    Repeer,
+    RecreatePeering,
     /// No sync: one side deletes the peering, which starts removing its imports.
-    Delete,
+    DeletePeering,
 }
 
 /// Randomly chosen parameters of one round.
@@ -68,29 +68,37 @@ struct RoundPlan {
     /// Server to kill: 0 for the exporter, 1 for the importer, 2 for both.
     victims: usize,
     /// Number of acknowledged writes that triggers the kill.
-    acknowledged: u64,
+    kill_after_writes: u64,
     /// Number of imported services that triggers the kill, if it is reached first.
-    imported: Option<u64>,
+    kill_after_imports: Option<u64>,
 }
 
 impl RoundPlan {
-    fn draw(random: &mut Random, services: u64) -> Self {
+    fn random(random: &mut Random, services: u64) -> Self {
         let trigger = match random.below(12) {
             0..4 => SyncTrigger::Restart,
-            4..7 => SyncTrigger::Rewrite { immediately: false },
-            7 => SyncTrigger::Rewrite { immediately: true },
-            8..11 => SyncTrigger::Repeer,
-            _ => SyncTrigger::Delete,
+            4..7 => SyncTrigger::Reexport { immediately: false },
+            7 => SyncTrigger::Reexport { immediately: true },
+            8..11 => SyncTrigger::RecreatePeering,
+            _ => SyncTrigger::DeletePeering,
         };
-        let from_empty =
-            matches!(trigger, SyncTrigger::Rewrite { immediately: false } | SyncTrigger::Repeer);
-        let imported =
+        let from_empty = matches!(
+            trigger,
+            SyncTrigger::Reexport { immediately: false } | SyncTrigger::RecreatePeering
+        );
+        let kill_after_imports =
             (from_empty && random.below(4) > 0).then(|| 1 + random.below(services * 9 / 10));
         let max_writes = if from_empty { 300 } else { 60 };
-        let acknowledged =
-            imported.map_or_else(|| 1 + random.below(max_writes), |_| MAX_WRITES_BEFORE_KILL);
+        let kill_after_writes = kill_after_imports
+            .map_or_else(|| 1 + random.below(max_writes), |_| MAX_WRITES_BEFORE_KILL);
         let converge_first = trigger != SyncTrigger::Restart && random.below(4) > 0;
-        Self { trigger, converge_first, victims: random.below(3) as usize, acknowledged, imported }
+        Self {
+            trigger,
+            converge_first,
+            victims: random.below(3) as usize,
+            kill_after_writes,
+            kill_after_imports,
+        }
     }
 }
 
@@ -103,17 +111,18 @@ pub fn run_peered(
 ) -> Result<Report, String> {
     let mut storm = PeeredStorm::new(settings, services, out)?;
     for round in 1..=settings.rounds {
-        if !storm.round(out)? {
+        if !storm.run_round(out)? {
             return storm.finish(out);
         }
         if round % PROGRESS_INTERVAL == 0 {
-            let (inside, equal) = (storm.syncs.kills_during_sync(), storm.syncs.converged);
+            let (kills_during_sync, converged) =
+                (storm.syncs.kills_during_sync(), storm.syncs.converged);
             let (writes, lost) = (storm.report.acknowledged(), storm.report.lost);
-            let longest = storm.syncs.max_convergence_time;
+            let max_convergence_time = storm.syncs.max_convergence_time;
             print_line(
                 out,
                 &format!(
-                    "{round} rounds, {inside} kills during a sync, {writes} writes, {lost} lost, converged {equal} times, within {longest:?}"
+                    "{round} rounds, {kills_during_sync} kills during a sync, {writes} writes, {lost} lost, converged {converged} times, within {max_convergence_time:?}"
                 ),
             )?;
         }
@@ -130,16 +139,19 @@ impl PeeredStorm {
         let scratch = Scratch::new("peered")
             .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let mut random = Random::seeded(settings.seed);
-        let shared = [services, services / EXPORT_RATIO];
+        let service_counts = [services, services / EXPORT_RATIO];
         let sides = [0, 1].map(|side| {
-            let plan =
-                AgentSpec::new(&settings.binary, NAMES[side], &format!("dc-{}", NAMES[side]));
-            let each = shared[side].div_ceil(WRITERS[side]);
-            Side::new(&scratch, plan, WRITERS[side], each, &mut random)
+            let spec = AgentSpec::new(
+                &settings.binary,
+                SERVER_NAMES[side],
+                &format!("dc-{}", SERVER_NAMES[side]),
+            );
+            let services_per_writer = service_counts[side].div_ceil(WRITER_COUNTS[side]);
+            Side::new(&scratch, spec, WRITER_COUNTS[side], services_per_writer, &mut random)
         });
         let report = Report { seed: settings.seed, ..Report::default() };
         let (agents, syncs) = ([None, None], SyncStats::default());
-        let exports = sides.each_ref().map(Side::exports);
+        let exports = sides.each_ref().map(Side::exportable_services);
         let mut storm =
             Self { scratch, sides, agents, random, report, syncs, exports, connected: false };
         storm.start_and_verify(out)?;
@@ -153,11 +165,11 @@ impl PeeredStorm {
 
     /// Runs one round: restart, verify, trigger a sync, write and kill. Returns `false` if the
     /// servers failed to converge.
-    pub fn round(&mut self, out: &mut dyn Write) -> Result<bool, String> {
+    pub fn run_round(&mut self, out: &mut dyn Write) -> Result<bool, String> {
         let before = self.sides.each_ref().map(Side::snapshots);
         let started = self.start_and_verify(out)?;
-        let services = self.services();
-        let round_plan = RoundPlan::draw(&mut self.random, services);
+        let services = self.exported_service_count();
+        let round_plan = RoundPlan::random(&mut self.random, services);
         if round_plan.converge_first && !self.converge(out)? {
             return Ok(false);
         }
@@ -196,7 +208,7 @@ impl PeeredStorm {
     }
 
     /// Fails with the first current difference between the servers, if any.
-    pub fn compare(&self) -> Result<(), String> {
+    pub fn check_converged(&self) -> Result<(), String> {
         self.pair()?.check_converged()
     }
 
@@ -214,7 +226,7 @@ impl PeeredStorm {
     pub fn finish(mut self, out: &mut dyn Write) -> Result<Report, String> {
         for data in self.sides.each_ref().map(Side::data_dir) {
             let bytes = dir_size(&data).map_err(|e| format!("{}: {e}", data.display()))?;
-            self.report.bytes += bytes;
+            self.report.disk_bytes += bytes;
         }
         self.report.syncs = Some(self.syncs);
         self.report.preserve_on_failure(&self.scratch, out)?;
@@ -235,13 +247,13 @@ impl PeeredStorm {
 
     fn populate(&mut self) -> Result<(), String> {
         for side in &mut self.sides {
-            let port = side.plan.http;
+            let port = side.spec.http_port;
             std::thread::scope(|scope| {
-                let share = |writer: &'_ mut Writer| writer.register_all_exported(port);
+                let register = |writer: &'_ mut Writer| writer.register_all_exported(port);
                 let threads: Vec<_> = side
                     .writers
                     .iter_mut()
-                    .map(|writer| scope.spawn(move || share(writer)))
+                    .map(|writer| scope.spawn(move || register(writer)))
                     .collect();
                 let joined = threads.into_iter().map(|thread| thread.join());
                 joined.flatten().collect::<Result<(), String>>()
@@ -255,32 +267,32 @@ impl PeeredStorm {
 
     fn connect(&mut self) -> Result<(), String> {
         let acceptor = self.random.below(2) as usize;
-        self.pair()?.connect(acceptor)?;
+        self.pair()?.recreate_peering(acceptor)?;
         self.connected = true;
         Ok(())
     }
 
     fn trigger_sync(&mut self, round_plan: RoundPlan, started: [bool; 2]) -> Result<(), String> {
-        if !self.connected || round_plan.trigger == SyncTrigger::Repeer {
+        if !self.connected || round_plan.trigger == SyncTrigger::RecreatePeering {
             self.connect()?;
         }
         match round_plan.trigger {
-            SyncTrigger::Repeer => {}
+            SyncTrigger::RecreatePeering => {}
             SyncTrigger::Restart => {
                 for side in (0..2).filter(|side| started[*side]) {
                     self.pair()?.wait_for_first_resource(side)?;
                 }
             }
-            SyncTrigger::Rewrite { immediately } => {
+            SyncTrigger::Reexport { immediately } => {
                 self.pair()?.export(0, &[])?;
                 if !immediately {
                     self.pair()?.wait_for_no_imports()?;
                 }
                 self.pair()?.export(0, &self.exports[0])?;
             }
-            SyncTrigger::Delete => {
+            SyncTrigger::DeletePeering => {
                 let side = self.random.below(2) as usize;
-                self.pair()?.delete(side)?;
+                self.pair()?.delete_peering(side)?;
                 self.connected = false;
             }
         }
@@ -288,14 +300,16 @@ impl PeeredStorm {
     }
 
     fn write_and_kill(&mut self, round_plan: RoundPlan, started: [bool; 2]) -> Result<(), String> {
-        let (ack_tx, ack_rx) = sync_channel(WRITERS.iter().sum::<u64>() as usize);
+        let (ack_tx, ack_rx) = sync_channel(WRITER_COUNTS.iter().sum::<u64>() as usize);
         let threads = self.sides.each_mut().map(|side| side.spawn_writers(&ack_tx));
         // Drop this sender so that the channel closes when the last writer exits.
         drop(ack_tx);
         let waited =
-            wait_for_kill_point(round_plan.acknowledged, &ack_rx, || match round_plan.imported {
-                Some(imported) => Ok(self.pair()?.imported(1)? >= imported),
-                None => Ok(false),
+            wait_for_kill_point(round_plan.kill_after_writes, &ack_rx, || {
+                match round_plan.kill_after_imports {
+                    Some(imported) => Ok(self.pair()?.count_imported_services(1)? >= imported),
+                    None => Ok(false),
+                }
             });
         // Classify the kill immediately before it happens.
         let counted = waited.and_then(|()| self.count_kill(round_plan, started));
@@ -321,22 +335,23 @@ impl PeeredStorm {
     fn count_kill(&mut self, round_plan: RoundPlan, started: [bool; 2]) -> Result<(), String> {
         let pair = self.pair()?;
         let during_sync = match round_plan.trigger {
-            SyncTrigger::Delete => false,
+            SyncTrigger::DeletePeering => false,
             SyncTrigger::Restart => {
                 let restarted = (0..2).filter(|side| started[*side]);
-                let proved: Result<Vec<bool>, String> =
+                let verified: Result<Vec<bool>, String> =
                     restarted.map(|side| pair.is_verified(side)).collect();
-                proved?.contains(&false)
+                verified?.contains(&false)
             }
-            SyncTrigger::Rewrite { .. } | SyncTrigger::Repeer => {
+            SyncTrigger::Reexport { .. } | SyncTrigger::RecreatePeering => {
                 // Some services may have lost all their instances, so the exact total is unknown.
-                (1..self.services() * 9 / 10).contains(&pair.imported(1)?)
+                (1..self.exported_service_count() * 9 / 10)
+                    .contains(&pair.count_imported_services(1)?)
             }
         };
         match round_plan.trigger {
-            SyncTrigger::Delete => self.syncs.deletions += 1,
+            SyncTrigger::DeletePeering => self.syncs.deletions += 1,
             SyncTrigger::Restart => self.syncs.resync += u32::from(during_sync),
-            SyncTrigger::Rewrite { .. } | SyncTrigger::Repeer => {
+            SyncTrigger::Reexport { .. } | SyncTrigger::RecreatePeering => {
                 self.syncs.partial_import += u32::from(during_sync)
             }
         }
@@ -344,15 +359,15 @@ impl PeeredStorm {
         Ok(())
     }
 
-    fn pair(&self) -> Result<Pair<'_>, String> {
+    fn pair(&self) -> Result<ServerPair<'_>, String> {
         match &self.agents {
-            [Some(alpha), Some(beta)] => Ok(Pair([alpha, beta])),
+            [Some(alpha), Some(beta)] => Ok(ServerPair([alpha, beta])),
             _ => Err("a server is not running".to_owned()),
         }
     }
 
     /// Returns the number of services the exporter exports.
-    fn services(&self) -> u64 {
+    fn exported_service_count(&self) -> u64 {
         self.exports[0].len() as u64
     }
 }

@@ -7,7 +7,7 @@ use std::io::Write;
 use super::disk::Snapshots;
 use super::ledger::Loss;
 use super::syncs::SyncStats;
-use super::write::Kind;
+use super::write::WriteKind;
 use super::writer::Writer;
 use crate::scratch::Scratch;
 
@@ -23,7 +23,7 @@ pub struct Report {
     pub seed: u64,
     /// Rounds that ended with a kill.
     pub rounds: u32,
-    pub(super) acknowledged: BTreeMap<Kind, u64>,
+    pub(super) acknowledged: BTreeMap<WriteKind, u64>,
     /// Writes that the server rejected.
     pub rejected: u64,
     /// Description of the first rejected write.
@@ -31,13 +31,13 @@ pub struct Report {
     /// Names with a lost acknowledged write or a value that was never written.
     pub lost: u64,
     /// Restarts whose first responses showed a loss.
-    pub incomplete: u32,
+    pub restarts_with_losses: u32,
     /// Rounds in which the set of snapshots on disk changed.
-    pub snapshots: u32,
+    pub snapshot_rounds: u32,
     /// Kills that left a half-written snapshot.
-    pub unfinished: u32,
+    pub unfinished_snapshots: u32,
     /// Final size of the data directories, in bytes.
-    pub bytes: u64,
+    pub disk_bytes: u64,
     /// Additional statistics of a peered run.
     pub syncs: Option<SyncStats>,
 }
@@ -55,7 +55,7 @@ impl Report {
             Err(format!("{lost} acknowledged writes were lost (seed {seed})"))
         } else if self.syncs.as_ref().is_some_and(|syncs| syncs.diverged > 0) {
             Err(format!("the peers did not converge (seed {seed})"))
-        } else if *rounds >= MIN_ROUNDS_FOR_COVERAGE && self.snapshots == 0 {
+        } else if *rounds >= MIN_ROUNDS_FOR_COVERAGE && self.snapshot_rounds == 0 {
             Err(format!("no snapshot was written in {rounds} rounds (seed {seed})"))
         } else if *rounds >= MIN_ROUNDS_FOR_COVERAGE
             && self.syncs.as_ref().is_some_and(|syncs| syncs.kills_during_sync() == 0)
@@ -80,7 +80,7 @@ impl Report {
         names.sort();
         names.dedup();
         self.lost += names.len() as u64;
-        self.incomplete += 1;
+        self.restarts_with_losses += 1;
         let Self { seed, rounds, .. } = self;
         print_line(out, &format!("seed {seed}, first responses after {rounds} kills:"))?;
         for loss in losses.iter().take(MAX_PRINTED_LOSSES) {
@@ -113,8 +113,8 @@ impl Report {
     /// Updates the snapshot counters from each side's state before and after a round.
     pub(super) fn record_snapshots<const N: usize>(&mut self, sides: [(Snapshots, Snapshots); N]) {
         let changed = sides.iter().any(|(before, after)| before.complete != after.complete);
-        self.snapshots += u32::from(changed);
-        self.unfinished += u32::from(sides.iter().any(|(_, after)| after.unfinished));
+        self.snapshot_rounds += u32::from(changed);
+        self.unfinished_snapshots += u32::from(sides.iter().any(|(_, after)| after.unfinished));
     }
 
     /// Preserves the data and logs if the run failed.
@@ -147,18 +147,18 @@ impl fmt::Display for Report {
         line("seed", self.seed)?;
         line("rounds", self.rounds.into())?;
         line("acknowledged writes", self.acknowledged())?;
-        for kind in Kind::ALL {
+        for kind in WriteKind::ALL {
             let count = self.acknowledged.get(&kind).copied().unwrap_or_default();
             line(&format!("  {}", kind.label()), count)?;
         }
         line("rejected writes", self.rejected)?;
         line("lost", self.lost)?;
-        line("rounds with incomplete first responses", self.incomplete.into())?;
-        line("rounds in which the snapshot on disk changed", self.snapshots.into())?;
-        line("kills that left a half-written snapshot", self.unfinished.into())?;
-        line("bytes on disk at the end", self.bytes)?;
+        line("rounds with incomplete first responses", self.restarts_with_losses.into())?;
+        line("rounds in which the snapshot on disk changed", self.snapshot_rounds.into())?;
+        line("kills that left a half-written snapshot", self.unfinished_snapshots.into())?;
+        line("bytes on disk at the end", self.disk_bytes)?;
         if let Some(syncs) = &self.syncs {
-            for (label, count) in syncs.lines() {
+            for (label, count) in syncs.labeled_counts() {
                 line(label, count)?;
             }
         }
@@ -179,7 +179,7 @@ mod tests {
         assert_eq!(short.verdict(), Ok(()));
         let long = Report { rounds: 50, ..short.clone() };
         assert_eq!(long.verdict(), Err("no snapshot was written in 50 rounds (seed 7)".to_owned()));
-        assert_eq!(Report { snapshots: 1, ..long }.verdict(), Ok(()));
+        assert_eq!(Report { snapshot_rounds: 1, ..long }.verdict(), Ok(()));
         let lossy = Report { lost: 2, ..short };
         assert_eq!(lossy.verdict(), Err("2 acknowledged writes were lost (seed 7)".to_owned()));
     }
@@ -189,21 +189,25 @@ mod tests {
         let report_with = |syncs| Report {
             seed: 7,
             rounds: 50,
-            snapshots: 1,
+            snapshot_rounds: 1,
             syncs: Some(syncs),
             ..Report::default()
         };
-        let inside = SyncStats { partial_import: 1, ..SyncStats::default() };
-        assert_eq!(report_with(inside.clone()).verdict(), Ok(()));
-        let never = "no kill occurred during a full sync in 50 rounds (seed 7)".to_owned();
-        assert_eq!(report_with(SyncStats::default()).verdict(), Err(never));
-        let differ = "the peers did not converge (seed 7)".to_owned();
-        assert_eq!(report_with(SyncStats { diverged: 1, ..inside }).verdict(), Err(differ));
+        let mid_sync = SyncStats { partial_import: 1, ..SyncStats::default() };
+        assert_eq!(report_with(mid_sync.clone()).verdict(), Ok(()));
+        let no_mid_sync_kill =
+            "no kill occurred during a full sync in 50 rounds (seed 7)".to_owned();
+        assert_eq!(report_with(SyncStats::default()).verdict(), Err(no_mid_sync_kill));
+        let diverged_error = "the peers did not converge (seed 7)".to_owned();
+        assert_eq!(
+            report_with(SyncStats { diverged: 1, ..mid_sync }).verdict(),
+            Err(diverged_error)
+        );
     }
 
     #[test]
     fn report_displays_all_counts() {
-        let acknowledged = BTreeMap::from([(Kind::Put, 5), (Kind::Node, 6)]);
+        let acknowledged = BTreeMap::from([(WriteKind::Put, 5), (WriteKind::RegisterNode, 6)]);
         let first_rejection = Some("PUT /x: 500 no".to_owned());
         let text =
             Report { acknowledged, lost: 3, first_rejection, ..Report::default() }.to_string();

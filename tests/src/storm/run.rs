@@ -12,9 +12,9 @@ use crate::log;
 use crate::random::Random;
 use crate::scratch::{Scratch, dir_size};
 
-const WRITERS: u64 = 8;
+const WRITER_COUNT: u64 = 8;
 /// Node name, also used to name the agent's files.
-const NODE: &str = "storm";
+const NODE_NAME: &str = "storm";
 /// Number of rounds between progress lines.
 const PROGRESS_INTERVAL: u32 = 20;
 
@@ -47,7 +47,7 @@ struct KillPoint {
 }
 
 impl KillPoint {
-    fn draw(random: &mut Random) -> Self {
+    fn random(random: &mut Random) -> Self {
         // One round in eight kills the agent right after startup.
         let max_writes = if random.below(8) == 0 { 8 } else { 400 };
         Self { acknowledged: 1 + random.below(max_writes), at_snapshot: random.below(2) == 0 }
@@ -59,14 +59,14 @@ impl KillPoint {
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let mut storm = Storm::new(settings)?;
     for round in 1..=settings.rounds {
-        storm.round(out)?;
+        storm.run_round(out)?;
         if round % PROGRESS_INTERVAL == 0 {
-            let Report { lost, snapshots, .. } = &storm.report;
+            let Report { lost, snapshot_rounds, .. } = &storm.report;
             let acknowledged = storm.report().acknowledged();
             print_line(
                 out,
                 &format!(
-                    "{round} rounds, {acknowledged} writes, {snapshots} snapshots, {lost} lost"
+                    "{round} rounds, {acknowledged} writes, {snapshot_rounds} snapshots, {lost} lost"
                 ),
             )?;
         }
@@ -78,11 +78,11 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
 impl Storm {
     /// Creates a run with an empty data directory.
     pub fn new(settings: &Settings) -> Result<Self, String> {
-        let scratch =
-            Scratch::new(NODE).map_err(|e| format!("cannot create a temporary directory: {e}"))?;
+        let scratch = Scratch::new(NODE_NAME)
+            .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         let mut random = Random::seeded(settings.seed);
-        let plan = AgentSpec::new(&settings.binary, NODE, "dc1");
-        let side = Side::new(&scratch, plan, WRITERS, 0, &mut random);
+        let spec = AgentSpec::new(&settings.binary, NODE_NAME, "dc1");
+        let side = Side::new(&scratch, spec, WRITER_COUNT, 0, &mut random);
         let report = Report { seed: settings.seed, ..Report::default() };
         Ok(Self { scratch, side, random, report })
     }
@@ -92,7 +92,7 @@ impl Storm {
     }
 
     /// Starts the agent, verifies its first responses, writes and kills it.
-    pub fn round(&mut self, out: &mut dyn Write) -> Result<(), String> {
+    pub fn run_round(&mut self, out: &mut dyn Write) -> Result<(), String> {
         // List snapshots before starting, since startup writes one if the log is large enough.
         let before = self.side.snapshots();
         let agent = self.start_and_verify(out)?;
@@ -116,7 +116,7 @@ impl Storm {
     /// Returns the report. After a loss, the data directory and log are preserved.
     pub fn finish(mut self, out: &mut dyn Write) -> Result<Report, String> {
         let data_dir = self.data_dir();
-        self.report.bytes =
+        self.report.disk_bytes =
             dir_size(&data_dir).map_err(|e| format!("{}: {e}", data_dir.display()))?;
         self.report.preserve_on_failure(&self.scratch, out)?;
         Ok(self.report)
@@ -128,8 +128,8 @@ impl Storm {
     }
 
     fn write_and_kill(&mut self, mut agent: Agent) -> Result<(), String> {
-        let kill_point = KillPoint::draw(&mut self.random);
-        let (ack_tx, ack_rx) = sync_channel(WRITERS as usize);
+        let kill_point = KillPoint::random(&mut self.random);
+        let (ack_tx, ack_rx) = sync_channel(WRITER_COUNT as usize);
         let threads = self.side.spawn_writers(&ack_tx);
         // Drop this sender so that the channel closes when the last writer exits.
         drop(ack_tx);

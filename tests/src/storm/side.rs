@@ -7,9 +7,9 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use super::disk::Snapshots;
-use super::ledger::{Ledger, Loss, check};
+use super::ledger::{Ledger, Loss, find_losses};
 use super::report::Report;
-use super::view::{FOREIGN, LOCAL, first_responses};
+use super::view::{EXTERNAL_SERVICE, LOCAL_SERVICE, collect_first_responses};
 use super::writer::Writer;
 use crate::agent::{Agent, AgentSpec};
 use crate::log;
@@ -21,32 +21,32 @@ use crate::scratch::Scratch;
 #[derive(Debug)]
 pub(super) struct Side {
     scratch: Scratch,
-    pub(super) plan: AgentSpec,
+    pub(super) spec: AgentSpec,
     pub(super) writers: Vec<Writer>,
 }
 
 impl Side {
-    /// Creates a side with an empty data directory. Each writer maintains `shared` exportable
+    /// Creates a side with an empty data directory. Each writer maintains `services_per_writer` exportable
     /// services.
     pub(super) fn new(
         scratch: &Scratch,
-        plan: AgentSpec,
+        spec: AgentSpec,
         writers: u64,
-        shared: u64,
+        services_per_writer: u64,
         random: &mut Random,
     ) -> Self {
-        let writer = |number| Writer::new(number, random.bits(), shared);
-        Self { scratch: scratch.clone(), plan, writers: (0..writers).map(writer).collect() }
+        let writer = |number| Writer::new(number, random.next_u64(), services_per_writer);
+        Self { scratch: scratch.clone(), spec, writers: (0..writers).map(writer).collect() }
     }
 
     pub(super) fn data_dir(&self) -> PathBuf {
-        self.scratch.path(&format!("{}-data", self.plan.node))
+        self.scratch.path(&format!("{}-data", self.spec.node))
     }
 
     /// Returns the writers' exportable services plus the two that all writers register.
-    pub(super) fn exports(&self) -> Vec<String> {
-        let shared = self.writers.iter().flat_map(Writer::shared_services);
-        shared.chain([LOCAL.to_owned(), FOREIGN.to_owned()]).collect()
+    pub(super) fn exportable_services(&self) -> Vec<String> {
+        let shared = self.writers.iter().flat_map(Writer::exported_services);
+        shared.chain([LOCAL_SERVICE.to_owned(), EXTERNAL_SERVICE.to_owned()]).collect()
     }
 
     /// Lists the snapshots on disk.
@@ -60,10 +60,10 @@ impl Side {
         report: &mut Report,
         out: &mut dyn Write,
     ) -> Result<Agent, String> {
-        let mut agent = Agent::launch(&self.scratch, self.plan.clone())?;
-        let views = first_responses(&mut agent)?;
+        let mut agent = Agent::launch(&self.scratch, self.spec.clone())?;
+        let views = collect_first_responses(&mut agent)?;
         let ledgers: Vec<&Ledger> = self.writers.iter().map(|writer| &writer.ledger).collect();
-        let losses: Vec<Loss> = views.iter().flat_map(|view| check(&ledgers, view)).collect();
+        let losses: Vec<Loss> = views.iter().flat_map(|view| find_losses(&ledgers, view)).collect();
         for writer in &mut self.writers {
             losses.iter().for_each(|loss| writer.ledger.mark_reported(loss));
             views
@@ -72,18 +72,18 @@ impl Side {
                 .for_each(|view| writer.ledger.resolve_in_flight(view));
         }
         report.record_losses(&losses, out)?;
-        match log::panic_line(&agent.process.log()) {
-            Some(line) => Err(format!("{} panicked: {line}", self.plan.node)),
+        match log::find_panic_line(&agent.process.log()) {
+            Some(line) => Err(format!("{} panicked: {line}", self.spec.node)),
             None => Ok(agent),
         }
     }
 
     /// Starts each writer on its own thread.
     pub(super) fn spawn_writers(&mut self, ack_tx: &SyncSender<bool>) -> Vec<JoinHandle<Writer>> {
-        let port = self.plan.http;
+        let port = self.spec.http_port;
         let start = |writer: Writer| {
             let ack_tx = ack_tx.clone();
-            std::thread::spawn(move || writer.write(port, &ack_tx))
+            std::thread::spawn(move || writer.run(port, &ack_tx))
         };
         std::mem::take(&mut self.writers).into_iter().map(start).collect()
     }

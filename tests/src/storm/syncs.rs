@@ -27,7 +27,7 @@ impl SyncStats {
     }
 
     /// Returns each counter with its label.
-    pub(super) fn lines(&self) -> [(&'static str, u64); 10] {
+    pub(super) fn labeled_counts(&self) -> [(&'static str, u64); 10] {
         let [exporter, importer, both] = self.kills.map(u64::from);
         [
             ("kills of the exporter", exporter),

@@ -7,28 +7,35 @@ use crate::random::Random;
 /// Maximum length of a value, in bytes.
 pub(super) const MAX_VALUE_LEN: u64 = 60_000;
 /// Length of the sequence number prefix, in bytes. It is also the minimum value length.
-const STAMP: usize = 10;
+const SEQUENCE_PREFIX_LEN: usize = 10;
 
-/// Returns the value for write `number`: `STAMP` to `MAX_VALUE_LEN` bytes of text.
+/// Returns the value for write `number`: `SEQUENCE_PREFIX_LEN` to `MAX_VALUE_LEN` bytes of text.
 pub(super) fn for_write(number: u64) -> String {
     let mut random = Random::seeded(number);
-    let limit = [STAMP as u64, 1_000, MAX_VALUE_LEN, MAX_VALUE_LEN][random.below(4) as usize];
-    render(number, STAMP + random.below(limit - STAMP as u64 + 1) as usize)
+    let limit =
+        [SEQUENCE_PREFIX_LEN as u64, 1_000, MAX_VALUE_LEN, MAX_VALUE_LEN][random.below(4) as usize];
+    render(
+        number,
+        SEQUENCE_PREFIX_LEN + random.below(limit - SEQUENCE_PREFIX_LEN as u64 + 1) as usize,
+    )
 }
 
 /// Returns the value for a write-once key. It is short because these keys accumulate.
 pub(super) fn for_permanent_key(number: u64) -> String {
-    render(number, STAMP + Random::seeded(number).below(90) as usize)
+    render(number, SEQUENCE_PREFIX_LEN + Random::seeded(number).below(90) as usize)
 }
 
 /// Identifies the write that produced `bytes`.
 pub(super) fn parse(bytes: &[u8]) -> Content {
-    let stamp = bytes.get(..STAMP).and_then(|stamp| std::str::from_utf8(stamp).ok());
-    let Some(number) = stamp.and_then(|stamp| stamp.parse().ok()) else { return Content::Damaged };
+    let prefix =
+        bytes.get(..SEQUENCE_PREFIX_LEN).and_then(|prefix| std::str::from_utf8(prefix).ok());
+    let Some(number) = prefix.and_then(|prefix| prefix.parse().ok()) else {
+        return Content::Corrupt;
+    };
     if for_write(number).as_bytes() == bytes || for_permanent_key(number).as_bytes() == bytes {
         Content::Write(number)
     } else {
-        Content::Damaged
+        Content::Corrupt
     }
 }
 
@@ -36,7 +43,7 @@ pub(super) fn parse(bytes: &[u8]) -> Content {
 fn render(number: u64, length: usize) -> String {
     const LETTERS: &str = "abcdefghijklmnopqrstuvwxyz";
     let (front, back) = LETTERS.split_at((number % LETTERS.len() as u64) as usize);
-    let mut text = format!("{number:0STAMP$}");
+    let mut text = format!("{number:0SEQUENCE_PREFIX_LEN$}");
     text.push_str(&format!("{back}{front}").repeat(length / LETTERS.len() + 1));
     text.truncate(length);
     text
@@ -54,10 +61,10 @@ mod tests {
             assert_eq!(parse(value.as_bytes()), Content::Write(number));
             assert_eq!(parse(for_permanent_key(number).as_bytes()), Content::Write(number));
             let shorter = &value.as_bytes()[..value.len() - 1];
-            assert_eq!(parse(shorter), Content::Damaged);
-            assert_eq!(parse(format!("{value}.").as_bytes()), Content::Damaged);
+            assert_eq!(parse(shorter), Content::Corrupt);
+            assert_eq!(parse(format!("{value}.").as_bytes()), Content::Corrupt);
         }
-        assert_eq!(parse(b""), Content::Damaged);
+        assert_eq!(parse(b""), Content::Corrupt);
         assert!((1..200).any(|number| for_write(number).len() > 40_000));
         assert!((1..200).any(|number| for_write(number).len() < 100));
     }

@@ -15,19 +15,19 @@ use crate::poll::WAIT_TIMEOUT;
 use crate::{http, log};
 
 /// Service name of all instances registered with the agent under test.
-pub(super) const LOCAL: &str = "storm-local";
+pub(super) const LOCAL_SERVICE: &str = "storm-local";
 /// Service name of the instances on catalog-only nodes.
-pub(super) const FOREIGN: &str = "storm-foreign";
+pub(super) const EXTERNAL_SERVICE: &str = "storm-foreign";
 /// Name prefix of the exported services.
-pub(super) const SHARED: &str = "storm-shared-";
+pub(super) const EXPORTED_SERVICE_PREFIX: &str = "storm-shared-";
 /// Service metadata key that holds the write's sequence number.
 pub(super) const WRITE_META_KEY: &str = "write";
 
-const KEYS: &str = "/v1/kv/?recurse";
-const AGENT_SERVICES: &str = "/v1/agent/services";
-const LOCAL_HEALTH: &str = "/v1/health/service/storm-local";
-const FOREIGN_HEALTH: &str = "/v1/health/service/storm-foreign";
-const CATALOG: &str = "/v1/catalog/services";
+const KV_PATH: &str = "/v1/kv/?recurse";
+const AGENT_SERVICES_PATH: &str = "/v1/agent/services";
+const LOCAL_HEALTH_PATH: &str = "/v1/health/service/storm-local";
+const EXTERNAL_HEALTH_PATH: &str = "/v1/health/service/storm-foreign";
+const CATALOG_PATH: &str = "/v1/catalog/services";
 
 /// The part of one response that concerns one table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,24 +46,29 @@ impl View {
 
     /// Returns `true` if this response determines the outcome of unacknowledged writes.
     pub(super) fn is_definitive(&self) -> bool {
-        matches!((self.source, self.table), (KEYS | FOREIGN_HEALTH, _) | (CATALOG, Table::Shared))
+        matches!(
+            (self.source, self.table),
+            (KV_PATH | EXTERNAL_HEALTH_PATH, _) | (CATALOG_PATH, Table::ExportedInstances)
+        )
     }
 }
 
 /// Sends all queries concurrently as soon as the agent listens, retrying each until it succeeds.
 /// Fails if the agent never responds.
-pub fn first_responses(agent: &mut Agent) -> Result<Vec<View>, String> {
+pub fn collect_first_responses(agent: &mut Agent) -> Result<Vec<View>, String> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     let with_log_tail = |error: String, agent: &Agent| {
-        format!("{error}\nlog of {}:\n{}", agent.plan.node, log::tail(&agent.process.log(), 20))
+        format!("{error}\nlog of {}:\n{}", agent.spec.node, log::tail(&agent.process.log(), 20))
     };
     wait_until_listening(agent, deadline).map_err(|error| with_log_tail(error, agent))?;
-    let port = agent.plan.http;
+    let port = agent.spec.http_port;
     let responses: Vec<Result<Vec<View>, String>> = std::thread::scope(|scope| {
-        let spawn_request =
-            |source| scope.spawn(move || views(source, &first_success(port, source, deadline)?));
+        let spawn_request = |source| {
+            scope.spawn(move || parse_views(source, &get_until_success(port, source, deadline)?))
+        };
         let threads =
-            [KEYS, AGENT_SERVICES, LOCAL_HEALTH, FOREIGN_HEALTH, CATALOG].map(spawn_request);
+            [KV_PATH, AGENT_SERVICES_PATH, LOCAL_HEALTH_PATH, EXTERNAL_HEALTH_PATH, CATALOG_PATH]
+                .map(spawn_request);
         let joined = threads.into_iter().map(|thread| {
             thread.join().unwrap_or_else(|_| Err("a query thread panicked".to_owned()))
         });
@@ -78,13 +83,13 @@ pub fn first_responses(agent: &mut Agent) -> Result<Vec<View>, String> {
 /// Waits until the port accepts connections. Spins without sleeping so that the first request
 /// arrives as early as possible.
 fn wait_until_listening(agent: &mut Agent, deadline: Instant) -> Result<(), String> {
-    let port = agent.plan.http;
+    let port = agent.spec.http_port;
     while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
         if let Some(status) = agent.process.exit_status() {
-            return Err(format!("{} exited ({status})", agent.plan.node));
+            return Err(format!("{} exited ({status})", agent.spec.node));
         }
         if Instant::now() >= deadline {
-            return Err(format!("{} is not listening after {WAIT_TIMEOUT:?}", agent.plan.node));
+            return Err(format!("{} is not listening after {WAIT_TIMEOUT:?}", agent.spec.node));
         }
         std::thread::yield_now();
     }
@@ -93,13 +98,15 @@ fn wait_until_listening(agent: &mut Agent, deadline: Instant) -> Result<(), Stri
 
 /// Returns the first successful response, retrying errors such as "no leader". The port is already
 /// open, so a transport error is a failure.
-fn first_success(port: u16, path: &str, deadline: Instant) -> Result<Value, String> {
+fn get_until_success(port: u16, path: &str, deadline: Instant) -> Result<Value, String> {
     loop {
         let response = http::request(port, "GET", path, "")?;
         match response.status {
             200 => return Ok(response.json()),
             // The KV API reports an empty prefix as a 404 without a body.
-            404 if path == KEYS && response.body.is_empty() => return Ok(Value::Array(Vec::new())),
+            404 if path == KV_PATH && response.body.is_empty() => {
+                return Ok(Value::Array(Vec::new()));
+            }
             status if Instant::now() >= deadline => {
                 return Err(format!("GET {path}: {status} {}", response.body.trim()));
             }
@@ -109,42 +116,53 @@ fn first_success(port: u16, path: &str, deadline: Instant) -> Result<Value, Stri
 }
 
 /// Parses a response into one view per table.
-fn views(source: &'static str, response: &Value) -> Result<Vec<View>, String> {
+fn parse_views(source: &'static str, response: &Value) -> Result<Vec<View>, String> {
     let malformed = || format!("GET {source}: unexpected response shape: {response:.200}");
     let view = |table, contents| View { source, table, contents };
     Ok(match source {
-        KEYS => vec![view(Table::Keys, keys(response).ok_or_else(malformed)?)],
-        AGENT_SERVICES => {
-            vec![view(Table::Services, agent_services(response).ok_or_else(malformed)?)]
+        KV_PATH => vec![view(Table::Keys, parse_keys(response).ok_or_else(malformed)?)],
+        AGENT_SERVICES_PATH => {
+            vec![view(Table::Services, parse_agent_services(response).ok_or_else(malformed)?)]
         }
-        LOCAL_HEALTH => vec![view(Table::Services, instances(response).ok_or_else(malformed)?)],
-        FOREIGN_HEALTH => vec![view(Table::Nodes, instances(response).ok_or_else(malformed)?)],
+        LOCAL_HEALTH_PATH => {
+            vec![view(Table::Services, parse_instances(response).ok_or_else(malformed)?)]
+        }
+        EXTERNAL_HEALTH_PATH => {
+            vec![view(Table::Nodes, parse_instances(response).ok_or_else(malformed)?)]
+        }
         _ => vec![
-            view(Table::Services, tags(response, |name| name == LOCAL).ok_or_else(malformed)?),
-            view(Table::Nodes, tags(response, |name| name == FOREIGN).ok_or_else(malformed)?),
             view(
-                Table::Shared,
-                tags(response, |name| name.starts_with(SHARED)).ok_or_else(malformed)?,
+                Table::Services,
+                parse_tags(response, |name| name == LOCAL_SERVICE).ok_or_else(malformed)?,
+            ),
+            view(
+                Table::Nodes,
+                parse_tags(response, |name| name == EXTERNAL_SERVICE).ok_or_else(malformed)?,
+            ),
+            view(
+                Table::ExportedInstances,
+                parse_tags(response, |name| name.starts_with(EXPORTED_SERVICE_PREFIX))
+                    .ok_or_else(malformed)?,
             ),
         ],
     })
 }
 
-fn keys(response: &Value) -> Option<BTreeMap<String, Content>> {
+fn parse_keys(response: &Value) -> Option<BTreeMap<String, Content>> {
     let row = |row: &Value| {
         let bytes = STANDARD.decode(row["Value"].as_str().unwrap_or_default());
-        let content = bytes.map_or(Content::Damaged, |bytes| value::parse(&bytes));
+        let content = bytes.map_or(Content::Corrupt, |bytes| value::parse(&bytes));
         Some((row["Key"].as_str()?.to_owned(), content))
     };
     response.as_array()?.iter().map(row).collect()
 }
 
-fn agent_services(response: &Value) -> Option<BTreeMap<String, Content>> {
+fn parse_agent_services(response: &Value) -> Option<BTreeMap<String, Content>> {
     let services = response.as_object()?.iter();
     Some(services.map(|(id, service)| (id.clone(), content_from_meta(service))).collect())
 }
 
-fn instances(response: &Value) -> Option<BTreeMap<String, Content>> {
+fn parse_instances(response: &Value) -> Option<BTreeMap<String, Content>> {
     let row = |row: &Value| {
         Some((row["Service"]["ID"].as_str()?.to_owned(), content_from_meta(&row["Service"])))
     };
@@ -153,13 +171,13 @@ fn instances(response: &Value) -> Option<BTreeMap<String, Content>> {
 
 /// Extracts contents from the catalog's service list. It has only names and tags, so each instance
 /// has a `name=number` tag.
-fn tags(
+fn parse_tags(
     response: &Value,
     matches_name: impl Fn(&str) -> bool,
 ) -> Option<BTreeMap<String, Content>> {
     let row = |tag: &Value| {
         let (name, number) = tag.as_str()?.split_once('=')?;
-        Some((name.to_owned(), number.parse().map_or(Content::Damaged, Content::Write)))
+        Some((name.to_owned(), number.parse().map_or(Content::Corrupt, Content::Write)))
     };
     let mut contents = BTreeMap::new();
     for (_, tags) in response.as_object()?.iter().filter(|(name, _)| matches_name(name)) {
@@ -172,7 +190,7 @@ fn tags(
 
 fn content_from_meta(service: &Value) -> Content {
     let number = service["Meta"][WRITE_META_KEY].as_str().and_then(|number| number.parse().ok());
-    number.map_or(Content::Damaged, Content::Write)
+    number.map_or(Content::Corrupt, Content::Write)
 }
 
 #[cfg(test)]
@@ -184,32 +202,38 @@ mod tests {
     #[test]
     fn parses_each_response_into_views() {
         let contents = |source, response| {
-            let read = views(source, &response).unwrap();
+            let read = parse_views(source, &response).unwrap();
             read.into_iter().map(|view| (view.table, view.contents)).collect::<Vec<_>>()
         };
-        let one =
+        let single_entry =
             |table, name: &str, content| (table, BTreeMap::from([(name.to_owned(), content)]));
         let value = STANDARD.encode(value::for_write(7));
         let response = json!([{ "Key": "k", "Value": value }]);
-        assert_eq!(contents(KEYS, response), [one(Table::Keys, "k", Content::Write(7))]);
+        assert_eq!(
+            contents(KV_PATH, response),
+            [single_entry(Table::Keys, "k", Content::Write(7))]
+        );
         let response = json!([{ "Key": "k", "Value": null }]);
-        assert_eq!(contents(KEYS, response), [one(Table::Keys, "k", Content::Damaged)]);
+        assert_eq!(contents(KV_PATH, response), [single_entry(Table::Keys, "k", Content::Corrupt)]);
         let response = json!({ "s": { "Meta": { "write": "8" } } });
         assert_eq!(
-            contents(AGENT_SERVICES, response),
-            [one(Table::Services, "s", Content::Write(8))]
+            contents(AGENT_SERVICES_PATH, response),
+            [single_entry(Table::Services, "s", Content::Write(8))]
         );
         let response = json!([{ "Service": { "ID": "n", "Meta": { "write": "9" } } }]);
-        assert_eq!(contents(FOREIGN_HEALTH, response), [one(Table::Nodes, "n", Content::Write(9))]);
+        assert_eq!(
+            contents(EXTERNAL_HEALTH_PATH, response),
+            [single_entry(Table::Nodes, "n", Content::Write(9))]
+        );
         let response = json!({
             "consul": [], "storm-local": ["s=8"], "storm-foreign": ["n=9"], "storm-shared-1-2": ["i=10"],
         });
         let all = [
-            one(Table::Services, "s", Content::Write(8)),
-            one(Table::Nodes, "n", Content::Write(9)),
-            one(Table::Shared, "i", Content::Write(10)),
+            single_entry(Table::Services, "s", Content::Write(8)),
+            single_entry(Table::Nodes, "n", Content::Write(9)),
+            single_entry(Table::ExportedInstances, "i", Content::Write(10)),
         ];
-        assert_eq!(contents(CATALOG, response), all);
-        assert!(views(KEYS, &json!({})).is_err());
+        assert_eq!(contents(CATALOG_PATH, response), all);
+        assert!(parse_views(KV_PATH, &json!({})).is_err());
     }
 }

@@ -3,26 +3,26 @@
 use serde_json::json;
 
 use super::ledger::{Content, Table};
-use super::view::{FOREIGN, LOCAL, WRITE_META_KEY};
+use super::view::{EXTERNAL_SERVICE, LOCAL_SERVICE, WRITE_META_KEY};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum WriteKind {
     Put,
     Delete,
     Register,
     Deregister,
-    Node,
+    RegisterNode,
     RegisterExported,
     DeregisterExported,
 }
 
-impl Kind {
+impl WriteKind {
     pub(super) const ALL: [Self; 7] = [
         Self::Put,
         Self::Delete,
         Self::Register,
         Self::Deregister,
-        Self::Node,
+        Self::RegisterNode,
         Self::RegisterExported,
         Self::DeregisterExported,
     ];
@@ -34,7 +34,7 @@ impl Kind {
             Self::Delete => "key deletes",
             Self::Register => "service registrations",
             Self::Deregister => "service deregistrations",
-            Self::Node => "node registrations",
+            Self::RegisterNode => "node registrations",
             Self::RegisterExported => "instance registrations",
             Self::DeregisterExported => "instance deregistrations",
         }
@@ -43,8 +43,8 @@ impl Kind {
 
 /// An HTTP write request and the content it stores.
 #[derive(Debug)]
-pub(super) struct Write {
-    pub(super) kind: Kind,
+pub(super) struct WriteRequest {
+    pub(super) kind: WriteKind,
     pub(super) table: Table,
     pub(super) name: String,
     pub(super) content: Content,
@@ -53,50 +53,50 @@ pub(super) struct Write {
     pub(super) body: String,
 }
 
-impl Write {
+impl WriteRequest {
     pub(super) fn put(name: String, number: u64, body: String) -> Self {
         let path = format!("/v1/kv/{name}");
         let content = Content::Write(number);
-        Self { kind: Kind::Put, table: Table::Keys, name, content, method: "PUT", path, body }
+        Self { kind: WriteKind::Put, table: Table::Keys, name, content, method: "PUT", path, body }
     }
 
     pub(super) fn delete(name: String) -> Self {
         let path = format!("/v1/kv/{name}");
-        let (kind, content, body) = (Kind::Delete, Content::Absent, String::new());
+        let (kind, content, body) = (WriteKind::Delete, Content::Absent, String::new());
         Self { kind, table: Table::Keys, name, content, method: "DELETE", path, body }
     }
 
     /// Registers an agent service.
     pub(super) fn register(name: String, number: u64) -> Self {
         let body = json!({
-            "ID": name, "Name": LOCAL, "Port": 1000,
+            "ID": name, "Name": LOCAL_SERVICE, "Port": 1000,
             "Tags": [format!("{name}={number}")],
             "Meta": { WRITE_META_KEY: number.to_string() },
         });
         let (path, body) = ("/v1/agent/service/register".to_owned(), body.to_string());
-        let (kind, content) = (Kind::Register, Content::Write(number));
+        let (kind, content) = (WriteKind::Register, Content::Write(number));
         Self { kind, table: Table::Services, name, content, method: "PUT", path, body }
     }
 
     /// Deregisters an agent service.
     pub(super) fn deregister(name: String) -> Self {
         let path = format!("/v1/agent/service/deregister/{name}");
-        let (kind, content, body) = (Kind::Deregister, Content::Absent, String::new());
+        let (kind, content, body) = (WriteKind::Deregister, Content::Absent, String::new());
         Self { kind, table: Table::Services, name, content, method: "PUT", path, body }
     }
 
     /// Registers a node with one service.
-    pub(super) fn node(name: String, number: u64) -> Self {
+    pub(super) fn register_node(name: String, number: u64) -> Self {
         let body = json!({
             "Node": name, "Address": "192.0.2.1",
             "Service": {
-                "ID": name, "Service": FOREIGN, "Port": 1000,
+                "ID": name, "Service": EXTERNAL_SERVICE, "Port": 1000,
                 "Tags": [format!("{name}={number}")],
                 "Meta": { WRITE_META_KEY: number.to_string() },
             },
         });
         let (path, body) = ("/v1/catalog/register".to_owned(), body.to_string());
-        let (kind, content) = (Kind::Node, Content::Write(number));
+        let (kind, content) = (WriteKind::RegisterNode, Content::Write(number));
         Self { kind, table: Table::Nodes, name, content, method: "PUT", path, body }
     }
 
@@ -115,8 +115,8 @@ impl Write {
             "Check": { "CheckID": format!("{name}-up"), "Name": "up", "Status": status, "ServiceID": name },
         });
         let (path, body) = ("/v1/catalog/register".to_owned(), body.to_string());
-        let (kind, content) = (Kind::RegisterExported, Content::Write(number));
-        Self { kind, table: Table::Shared, name, content, method: "PUT", path, body }
+        let (kind, content) = (WriteKind::RegisterExported, Content::Write(number));
+        Self { kind, table: Table::ExportedInstances, name, content, method: "PUT", path, body }
     }
 
     /// Deregisters an instance of an exported service.
@@ -124,8 +124,8 @@ impl Write {
         let name = format!("{service}-{instance}");
         let body = json!({ "Node": instance_node(instance), "ServiceID": name }).to_string();
         let path = "/v1/catalog/deregister".to_owned();
-        let (kind, content) = (Kind::DeregisterExported, Content::Absent);
-        Self { kind, table: Table::Shared, name, content, method: "PUT", path, body }
+        let (kind, content) = (WriteKind::DeregisterExported, Content::Absent);
+        Self { kind, table: Table::ExportedInstances, name, content, method: "PUT", path, body }
     }
 }
 

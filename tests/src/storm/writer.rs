@@ -5,17 +5,17 @@ use std::sync::mpsc::SyncSender;
 
 use super::ledger::{Ledger, Table};
 use super::value;
-use super::view::SHARED;
-use super::write::{Kind, Write};
+use super::view::EXPORTED_SERVICE_PREFIX;
+use super::write::{WriteKind, WriteRequest};
 use crate::http;
 use crate::random::Random;
 
 /// Number of keys that each writer overwrites repeatedly.
-const KEYS: u64 = 12;
-const SERVICES: u64 = 6;
-const NODES: u64 = 6;
+const REUSED_KEY_COUNT: u64 = 12;
+const REUSED_SERVICE_COUNT: u64 = 6;
+const REUSED_NODE_COUNT: u64 = 6;
 /// Number of instances of each exported service, each on a separate node.
-const INSTANCES: u64 = 5;
+const INSTANCES_PER_SERVICE: u64 = 5;
 
 /// A writer whose state persists across rounds. It runs on its own thread while writing.
 #[derive(Debug)]
@@ -23,12 +23,12 @@ pub(super) struct Writer {
     number: u64,
     random: Random,
     /// Number of exported services that this writer maintains.
-    shared: u64,
+    exported_service_count: u64,
     /// Sequence number of the latest write.
     last_write: u64,
     pub(super) ledger: Ledger,
     /// Acknowledged writes by kind.
-    pub(super) acknowledged: BTreeMap<Kind, u64>,
+    pub(super) acknowledged: BTreeMap<WriteKind, u64>,
     /// Number of rejected writes.
     pub(super) rejected: u64,
     pub(super) first_rejection: Option<String>,
@@ -36,11 +36,11 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Creates a writer. The seed determines its sequence of writes.
-    pub(super) fn new(number: u64, seed: u64, shared: u64) -> Self {
+    pub(super) fn new(number: u64, seed: u64, exported_service_count: u64) -> Self {
         Self {
             number,
             random: Random::seeded(seed),
-            shared,
+            exported_service_count,
             last_write: 0,
             ledger: Ledger::default(),
             acknowledged: BTreeMap::new(),
@@ -51,7 +51,7 @@ impl Writer {
 
     /// Writes until a request gets no response or the receiver is dropped. Reports on the channel
     /// whether each write was acknowledged.
-    pub(super) fn write(mut self, port: u16, ack_tx: &SyncSender<bool>) -> Self {
+    pub(super) fn run(mut self, port: u16, ack_tx: &SyncSender<bool>) -> Self {
         loop {
             let write = self.next_write();
             let Ok(acknowledged) = self.send(port, &write) else { return self };
@@ -63,10 +63,14 @@ impl Writer {
 
     /// Registers every instance of this writer's exported services.
     pub(super) fn register_all_exported(&mut self, port: u16) -> Result<(), String> {
-        for number in 0..self.shared * INSTANCES {
+        for number in 0..self.exported_service_count * INSTANCES_PER_SERVICE {
             self.last_write += 1;
-            let service = self.service(number / INSTANCES);
-            let write = Write::register_exported(&service, number % INSTANCES, self.last_write);
+            let service = self.exported_service_name(number / INSTANCES_PER_SERVICE);
+            let write = WriteRequest::register_exported(
+                &service,
+                number % INSTANCES_PER_SERVICE,
+                self.last_write,
+            );
             if !self.send(port, &write)? {
                 return Err(self.first_rejection.clone().unwrap_or_default());
             }
@@ -75,17 +79,17 @@ impl Writer {
     }
 
     /// Returns the names of this writer's exported services.
-    pub(super) fn shared_services(&self) -> impl Iterator<Item = String> {
-        (0..self.shared).map(|service| self.service(service))
+    pub(super) fn exported_services(&self) -> impl Iterator<Item = String> {
+        (0..self.exported_service_count).map(|service| self.exported_service_name(service))
     }
 
     /// Sends a write and returns `true` if it was acknowledged. Fails if there is no response.
-    fn send(&mut self, port: u16, write: &Write) -> Result<bool, String> {
-        let Write { kind, table, name, content, method, path, body } = write;
-        self.ledger.send(*table, name, *content);
+    fn send(&mut self, port: u16, write: &WriteRequest) -> Result<bool, String> {
+        let WriteRequest { kind, table, name, content, method, path, body } = write;
+        self.ledger.record_sent(*table, name, *content);
         let response = http::request(port, method, path, body)?;
-        let body_ok =
-            matches!(kind, Kind::Register | Kind::Deregister) || response.body.trim() == "true";
+        let body_ok = matches!(kind, WriteKind::Register | WriteKind::Deregister)
+            || response.body.trim() == "true";
         let acknowledged = response.status == 200 && body_ok;
         if acknowledged {
             self.ledger.acknowledge(*table, name, *content);
@@ -99,47 +103,56 @@ impl Writer {
         Ok(acknowledged)
     }
 
-    fn next_write(&mut self) -> Write {
+    fn next_write(&mut self) -> WriteRequest {
         self.last_write += 1;
         let last_write = self.last_write;
         // Re-register services with an unacknowledged write first, so that no service's state stays
         // unknown for more than one round.
-        if let Some(name) = self.ledger.uncertain(Table::Services).map(str::to_owned) {
-            return Write::register(name, last_write);
+        if let Some(name) = self.ledger.find_in_flight(Table::Services).map(str::to_owned) {
+            return WriteRequest::register(name, last_write);
         }
-        if self.shared > 0 && self.random.below(2) == 0 {
+        if self.exported_service_count > 0 && self.random.below(2) == 0 {
             return self.next_exported_write();
         }
         match self.random.below(100) {
-            0..45 => {
-                Write::put(self.reused_name("key", KEYS), last_write, value::for_write(last_write))
-            }
-            45..55 => Write::put(
+            0..45 => WriteRequest::put(
+                self.reused_name("key", REUSED_KEY_COUNT),
+                last_write,
+                value::for_write(last_write),
+            ),
+            45..55 => WriteRequest::put(
                 self.unique_name("key"),
                 last_write,
                 value::for_permanent_key(last_write),
             ),
-            55..65 => Write::delete(self.reused_name("key", KEYS)),
+            55..65 => WriteRequest::delete(self.reused_name("key", REUSED_KEY_COUNT)),
             65..81 => {
-                let name = self.reused_name("service", SERVICES);
+                let name = self.reused_name("service", REUSED_SERVICE_COUNT);
                 if self.ledger.is_present(Table::Services, &name) && self.random.below(3) == 0 {
-                    Write::deregister(name)
+                    WriteRequest::deregister(name)
                 } else {
-                    Write::register(name, last_write)
+                    WriteRequest::register(name, last_write)
                 }
             }
-            81..82 => Write::register(self.unique_name("service"), last_write),
-            82..98 => Write::node(self.reused_name("node", NODES), last_write),
-            _ => Write::node(self.unique_name("node"), last_write),
+            81..82 => WriteRequest::register(self.unique_name("service"), last_write),
+            82..98 => {
+                WriteRequest::register_node(self.reused_name("node", REUSED_NODE_COUNT), last_write)
+            }
+            _ => WriteRequest::register_node(self.unique_name("node"), last_write),
         }
     }
 
-    fn next_exported_write(&mut self) -> Write {
-        let (service, instance) = (self.random.below(self.shared), self.random.below(INSTANCES));
-        let service = self.service(service);
-        let write = Write::register_exported(&service, instance, self.last_write);
-        if self.ledger.is_present(Table::Shared, &write.name) && self.random.below(3) == 0 {
-            Write::deregister_exported(&service, instance)
+    fn next_exported_write(&mut self) -> WriteRequest {
+        let (service, instance) = (
+            self.random.below(self.exported_service_count),
+            self.random.below(INSTANCES_PER_SERVICE),
+        );
+        let service = self.exported_service_name(service);
+        let write = WriteRequest::register_exported(&service, instance, self.last_write);
+        if self.ledger.is_present(Table::ExportedInstances, &write.name)
+            && self.random.below(3) == 0
+        {
+            WriteRequest::deregister_exported(&service, instance)
         } else {
             write
         }
@@ -155,8 +168,8 @@ impl Writer {
         format!("storm-{kind}-{}-once-{}", self.number, self.last_write)
     }
 
-    fn service(&self, service: u64) -> String {
-        format!("{SHARED}{}-{service}", self.number)
+    fn exported_service_name(&self, service: u64) -> String {
+        format!("{EXPORTED_SERVICE_PREFIX}{}-{service}", self.number)
     }
 }
 
@@ -179,7 +192,7 @@ mod tests {
         let writes = next_write(1);
         assert_eq!(writes, next_write(1));
         assert_ne!(writes, next_write(2));
-        for kind in Kind::ALL {
+        for kind in WriteKind::ALL {
             assert!(writes.iter().any(|(writes, _)| *writes == kind), "{kind:?}");
         }
         assert!(
@@ -191,8 +204,8 @@ mod tests {
     #[test]
     fn unacknowledged_service_is_rewritten_first() {
         let mut writer = Writer::new(0, 1, 0);
-        writer.ledger.send(Table::Services, "s", Content::Absent);
+        writer.ledger.record_sent(Table::Services, "s", Content::Absent);
         let write = writer.next_write();
-        assert_eq!((write.kind, write.name.as_str()), (Kind::Register, "s"));
+        assert_eq!((write.kind, write.name.as_str()), (WriteKind::Register, "s"));
     }
 }

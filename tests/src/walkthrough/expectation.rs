@@ -21,55 +21,60 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::json_path::select;
+use super::output_pattern;
 use super::shell::Output;
-use super::shown;
 
 /// All expectations for one command.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Expectation {
     /// Retry timeout. With `None`, the command runs only once.
-    pub(super) within: Option<Duration>,
-    exit: i32,
+    pub(super) retry_timeout: Option<Duration>,
+    exit_code: i32,
     conditions: Vec<Condition>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 enum Condition {
     /// Output shown on the page. It is matched against stderr if stdout is blank.
-    Shown(String),
+    DocumentedOutput(String),
     Contains(String),
     Lacks(String),
-    Is(String),
+    Equals(String),
     Empty,
     Row(Vec<String>),
     Stderr(String),
-    JsonIs(String, String),
+    JsonEquals(String, String),
     JsonCount(String, usize),
     JsonAbsent(String),
 }
 
 impl Expectation {
     /// Sets the output shown on the page.
-    pub(super) fn set_shown_output(&mut self, text: &str) -> Result<(), String> {
-        if self.conditions.iter().any(|condition| matches!(condition, Condition::Shown(_))) {
+    pub(super) fn set_documented_output(&mut self, text: &str) -> Result<(), String> {
+        if self
+            .conditions
+            .iter()
+            .any(|condition| matches!(condition, Condition::DocumentedOutput(_)))
+        {
             return Err("the preceding command already has an output block".to_owned());
         }
-        self.conditions.push(Condition::Shown(text.to_owned()));
+        self.conditions.push(Condition::DocumentedOutput(text.to_owned()));
         Ok(())
     }
 
     /// Parses and adds the lines of an `expect` comment.
-    pub(super) fn add(&mut self, body: &str) -> Result<(), String> {
+    pub(super) fn add_conditions(&mut self, body: &str) -> Result<(), String> {
         for line in body.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
             let rest = rest.trim();
             match verb {
-                "within" => self.within = Some(parse_seconds(rest)?),
+                "within" => self.retry_timeout = Some(parse_seconds(rest)?),
                 "exit" => {
-                    self.exit = rest.parse().map_err(|_| format!("`{line}`: invalid exit code"))?
+                    self.exit_code =
+                        rest.parse().map_err(|_| format!("`{line}`: invalid exit code"))?
                 }
                 _ => self.conditions.push(
-                    condition(verb, rest)
+                    parse_condition(verb, rest)
                         .ok_or_else(|| format!("`{line}` is not a valid condition"))?,
                 ),
             }
@@ -84,9 +89,9 @@ impl Expectation {
         output: &Output,
         replace: impl Fn(&str) -> String,
     ) -> Result<(), String> {
-        if output.code != Some(self.exit) {
+        if output.code != Some(self.exit_code) {
             let code = output.code.map_or_else(|| "a signal".to_owned(), |code| code.to_string());
-            return Err(format!("expected exit code {}, got {code}", self.exit));
+            return Err(format!("expected exit code {}, got {code}", self.exit_code));
         }
         self.conditions.iter().try_for_each(|condition| condition.check(output, &replace))
     }
@@ -99,12 +104,12 @@ fn parse_seconds(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| format!("`within {text}` is not a number of seconds such as 20s"))
 }
 
-fn condition(verb: &str, rest: &str) -> Option<Condition> {
+fn parse_condition(verb: &str, rest: &str) -> Option<Condition> {
     let text = (!rest.is_empty()).then(|| rest.to_owned());
     Some(match verb {
         "contains" => Condition::Contains(text?),
         "lacks" => Condition::Lacks(text?),
-        "is" => Condition::Is(text?),
+        "is" => Condition::Equals(text?),
         "stderr" => Condition::Stderr(text?),
         "empty" => Condition::Empty,
         "row" => Condition::Row(rest.split_whitespace().map(str::to_owned).collect()),
@@ -112,7 +117,7 @@ fn condition(verb: &str, rest: &str) -> Option<Condition> {
             let (path, rest) = rest.split_once(' ')?;
             let (operator, operand) = rest.split_once(' ').unwrap_or((rest, ""));
             match operator {
-                "is" => Condition::JsonIs(path.to_owned(), operand.to_owned()),
+                "is" => Condition::JsonEquals(path.to_owned(), operand.to_owned()),
                 "count" => Condition::JsonCount(path.to_owned(), operand.parse().ok()?),
                 "absent" => Condition::JsonAbsent(path.to_owned()),
                 _ => return None,
@@ -126,11 +131,11 @@ impl Condition {
     fn check(&self, output: &Output, replace: impl Fn(&str) -> String) -> Result<(), String> {
         let stdout = output.stdout.as_str();
         let (satisfied, message) = match self {
-            Self::Shown(text) => {
+            Self::DocumentedOutput(text) => {
                 let text = replace(text);
                 let printed = if stdout.trim().is_empty() { &output.stderr } else { stdout };
                 (
-                    shown::output_matches(&text, printed),
+                    output_pattern::output_matches(&text, printed),
                     format!("the page shows different output:\n{text}"),
                 )
             }
@@ -142,7 +147,7 @@ impl Condition {
                 let text = replace(text);
                 (!stdout.contains(&text), format!("expected the output not to contain: {text}"))
             }
-            Self::Is(text) => {
+            Self::Equals(text) => {
                 let text = replace(text);
                 (stdout.trim() == text, format!("expected the output to be: {text}"))
             }
@@ -159,7 +164,7 @@ impl Condition {
                 let satisfied = stdout.lines().any(|line| row_matches(line, &columns));
                 (satisfied, format!("expected a row: {}", columns.join(" ")))
             }
-            Self::JsonIs(..) | Self::JsonCount(..) | Self::JsonAbsent(..) => {
+            Self::JsonEquals(..) | Self::JsonCount(..) | Self::JsonAbsent(..) => {
                 let value = serde_json::from_str(stdout)
                     .map_err(|e| format!("the output is not valid JSON: {e}"))?;
                 self.check_json(&value, replace)?
@@ -174,7 +179,7 @@ impl Condition {
         replace: impl Fn(&str) -> String,
     ) -> Result<(bool, String), String> {
         Ok(match self {
-            Self::JsonIs(path, expected) => {
+            Self::JsonEquals(path, expected) => {
                 let (path, expected) = (replace(path), replace(expected));
                 let expected_value: Value = serde_json::from_str(&expected)
                     .map_err(|e| format!("invalid JSON {expected} in the page: {e}"))?;
@@ -216,7 +221,7 @@ mod tests {
 
     fn parse(body: &str) -> Result<Expectation, String> {
         let mut expectation = Expectation::default();
-        expectation.add(body).map(|()| expectation)
+        expectation.add_conditions(body).map(|()| expectation)
     }
 
     fn check(body: &str, code: i32, stdout: &str, stderr: &str) -> Result<(), String> {
@@ -250,8 +255,8 @@ mod tests {
     #[test]
     fn shown_output_matches_stdout_or_else_stderr() {
         let mut expectation = Expectation::default();
-        expectation.set_shown_output("x is …\n").unwrap();
-        assert!(expectation.set_shown_output("y").is_err());
+        expectation.set_documented_output("x is …\n").unwrap();
+        assert!(expectation.set_documented_output("y").is_err());
         let check = |stdout: &str, stderr: &str| {
             let (stdout, stderr) = (stdout.to_owned(), stderr.to_owned());
             let output = Output { code: Some(0), stdout, stderr };
@@ -271,7 +276,10 @@ mod tests {
 
     #[test]
     fn parses_timeout_and_rejects_invalid_lines() {
-        assert_eq!(parse(" within 20s\nempty").unwrap().within, Some(Duration::from_secs(20)));
+        assert_eq!(
+            parse(" within 20s\nempty").unwrap().retry_timeout,
+            Some(Duration::from_secs(20))
+        );
         for body in ["within soon", "exit well", "contains", "json x", "json x like y", "frobs"] {
             assert!(parse(body).is_err(), "{body}");
         }

@@ -6,12 +6,12 @@ use serde_json::Value;
 pub(super) fn select<'a>(value: &'a Value, path: &str) -> Vec<&'a Value> {
     let mut found = vec![value];
     for segment in path.split('.').filter(|segment| !segment.is_empty()) {
-        found = found.into_iter().flat_map(|value| step(value, segment)).collect();
+        found = found.into_iter().flat_map(|value| select_children(value, segment)).collect();
     }
     found
 }
 
-fn step<'a>(value: &'a Value, segment: &str) -> Vec<&'a Value> {
+fn select_children<'a>(value: &'a Value, segment: &str) -> Vec<&'a Value> {
     match (value, segment) {
         (Value::Array(items), "*") => items.iter().collect(),
         (Value::Object(fields), "*") => fields.values().collect(),

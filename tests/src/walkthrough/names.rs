@@ -9,28 +9,31 @@ use crate::random::Random;
 
 /// Map from the names on the page to their replacements.
 #[derive(Debug, Clone)]
-pub(super) struct Names(BTreeMap<String, String>);
+pub(super) struct NameMap(BTreeMap<String, String>);
 
-impl Names {
+impl NameMap {
     /// Replaces each number with a free port. Words get a random suffix, which preserves the sort
     /// order shown on the page.
     pub(super) fn generate(page: &Page, seed: u64) -> Self {
         let mut random = Random::seeded(seed);
-        let generate = |shown: &String| {
-            let replacement = if shown.parse::<u16>().is_ok() {
+        let generate = |original: &String| {
+            let replacement = if original.parse::<u16>().is_ok() {
                 ports::free_port().to_string()
             } else {
-                format!("{shown}-{:04x}", random.below(0x10000))
+                format!("{original}-{:04x}", random.below(0x10000))
             };
-            (shown.clone(), replacement)
+            (original.clone(), replacement)
         };
         Self(page.names.iter().map(generate).collect())
     }
 
     /// Formats all replacements on one line.
-    pub(super) fn listing(&self) -> String {
-        let pairs: Vec<String> =
-            self.0.iter().map(|(shown, replacement)| format!("{shown}={replacement}")).collect();
+    pub(super) fn summary(&self) -> String {
+        let pairs: Vec<String> = self
+            .0
+            .iter()
+            .map(|(original, replacement)| format!("{original}={replacement}"))
+            .collect();
         pairs.join(" ")
     }
 
@@ -46,14 +49,14 @@ impl Names {
         let mut rest = text;
         while let Some(next) = rest.chars().next() {
             let mid_word = replaced.ends_with(|c: char| c.is_ascii_alphanumeric());
-            let found = self.0.iter().filter(|_| !mid_word).find(|(shown, _)| {
-                rest.strip_prefix(shown.as_str())
+            let found = self.0.iter().filter(|_| !mid_word).find(|(original, _)| {
+                rest.strip_prefix(original.as_str())
                     .is_some_and(|after| !after.starts_with(|c: char| c.is_ascii_alphanumeric()))
             });
             let length = match found {
-                Some((shown, replacement)) => {
+                Some((original, replacement)) => {
                     replaced.push_str(replacement);
-                    shown.len()
+                    original.len()
                 }
                 None => {
                     replaced.push(next);
@@ -77,14 +80,14 @@ mod tests {
             env: vec![("Terminal 1".to_owned(), "ADDR".to_owned(), "127.0.0.1:9001".to_owned())],
             steps: Vec::new(),
         };
-        let names = Names::generate(&page, 1);
+        let names = NameMap::generate(&page, 1);
         let text = names.replace("backend:9001:backend-1:backends:19001");
         let parts: Vec<&str> = text.split(':').collect();
         assert!(parts[0].starts_with("backend-") && parts[0].len() == 12, "{text}");
         assert!(parts[1].parse::<u16>().is_ok_and(|port| port != 9001), "{text}");
         assert_eq!(parts[2], format!("{}-1", parts[0]));
         assert_eq!(parts[3..], ["backends", "19001"]);
-        assert_eq!(parts[0], Names::generate(&page, 1).replace("backend"));
+        assert_eq!(parts[0], NameMap::generate(&page, 1).replace("backend"));
         let address = ("ADDR".to_owned(), format!("127.0.0.1:{}", parts[1]));
         assert_eq!(names.environment(&page, "Terminal 1"), [address]);
         assert_eq!(names.environment(&page, "Terminal 2"), []);

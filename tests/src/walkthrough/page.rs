@@ -58,7 +58,7 @@ pub(super) enum Action {
 struct Preamble {
     /// The last non-blank line of text.
     label: String,
-    not_run: bool,
+    skipped: bool,
 }
 
 /// Parses the page. Errors include the line number.
@@ -81,8 +81,9 @@ pub(super) fn parse(text: &str) -> Result<Page, String> {
                 }
             }
             let preamble = std::mem::take(&mut preamble);
-            if !preamble.not_run {
-                page.add(language.trim(), &preamble.label, block, &section, number).map_err(at)?;
+            if !preamble.skipped {
+                page.add_block(language.trim(), &preamble.label, block, &section, number)
+                    .map_err(at)?;
             }
         } else if let Some(rest) = line.strip_prefix("<!--") {
             let mut comment = rest.to_owned();
@@ -92,8 +93,8 @@ pub(super) fn parse(text: &str) -> Result<Page, String> {
                 comment.extend(["\n", line]);
             }
             let comment = comment.split("-->").next().unwrap_or_default().trim();
-            preamble.not_run |= comment == "not run";
-            page.add_comment(comment).map_err(at)?;
+            preamble.skipped |= comment == "not run";
+            page.apply_comment(comment).map_err(at)?;
         } else if !line.trim().is_empty() {
             line.trim().clone_into(&mut preamble.label);
         }
@@ -102,7 +103,7 @@ pub(super) fn parse(text: &str) -> Result<Page, String> {
 }
 
 impl Page {
-    fn add(
+    fn add_block(
         &mut self,
         language: &str,
         label: &str,
@@ -118,11 +119,11 @@ impl Page {
                     .ok_or("missing terminal label; add a line above such as **Terminal 1**")?
                     .to_owned();
                 if text.lines().all(|line| line.starts_with("export ")) {
-                    let exports = exports(&text)?.into_iter();
+                    let exports = parse_exports(&text)?.into_iter();
                     self.env.extend(exports.map(|(name, value)| (terminal.clone(), name, value)));
                     return Ok(());
                 }
-                command(terminal, text)?
+                parse_command(terminal, text)?
             }
             "hcl" | "json" => {
                 let name = label
@@ -130,7 +131,7 @@ impl Page {
                     .ok_or("missing file name; add a line above such as **`NAME`**")?;
                 Action::File { name: name.to_owned(), text }
             }
-            "text" => return self.expectation()?.set_shown_output(&text),
+            "text" => return self.last_expectation_mut()?.set_documented_output(&text),
             other => return Err(format!("unsupported block type `{other}`")),
         };
         self.steps.push(Step { section: section.to_owned(), line, action });
@@ -138,17 +139,17 @@ impl Page {
     }
 
     /// Applies the directive in an HTML comment, if any.
-    fn add_comment(&mut self, comment: &str) -> Result<(), String> {
+    fn apply_comment(&mut self, comment: &str) -> Result<(), String> {
         if let Some(names) = comment.strip_prefix("drawn anew:") {
             self.names.extend(names.split_whitespace().map(str::to_owned));
         } else if let Some(conditions) = comment.strip_prefix("expect") {
-            self.expectation()?.add(conditions)?;
+            self.last_expectation_mut()?.add_conditions(conditions)?;
         }
         Ok(())
     }
 
     /// Returns the expectation of the most recent command.
-    fn expectation(&mut self) -> Result<&mut Expectation, String> {
+    fn last_expectation_mut(&mut self) -> Result<&mut Expectation, String> {
         match self.steps.last_mut().map(|step| &mut step.action) {
             Some(Action::Command { expectation, .. }) => Ok(expectation),
             _ => Err("expected output must follow a command".to_owned()),
@@ -156,7 +157,7 @@ impl Page {
     }
 }
 
-fn command(terminal: String, text: String) -> Result<Action, String> {
+fn parse_command(terminal: String, text: String) -> Result<Action, String> {
     let Some(background) = text.trim_end().strip_suffix('&') else {
         return Ok(Action::Command { terminal, text, expectation: Expectation::default() });
     };
@@ -167,7 +168,7 @@ fn command(terminal: String, text: String) -> Result<Action, String> {
 }
 
 /// Parses the `export NAME=value` lines of a block.
-fn exports(block: &str) -> Result<Vec<(String, String)>, String> {
+fn parse_exports(block: &str) -> Result<Vec<(String, String)>, String> {
     let pairs = block.lines().filter_map(|line| line.strip_prefix("export "));
     pairs
         .map(|pair| {
@@ -206,7 +207,7 @@ mod tests {
 
     #[test]
     fn rejects_malformed_page_with_line_number() {
-        for (text, line, why) in [
+        for (text, line, reason) in [
             ("**Terminal 1**\n```sh\n", "line 2", "never closed"),
             ("x\n```sh\ntrue\n```\n", "line 2", "missing terminal label"),
             ("**Terminal 1**\n\nThen:\n```sh\ntrue\n```\n", "line 4", "missing terminal label"),
@@ -219,7 +220,7 @@ mod tests {
             ("**Terminal 1**\n```sh\nls\n```\n<!-- expect\nfrobs x\n-->\n", "line 5", "frobs"),
         ] {
             let error = parse(text).unwrap_err();
-            assert!(error.starts_with(line) && error.contains(why), "{text:?}: {error}");
+            assert!(error.starts_with(line) && error.contains(reason), "{text:?}: {error}");
         }
     }
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use super::expectation::Expectation;
-use super::names::Names;
+use super::names::NameMap;
 use super::page::{self, Action, Page, Step};
 use super::shell::{Output, Shell};
 use crate::process::Process;
@@ -27,7 +27,7 @@ pub struct Settings {
     /// Additional environment variables for every command.
     pub env: Vec<(String, String)>,
     /// `true` to leave all processes running after the last step.
-    pub keep: bool,
+    pub keep_running: bool,
 }
 
 /// Result of a successful run.
@@ -66,7 +66,7 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Outcome, Failure>
     let setup_failure = |reason: String| Failure { section: String::new(), reason, logs: None };
     let page = page::parse(&settings.page).map_err(setup_failure)?;
     let mut runner = Runner::prepare(settings, &page, out).map_err(setup_failure)?;
-    let listing = runner.names.listing();
+    let listing = runner.names.summary();
     runner.print(&listing);
     let mut section = "";
     for step in &page.steps {
@@ -75,12 +75,12 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Outcome, Failure>
             runner.print(&format!("\n### {section}"));
         }
         if let Err(reason) = runner.run_step(step) {
-            let reason = format!("line {}: {reason}{}", step.line, runner.log_tails());
+            let reason = format!("line {}: {reason}{}", step.line, runner.preserve_and_tail_logs());
             let logs = Some(runner.scratch.dir().to_path_buf());
             return Err(Failure { section: section.to_owned(), reason, logs });
         }
     }
-    if settings.keep {
+    if settings.keep_running {
         runner.leave_running().map_err(setup_failure)?;
     }
     Ok(Outcome { commands: runner.commands })
@@ -89,7 +89,7 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Outcome, Failure>
 struct Runner<'a> {
     settings: &'a Settings,
     page: &'a Page,
-    names: Names,
+    names: NameMap,
     shell: Shell,
     processes: Vec<Process>,
     scratch: Scratch,
@@ -108,7 +108,7 @@ impl<'a> Runner<'a> {
         let programs = scratch.path("bin");
         create_bin_dir(&programs, settings).map_err(|e| format!("{}: {e}", programs.display()))?;
         let shell = Shell::new(scratch.dir(), &programs)?;
-        let names = Names::generate(page, settings.seed);
+        let names = NameMap::generate(page, settings.seed);
         Ok(Self { settings, page, names, shell, processes: Vec::new(), scratch, commands: 0, out })
     }
 
@@ -124,9 +124,9 @@ impl<'a> Runner<'a> {
                 self.print(&format!("\n{name}:\n{}", indent(&text)));
                 self.scratch.write(name, &text).map(drop).map_err(|e| format!("{name}: {e}"))
             }
-            Action::Process { terminal, text, name } => self.start(terminal, text, name),
+            Action::Process { terminal, text, name } => self.start_process(terminal, text, name),
             Action::Command { terminal, text, expectation } => {
-                self.command(terminal, text, expectation)
+                self.run_command(terminal, text, expectation)
             }
         }
     }
@@ -137,7 +137,7 @@ impl<'a> Runner<'a> {
         env
     }
 
-    fn start(&mut self, terminal: &str, text: &str, name: &str) -> Result<(), String> {
+    fn start_process(&mut self, terminal: &str, text: &str, name: &str) -> Result<(), String> {
         let text = self.names.replace(text);
         self.print(&format!("\n{terminal}$ {text} &"));
         let command = self.shell.command(&format!("exec {text}"), &self.environment(terminal));
@@ -150,7 +150,7 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    fn command(
+    fn run_command(
         &mut self,
         terminal: &str,
         text: &str,
@@ -160,7 +160,7 @@ impl<'a> Runner<'a> {
         self.print(&format!("\n{terminal}$ {text}"));
         let env = self.environment(terminal);
         let mut last = Output::default();
-        let within = expectation.within.unwrap_or_default();
+        let within = expectation.retry_timeout.unwrap_or_default();
         let verdict = poll::until(within, || {
             if let Some(reason) = self.exited_process() {
                 // Retrying the command cannot help once a background process has exited.
@@ -170,11 +170,11 @@ impl<'a> Runner<'a> {
             expectation.check(&last, |text| self.names.replace(text)).map(Ok)
         });
         self.commands += 1;
-        self.print(&clip(&last.stdout));
+        self.print(&truncate_lines(&last.stdout));
         if !last.stderr.trim().is_empty() {
-            self.print(&clip(&last.stderr));
+            self.print(&truncate_lines(&last.stderr));
         }
-        match (verdict, expectation.within) {
+        match (verdict, expectation.retry_timeout) {
             (Ok(outcome), _) => outcome,
             (Err(reason), None) => Err(reason),
             (Err(reason), Some(within)) => Err(format!("{reason} (within {} s)", within.as_secs())),
@@ -190,7 +190,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Returns the log tails for a failure message and preserves the directory.
-    fn log_tails(&mut self) -> String {
+    fn preserve_and_tail_logs(&mut self) -> String {
         let mut text = String::new();
         for process in &self.processes {
             let log = process.log();
@@ -248,13 +248,13 @@ fn indent(text: &str) -> String {
 }
 
 /// Truncates overlong lines.
-fn clip(text: &str) -> String {
-    const WIDTH: usize = 400;
-    let clip_line = |line: &str| match line.char_indices().nth(WIDTH) {
+fn truncate_lines(text: &str) -> String {
+    const MAX_LINE_WIDTH: usize = 400;
+    let truncate_line = |line: &str| match line.char_indices().nth(MAX_LINE_WIDTH) {
         Some((at, _)) => format!("{} … ({} bytes more)", &line[..at], line.len() - at),
         None => line.to_owned(),
     };
-    text.trim_end().lines().map(clip_line).collect::<Vec<_>>().join("\n")
+    text.trim_end().lines().map(truncate_line).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
@@ -268,11 +268,11 @@ mod tests {
             serve_http: "true".to_owned(),
             seed: 1,
             env: Vec::new(),
-            keep: false,
+            keep_running: false,
         }
     }
 
-    fn walk(page: &str) -> (Result<Outcome, Failure>, String) {
+    fn run_page(page: &str) -> (Result<Outcome, Failure>, String) {
         let mut out = Vec::new();
         let outcome = run(&settings(page), &mut out);
         if let Err(Failure { logs: Some(logs), .. }) = &outcome {
@@ -285,9 +285,9 @@ mod tests {
     fn runs_commands_with_randomized_names_and_prints_output() {
         let page = "<!-- drawn anew: x -->\n## One\n**Terminal 1**\n```sh\nconsul hello x\n```\n```text\nhello x\n```\n\
             **`f`**\n```hcl\nname = \"x\"\n```\n**Terminal 2**\n```sh\ncat f; serve-http 1\n```\n```text\nname = \"x\"\n```\n";
-        let (outcome, printed) = walk(page);
+        let (outcome, printed) = run_page(page);
         assert_eq!(outcome.unwrap().commands, 2, "{printed}");
-        let name = Names::generate(&page::parse(page).unwrap(), 1).replace("x");
+        let name = NameMap::generate(&page::parse(page).unwrap(), 1).replace("x");
         assert!(
             printed.contains(&format!("Terminal 1$ consul hello {name}\nhello {name}\n")),
             "{printed}"
@@ -302,12 +302,12 @@ mod tests {
         };
         let [good, never] = [step("Good", "consul x", "x"), step("Never", "touch never", "")];
         let (outcome, printed) =
-            walk(&(good.clone() + &step("Bad", "echo y; exit 3", "y") + &never));
+            run_page(&(good.clone() + &step("Bad", "echo y; exit 3", "y") + &never));
         let failure = outcome.unwrap_err();
         assert_eq!(failure.section, "Bad");
         assert!(failure.to_string().contains("line 11: expected exit code 0, got 3"), "{failure}");
         assert!(printed.contains('y') && !printed.contains("Never"), "{printed}");
-        let failure = walk(&(good + &step("Bad", "echo y", "z"))).0.unwrap_err();
+        let failure = run_page(&(good + &step("Bad", "echo y", "z"))).0.unwrap_err();
         assert!(
             failure.to_string().contains("line 11: the page shows different output:\nz"),
             "{failure}"
@@ -318,7 +318,7 @@ mod tests {
     fn exited_background_process_fails_the_run() {
         let page = "**Terminal 1**\n```sh\nsh -c 'echo last words' > a.log 2>&1 &\n```\n\
             **Terminal 1**\n```sh\nfalse\n```\n<!-- expect within 30s\nexit 0\n-->\n";
-        let failure = walk(page).0.unwrap_err();
+        let failure = run_page(page).0.unwrap_err();
         assert!(failure.reason.contains("a exited"), "{failure}");
         assert!(failure.reason.contains("last words"), "{failure}");
     }
@@ -327,7 +327,7 @@ mod tests {
     fn kills_background_processes_on_return() {
         let page = "**Terminal 1**\n```sh\nsh -c 'echo $$; cat /dev/zero > /dev/null' > a.log 2>&1 &\n```\n\
             **Terminal 1**\n```sh\ncat a.log\n```\n<!-- expect within 30s\nlacks x\nrow *\n-->\n";
-        let (outcome, printed) = walk(page);
+        let (outcome, printed) = run_page(page);
         outcome.unwrap();
         let id: u32 = printed.lines().rev().find_map(|line| line.trim().parse().ok()).unwrap();
         assert!(!Path::new(&format!("/proc/{id}")).exists());
@@ -336,7 +336,7 @@ mod tests {
     #[test]
     fn long_lines_are_clipped() {
         let long = "x".repeat(1000);
-        assert!(clip(&long).ends_with("… (600 bytes more)"));
-        assert_eq!(clip("short\n"), "short");
+        assert!(truncate_lines(&long).ends_with("… (600 bytes more)"));
+        assert_eq!(truncate_lines("short\n"), "short");
     }
 }

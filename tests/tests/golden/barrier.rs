@@ -3,32 +3,32 @@
 use product_tests::poll::{self, WAIT_TIMEOUT};
 
 use crate::names::NameSet;
-use crate::pair::Pair;
+use crate::pair::ClusterPair;
 use crate::step::Cluster;
 
 /// A condition on an endpoint's JSON that must hold before a step runs.
 pub(crate) struct Barrier {
-    before: &'static str,
+    before_step: &'static str,
     cluster: Cluster,
     path: &'static str,
-    state: State,
+    condition: Condition,
 }
 
-enum State {
+enum Condition {
     Contains(&'static str),
     /// The JSON lacks the first string and contains the second.
     Lacks(&'static str, &'static str),
 }
 
-const ACTIVE: State = State::Contains(r#""State":"ACTIVE""#);
-const IMPORTED: &str = "/v1/health/service/backend-service?peer=cluster-01";
+const ACTIVE: Condition = Condition::Contains(r#""State":"ACTIVE""#);
+const IMPORTED_SERVICE_PATH: &str = "/v1/health/service/backend-service?peer=cluster-01";
 
 const BARRIERS: [Barrier; 9] = [
     barrier(
         "01 alpha GET /v1/status/leader",
         Cluster::Alpha,
         "/v1/catalog/nodes",
-        State::Contains("\"consul-network-segment\""),
+        Condition::Contains("\"consul-network-segment\""),
     ),
     barrier(
         "04 alpha GET /v1/peering/cluster-02",
@@ -40,62 +40,62 @@ const BARRIERS: [Barrier; 9] = [
     barrier(
         "05 beta GET /v1/health/service/backend-service?peer=cluster-01",
         Cluster::Beta,
-        IMPORTED,
-        State::Contains("\"Checks\""),
+        IMPORTED_SERVICE_PATH,
+        Condition::Contains("\"Checks\""),
     ),
     barrier(
         "07 beta GET /v1/health/service/backend-service?peer=cluster-01&passing",
         Cluster::Beta,
-        IMPORTED,
-        State::Lacks("\"critical\"", "\"passing\""),
+        IMPORTED_SERVICE_PATH,
+        Condition::Lacks("\"critical\"", "\"passing\""),
     ),
     barrier(
         "08 alpha GET /v1/peerings (2)",
         Cluster::Beta,
         "/v1/peering/cluster-01",
-        State::Contains(r#""State":"TERMINATED""#),
+        Condition::Contains(r#""State":"TERMINATED""#),
     ),
     barrier(
         "08 alpha $ consul peering delete",
         Cluster::Beta,
-        IMPORTED,
-        State::Contains("\"Checks\""),
+        IMPORTED_SERVICE_PATH,
+        Condition::Contains("\"Checks\""),
     ),
-    barrier(LAST, Cluster::Alpha, "/v1/peering/cluster-02", ACTIVE),
-    barrier(LAST, Cluster::Beta, "/v1/peering/cluster-01", ACTIVE),
+    barrier(LAST_STEP, Cluster::Alpha, "/v1/peering/cluster-02", ACTIVE),
+    barrier(LAST_STEP, Cluster::Beta, "/v1/peering/cluster-01", ACTIVE),
 ];
-const LAST: &str = "08 beta GET /v1/health/service/backend-service?peer=cluster-01 (2)";
+const LAST_STEP: &str = "08 beta GET /v1/health/service/backend-service?peer=cluster-01 (2)";
 
 const fn barrier(
-    before: &'static str,
+    before_step: &'static str,
     cluster: Cluster,
     path: &'static str,
-    state: State,
+    condition: Condition,
 ) -> Barrier {
-    Barrier { before, cluster, path, state }
+    Barrier { before_step, cluster, path, condition }
 }
 
-impl State {
+impl Condition {
     fn matches(&self, json: &str) -> bool {
         match self {
-            Self::Contains(word) => json.contains(word),
-            Self::Lacks(absent, word) => !json.contains(absent) && json.contains(word),
+            Self::Contains(expected) => json.contains(expected),
+            Self::Lacks(absent, expected) => !json.contains(absent) && json.contains(expected),
         }
     }
 }
 
 /// Returns the barriers to wait for before `step`.
-pub(crate) fn before(step: &str) -> impl Iterator<Item = &'static Barrier> {
-    BARRIERS.iter().filter(move |barrier| barrier.before == step)
+pub(crate) fn barriers_before(step: &str) -> impl Iterator<Item = &'static Barrier> {
+    BARRIERS.iter().filter(move |barrier| barrier.before_step == step)
 }
 
 impl Barrier {
     /// Waits for the condition. On timeout, the error shows the last response.
-    pub(crate) fn wait(&self, pair: &Pair, names: NameSet) -> Result<(), String> {
+    pub(crate) fn wait(&self, pair: &ClusterPair, names: NameSet) -> Result<(), String> {
         let path = names.translate(self.path);
         poll::until(WAIT_TIMEOUT, || {
             let json = pair.get(self.cluster, &path)?.to_string();
-            if self.state.matches(&json) {
+            if self.condition.matches(&json) {
                 Ok(())
             } else {
                 Err(format!("{path} returned {json:.200}"))
@@ -110,9 +110,13 @@ mod tests {
 
     #[test]
     fn every_barrier_refers_to_a_step() {
-        let steps = crate::data::steps(NameSet::A).unwrap();
+        let steps = crate::data::load_steps(NameSet::A).unwrap();
         for barrier in &BARRIERS {
-            assert!(steps.iter().any(|step| step.id == barrier.before), "{}", barrier.before);
+            assert!(
+                steps.iter().any(|step| step.id == barrier.before_step),
+                "{}",
+                barrier.before_step
+            );
         }
     }
 }

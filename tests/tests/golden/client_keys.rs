@@ -6,27 +6,28 @@ use serde_json::{Map, Value};
 use crate::step::Request;
 
 /// Sections of `/v1/agent/self` that are compared in full.
-const SECTIONS: [&str; 5] = ["Config", "Coord", "Member", "Meta", "xDS"];
-const DEBUG_CONFIG: [&str; 2] = ["SerfAdvertiseAddrLAN", "GRPCPort"];
+const COMPARED_SECTIONS: [&str; 5] = ["Config", "Coord", "Member", "Meta", "xDS"];
+const DEBUG_CONFIG_KEYS: [&str; 2] = ["SerfAdvertiseAddrLAN", "GRPCPort"];
 
 /// Compared sections of the statistics that `consul info` prints.
-const STATISTICS: [&str; 2] = ["agent", "consul"];
+const STATS_SECTIONS: [&str; 2] = ["agent", "consul"];
 
 /// Removes all other fields from both `/v1/agent/self` responses.
-pub(crate) fn retain_client_keys(request: &Request, golden: &mut Value, ours: &mut Value) {
+pub(crate) fn retain_client_keys(request: &Request, golden: &mut Value, actual: &mut Value) {
     if matches!(request, Request::Http { path, .. } if path == "/v1/agent/self") {
-        for value in [golden, ours] {
+        for value in [golden, actual] {
             let Value::Object(fields) = value else { continue };
             fields.retain(|key, _| {
-                SECTIONS.contains(&key.as_str()) || ["DebugConfig", "Stats"].contains(&key.as_str())
+                COMPARED_SECTIONS.contains(&key.as_str())
+                    || ["DebugConfig", "Stats"].contains(&key.as_str())
             });
-            retain(fields.get_mut("DebugConfig"), &DEBUG_CONFIG);
-            retain(fields.get_mut("Stats"), &STATISTICS);
+            retain_keys(fields.get_mut("DebugConfig"), &DEBUG_CONFIG_KEYS);
+            retain_keys(fields.get_mut("Stats"), &STATS_SECTIONS);
         }
     }
 }
 
-fn retain(section: Option<&mut Value>, keys: &[&str]) {
+fn retain_keys(section: Option<&mut Value>, keys: &[&str]) {
     if let Some(Value::Object(fields)) = section {
         fields.retain(|key, _| keys.contains(&key.as_str()));
     }
@@ -46,7 +47,7 @@ pub(crate) fn parse_info(text: &str) -> Value {
             name = heading;
         } else if let Some((key, value)) =
             line.strip_prefix('\t').and_then(|row| row.split_once(" = "))
-            && STATISTICS.contains(&name)
+            && STATS_SECTIONS.contains(&name)
         {
             let section = sections.entry(name).or_insert_with(|| Value::Object(Map::new()));
             section[key] = Value::from(value);
@@ -65,13 +66,13 @@ mod tests {
         let path = "/v1/agent/self".to_owned();
         let request = Request::Http { method: "GET".into(), path, body: String::new() };
         let mut golden = json!({"Config": {"a": 1}, "DebugConfig": {"GRPCPort": 1, "x": 2}, "Stats": {"raft": {}, "agent": {}}});
-        let mut ours = json!({"Config": {}, "Internals": 1});
-        retain_client_keys(&request, &mut golden, &mut ours);
+        let mut actual = json!({"Config": {}, "Internals": 1});
+        retain_client_keys(&request, &mut golden, &mut actual);
         assert_eq!(
             golden,
             json!({"Config": {"a": 1}, "DebugConfig": {"GRPCPort": 1}, "Stats": {"agent": {}}})
         );
-        assert_eq!(ours, json!({"Config": {}}));
+        assert_eq!(actual, json!({"Config": {}}));
     }
 
     #[test]

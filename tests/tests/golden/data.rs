@@ -14,11 +14,11 @@ fn data_dir(name: &str) -> PathBuf {
 /// Returns the name and contents of each file in a directory, sorted by name.
 fn read_files(name: &str) -> Result<Vec<(String, String)>, String> {
     let dir = data_dir(name);
-    let failed = |e: std::io::Error| format!("{}: {e}", dir.display());
+    let describe_error = |e: std::io::Error| format!("{}: {e}", dir.display());
     let mut files = Vec::new();
-    for entry in std::fs::read_dir(&dir).map_err(failed)? {
-        let entry = entry.map_err(failed)?;
-        let text = std::fs::read_to_string(entry.path()).map_err(failed)?;
+    for entry in std::fs::read_dir(&dir).map_err(describe_error)? {
+        let entry = entry.map_err(describe_error)?;
+        let text = std::fs::read_to_string(entry.path()).map_err(describe_error)?;
         files.push((entry.file_name().to_string_lossy().into_owned(), text));
     }
     files.sort();
@@ -26,13 +26,13 @@ fn read_files(name: &str) -> Result<Vec<(String, String)>, String> {
 }
 
 /// Returns the scenario's input files, which use the names of set A.
-pub(crate) fn files() -> Result<Vec<(String, String)>, String> {
+pub(crate) fn load_input_files() -> Result<Vec<(String, String)>, String> {
     read_files("files")
 }
 
 /// Returns a set's steps in order. They take the IDs of set A so that one table of differences
 /// serves both sets.
-pub(crate) fn steps(names: NameSet) -> Result<Vec<Step>, String> {
+pub(crate) fn load_steps(names: NameSet) -> Result<Vec<Step>, String> {
     let mut steps = read_steps(names)?;
     if names != NameSet::A {
         let first = read_steps(NameSet::A)?;
@@ -58,10 +58,10 @@ fn read_steps(names: NameSet) -> Result<Vec<Step>, String> {
 }
 
 /// Reads the list of known differences. A missing file counts as empty.
-pub(crate) fn differences() -> Result<String, String> {
+pub(crate) fn load_known_differences() -> Result<String, String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("data/golden/differences.md");
     match std::fs::read_to_string(&path) {
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
-        read_steps => read_steps.map_err(|e| format!("tests/data/golden/differences.md: {e}")),
+        result => result.map_err(|e| format!("tests/data/golden/differences.md: {e}")),
     }
 }

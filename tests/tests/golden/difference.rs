@@ -27,10 +27,10 @@ impl Difference {
     }
 
     /// Creates a difference for a changed value.
-    pub(crate) fn new(location: &str, golden: &str, ours: &str) -> Self {
+    pub(crate) fn changed(location: &str, golden: &str, actual: &str) -> Self {
         Self {
             location: location.to_owned(),
-            change: Change::Changed(golden.to_owned(), ours.to_owned()),
+            change: Change::Changed(golden.to_owned(), actual.to_owned()),
         }
     }
 
@@ -40,8 +40,8 @@ impl Difference {
     }
 
     /// Creates a difference for a value that only our response has.
-    pub(crate) fn extra(location: &str, ours: &str) -> Self {
-        Self { location: location.to_owned(), change: Change::Extra(ours.to_owned()) }
+    pub(crate) fn extra(location: &str, actual: &str) -> Self {
+        Self { location: location.to_owned(), change: Change::Extra(actual.to_owned()) }
     }
 }
 
@@ -49,9 +49,9 @@ impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let location = &self.location;
         match &self.change {
-            Change::Changed(golden, ours) => write!(f, "{location}: {golden} became {ours}"),
+            Change::Changed(golden, actual) => write!(f, "{location}: {golden} became {actual}"),
             Change::Missing(golden) => write!(f, "{location}: {golden} is missing"),
-            Change::Extra(ours) => write!(f, "{location}: {ours} is new"),
+            Change::Extra(actual) => write!(f, "{location}: {actual} is new"),
         }
     }
 }

@@ -3,17 +3,17 @@
 mod wire;
 
 use product_tests::dig::Reply;
-use product_tests::dns::{over_tcp, over_udp};
+use product_tests::dns::{query_tcp, query_udp};
 
 /// Queries a loopback server like `dig`: over UDP, or over TCP for ANY and after truncation.
 pub(crate) fn resolve(port: u16, name: &str, kind: &str) -> Result<Reply, String> {
-    let failed = |e: std::io::Error| format!("dig {name} {kind}: {e}");
-    let query = wire::query(name, kind)?;
+    let describe_error = |e: std::io::Error| format!("dig {name} {kind}: {e}");
+    let query = wire::encode_query(name, kind)?;
     if kind != "ANY" {
-        let answer = wire::decode(&over_udp(port, &query).map_err(failed)?)?;
+        let answer = wire::decode(&query_udp(port, &query).map_err(describe_error)?)?;
         if !answer.flags.split(' ').any(|flag| flag == "tc") {
             return Ok(answer);
         }
     }
-    wire::decode(&over_tcp(port, &query).map_err(failed)?)
+    wire::decode(&query_tcp(port, &query).map_err(describe_error)?)
 }

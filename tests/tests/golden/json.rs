@@ -7,7 +7,7 @@ use crate::mask::Normalizer;
 
 /// Keys whose values only need the same type: indexes, terms, hashes, serial numbers and network
 /// coordinates.
-const VOLATILE: [&str; 15] = [
+const VOLATILE_KEYS: [&str; 15] = [
     "CreateIndex",
     "ModifyIndex",
     "LockIndex",
@@ -25,48 +25,54 @@ const VOLATILE: [&str; 15] = [
     "envoy",
 ];
 
-/// Appends each difference under `location` to `found`. `view` normalizes our side.
+/// Appends each difference under `location` to `differences`. `normalizer` normalizes our side.
 pub(crate) fn compare(
     location: &str,
     golden: &Value,
-    ours: &Value,
-    view: &Normalizer,
-    found: &mut Vec<Difference>,
+    replayed: &Value,
+    normalizer: &Normalizer,
+    differences: &mut Vec<Difference>,
 ) {
-    match (golden, ours) {
+    match (golden, replayed) {
         (Value::Object(expected), Value::Object(actual)) => {
             for (key, value) in expected {
                 let location = format!("{location}.{key}");
                 match actual.get(key) {
-                    None => found.push(Difference::missing(&location, &abbreviate(value))),
+                    None => differences.push(Difference::missing(&location, &abbreviate(value))),
                     // The first heartbeat comes after 15 s, so its presence depends on replay
                     // speed.
                     Some(Value::Null | Value::String(_)) if key == "LastHeartbeat" => {}
-                    Some(other) if VOLATILE.contains(&key.as_str()) => {
-                        compare_types(&location, value, other, found)
+                    Some(other) if VOLATILE_KEYS.contains(&key.as_str()) => {
+                        compare_types(&location, value, other, differences)
                     }
-                    Some(other) => compare(&location, value, other, view, found),
+                    Some(other) => compare(&location, value, other, normalizer, differences),
                 }
             }
             for (key, value) in actual.iter().filter(|(key, _)| !expected.contains_key(*key)) {
-                found.push(Difference::extra(&format!("{location}.{key}"), &abbreviate(value)));
+                differences
+                    .push(Difference::extra(&format!("{location}.{key}"), &abbreviate(value)));
             }
         }
         (Value::Array(expected), Value::Array(actual)) => {
             if expected.len() != actual.len() {
                 let (expected, actual) = (expected.len().to_string(), actual.len().to_string());
-                found.push(Difference::new(&format!("{location} rows"), &expected, &actual));
+                differences.push(Difference::changed(
+                    &format!("{location} rows"),
+                    &expected,
+                    &actual,
+                ));
             }
             for (row, (value, other)) in expected.iter().zip(actual).enumerate() {
-                compare(&format!("{location}[{row}]"), value, other, view, found);
+                compare(&format!("{location}[{row}]"), value, other, normalizer, differences);
             }
         }
         (Value::String(expected), Value::String(actual)) => {
-            let (expected, actual) = (Normalizer::default().mask(expected), view.mask(actual));
             let (expected, actual) =
-                (ignore_refused_check(&expected), ignore_refused_check(&actual));
+                (Normalizer::default().mask(expected), normalizer.mask(actual));
+            let (expected, actual) =
+                (mask_connection_refused(&expected), mask_connection_refused(&actual));
             if expected != actual {
-                found.push(Difference::new(
+                differences.push(Difference::changed(
                     location,
                     &format!("{expected:?}"),
                     &format!("{actual:?}"),
@@ -74,33 +80,46 @@ pub(crate) fn compare(
             }
         }
         (Value::Number(expected), Value::Number(actual)) => {
-            let mapped = actual.as_u64().map(|number| view.map_port(number));
+            let mapped = actual.as_u64().map(|number| normalizer.map_port(number));
             let same = expected == actual || (mapped.is_some() && mapped == expected.as_u64());
             if !same {
-                found.push(Difference::new(location, &expected.to_string(), &actual.to_string()));
+                differences.push(Difference::changed(
+                    location,
+                    &expected.to_string(),
+                    &actual.to_string(),
+                ));
             }
         }
-        _ if golden == ours => {}
-        _ => found.push(Difference::new(location, &abbreviate(golden), &abbreviate(ours))),
+        _ if golden == replayed => {}
+        _ => differences.push(Difference::changed(
+            location,
+            &abbreviate(golden),
+            &abbreviate(replayed),
+        )),
     }
 }
 
 /// Blanks the output of a sidecar's first TCP check, which may not have run yet.
-fn ignore_refused_check(text: &str) -> &str {
+fn mask_connection_refused(text: &str) -> &str {
     let refused = text.starts_with("dial tcp ") && text.ends_with("connect: connection refused");
     if refused { "" } else { text }
 }
 
 /// Requires only that the JSON types match and that numbers are both zero or both nonzero.
-fn compare_types(location: &str, golden: &Value, ours: &Value, found: &mut Vec<Difference>) {
-    let same = match (golden, ours) {
+fn compare_types(
+    location: &str,
+    golden: &Value,
+    replayed: &Value,
+    differences: &mut Vec<Difference>,
+) {
+    let same = match (golden, replayed) {
         (Value::Number(expected), Value::Number(actual)) => {
             (expected.as_f64() == Some(0.0)) == (actual.as_f64() == Some(0.0))
         }
-        _ => std::mem::discriminant(golden) == std::mem::discriminant(ours),
+        _ => std::mem::discriminant(golden) == std::mem::discriminant(replayed),
     };
     if !same {
-        found.push(Difference::new(location, &abbreviate(golden), &abbreviate(ours)));
+        differences.push(Difference::changed(location, &abbreviate(golden), &abbreviate(replayed)));
     }
 }
 
@@ -117,25 +136,26 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn found(golden: Value, ours: Value) -> Vec<String> {
-        let mut found = Vec::new();
-        compare("body", &golden, &ours, &Normalizer::default(), &mut found);
-        found.iter().map(ToString::to_string).collect()
+    fn differences(golden: Value, replayed: Value) -> Vec<String> {
+        let mut differences = Vec::new();
+        compare("body", &golden, &replayed, &Normalizer::default(), &mut differences);
+        differences.iter().map(ToString::to_string).collect()
     }
 
     #[test]
     fn ignores_key_order_and_masked_values() {
         let golden = json!({"A": 1, "ID": "6453a2b1-8aa5-51b1-7d99-d17922300309", "ModifyIndex": 7, "Output": ""});
         let refused = "dial tcp 127.0.0.1:21000: connect: connection refused";
-        let ours = json!({"ModifyIndex": 90, "Output": refused, "ID": "00000000-8aa5-51b1-7d99-d17922300309", "A": 1});
-        assert_eq!(found(golden, ours), Vec::<String>::new());
+        let replayed = json!({"ModifyIndex": 90, "Output": refused, "ID": "00000000-8aa5-51b1-7d99-d17922300309", "A": 1});
+        assert_eq!(differences(golden, replayed), Vec::<String>::new());
     }
 
     #[test]
     fn reports_every_kind_of_difference() {
         let golden =
             json!({"A": 1, "B": "x", "C": [1, 2], "D": null, "E": {"F": true}, "ModifyIndex": 3});
-        let ours = json!({"A": 2, "B": "y", "C": [2], "D": [], "E": {"G": true}, "ModifyIndex": 0});
+        let replayed =
+            json!({"A": 2, "B": "y", "C": [2], "D": [], "E": {"G": true}, "ModifyIndex": 0});
         let expected = [
             "body.A: 1 became 2",
             "body.B: \"x\" became \"y\"",
@@ -146,6 +166,6 @@ mod tests {
             "body.E.G: true is new",
             "body.ModifyIndex: 3 became 0",
         ];
-        assert_eq!(found(golden, ours), expected);
+        assert_eq!(differences(golden, replayed), expected);
     }
 }

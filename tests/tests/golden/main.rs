@@ -29,7 +29,7 @@ mod recordings;
 use product_tests::binary::{self, Build};
 
 use names::NameSet;
-use pair::Pair;
+use pair::ClusterPair;
 use report::Report;
 use step::{Cluster, Request, Response};
 use table::KnownDifferences;
@@ -46,17 +46,17 @@ fn replay_with_alternate_names_matches_recording() {
 }
 
 fn assert_matches_recording(names: NameSet) {
-    let report = run(names).unwrap_or_else(|error| panic!("{error}"));
+    let report = run_replay(names).unwrap_or_else(|error| panic!("{error}"));
     // Print the counts even on success.
     product_tests::print_notice(format!("golden/{}:\n{report}", names.dir_name()).trim_end());
     assert!(report.is_clean(), "golden/{}: responses differ from the recording", names.dir_name());
 }
 
-fn run(names: NameSet) -> Result<Report, String> {
-    let steps = data::steps(names)?;
-    let pair = Pair::start(binary::path(Build::Plain)?, names)?;
+fn run_replay(names: NameSet) -> Result<Report, String> {
+    let steps = data::load_steps(names)?;
+    let pair = ClusterPair::start(binary::path(Build::Plain)?, names)?;
     let table = if is_proconsul(&pair)? {
-        KnownDifferences::parse(&data::differences()?)?
+        KnownDifferences::parse(&data::load_known_differences()?)?
     } else {
         KnownDifferences::default()
     };
@@ -66,8 +66,8 @@ fn run(names: NameSet) -> Result<Report, String> {
 
 /// Returns `true` if the binary under test is Proconsul. The known differences do not apply to any
 /// other binary.
-fn is_proconsul(pair: &Pair) -> Result<bool, String> {
+fn is_proconsul(pair: &ClusterPair) -> Result<bool, String> {
     let version = Request::Command(vec!["version".to_owned()]);
-    let answer = pair.execute(Cluster::Alpha, &version)?;
-    Ok(matches!(answer, Response::Command { stdout, .. } if stdout.contains("Proconsul")))
+    let response = pair.execute(Cluster::Alpha, &version)?;
+    Ok(matches!(response, Response::Command { stdout, .. } if stdout.contains("Proconsul")))
 }

@@ -35,7 +35,8 @@ static MASKS: LazyLock<Vec<(Regex, &'static str)>> = LazyLock::new(|| {
 });
 
 /// Matches numbers that could be an agent's port.
-static PORT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b\d{5}\b").expect("valid regex"));
+static PORT_PATTERN: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"\b\d{5}\b").expect("valid regex"));
 
 /// Node IDs that are configured explicitly and therefore stay distinguishable.
 const FIXED_NODE_IDS: [&str; 2] =
@@ -57,7 +58,7 @@ impl Normalizer {
         if let Some(dir) = &self.dir {
             masked = masked.replace(dir, "DIR");
         }
-        masked = PORT
+        masked = PORT_PATTERN
             .replace_all(&masked, |found: &Captures<'_>| self.map_port_text(&found[0]))
             .into_owned();
         for (number, id) in FIXED_NODE_IDS.iter().enumerate() {
@@ -72,13 +73,13 @@ impl Normalizer {
 
     /// Maps an actual port to the recorded one, and leaves other numbers unchanged.
     pub(crate) fn map_port(&self, number: u64) -> u64 {
-        let known = u16::try_from(number).ok().and_then(|port| self.ports.get(&port));
-        known.map_or(number, |port| u64::from(*port))
+        let recorded = u16::try_from(number).ok().and_then(|port| self.ports.get(&port));
+        recorded.map_or(number, |port| u64::from(*port))
     }
 
-    fn map_port_text(&self, word: &str) -> String {
-        let known = word.parse().ok().and_then(|port| self.ports.get(&port));
-        known.map_or_else(|| word.to_owned(), u16::to_string)
+    fn map_port_text(&self, digits: &str) -> String {
+        let recorded = digits.parse().ok().and_then(|port| self.ports.get(&port));
+        recorded.map_or_else(|| digits.to_owned(), u16::to_string)
     }
 }
 
@@ -86,23 +87,35 @@ impl Normalizer {
 mod tests {
     use super::*;
 
-    fn masked(text: &str) -> String {
+    fn mask_with_defaults(text: &str) -> String {
         Normalizer::default().mask(text)
     }
 
     #[test]
     fn masks_run_specific_values() {
-        assert_eq!(masked("ID: 6453a2b1-8aa5-51b1-7d99-d17922300309."), "ID: UUID.");
-        assert_eq!(masked("2026-11-22T21:06:14Z 2026-11-22T21:06:14.7+01:00"), "TIME TIME");
-        assert_eq!(masked("Last Send: 2026-11-22 21:06:14.123 +0000 UTC"), "Last Send: TIME");
-        assert_eq!(masked("-----BEGIN X KEY-----\nabc\n-----END X KEY-----\n"), "PEM\n");
+        assert_eq!(mask_with_defaults("ID: 6453a2b1-8aa5-51b1-7d99-d17922300309."), "ID: UUID.");
         assert_eq!(
-            masked("a9:a3:d9:22:e7:b2:e4:b8 pri-p35idk7q.consul.ca.5090d317.consul"),
+            mask_with_defaults("2026-11-22T21:06:14Z 2026-11-22T21:06:14.7+01:00"),
+            "TIME TIME"
+        );
+        assert_eq!(
+            mask_with_defaults("Last Send: 2026-11-22 21:06:14.123 +0000 UTC"),
+            "Last Send: TIME"
+        );
+        assert_eq!(
+            mask_with_defaults("-----BEGIN X KEY-----\nabc\n-----END X KEY-----\n"),
+            "PEM\n"
+        );
+        assert_eq!(
+            mask_with_defaults("a9:a3:d9:22:e7:b2:e4:b8 pri-p35idk7q.consul.ca.5090d317.consul"),
             "HEX CA-NAME"
         );
-        assert_eq!(masked("1.22.0dev: v1.22.0-dev 1.22.0"), "VERSION: vVERSION VERSION");
         assert_eq!(
-            masked("{\n \"CreateIndex\": 7\n}\nModify Index: 8\n"),
+            mask_with_defaults("1.22.0dev: v1.22.0-dev 1.22.0"),
+            "VERSION: vVERSION VERSION"
+        );
+        assert_eq!(
+            mask_with_defaults("{\n \"CreateIndex\": 7\n}\nModify Index: 8\n"),
             "{\n \"CreateIndex\": INDEX\n}\nModify Index: INDEX\n"
         );
     }
@@ -111,17 +124,18 @@ mod tests {
     fn preserves_deterministic_values() {
         let unchanged =
             "127.0.0.1:18503 0001-01-01T00:00:00Z 7f000001.addr.dc1.consul 10m 512MB CreateIndex";
-        assert_eq!(masked(unchanged), unchanged);
-        assert_eq!(masked("11111111-1111-1111-1111-111111111111"), "NODE-1");
+        assert_eq!(mask_with_defaults(unchanged), unchanged);
+        assert_eq!(mask_with_defaults("11111111-1111-1111-1111-111111111111"), "NODE-1");
     }
 
     #[test]
     fn maps_ports_and_dir_to_recorded_ones() {
-        let view = Normalizer { ports: [(12_345, 18_500)].into(), dir: Some("/tmp/x-7".into()) };
+        let normalizer =
+            Normalizer { ports: [(12_345, 18_500)].into(), dir: Some("/tmp/x-7".into()) };
         assert_eq!(
-            view.mask("/tmp/x-7/alpha 127.0.0.1:12345 123456"),
+            normalizer.mask("/tmp/x-7/alpha 127.0.0.1:12345 123456"),
             "DIR/alpha 127.0.0.1:18500 123456"
         );
-        assert_eq!((view.map_port(12_345), view.map_port(12_346)), (18_500, 12_346));
+        assert_eq!((normalizer.map_port(12_345), normalizer.map_port(12_346)), (18_500, 12_346));
     }
 }

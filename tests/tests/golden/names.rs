@@ -2,7 +2,7 @@
 //! substitution, longest match first.
 
 /// Words of set A and their replacements in set B.
-const WORDS: [(&str, &str); 14] = [
+const WORD_REPLACEMENTS: [(&str, &str); 14] = [
     ("frontend-service", "web-shop"),
     ("backend-service", "orders"),
     ("cluster-ext", "afar"),
@@ -20,10 +20,10 @@ const WORDS: [(&str, &str); 14] = [
 ];
 
 /// Tags, matched with their quotes because `v1` also starts every API path.
-const QUOTED: [(&str, &str); 2] = [("\"v1\"", "\"blue\""), ("\"v2\"", "\"green\"")];
+const TAG_REPLACEMENTS: [(&str, &str); 2] = [("\"v1\"", "\"blue\""), ("\"v2\"", "\"green\"")];
 
 /// Ports of the registered services.
-const PORTS: [(&str, &str); 5] =
+const PORT_REPLACEMENTS: [(&str, &str); 5] =
     [("9001", "7311"), ("9002", "7312"), ("5432", "7401"), ("9100", "7500"), ("9191", "7591")];
 
 /// A name set and its recording.
@@ -59,7 +59,14 @@ impl NameSet {
     pub(crate) fn translate(self, text: &str) -> String {
         match self {
             Self::A => text.to_owned(),
-            Self::B => replace_words(text, QUOTED.iter().chain(&WORDS).chain(&PORTS).copied()),
+            Self::B => replace_words(
+                text,
+                TAG_REPLACEMENTS
+                    .iter()
+                    .chain(&WORD_REPLACEMENTS)
+                    .chain(&PORT_REPLACEMENTS)
+                    .copied(),
+            ),
         }
     }
 
@@ -68,7 +75,8 @@ impl NameSet {
         match self {
             Self::A => text.to_owned(),
             Self::B => {
-                let pairs = QUOTED.iter().chain(&WORDS).chain(&PORTS);
+                let pairs =
+                    TAG_REPLACEMENTS.iter().chain(&WORD_REPLACEMENTS).chain(&PORT_REPLACEMENTS);
                 replace_words(text, pairs.map(|&(set_a, set_b)| (set_b, set_a)))
             }
         }

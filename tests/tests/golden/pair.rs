@@ -17,7 +17,7 @@ use crate::step::{Cluster, Request, Response};
 use crate::{data, dns};
 
 /// Agent ports: configuration key and offset from the cluster's base port in the recording.
-const PORTS: [(&str, u16); 7] = [
+const PORT_OFFSETS: [(&str, u16); 7] = [
     ("http", 500),
     ("grpc", 502),
     ("grpc_tls", 503),
@@ -32,54 +32,56 @@ const SIDECAR_PORTS: [std::ops::RangeInclusive<u16>; 1] = [21_000..=21_255];
 
 /// One agent and its ports.
 #[derive(Debug)]
-struct Member {
+struct ReplayAgent {
     ports: BTreeMap<&'static str, u16>,
     process: Process,
 }
 
 /// Both agents. They are killed on drop.
 #[derive(Debug)]
-pub(crate) struct Pair {
+pub(crate) struct ClusterPair {
     binary: PathBuf,
-    alpha: Member,
-    beta: Member,
+    alpha: ReplayAgent,
+    beta: ReplayAgent,
     /// Maps this run's ports and directory to the recorded ones.
-    pub(crate) view: Normalizer,
+    pub(crate) normalizer: Normalizer,
     scratch: Scratch,
 }
 
-impl Pair {
+impl ClusterPair {
     /// Writes the scenario's files, starts both agents and waits for leadership and CA
     /// initialization.
     pub(crate) fn start(binary: PathBuf, names: NameSet) -> Result<Self, String> {
-        let failed = |e: std::io::Error| format!("cannot write the scenario's files: {e}");
-        let scratch = Scratch::new("golden").map_err(failed)?;
-        for (name, text) in data::files()? {
-            scratch.write(&name, &names.translate(&text)).map_err(failed)?;
+        let describe_error = |e: std::io::Error| format!("cannot write the scenario's files: {e}");
+        let scratch = Scratch::new("golden").map_err(describe_error)?;
+        for (name, text) in data::load_input_files()? {
+            scratch.write(&name, &names.translate(&text)).map_err(describe_error)?;
         }
-        let mut view =
+        let mut normalizer =
             Normalizer { ports: BTreeMap::new(), dir: Some(scratch.dir().display().to_string()) };
         let [alpha, beta] = [Cluster::Alpha, Cluster::Beta].map(|cluster| {
             let ports = allocate_ports();
-            for (name, offset) in PORTS {
-                view.ports.insert(ports[name], names.base_port(cluster) + offset);
+            for (name, offset) in PORT_OFFSETS {
+                normalizer.ports.insert(ports[name], names.base_port(cluster) + offset);
             }
-            let text = configuration(cluster, names, &ports, &scratch).to_string();
-            let file = scratch.write(&format!("{}.json", cluster.name()), &text).map_err(failed)?;
-            let mut command = agent::consul(&binary);
+            let text = agent_config(cluster, names, &ports, &scratch).to_string();
+            let file = scratch
+                .write(&format!("{}.json", cluster.name()), &text)
+                .map_err(describe_error)?;
+            let mut command = agent::consul_command(&binary);
             command.args(["agent", "-config-file"]).arg(file).current_dir(scratch.dir());
             let process = scratch
                 .spawn(cluster.name(), command)
                 .map_err(|e| format!("cannot start the agent: {e}"))?;
-            Ok::<_, String>(Member { ports, process })
+            Ok::<_, String>(ReplayAgent { ports, process })
         });
-        let mut pair = Self { binary, alpha: alpha?, beta: beta?, view, scratch };
+        let mut pair = Self { binary, alpha: alpha?, beta: beta?, normalizer, scratch };
         pair.alpha.wait_until_ready()?;
         pair.beta.wait_until_ready()?;
         Ok(pair)
     }
 
-    fn member(&self, cluster: Cluster) -> &Member {
+    fn member(&self, cluster: Cluster) -> &ReplayAgent {
         match cluster {
             Cluster::Alpha => &self.alpha,
             Cluster::Beta => &self.beta,
@@ -101,7 +103,7 @@ impl Pair {
                     body: response.body,
                 })
             }
-            Request::Command(argv) => self.run(ports["http"], argv),
+            Request::Command(argv) => self.run_cli(ports["http"], argv),
             Request::Dig { name, kind } => {
                 dns::resolve(ports["dns"], name, kind).map(Response::Dig)
             }
@@ -113,35 +115,36 @@ impl Pair {
         self.member(cluster).get(path)
     }
 
-    fn run(&self, port: u16, argv: &[String]) -> Result<Response, String> {
-        let failed = |e: std::io::Error| format!("consul {}: {e}", argv.join(" "));
+    fn run_cli(&self, port: u16, argv: &[String]) -> Result<Response, String> {
+        let describe_error = |e: std::io::Error| format!("consul {}: {e}", argv.join(" "));
         let [stdout, stderr] = ["stdout", "stderr"].map(|name| self.scratch.path(name));
-        let mut command = agent::consul(&self.binary);
+        let mut command = agent::consul_command(&self.binary);
         command.args(argv).current_dir(self.scratch.dir()).stdin(Stdio::null());
         command
             .env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{port}"))
             .env("HOME", self.scratch.dir());
         command
-            .stdout(File::create(&stdout).map_err(failed)?)
-            .stderr(File::create(&stderr).map_err(failed)?);
-        let mut child = command.spawn().map_err(failed)?;
+            .stdout(File::create(&stdout).map_err(describe_error)?)
+            .stderr(File::create(&stderr).map_err(describe_error)?);
+        let mut child = command.spawn().map_err(describe_error)?;
         let exited = poll::until(WAIT_TIMEOUT, || {
-            child.try_wait().map_err(failed)?.ok_or_else(|| "still running".to_owned())
+            child.try_wait().map_err(describe_error)?.ok_or_else(|| "still running".to_owned())
         });
         if exited.is_err() {
-            child.kill().and_then(|()| child.wait()).map_err(failed)?;
+            child.kill().and_then(|()| child.wait()).map_err(describe_error)?;
         }
         let status = exited.map_err(|error| {
             format!("consul {}: {error} after {WAIT_TIMEOUT:?}", argv.join(" "))
         })?;
         let exit = status.code().ok_or_else(|| format!("consul {}: {status}", argv.join(" ")))?;
-        let [stdout, stderr] = [stdout, stderr].map(|path| std::fs::read(path).map_err(failed));
+        let [stdout, stderr] =
+            [stdout, stderr].map(|path| std::fs::read(path).map_err(describe_error));
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         Ok(Response::Command { exit, stdout: text(stdout?), stderr: text(stderr?) })
     }
 }
 
-impl Member {
+impl ReplayAgent {
     fn get(&self, path: &str) -> Result<Value, String> {
         http::request(self.ports["http"], "GET", path, "").map(|response| response.json())
     }
@@ -164,16 +167,16 @@ impl Member {
     }
 }
 
-/// Allocates a free port for each entry of `PORTS`.
+/// Allocates a free port for each entry of `PORT_OFFSETS`.
 fn allocate_ports() -> BTreeMap<&'static str, u16> {
-    let mut free = ports::free(4 * PORTS.len())
+    let mut free = ports::free_ports(4 * PORT_OFFSETS.len())
         .into_iter()
         .filter(|port| !SIDECAR_PORTS.iter().any(|range| range.contains(port)));
-    PORTS.iter().map(|(name, _)| *name).zip(&mut free).collect()
+    PORT_OFFSETS.iter().map(|(name, _)| *name).zip(&mut free).collect()
 }
 
 /// Returns the agent configuration used for the recordings.
-fn configuration(
+fn agent_config(
     cluster: Cluster,
     names: NameSet,
     ports: &BTreeMap<&'static str, u16>,

@@ -13,24 +13,24 @@ use crate::step::{Cluster, Request, Response, Step};
 
 /// Steps that legitimately differ between the recordings. The first prints sorted tags within one
 /// table cell, and the second queries the tag `v1`, which is `blue` in set B.
-const DIFFERENT: [&str; 2] = [
+const EXPECTED_DIFFERING_STEPS: [&str; 2] = [
     "02 alpha $ consul catalog services -tags",
     "05 beta $ dig v1.backend-service.service.cluster-01.peer.consul SRV",
 ];
 
 /// Translates a set B response to set A and re-sorts everything that was ordered by name.
-fn translate_to_set_a(answer: &Response) -> Response {
+fn translate_to_set_a(response: &Response) -> Response {
     let translate = |text: &str| NameSet::B.translate_back(text);
-    match answer {
+    match response {
         Response::Http { status, headers, body } => Response::Http {
             status: *status,
             headers: headers.clone(),
-            body: sorted(&translate(body)),
+            body: sort_text(&translate(body)),
         },
         Response::Command { exit, stdout, stderr } => Response::Command {
             exit: *exit,
-            stdout: sorted(&translate(stdout)),
-            stderr: sorted(&translate(stderr)),
+            stdout: sort_text(&translate(stdout)),
+            stderr: sort_text(&translate(stderr)),
         },
         Response::Dig(reply) => {
             let mut reply = reply.clone();
@@ -47,22 +47,22 @@ fn translate_to_set_a(answer: &Response) -> Response {
     }
 }
 
-fn sorted_response(answer: &Response) -> Response {
-    match answer {
+fn sorted_response(response: &Response) -> Response {
+    match response {
         Response::Http { status, headers, body } => {
-            Response::Http { status: *status, headers: headers.clone(), body: sorted(body) }
+            Response::Http { status: *status, headers: headers.clone(), body: sort_text(body) }
         }
         Response::Command { exit, stdout, stderr } => {
-            Response::Command { exit: *exit, stdout: sorted(stdout), stderr: sorted(stderr) }
+            Response::Command { exit: *exit, stdout: sort_text(stdout), stderr: sort_text(stderr) }
         }
-        Response::Dig(_) => answer.clone(),
+        Response::Dig(_) => response.clone(),
     }
 }
 
 /// Sorts every array if `text` is JSON, and its lines otherwise.
-fn sorted(text: &str) -> String {
+fn sort_text(text: &str) -> String {
     if let Ok(mut value) = serde_json::from_str::<Value>(text) {
-        sort(&mut value);
+        sort_arrays(&mut value);
         return value.to_string();
     }
     let mut lines: Vec<String> = text.split('\n').map(|line| line.trim_end().to_owned()).collect();
@@ -70,29 +70,29 @@ fn sorted(text: &str) -> String {
     lines.join("\n")
 }
 
-fn sort(value: &mut Value) {
+fn sort_arrays(value: &mut Value) {
     match value {
         Value::Array(rows) => {
-            rows.iter_mut().for_each(sort);
-            rows.sort_by_key(name);
+            rows.iter_mut().for_each(sort_arrays);
+            rows.sort_by_key(sort_key);
         }
-        Value::Object(fields) => fields.values_mut().for_each(sort),
+        Value::Object(fields) => fields.values_mut().for_each(sort_arrays),
         _ => {}
     }
 }
 
 /// Returns the sort key of an array element.
-fn name(row: &Value) -> String {
-    let known =
+fn sort_key(row: &Value) -> String {
+    let identifier =
         ["ID", "CheckID", "Name", "Service", "Node"].iter().find_map(|key| row.get(key)?.as_str());
     let service = row.pointer("/Service/ID").and_then(Value::as_str);
-    let uuid = known.is_some_and(|text| text.len() == 36 && !text.starts_with("11111111"));
-    let known = if uuid { row.get("Name").and_then(Value::as_str) } else { known };
-    service.or(known).map_or_else(|| row.to_string(), str::to_owned)
+    let is_uuid = identifier.is_some_and(|text| text.len() == 36 && !text.starts_with("11111111"));
+    let identifier = if is_uuid { row.get("Name").and_then(Value::as_str) } else { identifier };
+    service.or(identifier).map_or_else(|| row.to_string(), str::to_owned)
 }
 
 /// Maps set B's ports to set A's, which are 1000 lower.
-fn view() -> Normalizer {
+fn set_b_normalizer() -> Normalizer {
     let mut ports = BTreeMap::new();
     for cluster in [Cluster::Alpha, Cluster::Beta] {
         for offset in [300, 301, 302, 500, 502, 503, 600] {
@@ -105,14 +105,14 @@ fn view() -> Normalizer {
     Normalizer { ports, dir: None }
 }
 
-fn pairs() -> Vec<(Step, Step)> {
-    let (a, b) = (data::steps(NameSet::A).unwrap(), data::steps(NameSet::B).unwrap());
+fn paired_steps() -> Vec<(Step, Step)> {
+    let (a, b) = (data::load_steps(NameSet::A).unwrap(), data::load_steps(NameSet::B).unwrap());
     a.into_iter().zip(b).collect()
 }
 
 #[test]
 fn both_recordings_have_the_same_steps() {
-    let pairs = pairs();
+    let pairs = paired_steps();
     assert_eq!(pairs.len(), 216);
     for (a, b) in
         pairs.iter().filter(|(a, _)| !a.id.contains("$ dig v1") && !a.id.contains("TOKEN"))
@@ -120,7 +120,7 @@ fn both_recordings_have_the_same_steps() {
         let describe = |step: &Step| match &step.request {
             Request::Http { method, path, .. } => format!("{method} {path}"),
             Request::Command(argv) => argv.join(" "),
-            Request::Dig { name, kind } => format!("{name} {kind}"),
+            Request::Dig { name: sort_key, kind } => format!("{sort_key} {kind}"),
         };
         assert_eq!(describe(a), NameSet::B.translate_back(&describe(b)), "{}", a.id);
     }
@@ -129,24 +129,24 @@ fn both_recordings_have_the_same_steps() {
 #[test]
 fn recordings_match_after_translation() {
     let mut differing = Vec::new();
-    for (a, b) in pairs() {
-        let found = compare(
+    for (a, b) in paired_steps() {
+        let differences = compare(
             &a.request,
             &sorted_response(&a.response),
             &translate_to_set_a(&b.response),
-            &view(),
+            &set_b_normalizer(),
         );
-        if !found.is_empty() {
-            differing.push((a.id, found.iter().map(ToString::to_string).collect::<Vec<_>>()));
+        if !differences.is_empty() {
+            differing.push((a.id, differences.iter().map(ToString::to_string).collect::<Vec<_>>()));
         }
     }
     let ids: Vec<&str> = differing.iter().map(|(id, _)| id.as_str()).collect();
-    assert_eq!(ids, DIFFERENT, "{differing:#?}");
+    assert_eq!(ids, EXPECTED_DIFFERING_STEPS, "{differing:#?}");
 }
 
 #[test]
 fn response_equals_itself_and_differs_when_altered() {
-    for (a, b) in pairs() {
+    for (a, b) in paired_steps() {
         assert_eq!(
             compare(&a.request, &a.response, &a.response, &Normalizer::default()),
             [],
@@ -168,8 +168,8 @@ fn response_equals_itself_and_differs_when_altered() {
                 Response::Dig(reply)
             }
         };
-        let found = compare(&a.request, &a.response, &altered, &Normalizer::default());
-        let info = a.id.ends_with("consul info");
-        assert_eq!(found.len(), usize::from(!info), "{} {}", a.id, b.id);
+        let differences = compare(&a.request, &a.response, &altered, &Normalizer::default());
+        let is_info = a.id.ends_with("consul info");
+        assert_eq!(differences.len(), usize::from(!is_info), "{} {}", a.id, b.id);
     }
 }

@@ -7,7 +7,7 @@ use product_tests::poll;
 use crate::compare::compare;
 use crate::difference::Difference;
 use crate::names::NameSet;
-use crate::pair::Pair;
+use crate::pair::ClusterPair;
 use crate::step::{Request, Response, Step};
 use crate::table::KnownDifferences;
 use crate::{barrier, token};
@@ -21,37 +21,37 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(500);
 
 /// Result of one step.
 #[derive(Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct StepOutcome {
     pub(crate) id: String,
     pub(crate) chapter: String,
     /// All differences, including known ones.
-    pub(crate) found: Vec<Difference>,
+    pub(crate) differences: Vec<Difference>,
 }
 
 /// Runs every step. Differences listed in `table` do not cause retries.
 pub(crate) fn replay(
-    pair: &Pair,
+    pair: &ClusterPair,
     names: NameSet,
     steps: &[Step],
     table: &KnownDifferences,
-) -> Vec<Outcome> {
+) -> Vec<StepOutcome> {
     let started = Instant::now();
     let mut replayer = Replayer { pair, names, table, tokens: Vec::new() };
     let run_step = |step: &Step| {
-        let found = if started.elapsed() > REPLAY_TIMEOUT {
+        let differences = if started.elapsed() > REPLAY_TIMEOUT {
             let error = format!("skipped: the replay exceeded {REPLAY_TIMEOUT:?}");
-            vec![Difference::new("answer", "one", &error)]
+            vec![Difference::changed("answer", "one", &error)]
         } else {
             replayer.run_step(step)
         };
-        Outcome { id: step.id.clone(), chapter: step.chapter().to_owned(), found }
+        StepOutcome { id: step.id.clone(), chapter: step.chapter().to_owned(), differences }
     };
     steps.iter().map(run_step).collect()
 }
 
 /// State of a replay in progress.
 struct Replayer<'a> {
-    pair: &'a Pair,
+    pair: &'a ClusterPair,
     names: NameSet,
     table: &'a KnownDifferences,
     /// Each recorded peering token, paired with the corresponding token generated in this run.
@@ -62,16 +62,16 @@ impl Replayer<'_> {
     /// Runs one step, retrying a read until it has no unlisted differences.
     fn run_step(&mut self, step: &Step) -> Vec<Difference> {
         let mut found = Vec::new();
-        for barrier in barrier::before(&step.id) {
+        for barrier in barrier::barriers_before(&step.id) {
             if let Err(error) = barrier.wait(self.pair, self.names) {
-                found.push(Difference::new("waited for", "the expected state", &error));
+                found.push(Difference::changed("waited for", "the expected state", &error));
             }
         }
-        let request = with_tokens(&step.request, &self.tokens);
-        let window = if step.is_repeatable() { READ_RETRY_TIMEOUT } else { Duration::ZERO };
+        let request = substitute_tokens(&step.request, &self.tokens);
+        let retry_timeout = if step.is_repeatable() { READ_RETRY_TIMEOUT } else { Duration::ZERO };
         let mut last = (None, Vec::new());
         // Use the last attempt, whether it matched or timed out.
-        let _ = poll::until(window, || {
+        let _ = poll::until(retry_timeout, || {
             last = self.attempt(step, &request);
             if self.table.unlisted(&step.id, &last.1).is_empty() { Ok(()) } else { Err(()) }
         });
@@ -85,30 +85,32 @@ impl Replayer<'_> {
     fn attempt(&self, step: &Step, request: &Request) -> (Option<Response>, Vec<Difference>) {
         match self.pair.execute(step.cluster, request) {
             Ok(response) => {
-                let found = compare(&step.request, &step.response, &response, &self.pair.view);
-                let found =
-                    found.into_iter().map(|difference| difference.translate_to_set_a(self.names));
-                (Some(response), found.collect())
+                let differences =
+                    compare(&step.request, &step.response, &response, &self.pair.normalizer);
+                let differences = differences
+                    .into_iter()
+                    .map(|difference| difference.translate_to_set_a(self.names));
+                (Some(response), differences.collect())
             }
-            Err(error) => (None, vec![Difference::new("answer", "one", &error)]),
+            Err(error) => (None, vec![Difference::changed("answer", "one", &error)]),
         }
     }
 }
 
 /// Pairs the tokens in a recorded response with those in the replayed response, by position.
-fn token_pairs(golden: &Response, ours: &Response) -> Vec<(String, String)> {
+fn token_pairs(golden: &Response, replayed: &Response) -> Vec<(String, String)> {
     let text = |response: &Response| match response {
         Response::Http { body, .. } => body.clone(),
         Response::Command { stdout, .. } => stdout.clone(),
         Response::Dig(_) => String::new(),
     };
-    let (golden, ours) = (text(golden), text(ours));
-    let pairs = token::find_all(&golden).into_iter().zip(token::find_all(&ours));
+    let (golden, replayed) = (text(golden), text(replayed));
+    let pairs = token::find_all(&golden).into_iter().zip(token::find_all(&replayed));
     pairs.map(|(expected, actual)| (expected.to_owned(), actual.to_owned())).collect()
 }
 
 /// Returns `request` with the recorded tokens replaced by those generated in this run.
-fn with_tokens(request: &Request, tokens: &[(String, String)]) -> Request {
+fn substitute_tokens(request: &Request, tokens: &[(String, String)]) -> Request {
     let substitute = |text: &String| {
         tokens.iter().fold(text.clone(), |text, (expected, actual)| text.replace(expected, actual))
     };
@@ -127,14 +129,14 @@ mod tests {
 
     #[test]
     fn substitutes_captured_token_in_later_steps() {
-        let [expected, ours] = ["a", "b"].map(|letter| format!("eyJ{}", letter.repeat(50)));
+        let [expected, replayed] = ["a", "b"].map(|letter| format!("eyJ{}", letter.repeat(50)));
         let response = |token: &str| Response::Command {
             exit: 0,
             stdout: format!("{token}\n"),
             stderr: String::new(),
         };
-        let tokens = token_pairs(&response(&expected), &response(&ours));
+        let tokens = token_pairs(&response(&expected), &response(&replayed));
         let argv = |token: &str| Request::Command(vec!["establish".into(), token.into()]);
-        assert_eq!(with_tokens(&argv(&expected), &tokens), argv(&ours));
+        assert_eq!(substitute_tokens(&argv(&expected), &tokens), argv(&replayed));
     }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::replay::Outcome;
+use crate::replay::StepOutcome;
 use crate::table::KnownDifferences;
 
 /// Maximum number of differences shown per step.
@@ -16,7 +16,7 @@ pub(crate) struct Report {
     /// Number of identical steps and total steps, by chapter.
     chapters: BTreeMap<String, (usize, usize)>,
     /// Number of steps with only known differences.
-    listed: usize,
+    known_differing: usize,
     /// Steps with unlisted differences.
     differing: Vec<(String, Vec<String>)>,
     /// Listed differences that did not occur.
@@ -25,18 +25,22 @@ pub(crate) struct Report {
 
 impl Report {
     /// Classifies the outcomes using the table of known differences.
-    pub(crate) fn new(outcomes: &[Outcome], mut table: KnownDifferences) -> Self {
-        let mut report =
-            Self { chapters: BTreeMap::new(), listed: 0, differing: Vec::new(), stale: Vec::new() };
+    pub(crate) fn new(outcomes: &[StepOutcome], mut table: KnownDifferences) -> Self {
+        let mut report = Self {
+            chapters: BTreeMap::new(),
+            known_differing: 0,
+            differing: Vec::new(),
+            stale: Vec::new(),
+        };
         for outcome in outcomes {
-            table.mark_occurred(&outcome.id, &outcome.found);
-            let unlisted = table.unlisted(&outcome.id, &outcome.found);
-            let (same, steps) = report.chapters.entry(outcome.chapter.clone()).or_default();
+            table.mark_occurred(&outcome.id, &outcome.differences);
+            let unlisted = table.unlisted(&outcome.id, &outcome.differences);
+            let (identical, steps) = report.chapters.entry(outcome.chapter.clone()).or_default();
             *steps += 1;
-            if outcome.found.is_empty() {
-                *same += 1;
+            if outcome.differences.is_empty() {
+                *identical += 1;
             } else if unlisted.is_empty() {
-                report.listed += 1;
+                report.known_differing += 1;
             } else {
                 let lines = unlisted.iter().map(ToString::to_string).collect();
                 report.differing.push((outcome.id.clone(), lines));
@@ -54,13 +58,16 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (chapter, (same, steps)) in &self.chapters {
-            writeln!(f, "chapter {chapter}: same {same} of {steps}")?;
+        for (chapter, (identical, steps)) in &self.chapters {
+            writeln!(f, "chapter {chapter}: same {identical} of {steps}")?;
         }
-        let same: usize = self.chapters.values().map(|(same, _)| same).sum();
+        let identical: usize = self.chapters.values().map(|(identical, _)| identical).sum();
         let steps: usize = self.chapters.values().map(|(_, steps)| steps).sum();
-        let (listed, differing) = (self.listed, self.differing.len());
-        writeln!(f, "same {same} of {steps}; {listed} differ as listed, {differing} otherwise")?;
+        let (listed, differing) = (self.known_differing, self.differing.len());
+        writeln!(
+            f,
+            "same {identical} of {steps}; {listed} differ as listed, {differing} otherwise"
+        )?;
         for (step, lines) in &self.differing {
             writeln!(f, "{step}")?;
             for line in lines.iter().take(MAX_SHOWN_DIFFERENCES) {
@@ -79,9 +86,10 @@ mod tests {
     use super::*;
     use crate::difference::Difference;
 
-    fn outcome(id: &str, locations: &[&str]) -> Outcome {
-        let found = locations.iter().map(|location| Difference::new(location, "x", "y")).collect();
-        Outcome { id: id.into(), chapter: id[..2].into(), found }
+    fn outcome(id: &str, locations: &[&str]) -> StepOutcome {
+        let differences =
+            locations.iter().map(|location| Difference::changed(location, "x", "y")).collect();
+        StepOutcome { id: id.into(), chapter: id[..2].into(), differences }
     }
 
     #[test]

@@ -65,11 +65,13 @@ impl Step {
 
     /// Returns `true` if repeating the step has no effect, even on the response's cache headers.
     pub(crate) fn is_repeatable(&self) -> bool {
-        const MUTATING: [&str; 6] =
+        const MUTATING_SUBCOMMANDS: [&str; 6] =
             ["write", "delete", "establish", "generate-token", "export", "register"];
         match &self.request {
             Request::Http { method, path, .. } => method == "GET" && !path.contains("/ca/leaf/"),
-            Request::Command(argv) => !argv.iter().any(|name| MUTATING.contains(&name.as_str())),
+            Request::Command(argv) => {
+                !argv.iter().any(|name| MUTATING_SUBCOMMANDS.contains(&name.as_str()))
+            }
             Request::Dig { .. } => true,
         }
     }

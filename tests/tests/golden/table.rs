@@ -32,7 +32,7 @@ impl KnownDifferences {
             if cells[0] == "step" {
                 in_table = true;
             } else if in_table && !cells[0].starts_with("---") {
-                rows.push(row(&cells).ok_or_else(|| {
+                rows.push(parse_row(&cells).ok_or_else(|| {
                     format!("differences, line {}: expected | `step` | description with `locations` | class | test |", number + 1)
                 })?);
             }
@@ -41,14 +41,23 @@ impl KnownDifferences {
     }
 
     /// Returns the differences that no row covers.
-    pub(crate) fn unlisted<'a>(&self, step: &str, found: &'a [Difference]) -> Vec<&'a Difference> {
-        found.iter().filter(|difference| self.find(step, difference).next().is_none()).collect()
+    pub(crate) fn unlisted<'a>(
+        &self,
+        step: &str,
+        differences: &'a [Difference],
+    ) -> Vec<&'a Difference> {
+        differences
+            .iter()
+            .filter(|difference| self.find_covering_entries(step, difference).next().is_none())
+            .collect()
     }
 
     /// Marks the entries that cover these differences as having occurred.
-    pub(crate) fn mark_occurred(&mut self, step: &str, found: &[Difference]) {
-        let hits: Vec<_> =
-            found.iter().flat_map(|difference| self.find(step, difference)).collect();
+    pub(crate) fn mark_occurred(&mut self, step: &str, differences: &[Difference]) {
+        let hits: Vec<_> = differences
+            .iter()
+            .flat_map(|difference| self.find_covering_entries(step, difference))
+            .collect();
         self.occurred.extend(hits);
     }
 
@@ -68,7 +77,7 @@ impl KnownDifferences {
         stale
     }
 
-    fn find<'a>(
+    fn find_covering_entries<'a>(
         &'a self,
         step: &'a str,
         difference: &'a Difference,
@@ -84,10 +93,11 @@ impl KnownDifferences {
     }
 }
 
-fn row(cells: &[&str]) -> Option<Row> {
-    let [step, what, _class, _test] = cells else { return None };
+fn parse_row(cells: &[&str]) -> Option<Row> {
+    let [step, description, _class, _test] = cells else { return None };
     let step = step.strip_prefix('`')?.strip_suffix('`')?.to_owned();
-    let locations: Vec<String> = what.split('`').skip(1).step_by(2).map(str::to_owned).collect();
+    let locations: Vec<String> =
+        description.split('`').skip(1).step_by(2).map(str::to_owned).collect();
     (!locations.is_empty()).then_some(Row { step, locations })
 }
 
@@ -104,8 +114,8 @@ fn glob_matches(pattern: &str, text: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == text,
         Some((head, tail)) => text.strip_prefix(head).is_some_and(|rest| {
-            let ends = rest.char_indices().map(|(at, _)| at).chain([rest.len()]);
-            ends.into_iter().any(|at| glob_matches(tail, &rest[at..]))
+            let ends = rest.char_indices().map(|(offset, _)| offset).chain([rest.len()]);
+            ends.into_iter().any(|offset| glob_matches(tail, &rest[offset..]))
         }),
     }
 }
@@ -118,18 +128,18 @@ mod tests {
         | step | what differs | class | test |\n| --- | --- | --- | --- |\n\
         | `05 beta GET /v1/a` | refused: `status`, `body` | better | `t` |\n| `* $ consul version` | a line more: `stdout` | better | `t` |\n";
 
-    fn at(locations: &[&str]) -> Vec<Difference> {
-        locations.iter().map(|location| Difference::new(location, "x", "y")).collect()
+    fn differences_at(locations: &[&str]) -> Vec<Difference> {
+        locations.iter().map(|location| Difference::changed(location, "x", "y")).collect()
     }
 
     #[test]
     fn filters_out_listed_differences() {
         let table = KnownDifferences::parse(DOCUMENT).unwrap();
-        let found = at(&["status", "body.A[0]", "header x"]);
+        let found = differences_at(&["status", "body.A[0]", "header x"]);
         assert_eq!(table.unlisted("05 beta GET /v1/a", &found), [&found[2]]);
         assert_eq!(table.unlisted("05 beta GET /v1/ab", &found).len(), 3);
         assert_eq!(
-            table.unlisted("01 alpha $ consul version", &at(&["stdout line 3"])),
+            table.unlisted("01 alpha $ consul version", &differences_at(&["stdout line 3"])),
             [&found[0]; 0]
         );
     }
@@ -137,7 +147,7 @@ mod tests {
     #[test]
     fn reports_listed_difference_that_did_not_occur() {
         let mut table = KnownDifferences::parse(DOCUMENT).unwrap();
-        table.mark_occurred("05 beta GET /v1/a", &at(&["status"]));
+        table.mark_occurred("05 beta GET /v1/a", &differences_at(&["status"]));
         let locations: Vec<String> = table
             .stale_entries()
             .iter()

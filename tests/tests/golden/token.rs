@@ -8,27 +8,27 @@ use regex::{Captures, Regex};
 use serde_json::Value;
 
 /// Matches a base64-encoded JSON object that is long enough to rule out false positives.
-static TOKEN: LazyLock<Regex> =
+static TOKEN_PATTERN: LazyLock<Regex> =
     LazyLock::new(|| Regex::new("eyJ[A-Za-z0-9+/]{40,}={0,2}").expect("valid regex"));
 
 /// Returns all tokens in `text`, in order.
 pub(crate) fn find_all(text: &str) -> Vec<&str> {
-    TOKEN.find_iter(text).map(|found| found.as_str()).collect()
+    TOKEN_PATTERN.find_iter(text).map(|found| found.as_str()).collect()
 }
 
-/// Replaces every token with `TOKEN`.
+/// Replaces every token with `TOKEN_PATTERN`.
 pub(crate) fn redact(text: &str) -> String {
-    TOKEN.replace_all(text, "TOKEN").into_owned()
+    TOKEN_PATTERN.replace_all(text, "TOKEN").into_owned()
 }
 
 /// Replaces every token with `TOKEN{…}`, its decoded JSON with sorted keys.
 pub(crate) fn expand(text: &str) -> String {
-    TOKEN
-        .replace_all(text, |found: &Captures<'_>| format!("TOKEN{}", content(&found[0])))
+    TOKEN_PATTERN
+        .replace_all(text, |found: &Captures<'_>| format!("TOKEN{}", decode_sorted(&found[0])))
         .into_owned()
 }
 
-fn content(token: &str) -> String {
+fn decode_sorted(token: &str) -> String {
     let decoded =
         STANDARD.decode(token).ok().and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
     match decoded {

@@ -14,7 +14,7 @@ use product_tests::dig::Reply;
 pub(crate) fn parse(chapter: &str, text: &str) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     let mut seen = BTreeSet::new();
-    for (line, chunk) in chunks(text) {
+    for (line, chunk) in split_steps(text) {
         let mut step = parse_step(&chunk)
             .map_err(|error| format!("chapter {chapter}, line {line}: {error}"))?;
         let base_id = format!("{chapter} {}", step.id);
@@ -30,7 +30,7 @@ pub(crate) fn parse(chapter: &str, text: &str) -> Result<Vec<Step>, String> {
 }
 
 /// Splits the file into steps with their starting line numbers, dropping the notes between them.
-fn chunks(text: &str) -> Vec<(usize, String)> {
+fn split_steps(text: &str) -> Vec<(usize, String)> {
     let mut chunks: Vec<(usize, String)> = Vec::new();
     let mut in_step = false;
     for (number, line) in text.split_inclusive('\n').enumerate() {
@@ -50,9 +50,9 @@ fn chunks(text: &str) -> Vec<(usize, String)> {
 fn parse_step(chunk: &str) -> Result<Step, String> {
     let (head, rest) = chunk.split_once('\n').ok_or("the step ends after its first line")?;
     let head = head.strip_prefix(">>> ").ok_or("no `>>>`")?;
-    let (word, request_line) = head.split_once(' ').ok_or("missing cluster name")?;
-    let cluster = [Cluster::Alpha, Cluster::Beta].into_iter().find(|c| c.name() == word);
-    let cluster = cluster.ok_or_else(|| format!("unknown cluster {word}"))?;
+    let (cluster_name, request_line) = head.split_once(' ').ok_or("missing cluster name")?;
+    let cluster = [Cluster::Alpha, Cluster::Beta].into_iter().find(|c| c.name() == cluster_name);
+    let cluster = cluster.ok_or_else(|| format!("unknown cluster {cluster_name}"))?;
     let id = crate::token::redact(head);
     if let Some(question) = request_line.strip_prefix("$ dig ") {
         let (name, kind) = question.split_once(' ').ok_or("dig needs a name and a type")?;
@@ -107,13 +107,13 @@ fn parse_http_response(outcome: &str, rest: &str) -> Result<Response, String> {
 mod tests {
     use super::*;
 
-    const TEXT: &str = "# a note\n>>> alpha PUT /v1/x?y=1\n{\"A\": 1}\n<<< 200\nContent-Type: application/json\nX-Y: a: b\n\n[\n  1\n]\n\n\
+    const SAMPLE_RECORDING: &str = "# a note\n>>> alpha PUT /v1/x?y=1\n{\"A\": 1}\n<<< 200\nContent-Type: application/json\nX-Y: a: b\n\n[\n  1\n]\n\n\
         >>> beta $ consul kv get a\n<<< exit 1\n--- stdout\nout--- stderr\nError!\n\n# note\n\
         >>> alpha PUT /v1/x?y=1\n\n<<< 404\n\n\n\n";
 
     #[test]
     fn parses_requests_commands_and_repeated_steps() {
-        let steps = parse("07", TEXT).unwrap();
+        let steps = parse("07", SAMPLE_RECORDING).unwrap();
         let ids: Vec<&str> = steps.iter().map(|step| step.id.as_str()).collect();
         assert_eq!(
             ids,

@@ -8,7 +8,7 @@ use crate::step::Request;
 const UNORDERED_TAG_PATHS: [&str; 2] = ["/v1/catalog/services", "/v1/internal/ui/services"];
 
 /// Sorts the tags in a response from one of `UNORDERED_TAG_PATHS`.
-pub(crate) fn sort(request: &Request, response: &mut Value) {
+pub(crate) fn sort_tags(request: &Request, response: &mut Value) {
     let Request::Http { path, .. } = request else { return };
     if UNORDERED_TAG_PATHS.contains(&path.split('?').next().unwrap_or_default()) {
         sort_string_arrays(response);
@@ -45,7 +45,7 @@ mod tests {
     fn sorts_tags_only_for_unordered_endpoints() {
         let sorted = |path: &str| {
             let mut value = json!([{"Tags": ["b", "a"]}]);
-            sort(
+            sort_tags(
                 &Request::Http { method: "GET".into(), path: path.into(), body: String::new() },
                 &mut value,
             );

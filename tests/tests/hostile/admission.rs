@@ -12,9 +12,9 @@ use wire::peerstream::replication_message::{Heartbeat, Open, Payload};
 use wire::peerstream::{ExchangeSecretRequest, ReplicationMessage};
 use wire::type_url::EXPORTED_SERVICE;
 
-use crate::consul;
+use crate::consul_binary;
 use crate::fake_acceptor::STREAM_SECRET;
-use crate::fake_dialer::{client, dial, open};
+use crate::fake_dialer::{connect_client, dial, open_stream};
 use crate::guarded::GuardedCluster;
 use crate::session::assert_status;
 
@@ -26,8 +26,8 @@ const UNKNOWN_PEER_ID: &str = "7a8f9d6e-0000-4000-8000-000000000000";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejections_use_consul_status_codes_and_are_delayed() {
     let guarded = GuardedCluster::start("door");
-    let token = guarded.token("mallory");
-    let _acceptor = guarded.gamma().await;
+    let token = guarded.generate_token("mallory");
+    let _acceptor = guarded.start_gamma_acceptor().await;
     let gamma = guarded.alpha.request_json("GET", "/v1/peering/gamma", "");
     let id = token.peer_id.as_str();
     let started = Instant::now();
@@ -47,7 +47,7 @@ async fn rejections_use_consul_status_codes_and_are_delayed() {
     let attempts = cases.len();
     for (id, secret, code, expected) in cases {
         assert_status(
-            &open(&token, id, secret).await.expect_err("the call should be rejected"),
+            &open_stream(&token, id, secret).await.expect_err("the call should be rejected"),
             code,
             expected,
         );
@@ -57,16 +57,17 @@ async fn rejections_use_consul_status_codes_and_are_delayed() {
 
     let heartbeat = ReplicationMessage { payload: Some(Payload::Heartbeat(Heartbeat::default())) };
     let frames = tokio_stream::once(heartbeat);
-    let status = client(&token).await.stream_resources(frames).await.unwrap_err();
+    let status = connect_client(&token).await.stream_resources(frames).await.unwrap_err();
     let expected = "first message when initiating a peering must be: Open";
     assert_status(&status, Code::InvalidArgument, expected);
 
     // For a peering deleted while disconnected, any caller with its ID gets `Terminated` and
     // nothing else.
-    guarded.delete("mallory");
-    let mut session = open(&token, id, "x").await.expect("the tombstone should admit the stream");
-    assert!(matches!(session.next().await, Ok(Payload::Terminated(_))));
-    assert!(session.next().await.is_err());
+    guarded.delete_peering("mallory");
+    let mut session =
+        open_stream(&token, id, "x").await.expect("the tombstone should admit the stream");
+    assert!(matches!(session.next_frame().await, Ok(Payload::Terminated(_))));
+    assert!(session.next_frame().await.is_err());
     guarded.assert_untouched(64);
 }
 
@@ -75,8 +76,8 @@ async fn rejections_use_consul_status_codes_and_are_delayed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_secret_exchange_gets_short_delayed_error() {
     let guarded = GuardedCluster::start("strangers");
-    let token = guarded.token("mallory");
-    let mut client = client(&token).await;
+    let token = guarded.generate_token("mallory");
+    let mut client = connect_client(&token).await;
     let huge = "x".repeat(30_000);
     for (id, secret) in [(token.peer_id.as_str(), &huge), (UNKNOWN_PEER_ID, &huge), (&huge, &huge)]
     {
@@ -99,18 +100,19 @@ async fn invalid_secret_exchange_gets_short_delayed_error() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_oversized_first_message_without_reading_it() {
     let guarded = GuardedCluster::start("announced");
-    let token = guarded.token("mallory");
+    let token = guarded.generate_token("mallory");
     let huge = "x".repeat(40_000_000);
     let expected = "the first message has 400000";
     for _ in 0..3 {
-        let status =
-            open(&token, &token.peer_id, &huge).await.expect_err("the call should be rejected");
+        let status = open_stream(&token, &token.peer_id, &huge)
+            .await
+            .expect_err("the call should be rejected");
         assert_status(&status, Code::OutOfRange, expected);
         let request = ExchangeSecretRequest {
             peer_id: token.peer_id.clone(),
             establishment_secret: huge.clone(),
         };
-        let status = client(&token).await.exchange_secret(request).await.unwrap_err();
+        let status = connect_client(&token).await.exchange_secret(request).await.unwrap_err();
         assert_status(&status, Code::OutOfRange, expected);
     }
     // The token is still valid.
@@ -128,7 +130,7 @@ async fn blocking_peering_read_ignores_stream_status_changes() {
         let response = guarded.alpha.agent.request("GET", &path, "").unwrap();
         (response.status, response.header("X-Consul-Index").unwrap().parse::<u64>().unwrap())
     };
-    let mallory = guarded.mallory().await;
+    let mallory = guarded.dial_as_mallory().await;
     mallory.send(Payload::Open(Open::default())).await;
     guarded.wait_for_state("mallory", "ACTIVE");
     let (_, index) = read("");
@@ -152,13 +154,13 @@ async fn replicates_change_to_fifty_peers() {
     guarded.export(&names, &["late"]);
     let mut sessions = Vec::new();
     for name in &names {
-        let session = dial(&guarded.token(name)).await;
+        let session = dial(&guarded.generate_token(name)).await;
         session.subscribe(EXPORTED_SERVICE).await;
         sessions.push(session);
         // On a slow machine, connecting all peers can take minutes, so keep the earlier streams
         // alive.
         for session in &sessions {
-            session.heartbeat().await;
+            session.send_heartbeat().await;
         }
     }
     let instance = r#"{"Node": "far", "Address": "192.0.2.1", "Service": {"Service": "late"}}"#;
@@ -181,10 +183,10 @@ async fn replicates_change_to_fifty_peers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_clients_do_not_block_shutdown() {
     let scratch = Scratch::new("hostile-silent").unwrap();
-    let mut alpha = Cluster::start(&scratch, &consul(), "alpha", "mallory");
-    let token = PeeringToken::decode(&alpha.token()).unwrap();
+    let mut alpha = Cluster::start(&scratch, &consul_binary(), "alpha", "mallory");
+    let token = PeeringToken::decode(&alpha.generate_token()).unwrap();
     let silent = tokio::net::TcpStream::connect(&token.server_addresses[0]).await.unwrap();
-    let client = client(&token).await;
+    let client = connect_client(&token).await;
     let (polled, is_polled) = tokio::sync::oneshot::channel();
     let idle_body = futures_util::stream::once(async move {
         polled.send(()).unwrap();
@@ -198,7 +200,7 @@ async fn idle_clients_do_not_block_shutdown() {
     is_polled.await.unwrap();
     let mut probe_client = client;
     probe_client.exchange_secret(ExchangeSecretRequest::default()).await.unwrap_err();
-    alpha.agent.process.signal("INT").unwrap();
+    alpha.agent.process.send_signal("INT").unwrap();
     alpha.agent.process.wait(WAIT_TIMEOUT).unwrap();
     let status = idle_call.await.unwrap().unwrap_err();
     assert_status(&status, Code::Unavailable, "this server is stopping");

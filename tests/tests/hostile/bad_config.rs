@@ -6,8 +6,8 @@ use std::fs;
 use product_tests::agent::{self, AgentSpec};
 use product_tests::scratch::Scratch;
 
-use crate::consul;
-use crate::starts::{startup_error, startup_error_for_command, startup_error_for_file};
+use crate::consul_binary;
+use crate::startup_errors::{startup_error, startup_error_for_command, startup_error_for_file};
 
 #[test]
 fn rejects_unparsable_files_with_line_and_column() {
@@ -42,8 +42,8 @@ fn rejects_unparsable_files_with_line_and_column() {
 #[test]
 fn names_unknown_keys_and_invalid_values() {
     let scratch = Scratch::new("bad-key").unwrap();
-    let plan = AgentSpec::new(&consul(), "keys", "dc1");
-    let good = plan.config(&scratch.path("keys-data"));
+    let spec = AgentSpec::new(&consul_binary(), "keys", "dc1");
+    let good = spec.render_config(&scratch.path("keys-data"));
     let line = good.lines().count() + 1;
     for (text, expected) in [
         (
@@ -116,7 +116,7 @@ fn rejects_invalid_flags() {
         (&["stray", "-dev"], "Unexpected extra arguments: [stray -dev]"),
         (&["-dev", "-data-dir"], "flag needs an argument: -data-dir"),
     ] {
-        let mut command = agent::consul(&consul());
+        let mut command = agent::consul_command(&consul_binary());
         command.arg("agent").args(flags);
         let message = startup_error_for_command(&scratch, command);
         assert!(message.contains(expected), "{flags:?}: {message}");

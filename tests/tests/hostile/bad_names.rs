@@ -8,8 +8,8 @@ use std::path::Path;
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use serde_json::{Value, json};
 
-use crate::sockets::exchange;
-use crate::subject::Subject;
+use crate::sockets::send_raw_request;
+use crate::subject::SeededAgent;
 
 /// Returns names with path traversal, control characters, metacharacters or excessive length.
 fn hostile_names() -> Vec<String> {
@@ -38,7 +38,7 @@ fn hostile_names() -> Vec<String> {
 
 #[test]
 fn peer_partition_and_namespace_names_must_be_dns_labels() {
-    let subject = Subject::start("labels");
+    let subject = SeededAgent::start("labels");
     for name in hostile_names() {
         let body = |key: &str| json!({ key: name }).to_string();
         let message = subject.expect_rejection(500, "POST", "/v1/peering/token", &body("PeerName"));
@@ -67,7 +67,7 @@ fn peer_partition_and_namespace_names_must_be_dns_labels() {
 /// represent.
 #[test]
 fn service_and_node_names_are_stored_verbatim() {
-    let mut subject = Subject::start("kept");
+    let mut subject = SeededAgent::start("kept");
     let names = hostile_names();
     for name in &names {
         let put = |path: &str, body: Value| {
@@ -137,7 +137,7 @@ fn service_and_node_names_are_stored_verbatim() {
 
 #[test]
 fn kv_keys_are_percent_decoded_without_normalization() {
-    let subject = Subject::start("keys");
+    let subject = SeededAgent::start("keys");
     let long = "k".repeat(60_000);
     for (path, key) in [
         ("..%2f..%2fetc%2fpasswd", "../../etc/passwd"),
@@ -158,7 +158,7 @@ fn kv_keys_are_percent_decoded_without_normalization() {
 
 #[test]
 fn rejects_undecodable_paths() {
-    let subject = Subject::start("paths");
+    let subject = SeededAgent::start("paths");
     for path in [
         "/v1/kv/",
         "/v1/catalog/service/",
@@ -184,7 +184,7 @@ fn rejects_undecodable_paths() {
             assert!(message.contains(expected), "{path}{name}: {message}");
         }
     }
-    let port = subject.agent.plan.http;
+    let port = subject.agent.spec.http_port;
     for bytes in [&b"a\xffb"[..], b"a\x01b", b"a\0b", b"a b"] {
         let request = [
             b"PUT /v1/kv/",
@@ -192,17 +192,17 @@ fn rejects_undecodable_paths() {
             b" HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nConnection: close\r\n\r\n",
         ]
         .concat();
-        let response = exchange(port, &request);
+        let response = send_raw_request(port, &request);
         assert!(response.starts_with("HTTP/1.1 400 "), "{bytes:?}: {response}");
     }
-    for (path, to) in [
+    for (path, location) in [
         ("/v1/catalog/../agent/leave", "/v1/agent/leave"),
         ("//evil.example/v1/kv/x", "/evil.example/v1/kv/x"),
         ("/v1//peerings", "/v1/peerings"),
         ("/v1/kv/../agent/leave", "/v1/agent/leave"),
     ] {
         let response = subject.agent.request("GET", path, "").unwrap();
-        assert_eq!((response.status, response.header("Location")), (307, Some(to)), "{path}");
+        assert_eq!((response.status, response.header("Location")), (307, Some(location)), "{path}");
     }
     subject.assert_untouched();
 }
@@ -238,7 +238,7 @@ fn percent_encode(name: &str) -> String {
 #[test]
 fn dns_survives_hostile_names_and_malformed_packets() {
     let port = product_tests::ports::free_port();
-    let subject = Subject::start_with_config("dns", &format!("ports {{ dns = {port} }}"));
+    let subject = SeededAgent::start_with_config("dns", &format!("ports {{ dns = {port} }}"));
     for name in hostile_names() {
         let body = json!({ "Name": name, "ID": name, "Port": 1 }).to_string();
         subject.agent.request_json("PUT", "/v1/agent/service/register", &body).unwrap();
@@ -276,5 +276,5 @@ fn dns_survives_hostile_names_and_malformed_packets() {
         code => Err(format!("code {code}")),
     });
     assert_eq!(result, Ok(()));
-    assert_eq!(product_tests::log::panic_line(&subject.agent.process.log()), None);
+    assert_eq!(product_tests::log::find_panic_line(&subject.agent.process.log()), None);
 }

@@ -4,8 +4,8 @@ use std::fs;
 
 use product_tests::http;
 
-use crate::sockets::exchange;
-use crate::subject::Subject;
+use crate::sockets::send_raw_request;
+use crate::subject::SeededAgent;
 
 /// Method, path and error prefix of each endpoint that takes a JSON body.
 const JSON_ENDPOINTS: [(&str, &str, &str); 13] = [
@@ -26,7 +26,7 @@ const JSON_ENDPOINTS: [(&str, &str, &str); 13] = [
 
 #[test]
 fn rejects_malformed_json_with_line_and_column() {
-    let subject = Subject::start("json");
+    let subject = SeededAgent::start("json");
     let deep = "[".repeat(100_000);
     let long = format!("{{\n\n\"Name\": \"{}\n", "x".repeat(100_000));
     for (method, path, prefix) in JSON_ENDPOINTS {
@@ -51,7 +51,7 @@ fn rejects_malformed_json_with_line_and_column() {
 
 #[test]
 fn rejects_unknown_fields_by_name() {
-    let subject = Subject::start("unknown");
+    let subject = SeededAgent::start("unknown");
     for (method, path, prefix) in
         JSON_ENDPOINTS.into_iter().filter(|(_, path, _)| *path != "/v1/config")
     {
@@ -91,8 +91,8 @@ fn rejects_unknown_fields_by_name() {
 
 #[test]
 fn rejects_wrong_method_with_allow_header() {
-    let subject = Subject::start("methods");
-    let port = subject.agent.plan.http;
+    let subject = SeededAgent::start("methods");
+    let port = subject.agent.spec.http_port;
     for (path, allowed) in [
         ("/v1/agent/service/register", "PUT"),
         ("/v1/agent/service/deregister/web", "PUT"),
@@ -112,7 +112,7 @@ fn rejects_wrong_method_with_allow_header() {
         ("/v1/peerings", "GET"),
     ] {
         for method in ["GET", "PUT", "POST", "DELETE", "PATCH", "TRACE", "BREW"] {
-            if allowed.split(',').any(|one| one == method) {
+            if allowed.split(',').any(|allowed_method| allowed_method == method) {
                 continue;
             }
             let response = http::request(port, method, path, "{}").unwrap();
@@ -122,7 +122,7 @@ fn rejects_wrong_method_with_allow_header() {
             assert_eq!(response.header("Allow"), Some(&*expected), "{method} {path}");
         }
         let head = format!("HEAD {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-        let response = exchange(port, head.as_bytes());
+        let response = send_raw_request(port, head.as_bytes());
         assert!(response.starts_with("HTTP/1.1 405 "), "{path}: {response}");
     }
     for path in ["/v1/no/such/path", "/v1/acl", "/no/such/path", "/v1/kv-store", "/v1/"] {
@@ -133,7 +133,7 @@ fn rejects_wrong_method_with_allow_header() {
 
 #[test]
 fn rejects_invalid_query_parameters() {
-    let subject = Subject::start("questions");
+    let subject = SeededAgent::start("questions");
     let web = "/v1/health/service/web";
     let deep = "%28".repeat(20_000);
     for (status, query, expected) in [
@@ -179,7 +179,7 @@ fn rejects_invalid_query_parameters() {
 
 #[test]
 fn config_write_rejects_unparsable_files_with_position() {
-    let subject = Subject::start("entry");
+    let subject = SeededAgent::start("entry");
     let head = "Kind = \"exported-services\"\nName = \"default\"\n";
     let deep = format!("{head}Services = {}", "[".repeat(100_000));
     for (name, text, expected) in [
@@ -210,7 +210,7 @@ fn config_write_rejects_unparsable_files_with_position() {
 
 #[test]
 fn rejects_invalid_commands() {
-    let subject = Subject::start("commands");
+    let subject = SeededAgent::start("commands");
     for (args, expected) in [
         (&["peering", "generate-token"][..], "Missing the required -name flag"),
         (&["peering", "read", "-name", "nobody"], "No peering with name nobody found."),

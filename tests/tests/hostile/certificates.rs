@@ -11,49 +11,51 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use wire::peering::PeeringTrustBundle;
 use wire::type_url::{EXPORTED_SERVICE, TRUST_BUNDLE};
 
-use crate::fake_acceptor::Acceptor;
+use crate::fake_acceptor::MockAcceptor;
 use crate::guarded::GuardedCluster;
 
 const CLUSTER_ID: &str = "5090d317-eb97-c17c-debe-b4d8243f97f6";
-const DAY: u64 = 24 * 3_600;
+const SECONDS_PER_DAY: u64 = 24 * 3_600;
 
-fn now() -> u64 {
+fn unix_now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
 }
 
-fn root() -> NewRoot {
-    pki::new_root(CLUSTER_ID, &CaSettings::default(), now() - 10 * DAY).unwrap()
+fn generate_root() -> NewRoot {
+    pki::new_root(CLUSTER_ID, &CaSettings::default(), unix_now() - 10 * SECONDS_PER_DAY).unwrap()
 }
 
 /// Issues a three-day leaf certificate, backdated by `days_ago`.
-fn leaf(root: &NewRoot, days_ago: i64) -> ServerLeaf {
+fn issue_leaf(root: &NewRoot, days_ago: i64) -> ServerLeaf {
     let (key, pem) = (&root.private_key, &root.root);
-    let (domain, issued_at) =
-        (pki::trust_domain(CLUSTER_ID), now().saturating_add_signed(-days_ago * DAY.cast_signed()));
-    let ttl = Duration::from_secs(3 * DAY);
-    pki::issue_server(pem, key, "dc9", &domain, issued_at, ttl).unwrap()
+    let (domain, issued_at) = (
+        pki::trust_domain(CLUSTER_ID),
+        unix_now().saturating_add_signed(-days_ago * SECONDS_PER_DAY.cast_signed()),
+    );
+    let ttl = Duration::from_secs(3 * SECONDS_PER_DAY);
+    pki::issue_server_leaf(pem, key, "dc9", &domain, issued_at, ttl).unwrap()
 }
 
 /// Starts a TLS acceptor and returns a handle for replacing its certificate.
-async fn acceptor(leaf: &ServerLeaf) -> (Acceptor, Arc<PeeringCertificate>) {
+async fn start_tls_acceptor(leaf: &ServerLeaf) -> (MockAcceptor, Arc<PeeringCertificate>) {
     let certificate = Arc::new(PeeringCertificate::new());
     certificate.replace(leaf).unwrap();
-    let rules = ListenerSettings::default();
-    let configs = ListenerConfigs::new(&rules, &rules, &certificate).unwrap();
+    let settings = ListenerSettings::default();
+    let configs = ListenerConfigs::new(&settings, &settings, &certificate).unwrap();
     let config = ListenerTls::new(certificate.clone(), configs).grpc(None);
-    (Acceptor::start(Some(config)).await, certificate)
+    (MockAcceptor::start(Some(config)).await, certificate)
 }
 
 /// Covers peering/I-25 and peering/T-3.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secret_is_not_sent_to_untrusted_acceptor() {
     let guarded = GuardedCluster::start("no-voucher");
-    let (trusted_root, other) = (root(), root());
-    let good = leaf(&trusted_root, 0);
-    let name = good.server_name.clone();
-    let (current, _) = acceptor(&good).await;
-    let (expired, _) = acceptor(&leaf(&trusted_root, 5)).await;
-    let plain = Acceptor::start(None).await;
+    let (trusted_root, other) = (generate_root(), generate_root());
+    let valid_leaf = issue_leaf(&trusted_root, 0);
+    let name = valid_leaf.server_name.clone();
+    let (current, _) = start_tls_acceptor(&valid_leaf).await;
+    let (expired, _) = start_tls_acceptor(&issue_leaf(&trusted_root, 5)).await;
+    let plain = MockAcceptor::start(None).await;
     let ca = |root: &NewRoot| vec![root.root.root_cert.clone()];
     for (token, expected) in [
         (current.token(ca(&other), &name), "invalid peer certificate: "),
@@ -73,7 +75,7 @@ async fn secret_is_not_sent_to_untrusted_acceptor() {
         });
         let error = error.unwrap_or_else(|error| panic!("{expected}: {error}"));
         assert!(error.starts_with("1 error occurred:\n\t* failed to exchange"), "{error}");
-        assert_eq!(guarded.peerings(), ["beta"], "{error}");
+        assert_eq!(guarded.peering_names(), ["beta"], "{error}");
     }
     guarded.assert_untouched(64);
 }
@@ -82,16 +84,16 @@ async fn secret_is_not_sent_to_untrusted_acceptor() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_expired_certificate_and_recovers_after_renewal() {
     let guarded = GuardedCluster::start("expired");
-    let root = root();
-    let good = leaf(&root, 0);
-    let (mut acceptor, certificate) = acceptor(&good).await;
-    let token = acceptor.token(vec![root.root.root_cert.clone()], &good.server_name);
+    let root = generate_root();
+    let valid_leaf = issue_leaf(&root, 0);
+    let (mut acceptor, certificate) = start_tls_acceptor(&valid_leaf).await;
+    let token = acceptor.token(vec![root.root.root_cert.clone()], &valid_leaf.server_name);
     guarded.establish("gamma", &token).unwrap();
     drop(acceptor.next_stream().await);
-    certificate.replace(&leaf(&root, 5)).unwrap();
+    certificate.replace(&issue_leaf(&root, 5)).unwrap();
     guarded.wait_for_trouble("gamma", "ESTABLISHING", "expired");
 
-    certificate.replace(&good).unwrap();
+    certificate.replace(&valid_leaf).unwrap();
     let session = acceptor.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
     guarded.wait_for_trouble("gamma", "ACTIVE", "");
@@ -101,13 +103,13 @@ async fn reports_expired_certificate_and_recovers_after_renewal() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doctor_reports_clock_skew_of_peer() {
     let guarded = GuardedCluster::start("clock");
-    let root = root();
-    let good = leaf(&root, 0);
-    let (mut acceptor, certificate) = acceptor(&good).await;
-    let token = acceptor.token(vec![root.root.root_cert.clone()], &good.server_name);
+    let root = generate_root();
+    let valid_leaf = issue_leaf(&root, 0);
+    let (mut acceptor, certificate) = start_tls_acceptor(&valid_leaf).await;
+    let token = acceptor.token(vec![root.root.root_cert.clone()], &valid_leaf.server_name);
     guarded.establish("gamma", &token).unwrap();
     let opening = acceptor.next_stream().await;
-    certificate.replace(&leaf(&root, -2)).unwrap();
+    certificate.replace(&issue_leaf(&root, -2)).unwrap();
     drop(opening);
     let result = poll::until(WAIT_TIMEOUT, || {
         let output = guarded.alpha.agent.cli(&["peering", "doctor", "-name", "gamma"])?;
@@ -123,15 +125,15 @@ async fn doctor_reports_clock_skew_of_peer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn next_dial_trusts_roots_received_from_peer() {
     let guarded = GuardedCluster::start("new-roots");
-    let (before, after) = (root(), root());
-    let good = leaf(&before, 0);
-    let (mut acceptor, certificate) = acceptor(&good).await;
-    let token = acceptor.token(vec![before.root.root_cert.clone()], &good.server_name);
+    let (old_root, new_root) = (generate_root(), generate_root());
+    let valid_leaf = issue_leaf(&old_root, 0);
+    let (mut acceptor, certificate) = start_tls_acceptor(&valid_leaf).await;
+    let token = acceptor.token(vec![old_root.root.root_cert.clone()], &valid_leaf.server_name);
     guarded.establish("gamma", &token).unwrap();
     let mut session = acceptor.next_stream().await.accept();
     let bundle = PeeringTrustBundle {
         trust_domain: pki::trust_domain(CLUSTER_ID),
-        root_pe_ms: vec![after.root.root_cert.clone()],
+        root_pe_ms: vec![new_root.root.root_cert.clone()],
         ..PeeringTrustBundle::default()
     };
     session.upsert(TRUST_BUNDLE, "1", "roots", &bundle).await;
@@ -139,7 +141,7 @@ async fn next_dial_trusts_roots_received_from_peer() {
     // The old root is no longer trusted.
     drop(session);
     guarded.wait_for_trouble("gamma", "FAILING", "invalid peer certificate");
-    certificate.replace(&leaf(&after, 0)).unwrap();
+    certificate.replace(&issue_leaf(&new_root, 0)).unwrap();
     let session = acceptor.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
     guarded.wait_for_trouble("gamma", "ACTIVE", "");

@@ -5,15 +5,15 @@ use wire::service::HealthCheck;
 use wire::type_url::{EXPORTED_SERVICE, EXPORTED_SERVICE_LIST};
 
 use crate::guarded::GuardedCluster;
-use crate::payload::{FOREIGN_ADDRESS, instance, payload, single_instance};
+use crate::payload::{REMOTE_ADDRESS, exported_service, single_instance_service, spoofed_instance};
 
-const MANY: usize = 100_000;
+const LARGE_SERVICE_COUNT: usize = 100_000;
 
 /// Covers peering/T-38 and peering/T-42.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imported_names_are_scoped_to_their_peer() {
     let guarded = GuardedCluster::start("names");
-    let mut mallory = guarded.mallory().await;
+    let mut mallory = guarded.dial_as_mallory().await;
     // The peer reuses the names of the local node, instances and servers, and those of another
     // peer, including alternate spellings.
     for (nonce, service, id) in [
@@ -24,21 +24,22 @@ async fn imported_names_are_scoped_to_their_peer() {
         ("5", "web\0beta\0web", "web-1"),
     ] {
         let name = service.rsplit('/').next().unwrap();
-        let nodes = ["alpha", "BETA", "\0beta\0beta"].map(|node| instance(node, name, id)).to_vec();
-        mallory.upsert(EXPORTED_SERVICE, nonce, service, &payload(nodes)).await;
+        let nodes =
+            ["alpha", "BETA", "\0beta\0beta"].map(|node| spoofed_instance(node, name, id)).to_vec();
+        mallory.upsert(EXPORTED_SERVICE, nonce, service, &exported_service(nodes)).await;
         assert_eq!(mallory.wait_for_ack(nonce).await, None, "{service}");
     }
-    let consul = guarded.imported("mallory", "consul");
+    let consul = guarded.imported_instances("mallory", "consul");
     assert_eq!(consul.len(), 3, "{consul:?}");
-    assert!(consul.iter().all(|row| row.contains(FOREIGN_ADDRESS)), "{consul:?}");
+    assert!(consul.iter().all(|row| row.contains(REMOTE_ADDRESS)), "{consul:?}");
     // Server addresses in tokens come from local catalog entries only.
-    let token = guarded.token("delta");
-    assert!(token.server_addresses.iter().all(|at| !at.contains(FOREIGN_ADDRESS)), "{token:?}");
+    let token = guarded.generate_token("delta");
+    assert!(token.server_addresses.iter().all(|at| !at.contains(REMOTE_ADDRESS)), "{token:?}");
     // The peer's deletions also affect only the data imported from it.
     let empty_list = ExportedServiceList::default();
     mallory.upsert(EXPORTED_SERVICE_LIST, "6", "exported-service-list", &empty_list).await;
     assert_eq!(mallory.wait_for_ack("6").await, None);
-    assert_eq!(guarded.imported_services("mallory"), 0);
+    assert_eq!(guarded.imported_service_count("mallory"), 0);
     guarded.wait_for_state("mallory", "ACTIVE");
     guarded.assert_untouched(64);
 }
@@ -46,17 +47,21 @@ async fn imported_names_are_scoped_to_their_peer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn accepts_export_list_with_100k_names() {
     let guarded = GuardedCluster::start("long-list");
-    let mut mallory = guarded.mallory().await;
+    let mut mallory = guarded.dial_as_mallory().await;
     let services = ["service-7", "service-7-sidecar-proxy", "gone", "gone-sidecar-proxy"];
     for service in services {
-        mallory.upsert(EXPORTED_SERVICE, service, service, &single_instance(service)).await;
+        mallory.upsert(EXPORTED_SERVICE, service, service, &single_instance_service(service)).await;
         assert_eq!(mallory.wait_for_ack(service).await, None);
     }
-    let list =
-        ExportedServiceList { services: (0..MANY).map(|n| format!("service-{n}")).collect() };
+    let list = ExportedServiceList {
+        services: (0..LARGE_SERVICE_COUNT).map(|n| format!("service-{n}")).collect(),
+    };
     mallory.upsert(EXPORTED_SERVICE_LIST, "1", "exported-service-list", &list).await;
     assert_eq!(mallory.wait_for_ack("1").await, None);
-    assert_eq!(services.map(|service| guarded.imported("mallory", service).len()), [1, 1, 0, 0]);
+    assert_eq!(
+        services.map(|service| guarded.imported_instances("mallory", service).len()),
+        [1, 1, 0, 0]
+    );
     guarded.wait_for_state("mallory", "ACTIVE");
     guarded.assert_untouched(192);
 }
@@ -65,17 +70,17 @@ async fn accepts_export_list_with_100k_names() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imports_100k_services_and_removes_them_with_peering() {
     let guarded = GuardedCluster::start("many");
-    let mut mallory = guarded.mallory().await;
+    let mut mallory = guarded.dial_as_mallory().await;
     let make_resource = |number: usize| {
         let name = format!("service-{number}");
         let node = format!("node-{}", number % 1_000);
-        let payload = payload(vec![instance(&node, &name, &name)]);
+        let payload = exported_service(vec![spoofed_instance(&node, &name, &name)]);
         (name, payload)
     };
-    let rejections = mallory.upsert_all(EXPORTED_SERVICE, MANY, make_resource).await;
+    let rejections = mallory.upsert_all(EXPORTED_SERVICE, LARGE_SERVICE_COUNT, make_resource).await;
     assert_eq!(rejections, []);
-    assert_eq!(guarded.imported_services("mallory"), MANY);
-    guarded.delete("mallory");
+    assert_eq!(guarded.imported_service_count("mallory"), LARGE_SERVICE_COUNT);
+    guarded.delete_peering("mallory");
     guarded.assert_untouched(384);
 }
 
@@ -84,12 +89,12 @@ async fn imports_100k_services_and_removes_them_with_peering() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_only_the_resource_with_oversized_instance() {
     let guarded = GuardedCluster::start("heavy");
-    let mut mallory = guarded.mallory().await;
+    let mut mallory = guarded.dial_as_mallory().await;
     let text = || "x".repeat(700 * 1024);
     let check = |id: String| HealthCheck { check_id: id, ..HealthCheck::default() };
     let large = "Nodes[1] is larger than 524288 bytes";
     let mut oversized = [large, large, large, large, "", ""]
-        .map(|expected| (instance("n", "web", "web-1"), expected));
+        .map(|expected| (spoofed_instance("n", "web", "web-1"), expected));
     oversized[0].0.service.as_mut().unwrap().tags = vec![text()];
     oversized[1].0.node.as_mut().unwrap().address = text();
     oversized[2].0.service.as_mut().unwrap().socket_path = text();
@@ -103,23 +108,27 @@ async fn rejects_only_the_resource_with_oversized_instance() {
     oversized[5].1 = "Nodes[1].Node.Node is longer than 1024 bytes";
     for (number, (oversized, expected)) in oversized.into_iter().enumerate() {
         let (nonce, neighbor) = (format!("heavy-{number}"), format!("beside-{number}"));
-        let small = instance("n", "web", "web-0");
-        mallory.upsert(EXPORTED_SERVICE, &nonce, "web", &payload(vec![small, oversized])).await;
-        mallory.upsert(EXPORTED_SERVICE, &neighbor, &neighbor, &single_instance(&neighbor)).await;
+        let small = spoofed_instance("n", "web", "web-0");
+        mallory
+            .upsert(EXPORTED_SERVICE, &nonce, "web", &exported_service(vec![small, oversized]))
+            .await;
+        mallory
+            .upsert(EXPORTED_SERVICE, &neighbor, &neighbor, &single_instance_service(&neighbor))
+            .await;
         let rejection = mallory.wait_for_ack(&nonce).await.expect("refused").message;
         assert_eq!(mallory.wait_for_ack(&neighbor).await, None);
         assert!(rejection.contains(expected), "{nonce}: {rejection}");
         guarded.wait_for_trouble("mallory", "ACTIVE", expected);
-        assert_eq!(guarded.imported("mallory", &neighbor).len(), 1);
+        assert_eq!(guarded.imported_instances("mallory", &neighbor).len(), 1);
         // A resource is applied atomically.
-        assert_eq!(guarded.imported("mallory", "web"), Vec::<String>::new());
+        assert_eq!(guarded.imported_instances("mallory", "web"), Vec::<String>::new());
     }
     // Just under the limit, the instance gets a Raft entry of its own.
-    let mut large = instance("n", "web", "web-1");
+    let mut large = spoofed_instance("n", "web", "web-1");
     large.node.as_mut().unwrap().address = "x".repeat(500 * 1024);
-    mallory.upsert(EXPORTED_SERVICE, "1", "web", &payload(vec![large])).await;
+    mallory.upsert(EXPORTED_SERVICE, "1", "web", &exported_service(vec![large])).await;
     assert_eq!(mallory.wait_for_ack("1").await, None);
-    assert_eq!(guarded.imported("mallory", "web").len(), 1);
+    assert_eq!(guarded.imported_instances("mallory", "web").len(), 1);
     guarded.assert_untouched(96);
 }
 
@@ -127,26 +136,30 @@ async fn rejects_only_the_resource_with_oversized_instance() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_imports_beyond_per_peer_quota() {
     /// Number of services. At 0.5 MiB each, they total 600 MiB.
-    const SERVICES: usize = 1_200;
+    const SERVICE_COUNT: usize = 1_200;
     let guarded = GuardedCluster::start("share");
-    let mut mallory = guarded.mallory().await;
+    let mut mallory = guarded.dial_as_mallory().await;
     let rejections = mallory
-        .upsert_all(EXPORTED_SERVICE, SERVICES, |number| {
+        .upsert_all(EXPORTED_SERVICE, SERVICE_COUNT, |number| {
             let name = format!("service-{number}");
-            let mut large = instance("n", &name, &name);
+            let mut large = spoofed_instance("n", &name, &name);
             large.service.as_mut().unwrap().socket_path = "x".repeat(512 * 1024 - 1_000);
-            (name, payload(vec![large]))
+            (name, exported_service(vec![large]))
         })
         .await;
     let expected = "exceeds the per-peer limit of 536870912";
-    assert!((150..250).contains(&rejections.len()), "{} of {SERVICES} rejected", rejections.len());
+    assert!(
+        (150..250).contains(&rejections.len()),
+        "{} of {SERVICE_COUNT} rejected",
+        rejections.len()
+    );
     assert!(
         rejections.iter().all(|rejection| rejection.message.contains(expected)),
         "{:?}",
         rejections[0]
     );
     guarded.wait_for_trouble("mallory", "ACTIVE", expected);
-    guarded.delete("mallory");
+    guarded.delete_peering("mallory");
     // The memory limit allows for the rows, a copy of them during a snapshot, and Raft log and
     // allocator overhead.
     guarded.assert_untouched(2_048);

@@ -11,17 +11,17 @@ use product_tests::agent::{self, Agent, AgentSpec};
 use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::scratch::Scratch;
 
-use crate::starts::{startup_error, startup_error_for_command};
-use crate::subject::{Subject, dump};
-use crate::{consul, skipped};
+use crate::startup_errors::{startup_error, startup_error_for_command};
+use crate::subject::{SeededAgent, dump_state};
+use crate::{consul_binary, report_skipped};
 
 /// Returns the contents of every file under `directory`, by path.
-pub(crate) fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+pub(crate) fn read_dir_contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            found.extend(contents(&path));
+            found.extend(read_dir_contents(&path));
             found.insert(path, Vec::new());
         } else {
             found.insert(path.clone(), fs::read(&path).unwrap());
@@ -30,26 +30,26 @@ pub(crate) fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-fn plan(node: &str) -> AgentSpec {
-    AgentSpec::new(&consul(), node, "dc1")
+fn agent_spec(node: &str) -> AgentSpec {
+    AgentSpec::new(&consul_binary(), node, "dc1")
 }
 
 #[test]
 fn rejects_second_agent_on_same_data_dir() {
-    let subject = Subject::start("second");
+    let subject = SeededAgent::start("second");
     let data = subject.scratch.path("subject-data");
     let files_except_log = |data: &Path| {
-        let mut files = contents(data);
+        let mut files = read_dir_contents(data);
         // The running agent may write to the Raft log at any time.
         files.retain(|path, _| !path.ends_with("raft.db") && !path.ends_with("raft.db.watermark"));
         files
     };
     let files = files_except_log(&data);
     // Use a different node ID, which must not overwrite the first agent's.
-    let mut second = plan("second");
+    let mut second = agent_spec("second");
     second.extra_hcl =
         "node_id = \"11111111-2222-3333-4444-555555555555\" partition = \"team\"".to_owned();
-    let message = startup_error(&subject.scratch, "second.hcl", &second.config(&data));
+    let message = startup_error(&subject.scratch, "second.hcl", &second.render_config(&data));
     let path = data.display();
     let process = subject.agent.process.id();
     assert_eq!(
@@ -69,11 +69,11 @@ fn rejects_second_agent_on_same_data_dir() {
 fn rejects_data_dir_that_is_not_a_directory() {
     let scratch = Scratch::new("hostile-no-dir").unwrap();
     let file = scratch.write("file", "mine").unwrap();
-    let message = startup_error(&scratch, "a.hcl", &plan("x").config(&file));
+    let message = startup_error(&scratch, "a.hcl", &agent_spec("x").render_config(&file));
     let path = file.display();
     assert_eq!(message, format!("Error starting agent: data_dir \"{path}\" is not a directory"));
     let below = file.join("data");
-    let message = startup_error(&scratch, "b.hcl", &plan("x").config(&below));
+    let message = startup_error(&scratch, "b.hcl", &agent_spec("x").render_config(&below));
     assert!(
         message.contains(&format!("data directory: {}: Not a directory", below.display())),
         "{message}"
@@ -89,7 +89,7 @@ fn rejects_data_dir_that_is_not_a_directory() {
         } else {
             fs::create_dir(&conflicting).unwrap()
         }
-        let message = startup_error(&scratch, "c.hcl", &plan("x").config(&data));
+        let message = startup_error(&scratch, "c.hcl", &agent_spec("x").render_config(&data));
         assert!(
             message.contains(&conflicting.display().to_string()) && message.contains(description),
             "{message}"
@@ -109,7 +109,7 @@ fn permission_enforcing_prelude(dir: &Path) -> Option<&'static str> {
         "exec setpriv --bounding-set=-dac_override,-dac_read_search \"$0\" \"$@\"",
     ];
     preludes.into_iter().find(|prelude| {
-        let mut command = agent::shell(Path::new("sh"), prelude);
+        let mut command = agent::shell_command(Path::new("sh"), prelude);
         command.args(["-c", ": > \"$0\""]).arg(probe.join(format!("file-{}", prelude.len())));
         command.stdout(Stdio::null()).stderr(Stdio::null());
         let works =
@@ -123,7 +123,7 @@ fn permission_enforcing_prelude(dir: &Path) -> Option<&'static str> {
 fn rejects_unwritable_data_dir() {
     let scratch = Scratch::new("hostile-read-only").unwrap();
     let Some(prelude) = permission_enforcing_prelude(scratch.dir()) else {
-        skipped(
+        report_skipped(
             "this user bypasses file permissions and cannot drop that privilege on this machine",
         );
         return;
@@ -133,8 +133,8 @@ fn rejects_unwritable_data_dir() {
     fs::write(data.join("notes"), "mine").unwrap();
     let start = |mode: u32| {
         fs::set_permissions(&data, fs::Permissions::from_mode(mode)).unwrap();
-        let file = scratch.write("a.hcl", &plan("x").config(&data)).unwrap();
-        let mut command = agent::shell(&consul(), prelude);
+        let file = scratch.write("a.hcl", &agent_spec("x").render_config(&data)).unwrap();
+        let mut command = agent::shell_command(&consul_binary(), prelude);
         command.args(["agent", "-config-file"]).arg(file);
         let message = startup_error_for_command(&scratch, command);
         fs::set_permissions(&data, fs::Permissions::from_mode(0o700)).unwrap();
@@ -147,7 +147,7 @@ fn rejects_unwritable_data_dir() {
         assert!(message.starts_with(&prefix) && message.contains("Permission denied"), "{message}");
         assert!(message.ends_with(suffix), "{message}");
     }
-    let files = contents(&data);
+    let files = read_dir_contents(&data);
     assert_eq!(files.into_values().collect::<Vec<_>>(), [b"mine"]);
 }
 
@@ -171,14 +171,14 @@ fn leaves_foreign_data_dir_unmodified() {
         let file = data.join(name);
         fs::create_dir_all(file.parent().unwrap()).unwrap();
         fs::write(&file, b"\0\0\0\0\0\0\0\0\xed\xda\x0c\xed".repeat(1_000)).unwrap();
-        let before = contents(&data);
-        let message = startup_error(&scratch, "a.hcl", &plan("x").config(&data));
+        let before = read_dir_contents(&data);
+        let message = startup_error(&scratch, "a.hcl", &agent_spec("x").render_config(&data));
         assert!(
             message.contains(expected) && message.contains(&data.display().to_string()),
             "{message}"
         );
         assert!(message.contains("data directory"), "the error must suggest a fix: {message}");
-        let after = contents(&data);
+        let after = read_dir_contents(&data);
         assert!(
             before.iter().all(|(path, bytes)| after.get(path) == Some(bytes)),
             "{name} has changed"
@@ -188,7 +188,7 @@ fn leaves_foreign_data_dir_unmodified() {
     let data = scratch.path("shared");
     fs::create_dir(&data).unwrap();
     fs::write(data.join("notes"), "mine").unwrap();
-    let mut node = plan("shared");
+    let mut node = agent_spec("shared");
     node.extra_hcl = format!("data_dir = \"{}\"", data.display());
     let agent = Agent::start(&scratch, node).unwrap_or_else(|error| panic!("{error}"));
     drop(agent);
@@ -198,38 +198,40 @@ fn leaves_foreign_data_dir_unmodified() {
 /// Each error names the damaged file. The agent neither starts without the data nor modifies it.
 #[test]
 fn rejects_damaged_raft_log_without_modifying_it() {
-    let subject = Subject::start("damaged");
-    let before = dump(&subject.agent);
-    let Subject { mut agent, scratch, .. } = subject;
+    let subject = SeededAgent::start("damaged");
+    let before = dump_state(&subject.agent);
+    let SeededAgent { mut agent, scratch, .. } = subject;
     // After a clean shutdown no recovery runs at startup, so corruption must be detected
     // explicitly.
-    agent.process.signal("INT").unwrap();
+    agent.process.send_signal("INT").unwrap();
     agent.process.wait(WAIT_TIMEOUT).unwrap();
-    let (plan, data) = (agent.plan.clone(), scratch.path("subject-data"));
+    let (spec, data) = (agent.spec.clone(), scratch.path("subject-data"));
     let log = data.join("raft/raft.db");
-    let good = fs::read(&log).unwrap();
+    let intact = fs::read(&log).unwrap();
     let overwrite = |offset: u64, bytes: &[u8]| {
         let mut file = File::options().write(true).open(&log).unwrap();
         file.seek(SeekFrom::Start(offset)).unwrap();
         file.write_all(bytes).unwrap();
     };
-    let half = good.len() as u64 / 2;
-    let rows = good.windows(6).enumerate().filter(|(_, window)| window == b"ours/5");
+    let half = intact.len() as u64 / 2;
+    let rows = intact.windows(6).enumerate().filter(|(_, window)| window == b"ours/5");
     let rows: Vec<u64> = rows.map(|(offset, _)| offset as u64).collect();
-    let damages: [(&str, &dyn Fn()); 6] = [
+    let corruptions: [(&str, &dyn Fn()); 6] = [
         // Corrupt every occurrence, since freed pages retain stale copies.
         ("one byte changed", &|| rows.iter().for_each(|offset| overwrite(*offset, b"0"))),
         ("empty", &|| fs::write(&log, b"").unwrap()),
         ("header zeroed", &|| overwrite(0, &[0; 64])),
         ("noise", &|| fs::write(&log, vec![0xa5; 200_000]).unwrap()),
-        ("truncated to half", &|| File::options().write(true).open(&log).unwrap().set_len(half).unwrap()),
-        ("torn pages", &|| overwrite(4_096, &vec![0xa5; good.len() - 4_096])),
+        ("truncated to half", &|| {
+            File::options().write(true).open(&log).unwrap().set_len(half).unwrap()
+        }),
+        ("torn pages", &|| overwrite(4_096, &vec![0xa5; intact.len() - 4_096])),
     ];
-    for (description, damage) in damages {
-        fs::write(&log, &good).unwrap();
-        damage();
+    for (description, corrupt) in corruptions {
+        fs::write(&log, &intact).unwrap();
+        corrupt();
         let damaged = fs::read(&log).unwrap();
-        let message = startup_error(&scratch, "damaged.hcl", &plan.config(&data));
+        let message = startup_error(&scratch, "damaged.hcl", &spec.render_config(&data));
         let prefix = format!("Error starting agent: \"{}\" cannot be used: ", log.display());
         assert!(message.starts_with(&prefix), "{description}: {message}");
         assert!(
@@ -238,15 +240,15 @@ fn rejects_damaged_raft_log_without_modifying_it() {
         );
         assert!(fs::read(&log).unwrap() == damaged, "{description}: the log was changed");
     }
-    fs::write(&log, &good).unwrap();
-    let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(dump(&agent)["/v1/kv/?recurse"], before["/v1/kv/?recurse"]);
+    fs::write(&log, &intact).unwrap();
+    let agent = Agent::start(&scratch, spec).unwrap_or_else(|error| panic!("{error}"));
+    assert_eq!(dump_state(&agent)["/v1/kv/?recurse"], before["/v1/kv/?recurse"]);
 }
 
 /// A damaged service file causes a warning, and the other services are restored.
 #[test]
 fn warns_about_and_skips_damaged_service_files() {
-    let subject = Subject::start("services");
+    let subject = SeededAgent::start("services");
     let body = r#"{"Name": "second", "Port": 2}"#;
     subject.agent.request_json("PUT", "/v1/agent/service/register", body).unwrap();
     let services = subject.scratch.path("subject-data").join("services");

@@ -20,14 +20,14 @@ use tonic::{Request, Response, Status, Streaming};
 use wire::peerstream::{ExchangeSecretRequest, ExchangeSecretResponse, ReplicationMessage};
 use wire_grpc::{PeerStreamService, PeerStreamServiceServer};
 
-use crate::session::{Frame, Session};
+use crate::session::{Frame, PeerStreamSession};
 
 /// Stream secret returned by every exchange.
 pub(crate) const STREAM_SECRET: &str = "5f0c2a4e-stream-secret";
 
 /// A listener that serves the peer stream gRPC service.
 #[derive(Debug)]
-pub(crate) struct Acceptor {
+pub(crate) struct MockAcceptor {
     pub(crate) address: SocketAddr,
     pending_streams: mpsc::Receiver<PendingStream>,
     _serving: JoinSet<()>,
@@ -41,10 +41,10 @@ pub(crate) struct PendingStream {
 }
 
 impl PendingStream {
-    pub(crate) fn accept(self) -> Session {
+    pub(crate) fn accept(self) -> PeerStreamSession {
         let (outbound, frames) = mpsc::channel(64);
         assert!(self.decision_tx.send(Ok(frames)).is_ok(), "the dialer disconnected");
-        Session { outbound, inbound: self.inbound }
+        PeerStreamSession { outbound, inbound: self.inbound }
     }
 
     pub(crate) fn reject(self, status: Status) {
@@ -52,7 +52,7 @@ impl PendingStream {
     }
 }
 
-impl Acceptor {
+impl MockAcceptor {
     /// Starts an acceptor on an ephemeral port, in plaintext if `tls` is `None`.
     pub(crate) async fn start(tls: Option<Arc<ServerConfig>>) -> Self {
         Self::start_at("127.0.0.1:0", tls).await
@@ -63,7 +63,7 @@ impl Acceptor {
         let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
         let (sender, pending_streams) = mpsc::channel(8);
-        let service = PeerStreamServiceServer::new(Service(sender));
+        let service = PeerStreamServiceServer::new(MockPeerStreamService(sender));
         let routes = Routes::new(service.max_decoding_message_size(usize::MAX)).prepare();
         let mut serving = JoinSet::new();
         serving.spawn(serve(listener, routes, tls.map(TlsAcceptor::from)));
@@ -72,7 +72,7 @@ impl Acceptor {
 
     /// Returns a peering token that points to this acceptor.
     pub(crate) fn token(&self, ca: Vec<String>, server_name: &str) -> String {
-        token_for(&[self.address.to_string()], ca, server_name)
+        encode_token(&[self.address.to_string()], ca, server_name)
     }
 
     /// Waits for the next incoming stream.
@@ -85,7 +85,7 @@ impl Acceptor {
 }
 
 /// Returns a peering token that points to `addresses`.
-pub(crate) fn token_for(addresses: &[String], ca: Vec<String>, server_name: &str) -> String {
+pub(crate) fn encode_token(addresses: &[String], ca: Vec<String>, server_name: &str) -> String {
     let token = PeeringToken {
         ca,
         server_addresses: addresses.to_vec(),
@@ -98,10 +98,10 @@ pub(crate) fn token_for(addresses: &[String], ca: Vec<String>, server_name: &str
 }
 
 #[derive(Debug)]
-struct Service(mpsc::Sender<PendingStream>);
+struct MockPeerStreamService(mpsc::Sender<PendingStream>);
 
 #[tonic::async_trait]
-impl PeerStreamService for Service {
+impl PeerStreamService for MockPeerStreamService {
     type StreamResourcesStream = ReceiverStream<Frame>;
 
     async fn exchange_secret(

@@ -16,17 +16,17 @@ use wire::peerstream::replication_message::{Open, Payload};
 use wire::peerstream::{ExchangeSecretRequest, ReplicationMessage};
 use wire_grpc::PeerStreamServiceClient;
 
-use crate::session::Session;
+use crate::session::PeerStreamSession;
 
 /// Connects to the token's first server address.
-pub(crate) async fn client(token: &PeeringToken) -> PeerStreamServiceClient<Channel> {
-    connect(token).await.unwrap()
+pub(crate) async fn connect_client(token: &PeeringToken) -> PeerStreamServiceClient<Channel> {
+    try_connect(token).await.unwrap()
 }
 
-async fn connect(token: &PeeringToken) -> Result<PeerStreamServiceClient<Channel>, String> {
+async fn try_connect(token: &PeeringToken) -> Result<PeerStreamServiceClient<Channel>, String> {
     let address = token.server_addresses[0].clone();
     let config = pki::peering_client_config(&token.ca).unwrap();
-    let name = pki::server_name(&token.server_name).unwrap();
+    let name = pki::parse_server_name(&token.server_name).unwrap();
     let uri: Uri = format!("https://{}", token.server_name).parse().unwrap();
     let target = address.clone();
     let connector = tower::service_fn(move |_: Uri| {
@@ -44,27 +44,31 @@ async fn connect(token: &PeeringToken) -> Result<PeerStreamServiceClient<Channel
 }
 
 /// Exchanges the token's establishment secret for a stream secret.
-pub(crate) async fn exchange(token: &PeeringToken) -> Result<String, Status> {
+pub(crate) async fn exchange_secret(token: &PeeringToken) -> Result<String, Status> {
     let request = ExchangeSecretRequest {
         peer_id: token.peer_id.clone(),
         establishment_secret: token.establishment_secret.expose().clone(),
     };
-    let reply = client(token).await.exchange_secret(request).await?;
+    let reply = connect_client(token).await.exchange_secret(request).await?;
     Ok(reply.into_inner().stream_secret)
 }
 
 /// Exchanges the token's secret and opens a stream.
-pub(crate) async fn dial(token: &PeeringToken) -> Session {
-    let secret = exchange(token).await.unwrap();
-    open(token, &token.peer_id, &secret).await.unwrap()
+pub(crate) async fn dial(token: &PeeringToken) -> PeerStreamSession {
+    let secret = exchange_secret(token).await.unwrap();
+    open_stream(token, &token.peer_id, &secret).await.unwrap()
 }
 
 /// Opens a stream to the token's server with the given peer ID and secret.
-pub(crate) async fn open(token: &PeeringToken, id: &str, secret: &str) -> Result<Session, Status> {
+pub(crate) async fn open_stream(
+    token: &PeeringToken,
+    id: &str,
+    secret: &str,
+) -> Result<PeerStreamSession, Status> {
     // After startup, the peering port may be open before its certificate is issued.
     let deadline = Instant::now() + WAIT_TIMEOUT;
     let mut client = loop {
-        match connect(token).await {
+        match try_connect(token).await {
             Ok(client) => break client,
             Err(error) if Instant::now() > deadline => panic!("{error}"),
             Err(_) => tokio::task::yield_now().await,
@@ -76,5 +80,5 @@ pub(crate) async fn open(token: &PeeringToken, id: &str, secret: &str) -> Result
     outbound.try_send(Ok(open)).unwrap();
     let requests = ReceiverStream::new(frames).filter_map(Result::ok);
     let inbound = client.stream_resources(requests).await?.into_inner();
-    Ok(Session { outbound, inbound })
+    Ok(PeerStreamSession { outbound, inbound })
 }

@@ -9,9 +9,9 @@ use product_tests::scratch::Scratch;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use serde_json::Value;
 
-use crate::starts::startup_error_for_command;
-use crate::subject::{Subject, dump};
-use crate::{consul, skipped};
+use crate::startup_errors::startup_error_for_command;
+use crate::subject::{SeededAgent, dump_state};
+use crate::{consul_binary, report_skipped};
 
 /// Returns a shell prelude that limits file sizes. It ignores SIGXFSZ, which a real full disk would
 /// not send.
@@ -30,14 +30,14 @@ fn lift_size_limit(process: u32) -> Result<(), String> {
 }
 
 /// Starts a server whose files are limited to `blocks` 512-byte blocks.
-fn start(scratch: &Scratch, plan: AgentSpec, blocks: u32) -> Agent {
-    let mut agent = Agent::launch_with_prelude(scratch, plan, &size_limit_prelude(blocks)).unwrap();
+fn start_with_size_limit(scratch: &Scratch, spec: AgentSpec, blocks: u32) -> Agent {
+    let mut agent = Agent::launch_with_prelude(scratch, spec, &size_limit_prelude(blocks)).unwrap();
     agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
     agent
 }
 
 /// Writes keys until one fails. Returns the acknowledged keys and the failure's status and body.
-fn fill(agent: &Agent, prefix: &str) -> (Vec<String>, (u16, String)) {
+fn fill_disk(agent: &Agent, prefix: &str) -> (Vec<String>, (u16, String)) {
     let value = "x".repeat(400_000);
     let mut acknowledged = Vec::new();
     for number in 0..200 {
@@ -51,7 +51,7 @@ fn fill(agent: &Agent, prefix: &str) -> (Vec<String>, (u16, String)) {
     panic!("the size limit was never reached");
 }
 
-fn keys(agent: &Agent, prefix: &str) -> Vec<String> {
+fn list_keys(agent: &Agent, prefix: &str) -> Vec<String> {
     let rows = agent.request_json("GET", &format!("/v1/kv/{prefix}?keys"), "").unwrap();
     let names = rows.as_array().into_iter().flatten().filter_map(Value::as_str);
     names.map(str::to_owned).collect()
@@ -68,14 +68,14 @@ fn assert_persisted(found: &[String], acknowledged: &[String]) {
 #[test]
 fn full_disk_rejects_writes_serves_reads_and_loses_nothing() {
     let scratch = Scratch::new("hostile-full").unwrap();
-    let plan = AgentSpec::new(&consul(), "subject", "dc1");
-    let agent = start(&scratch, plan, 12_000);
+    let spec = AgentSpec::new(&consul_binary(), "subject", "dc1");
+    let agent = start_with_size_limit(&scratch, spec, 12_000);
     if let Err(error) = lift_size_limit(std::process::id()) {
-        skipped(&format!("limits cannot be raised here: {error}"));
+        report_skipped(&format!("limits cannot be raised here: {error}"));
         return;
     }
-    let subject = Subject::from_agent(scratch, agent);
-    let (acknowledged, (status, message)) = fill(&subject.agent, "full");
+    let subject = SeededAgent::from_agent(scratch, agent);
+    let (acknowledged, (status, message)) = fill_disk(&subject.agent, "full");
     assert_eq!(status, 500, "{message}");
     assert!(acknowledged.len() > 2, "{acknowledged:?}");
     assert!(
@@ -105,39 +105,39 @@ fn full_disk_rejects_writes_serves_reads_and_loses_nothing() {
             subject.agent.request("DELETE", path, "").unwrap();
         }
     }
-    assert_persisted(&keys(&subject.agent, "full"), &acknowledged);
+    assert_persisted(&list_keys(&subject.agent, "full"), &acknowledged);
 
-    assert_eq!(dump(&subject.agent)["/v1/agent/services"]["web"]["Port"], 9_001);
+    assert_eq!(dump_state(&subject.agent)["/v1/agent/services"]["web"]["Port"], 9_001);
 
     lift_size_limit(subject.agent.process.id()).unwrap();
     let retried =
         poll::until(WAIT_TIMEOUT, || subject.agent.request_json("PUT", "/v1/kv/after", "room"));
     assert_eq!(retried, Ok(Value::Bool(true)), "writes must resume without a restart");
     let subject = subject.kill_and_restart();
-    assert_persisted(&keys(&subject.agent, "full"), &acknowledged);
+    assert_persisted(&list_keys(&subject.agent, "full"), &acknowledged);
 
-    assert_eq!(keys(&subject.agent, "after"), ["after"]);
-    assert_eq!(log::panic_line(&subject.agent.process.log()), None);
+    assert_eq!(list_keys(&subject.agent, "after"), ["after"]);
+    assert_eq!(log::find_panic_line(&subject.agent.process.log()), None);
 }
 
 #[test]
 fn kill_on_full_disk_preserves_acknowledged_writes() {
     let scratch = Scratch::new("hostile-full-kill").unwrap();
-    let plan = AgentSpec::new(&consul(), "subject", "dc1");
-    let mut agent = start(&scratch, plan.clone(), 12_000);
-    let (acknowledged, _) = fill(&agent, "full");
+    let spec = AgentSpec::new(&consul_binary(), "subject", "dc1");
+    let mut agent = start_with_size_limit(&scratch, spec.clone(), 12_000);
+    let (acknowledged, _) = fill_disk(&agent, "full");
     agent.process.kill().unwrap();
     drop(agent);
     // With the disk still full, the agent either serves reads or exits with a one-line error. The
     // data is unchanged.
     let mut retried =
-        Agent::launch_with_prelude(&scratch, plan.clone(), &size_limit_prelude(12_000)).unwrap();
+        Agent::launch_with_prelude(&scratch, spec.clone(), &size_limit_prelude(12_000)).unwrap();
     if retried.wait_for_leader().is_ok() {
-        assert_persisted(&keys(&retried, "full"), &acknowledged);
+        assert_persisted(&list_keys(&retried, "full"), &acknowledged);
 
         retried.process.kill().unwrap();
     } else {
-        assert_eq!(log::panic_line(&retried.process.log()), None);
+        assert_eq!(log::find_panic_line(&retried.process.log()), None);
         assert!(
             retried.process.log().contains("==> Error starting agent: "),
             "{}",
@@ -145,8 +145,8 @@ fn kill_on_full_disk_preserves_acknowledged_writes() {
         );
     }
     drop(retried);
-    let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
-    assert_persisted(&keys(&agent, "full"), &acknowledged);
+    let agent = Agent::start(&scratch, spec).unwrap_or_else(|error| panic!("{error}"));
+    assert_persisted(&list_keys(&agent, "full"), &acknowledged);
 
     assert_eq!(agent.request_json("PUT", "/v1/kv/after", "room"), Ok(Value::Bool(true)));
 }
@@ -154,8 +154,8 @@ fn kill_on_full_disk_preserves_acknowledged_writes() {
 #[test]
 fn first_start_on_full_disk_fails_cleanly_and_can_be_retried() {
     let scratch = Scratch::new("hostile-full-start").unwrap();
-    let plan = AgentSpec::new(&consul(), "subject", "dc1");
-    let file = scratch.write("a.hcl", &plan.config(&scratch.path("subject-data"))).unwrap();
+    let spec = AgentSpec::new(&consul_binary(), "subject", "dc1");
+    let file = scratch.write("a.hcl", &spec.render_config(&scratch.path("subject-data"))).unwrap();
     for blocks in [0, 8, 40] {
         // Send output through a pipe, which the size limit does not affect.
         let mut command = piped_agent_command(blocks);
@@ -171,18 +171,18 @@ fn first_start_on_full_disk_fails_cleanly_and_can_be_retried() {
             "{blocks}: {message}"
         );
     }
-    let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
+    let agent = Agent::start(&scratch, spec).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(agent.request_json("PUT", "/v1/kv/x", "y"), Ok(Value::Bool(true)));
 }
 
 /// Returns a command that runs the agent under the file size limit and pipes its output through a
 /// `cat` that is not limited. The agent's exit code is preserved.
 fn piped_agent_command(blocks: u32) -> Command {
-    let mut command = agent::consul(std::path::Path::new("sh"));
+    let mut command = agent::consul_command(std::path::Path::new("sh"));
     let script = format!(
         "{{ ( {}; exec \"$0\" \"$@\" ) 2>&1; echo \"$?\" > code; }} | cat; exit \"$(cat code)\"",
         size_limit_prelude(blocks)
     );
-    command.args(["-c", &script]).arg(consul());
+    command.args(["-c", &script]).arg(consul_binary());
     command
 }

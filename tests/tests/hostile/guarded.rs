@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::PeeringToken;
 use product_tests::log;
-use product_tests::peers::{Cluster, connect, exports};
+use product_tests::peers::{Cluster, connect, exported_services_entry};
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
-use crate::fake_acceptor::Acceptor;
+use crate::canary::{self, Canary};
+use crate::fake_acceptor::MockAcceptor;
 use crate::fake_dialer::dial;
-use crate::pulse::{self, Canary};
-use crate::session::Session;
-use crate::{consul, memory};
+use crate::session::PeerStreamSession;
+use crate::{consul_binary, memory};
 
 /// Endpoints whose responses must not change: local catalog data, keys and `beta`'s exports. They
 /// exclude what the background traffic modifies.
@@ -38,8 +38,8 @@ pub(crate) struct GuardedCluster {
     pub(crate) alpha: Cluster,
     pub(crate) beta: Cluster,
     pub(crate) scratch: Scratch,
-    before: BTreeMap<&'static str, Value>,
-    pulse: Canary,
+    baseline_responses: BTreeMap<&'static str, Value>,
+    canary: Canary,
     baseline_memory: u64,
 }
 
@@ -52,8 +52,8 @@ impl GuardedCluster {
     /// recorded.
     pub(crate) fn start_with(purpose: &str, prepare: impl FnOnce(&Cluster)) -> Self {
         let scratch = Scratch::new(&format!("hostile-{purpose}")).unwrap();
-        let alpha = Cluster::start(&scratch, &consul(), "alpha", "beta");
-        let beta = Cluster::start(&scratch, &consul(), "beta", "alpha");
+        let alpha = Cluster::start(&scratch, &consul_binary(), "alpha", "beta");
+        let beta = Cluster::start(&scratch, &consul_binary(), "beta", "alpha");
         connect(&alpha, &beta);
         // This service has no TTL check, because a restart would change the check's status.
         alpha.request_json("PUT", "/v1/agent/service/register", r#"{"Name": "web", "Port": 9001}"#);
@@ -61,35 +61,35 @@ impl GuardedCluster {
             alpha.request_json("PUT", &format!("/v1/kv/guarded/{number}"), "ours");
         }
         beta.register("web", 9_101);
-        beta.register(pulse::SERVICE, 9_102);
-        beta.export(&["web", pulse::SERVICE]);
+        beta.register(canary::CANARY_SERVICE, 9_102);
+        beta.export(&["web", canary::CANARY_SERVICE]);
         alpha.wait_for_imported("web", "passing");
-        alpha.wait_for_imported(pulse::SERVICE, "passing");
+        alpha.wait_for_imported(canary::CANARY_SERVICE, "passing");
         alpha.wait_for("/v1/health/service/web", "the local web service is registered", |rows| {
             rows[0]["Checks"][0]["CheckID"] == "serfHealth"
         });
         prepare(&alpha);
-        let before = dump(&alpha);
-        let pulse = Canary::start(&beta, &alpha, Vec::new());
+        let baseline_responses = read_guarded_paths(&alpha);
+        let canary = Canary::start(&beta, &alpha, Vec::new());
         let baseline_memory = memory::reset_peak(alpha.agent.process.id());
-        Self { alpha, beta, scratch, before, pulse, baseline_memory }
+        Self { alpha, beta, scratch, baseline_responses, canary, baseline_memory }
     }
 
     /// Generates a token for the peering `name`, creating it if necessary.
-    pub(crate) fn token(&self, name: &str) -> PeeringToken {
+    pub(crate) fn generate_token(&self, name: &str) -> PeeringToken {
         let body = json!({ "PeerName": name }).to_string();
         let response = self.alpha.request_json("POST", "/v1/peering/token", &body);
         PeeringToken::decode(response["PeeringToken"].as_str().unwrap()).unwrap()
     }
 
-    /// Dials `alpha` as the peer `mallory` and returns the open stream.
-    pub(crate) async fn mallory(&self) -> Session {
-        dial(&self.token("mallory")).await
+    /// Dials `alpha` as the peer `dial_as_mallory` and returns the open stream.
+    pub(crate) async fn dial_as_mallory(&self) -> PeerStreamSession {
+        dial(&self.generate_token("mallory")).await
     }
 
-    /// Starts a plaintext acceptor and has `alpha` dial it as the peer `gamma`.
-    pub(crate) async fn gamma(&self) -> Acceptor {
-        let acceptor = Acceptor::start(None).await;
+    /// Starts a plaintext acceptor and has `alpha` dial it as the peer `start_gamma_acceptor`.
+    pub(crate) async fn start_gamma_acceptor(&self) -> MockAcceptor {
+        let acceptor = MockAcceptor::start(None).await;
         self.establish("gamma", &acceptor.token(Vec::new(), "")).unwrap();
         acceptor
     }
@@ -101,22 +101,23 @@ impl GuardedCluster {
 
     /// Exports exactly these services to these peers.
     pub(crate) fn export(&self, peers: &[impl AsRef<str>], services: &[impl AsRef<str>]) {
-        self.alpha.request_json("PUT", "/v1/config", &exports(services, peers));
+        self.alpha.request_json("PUT", "/v1/config", &exported_services_entry(services, peers));
     }
 
     /// Deletes a peering and waits until it has been removed.
-    pub(crate) fn delete(&self, name: &str) {
+    pub(crate) fn delete_peering(&self, name: &str) {
         self.alpha.request_json("DELETE", &format!("/v1/peering/{name}"), "");
-        let gone = || match self.alpha.agent.request("GET", &format!("/v1/peering/{name}"), "")? {
-            response if response.status == 404 => Ok(()),
-            response => Err(format!("{} {}", response.status, response.body)),
-        };
-        poll::until(WAIT_TIMEOUT, gone)
+        let check_deleted =
+            || match self.alpha.agent.request("GET", &format!("/v1/peering/{name}"), "")? {
+                response if response.status == 404 => Ok(()),
+                response => Err(format!("{} {}", response.status, response.body)),
+            };
+        poll::until(WAIT_TIMEOUT, check_deleted)
             .unwrap_or_else(|error| panic!("peering {name} was not removed: {error}"));
     }
 
     /// Returns the names of `alpha`'s peerings.
-    pub(crate) fn peerings(&self) -> Vec<String> {
+    pub(crate) fn peering_names(&self) -> Vec<String> {
         let rows = self.alpha.request_json("GET", "/v1/peerings", "");
         let names = rows.as_array().into_iter().flatten().map(|row| row["Name"].as_str());
         names.map(|name| name.unwrap_or_default().to_owned()).collect()
@@ -149,12 +150,12 @@ impl GuardedCluster {
     pub(crate) fn wait_for_state(&self, name: &str, state: &str) {
         let path = format!("/v1/peering/{name}");
         let result =
-            self.alpha.agent.await_json(&path, WAIT_TIMEOUT, state, |row| row["State"] == state);
+            self.alpha.agent.wait_for_json(&path, WAIT_TIMEOUT, state, |row| row["State"] == state);
         result.unwrap_or_else(|error| panic!("{error}"));
     }
 
     /// Returns the node, address and ID of each imported instance of a service.
-    pub(crate) fn imported(&self, peer: &str, service: &str) -> Vec<String> {
+    pub(crate) fn imported_instances(&self, peer: &str, service: &str) -> Vec<String> {
         let rows = self.alpha.request_json(
             "GET",
             &format!("/v1/health/service/{service}?peer={peer}"),
@@ -170,7 +171,7 @@ impl GuardedCluster {
     }
 
     /// Counts the services imported from `peer`.
-    pub(crate) fn imported_services(&self, peer: &str) -> usize {
+    pub(crate) fn imported_service_count(&self, peer: &str) -> usize {
         let services =
             self.alpha.request_json("GET", &format!("/v1/catalog/services?peer={peer}"), "");
         services.as_object().map_or(0, serde_json::Map::len)
@@ -179,15 +180,15 @@ impl GuardedCluster {
     /// Kills `alpha` with SIGKILL during background writes, restarts it and resets the memory
     /// baseline.
     pub(crate) fn kill_and_restart(self) -> Self {
-        let Self { alpha, beta, scratch, before, pulse, .. } = self;
+        let Self { alpha, beta, scratch, baseline_responses, canary, .. } = self;
         let Cluster { agent, peer } = alpha;
-        let mut agent = agent.kill_and_launch().unwrap_or_else(|error| panic!("{error}"));
-        let keys = pulse.abort();
+        let mut agent = agent.kill_and_relaunch().unwrap_or_else(|error| panic!("{error}"));
+        let keys = canary.abort();
         agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
         let alpha = Cluster { agent, peer };
-        let pulse = Canary::start(&beta, &alpha, keys);
+        let canary = Canary::start(&beta, &alpha, keys);
         let baseline_memory = memory::reset_peak(alpha.agent.process.id());
-        Self { alpha, beta, scratch, before, pulse, baseline_memory }
+        Self { alpha, beta, scratch, baseline_responses, canary, baseline_memory }
     }
 
     /// Returns the memory growth since the baseline, in MiB.
@@ -198,10 +199,10 @@ impl GuardedCluster {
     /// Asserts that local data and the peering with `beta` are intact, no acknowledged write was
     /// lost, peak memory grew by at most `mebibytes`, and the server shuts down cleanly.
     pub(crate) fn assert_untouched(self, mebibytes: u64) {
-        let Self { mut alpha, beta, pulse, before, baseline_memory, .. } = self;
-        let keys = pulse.finish();
-        let after = dump(&alpha);
-        for (path, rows) in &before {
+        let Self { mut alpha, beta, canary, baseline_responses, baseline_memory, .. } = self;
+        let keys = canary.finish();
+        let after = read_guarded_paths(&alpha);
+        for (path, rows) in &baseline_responses {
             assert_eq!(&after[path], rows, "{path} has changed");
         }
         let stored = alpha.request_json("GET", "/v1/kv/pulse?keys", "");
@@ -212,10 +213,10 @@ impl GuardedCluster {
         alpha.wait_for_state("ACTIVE");
         beta.wait_for_state("ACTIVE");
         memory::assert_bounded(alpha.agent.process.id(), baseline_memory, mebibytes);
-        alpha.agent.process.signal("INT").unwrap();
+        alpha.agent.process.send_signal("INT").unwrap();
         alpha.agent.process.wait(WAIT_TIMEOUT).unwrap();
         for cluster in [&alpha, &beta] {
-            assert_eq!(log::panic_line(&cluster.agent.process.log()), None);
+            assert_eq!(log::find_panic_line(&cluster.agent.process.log()), None);
         }
     }
 }
@@ -227,6 +228,6 @@ pub(crate) fn establish(cluster: &Cluster, name: &str, token: &str) -> Result<()
     if response.status == 200 { Ok(()) } else { Err(response.body) }
 }
 
-fn dump(alpha: &Cluster) -> BTreeMap<&'static str, Value> {
+fn read_guarded_paths(alpha: &Cluster) -> BTreeMap<&'static str, Value> {
     GUARDED_PATHS.into_iter().map(|path| (path, alpha.request_json("GET", path, ""))).collect()
 }

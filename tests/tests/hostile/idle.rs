@@ -9,9 +9,11 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::ports;
 use product_tests::scratch::Scratch;
 
-use crate::sockets::{connect, connect_from, exchange, raise_open_file_limit, read_until_closed};
-use crate::subject::{Subject, probe};
-use crate::{consul, skipped};
+use crate::sockets::{
+    connect, connect_from, raise_open_file_limit, read_until_closed, send_raw_request,
+};
+use crate::subject::{SeededAgent, probe_read};
+use crate::{consul_binary, report_skipped};
 
 /// Default of `limits.http_max_conns_per_client`, as in Consul.
 const MAX_CONNS_PER_CLIENT: usize = 200;
@@ -20,7 +22,7 @@ const PARTIAL_BODY: &[u8] =
     b"PUT /v1/kv/ours/1 HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nhalf";
 
 /// Returns a distinct loopback source address for each `number`.
-fn attacker(number: usize) -> Ipv4Addr {
+fn source_address(number: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 1, u8::try_from(number + 1).unwrap())
 }
 
@@ -30,23 +32,23 @@ fn send_partial(source: Ipv4Addr, port: u16, bytes: &[u8]) -> TcpStream {
     stream
 }
 
-fn open_files(subject: &Subject) -> usize {
+fn count_open_files(subject: &SeededAgent) -> usize {
     fs::read_dir(format!("/proc/{}/fd", subject.agent.process.id())).unwrap().count()
 }
 
 /// Starts an agent under the given `ulimit` command.
-fn start_with_ulimit(purpose: &str, ulimit: &str) -> Subject {
+fn start_with_ulimit(purpose: &str, ulimit: &str) -> SeededAgent {
     let scratch = Scratch::new(&format!("hostile-{purpose}")).unwrap();
-    let plan = AgentSpec::new(&consul(), "subject", "dc1");
-    let mut agent = Agent::launch_with_prelude(&scratch, plan, ulimit).unwrap();
+    let spec = AgentSpec::new(&consul_binary(), "subject", "dc1");
+    let mut agent = Agent::launch_with_prelude(&scratch, spec, ulimit).unwrap();
     agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
-    Subject::from_agent(scratch, agent)
+    SeededAgent::from_agent(scratch, agent)
 }
 
 #[test]
 fn partial_requests_do_not_block_other_clients() {
-    let subject = Subject::start("half");
-    let port = subject.agent.plan.http;
+    let subject = SeededAgent::start("half");
+    let port = subject.agent.spec.http_port;
     let connections: Vec<TcpStream> = (0..190)
         .map(|n| {
             send_partial(
@@ -57,22 +59,23 @@ fn partial_requests_do_not_block_other_clients() {
         })
         .collect();
     for _ in 0..50 {
-        probe(port).unwrap();
+        probe_read(port).unwrap();
     }
     subject.assert_serves_other_clients();
     drop(connections);
     subject.assert_untouched();
-    subject.assert_memory(24);
+    subject.assert_memory_bounded(24);
 }
 
 #[test]
 fn connection_limit_is_per_client_address() {
-    let subject = Subject::start("seats");
-    let port = subject.agent.plan.http;
-    let mut connected: Vec<TcpStream> =
-        (0..MAX_CONNS_PER_CLIENT).map(|_| send_partial(attacker(0), port, PARTIAL_HEAD)).collect();
+    let subject = SeededAgent::start("seats");
+    let port = subject.agent.spec.http_port;
+    let mut connected: Vec<TcpStream> = (0..MAX_CONNS_PER_CLIENT)
+        .map(|_| send_partial(source_address(0), port, PARTIAL_HEAD))
+        .collect();
     let rejected = || {
-        let mut stream = connect_from(attacker(0), port).unwrap();
+        let mut stream = connect_from(source_address(0), port).unwrap();
         let response = read_until_closed(&mut stream);
         if response.is_empty() { Err("no response".to_owned()) } else { Ok(response) }
     };
@@ -82,12 +85,12 @@ fn connection_limit_is_per_client_address() {
         response.ends_with("\r\n\r\ntoo many open connections from this address: close some.\n"),
         "{response}"
     );
-    probe(port).unwrap();
+    probe_read(port).unwrap();
     subject.assert_serves_other_clients();
     connected.pop();
     // The connection slot is released once the agent detects that the connection was closed.
     let served = poll::until(WAIT_TIMEOUT, || {
-        let mut stream = connect_from(attacker(0), port).map_err(|e| e.to_string())?;
+        let mut stream = connect_from(source_address(0), port).map_err(|e| e.to_string())?;
         stream
             .write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
             .map_err(|e| e.to_string())?;
@@ -103,8 +106,8 @@ fn connection_limit_is_per_client_address() {
 fn logs_client_at_connection_limit_and_serves_local_cli() {
     const REQUEST: &[u8] =
         b"GET /v1/catalog/services HTTP/1.1\r\nHost: x\r\nUser-Agent: billing-cron/1.0\r\n\r\n";
-    let subject = Subject::start("crowd");
-    let (agent, port) = (&subject.agent, subject.agent.plan.http);
+    let subject = SeededAgent::start("crowd");
+    let (agent, port) = (&subject.agent, subject.agent.spec.http_port);
     let connected = || {
         let mut stream = send_partial(Ipv4Addr::LOCALHOST, port, REQUEST);
         let mut first = [0];
@@ -131,7 +134,7 @@ fn logs_client_at_connection_limit_and_serves_local_cli() {
     let expected = "127.0.0.1 holds 200 HTTP connections (limit 200), most of them GET /v1/catalog/services by billing-cron/1.0";
     assert_eq!(log.matches(expected).count(), 1, "{log}");
     drop(connections);
-    poll::until(WAIT_TIMEOUT, || probe(port)).unwrap();
+    poll::until(WAIT_TIMEOUT, || probe_read(port)).unwrap();
     subject.assert_untouched();
 }
 
@@ -140,34 +143,34 @@ fn logs_client_at_connection_limit_and_serves_local_cli() {
 #[test]
 fn ten_thousand_partial_heads_use_bounded_memory() {
     let file_limit = raise_open_file_limit();
-    let attackers = usize::try_from(file_limit.saturating_sub(500)).unwrap_or(usize::MAX)
+    let source_count = usize::try_from(file_limit.saturating_sub(500)).unwrap_or(usize::MAX)
         / MAX_CONNS_PER_CLIENT;
-    let attackers = attackers.min(50);
-    if attackers < 50 {
-        skipped(&format!(
-            "using only {attackers} source addresses, because this machine allows {file_limit} \
+    let source_count = source_count.min(50);
+    if source_count < 50 {
+        report_skipped(&format!(
+            "using only {source_count} source addresses, because this machine allows {file_limit} \
              open files"
         ));
     }
     let subject = start_with_ulimit("idle", "ulimit -S -n 1024");
-    let port = subject.agent.plan.http;
-    let before = open_files(&subject);
+    let port = subject.agent.spec.http_port;
+    let before = count_open_files(&subject);
     let mut connections = Vec::new();
-    for attacker in (0..attackers).map(attacker) {
+    for source in (0..source_count).map(source_address) {
         connections
-            .extend((0..MAX_CONNS_PER_CLIENT).map(|_| send_partial(attacker, port, PARTIAL_HEAD)));
-        probe(port).unwrap();
+            .extend((0..MAX_CONNS_PER_CLIENT).map(|_| send_partial(source, port, PARTIAL_HEAD)));
+        probe_read(port).unwrap();
     }
     // Every connection is accepted; none is rejected or left in the backlog.
-    let connected = poll::until(WAIT_TIMEOUT, || match open_files(&subject) {
+    let connected = poll::until(WAIT_TIMEOUT, || match count_open_files(&subject) {
         files if files > connections.len() => Ok(()),
         files => Err(files),
     });
     assert_eq!(connected, Ok(()), "expected {} open connections", connections.len());
     subject.assert_serves_other_clients();
-    subject.assert_memory(300);
+    subject.assert_memory_bounded(300);
     drop(connections);
-    let closed = poll::until(WAIT_TIMEOUT, || match open_files(&subject) {
+    let closed = poll::until(WAIT_TIMEOUT, || match count_open_files(&subject) {
         files if files <= before + 2 => Ok(()),
         files => Err(files),
     });
@@ -181,7 +184,7 @@ fn ten_thousand_partial_heads_use_bounded_memory() {
 fn serves_existing_connections_when_out_of_descriptors() {
     raise_open_file_limit();
     let subject = start_with_ulimit("descriptors", "ulimit -n 128");
-    let port = subject.agent.plan.http;
+    let port = subject.agent.spec.http_port;
     let mut connected = connect(port);
     let mut send = |request: &str| {
         connected.write_all(request.as_bytes()).unwrap();
@@ -196,19 +199,17 @@ fn serves_existing_connections_when_out_of_descriptors() {
     };
     assert_eq!(send(&put(0)), "HTTP/1.1 200");
     let idle: Vec<TcpStream> = (0..150)
-        .map(|n| send_partial(attacker(0), port, if n % 2 == 0 { b"" } else { PARTIAL_HEAD }))
+        .map(|n| send_partial(source_address(0), port, if n % 2 == 0 { b"" } else { PARTIAL_HEAD }))
         .collect();
-    let full =
-        poll::until(
-            WAIT_TIMEOUT,
-            || if open_files(&subject) >= 128 { Ok(()) } else { Err("room") },
-        );
+    let full = poll::until(WAIT_TIMEOUT, || {
+        if count_open_files(&subject) >= 128 { Ok(()) } else { Err("room") }
+    });
     assert_eq!(full, Ok(()));
     for n in 1..20 {
         assert_eq!(send(&put(n)), "HTTP/1.1 200");
     }
     drop(idle);
-    let served = poll::until(WAIT_TIMEOUT, || probe(port));
+    let served = poll::until(WAIT_TIMEOUT, || probe_read(port));
     assert_eq!(served, Ok(()));
     let subject = subject.kill_and_restart();
     let keys = subject.agent.request_json("GET", "/v1/kv/taken?keys", "").unwrap();
@@ -220,93 +221,97 @@ fn serves_existing_connections_when_out_of_descriptors() {
 /// Other clients are still served, and buffered responses are bounded.
 #[test]
 fn non_reading_clients_do_not_block_others() {
-    let subject = Subject::start("unread");
-    let port = subject.agent.plan.http;
+    let subject = SeededAgent::start("unread");
+    let port = subject.agent.spec.http_port;
     for n in 0..8 {
         let value = "x".repeat(500_000);
         subject.agent.request_json("PUT", &format!("/v1/kv/large/{n}"), &value).unwrap();
     }
-    let many = "GET /v1/kv/large/?recurse HTTP/1.1\r\nHost: x\r\n\r\n".repeat(50);
-    let unread: Vec<TcpStream> =
-        (0..20).map(|_| send_partial(attacker(0), port, many.as_bytes())).collect();
+    let pipelined_requests = "GET /v1/kv/large/?recurse HTTP/1.1\r\nHost: x\r\n\r\n".repeat(50);
+    let unread: Vec<TcpStream> = (0..20)
+        .map(|_| send_partial(source_address(0), port, pipelined_requests.as_bytes()))
+        .collect();
     for _ in 0..20 {
-        probe(port).unwrap();
+        probe_read(port).unwrap();
     }
     drop(unread);
     subject.agent.request_json("DELETE", "/v1/kv/large?recurse", "").unwrap();
     subject.assert_untouched();
-    subject.assert_memory(256);
+    subject.assert_memory_bounded(256);
 }
 
 #[test]
 fn closes_idle_grpc_connections() {
     raise_open_file_limit();
     let plain = ports::free_port();
-    let subject = Subject::start_with_config("grpc", &format!("ports {{ grpc = {plain} }}"));
-    let tls = subject.agent.plan.grpc_tls;
-    let before = open_files(&subject);
+    let subject = SeededAgent::start_with_config("grpc", &format!("ports {{ grpc = {plain} }}"));
+    let tls = subject.agent.spec.grpc_tls_port;
+    let before = count_open_files(&subject);
     let hello = b"\x16\x03\x01\x02\x00\x01\x00\x01";
     let silent: Vec<TcpStream> = (0..1_000)
         .map(|n| {
             send_partial(
-                attacker(n % 20),
+                source_address(n % 20),
                 if n % 2 == 0 { tls } else { plain },
                 if n % 4 < 2 { b"" } else { hello },
             )
         })
         .collect();
-    probe(subject.agent.plan.http).unwrap();
+    probe_read(subject.agent.spec.http_port).unwrap();
     subject.assert_serves_other_clients();
     // The handshake timeout is ten seconds.
-    let closed = poll::until(WAIT_TIMEOUT, || match open_files(&subject) {
+    let closed = poll::until(WAIT_TIMEOUT, || match count_open_files(&subject) {
         files if files <= before + 2 => Ok(()),
         files => Err(files),
     });
     assert_eq!(closed, Ok(()), "{before} files were open before");
     drop(silent);
     subject.assert_untouched();
-    subject.assert_memory(64);
+    subject.assert_memory_bounded(64);
 }
 
 #[test]
 fn closes_idle_dns_connections() {
     raise_open_file_limit();
     let port = ports::free_port();
-    let subject = Subject::start_with_config("dns-idle", &format!("ports {{ dns = {port} }}"));
+    let subject = SeededAgent::start_with_config("dns-idle", &format!("ports {{ dns = {port} }}"));
     // Send either nothing or the start of a 64 KiB message.
     let silent: Vec<TcpStream> = (0..1_500)
-        .map(|n| send_partial(attacker(0), port, if n % 2 == 0 { b"" } else { b"\xff\xff\x07" }))
+        .map(|n| {
+            send_partial(source_address(0), port, if n % 2 == 0 { b"" } else { b"\xff\xff\x07" })
+        })
         .collect();
-    let question = [
+    let query = [
         &[7, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0][..],
         b"\x06consul\x07service\x06consul\0\0\x01\0\x01",
     ]
     .concat();
-    let framed = [&[0, u8::try_from(question.len()).unwrap()][..], &question].concat();
+    let framed = [&[0, u8::try_from(query.len()).unwrap()][..], &query].concat();
     // UDP is unaffected.
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
-    socket.send_to(&question, ("127.0.0.1", port)).unwrap();
+    socket.send_to(&query, ("127.0.0.1", port)).unwrap();
     let mut reply = [0; 512];
-    assert!(socket.recv(&mut reply).unwrap() > question.len());
+    assert!(socket.recv(&mut reply).unwrap() > query.len());
     // TCP works again once the idle connections time out, after eight seconds.
     let mut stream = connect(port);
     stream.write_all(&framed).unwrap();
     let mut length = [0; 2];
     stream.read_exact(&mut length).unwrap();
-    assert!(usize::from(u16::from_be_bytes(length)) > question.len());
+    assert!(usize::from(u16::from_be_bytes(length)) > query.len());
     drop(silent);
     subject.assert_untouched();
-    subject.assert_memory(64);
+    subject.assert_memory_bounded(64);
 }
 
 /// An HTTP request to a non-HTTP port is dropped without side effects.
 #[test]
 fn closes_http_requests_to_non_http_ports() {
     let dns = ports::free_port();
-    let subject = Subject::start_with_config("other-ports", &format!("ports {{ dns = {dns} }}"));
-    for port in [subject.agent.plan.grpc_tls, dns] {
-        exchange(port, b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n");
+    let subject =
+        SeededAgent::start_with_config("other-ports", &format!("ports {{ dns = {dns} }}"));
+    for port in [subject.agent.spec.grpc_tls_port, dns] {
+        send_raw_request(port, b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n");
     }
     subject.assert_untouched();
 }

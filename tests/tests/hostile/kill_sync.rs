@@ -12,20 +12,20 @@ use wire::peerstream::ExportedServiceList;
 use wire::peerstream::replication_message::Payload;
 use wire::type_url::{EXPORTED_SERVICE, EXPORTED_SERVICE_LIST};
 
-use crate::consul;
-use crate::fake_dialer::{exchange, open};
+use crate::consul_binary;
+use crate::fake_dialer::{exchange_secret, open_stream};
 use crate::guarded::{GuardedCluster, establish};
-use crate::payload::single_instance;
+use crate::payload::single_instance_service;
 
 /// Number of services per side, enough for a sync to span many Raft entries.
-const SERVICES: usize = 300;
+const SERVICE_COUNT: usize = 300;
 
-fn names(prefix: &str) -> Vec<String> {
-    (0..SERVICES).map(|number| format!("{prefix}-{number:03}")).collect()
+fn service_names(prefix: &str) -> Vec<String> {
+    (0..SERVICE_COUNT).map(|number| format!("{prefix}-{number:03}")).collect()
 }
 
 /// Registers services with distinct payloads of about 20 KiB each.
-fn register(cluster: &Cluster, names: &[String]) {
+fn register_services(cluster: &Cluster, names: &[String]) {
     for name in names {
         let service = json!({ "Service": name, "Tags": [name.repeat(20_000 / name.len())] });
         let row = json!({ "Node": "far", "Address": "192.0.2.1", "Service": service });
@@ -33,9 +33,9 @@ fn register(cluster: &Cluster, names: &[String]) {
     }
 }
 
-/// Starts a real server for the peering `gamma`. Each side names the peering after the other's
+/// Starts a real server for the peering `start_gamma`. Each side names the peering after the other's
 /// node.
-fn gamma(guarded: &GuardedCluster, binary: &Path) -> Cluster {
+fn start_gamma(guarded: &GuardedCluster, binary: &Path) -> Cluster {
     Cluster::start(&guarded.scratch, binary, "gamma", "alpha")
 }
 
@@ -47,17 +47,18 @@ fn wait_for_convergence(exporter: &Cluster, importer: &Cluster, peer: &str, name
         let tags = names.iter().map(|name| (name.clone(), services[name].clone()));
         Ok::<Vec<(String, Value)>, String>(tags.collect())
     };
-    let same = || {
-        let (theirs, ours) =
+    let check_converged = || {
+        let (exported, imported) =
             (services(exporter, "")?, services(importer, &format!("?peer={peer}"))?);
-        let missing = theirs.iter().zip(&ours).filter(|(their, our)| their != our).count();
+        let missing =
+            exported.iter().zip(&imported).filter(|(expected, actual)| expected != actual).count();
         if missing == 0 { Ok(()) } else { Err(format!("{missing} of {} differ", names.len())) }
     };
-    poll::until(WAIT_TIMEOUT, same).unwrap_or_else(|error| panic!("{peer}: {error}"));
+    poll::until(WAIT_TIMEOUT, check_converged).unwrap_or_else(|error| panic!("{peer}: {error}"));
 }
 
 /// Returns the names of the services imported from `peer`.
-fn imported(cluster: &Cluster, peer: &str) -> BTreeSet<String> {
+fn imported_names(cluster: &Cluster, peer: &str) -> BTreeSet<String> {
     let services = cluster.request_json("GET", &format!("/v1/catalog/services?peer={peer}"), "");
     services.as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
 }
@@ -72,8 +73,8 @@ fn catch_sync_in_progress(
 ) -> BTreeSet<String> {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
-        let found = imported(importer, peer);
-        if (1..SERVICES).contains(&found.len()) {
+        let found = imported_names(importer, peer);
+        if (1..SERVICE_COUNT).contains(&found.len()) {
             return found;
         }
         assert!(
@@ -94,19 +95,19 @@ fn catch_sync_in_progress(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_imports_survive_sigkill() {
     let mut guarded = GuardedCluster::start("kill-importer");
-    let token = guarded.token("mallory");
-    let secret = exchange(&token).await.unwrap();
+    let token = guarded.generate_token("mallory");
+    let secret = exchange_secret(&token).await.unwrap();
     for round in 0..3 {
-        let mut mallory = open(&token, &token.peer_id, &secret).await.unwrap();
+        let mut mallory = open_stream(&token, &token.peer_id, &secret).await.unwrap();
         let name = |number: usize| format!("round-{round}-{number:03}");
         let mut acknowledged = Vec::new();
         // All 60 resources fit in the flow-control window. Wait for half of the ACKs.
         for number in 0..60 {
             let name = name(number);
-            mallory.upsert(EXPORTED_SERVICE, &name, &name, &single_instance(&name)).await;
+            mallory.upsert(EXPORTED_SERVICE, &name, &name, &single_instance_service(&name)).await;
         }
         while acknowledged.len() < 30 {
-            if let Payload::Request(request) = mallory.next().await.unwrap()
+            if let Payload::Request(request) = mallory.next_frame().await.unwrap()
                 && !request.response_nonce.is_empty()
             {
                 assert_eq!(request.error, None);
@@ -114,17 +115,17 @@ async fn acknowledged_imports_survive_sigkill() {
             }
         }
         guarded = guarded.kill_and_restart();
-        let stored = imported(&guarded.alpha, "mallory");
+        let stored = imported_names(&guarded.alpha, "mallory");
         let lost = acknowledged.iter().filter(|name| !stored.contains(*name)).count();
         assert_eq!(lost, 0, "some of {} acknowledged imports were lost", acknowledged.len());
     }
     // The same secret reopens the stream, and the service list removes stale imports.
-    let mut mallory = open(&token, &token.peer_id, &secret).await.unwrap();
-    mallory.upsert(EXPORTED_SERVICE, "1", "last", &single_instance("last")).await;
+    let mut mallory = open_stream(&token, &token.peer_id, &secret).await.unwrap();
+    mallory.upsert(EXPORTED_SERVICE, "1", "last", &single_instance_service("last")).await;
     let list = ExportedServiceList { services: vec!["last".into()] };
     mallory.upsert(EXPORTED_SERVICE_LIST, "2", "exported-service-list", &list).await;
     assert_eq!(mallory.wait_for_ack("2").await, None);
-    assert_eq!(imported(&guarded.alpha, "mallory"), BTreeSet::from(["last".to_owned()]));
+    assert_eq!(imported_names(&guarded.alpha, "mallory"), BTreeSet::from(["last".to_owned()]));
     guarded.wait_for_state("mallory", "ACTIVE");
     guarded.assert_untouched(96);
 }
@@ -132,26 +133,27 @@ async fn acknowledged_imports_survive_sigkill() {
 /// The acceptor is killed while both sides are importing.
 #[test]
 fn converges_after_sigkill_of_peer() {
-    let (ours, theirs) = (names("ours"), names("theirs"));
-    let guarded = GuardedCluster::start_with("kill-peer", |alpha| register(alpha, &ours));
-    let mut gamma = gamma(&guarded, &consul());
-    register(&gamma, &theirs);
-    guarded.export(&["gamma"], &ours);
-    gamma.export(&theirs);
-    guarded.establish("gamma", &gamma.token()).unwrap();
-    let partial_import = catch_sync_in_progress(&gamma, &guarded.alpha, "gamma", &theirs);
+    let (local_services, remote_services) = (service_names("ours"), service_names("theirs"));
+    let guarded =
+        GuardedCluster::start_with("kill-peer", |alpha| register_services(alpha, &local_services));
+    let mut gamma = start_gamma(&guarded, &consul_binary());
+    register_services(&gamma, &remote_services);
+    guarded.export(&["gamma"], &local_services);
+    gamma.export(&remote_services);
+    guarded.establish("gamma", &gamma.generate_token()).unwrap();
+    let partial_import = catch_sync_in_progress(&gamma, &guarded.alpha, "gamma", &remote_services);
     gamma = gamma.kill_and_restart();
     // An imported service that is unexported while the stream is down must be removed as well.
-    let (gone, kept): (Vec<String>, Vec<String>) =
-        theirs.into_iter().partition(|name| Some(name) == partial_import.first());
-    gamma.export(&kept);
-    wait_for_convergence(&guarded.alpha, &gamma, "alpha", &ours);
-    wait_for_convergence(&gamma, &guarded.alpha, "gamma", &kept);
-    let left = || {
-        let left = imported(&guarded.alpha, "gamma");
-        gone.iter().find(|name| left.contains(*name)).map_or(Ok(()), Err)
+    let (unexported, still_exported): (Vec<String>, Vec<String>) =
+        remote_services.into_iter().partition(|name| Some(name) == partial_import.first());
+    gamma.export(&still_exported);
+    wait_for_convergence(&guarded.alpha, &gamma, "alpha", &local_services);
+    wait_for_convergence(&gamma, &guarded.alpha, "gamma", &still_exported);
+    let remaining = || {
+        let remaining = imported_names(&guarded.alpha, "gamma");
+        unexported.iter().find(|name| remaining.contains(*name)).map_or(Ok(()), Err)
     };
-    poll::until(WAIT_TIMEOUT, left).unwrap_or_else(|name| panic!("{name} is still imported"));
+    poll::until(WAIT_TIMEOUT, remaining).unwrap_or_else(|name| panic!("{name} is still imported"));
     guarded.wait_for_trouble("gamma", "ACTIVE", "");
     guarded.assert_untouched(192);
 }
@@ -159,17 +161,18 @@ fn converges_after_sigkill_of_peer() {
 /// The server under test is killed, and the peer redials it.
 #[test]
 fn converges_after_sigkill_of_local_server() {
-    let (ours, theirs) = (names("ours"), names("theirs"));
-    let guarded = GuardedCluster::start_with("kill-here", |alpha| register(alpha, &ours));
-    let gamma = gamma(&guarded, &consul());
-    register(&gamma, &theirs);
-    guarded.export(&["gamma"], &ours);
-    gamma.export(&theirs);
-    establish(&gamma, "alpha", &guarded.token("gamma").encode()).unwrap();
-    catch_sync_in_progress(&gamma, &guarded.alpha, "gamma", &theirs);
+    let (local_services, remote_services) = (service_names("ours"), service_names("theirs"));
+    let guarded =
+        GuardedCluster::start_with("kill-here", |alpha| register_services(alpha, &local_services));
+    let gamma = start_gamma(&guarded, &consul_binary());
+    register_services(&gamma, &remote_services);
+    guarded.export(&["gamma"], &local_services);
+    gamma.export(&remote_services);
+    establish(&gamma, "alpha", &guarded.generate_token("gamma").encode()).unwrap();
+    catch_sync_in_progress(&gamma, &guarded.alpha, "gamma", &remote_services);
     let guarded = guarded.kill_and_restart();
-    wait_for_convergence(&gamma, &guarded.alpha, "gamma", &theirs);
-    wait_for_convergence(&guarded.alpha, &gamma, "alpha", &ours);
+    wait_for_convergence(&gamma, &guarded.alpha, "gamma", &remote_services);
+    wait_for_convergence(&guarded.alpha, &gamma, "alpha", &local_services);
     guarded.wait_for_trouble("gamma", "ACTIVE", "");
     guarded.assert_untouched(192);
 }

@@ -7,24 +7,24 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::sockets::{connect, exchange, flood, read_until_closed};
-use crate::subject::{Subject, probe};
+use crate::sockets::{connect, flood, read_until_closed, send_raw_request};
+use crate::subject::{SeededAgent, probe_read};
 
 const MIB: usize = 1 << 20;
 /// Maximum number of bytes sent when simulating an endless body.
 const FLOOD_BYTES: u64 = 1 << 30;
 /// Returns a 512 KiB chunk in chunked transfer encoding.
-fn chunk() -> Vec<u8> {
+fn encoded_chunk() -> Vec<u8> {
     [&b"80000\r\n"[..], &vec![b'x'; 0x8_0000], b"\r\n"].concat()
 }
 
-fn head(method: &str, path: &str) -> String {
+fn chunked_request_head(method: &str, path: &str) -> String {
     format!("{method} {path} HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
 }
 
 #[test]
 fn rejects_oversized_body_with_limit_in_error() {
-    let subject = Subject::start_with_config("body", "limits { kv_max_value_size = 100000 }");
+    let subject = SeededAgent::start_with_config("body", "limits { kv_max_value_size = 100000 }");
     let put = |size: usize| subject.agent.request("PUT", "/v1/kv/ours/1", &"x".repeat(size));
     let message = subject.expect_rejection(413, "PUT", "/v1/kv/ours/1", &"x".repeat(100_001));
     assert_eq!(
@@ -56,9 +56,9 @@ fn rejects_oversized_body_with_limit_in_error() {
 #[test]
 fn kv_max_value_size_raises_the_limit() {
     let subject =
-        Subject::start_with_config("entry-size", "limits { kv_max_value_size = 100000000 }");
+        SeededAgent::start_with_config("entry-size", "limits { kv_max_value_size = 100000000 }");
     let head = "PUT /v1/kv/ours/1 HTTP/1.1\r\nHost: x\r\nContent-Length: 33554433\r\n\r\n";
-    let message = exchange(subject.agent.plan.http, head.as_bytes());
+    let message = send_raw_request(subject.agent.spec.http_port, head.as_bytes());
     assert!(message.starts_with("HTTP/1.1 413 "), "{message}");
     assert!(message.contains("(33554433 bytes) too large, max size: 33554432 bytes."), "{message}");
     subject.assert_untouched();
@@ -70,8 +70,8 @@ fn kv_max_value_size_raises_the_limit() {
 
 #[test]
 fn does_not_buffer_endless_body() {
-    let subject = Subject::start("endless");
-    let port = subject.agent.plan.http;
+    let subject = SeededAgent::start("endless");
+    let port = subject.agent.spec.http_port;
     let floods: Vec<_> = [
         ("PUT", "/v1/kv/ours/1"),
         ("PUT", "/v1/catalog/register"),
@@ -84,27 +84,27 @@ fn does_not_buffer_endless_body() {
     .map(|(method, path)| {
         thread::spawn(move || {
             let mut stream = connect(port);
-            stream.write_all(head(method, path).as_bytes()).unwrap();
-            (method, path, flood(&mut stream, &chunk(), FLOOD_BYTES))
+            stream.write_all(chunked_request_head(method, path).as_bytes()).unwrap();
+            (method, path, flood(&mut stream, &encoded_chunk(), FLOOD_BYTES))
         })
     })
     .collect();
     while !floods.iter().all(|flood| flood.is_finished()) {
-        probe(port).unwrap();
+        probe_read(port).unwrap();
     }
     for flood in floods {
         let (method, path, (sent, _)) = flood.join().unwrap();
         assert!(sent < FLOOD_BYTES / 8, "{method} {path}: the server accepted {sent} bytes");
     }
     subject.assert_untouched();
-    subject.assert_memory(24);
+    subject.assert_memory_bounded(24);
 }
 
 /// The error is sent based on `Content-Length`, before the body arrives.
 #[test]
 fn rejects_oversized_content_length_immediately() {
-    let subject = Subject::start("announced");
-    let port = subject.agent.plan.http;
+    let subject = SeededAgent::start("announced");
+    let port = subject.agent.spec.http_port;
     for (path, limit) in [("/v1/kv/ours/1", 524_288), ("/v1/catalog/register", 1_048_576)] {
         for size in ["1073741824", "9223372036854775807"] {
             let mut stream = connect(port);
@@ -118,17 +118,17 @@ fn rejects_oversized_content_length_immediately() {
         }
     }
     subject.assert_untouched();
-    subject.assert_memory(8);
+    subject.assert_memory_bounded(8);
 }
 
 /// Chunk sizes must be valid, and chunk extensions and trailers are bounded.
 #[test]
 fn rejects_malformed_chunked_encoding() {
-    let subject = Subject::start("chunks");
-    let port = subject.agent.plan.http;
+    let subject = SeededAgent::start("chunks");
+    let port = subject.agent.spec.http_port;
     let put = |body: &[u8]| -> (TcpStream, Result<(), std::io::Error>) {
         let mut stream = connect(port);
-        stream.write_all(head("PUT", "/v1/kv/ours/1").as_bytes()).unwrap();
+        stream.write_all(chunked_request_head("PUT", "/v1/kv/ours/1").as_bytes()).unwrap();
         let sent = stream.write_all(body);
         (stream, sent)
     };
@@ -160,5 +160,5 @@ fn rejects_malformed_chunked_encoding() {
     read_until_closed(&mut stream);
     assert_eq!(subject.agent.request_json("GET", "/v1/kv/ours/1?raw", ""), Ok(Value::from("ours")));
     subject.assert_untouched();
-    subject.assert_memory(16);
+    subject.assert_memory_bounded(16);
 }

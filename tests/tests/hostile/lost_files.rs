@@ -5,18 +5,18 @@ use std::fs;
 use product_tests::agent::Agent;
 use product_tests::poll::{self, WAIT_TIMEOUT};
 
-use crate::starts::startup_error;
-use crate::subject::Subject;
+use crate::startup_errors::startup_error;
+use crate::subject::SeededAgent;
 
 #[test]
 fn truncated_or_missing_raft_log_fails_or_warns() {
-    let Subject { mut agent, scratch, .. } = Subject::start("lost-files");
+    let SeededAgent { mut agent, scratch, .. } = SeededAgent::start("lost-files");
     agent.request_json("PUT", "/v1/kv/last", "the last value").unwrap();
     agent.process.kill().unwrap();
-    let (plan, data) = (agent.plan.clone(), scratch.path("subject-data"));
+    let (spec, data) = (agent.spec.clone(), scratch.path("subject-data"));
     let assert_warns = |expected: &[&str]| {
         let mut agent =
-            Agent::start(&scratch, plan.clone()).unwrap_or_else(|error| panic!("{error}"));
+            Agent::start(&scratch, spec.clone()).unwrap_or_else(|error| panic!("{error}"));
         let is_warning =
             |line: &str| line.contains("[WARN]") && expected.iter().all(|word| line.contains(word));
         let found = poll::until(WAIT_TIMEOUT, || {
@@ -32,10 +32,10 @@ fn truncated_or_missing_raft_log_fails_or_warns() {
     let last = bytes.windows(14).position(|window| window == b"the last value").unwrap();
     bytes.truncate(last);
     fs::remove_file(&log).unwrap();
-    let message = startup_error(&scratch, "a.hcl", &plan.config(&data));
+    let message = startup_error(&scratch, "a.hcl", &spec.render_config(&data));
     assert!(message.contains("raft.db\" cannot be used: it is missing"), "{message}");
     fs::write(&log, bytes).unwrap();
-    let message = startup_error(&scratch, "a.hcl", &plan.config(&data));
+    let message = startup_error(&scratch, "a.hcl", &spec.render_config(&data));
     assert!(message.contains("remove raft.db.watermark to accept the loss"), "{message}");
 
     fs::remove_file(data.join("raft/raft.db.watermark")).unwrap();

@@ -7,7 +7,7 @@
 
 mod memory;
 mod sockets;
-mod starts;
+mod startup_errors;
 mod subject;
 mod tls_files;
 
@@ -23,11 +23,11 @@ mod ports;
 mod request_heads;
 
 // Peering tests: mock peers and a cluster that they must not disturb.
+mod canary;
 mod fake_acceptor;
 mod fake_dialer;
 mod guarded;
 mod payload;
-mod pulse;
 mod session;
 
 mod admission;
@@ -45,11 +45,11 @@ use product_tests::binary::{self, Build};
 use product_tests::print_notice;
 
 /// Returns the path of the binary under test, built with default features.
-fn consul() -> PathBuf {
+fn consul_binary() -> PathBuf {
     binary::path(Build::Plain).unwrap_or_else(|error| panic!("{error}"))
 }
 
 /// Reports that a check was skipped because this machine does not support it.
-fn skipped(description: &str) {
+fn report_skipped(description: &str) {
     print_notice(&format!("skipped: {description}"));
 }

@@ -8,7 +8,7 @@ const MIB: u64 = 1024 * 1024;
 pub(crate) fn reset_peak(pid: u32) -> u64 {
     // If the kernel does not permit the reset, the baseline is the peak since process start.
     drop(fs::write(format!("/proc/{pid}/clear_refs"), "5"));
-    field(pid, "VmHWM:")
+    read_status_bytes(pid, "VmHWM:")
 }
 
 /// Asserts that the peak RSS is at most `mebibytes` above the baseline.
@@ -19,10 +19,10 @@ pub(crate) fn assert_bounded(pid: u32, baseline: u64, mebibytes: u64) {
 
 /// Returns how far the peak RSS exceeds the baseline, in MiB.
 pub(crate) fn peak_growth(pid: u32, baseline: u64) -> u64 {
-    field(pid, "VmHWM:").saturating_sub(baseline) / MIB
+    read_status_bytes(pid, "VmHWM:").saturating_sub(baseline) / MIB
 }
 
-fn field(pid: u32, name: &str) -> u64 {
+fn read_status_bytes(pid: u32, name: &str) -> u64 {
     let path = format!("/proc/{pid}/status");
     let status = fs::read_to_string(&path).unwrap_or_else(|e| panic!("{path}: {e}"));
     let line = status.lines().find_map(|line| line.strip_prefix(name));

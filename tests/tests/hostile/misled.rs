@@ -6,23 +6,25 @@ use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
 use wire::peerstream::replication_message::Payload;
 use wire::type_url::{EXPORTED_SERVICE, SERVER_ADDRESSES, TRUST_BUNDLE};
 
-use crate::fake_acceptor::{Acceptor, token_for};
+use crate::fake_acceptor::{MockAcceptor, encode_token};
 use crate::guarded::GuardedCluster;
+use crate::report_skipped;
 use crate::session::assert_status;
-use crate::skipped;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_peering_while_stream_opens_sends_terminated() {
     let guarded = GuardedCluster::start("goodbye");
-    let mut acceptor = guarded.gamma().await;
+    let mut acceptor = guarded.start_gamma_acceptor().await;
     let pending = acceptor.next_stream().await;
-    guarded.delete("gamma");
+    guarded.delete_peering("gamma");
     // The pending stream is abandoned, and a new stream delivers `Terminated`.
     drop(pending);
     let mut session = acceptor.next_stream().await.accept();
     loop {
-        let payload =
-            session.next().await.expect("the stream should deliver Terminated before closing");
+        let payload = session
+            .next_frame()
+            .await
+            .expect("the stream should deliver Terminated before closing");
         if matches!(payload, Payload::Terminated(_)) {
             break;
         }
@@ -33,7 +35,7 @@ async fn deleting_peering_while_stream_opens_sends_terminated() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_rejected_stream_and_redials() {
     let guarded = GuardedCluster::start("refused");
-    let mut acceptor = guarded.gamma().await;
+    let mut acceptor = guarded.start_gamma_acceptor().await;
     let text = "invalid peering stream secret";
     acceptor.next_stream().await.reject(Status::permission_denied(text));
     // No stream has opened yet, so the stored state is reported.
@@ -48,7 +50,7 @@ async fn reports_rejected_stream_and_redials() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn truncates_and_sanitizes_rejection_message() {
     let guarded = GuardedCluster::start("long-words");
-    let mut acceptor = guarded.gamma().await;
+    let mut acceptor = guarded.start_gamma_acceptor().await;
     let text = format!("no\r\nX-Forged: yes\u{1b}[2J {}", "x".repeat(6_000));
     acceptor.next_stream().await.reject(Status::permission_denied(text));
     guarded.wait_for_trouble("gamma", "ESTABLISHING", "no  X-Forged: yes [2J x");
@@ -63,7 +65,7 @@ async fn truncates_and_sanitizes_rejection_message() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_invalid_roots_and_server_addresses() {
     let guarded = GuardedCluster::start("nowhere");
-    let mut acceptor = guarded.gamma().await;
+    let mut acceptor = guarded.start_gamma_acceptor().await;
     let mut session = acceptor.next_stream().await.accept();
     let bundle = |pems: &[&str]| PeeringTrustBundle {
         trust_domain: "gamma.consul".into(),
@@ -99,9 +101,10 @@ async fn rejects_invalid_roots_and_server_addresses() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_next_address_after_follower_rejects() {
     let guarded = GuardedCluster::start("follower");
-    let (mut follower, mut leader) = (Acceptor::start(None).await, Acceptor::start(None).await);
+    let (mut follower, mut leader) =
+        (MockAcceptor::start(None).await, MockAcceptor::start(None).await);
     let addresses = [follower.address.to_string(), leader.address.to_string()];
-    guarded.establish("gamma", &token_for(&addresses, Vec::new(), "")).unwrap();
+    guarded.establish("gamma", &encode_token(&addresses, Vec::new(), "")).unwrap();
     let text = "cannot establish a peering stream on a follower node";
     follower.next_stream().await.reject(Status::failed_precondition(text));
     let session = leader.next_stream().await.accept();
@@ -115,7 +118,7 @@ async fn dials_next_address_after_follower_rejects() {
 async fn dials_server_addresses_received_from_peer() {
     let guarded = GuardedCluster::start("moved");
     let (mut old_acceptor, mut new_acceptor) =
-        (Acceptor::start(None).await, Acceptor::start(None).await);
+        (MockAcceptor::start(None).await, MockAcceptor::start(None).await);
     guarded.establish("gamma", &old_acceptor.token(Vec::new(), "")).unwrap();
     let mut session = old_acceptor.next_stream().await.accept();
     let moved = PeeringServerAddresses { addresses: vec![new_acceptor.address.to_string()] };
@@ -130,14 +133,14 @@ async fn dials_server_addresses_received_from_peer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_ipv6_with_and_without_brackets() {
     if let Err(error) = std::net::TcpListener::bind("[::1]:0") {
-        skipped(&format!("IPv6 is unavailable: {error}"));
+        report_skipped(&format!("IPv6 is unavailable: {error}"));
         return;
     }
     let guarded = GuardedCluster::start("ipv6");
-    let mut acceptor = Acceptor::start_at("[::1]:0", None).await;
+    let mut acceptor = MockAcceptor::start_at("[::1]:0", None).await;
     let port = acceptor.address.port();
     for (name, address) in [("gamma", format!("::1:{port}")), ("delta", format!("[::1]:{port}"))] {
-        guarded.establish(name, &token_for(&[address], Vec::new(), "")).unwrap();
+        guarded.establish(name, &encode_token(&[address], Vec::new(), "")).unwrap();
         let session = acceptor.next_stream().await.accept();
         session.subscribe(EXPORTED_SERVICE).await;
         guarded.wait_for_state(name, "ACTIVE");

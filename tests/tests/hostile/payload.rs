@@ -4,14 +4,14 @@ use wire::peerstream::ExportedService;
 use wire::service::{CheckServiceNode, Node, NodeService};
 
 /// An address that no local node uses.
-pub(crate) const FOREIGN_ADDRESS: &str = "203.0.113.66";
+pub(crate) const REMOTE_ADDRESS: &str = "203.0.113.66";
 
-/// Returns an instance at [`FOREIGN_ADDRESS`] that falsely claims to belong to the peer `beta`.
-pub(crate) fn instance(node: &str, service: &str, id: &str) -> CheckServiceNode {
+/// Returns an instance at [`REMOTE_ADDRESS`] that falsely claims to belong to the peer `beta`.
+pub(crate) fn spoofed_instance(node: &str, service: &str, id: &str) -> CheckServiceNode {
     CheckServiceNode {
         node: Some(Node {
             node: node.into(),
-            address: FOREIGN_ADDRESS.into(),
+            address: REMOTE_ADDRESS.into(),
             peer_name: "beta".into(),
             partition: "default".into(),
             ..Node::default()
@@ -27,11 +27,11 @@ pub(crate) fn instance(node: &str, service: &str, id: &str) -> CheckServiceNode 
     }
 }
 
-pub(crate) fn payload(nodes: Vec<CheckServiceNode>) -> ExportedService {
+pub(crate) fn exported_service(nodes: Vec<CheckServiceNode>) -> ExportedService {
     ExportedService { nodes }
 }
 
 /// Returns an exported service with one instance.
-pub(crate) fn single_instance(service: &str) -> ExportedService {
-    payload(vec![instance("n", service, service)])
+pub(crate) fn single_instance_service(service: &str) -> ExportedService {
+    exported_service(vec![spoofed_instance("n", service, service)])
 }

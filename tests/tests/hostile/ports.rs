@@ -6,13 +6,13 @@ use product_tests::agent::{Agent, AgentSpec};
 use product_tests::ports;
 use product_tests::scratch::Scratch;
 
-use crate::starts::startup_error;
-use crate::subject::{Subject, dump};
-use crate::{consul, tls_files};
+use crate::startup_errors::startup_error;
+use crate::subject::{SeededAgent, dump_state};
+use crate::{consul_binary, tls_files};
 
 /// An agent spec with every listener enabled.
 struct AllListeners {
-    plan: AgentSpec,
+    spec: AgentSpec,
     https: u16,
     dns: u16,
     grpc: u16,
@@ -20,14 +20,14 @@ struct AllListeners {
 
 impl AllListeners {
     fn new(scratch: &Scratch) -> Self {
-        tls_files::write(scratch);
-        let mut plan = AgentSpec::new(&consul(), "subject", "dc1");
+        tls_files::write_self_signed_cert(scratch);
+        let mut spec = AgentSpec::new(&consul_binary(), "subject", "dc1");
         let (https, dns, grpc) = (ports::free_port(), ports::free_port(), ports::free_port());
-        plan.extra_hcl = format!(
+        spec.extra_hcl = format!(
             "ports {{ https = {https} dns = {dns} grpc = {grpc} }}
              tls {{ https {{ cert_file = \"server.pem\" key_file = \"server-key.pem\" }} }}"
         );
-        Self { plan, https, dns, grpc }
+        Self { spec, https, dns, grpc }
     }
 }
 
@@ -35,7 +35,7 @@ impl AllListeners {
 fn names_port_in_use_and_creates_no_data_dir() {
     let scratch = Scratch::new("hostile-ports").unwrap();
     let listeners = AllListeners::new(&scratch);
-    let config = listeners.plan.config(&scratch.path("subject-data"));
+    let config = listeners.spec.render_config(&scratch.path("subject-data"));
     let tcp = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
     let assert_port_conflict = |name: &str, port: u16, setting: &str| {
         let message = startup_error(&scratch, "ports.hcl", &config);
@@ -53,11 +53,11 @@ fn names_port_in_use_and_creates_no_data_dir() {
         message
     };
     for (name, port, setting) in [
-        ("HTTP on ", listeners.plan.http, "ports.http"),
+        ("HTTP on ", listeners.spec.http_port, "ports.http"),
         ("HTTPS on ", listeners.https, "ports.https"),
         ("DNS: TCP ", listeners.dns, "ports.dns"),
         ("gRPC on ", listeners.grpc, "ports.grpc"),
-        ("gRPC-TLS on ", listeners.plan.grpc_tls, "ports.grpc_tls"),
+        ("gRPC-TLS on ", listeners.spec.grpc_tls_port, "ports.grpc_tls"),
     ] {
         let _holder = tcp(port);
         assert_port_conflict(name, port, setting);
@@ -66,34 +66,38 @@ fn names_port_in_use_and_creates_no_data_dir() {
     assert_port_conflict("DNS: UDP ", listeners.dns, "ports.dns");
     drop(_holder);
     // The failed agents released their ports, so this start succeeds.
-    Agent::start(&scratch, listeners.plan).unwrap_or_else(|error| panic!("{error}"));
+    Agent::start(&scratch, listeners.spec).unwrap_or_else(|error| panic!("{error}"));
 }
 
 #[test]
 fn port_conflict_leaves_data_dir_unchanged() {
-    let subject = Subject::start("port-data");
-    let before = dump(&subject.agent);
-    let Subject { mut agent, scratch, .. } = subject;
+    let subject = SeededAgent::start("port-data");
+    let before = dump_state(&subject.agent);
+    let SeededAgent { mut agent, scratch, .. } = subject;
     agent.process.kill().unwrap();
-    let (plan, data) = (agent.plan.clone(), scratch.path("subject-data"));
-    let files = crate::data_dir::contents(&data);
+    let (spec, data) = (agent.spec.clone(), scratch.path("subject-data"));
+    let files = crate::data_dir::read_dir_contents(&data);
     {
-        let _holder = TcpListener::bind((Ipv4Addr::LOCALHOST, plan.grpc_tls)).unwrap();
-        startup_error(&scratch, "again.hcl", &plan.config(&data));
+        let _holder = TcpListener::bind((Ipv4Addr::LOCALHOST, spec.grpc_tls_port)).unwrap();
+        startup_error(&scratch, "again.hcl", &spec.render_config(&data));
     }
-    assert_eq!(crate::data_dir::contents(&data), files, "the data directory must be unchanged");
-    let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(dump(&agent)["/v1/kv/?recurse"], before["/v1/kv/?recurse"]);
+    assert_eq!(
+        crate::data_dir::read_dir_contents(&data),
+        files,
+        "the data directory must be unchanged"
+    );
+    let agent = Agent::start(&scratch, spec).unwrap_or_else(|error| panic!("{error}"));
+    assert_eq!(dump_state(&agent)["/v1/kv/?recurse"], before["/v1/kv/?recurse"]);
 }
 
 /// A single-server cluster does not bind or contact the server RPC and gossip ports.
 #[test]
 fn does_not_bind_server_or_gossip_ports() {
     let scratch = Scratch::new("hostile-server-ports").unwrap();
-    let plan = AgentSpec::new(&consul(), "subject", "dc1");
-    let holders = [plan.server, plan.serf_lan]
+    let spec = AgentSpec::new(&consul_binary(), "subject", "dc1");
+    let holders = [spec.server_port, spec.serf_lan_port]
         .map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap());
-    let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
+    let agent = Agent::start(&scratch, spec).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(agent.request_json("PUT", "/v1/kv/x", "y"), Ok(true.into()));
     for holder in holders {
         holder.set_nonblocking(true).unwrap();

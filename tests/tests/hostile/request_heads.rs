@@ -3,16 +3,16 @@
 use std::io::Write;
 use std::thread;
 
-use crate::sockets::{connect, exchange, flood};
-use crate::subject::{Subject, probe};
+use crate::sockets::{connect, flood, send_raw_request};
+use crate::subject::{SeededAgent, probe_read};
 
 /// Maximum number of bytes to send, far above the head size limit.
 const FLOOD_BYTES: u64 = 256 << 20;
 
 #[test]
 fn rejects_endless_request_head() {
-    let subject = Subject::start("head");
-    let port = subject.agent.plan.http;
+    let subject = SeededAgent::start("head");
+    let port = subject.agent.spec.http_port;
     let floods: Vec<_> = [
         ("one header", "GET /v1/status/leader HTTP/1.1\r\nX-Odd: ", "xxxxxxxx"),
         ("one name", "GET /v1/status/leader HTTP/1.1\r\n", "xxxxxxxx"),
@@ -23,16 +23,16 @@ fn rejects_endless_request_head() {
         ("empty lines", "", "\r\n\r\n\r\n\r\n"),
     ]
     .into_iter()
-    .map(|(description, prefix, piece)| {
+    .map(|(description, prefix, chunk)| {
         thread::spawn(move || {
             let mut stream = connect(port);
             stream.write_all(prefix.as_bytes()).unwrap();
-            (description, flood(&mut stream, piece.repeat(8_192).as_bytes(), FLOOD_BYTES))
+            (description, flood(&mut stream, chunk.repeat(8_192).as_bytes(), FLOOD_BYTES))
         })
     })
     .collect();
     while !floods.iter().all(|flood| flood.is_finished()) {
-        probe(port).unwrap();
+        probe_read(port).unwrap();
     }
     for flood in floods {
         let (description, (sent, response)) = flood.join().unwrap();
@@ -47,28 +47,30 @@ fn rejects_endless_request_head() {
         );
     }
     subject.assert_untouched();
-    subject.assert_memory(24);
+    subject.assert_memory_bounded(24);
 }
 
 /// A client that stops sending receives an error status.
 #[test]
 fn rejects_oversized_head_with_431() {
-    let subject = Subject::start("large-head");
-    let port = subject.agent.plan.http;
+    let subject = SeededAgent::start("large-head");
+    let port = subject.agent.spec.http_port;
     let large = "x".repeat(200_000);
-    let many = "X-Odd: x\r\n".repeat(2_000);
+    let many_headers = "X-Odd: x\r\n".repeat(2_000);
     for head in [
         format!("GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nX-Odd: {large}\r\n\r\n"),
-        format!("GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n{many}\r\n"),
+        format!("GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n{many_headers}\r\n"),
     ] {
-        let response = exchange(port, head.as_bytes());
+        let response = send_raw_request(port, head.as_bytes());
         assert!(
             response.starts_with("HTTP/1.1 431 Request Header Fields Too Large\r\n"),
             "{response}"
         );
     }
-    let response =
-        exchange(port, format!("GET /v1/kv/{large} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes());
+    let response = send_raw_request(
+        port,
+        format!("GET /v1/kv/{large} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes(),
+    );
     assert!(
         response.starts_with("HTTP/1.1 414 ") || response.starts_with("HTTP/1.1 431 "),
         "{response}"
@@ -81,8 +83,8 @@ fn rejects_oversized_head_with_431() {
 
 #[test]
 fn rejects_malformed_request_with_400() {
-    let subject = Subject::start("no-request");
-    let port = subject.agent.plan.http;
+    let subject = SeededAgent::start("no-request");
+    let port = subject.agent.spec.http_port;
     for bytes in [
         &b"no HTTP at all\r\n\r\n"[..],
         b"\x16\x03\x01\x00\x05hello\r\n\r\n",
@@ -94,12 +96,12 @@ fn rejects_malformed_request_with_400() {
         b"PUT /v1/kv/ours/1 HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\nx",
         b"PUT /v1/kv/ours/1 HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: odd\r\n\r\nx",
     ] {
-        let response = exchange(port, bytes);
+        let response = send_raw_request(port, bytes);
         let request = String::from_utf8_lossy(bytes);
         assert!(response.starts_with("HTTP/1.1 400 "), "{request:?}: {response}");
     }
     // The HTTP/2 preface gets no response, because HTTP/2 is only supported over TLS.
-    assert_eq!(exchange(port, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "");
+    assert_eq!(send_raw_request(port, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "");
     subject.assert_untouched();
 }
 
@@ -107,15 +109,15 @@ fn rejects_malformed_request_with_400() {
 /// where the body ends.
 #[test]
 fn closes_connection_after_conflicting_length_headers() {
-    let subject = Subject::start("smuggled");
-    let port = subject.agent.plan.http;
+    let subject = SeededAgent::start("smuggled");
+    let port = subject.agent.spec.http_port;
     // Sends a request with these length headers, pipelines a second one after the shorter length,
     // and counts the responses.
     let count_responses = |lengths: &str, method: &str| {
         let first = format!("PUT /v1/kv/others HTTP/1.1\r\nHost: x\r\n{lengths}\r\n\r\n0\r\n\r\n");
         let second =
             format!("{method} /v1/kv/ours/2 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-        exchange(port, format!("{first}{second}").as_bytes()).matches("HTTP/1.1 ").count()
+        send_raw_request(port, format!("{first}{second}").as_bytes()).matches("HTTP/1.1 ").count()
     };
     assert_eq!(
         count_responses("Transfer-Encoding: chunked", "GET"),

@@ -18,14 +18,14 @@ pub(crate) type Frame = Result<ReplicationMessage, Status>;
 /// A manually driven peer stream. It never sends ACKs automatically, and sends heartbeats
 /// automatically only along with upserts.
 #[derive(Debug)]
-pub(crate) struct Session {
+pub(crate) struct PeerStreamSession {
     pub(crate) outbound: mpsc::Sender<Frame>,
     pub(crate) inbound: Streaming<ReplicationMessage>,
 }
 
-impl Session {
+impl PeerStreamSession {
     pub(crate) async fn send(&self, payload: Payload) {
-        send(&self.outbound, payload).await;
+        send_frame(&self.outbound, payload).await;
     }
 
     pub(crate) async fn subscribe(&self, url: &str) {
@@ -45,15 +45,15 @@ impl Session {
 
     /// Sends a heartbeat. Streams time out after two minutes without one, which a test on a slow
     /// machine can exceed.
-    pub(crate) async fn heartbeat(&self) {
+    pub(crate) async fn send_heartbeat(&self) {
         self.send(Payload::Heartbeat(Heartbeat::default())).await;
     }
 
     /// Sends a heartbeat followed by an upsert with a raw payload.
     pub(crate) async fn upsert_raw(&self, url: &str, nonce: &str, id: &str, value: Vec<u8>) {
-        self.heartbeat().await;
+        self.send_heartbeat().await;
         let resource = Any { type_url: url.into(), value };
-        self.send(response(url, nonce, id, resource)).await;
+        self.send(upsert_payload(url, nonce, id, resource)).await;
     }
 
     /// Sends `count` upserts with sequential nonces as fast as the peer accepts them, with periodic
@@ -62,25 +62,25 @@ impl Session {
         &mut self,
         url: &str,
         count: usize,
-        make: impl Fn(usize) -> (String, M),
+        make_resource: impl Fn(usize) -> (String, M),
     ) -> Vec<wire::status::Status> {
         let Self { outbound, inbound } = self;
         let sending = async {
             let mut last = Instant::now();
             for number in 0..count {
                 if last.elapsed() > HEARTBEAT_INTERVAL {
-                    send(outbound, Payload::Heartbeat(Heartbeat::default())).await;
+                    send_frame(outbound, Payload::Heartbeat(Heartbeat::default())).await;
                     last = Instant::now();
                 }
-                let (id, payload) = make(number);
+                let (id, payload) = make_resource(number);
                 let resource = Any { type_url: url.into(), value: payload.encode_to_vec() };
-                send(outbound, response(url, &number.to_string(), &id, resource)).await;
+                send_frame(outbound, upsert_payload(url, &number.to_string(), &id, resource)).await;
             }
         };
         let reading = async {
             let (mut rejections, mut acks) = (Vec::new(), 0);
             while acks < count {
-                match next(inbound).await.expect("the stream should stay open") {
+                match recv_frame(inbound).await.expect("the stream should stay open") {
                     Payload::Request(request) if !request.response_nonce.is_empty() => {
                         assert_eq!(
                             request.response_nonce,
@@ -99,15 +99,15 @@ impl Session {
     }
 
     /// Returns the next frame, or the status if the stream has ended.
-    pub(crate) async fn next(&mut self) -> Result<Payload, Status> {
-        next(&mut self.inbound).await
+    pub(crate) async fn next_frame(&mut self) -> Result<Payload, Status> {
+        recv_frame(&mut self.inbound).await
     }
 
     /// Skips to the reply for `nonce`. Returns `None` for an ACK and the error for a NACK.
     pub(crate) async fn wait_for_ack(&mut self, nonce: &str) -> Option<wire::status::Status> {
         loop {
             if let Payload::Request(request) =
-                self.next().await.expect("the stream should stay open")
+                self.next_frame().await.expect("the stream should stay open")
                 && request.response_nonce == nonce
             {
                 return request.error;
@@ -119,7 +119,7 @@ impl Session {
     pub(crate) async fn next_resource(&mut self) -> Response {
         loop {
             if let Payload::Response(response) =
-                self.next().await.expect("the stream should stay open")
+                self.next_frame().await.expect("the stream should stay open")
             {
                 return response;
             }
@@ -129,26 +129,26 @@ impl Session {
     /// Drains the stream and returns its final status.
     pub(crate) async fn wait_for_close(&mut self) -> Status {
         loop {
-            if let Err(status) = self.next().await {
+            if let Err(status) = self.next_frame().await {
                 return status;
             }
         }
     }
 }
 
-async fn send(outbound: &mpsc::Sender<Frame>, payload: Payload) {
+async fn send_frame(outbound: &mpsc::Sender<Frame>, payload: Payload) {
     let message = ReplicationMessage { payload: Some(payload) };
     let sent = timeout(WAIT_TIMEOUT, outbound.send(Ok(message))).await;
     sent.expect("timed out sending a frame").expect("the stream is closed");
 }
 
-async fn next(inbound: &mut Streaming<ReplicationMessage>) -> Result<Payload, Status> {
+async fn recv_frame(inbound: &mut Streaming<ReplicationMessage>) -> Result<Payload, Status> {
     let frame =
         timeout(WAIT_TIMEOUT, inbound.message()).await.expect("timed out waiting for a frame")?;
     frame.and_then(|frame| frame.payload).ok_or_else(|| Status::ok("ended"))
 }
 
-fn response(url: &str, nonce: &str, id: &str, resource: Any) -> Payload {
+fn upsert_payload(url: &str, nonce: &str, id: &str, resource: Any) -> Payload {
     Payload::Response(Response {
         nonce: nonce.into(),
         resource_url: url.into(),

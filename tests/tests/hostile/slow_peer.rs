@@ -14,15 +14,15 @@ use wire::peerstream::ReplicationMessage;
 use wire::peerstream::replication_message::Payload;
 use wire::type_url::{EXPORTED_SERVICE, TRUST_BUNDLE};
 
-use crate::fake_acceptor::token_for;
-use crate::fake_dialer::client;
+use crate::fake_acceptor::encode_token;
+use crate::fake_dialer::connect_client;
 use crate::guarded::GuardedCluster;
 use crate::session::assert_status;
 
 /// Time after which a blocked send counts as stalled.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-fn names(count: usize) -> Vec<String> {
+fn bulk_service_names(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("bulk-{number:03}")).collect()
 }
 
@@ -39,10 +39,10 @@ fn register_bulk(cluster: &Cluster, names: &[String], round: usize) {
 /// changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn non_reading_peer_blocks_nothing_and_is_marked_failing() {
-    let names = names(10);
+    let names = bulk_service_names(10);
     let guarded = GuardedCluster::start("unread");
     guarded.export(&["gamma"], &names);
-    let mut acceptor = guarded.gamma().await;
+    let mut acceptor = guarded.start_gamma_acceptor().await;
     let session = acceptor.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
     session.subscribe(TRUST_BUNDLE).await;
@@ -57,14 +57,14 @@ async fn non_reading_peer_blocks_nothing_and_is_marked_failing() {
     assert!(guarded.memory_growth() <= 96, "memory grew by {} MiB", guarded.memory_growth());
     guarded.alpha.request_json("PUT", "/v1/catalog/deregister", r#"{"Node": "far"}"#);
     // The peering can still be deleted, and the agent shuts down promptly.
-    guarded.delete("gamma");
+    guarded.delete_peering("gamma");
     guarded.assert_untouched(96);
     drop(session);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn peer_that_never_acks_is_limited_to_one_window() {
-    let names = names(100);
+    let names = bulk_service_names(100);
     let guarded = GuardedCluster::start_with("unanswered", |alpha| {
         for name in &names {
             let row =
@@ -73,13 +73,13 @@ async fn peer_that_never_acks_is_limited_to_one_window() {
         }
     });
     guarded.export(&["mallory"], &names);
-    let mut mallory = guarded.mallory().await;
+    let mut mallory = guarded.dial_as_mallory().await;
     mallory.subscribe(EXPORTED_SERVICE).await;
     let (mut nonces, mut received) = (Vec::new(), BTreeSet::new());
     // Heartbeats are sent every 15 s ahead of queued data, so the first one follows everything the
     // window allowed.
     loop {
-        match mallory.next().await.unwrap() {
+        match mallory.next_frame().await.unwrap() {
             Payload::Response(response) => {
                 nonces.push(response.nonce);
                 received.insert(response.resource_id);
@@ -107,10 +107,10 @@ async fn peer_that_never_acks_is_limited_to_one_window() {
 /// NACKs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applies_backpressure_to_peer_that_never_reads() {
-    const FRAMES: usize = 200_000;
+    const FRAME_COUNT: usize = 200_000;
     let guarded = GuardedCluster::start("deaf");
-    let mut mallory = guarded.mallory().await;
-    let garbage = |number: usize| {
+    let mut mallory = guarded.dial_as_mallory().await;
+    let invalid_frame = |number: usize| {
         let response = wire::peerstream::replication_message::Response {
             nonce: format!("{number:08x}"),
             resource_url: EXPORTED_SERVICE.into(),
@@ -120,14 +120,14 @@ async fn applies_backpressure_to_peer_that_never_reads() {
         Ok(ReplicationMessage { payload: Some(Payload::Response(response)) })
     };
     let mut sent = 0;
-    while sent < FRAMES {
-        match timeout(STALL_TIMEOUT, mallory.outbound.send(garbage(sent))).await {
+    while sent < FRAME_COUNT {
+        match timeout(STALL_TIMEOUT, mallory.outbound.send(invalid_frame(sent))).await {
             Ok(result) => result.expect("the stream is closed"),
             Err(_) => break,
         }
         sent += 1;
     }
-    assert!(sent < FRAMES, "the server read all {FRAMES} frames without backpressure");
+    assert!(sent < FRAME_COUNT, "the server read all {FRAME_COUNT} frames without backpressure");
     assert!(guarded.memory_growth() <= 64, "memory grew by {} MiB", guarded.memory_growth());
     // The stream resumes once the peer reads. The last 80 frames may still be queued for sending.
     let last = format!("{:08x}", sent - 1);
@@ -142,7 +142,7 @@ async fn applies_backpressure_to_peer_that_never_reads() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn times_out_trickled_handshake_and_missing_open() {
     let guarded = GuardedCluster::start("trickle");
-    let token = guarded.token("mallory");
+    let token = guarded.generate_token("mallory");
     let trickled = async {
         let mut tcp = TcpStream::connect(&token.server_addresses[0]).await.unwrap();
         // The start of a ClientHello record with a declared length of 16 KiB.
@@ -169,11 +169,15 @@ async fn times_out_trickled_handshake_and_missing_open() {
         }
     };
     let silent = async {
-        let mut client = client(&token).await;
+        let mut client = connect_client(&token).await;
         let idle_body = tokio_stream::pending();
         let status =
             timeout(WAIT_TIMEOUT, client.stream_resources(idle_body)).await.unwrap().unwrap_err();
-        assert_status(&status, Code::DeadlineExceeded, "timed out after 10 s waiting for the first message");
+        assert_status(
+            &status,
+            Code::DeadlineExceeded,
+            "timed out after 10 s waiting for the first message",
+        );
     };
     tokio::join!(trickled, silent);
     guarded.assert_untouched(64);
@@ -185,7 +189,7 @@ async fn times_out_on_silent_acceptor() {
     let guarded = GuardedCluster::start("black-hole");
     let black_hole = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = black_hole.local_addr().unwrap().to_string();
-    let token = token_for(std::slice::from_ref(&address), Vec::new(), "");
+    let token = encode_token(std::slice::from_ref(&address), Vec::new(), "");
     let message = guarded.establish("gamma", &token).expect_err("taken");
     assert!(
         message.contains("timed out; check that the address is reachable from this server"),
@@ -195,19 +199,19 @@ async fn times_out_on_silent_acceptor() {
         message.contains("ports.grpc_tls (8503") && message.contains("ports.grpc = 8502"),
         "{message}"
     );
-    assert_eq!(guarded.peerings(), ["beta"]);
+    assert_eq!(guarded.peering_names(), ["beta"]);
 
     // The acceptor serves the secret exchange and one stream, then advertises the unresponsive
     // listener as its address. The redial times out too.
-    let mut acceptor = guarded.gamma().await;
+    let mut acceptor = guarded.start_gamma_acceptor().await;
     let mut session = acceptor.next_stream().await.accept();
     let moved = wire::peering::PeeringServerAddresses { addresses: vec![address] };
     let url = wire::type_url::SERVER_ADDRESSES;
     session.upsert(url, "1", "server-addrs", &moved).await;
     assert_eq!(session.wait_for_ack("1").await, None);
-    session.heartbeat().await;
+    session.send_heartbeat().await;
     drop((session, acceptor));
     guarded.wait_for_trouble("gamma", "FAILING", "timed out");
-    guarded.delete("gamma");
+    guarded.delete_peering("gamma");
     guarded.assert_untouched(64);
 }

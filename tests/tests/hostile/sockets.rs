@@ -23,7 +23,7 @@ pub(crate) fn connect_from(source: Ipv4Addr, port: u16) -> io::Result<TcpStream>
 }
 
 /// Sends bytes on a new connection and reads until the other side closes.
-pub(crate) fn exchange(port: u16, request: &[u8]) -> String {
+pub(crate) fn send_raw_request(port: u16, request: &[u8]) -> String {
     let mut stream = connect(port);
     stream.write_all(request).unwrap();
     read_until_closed(&mut stream)
@@ -42,12 +42,12 @@ pub(crate) fn read_until_closed(stream: &mut TcpStream) -> String {
     String::from_utf8_lossy(&response).into_owned()
 }
 
-/// Sends `piece` repeatedly until a write fails or the byte limit is reached. Returns the bytes
+/// Sends `chunk` repeatedly until a write fails or the byte limit is reached. Returns the bytes
 /// sent and the response.
-pub(crate) fn flood(stream: &mut TcpStream, piece: &[u8], max_bytes: u64) -> (u64, String) {
+pub(crate) fn flood(stream: &mut TcpStream, chunk: &[u8], max_bytes: u64) -> (u64, String) {
     let mut sent = 0;
-    while sent < max_bytes && stream.write_all(piece).is_ok() {
-        sent += piece.len() as u64;
+    while sent < max_bytes && stream.write_all(chunk).is_ok() {
+        sent += chunk.len() as u64;
     }
     (sent, read_until_closed(stream))
 }

@@ -6,19 +6,19 @@ use wire::peerstream::replication_message::{Open, Payload, Request, Response};
 use wire::service::{CheckServiceNode, HealthCheck};
 use wire::type_url::{EXPORTED_SERVICE, EXPORTED_SERVICE_LIST, SERVER_ADDRESSES, TRUST_BUNDLE};
 
-use crate::fake_dialer::{client, exchange, open};
+use crate::fake_dialer::{connect_client, exchange_secret, open_stream};
 use crate::guarded::GuardedCluster;
-use crate::payload::{instance, payload, single_instance};
+use crate::payload::{exported_service, single_instance_service, spoofed_instance};
 use crate::session::assert_status;
 
 /// Covers peering/I-30.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_and_reports_protocol_violations() {
     let guarded = GuardedCluster::start("rules");
-    let mut mallory = guarded.mallory().await;
+    let mut mallory = guarded.dial_as_mallory().await;
     // A second `Open` and a frame without a nonce are ignored.
     mallory.send(Payload::Open(Open::default())).await;
-    mallory.heartbeat().await;
+    mallory.send_heartbeat().await;
     mallory.upsert_raw("type.googleapis.com/no.Such", "1", "web", vec![0xff; 9]).await;
     assert_eq!(mallory.wait_for_ack("1").await.unwrap().code, 3);
     guarded.wait_for_trouble("mallory", "ACTIVE", "unknown resource type");
@@ -33,18 +33,18 @@ async fn rejects_and_reports_protocol_violations() {
     };
     mallory.send(Payload::Response(unsupported)).await;
     assert!(mallory.wait_for_ack("3").await.unwrap().message.contains("unsupported operation"));
-    let mut foreign_check = instance("n", "web", "web-1");
-    foreign_check.checks = vec![HealthCheck {
+    let mut mismatched_check = spoofed_instance("n", "web", "web-1");
+    mismatched_check.checks = vec![HealthCheck {
         node: "alpha".into(),
         check_id: "service:web-1".into(),
         ..HealthCheck::default()
     }];
-    mallory.upsert(EXPORTED_SERVICE, "4", "web", &payload(vec![foreign_check])).await;
+    mallory.upsert(EXPORTED_SERVICE, "4", "web", &exported_service(vec![mismatched_check])).await;
     assert!(
         mallory.wait_for_ack("4").await.unwrap().message.contains("Nodes[0].Checks.Node must be")
     );
     guarded.wait_for_trouble("mallory", "ACTIVE", "Checks.Node must be");
-    assert_eq!(guarded.imported("mallory", "web"), Vec::<String>::new());
+    assert_eq!(guarded.imported_instances("mallory", "web"), Vec::<String>::new());
 
     // A flood of NACKs for resources that were never sent.
     for _ in 0..2_000 {
@@ -65,16 +65,16 @@ async fn rejects_and_reports_protocol_violations() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_message_closes_only_its_stream() {
     let guarded = GuardedCluster::start("large");
-    let mut mallory = guarded.mallory().await;
+    let mut mallory = guarded.dial_as_mallory().await;
     // This message exceeds tonic's default limit of 4 MiB and must still be accepted.
     let mut nodes: Vec<CheckServiceNode> =
-        (0..200).map(|n| instance("n", "web", &format!("web-{n}"))).collect();
+        (0..200).map(|n| spoofed_instance("n", "web", &format!("web-{n}"))).collect();
     for node in &mut nodes {
         node.service.as_mut().unwrap().tags = vec!["x".repeat(30_000)];
     }
-    mallory.upsert(EXPORTED_SERVICE, "0", "web", &payload(nodes)).await;
+    mallory.upsert(EXPORTED_SERVICE, "0", "web", &exported_service(nodes)).await;
     assert_eq!(mallory.wait_for_ack("0").await, None);
-    assert_eq!(guarded.imported("mallory", "web").len(), 200);
+    assert_eq!(guarded.imported_instances("mallory", "web").len(), 200);
 
     let value = vec![0; wire_grpc::MAX_MESSAGE_BYTES + 1];
     mallory.upsert_raw(EXPORTED_SERVICE, "1", "web", value).await;
@@ -87,10 +87,10 @@ async fn oversized_message_closes_only_its_stream() {
 /// eagerly.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_decoding_bomb_before_expanding_it() {
-    const PAIRS: usize = 2 * 1024 * 1024;
+    const FIELD_COUNT: usize = 2 * 1024 * 1024;
     let guarded = GuardedCluster::start("bomb");
-    let mut mallory = guarded.mallory().await;
-    let empty_fields = |field: u8| [field << 3 | 2, 0].repeat(PAIRS);
+    let mut mallory = guarded.dial_as_mallory().await;
+    let empty_fields = |field: u8| [field << 3 | 2, 0].repeat(FIELD_COUNT);
     let nested = |field: u8, inner: Vec<u8>| {
         let mut bytes = vec![field << 3 | 2];
         let mut length = inner.len();
@@ -128,7 +128,7 @@ async fn rejects_decoding_bomb_before_expanding_it() {
         assert!(rejection.contains(expected), "{nonce}: {rejection}");
         guarded.wait_for_trouble("mallory", "ACTIVE", expected);
     }
-    assert_eq!(guarded.imported("mallory", "web"), Vec::<String>::new());
+    assert_eq!(guarded.imported_instances("mallory", "web"), Vec::<String>::new());
     guarded.assert_untouched(96);
 }
 
@@ -136,14 +136,14 @@ async fn rejects_decoding_bomb_before_expanding_it() {
 async fn replayed_nonces_are_harmless() {
     let guarded = GuardedCluster::start("nonces");
     guarded.export(&["mallory"], &["web"]);
-    let mut mallory = guarded.mallory().await;
+    let mut mallory = guarded.dial_as_mallory().await;
     // The peer reuses its own nonce: each upsert gets an ACK, and the last one wins.
     for id in ["web-1", "web-2", "web-3"] {
-        let nodes = vec![instance("n", "web", id)];
-        mallory.upsert(EXPORTED_SERVICE, "00000001", "web", &payload(nodes)).await;
+        let nodes = vec![spoofed_instance("n", "web", id)];
+        mallory.upsert(EXPORTED_SERVICE, "00000001", "web", &exported_service(nodes)).await;
         assert_eq!(mallory.wait_for_ack("00000001").await, None);
     }
-    assert_eq!(guarded.imported("mallory", "web"), ["n 203.0.113.66 web-3"]);
+    assert_eq!(guarded.imported_instances("mallory", "web"), ["n 203.0.113.66 web-3"]);
     // The peer acknowledges the server's nonce repeatedly: the first ACK is accepted and the rest
     // are ignored.
     mallory.subscribe(EXPORTED_SERVICE).await;
@@ -151,7 +151,7 @@ async fn replayed_nonces_are_harmless() {
     for _ in 0..1_000 {
         mallory.acknowledge(EXPORTED_SERVICE, &nonce).await;
     }
-    mallory.upsert(EXPORTED_SERVICE, "2", "web", &payload(Vec::new())).await;
+    mallory.upsert(EXPORTED_SERVICE, "2", "web", &exported_service(Vec::new())).await;
     assert_eq!(mallory.wait_for_ack("2").await, None);
     guarded.wait_for_state("mallory", "ACTIVE");
     // The first request for a type is a subscription and must not carry a nonce.
@@ -169,17 +169,17 @@ async fn replayed_nonces_are_harmless() {
 async fn repeated_subscriptions_send_each_resource_once() {
     let guarded = GuardedCluster::start("flood");
     guarded.export(&["mallory"], &["web"]);
-    let mut mallory = guarded.mallory().await;
+    let mut mallory = guarded.dial_as_mallory().await;
     for _ in 0..5_000 {
         for url in [EXPORTED_SERVICE, EXPORTED_SERVICE_LIST, TRUST_BUNDLE, SERVER_ADDRESSES] {
             mallory.subscribe(url).await;
         }
     }
     // The ACK for this upsert marks the end of everything the subscriptions caused.
-    mallory.upsert(EXPORTED_SERVICE, "end", "x", &payload(Vec::new())).await;
+    mallory.upsert(EXPORTED_SERVICE, "end", "x", &exported_service(Vec::new())).await;
     let mut sent = Vec::new();
     loop {
-        match mallory.next().await.unwrap() {
+        match mallory.next_frame().await.unwrap() {
             Payload::Response(response) => sent.push(response.resource_id),
             Payload::Request(request) if request.response_nonce == "end" => break,
             _ => {}
@@ -202,20 +202,20 @@ async fn repeated_subscriptions_send_each_resource_once() {
 async fn racing_streams_are_both_accepted_and_one_survives() {
     let guarded = GuardedCluster::start("two-streams");
     for round in 0..10 {
-        let token = guarded.token(&format!("racer-{round}"));
-        let secret = exchange(&token).await.unwrap();
-        let open = || open(&token, &token.peer_id, &secret);
-        let (one, two) = tokio::join!(open(), open());
-        let (mut one, mut two) = (
-            one.expect("the stream should be accepted"),
-            two.expect("the stream should be accepted"),
+        let token = guarded.generate_token(&format!("racer-{round}"));
+        let secret = exchange_secret(&token).await.unwrap();
+        let open = || open_stream(&token, &token.peer_id, &secret);
+        let (first, second) = tokio::join!(open(), open());
+        let (mut first, mut second) = (
+            first.expect("the stream should be accepted"),
+            second.expect("the stream should be accepted"),
         );
         // One stream is closed and the other keeps working.
         let survivor = tokio::select! {
-            _ = one.wait_for_close() => &mut two,
-            _ = two.wait_for_close() => &mut one,
+            _ = first.wait_for_close() => &mut second,
+            _ = second.wait_for_close() => &mut first,
         };
-        survivor.upsert(EXPORTED_SERVICE, "1", "web", &single_instance("web")).await;
+        survivor.upsert(EXPORTED_SERVICE, "1", "web", &single_instance_service("web")).await;
         assert_eq!(survivor.wait_for_ack("1").await, None);
     }
     guarded.assert_untouched(64);
@@ -224,7 +224,7 @@ async fn racing_streams_are_both_accepted_and_one_survives() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn returns_eof_when_stream_ends_before_open() {
     let guarded = GuardedCluster::start("no-open");
-    let mut client = client(&guarded.token("mallory")).await;
+    let mut client = connect_client(&guarded.generate_token("mallory")).await;
     let status = client.stream_resources(tokio_stream::empty()).await.unwrap_err();
     assert_status(&status, Code::Unknown, "EOF");
     guarded.assert_untouched(64);

@@ -8,7 +8,7 @@ use product_tests::scratch::Scratch;
 use product_tests::{http, log};
 use serde_json::{Value, json};
 
-use crate::{consul, memory};
+use crate::{consul_binary, memory};
 
 /// Endpoints that together expose everything a client can store.
 const STATE_PATHS: [&str; 12] = [
@@ -27,18 +27,18 @@ const STATE_PATHS: [&str; 12] = [
 ];
 
 /// Response of each state endpoint, by path.
-pub(crate) type Dump = BTreeMap<&'static str, Value>;
+pub(crate) type StateDump = BTreeMap<&'static str, Value>;
 
 /// An agent seeded with one object of each kind.
 #[derive(Debug)]
-pub(crate) struct Subject {
+pub(crate) struct SeededAgent {
     pub(crate) agent: Agent,
     pub(crate) scratch: Scratch,
-    before: Dump,
+    baseline_state: StateDump,
     baseline_memory: u64,
 }
 
-impl Subject {
+impl SeededAgent {
     pub(crate) fn start(purpose: &str) -> Self {
         Self::start_with_config(purpose, "")
     }
@@ -46,18 +46,18 @@ impl Subject {
     /// Like `start`, with additional HCL configuration.
     pub(crate) fn start_with_config(purpose: &str, extra_hcl: &str) -> Self {
         let scratch = Scratch::new(&format!("hostile-{purpose}")).unwrap();
-        let mut plan = AgentSpec::new(&consul(), "subject", "dc1");
-        plan.extra_hcl = extra_hcl.to_owned();
-        let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
+        let mut spec = AgentSpec::new(&consul_binary(), "subject", "dc1");
+        spec.extra_hcl = extra_hcl.to_owned();
+        let agent = Agent::start(&scratch, spec).unwrap_or_else(|error| panic!("{error}"));
         Self::from_agent(scratch, agent)
     }
 
     /// Seeds a running agent and records its baseline.
     pub(crate) fn from_agent(scratch: Scratch, agent: Agent) -> Self {
         seed_data(&agent);
-        let before = dump(&agent);
+        let baseline_state = dump_state(&agent);
         let baseline_memory = memory::reset_peak(agent.process.id());
-        Self { agent, scratch, before, baseline_memory }
+        Self { agent, scratch, baseline_state, baseline_memory }
     }
 
     /// Sends a request that must fail with `status` and a concise error, and returns the error.
@@ -98,26 +98,26 @@ impl Subject {
     /// Asserts that the stored state is unchanged and that the agent did not panic.
     pub(crate) fn assert_untouched(&self) {
         self.assert_serves_other_clients();
-        let after = dump(&self.agent);
-        for (path, rows) in &self.before {
+        let after = dump_state(&self.agent);
+        for (path, rows) in &self.baseline_state {
             assert_eq!(&after[path], rows, "{path} has changed");
         }
-        assert_eq!(log::panic_line(&self.agent.process.log()), None);
+        assert_eq!(log::find_panic_line(&self.agent.process.log()), None);
     }
 
     /// Asserts that peak memory grew by at most `mebibytes`.
-    pub(crate) fn assert_memory(&self, mebibytes: u64) {
+    pub(crate) fn assert_memory_bounded(&self, mebibytes: u64) {
         memory::assert_bounded(self.agent.process.id(), self.baseline_memory, mebibytes);
     }
 
     /// Kills the agent with SIGKILL and starts it again.
     pub(crate) fn kill_and_restart(self) -> Self {
-        let Self { agent, scratch, before, .. } = self;
-        let mut agent = agent.kill_and_launch().unwrap_or_else(|error| panic!("{error}"));
+        let Self { agent, scratch, baseline_state, .. } = self;
+        let mut agent = agent.kill_and_relaunch().unwrap_or_else(|error| panic!("{error}"));
         agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
-        await_registered(&agent);
+        wait_for_catalog_sync(&agent);
         let baseline_memory = memory::reset_peak(agent.process.id());
-        Self { agent, scratch, before, baseline_memory }
+        Self { agent, scratch, baseline_state, baseline_memory }
     }
 }
 
@@ -133,7 +133,7 @@ pub(crate) fn is_concise_error(message: &str) -> bool {
 }
 
 /// Reads all state endpoints.
-pub(crate) fn dump(agent: &Agent) -> Dump {
+pub(crate) fn dump_state(agent: &Agent) -> StateDump {
     let read = |path| match agent.request("GET", path, "") {
         Ok(response) if matches!(response.status, 200 | 404) => (path, response.json()),
         other => panic!("GET {path}: {other:?}"),
@@ -168,29 +168,35 @@ fn seed_data(agent: &Agent) {
     );
     put("/v1/partition", json!({ "Name": "team" }));
     put("/v1/namespace", json!({ "Name": "stage" }));
-    await_registered(agent);
+    wait_for_catalog_sync(agent);
     // The CA is initialized right after the election, and tokens require it.
     let token = || agent.request_json("POST", "/v1/peering/token", "{\"PeerName\": \"friend\"}");
     poll::until(WAIT_TIMEOUT, token).unwrap_or_else(|error| panic!("{error}"));
 }
 
 /// Waits until the agent's own registrations are in the catalog, after which the state is stable.
-fn await_registered(agent: &Agent) {
-    let registered =
-        agent.await_json("/v1/health/state/any", WAIT_TIMEOUT, "all checks are in the catalog", |all| {
-            let names = all.as_array().into_iter().flatten().map(|check| &check["CheckID"]);
+fn wait_for_catalog_sync(agent: &Agent) {
+    let registered = agent.wait_for_json(
+        "/v1/health/state/any",
+        WAIT_TIMEOUT,
+        "all checks are in the catalog",
+        |rows| {
+            let names = rows.as_array().into_iter().flatten().map(|check| &check["CheckID"]);
             names.filter(|id| *id == "service:web" || *id == "serfHealth").count() == 2
-        });
+        },
+    );
     registered.unwrap_or_else(|error| panic!("{error}"));
-    let cataloged =
-        agent.await_json("/v1/catalog/services", WAIT_TIMEOUT, "all services are in the catalog", |all| {
-            ["consul", "web", "db"].iter().all(|name| !all[name].is_null())
-        });
+    let cataloged = agent.wait_for_json(
+        "/v1/catalog/services",
+        WAIT_TIMEOUT,
+        "all services are in the catalog",
+        |rows| ["consul", "web", "db"].iter().all(|name| !rows[name].is_null()),
+    );
     cataloged.unwrap_or_else(|error| panic!("{error}"));
 }
 
 /// Checks that an unrelated client's read succeeds.
-pub(crate) fn probe(port: u16) -> Result<(), String> {
+pub(crate) fn probe_read(port: u16) -> Result<(), String> {
     let response = http::request(port, "GET", "/v1/kv/ours/1?raw", "")?;
     if response.status == 200 {
         Ok(())

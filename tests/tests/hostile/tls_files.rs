@@ -4,7 +4,7 @@ use product_tests::scratch::Scratch;
 use rcgen::{CertificateParams, KeyPair};
 
 /// Writes `server.pem` and `server-key.pem`.
-pub(crate) fn write(scratch: &Scratch) {
+pub(crate) fn write_self_signed_cert(scratch: &Scratch) {
     let key = KeyPair::generate().unwrap();
     let names = ["localhost", "127.0.0.1"].map(str::to_owned);
     let certificate = CertificateParams::new(names).unwrap().self_signed(&key).unwrap();

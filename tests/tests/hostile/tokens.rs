@@ -4,7 +4,7 @@ use model::{PeeringToken, Secret};
 use product_tests::peers::Cluster;
 use serde_json::json;
 
-use crate::fake_dialer::{dial, exchange};
+use crate::fake_dialer::{dial, exchange_secret};
 use crate::guarded::{GuardedCluster, establish};
 
 const JWT: &str = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJhZG1pbiIsImF1ZCI6IlNvbHIifQ.5T7L_L1MPfQ_5FjKGa1fTPqrzwK4bNSM812nW6oyjb8";
@@ -24,17 +24,17 @@ fn expect_rejection(guarded: &GuardedCluster, token: &str) -> String {
         message.len(),
         message.chars().take(1_000).collect::<String>()
     );
-    let piece = token.get(..token.len().min(40)).unwrap_or(token);
+    let prefix = token.get(..token.len().min(40)).unwrap_or(token);
     assert!(
-        piece.len() < 8 || !message.contains(piece),
+        prefix.len() < 8 || !message.contains(prefix),
         "the error must not echo the token: {message}"
     );
-    assert_eq!(guarded.peerings(), ["beta"], "{message}");
+    assert_eq!(guarded.peering_names(), ["beta"], "{message}");
     message
 }
 
 /// Generates an encoded token on `beta` for the peer `name`.
-fn beta_token(guarded: &GuardedCluster, name: &str) -> String {
+fn generate_beta_token(guarded: &GuardedCluster, name: &str) -> String {
     let body = json!({ "PeerName": name }).to_string();
     let response = guarded.beta.request_json("POST", "/v1/peering/token", &body);
     response["PeeringToken"].as_str().unwrap().to_owned()
@@ -50,14 +50,14 @@ fn assert_not_logged(cluster: &Cluster, token: &str) {
 #[test]
 fn rejects_malformed_tokens_with_one_line_error() {
     let guarded = GuardedCluster::start("no-token");
-    let good = beta_token(&guarded, "extra");
+    let valid_token = generate_beta_token(&guarded, "extra");
     // Truncated tokens.
-    for length in (0..good.len()).step_by(97) {
-        expect_rejection(&guarded, &good[..length]);
+    for length in (0..valid_token.len()).step_by(97) {
+        expect_rejection(&guarded, &valid_token[..length]);
     }
     // Tokens with one corrupted character.
-    for offset in (0..good.len()).step_by(211) {
-        let mut garbled = good.clone().into_bytes();
+    for offset in (0..valid_token.len()).step_by(211) {
+        let mut garbled = valid_token.clone().into_bytes();
         garbled[offset] = if garbled[offset] == b'!' { b'?' } else { b'!' };
         expect_rejection(&guarded, &String::from_utf8(garbled).unwrap());
     }
@@ -71,19 +71,19 @@ fn rejects_malformed_tokens_with_one_line_error() {
         expect_rejection(&guarded, other);
     }
     // The CLI rejects malformed tokens in the same way.
-    for wrong in ["not-base64!", JWT, &good[..good.len() / 2 / 4 * 4]] {
-        let args = ["peering", "establish", "-name", "wrong", "-peering-token", wrong];
+    for invalid_token in ["not-base64!", JWT, &valid_token[..valid_token.len() / 2 / 4 * 4]] {
+        let args = ["peering", "establish", "-name", "wrong", "-peering-token", invalid_token];
         let output = guarded.alpha.agent.cli(&args).unwrap();
         let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         assert_eq!(output.status.code(), Some(1), "{message}");
         assert!(message.starts_with("Error establishing peering for wrong:"), "{message}");
-        assert!(message.lines().count() == 1 && !message.contains(wrong), "{message}");
+        assert!(message.lines().count() == 1 && !message.contains(invalid_token), "{message}");
     }
     // The rejected attempts did not consume the valid token.
-    guarded.establish("extra", &good).unwrap();
+    guarded.establish("extra", &valid_token).unwrap();
     guarded.wait_for_state("extra", "ACTIVE");
     for cluster in [&guarded.alpha, &guarded.beta] {
-        assert_not_logged(cluster, &good);
+        assert_not_logged(cluster, &valid_token);
     }
     guarded.assert_untouched(64);
 }
@@ -108,7 +108,7 @@ fn rejects_huge_tokens_without_echoing_them() {
     // These tokens are large but within the body size limit.
     let huge = "x".repeat(600_000);
     expect_rejection(&guarded, &huge);
-    let decoded = PeeringToken::decode(&beta_token(&guarded, "extra")).unwrap();
+    let decoded = PeeringToken::decode(&generate_beta_token(&guarded, "extra")).unwrap();
     for change in [
         |token: &mut PeeringToken, huge: &str| token.server_name = huge.into(),
         |token: &mut PeeringToken, huge: &str| token.server_addresses = vec![huge.into()],
@@ -124,11 +124,11 @@ fn rejects_huge_tokens_without_echoing_them() {
         expect_rejection(&guarded, &token.encode());
     }
     // Only a few of tens of thousands of unreachable addresses are tried.
-    let many = (0..40_000).map(|n| format!("127.0.0.1:{}", n % 9 + 1)).collect();
-    let many = PeeringToken { server_addresses: many, ..decoded };
-    let message = guarded.establish("wrong", &many.encode()).expect_err("taken");
+    let unreachable = (0..40_000).map(|n| format!("127.0.0.1:{}", n % 9 + 1)).collect();
+    let unreachable = PeeringToken { server_addresses: unreachable, ..decoded };
+    let message = guarded.establish("wrong", &unreachable.encode()).expect_err("taken");
     assert!(message.len() < 5_000 && message.contains("Connection refused"), "{message}");
-    assert_eq!(guarded.peerings(), ["beta"]);
+    assert_eq!(guarded.peering_names(), ["beta"]);
     guarded.assert_untouched(64);
 }
 
@@ -136,26 +136,29 @@ fn rejects_huge_tokens_without_echoing_them() {
 #[test]
 fn rejects_own_superseded_and_used_tokens() {
     let guarded = GuardedCluster::start("used-token");
-    let own_token = guarded.token("extra").encode();
+    let own_token = guarded.generate_token("extra").encode();
     let message = guarded.establish("self", &own_token).unwrap_err();
     assert!(message.starts_with("cannot create a peering within the same cluster"), "{message}");
-    guarded.delete("extra");
+    guarded.delete_peering("extra");
 
-    let (superseded, good) = (beta_token(&guarded, "extra"), beta_token(&guarded, "extra"));
+    let (superseded, valid_token) =
+        (generate_beta_token(&guarded, "extra"), generate_beta_token(&guarded, "extra"));
     assert!(expect_rejection(&guarded, &superseded).contains(NEW_TOKEN_REQUIRED));
-    guarded.establish("extra", &good).unwrap();
+    guarded.establish("extra", &valid_token).unwrap();
     for name in ["extra", "other"] {
-        let message = guarded.establish(name, &good).expect_err("used");
+        let message = guarded.establish(name, &valid_token).expect_err("used");
         assert!(message.contains(NEW_TOKEN_REQUIRED), "{message}");
     }
-    assert_eq!(guarded.peerings(), ["beta", "extra"]);
+    assert_eq!(guarded.peering_names(), ["beta", "extra"]);
     guarded.wait_for_state("extra", "ACTIVE");
     // A name used for a dialing peering cannot also generate a token.
     let body = json!({ "PeerName": "extra" }).to_string();
     let message = guarded.alpha.agent.request("POST", "/v1/peering/token", &body).unwrap();
     assert!(message.body.contains("there is already an established peering"), "{}", message.body);
     for cluster in [&guarded.alpha, &guarded.beta] {
-        [&own_token, &superseded, &good].iter().for_each(|token| assert_not_logged(cluster, token));
+        [&own_token, &superseded, &valid_token]
+            .iter()
+            .for_each(|token| assert_not_logged(cluster, token));
     }
     guarded.assert_untouched(64);
 }
@@ -164,12 +167,12 @@ fn rejects_own_superseded_and_used_tokens() {
 #[test]
 fn acceptor_rejects_token_of_deleted_peering() {
     let guarded = GuardedCluster::start("orphan-token");
-    let orphan = guarded.token("extra").encode();
-    guarded.delete("extra");
+    let orphan = guarded.generate_token("extra").encode();
+    guarded.delete_peering("extra");
     let rejection = |token: &str| establish(&guarded.beta, "wrong", token).expect_err("taken");
     assert!(rejection(&orphan).contains(NEW_TOKEN_REQUIRED));
     // The old token is not valid for a new peering of the same name either.
-    let next = guarded.token("extra").encode();
+    let next = guarded.generate_token("extra").encode();
     assert!(rejection(&orphan).contains(NEW_TOKEN_REQUIRED));
     establish(&guarded.beta, "extra", &next).unwrap();
     guarded.wait_for_state("extra", "ACTIVE");
@@ -181,11 +184,11 @@ fn acceptor_rejects_token_of_deleted_peering() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_secret_exchange_requires_new_token() {
     let guarded = GuardedCluster::start("lost-exchange");
-    let lost = guarded.token("extra");
-    exchange(&lost).await.unwrap();
+    let lost = guarded.generate_token("extra");
+    exchange_secret(&lost).await.unwrap();
     let message = establish(&guarded.beta, "extra", &lost.encode()).unwrap_err();
     assert!(message.contains("a new peering token must be generated: "), "{message}");
-    establish(&guarded.beta, "extra", &guarded.token("extra").encode()).unwrap();
+    establish(&guarded.beta, "extra", &guarded.generate_token("extra").encode()).unwrap();
     guarded.wait_for_state("extra", "ACTIVE");
     guarded.assert_untouched(64);
 }
@@ -194,12 +197,12 @@ async fn lost_secret_exchange_requires_new_token() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_one_concurrent_exchange_succeeds() {
     let guarded = GuardedCluster::start("two-exchanges");
-    let token = guarded.token("mallory");
-    let (one, two) = tokio::join!(exchange(&token), exchange(&token));
-    assert_ne!(one.is_ok(), two.is_ok());
-    let rejection = one.err().or_else(|| two.err()).unwrap();
+    let token = guarded.generate_token("mallory");
+    let (first, second) = tokio::join!(exchange_secret(&token), exchange_secret(&token));
+    assert_ne!(first.is_ok(), second.is_ok());
+    let rejection = first.err().or_else(|| second.err()).unwrap();
     assert_eq!(rejection.code(), tonic::Code::PermissionDenied, "{rejection:?}");
     // A new token works.
-    drop(dial(&guarded.token("mallory")).await);
+    drop(dial(&guarded.generate_token("mallory")).await);
     guarded.assert_untouched(64);
 }

@@ -18,12 +18,12 @@ use product_tests::{
 };
 use serde_json::{Value, json};
 
-const MANAGEMENT: &str = "aaaaaaaa-0000-0000-0000-00000000000a";
+const MANAGEMENT_TOKEN: &str = "aaaaaaaa-0000-0000-0000-00000000000a";
 /// Maximum number of probes in one request.
 const MAX_PROBES: usize = 64;
 
 /// Returns the permission checks made for each token, as `resource:access name`.
-fn probes() -> Vec<String> {
+fn permission_probes() -> Vec<String> {
     let mut probes = Vec::new();
     let mut add = |resources: &[&str], accesses: &[&str], names: &[&str]| {
         for resource in resources {
@@ -32,30 +32,30 @@ fn probes() -> Vec<String> {
             }
         }
     };
-    let both = ["read", "write"];
-    add(&["acl", "keyring", "mesh", "operator", "peering"], &both, &[""]);
+    let read_write = ["read", "write"];
+    add(&["acl", "keyring", "mesh", "operator", "peering"], &read_write, &[""]);
     add(
         &["key"],
         &["read", "list", "write", "write-prefix"],
         &["", "a", "ab", "a/b", "policy", "z"],
     );
-    add(&["service", "intention"], &both, &["a", "ab", "A", "policy", "*", "z"]);
-    add(&["agent", "event", "node", "query", "session"], &both, &["a", "ab", "z"]);
+    add(&["service", "intention"], &read_write, &["a", "ab", "A", "policy", "*", "z"]);
+    add(&["agent", "event", "node", "query", "session"], &read_write, &["a", "ab", "z"]);
     probes
 }
 
 /// One server under each default policy: deny, then allow.
-struct Servers([Agent; 2]);
+struct AclServers([Agent; 2]);
 
-impl Servers {
+impl AclServers {
     fn start(scratch: &Scratch, binary: &Path, name: &str) -> Self {
         Self(["deny", "allow"].map(|default| {
-            let mut plan = AgentSpec::new(binary, &format!("{name}-{default}"), "dc1");
-            plan.extra_hcl = format!(
-                "log_level = \"error\"\nacl {{ enabled = true default_policy = \"{default}\" tokens {{ initial_management = \"{MANAGEMENT}\" }} }}"
+            let mut spec = AgentSpec::new(binary, &format!("{name}-{default}"), "dc1");
+            spec.extra_hcl = format!(
+                "log_level = \"error\"\nacl {{ enabled = true default_policy = \"{default}\" tokens {{ initial_management = \"{MANAGEMENT_TOKEN}\" }} }}"
             );
-            let agent = Agent::start(scratch, plan).unwrap();
-            let self_token_path = format!("/v1/acl/token/self?token={MANAGEMENT}");
+            let agent = Agent::start(scratch, spec).unwrap();
+            let self_token_path = format!("/v1/acl/token/self?token={MANAGEMENT_TOKEN}");
             poll::until(WAIT_TIMEOUT, || agent.request_json("GET", &self_token_path, "")).unwrap();
             agent
         }))
@@ -63,17 +63,17 @@ impl Servers {
 
     /// Creates a policy and returns `true` if both servers accept it.
     fn try_create_policy(&self, name: &str, rules: &str) -> bool {
-        let path = format!("/v1/acl/policy?token={MANAGEMENT}");
+        let path = format!("/v1/acl/policy?token={MANAGEMENT_TOKEN}");
         let body = json!({"Name": name, "Rules": rules}).to_string();
         self.0.iter().all(|agent| agent.request("PUT", &path, &body).unwrap().status == 200)
     }
 
     /// Evaluates the probes for a token with `policies`. Returns one digit per probe and server,
     /// `1` for allowed.
-    fn decide(&self, policies: &[String], probes: &[String]) -> [String; 2] {
+    fn evaluate_probes(&self, policies: &[String], probes: &[String]) -> [String; 2] {
         let links: Vec<Value> = policies.iter().map(|name| json!({"Name": name})).collect();
         let (path, body) =
-            (format!("/v1/acl/token?token={MANAGEMENT}"), json!({"Policies": links}));
+            (format!("/v1/acl/token?token={MANAGEMENT_TOKEN}"), json!({"Policies": links}));
         self.0.each_ref().map(|agent| {
             let token = agent.request_json("PUT", &path, &body.to_string()).unwrap();
             let secret = token["SecretID"].as_str().unwrap();
@@ -106,18 +106,18 @@ fn generated_policies_grant_no_more_than_in_consul() {
         return;
     };
     let scratch = Scratch::new("acl-policies").unwrap();
-    let consul = Servers::start(&scratch, Path::new(&oracle), "oracle");
-    let ours = Servers::start(&scratch, &crate::consul(), "ours");
+    let consul = AclServers::start(&scratch, Path::new(&oracle), "oracle");
+    let proconsul = AclServers::start(&scratch, &crate::consul_binary(), "ours");
     let mut random = Random::seeded(env_number("ACL_POLICY_SEED", 1));
-    let probes = probes();
+    let probes = permission_probes();
     let mut recording = format!("{}\n", json!(probes));
     let mut failures = Vec::new();
     for case in 0..env_number("ACL_POLICY_CASES", 500) {
         let (mut names, mut accepted, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
         let mut is_comparable = true;
         for number in 0..=random.below(3) {
-            let (name, text) = (format!("p{case}-{number}"), grammar::policy(&mut random));
-            let is_accepted_here = ours.try_create_policy(&name, &text);
+            let (name, text) = (format!("p{case}-{number}"), grammar::random_policy(&mut random));
+            let is_accepted_here = proconsul.try_create_policy(&name, &text);
             if consul.try_create_policy(&name, &text) {
                 // Namespace and partition blocks are not comparable because Consul CE ignores them.
                 is_comparable &=
@@ -128,16 +128,22 @@ fn generated_policies_grant_no_more_than_in_consul() {
                 let warnings = model::acl::Rules::warnings(&text, &model::Tenancy::default());
                 let is_extension = warnings.iter().any(|line| line.contains("rejects this form"));
                 let is_unexpected = is_accepted_here && !is_extension;
-                failures.extend(is_unexpected.then(|| format!("accepted by Proconsul but not by Consul: {text}")));
+                failures.extend(
+                    is_unexpected
+                        .then(|| format!("accepted by Proconsul but not by Consul: {text}")),
+                );
                 rejected.push(text);
             }
         }
-        let expected = consul.decide(&names, &probes);
+        let expected = consul.evaluate_probes(&names, &probes);
         if is_comparable {
-            let (actual, expected) = (ours.decide(&names, &probes).concat(), expected.concat());
+            let (actual, expected) =
+                (proconsul.evaluate_probes(&names, &probes).concat(), expected.concat());
             let mut digits = actual.chars().zip(expected.chars()).zip(probes.iter().cycle());
             if let Some((_, probe)) = digits.find(|(digits, _)| *digits == ('1', '0')) {
-                failures.push(format!("{probe} is allowed by Proconsul but not by Consul: {accepted:?}"));
+                failures.push(format!(
+                    "{probe} is allowed by Proconsul but not by Consul: {accepted:?}"
+                ));
             }
         }
         let [deny, allow] = expected;
@@ -154,21 +160,22 @@ fn generated_policies_grant_no_more_than_in_consul() {
 #[test]
 fn policy_typo_is_reported_by_cli_and_at_startup() {
     let scratch = Scratch::new("acl-warnings").unwrap();
-    let mut plan = AgentSpec::new(&crate::consul(), "warned", "dc1");
-    plan.extra_hcl =
-        format!("acl {{ enabled = true tokens {{ initial_management = \"{MANAGEMENT}\" }} }}");
-    let agent = Agent::start(&scratch, plan).unwrap();
-    let self_token_path = format!("/v1/acl/token/self?token={MANAGEMENT}");
+    let mut spec = AgentSpec::new(&crate::consul_binary(), "warned", "dc1");
+    spec.extra_hcl = format!(
+        "acl {{ enabled = true tokens {{ initial_management = \"{MANAGEMENT_TOKEN}\" }} }}"
+    );
+    let agent = Agent::start(&scratch, spec).unwrap();
+    let self_token_path = format!("/v1/acl/token/self?token={MANAGEMENT_TOKEN}");
     poll::until(WAIT_TIMEOUT, || agent.request_json("GET", &self_token_path, "")).unwrap();
     let warning = "At 1:1: unknown rule \"peerings\" has no effect; did you mean peering?";
     let rules = ["-rules", "peerings = \"deny\""];
     for (verb, extra_args) in [("create", &rules[..]), ("update", &[]), ("read", &[])] {
-        let command = ["acl", "policy", verb, "-name", "typo", "-token", MANAGEMENT];
+        let command = ["acl", "policy", verb, "-name", "typo", "-token", MANAGEMENT_TOKEN];
         let output = agent.cli(&[&command[..], extra_args].concat()).unwrap();
         assert!(output.status.success(), "{output:?}");
         assert_eq!(String::from_utf8_lossy(&output.stderr), format!("Warning: {warning}\n"));
     }
-    let agent = agent.kill_and_launch().unwrap();
+    let agent = agent.kill_and_relaunch().unwrap();
     let line = format!("ACL check: the policy \"typo\": {warning}");
     poll::until(WAIT_TIMEOUT, || {
         let log = agent.process.log();

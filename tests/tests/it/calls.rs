@@ -21,20 +21,20 @@ use product_tests::process::Process;
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
-use crate::consul;
+use crate::consul_binary;
 
 /// An echo server that counts accepted connections.
 struct Backend {
     port: u16,
-    accepted: Arc<AtomicUsize>,
+    accepted_connections: Arc<AtomicUsize>,
 }
 
 impl Backend {
     fn start() -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = listener.local_addr().unwrap().port();
-        let accepted = Arc::new(AtomicUsize::new(0));
-        let counter = Arc::clone(&accepted);
+        let accepted_connections = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&accepted_connections);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 counter.fetch_add(1, Ordering::SeqCst);
@@ -44,16 +44,16 @@ impl Backend {
                 });
             }
         });
-        Self { port, accepted }
+        Self { port, accepted_connections }
     }
 
-    fn accepted(&self) -> usize {
-        self.accepted.load(Ordering::SeqCst)
+    fn accepted_connections(&self) -> usize {
+        self.accepted_connections.load(Ordering::SeqCst)
     }
 }
 
 /// Sends a payload and asserts that it is echoed.
-fn echo(stream: &mut TcpStream, payload: &[u8]) -> std::io::Result<()> {
+fn check_echo(stream: &mut TcpStream, payload: &[u8]) -> std::io::Result<()> {
     stream.set_read_timeout(Some(WAIT_TIMEOUT))?;
     stream.write_all(payload)?;
     let mut response = vec![0; payload.len()];
@@ -62,22 +62,28 @@ fn echo(stream: &mut TcpStream, payload: &[u8]) -> std::io::Result<()> {
     Ok(())
 }
 
-fn call(port: u16) -> std::io::Result<TcpStream> {
+fn call_upstream(port: u16) -> std::io::Result<TcpStream> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    echo(&mut stream, b"is anybody there?")?;
+    check_echo(&mut stream, b"is anybody there?")?;
     Ok(stream)
 }
 
-fn register(cluster: &Cluster, service: &str, port: u16, public_port: u16, proxy: &Value) {
+fn register_with_sidecar(
+    cluster: &Cluster,
+    service: &str,
+    port: u16,
+    public_port: u16,
+    proxy: &Value,
+) {
     let sidecar = json!({"Port": public_port, "Proxy": proxy});
     let service = json!({"Name": service, "Port": port, "Connect": {"SidecarService": sidecar}});
     cluster.request_json("PUT", "/v1/agent/service/register", &service.to_string());
 }
 
-fn proxy(scratch: &Scratch, cluster: &Cluster, service: &str) -> Process {
-    let mut command = agent::consul(&consul());
+fn start_sidecar(scratch: &Scratch, cluster: &Cluster, service: &str) -> Process {
+    let mut command = agent::consul_command(&consul_binary());
     command.args(["connect", "proxy", "-sidecar-for", service]);
-    command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", cluster.agent.plan.http));
+    command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", cluster.agent.spec.http_port));
     scratch.spawn(&format!("{service}-proxy"), command).unwrap()
 }
 
@@ -99,21 +105,22 @@ struct MeshFixture {
 impl MeshFixture {
     fn start(purpose: &str) -> Self {
         let scratch = Scratch::new(purpose).unwrap();
-        let alpha = Cluster::start(&scratch, &consul(), "alpha", "west");
-        let beta = Cluster::start(&scratch, &consul(), "beta", "east");
+        let alpha = Cluster::start(&scratch, &consul_binary(), "alpha", "west");
+        let beta = Cluster::start(&scratch, &consul_binary(), "beta", "east");
         peers::connect(&alpha, &beta);
         let (backend, upstream_port, public_port) =
             (Backend::start(), ports::free_port(), ports::free_port());
-        register(&alpha, "db", backend.port, public_port, &json!({}));
+        register_with_sidecar(&alpha, "db", backend.port, public_port, &json!({}));
         let upstream = json!({"DestinationName": "db", "DestinationPeer": "east", "LocalBindPort": upstream_port});
-        register(
+        register_with_sidecar(
             &beta,
             "web",
             ports::free_port(),
             ports::free_port(),
             &json!({"Upstreams": [upstream]}),
         );
-        let proxies = [proxy(&scratch, &alpha, "db"), proxy(&scratch, &beta, "web")];
+        let proxies =
+            [start_sidecar(&scratch, &alpha, "db"), start_sidecar(&scratch, &beta, "web")];
         alpha.export(&["db"]);
         let plan = "/v1/agent/connect/plan/web-sidecar-proxy";
         beta.wait_for(plan, "the upstream has endpoints", |plan| {
@@ -122,15 +129,15 @@ impl MeshFixture {
         Self { alpha, beta, backend, upstream_port, public_port, proxies, scratch }
     }
 
-    fn allow(&self) {
+    fn allow_intention(&self) {
         let entry = json!({"Kind": "service-intentions", "Name": "db",
             "Sources": [{"Name": "web", "Peer": "west", "Action": "allow"}]});
         self.alpha.request_json("PUT", "/v1/config", &entry.to_string());
     }
 
     /// Retries until a call succeeds and returns its connection.
-    fn first_successful_call(&self) -> TcpStream {
-        poll::until(WAIT_TIMEOUT, || call(self.upstream_port))
+    fn wait_for_successful_call(&self) -> TcpStream {
+        poll::until(WAIT_TIMEOUT, || call_upstream(self.upstream_port))
             .unwrap_or_else(|error| panic!("{error}\n{}", self.logs()))
     }
 

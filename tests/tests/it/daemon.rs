@@ -8,37 +8,37 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
-use crate::consul;
+use crate::consul_binary;
 
 #[test]
 fn writes_pid_file_and_logs_to_file_and_stdout() {
     let scratch = Scratch::new("daemon").unwrap();
-    let mut plan = AgentSpec::new(&consul(), "daemon", "dc1");
+    let mut spec = AgentSpec::new(&consul_binary(), "daemon", "dc1");
     let (pid, logs) = (scratch.path("consul.pid"), scratch.path("logs"));
     fs::create_dir(&logs).unwrap();
-    plan.extra_hcl = format!(
+    spec.extra_hcl = format!(
         "pid_file = \"{}\"\nlog_file = \"{}/\"\nlog_level = \"warn\"\n",
         pid.display(),
         logs.display()
     );
-    let mut agent = Agent::start(&scratch, plan.clone()).unwrap();
+    let mut agent = Agent::start(&scratch, spec.clone()).unwrap();
     let written = poll::until(WAIT_TIMEOUT, || fs::read_to_string(&pid));
     assert_eq!(written.unwrap(), agent.process.id().to_string());
 
     // A reload applies the new log level.
     let file = || fs::read_to_string(logs.join("consul.log")).unwrap();
     let has_reload_line = |text: &str| text.contains("configuration reloaded");
-    plan.extra_hcl = plan.extra_hcl.replace("warn", "info");
-    scratch.write("daemon.hcl", &plan.config(&scratch.path("daemon-data"))).unwrap();
+    spec.extra_hcl = spec.extra_hcl.replace("warn", "info");
+    scratch.write("daemon.hcl", &spec.render_config(&scratch.path("daemon-data"))).unwrap();
     let reloaded = || {
         // The first reload may log before the level changes, so keep signaling.
-        agent.process.signal("HUP").unwrap();
+        agent.process.send_signal("HUP").unwrap();
         if has_reload_line(&file()) { Ok(()) } else { Err(file()) }
     };
     poll::until(WAIT_TIMEOUT, reloaded).unwrap();
     assert!(has_reload_line(&agent.process.log()), "{}", agent.process.log());
 
-    agent.process.signal("TERM").unwrap();
+    agent.process.send_signal("TERM").unwrap();
     agent.process.wait(WAIT_TIMEOUT).unwrap();
     assert!(!pid.exists());
 }
@@ -46,7 +46,7 @@ fn writes_pid_file_and_logs_to_file_and_stdout() {
 #[test]
 fn notifies_service_manager_of_ready_reload_and_stop() {
     let scratch = Scratch::new("notify").unwrap();
-    let mut plan = AgentSpec::new(&consul(), "notify", "dc1");
+    let mut spec = AgentSpec::new(&consul_binary(), "notify", "dc1");
     let (path, api) = (scratch.path("notify"), scratch.path("api.sock"));
     let manager = UnixDatagram::bind(&path).unwrap();
     manager.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
@@ -55,18 +55,18 @@ fn notifies_service_manager_of_ready_reload_and_stop() {
         let size = manager.recv(&mut buffer).expect("timed out waiting for a notification");
         String::from_utf8(buffer[..size].to_vec()).unwrap()
     };
-    plan.env = vec![("NOTIFY_SOCKET".to_owned(), path.display().to_string())];
-    plan.extra_hcl = format!("addresses {{ http = \"127.0.0.1 unix://{}\" }}", api.display());
-    let mut agent = Agent::launch(&scratch, plan).unwrap();
+    spec.env = vec![("NOTIFY_SOCKET".to_owned(), path.display().to_string())];
+    spec.extra_hcl = format!("addresses {{ http = \"127.0.0.1 unix://{}\" }}", api.display());
+    let mut agent = Agent::launch(&scratch, spec).unwrap();
     assert_eq!(recv_notification(), "READY=1");
     let leader = agent.request_json("GET", "/v1/status/leader", "").unwrap();
     assert!(leader.as_str().is_some_and(|leader| !leader.is_empty()), "{leader}");
     assert!(api.exists());
 
-    agent.process.signal("HUP").unwrap();
+    agent.process.send_signal("HUP").unwrap();
     assert!(recv_notification().starts_with("RELOADING=1\nMONOTONIC_USEC="));
     assert_eq!(recv_notification(), "READY=1");
-    agent.process.signal("TERM").unwrap();
+    agent.process.send_signal("TERM").unwrap();
     assert_eq!(recv_notification(), "STOPPING=1");
     assert!(agent.process.wait(WAIT_TIMEOUT).unwrap().success());
     assert!(!api.exists(), "the socket file was not removed");
@@ -75,9 +75,10 @@ fn notifies_service_manager_of_ready_reload_and_stop() {
 #[test]
 fn survives_harmless_signals_and_dumps_metrics_on_usr1() {
     let scratch = Scratch::new("signals").unwrap();
-    let mut agent = Agent::start(&scratch, AgentSpec::new(&consul(), "signals", "dc1")).unwrap();
+    let mut agent =
+        Agent::start(&scratch, AgentSpec::new(&consul_binary(), "signals", "dc1")).unwrap();
     for signal in ["USR2", "ALRM", "PIPE", "WINCH", "IO", "XFSZ", "USR1"] {
-        agent.process.signal(signal).unwrap();
+        agent.process.send_signal(signal).unwrap();
     }
     let printed = || {
         let log = agent.process.log();
@@ -95,9 +96,9 @@ fn survives_harmless_signals_and_dumps_metrics_on_usr1() {
 #[test]
 fn json_log_is_line_delimited_and_reports_check_output() {
     let scratch = Scratch::new("json-log").unwrap();
-    let mut plan = AgentSpec::new(&consul(), "json-log", "dc1");
-    plan.extra_hcl = "log_json = true".to_owned();
-    let mut agent = Agent::start(&scratch, plan).unwrap();
+    let mut spec = AgentSpec::new(&consul_binary(), "json-log", "dc1");
+    spec.extra_hcl = "log_json = true".to_owned();
+    let mut agent = Agent::start(&scratch, spec).unwrap();
     let web = json!({"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}).to_string();
     agent.request_json("PUT", "/v1/agent/service/register", &web).unwrap();
     let report = json!({"Status": "critical", "Output": "no\nmore milk"}).to_string();
@@ -118,7 +119,7 @@ fn json_log_is_line_delimited_and_reports_check_output() {
     assert_eq!((&line["check"], &line["output"]), (&json!("service:web"), &json!("no more milk")));
     assert_eq!((&line["@level"], &line["@module"]), (&json!("warn"), &json!("agent")));
 
-    agent.process.signal("TERM").unwrap();
+    agent.process.send_signal("TERM").unwrap();
     agent.process.wait(WAIT_TIMEOUT).unwrap();
     for line in lines(&agent) {
         assert!(line["@timestamp"].is_string() && line["@message"].is_string(), "{line}");
@@ -129,13 +130,13 @@ fn json_log_is_line_delimited_and_reports_check_output() {
 #[test]
 fn dev_mode_with_data_dir_keeps_services_and_node_id() {
     let scratch = Scratch::new("dev-data").unwrap();
-    let plan = AgentSpec::new(&consul(), "dev-data", "dc1");
+    let spec = AgentSpec::new(&consul_binary(), "dev-data", "dc1");
     let start = || {
-        let command = agent::consul(&plan.binary);
-        let mut command = plan.prepare_command(command, &scratch, &scratch.path("data")).unwrap();
+        let command = agent::consul_command(&spec.binary);
+        let mut command = spec.prepare_command(command, &scratch, &scratch.path("data")).unwrap();
         command.arg("-dev");
         let process = scratch.spawn("dev-data", command).unwrap();
-        let mut agent = Agent::attach(&scratch, plan.clone(), process);
+        let mut agent = Agent::attach(&scratch, spec.clone(), process);
         agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
         agent
     };
@@ -146,7 +147,7 @@ fn dev_mode_with_data_dir_keeps_services_and_node_id() {
     first.request_json("PUT", "/v1/agent/service/register", r#"{"Name": "web"}"#).unwrap();
     first.request_json("PUT", "/v1/kv/a", "1").unwrap();
     let before = id(&first);
-    first.process.signal("TERM").unwrap();
+    first.process.send_signal("TERM").unwrap();
     first.process.wait(WAIT_TIMEOUT).unwrap();
     let restarted = start();
     assert_eq!(id(&restarted), before);
@@ -162,19 +163,20 @@ fn dev_mode_with_data_dir_keeps_services_and_node_id() {
 #[test]
 fn check_scripts_inherit_original_open_file_limit() {
     let scratch = Scratch::new("script-limit").unwrap();
-    let mut plan = AgentSpec::new(&consul(), "script-limit", "dc1");
-    plan.extra_hcl = r#"enable_local_script_checks = true
+    let mut spec = AgentSpec::new(&consul_binary(), "script-limit", "dc1");
+    spec.extra_hcl = r#"enable_local_script_checks = true
 check { id = "limit" name = "limit" args = ["sh", "-c", "ulimit -S -n"] interval = "1s" }
 check { id = "none" name = "none" args = ["/no/such/program"] interval = "1s" }"#
         .to_owned();
-    let mut agent = Agent::launch_with_prelude(&scratch, plan, "ulimit -S -n 777").unwrap();
+    let mut agent = Agent::launch_with_prelude(&scratch, spec, "ulimit -S -n 777").unwrap();
     agent.wait_for_leader().unwrap_or_else(|error| panic!("{error}"));
     let check_output = |checks: &Value, id: &str| checks[id]["Output"].as_str().map(str::to_owned);
-    let checks = agent.await_json("/v1/agent/checks", WAIT_TIMEOUT, "both checks have run", |checks| {
-        ["limit", "none"]
-            .iter()
-            .all(|id| check_output(checks, id).is_some_and(|output| !output.is_empty()))
-    });
+    let checks =
+        agent.wait_for_json("/v1/agent/checks", WAIT_TIMEOUT, "both checks have run", |checks| {
+            ["limit", "none"]
+                .iter()
+                .all(|id| check_output(checks, id).is_some_and(|output| !output.is_empty()))
+        });
     let checks = checks.unwrap();
     assert_eq!(check_output(&checks, "limit").unwrap(), "777\n");
     let missing = "cannot run \"/no/such/program\": no such file or directory";

@@ -6,13 +6,13 @@ use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::scratch::Scratch;
 use serde_json::json;
 
-use crate::consul;
+use crate::consul_binary;
 use crate::peers::{Cluster, connect};
 
 #[test]
 fn deleting_unknown_peering_succeeds_with_warning() {
     let scratch = Scratch::new("unknown-peering").unwrap();
-    let cluster = Cluster::start(&scratch, &consul(), "alpha", "to-beta");
+    let cluster = Cluster::start(&scratch, &consul_binary(), "alpha", "to-beta");
     let output = cluster.agent.cli(&["peering", "delete", "-name", "nobody"]).unwrap();
     assert!(output.status.success());
     let stdout = String::from_utf8_lossy(&output.stdout);
@@ -23,7 +23,7 @@ fn deleting_unknown_peering_succeeds_with_warning() {
 #[test]
 fn stray_argument_warns_and_command_still_runs() {
     let scratch = Scratch::new("stray-argument").unwrap();
-    let cluster = Cluster::start(&scratch, &consul(), "alpha", "to-beta");
+    let cluster = Cluster::start(&scratch, &consul_binary(), "alpha", "to-beta");
     let output = cluster.agent.cli(&["peering", "generate-token", "-name", "x", "extra"]).unwrap();
     assert!(output.status.success());
     assert!(String::from_utf8_lossy(&output.stdout).starts_with("eyJ"));
@@ -33,13 +33,13 @@ fn stray_argument_warns_and_command_still_runs() {
 #[test]
 fn serves_imported_data_with_failing_state_while_peer_is_down() {
     let scratch = Scratch::new("lost-peer").unwrap();
-    let mut exporter = Cluster::start(&scratch, &consul(), "alpha", "to-beta");
-    let importer = Cluster::start(&scratch, &consul(), "beta", "to-alpha");
+    let mut exporter = Cluster::start(&scratch, &consul_binary(), "alpha", "to-beta");
+    let importer = Cluster::start(&scratch, &consul_binary(), "beta", "to-alpha");
     connect(&exporter, &importer);
     exporter.register("backend", 9001);
     exporter.export(&["backend"]);
     importer.wait_for_imported("backend", "passing");
-    importer.expect_synced();
+    importer.assert_synced();
     let path = "/v1/health/service/backend?peer=to-alpha";
     let before = importer.agent.request("GET", path, "").unwrap();
     assert_eq!(before.header("X-Consul-Peer-State"), Some("ACTIVE"));
@@ -55,9 +55,9 @@ fn serves_imported_data_with_failing_state_while_peer_is_down() {
 #[test]
 fn unimplemented_config_keys_only_warn() {
     let scratch = Scratch::new("later-keys").unwrap();
-    let mut plan = AgentSpec::new(&consul(), "later", "dc1");
-    plan.extra_hcl = "raft_trailing_logs = 3".to_owned();
-    let agent = Agent::start(&scratch, plan).unwrap();
+    let mut spec = AgentSpec::new(&consul_binary(), "later", "dc1");
+    spec.extra_hcl = "raft_trailing_logs = 3".to_owned();
+    let agent = Agent::start(&scratch, spec).unwrap();
     let log = agent.process.log();
     assert!(
         log.lines().any(|line| line.contains("WARN") && line.contains("raft_trailing_logs")),
@@ -68,9 +68,9 @@ fn unimplemented_config_keys_only_warn() {
 #[test]
 fn rejects_unimplemented_security_settings() {
     let scratch = Scratch::new("protection").unwrap();
-    let mut plan = AgentSpec::new(&consul(), "auto", "dc1");
-    plan.extra_hcl = "auto_encrypt { allow_tls = true }".to_owned();
-    let mut agent = Agent::launch(&scratch, plan).unwrap();
+    let mut spec = AgentSpec::new(&consul_binary(), "auto", "dc1");
+    spec.extra_hcl = "auto_encrypt { allow_tls = true }".to_owned();
+    let mut agent = Agent::launch(&scratch, spec).unwrap();
     let status = agent.process.wait(WAIT_TIMEOUT).unwrap();
     let log = agent.process.log();
     assert!(!status.success() && log.contains("auto_encrypt"), "{log}");
@@ -79,9 +79,9 @@ fn rejects_unimplemented_security_settings() {
 #[test]
 fn stores_gossip_key_and_warns_that_gossip_is_unused() {
     let scratch = Scratch::new("gossip").unwrap();
-    let mut plan = AgentSpec::new(&consul(), "gossip", "dc1");
-    plan.extra_hcl = "encrypt = \"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=\"".to_owned();
-    let agent = Agent::start(&scratch, plan).unwrap();
+    let mut spec = AgentSpec::new(&consul_binary(), "gossip", "dc1");
+    spec.extra_hcl = "encrypt = \"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=\"".to_owned();
+    let agent = Agent::start(&scratch, spec).unwrap();
     let keys = agent.request_json("GET", "/v1/operator/keyring", "").unwrap();
     assert_eq!(keys[0]["NumNodes"], 1);
     let log = agent.process.log();
@@ -95,10 +95,10 @@ fn stores_gossip_key_and_warns_that_gossip_is_unused() {
 #[test]
 fn dev_mode_keeps_everything_in_memory() {
     let scratch = Scratch::new("dev").unwrap();
-    let plan = AgentSpec::new(&consul(), "dev", "dc1");
+    let spec = AgentSpec::new(&consul_binary(), "dev", "dc1");
     let home = scratch.path("home");
     std::fs::create_dir(&home).unwrap();
-    let mut command = agent::consul(&plan.binary);
+    let mut command = agent::consul_command(&spec.binary);
     command.args([
         "agent",
         "-dev",
@@ -112,10 +112,10 @@ fn dev_mode_keeps_everything_in_memory() {
         "-1",
     ]);
     for (flag, port) in [
-        ("-http-port", plan.http),
-        ("-grpc-tls-port", plan.grpc_tls),
-        ("-serf-lan-port", plan.serf_lan),
-        ("-server-port", plan.server),
+        ("-http-port", spec.http_port),
+        ("-grpc-tls-port", spec.grpc_tls_port),
+        ("-serf-lan-port", spec.serf_lan_port),
+        ("-server-port", spec.server_port),
     ] {
         command.args([flag, &port.to_string()]);
     }
@@ -125,7 +125,7 @@ fn dev_mode_keeps_everything_in_memory() {
         .env("HOME", &home)
         .env("TMPDIR", &home);
     let process = scratch.spawn("dev", command).unwrap();
-    let mut agent = Agent::attach(&scratch, plan, process);
+    let mut agent = Agent::attach(&scratch, spec, process);
     agent.wait_for_leader().unwrap();
     assert_eq!(agent.request_json("PUT", "/v1/kv/a", "b"), Ok(json!(true)));
     // Dev mode enables peering.
@@ -136,9 +136,9 @@ fn dev_mode_keeps_everything_in_memory() {
 #[test]
 fn malformed_acl_ids_and_a_missing_service_name_are_client_errors() {
     let scratch = Scratch::new("client-errors").unwrap();
-    let mut plan = AgentSpec::new(&consul(), "alpha", "dc1");
-    plan.extra_hcl = r#"acl { enabled = true tokens { initial_management = "root" } }"#.to_owned();
-    let mut agent = Agent::start(&scratch, plan).unwrap();
+    let mut spec = AgentSpec::new(&consul_binary(), "alpha", "dc1");
+    spec.extra_hcl = r#"acl { enabled = true tokens { initial_management = "root" } }"#.to_owned();
+    let mut agent = Agent::start(&scratch, spec).unwrap();
     agent.token = Some("root".to_owned());
     for kind in ["policy", "role", "binding-rule"] {
         let response = agent.request("GET", &format!("/v1/acl/{kind}/unknown"), "").unwrap();

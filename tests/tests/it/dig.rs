@@ -16,7 +16,7 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use product_tests::{dig, ports, print_notice};
 
-use crate::consul;
+use crate::consul_binary;
 use crate::peers::Cluster;
 use catalog::Catalog;
 use recursor::Recursor;
@@ -36,7 +36,7 @@ impl Resolver {
         };
         resolver
             .agent
-            .await_json(
+            .wait_for_json(
                 "/v1/catalog/service/consul",
                 WAIT_TIMEOUT,
                 "the node is registered",
@@ -48,11 +48,11 @@ impl Resolver {
 
     /// Starts an agent and waits for a leader.
     fn launch(scratch: &Scratch, node: &str, datacenter: &str, extra_hcl: &str) -> Self {
-        let mut plan = AgentSpec::new(&consul(), node, datacenter);
-        plan.extra_hcl = format!("node_meta {{ rack = \"r7\" }}\n{extra_hcl}");
+        let mut spec = AgentSpec::new(&consul_binary(), node, datacenter);
+        spec.extra_hcl = format!("node_meta {{ rack = \"r7\" }}\n{extra_hcl}");
         let port = ports::free_port();
-        plan.dns = Some(port);
-        let agent = Agent::start(scratch, plan).unwrap_or_else(|error| panic!("{error}"));
+        spec.dns_port = Some(port);
+        let agent = Agent::start(scratch, spec).unwrap_or_else(|error| panic!("{error}"));
         Self { agent, port }
     }
 
@@ -62,7 +62,7 @@ impl Resolver {
 
     /// Runs every query in a table and asserts that it gets the expected response.
     fn assert_table(&self, catalog: &Catalog, table: &str) {
-        let failures: Vec<String> = table::rows(table)
+        let failures: Vec<String> = table::parse_rows(table)
             .iter()
             .filter_map(|row| row.check(&self.dig(&row.question(catalog)), catalog).err())
             .collect();

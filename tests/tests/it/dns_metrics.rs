@@ -11,11 +11,11 @@ use product_tests::scratch::Scratch;
 #[test]
 fn forward_and_reverse_queries_are_counted() {
     let scratch = Scratch::new("dns-metrics").unwrap();
-    let mut plan = AgentSpec::new(&binary::path(Build::Plain).unwrap(), "n", "dc1");
+    let mut spec = AgentSpec::new(&binary::path(Build::Plain).unwrap(), "n", "dc1");
     let port = ports::free_port();
-    plan.dns = Some(port);
-    plan.extra_hcl = "telemetry { prometheus_retention_time = \"1m\" }".to_owned();
-    let agent = Agent::start(&scratch, plan).unwrap_or_else(|error| panic!("{error}"));
+    spec.dns_port = Some(port);
+    spec.extra_hcl = "telemetry { prometheus_retention_time = \"1m\" }".to_owned();
+    let agent = Agent::start(&scratch, spec).unwrap_or_else(|error| panic!("{error}"));
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     for (name, kind) in [

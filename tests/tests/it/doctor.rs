@@ -5,7 +5,7 @@ use product_tests::peers::{Cluster, connect};
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 
-use crate::consul;
+use crate::consul_binary;
 
 /// Waits until the log since the agent's last start contains the given text.
 fn wait_for_log(cluster: &Cluster, expected: &str) {
@@ -29,7 +29,7 @@ pub(crate) fn wait_for_output(
         let output = cluster.agent.cli(&[&["peering"], args].concat())?;
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-        let has_all = expected.iter().all(|word| stdout.contains(word) || stderr.contains(word));
+        let has_all = expected.iter().all(|text| stdout.contains(text) || stderr.contains(text));
         if output.status.code() == Some(code) && has_all {
             return Ok(stdout);
         }
@@ -46,18 +46,18 @@ fn run_suggestion(cluster: &Cluster, command: &str) -> Vec<u8> {
     output.stdout
 }
 
-fn restart(scratch: &Scratch, cluster: Cluster) -> Cluster {
+fn restart_cluster(scratch: &Scratch, cluster: Cluster) -> Cluster {
     let Cluster { agent, peer } = cluster;
-    let plan = agent.plan.clone();
+    let spec = agent.spec.clone();
     drop(agent);
-    Cluster { agent: Agent::start(scratch, plan).unwrap(), peer }
+    Cluster { agent: Agent::start(scratch, spec).unwrap(), peer }
 }
 
 #[test]
 fn doctor_diagnoses_each_peering_fault() {
     let scratch = Scratch::new("doctor").unwrap();
-    let mut alpha = Cluster::start(&scratch, &consul(), "alpha", "cluster-b");
-    let mut beta = Cluster::start(&scratch, &consul(), "beta", "cluster-a");
+    let mut alpha = Cluster::start(&scratch, &consul_binary(), "alpha", "cluster-b");
+    let mut beta = Cluster::start(&scratch, &consul_binary(), "beta", "cluster-a");
     connect(&alpha, &beta);
 
     // The export names a service that does not exist.
@@ -97,7 +97,7 @@ fn doctor_diagnoses_each_peering_fault() {
 
     // The acceptor is killed. Imported data is still served.
     alpha.agent.process.kill().unwrap();
-    let port = alpha.agent.plan.grpc_tls;
+    let port = alpha.agent.spec.grpc_tls_port;
     let connection_refused =
         format!("BROKEN  nothing is listening at 127.0.0.1:{port} (connection refused)");
     wait_for_output(
@@ -113,19 +113,19 @@ fn doctor_diagnoses_each_peering_fault() {
     wait_for_output(&beta, &["read", "-name", "cluster-a", "-format=json"], 0, &json_fields);
     // The failure state survives a restart.
     beta.agent.process.kill().unwrap();
-    beta = restart(&scratch, beta);
+    beta = restart_cluster(&scratch, beta);
     wait_for_output(&beta, &["list"], 0, &["cluster-a  FAILING  1 "]);
     // Wait for a failed dial, or the acceptor could be back before the first attempt.
     wait_for_log(&beta, "failed to connect to peer");
     // Once the acceptor is back, `retry` skips the backoff.
-    alpha = restart(&scratch, alpha);
+    alpha = restart_cluster(&scratch, alpha);
     wait_for_output(&beta, &["retry", "-name", "cluster-a"], 0, &["cluster-a is connected"]);
     wait_for_log(&beta, "peer cluster-a reconnected after ");
     // The acceptor shuts down gracefully.
-    alpha.agent.process.signal("TERM").unwrap();
+    alpha.agent.process.send_signal("TERM").unwrap();
     alpha.agent.process.wait(WAIT_TIMEOUT).unwrap();
     wait_for_output(&beta, &["doctor"], 1, &[&connection_refused, "consul members"]);
-    alpha = restart(&scratch, alpha);
+    alpha = restart_cluster(&scratch, alpha);
     wait_for_output(&beta, &["retry", "-name", "cluster-a"], 0, &["cluster-a is connected"]);
 
     // The peering is deleted while the dialer is down. The acceptor has removed it by the time the
@@ -141,7 +141,7 @@ fn doctor_diagnoses_each_peering_fault() {
     assert_eq!(alpha.agent.request("GET", "/v1/peering/cluster-b", "").unwrap().status, 404);
     let missing = ["cluster-b  MISSING  web is exported to it, but there is no such peering"];
     wait_for_output(&alpha, &["doctor"], 1, &missing);
-    beta = restart(&scratch, beta);
+    beta = restart_cluster(&scratch, beta);
     let ended = ["cluster-a  ENDED  cluster-a has deleted this peering", "To peer again:"];
     wait_for_output(&beta, &["doctor"], 1, &ended);
 

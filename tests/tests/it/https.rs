@@ -12,18 +12,18 @@ use product_tests::scratch::Scratch;
 use product_tests::{curl, ports};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-use crate::consul;
+use crate::consul_binary;
 
 /// `curl`'s exit code for a certificate from an untrusted CA.
 const CURL_UNTRUSTED_CERT: i32 = 60;
 
 /// A test CA whose certificate is written to `NAME-ca.pem`.
-struct Authority {
+struct TestCa {
     name: &'static str,
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
-impl Authority {
+impl TestCa {
     fn new(scratch: &Scratch, name: &'static str) -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -49,27 +49,27 @@ impl Authority {
 }
 
 /// Returns an agent spec with HTTPS enabled and `https` added to `tls.https`, and the HTTPS port.
-fn plan(node: &str, https: &str) -> (AgentSpec, u16) {
+fn https_agent_spec(node: &str, https: &str) -> (AgentSpec, u16) {
     let port = ports::free_port();
-    let mut plan = AgentSpec::new(&consul(), node, "dc1");
-    plan.extra_hcl = format!(
+    let mut spec = AgentSpec::new(&consul_binary(), node, "dc1");
+    spec.extra_hcl = format!(
         "ports {{ https = {port} }}
          limits {{ https_handshake_timeout = \"10s\" }}
          tls {{ https {{ cert_file = \"server.pem\" key_file = \"server-key.pem\" {https} }} }}"
     );
-    (plan, port)
+    (spec, port)
 }
 
 /// Runs `consul ARGS` over HTTPS.
 fn cli_over_https(scratch: &Scratch, port: u16, args: &[&str]) -> Output {
-    let mut command = agent::consul(&consul());
+    let mut command = agent::consul_command(&consul_binary());
     command.args(args).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{port}"));
     command.env("CONSUL_HTTP_SSL", "true").current_dir(scratch.dir()).stdin(Stdio::null());
     command.output().unwrap()
 }
 
-/// Builds a `curl` command for a path under `/v1`.
-fn curl(dir: &Path, port: u16, path: &str, args: &[&str]) -> Command {
+/// Builds a `curl_command` command for a path under `/v1`.
+fn curl_command(dir: &Path, port: u16, path: &str, args: &[&str]) -> Command {
     let mut command = Command::new("curl");
     command.args(["--silent", "--show-error", "--max-time", "600"]).args(args);
     command.arg(format!("https://localhost:{port}/v1/{path}"));
@@ -77,11 +77,11 @@ fn curl(dir: &Path, port: u16, path: &str, args: &[&str]) -> Command {
     command
 }
 
-fn curl_code(scratch: &Scratch, port: u16, args: &[&str]) -> Option<i32> {
-    curl(scratch.dir(), port, "status/leader", args).output().unwrap().status.code()
+fn curl_exit_code(scratch: &Scratch, port: u16, args: &[&str]) -> Option<i32> {
+    curl_command(scratch.dir(), port, "status/leader", args).output().unwrap().status.code()
 }
 
-fn stdout(output: &Output) -> String {
+fn successful_stdout(output: &Output) -> String {
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
@@ -90,17 +90,17 @@ fn stdout(output: &Output) -> String {
 fn serves_https_to_clients_that_trust_the_ca() {
     curl::require().unwrap();
     let scratch = Scratch::new("https").unwrap();
-    let operator = Authority::new(&scratch, "operator");
-    Authority::new(&scratch, "other");
+    let operator = TestCa::new(&scratch, "operator");
+    TestCa::new(&scratch, "other");
     operator.issue(&scratch, "server", false);
-    let (plan, port) = plan("secure", "");
-    let agent = Agent::start(&scratch, plan).unwrap();
+    let (spec, port) = https_agent_spec("secure", "");
+    let agent = Agent::start(&scratch, spec).unwrap();
 
     let put = ["kv", "put", "-ca-file=operator-ca.pem", "greeting", "hello"];
-    stdout(&cli_over_https(&scratch, port, &put));
+    successful_stdout(&cli_over_https(&scratch, port, &put));
     let get = ["kv", "get", "-ca-file=operator-ca.pem", "greeting"];
-    assert_eq!(stdout(&cli_over_https(&scratch, port, &get)), "hello");
-    assert_eq!(stdout(&agent.cli(&["kv", "get", "greeting"]).unwrap()), "hello");
+    assert_eq!(successful_stdout(&cli_over_https(&scratch, port, &get)), "hello");
+    assert_eq!(successful_stdout(&agent.cli(&["kv", "get", "greeting"]).unwrap()), "hello");
     let get = ["kv", "get", "-ca-file=other-ca.pem", "greeting"];
     let rejected = cli_over_https(&scratch, port, &get);
     assert!(String::from_utf8_lossy(&rejected.stderr).contains("certificate"), "{rejected:?}");
@@ -108,10 +108,14 @@ fn serves_https_to_clients_that_trust_the_ca() {
 
     for (option, version) in [("--http1.1", "1.1"), ("--http2", "2")] {
         let args = ["--cacert", "operator-ca.pem", option, "--write-out", " %{http_version}"];
-        let response = curl(scratch.dir(), port, "kv/greeting?raw", &args).output().unwrap();
-        assert_eq!(stdout(&response), format!("hello {version}"));
+        let response =
+            curl_command(scratch.dir(), port, "kv/greeting?raw", &args).output().unwrap();
+        assert_eq!(successful_stdout(&response), format!("hello {version}"));
     }
-    assert_eq!(curl_code(&scratch, port, &["--cacert", "other-ca.pem"]), Some(CURL_UNTRUSTED_CERT));
+    assert_eq!(
+        curl_exit_code(&scratch, port, &["--cacert", "other-ca.pem"]),
+        Some(CURL_UNTRUSTED_CERT)
+    );
 
     // A connection that never starts a handshake is closed.
     let mut silent = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
@@ -123,20 +127,21 @@ fn serves_https_to_clients_that_trust_the_ca() {
 fn verify_incoming_requires_client_certificate() {
     curl::require().unwrap();
     let scratch = Scratch::new("mutual").unwrap();
-    let operator = Authority::new(&scratch, "operator");
-    let other = Authority::new(&scratch, "other");
+    let operator = TestCa::new(&scratch, "operator");
+    let other = TestCa::new(&scratch, "other");
     operator.issue(&scratch, "server", false);
     operator.issue(&scratch, "client", false);
     operator.issue(&scratch, "late", true);
     other.issue(&scratch, "stranger", false);
-    let (mut plan, port) = plan("mutual", "ca_file = \"operator-ca.pem\" verify_incoming = true");
-    plan.extra_hcl.push_str(
+    let (mut spec, port) =
+        https_agent_spec("mutual", "ca_file = \"operator-ca.pem\" verify_incoming = true");
+    spec.extra_hcl.push_str(
         "\ntls { grpc { ca_file = \"operator-ca.pem\" cert_file = \"server.pem\"
          key_file = \"server-key.pem\" verify_incoming = true } }",
     );
-    let grpc_tls = plan.grpc_tls;
-    let agent = Agent::start(&scratch, plan).unwrap();
-    stdout(&agent.cli(&["kv", "put", "greeting", "hello"]).unwrap());
+    let grpc_tls = spec.grpc_tls_port;
+    let agent = Agent::start(&scratch, spec).unwrap();
+    successful_stdout(&agent.cli(&["kv", "put", "greeting", "hello"]).unwrap());
 
     let get = |certificate: Option<&str>| {
         let mut args =
@@ -149,7 +154,7 @@ fn verify_incoming_requires_client_certificate() {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         cli_over_https(&scratch, port, &args)
     };
-    assert_eq!(stdout(&get(Some("client"))), "hello");
+    assert_eq!(successful_stdout(&get(Some("client"))), "hello");
     for client_cert in [None, Some("stranger"), Some("late")] {
         assert!(!get(client_cert).status.success(), "{client_cert:?} was accepted");
     }
@@ -157,8 +162,8 @@ fn verify_incoming_requires_client_certificate() {
     let with_client_cert =
         [&ca_only[..], &["--cert", "client.pem", "--key", "client-key.pem"]].concat();
     for port in [port, grpc_tls] {
-        assert_eq!(curl_code(&scratch, port, &with_client_cert), Some(0), "{port}");
-        let code = curl_code(&scratch, port, &ca_only);
+        assert_eq!(curl_exit_code(&scratch, port, &with_client_cert), Some(0), "{port}");
+        let code = curl_exit_code(&scratch, port, &ca_only);
         assert!(
             code.is_some_and(|code| code != 0 && code != CURL_UNTRUSTED_CERT),
             "{port}: {code:?}"
@@ -170,57 +175,62 @@ fn verify_incoming_requires_client_certificate() {
 fn reload_rotates_certificates_without_dropping_connections() {
     curl::require().unwrap();
     let scratch = Scratch::new("renewal").unwrap();
-    let authorities = ["first", "second", "third"].map(|name| Authority::new(&scratch, name));
+    let authorities = ["first", "second", "third"].map(|name| TestCa::new(&scratch, name));
     authorities[0].issue(&scratch, "server", false);
-    let (plan, port) = plan("renewal", "");
-    let agent = Agent::start(&scratch, plan).unwrap();
-    let trusts = |name: &str| curl_code(&scratch, port, &["--cacert", &format!("{name}-ca.pem")]);
-    assert_eq!(trusts("first"), Some(0));
+    let (spec, port) = https_agent_spec("renewal", "");
+    let agent = Agent::start(&scratch, spec).unwrap();
+    let curl_with_ca =
+        |name: &str| curl_exit_code(&scratch, port, &["--cacert", &format!("{name}-ca.pem")]);
+    assert_eq!(curl_with_ca("first"), Some(0));
 
     let index = agent.request("GET", "/v1/kv/a", "").unwrap();
     let index = index.header("X-Consul-Index").unwrap();
     let blocked = format!("kv/a?raw&wait=9m&index={index}");
-    let mut waiting = curl(scratch.dir(), port, &blocked, &["--cacert", "first-ca.pem", "-v"])
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut waiting =
+        curl_command(scratch.dir(), port, &blocked, &["--cacert", "first-ca.pem", "-v"])
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
     // Wait until the blocking query has connected with the first certificate.
     let output = waiting.stderr.take().unwrap();
     let mut output = BufReader::new(output).lines().map_while(Result::ok);
     assert!(output.any(|line| line.contains("GET")), "the request was never sent");
 
     authorities[1].issue(&scratch, "server", false);
-    stdout(&agent.cli(&["reload"]).unwrap());
-    assert_eq!((trusts("first"), trusts("second")), (Some(CURL_UNTRUSTED_CERT), Some(0)));
+    successful_stdout(&agent.cli(&["reload"]).unwrap());
+    assert_eq!(
+        (curl_with_ca("first"), curl_with_ca("second")),
+        (Some(CURL_UNTRUSTED_CERT), Some(0))
+    );
 
     // An invalid key pair is rejected, and the old one stays in use.
     scratch.write("server-key.pem", "no key").unwrap();
     let rejected = agent.cli(&["reload"]).unwrap();
     assert!(String::from_utf8_lossy(&rejected.stderr).contains("server-key.pem"), "{rejected:?}");
-    assert_eq!(trusts("second"), Some(0));
+    assert_eq!(curl_with_ca("second"), Some(0));
 
     authorities[2].issue(&scratch, "server", false);
-    agent.process.signal("HUP").unwrap();
+    agent.process.send_signal("HUP").unwrap();
     poll::until(WAIT_TIMEOUT, || {
-        if trusts("third") == Some(0) {
+        if curl_with_ca("third") == Some(0) {
             Ok(())
         } else {
             Err("the new certificate is not in use yet")
         }
     })
     .unwrap();
-    stdout(&agent.cli(&["kv", "put", "a", "still here"]).unwrap());
-    assert_eq!(stdout(&waiting.wait_with_output().unwrap()), "still here");
+    successful_stdout(&agent.cli(&["kv", "put", "a", "still here"]).unwrap());
+    assert_eq!(successful_stdout(&waiting.wait_with_output().unwrap()), "still here");
     drop(output);
 }
 
 #[test]
 fn reports_unusable_certificate_files_in_one_line() {
     let scratch = Scratch::new("tls-files").unwrap();
-    let operator = Authority::new(&scratch, "operator");
-    let pair = |file: &str| operator.issue(&scratch, file, false);
+    let operator = TestCa::new(&scratch, "operator");
+    let issue_pair = |file: &str| operator.issue(&scratch, file, false);
     let rejected = |node: &str| {
-        let mut agent = Agent::launch(&scratch, plan(node, "").0).unwrap();
+        let mut agent = Agent::launch(&scratch, https_agent_spec(node, "").0).unwrap();
         let status = agent.process.wait(WAIT_TIMEOUT).unwrap_or_else(|error| panic!("{error}"));
         assert!(!status.success());
         agent.process.log()
@@ -230,8 +240,8 @@ fn reports_unusable_certificate_files_in_one_line() {
     let missing = format!("{line}cert_file: server.pem: cannot be read: No such file");
     assert!(output.lines().any(|output| output.starts_with(&missing)), "{output}");
 
-    pair("server");
-    pair("another");
+    issue_pair("server");
+    issue_pair("another");
     std::fs::copy(scratch.path("another-key.pem"), scratch.path("server-key.pem")).unwrap();
     let output = rejected("mismatch");
     let mismatch = format!(
@@ -240,7 +250,7 @@ fn reports_unusable_certificate_files_in_one_line() {
     assert!(output.lines().any(|output| output == mismatch), "{output}");
 
     operator.issue(&scratch, "server", true);
-    let agent = Agent::start(&scratch, plan("expired", "").0).unwrap();
+    let agent = Agent::start(&scratch, https_agent_spec("expired", "").0).unwrap();
     let expired =
         "tls.https.cert_file: server.pem: the certificate expired on 2020-01-01T00:00:00Z";
     assert!(agent.process.log().contains(expired), "{}", agent.process.log());
@@ -250,32 +260,32 @@ fn reports_unusable_certificate_files_in_one_line() {
 fn falls_back_to_cluster_certificate_with_warning() {
     curl::require().unwrap();
     let scratch = Scratch::new("own-certificate").unwrap();
-    let mut plan = AgentSpec::new(&consul(), "own", "dc1");
+    let mut spec = AgentSpec::new(&consul_binary(), "own", "dc1");
     let port = ports::free_port();
-    plan.extra_hcl = format!("ports {{ https = {port} }}");
-    let agent = Agent::start(&scratch, plan).unwrap();
+    spec.extra_hcl = format!("ports {{ https = {port} }}");
+    let agent = Agent::start(&scratch, spec).unwrap();
     let log = agent.process.log();
     assert!(log.contains("the HTTPS API is using the cluster's internal certificate"), "{log}");
-    poll::until(WAIT_TIMEOUT, || match curl_code(&scratch, port, &["--insecure"]) {
+    poll::until(WAIT_TIMEOUT, || match curl_exit_code(&scratch, port, &["--insecure"]) {
         Some(0) => Ok(()),
         code => Err(code),
     })
     .unwrap();
-    assert_eq!(curl_code(&scratch, port, &[]), Some(CURL_UNTRUSTED_CERT));
+    assert_eq!(curl_exit_code(&scratch, port, &[]), Some(CURL_UNTRUSTED_CERT));
 }
 
 #[test]
 fn accepts_unescaped_quotes_in_url_over_http1_and_http2() {
     let scratch = Scratch::new("https-quotes").unwrap();
-    let authority = Authority::new(&scratch, "own");
+    let authority = TestCa::new(&scratch, "own");
     authority.issue(&scratch, "server", false);
-    let (plan, port) = plan("quotes", "");
-    let agent = Agent::start(&scratch, plan).unwrap();
+    let (spec, port) = https_agent_spec("quotes", "");
+    let agent = Agent::start(&scratch, spec).unwrap();
     agent.request_json("PUT", "/v1/agent/service/register", r#"{"Name": "web"}"#).unwrap();
     for http_version in ["--http1.1", "--http2"] {
         let path = "agent/services?filter=Service==\"web\"";
         let args = ["--cacert", "own-ca.pem", http_version];
-        let output = curl(scratch.dir(), port, path, &args).output().unwrap();
+        let output = curl_command(scratch.dir(), port, path, &args).output().unwrap();
         let body = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && body.contains("\"Service\":\"web\""), "{output:?}");
     }

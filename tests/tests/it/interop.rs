@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use product_tests::scratch::Scratch;
 use product_tests::{log, print_notice};
 
-use crate::consul;
+use crate::consul_binary;
 use crate::peers::Cluster;
 
 /// Generates one test of a scenario for each pairing of implementations.
@@ -14,17 +14,17 @@ macro_rules! for_each_pair {
     ($story:path) => {
         #[test]
         fn proconsul_dials_proconsul() {
-            $story($crate::interop::Pair::OURS);
+            $story($crate::interop::Pairing::BOTH_PROCONSUL);
         }
 
         #[test]
         fn proconsul_dials_consul() {
-            $story($crate::interop::Pair::WE_DIAL);
+            $story($crate::interop::Pairing::PROCONSUL_DIALS);
         }
 
         #[test]
         fn consul_dials_proconsul() {
-            $story($crate::interop::Pair::THEY_DIAL);
+            $story($crate::interop::Pairing::CONSUL_DIALS);
         }
     };
 }
@@ -44,21 +44,24 @@ mod writer;
 /// The implementation that a cluster runs. The Consul binary is named by `CONSUL_ORACLE`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Implementation {
-    Ours,
-    Oracle,
+    Proconsul,
+    Consul,
 }
 
 /// The implementation on each side of a peering.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Pair {
+struct Pairing {
     acceptor: Implementation,
     dialer: Implementation,
 }
 
-impl Pair {
-    const OURS: Self = Self { acceptor: Implementation::Ours, dialer: Implementation::Ours };
-    const WE_DIAL: Self = Self { acceptor: Implementation::Oracle, dialer: Implementation::Ours };
-    const THEY_DIAL: Self = Self { acceptor: Implementation::Ours, dialer: Implementation::Oracle };
+impl Pairing {
+    const BOTH_PROCONSUL: Self =
+        Self { acceptor: Implementation::Proconsul, dialer: Implementation::Proconsul };
+    const PROCONSUL_DIALS: Self =
+        Self { acceptor: Implementation::Consul, dialer: Implementation::Proconsul };
+    const CONSUL_DIALS: Self =
+        Self { acceptor: Implementation::Proconsul, dialer: Implementation::Consul };
 
     /// Starts both clusters, not yet peered. Prints a notice and returns `None` if the oracle is
     /// needed but not configured.
@@ -76,8 +79,8 @@ impl Pair {
 
 impl Implementation {
     fn binary(self) -> Option<PathBuf> {
-        if self == Self::Ours {
-            return Some(consul());
+        if self == Self::Proconsul {
+            return Some(consul_binary());
         }
         let oracle = std::env::var_os("CONSUL_ORACLE").map(PathBuf::from);
         if oracle.is_none() {
@@ -90,7 +93,7 @@ impl Implementation {
 /// A pair of running clusters.
 #[derive(Debug)]
 struct Clusters {
-    pair: Pair,
+    pair: Pairing,
     acceptor: Cluster,
     dialer: Cluster,
 }
@@ -102,23 +105,23 @@ impl Clusters {
     }
 
     /// Returns the (exporter, importer) pair for each direction.
-    fn both_ways(&self) -> [(&Cluster, &Cluster); 2] {
+    fn both_directions(&self) -> [(&Cluster, &Cluster); 2] {
         [(&self.acceptor, &self.dialer), (&self.dialer, &self.acceptor)]
     }
 
     /// Returns each cluster that runs Proconsul, with its peer.
-    fn our_sides(&self) -> Vec<(&Cluster, &Cluster)> {
+    fn proconsul_sides(&self) -> Vec<(&Cluster, &Cluster)> {
         let implementations = [self.pair.acceptor, self.pair.dialer];
-        let both = self.both_ways().into_iter().zip(implementations);
-        both.filter(|(_, implementation)| *implementation == Implementation::Ours)
+        let both = self.both_directions().into_iter().zip(implementations);
+        both.filter(|(_, implementation)| *implementation == Implementation::Proconsul)
             .map(|(sides, _)| sides)
             .collect()
     }
 
     /// Asserts that neither agent's log contains a panic.
     fn assert_no_panics(&self) {
-        for (cluster, _) in self.both_ways() {
-            assert_eq!(log::panic_line(&cluster.agent.process.log()), None);
+        for (cluster, _) in self.both_directions() {
+            assert_eq!(log::find_panic_line(&cluster.agent.process.log()), None);
         }
     }
 }

@@ -12,20 +12,20 @@ use product_tests::process::Process;
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
-use crate::consul;
+use crate::consul_binary;
 
-fn agent(scratch: &Scratch) -> Agent {
-    Agent::start(scratch, AgentSpec::new(&consul(), "locks", "dc1")).unwrap()
+fn start_agent(scratch: &Scratch) -> Agent {
+    Agent::start(scratch, AgentSpec::new(&consul_binary(), "locks", "dc1")).unwrap()
 }
 
 /// Starts `consul lock` in the background.
-fn lock(scratch: &Scratch, agent: &Agent, name: &str, args: &[&str]) -> Process {
-    start(scratch, agent.plan.http, name, &[&["lock"], args].concat())
+fn spawn_lock(scratch: &Scratch, agent: &Agent, name: &str, args: &[&str]) -> Process {
+    spawn_cli(scratch, agent.spec.http_port, name, &[&["lock"], args].concat())
 }
 
 /// Starts a CLI command in the background against the agent on `port`.
-fn start(scratch: &Scratch, port: u16, name: &str, args: &[&str]) -> Process {
-    let mut command: Command = agent::consul(&consul());
+fn spawn_cli(scratch: &Scratch, port: u16, name: &str, args: &[&str]) -> Process {
+    let mut command: Command = agent::consul_command(&consul_binary());
     command.args(args).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{port}"));
     command.current_dir(scratch.dir());
     scratch.spawn(name, command).unwrap()
@@ -42,19 +42,19 @@ fn blocking_script(started_file: &str, release_file: &str) -> String {
     format!("touch {started_file}; while [ ! -e {release_file} ]; do sleep 0.02; done")
 }
 
-fn sessions(agent: &Agent) -> usize {
+fn session_count(agent: &Agent) -> usize {
     agent.request_json("GET", "/v1/session/list", "").unwrap().as_array().unwrap().len()
 }
 
 #[test]
 fn runs_command_under_lock_and_cleans_up() {
     let scratch = Scratch::new("lock").unwrap();
-    let agent = agent(&scratch);
+    let agent = start_agent(&scratch);
     let output = agent.cli(&["lock", "-pass-stdin", "jobs/x", "echo held: $CONSUL_LOCK_HELD"]);
     let output = output.unwrap();
     assert_eq!(String::from_utf8_lossy(&output.stdout), "held: true\n", "{output:?}");
     assert_eq!(agent.request_json("GET", "/v1/kv/?keys", "").unwrap(), json!([]));
-    assert_eq!(sessions(&agent), 0);
+    assert_eq!(session_count(&agent), 0);
     for (flags, code) in [(&[][..], 0), (&["-child-exit-code"], 2), (&["-shell=false"], 0)] {
         let failed = agent.cli(&[&["lock"], flags, &["jobs/x", "false"]].concat()).unwrap();
         assert_eq!(failed.status.code(), Some(code), "{flags:?}");
@@ -68,8 +68,9 @@ fn runs_command_under_lock_and_cleans_up() {
 #[test]
 fn contender_waits_until_holder_is_terminated() {
     let scratch = Scratch::new("lock-queue").unwrap();
-    let agent = agent(&scratch);
-    let mut first = lock(&scratch, &agent, "first", &["jobs/x", &blocking_script("one", "never")]);
+    let agent = start_agent(&scratch);
+    let mut first =
+        spawn_lock(&scratch, &agent, "first", &["jobs/x", &blocking_script("one", "never")]);
     wait_for_file(&scratch, "one");
     let held = agent.request_json("GET", "/v1/kv/jobs/x/.lock", "").unwrap();
     assert_eq!(
@@ -77,9 +78,9 @@ fn contender_waits_until_holder_is_terminated() {
         json!(0x2ddc_cbc0_58a5_0c18_u64),
         "the flag value that Consul clients use for locks"
     );
-    let mut second = lock(&scratch, &agent, "second", &["-verbose", "jobs/x", "touch two"]);
+    let mut second = spawn_lock(&scratch, &agent, "second", &["-verbose", "jobs/x", "touch two"]);
     let is_contending = || match second.log().contains("Attempting lock acquisition") {
-        true if sessions(&agent) == 2 => Ok(()),
+        true if session_count(&agent) == 2 => Ok(()),
         _ => Err(second.log()),
     };
     poll::until(WAIT_TIMEOUT, is_contending).unwrap();
@@ -89,7 +90,7 @@ fn contender_waits_until_holder_is_terminated() {
     assert_eq!(String::from_utf8_lossy(&timed_out.stderr), expected);
     assert_eq!(timed_out.status.code(), Some(1));
     assert!(!scratch.path("two").exists());
-    first.signal("TERM").unwrap();
+    first.send_signal("TERM").unwrap();
     assert!(first.wait(WAIT_TIMEOUT).unwrap().success(), "{}", first.log());
     wait_for_file(&scratch, "two");
     assert!(second.wait(WAIT_TIMEOUT).unwrap().success(), "{}", second.log());
@@ -98,9 +99,14 @@ fn contender_waits_until_holder_is_terminated() {
 #[test]
 fn semaphore_limits_concurrent_holders() {
     let scratch = Scratch::new("semaphore").unwrap();
-    let agent = agent(&scratch);
+    let agent = start_agent(&scratch);
     let hold = |name: &str, started_file: &str| {
-        lock(&scratch, &agent, name, &["-n=2", "jobs/x", &blocking_script(started_file, "go")])
+        spawn_lock(
+            &scratch,
+            &agent,
+            name,
+            &["-n=2", "jobs/x", &blocking_script(started_file, "go")],
+        )
     };
     let mut holders = vec![hold("first", "one"), hold("second", "two")];
     wait_for_file(&scratch, "one");
@@ -131,9 +137,9 @@ fn semaphore_limits_concurrent_holders() {
 #[test]
 fn stops_command_when_lock_is_lost() {
     let scratch = Scratch::new("lock-lost").unwrap();
-    let agent = agent(&scratch);
+    let agent = start_agent(&scratch);
     let program = "trap 'touch told; exit' TERM; touch one; while :; do sleep 0.02; done";
-    let mut holder = lock(&scratch, &agent, "holder", &["-verbose", "jobs/x", program]);
+    let mut holder = spawn_lock(&scratch, &agent, "holder", &["-verbose", "jobs/x", program]);
     wait_for_file(&scratch, "one");
     let all: Value = agent.request_json("GET", "/v1/session/list", "").unwrap();
     let id = all[0]["ID"].as_str().unwrap();
@@ -146,13 +152,13 @@ fn stops_command_when_lock_is_lost() {
 #[test]
 fn command_waiting_on_unresponsive_agent_can_be_interrupted() {
     let scratch = Scratch::new("silent").unwrap();
-    let agent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = agent.local_addr().unwrap().port();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
     for (signal, args) in [("INT", &["lock", "jobs/x", "true"][..]), ("TERM", &["debug"])] {
-        let mut waiting = start(&scratch, port, args[0], args);
-        let (mut stream, _) = agent.accept().unwrap();
+        let mut waiting = spawn_cli(&scratch, port, args[0], args);
+        let (mut stream, _) = listener.accept().unwrap();
         assert!(stream.read(&mut [0; 1024]).unwrap() > 0);
-        waiting.signal(signal).unwrap();
+        waiting.send_signal(signal).unwrap();
         assert_eq!(waiting.wait(WAIT_TIMEOUT).unwrap().code(), Some(1), "{}", waiting.log());
     }
 }

@@ -6,7 +6,7 @@
 
 mod grammar;
 mod oracle;
-mod ours;
+mod proconsul;
 
 use std::{env, fs, path::PathBuf};
 
@@ -31,7 +31,7 @@ fn sample_path() -> PathBuf {
 }
 
 /// Serializes each case as a JSON array of its kind, its input and Consul's decision.
-fn record(corpus: &Corpus, consul: &Decisions) -> String {
+fn serialize_recording(corpus: &Corpus, consul: &Decisions) -> String {
     let claims = corpus.claims.iter().map(|claims| json!(["claims", claims]));
     let selectors = corpus.selectors.iter().zip(&consul.selectors);
     let names = corpus.names.iter().zip(&consul.names);
@@ -85,47 +85,49 @@ fn has_huge_number(claims: &Value) -> bool {
     }
 }
 
-fn differences(corpus: &Corpus, consul: &Decisions) -> Vec<String> {
-    let ours = ours::decide(corpus);
-    let mut found = Vec::new();
+fn find_differences(corpus: &Corpus, consul: &Decisions) -> Vec<String> {
+    let actual = proconsul::compute_decisions(corpus);
+    let mut differences = Vec::new();
     for (index, selector) in corpus.selectors.iter().enumerate() {
         let differs = |(set, claims): &(usize, &Value)| {
             let matches = |decisions: &Decisions| {
                 decisions.selectors[index].as_bytes().get(*set) == Some(&b'1')
             };
-            let (ours, expected) = (matches(&ours), matches(consul));
-            ours != expected && (ours || !may_be_stricter(selector, claims))
+            let (actual, expected) = (matches(&actual), matches(consul));
+            actual != expected && (actual || !may_be_stricter(selector, claims))
         };
         if let Some((set, claims)) = corpus.claims.iter().enumerate().find(differs) {
-            let ours = ours.selectors[index].get(set..=set);
-            found.push(format!("{selector:?} with {claims}: Proconsul {ours:?}"));
+            let actual = actual.selectors[index].get(set..=set);
+            differences.push(format!("{selector:?} with {claims}: Proconsul {actual:?}"));
         }
     }
     for (index, name) in corpus.names.iter().enumerate() {
         for (set, claims) in corpus.claims.iter().enumerate() {
-            let (ours, expected) = (&ours.names[index][set], &consul.names[index][set]);
+            let (actual, expected) = (&actual.names[index][set], &consul.names[index][set]);
             // Consul folds the Kelvin sign and the dotted capital I to ASCII, and evaluates HIL.
             let is_excused = claims.to_string().contains(['\u{212a}', '\u{130}'])
                 || name.1.contains('"')
                 || has_huge_number(claims);
-            if ours != expected && !(ours.is_empty() && is_excused) {
-                found.push(format!("{name:?} with {claims}: Proconsul {ours:?}, Consul {expected:?}"));
+            if actual != expected && !(actual.is_empty() && is_excused) {
+                differences.push(format!(
+                    "{name:?} with {claims}: Proconsul {actual:?}, Consul {expected:?}"
+                ));
             }
         }
     }
     for (index, case) in corpus.tokens.iter().enumerate() {
-        let (ours, expected) = (ours.tokens[index], consul.tokens[index]);
-        if ours != expected && (ours || case["is_odd"] != true) {
-            found.push(format!("{case}: Proconsul {ours}, Consul {expected}"));
+        let (actual, expected) = (actual.tokens[index], consul.tokens[index]);
+        if actual != expected && (actual || case["is_odd"] != true) {
+            differences.push(format!("{case}: Proconsul {actual}, Consul {expected}"));
         }
     }
-    found
+    differences
 }
 
 fn assert_no_differences(corpus: &Corpus, consul: &Decisions) {
-    let found = differences(corpus, consul);
-    let first = found[..found.len().min(40)].join("\n");
-    assert!(found.is_empty(), "{} differences, among them:\n{first}", found.len());
+    let differences = find_differences(corpus, consul);
+    let first = differences[..differences.len().min(40)].join("\n");
+    assert!(differences.is_empty(), "{} differences, among them:\n{first}", differences.len());
 }
 
 #[test]
@@ -150,9 +152,9 @@ fn never_more_permissive_than_live_consul() {
     print_notice(&format!("LOGINS_SEED={seed}"));
     let is_recording = env::var_os("LOGINS_RECORD").is_some();
     let corpus = Corpus::generate(seed, if is_recording { 500 } else { 1_500 });
-    let consul = oracle::decide(&binary, &corpus);
+    let consul = oracle::collect_decisions(&binary, &corpus);
     if is_recording {
-        fs::write(sample_path(), record(&corpus, &consul)).unwrap();
+        fs::write(sample_path(), serialize_recording(&corpus, &consul)).unwrap();
     }
     assert_no_differences(&corpus, &consul);
 }

@@ -30,6 +30,6 @@ use product_tests::binary::{self, Build};
 use product_tests::peers;
 
 /// Returns the path of the binary under test, built with default features.
-fn consul() -> PathBuf {
+fn consul_binary() -> PathBuf {
     binary::path(Build::Plain).unwrap_or_else(|error| panic!("{error}"))
 }

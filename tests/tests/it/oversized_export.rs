@@ -5,13 +5,13 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use serde_json::json;
 
-use crate::consul;
+use crate::consul_binary;
 
 #[test]
 fn importer_doctor_reports_oversized_service() {
     let scratch = Scratch::new("oversized").unwrap();
-    let alpha = Cluster::start(&scratch, &consul(), "alpha", "west");
-    let beta = Cluster::start(&scratch, &consul(), "beta", "east");
+    let alpha = Cluster::start(&scratch, &consul_binary(), "alpha", "west");
+    let beta = Cluster::start(&scratch, &consul_binary(), "beta", "east");
     peers::connect(&alpha, &beta);
     for node in 0..20 {
         let service = json!({"Service": "huge", "Tags": ["x".repeat(450_000)]});

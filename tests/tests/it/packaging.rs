@@ -9,15 +9,15 @@ use product_tests::poll;
 use product_tests::project::root;
 use product_tests::scratch::Scratch;
 
-use crate::consul;
+use crate::consul_binary;
 
 /// Files that contain complete agent configurations.
-const SOURCES: [&str; 3] =
+const CONFIG_SOURCES: [&str; 3] =
     ["README.md", "docs/start/two-machines.md", "packaging/linux/consul.hcl"];
 
 /// Returns the configurations in a file: all of an `.hcl` file, or the Markdown blocks that set
 /// `data_dir`.
-fn configurations(name: &str) -> Vec<String> {
+fn read_configurations(name: &str) -> Vec<String> {
     let text = std::fs::read_to_string(root().join(name)).unwrap();
     if name.ends_with(".hcl") {
         return vec![text];
@@ -29,12 +29,12 @@ fn configurations(name: &str) -> Vec<String> {
 #[test]
 fn starter_configurations_are_valid_and_effective() {
     let scratch = Scratch::new("pages").unwrap();
-    for name in SOURCES {
-        let found = configurations(name);
+    for name in CONFIG_SOURCES {
+        let found = read_configurations(name);
         assert!(!found.is_empty(), "{name} has no configuration");
         for text in found {
             let file = scratch.write("page.hcl", &text).unwrap();
-            let output = Command::new(consul()).arg("validate").arg(file).output().unwrap();
+            let output = Command::new(consul_binary()).arg("validate").arg(file).output().unwrap();
             let stderr = String::from_utf8_lossy(&output.stderr);
             assert!(output.status.success(), "{name}: {stderr}\n{text}");
             assert!(!stderr.contains("no effect"), "{name}: {stderr}\n{text}");
@@ -44,7 +44,7 @@ fn starter_configurations_are_valid_and_effective() {
 
 #[test]
 fn documented_configurations_enable_the_ui() {
-    for text in configurations("docs/start/two-machines.md") {
+    for text in read_configurations("docs/start/two-machines.md") {
         assert!(text.contains("ui_config {\n  enabled = true\n}"), "{text}");
     }
 }
@@ -56,24 +56,24 @@ fn container_entrypoint_honors_consul_image_variables() {
     for dir in [&data, &config] {
         std::fs::create_dir(dir).unwrap();
     }
-    let mut path = vec![consul().parent().unwrap().to_path_buf()];
+    let mut path = vec![consul_binary().parent().unwrap().to_path_buf()];
     path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
     let path = std::env::join_paths(path).unwrap();
     let entrypoint = |arguments: &[&str]| {
-        let mut command = agent::consul(&root().join("packaging/container/entrypoint.sh"));
+        let mut command = agent::consul_command(&root().join("packaging/container/entrypoint.sh"));
         command.args(arguments).env("PATH", &path);
         command.env("CONSUL_DATA_DIR", &data).env("CONSUL_CONFIG_DIR", &config);
         command
     };
 
-    let plan = AgentSpec::new(&consul(), "image", "dc1");
-    scratch.write("config/agent.hcl", &plan.config(&scratch.path("elsewhere"))).unwrap();
+    let spec = AgentSpec::new(&consul_binary(), "image", "dc1");
+    scratch.write("config/agent.hcl", &spec.render_config(&scratch.path("elsewhere"))).unwrap();
     let mut command = entrypoint(&["agent"]);
     command.env("CONSUL_BIND", "-bind=127.0.0.2").env("CONSUL_BIND_INTERFACE", "absent");
     command.env("CONSUL_CLIENT", "-client 127.0.0.1 -node-meta via:variable");
     command.env("CONSUL_LOCAL_CONFIG", r#"{"datacenter": "local"}"#);
     let process = scratch.spawn("image", command).unwrap();
-    let mut agent = Agent::attach(&scratch, plan, process);
+    let mut agent = Agent::attach(&scratch, spec, process);
     agent.wait_for_leader().unwrap();
     let agent_self = agent.request_json("GET", "/v1/agent/self", "").unwrap();
     assert_eq!(agent_self["Config"]["Datacenter"], "local");
@@ -92,7 +92,7 @@ fn container_entrypoint_honors_consul_image_variables() {
 }
 
 /// Returns the metric names in a dashboard's queries.
-fn metrics(dashboard: &str) -> BTreeSet<String> {
+fn metric_names(dashboard: &str) -> BTreeSet<String> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let words = dashboard.split(|c| !is_name(c));
     words.filter(|word| word.starts_with("consul_")).map(str::to_owned).collect()
@@ -102,21 +102,23 @@ fn metrics(dashboard: &str) -> BTreeSet<String> {
 fn dashboard_uses_only_exported_metrics() {
     let dashboard = std::fs::read_to_string(root().join("packaging/grafana/peering.json")).unwrap();
     serde_json::from_str::<serde_json::Value>(&dashboard).unwrap();
-    let metrics = metrics(&dashboard);
+    let metrics = metric_names(&dashboard);
     assert!(metrics.len() > 3, "{metrics:?}");
 
     let scratch = Scratch::new("dashboard").unwrap();
-    let east = Cluster::start(&scratch, &consul(), "east", "west");
-    let mut plan = AgentSpec::new(&consul(), "west", "dc-west");
-    plan.extra_hcl =
+    let east = Cluster::start(&scratch, &consul_binary(), "east", "west");
+    let mut spec = AgentSpec::new(&consul_binary(), "west", "dc-west");
+    spec.extra_hcl =
         r#"telemetry { prometheus_retention_time = "1h" disable_hostname = true }"#.to_owned();
-    let west = Cluster { agent: Agent::start(&scratch, plan).unwrap(), peer: "east" };
+    let west = Cluster { agent: Agent::start(&scratch, spec).unwrap(), peer: "east" };
     connect_with_retry(&east, &west);
     let result = poll::until(poll::WAIT_TIMEOUT, || {
         let response = west.agent.request("GET", "/v1/agent/metrics?format=prometheus", "")?;
         let is_exported = |name: &&String| response.body.contains(&format!("\n{name}{{"));
         match metrics.iter().find(|name| !is_exported(name)) {
-            Some(name) => Err(format!("{name} is missing from the exported metrics:\n{}", response.body)),
+            Some(name) => {
+                Err(format!("{name} is missing from the exported metrics:\n{}", response.body))
+            }
             None => Ok(()),
         }
     });
@@ -134,7 +136,7 @@ fn image_has_numeric_user_health_tools_and_licenses() {
 
 #[test]
 fn version_reports_commit_and_its_date() {
-    let output = Command::new(consul()).args(["version", "-format=json"]).output().unwrap();
+    let output = Command::new(consul_binary()).args(["version", "-format=json"]).output().unwrap();
     let version: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let revision = version["Revision"].as_str().unwrap();
     let mut git = Command::new("git");

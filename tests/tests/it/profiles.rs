@@ -10,12 +10,12 @@ use product_tests::agent::{Agent, AgentSpec};
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 
-use crate::consul;
+use crate::consul_binary;
 
-fn start(scratch: &Scratch) -> Agent {
-    let mut plan = AgentSpec::new(&consul(), "profiles", "dc1");
-    plan.extra_hcl = "enable_debug = true".to_owned();
-    Agent::start(scratch, plan).unwrap()
+fn start_agent(scratch: &Scratch) -> Agent {
+    let mut spec = AgentSpec::new(&consul_binary(), "profiles", "dc1");
+    spec.extra_hcl = "enable_debug = true".to_owned();
+    Agent::start(scratch, spec).unwrap()
 }
 
 /// Decompresses a profile into lossy text, for searching its string table.
@@ -28,16 +28,16 @@ fn decompress(file: &Path) -> String {
 #[test]
 fn profiles_of_busy_agent_are_symbolized() {
     let scratch = Scratch::new("profiles").unwrap();
-    let agent = start(&scratch);
+    let agent = start_agent(&scratch);
     let done = AtomicBool::new(false);
-    let line = ["debug", "-capture=pprof", "-duration=1s", "-archive=false", "-output=seen"];
+    let args = ["debug", "-capture=pprof", "-duration=1s", "-archive=false", "-output=seen"];
     let outcome = std::thread::scope(|scope| {
         scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {
                 agent.request("PUT", "/v1/kv/busy", "x").unwrap();
             }
         });
-        let outcome = agent.cli(&line);
+        let outcome = agent.cli(&args);
         done.store(true, Ordering::Relaxed);
         outcome.unwrap()
     });
@@ -51,7 +51,7 @@ fn profiles_of_busy_agent_are_symbolized() {
         assert!(threads.contains(part), "no {part} among the threads: {threads}");
     }
     // A reported address resolves to the same symbol.
-    let frame = threads.lines().find_map(|line| line.trim().strip_prefix("0x")).unwrap();
+    let frame = threads.lines().find_map(|args| args.trim().strip_prefix("0x")).unwrap();
     let (address, name) = frame.split_once(' ').unwrap();
     let symbol = agent.request("POST", "/debug/pprof/symbol", &format!("0x{address}")).unwrap();
     assert_eq!(symbol.body, format!("num_symbols: 1\n0x{address} {name}\n"));
@@ -60,8 +60,8 @@ fn profiles_of_busy_agent_are_symbolized() {
 #[test]
 fn cpu_profile_stops_when_client_disconnects() {
     let scratch = Scratch::new("profile-client").unwrap();
-    let agent = start(&scratch);
-    let mut client = TcpStream::connect((Ipv4Addr::LOCALHOST, agent.plan.http)).unwrap();
+    let agent = start_agent(&scratch);
+    let mut client = TcpStream::connect((Ipv4Addr::LOCALHOST, agent.spec.http_port)).unwrap();
     let request = "GET /debug/pprof/profile?seconds=3000 HTTP/1.1\r\nHost: a\r\n\r\n";
     client.write_all(request.as_bytes()).unwrap();
     let get = |path: &str| agent.request("GET", path, "").unwrap();

@@ -1,4 +1,4 @@
-//! Records how Consul evaluates generated regular expressions. `syntax::pattern` is tested against
+//! Records how Consul evaluates generated regular expressions. `syntax::random_pattern` is tested against
 //! the recording. To regenerate it, run `CONSUL_ORACLE=path/to/consul cargo test -p product-tests
 //! --test it regexps -- --ignored`.
 
@@ -12,55 +12,59 @@ use product_tests::{
 };
 use serde_json::{Value, json};
 
-const SAMPLE: &str = "crates/pure/syntax/tests/data/regexps.jsonl";
-const PATTERNS: usize = 800;
-const SUBJECTS: usize = 150;
+const RECORDING_PATH: &str = "crates/pure/syntax/tests/data/regexps.jsonl";
+const PATTERN_COUNT: usize = 800;
+const SUBJECT_COUNT: usize = 150;
 /// Number of matching subjects, and of non-matching ones, recorded per pattern.
 const SUBJECTS_PER_OUTCOME: usize = 3;
 
 /// Alphabet of the subjects. It excludes `/` and `.`, which would alter a request path.
-const LETTERS: &str = "aaabbbcAkKé\u{212a}α٣12_-,&[]{} \n";
+const SUBJECT_ALPHABET: &str = "aaabbbcAkKé\u{212a}α٣12_-,&[]{} \n";
 // The items of each list below are separated by spaces.
 const ATOMS: &str = r"a a a b b c A k é α 1 - & _ , . . ^ $ \w \W \d \D \s \S \b \B \A \z \n \- \[ \pL \PL \p{Lu} \p{^Greek} \pN \x61 \x{e9} \141 \Qa-\E \Q[\E \< { } ] {,2} {01} (?i) (?s) (?m) (?U) (?-i)";
-const MEMBERS: &str = r"a b c k A é a-c A-Z 0-9 - - ] [ ^ && ~~ -- \w \d \s \W \S \pL \P{Ll} [:alpha:] [:^digit:] [:punct:] \n \] \x61-\x63 +--";
-const OPENINGS: &str = "( ( ( (?: (?i: (?s-i: (?U: (?P<n> (?<m>";
+const CLASS_MEMBERS: &str = r"a b c k A é a-c A-Z 0-9 - - ] [ ^ && ~~ -- \w \d \s \W \S \pL \P{Ll} [:alpha:] [:^digit:] [:punct:] \n \] \x61-\x63 +--";
+const GROUP_OPENINGS: &str = "( ( ( (?: (?i: (?s-i: (?U: (?P<n> (?<m>";
 const REPETITIONS: &str = "* + ? *? +? ?? {2} {0} {1,2} {2,} {0,2}?";
-const MISTAKES: &str = r"( ) [ * \ \1 \8 \e \E \C \Z \u00e9 \xg \x{} \p{Nope} \p (?x) (?-) (?=a) (?<!a) (?P=n) (?P<> {2,1} {1001} [b-a] [a-\d] [[:nope:]] [\b] ++";
+const INVALID_FRAGMENTS: &str = r"( ) [ * \ \1 \8 \e \E \C \Z \u00e9 \xg \x{} \p{Nope} \p (?x) (?-) (?=a) (?<!a) (?P=n) (?P<> {2,1} {1001} [b-a] [a-\d] [[:nope:]] [\b] ++";
 
-struct Grammar(Random);
+struct Generator(Random);
 
-impl Grammar {
+impl Generator {
     fn below(&mut self, end: usize) -> usize {
         usize::try_from(self.0.below(end as u64)).unwrap()
     }
 
-    fn one_of(&mut self, list: &'static str) -> &'static str {
+    fn pick(&mut self, list: &'static str) -> &'static str {
         let choices: Vec<&str> = list.split(' ').collect();
         choices[self.below(choices.len())]
     }
 
-    fn subject(&mut self) -> String {
-        let letters: Vec<char> = LETTERS.chars().collect();
+    fn random_subject(&mut self) -> String {
+        let letters: Vec<char> = SUBJECT_ALPHABET.chars().collect();
         (0..=self.below(5)).map(|_| letters[self.below(letters.len())]).collect()
     }
 
-    fn pattern(&mut self, depth: usize) -> String {
+    fn random_pattern(&mut self, depth: usize) -> String {
         let count = if self.below(4) == 0 { 2 } else { 1 };
-        let mut branch = || (0..=self.below(3)).map(|_| self.piece(depth)).collect::<String>();
+        let mut branch =
+            || (0..=self.below(3)).map(|_| self.random_term(depth)).collect::<String>();
         (0..count).map(|_| branch()).collect::<Vec<_>>().join("|")
     }
 
-    fn piece(&mut self, depth: usize) -> String {
+    fn random_term(&mut self, depth: usize) -> String {
         let atom = match self.below(30) {
-            0 => self.one_of(MISTAKES).to_owned(),
-            1..=6 if depth > 0 => format!("{}{})", self.one_of(OPENINGS), self.pattern(depth - 1)),
-            7..=13 => {
-                let members: String = (0..=self.below(3)).map(|_| self.one_of(MEMBERS)).collect();
-                format!("{}{members}]", self.one_of("[ [ [^"))
+            0 => self.pick(INVALID_FRAGMENTS).to_owned(),
+            1..=6 if depth > 0 => {
+                format!("{}{})", self.pick(GROUP_OPENINGS), self.random_pattern(depth - 1))
             }
-            _ => self.one_of(ATOMS).to_owned(),
+            7..=13 => {
+                let members: String =
+                    (0..=self.below(3)).map(|_| self.pick(CLASS_MEMBERS)).collect();
+                format!("{}{members}]", self.pick("[ [ [^"))
+            }
+            _ => self.pick(ATOMS).to_owned(),
         };
-        if self.below(3) == 0 { atom + self.one_of(REPETITIONS) } else { atom }
+        if self.below(3) == 0 { atom + self.pick(REPETITIONS) } else { atom }
     }
 }
 
@@ -70,7 +74,7 @@ fn percent_encode(text: &str) -> String {
 
 /// Evaluates a pattern in Consul, using a filter to find the matches and a query template to
 /// extract the groups.
-fn results(consul: &Agent, pattern: &str, subjects: &[String]) -> Value {
+fn evaluate_in_consul(consul: &Agent, pattern: &str, subjects: &[String]) -> Value {
     let tags: Vec<String> =
         (0..=pattern.matches('(').count()).map(|group| format!("${{match({group})}}")).collect();
     let template = json!({
@@ -113,10 +117,11 @@ fn record() {
     let scratch = Scratch::new("regexps").unwrap();
     // The filter is disabled because subjects that contain a newline are used in request paths.
     let extra_hcl = "disable_http_unprintable_char_filter = true".to_owned();
-    let plan = AgentSpec { extra_hcl, ..AgentSpec::new(&oracle, "oracle", "dc1") };
-    let consul = Agent::start(&scratch, plan).unwrap();
-    let mut grammar = Grammar(Random::seeded(1));
-    let mut subjects: Vec<String> = (0..SUBJECTS).map(|_| grammar.subject()).collect();
+    let spec = AgentSpec { extra_hcl, ..AgentSpec::new(&oracle, "oracle", "dc1") };
+    let consul = Agent::start(&scratch, spec).unwrap();
+    let mut generator = Generator(Random::seeded(1));
+    let mut subjects: Vec<String> =
+        (0..SUBJECT_COUNT).map(|_| generator.random_subject()).collect();
     for (number, subject) in subjects.iter().enumerate() {
         let node = json!({
             "Node": format!("n{number}"), "Address": "127.0.0.1", "NodeMeta": {"subject": subject},
@@ -124,10 +129,13 @@ fn record() {
         consul.request_json("PUT", "/v1/catalog/register", &node.to_string()).unwrap();
     }
     let mut lines = Vec::new();
-    for _ in 0..PATTERNS {
-        let pattern = grammar.pattern(2);
+    for _ in 0..PATTERN_COUNT {
+        let pattern = generator.random_pattern(2);
         subjects.rotate_left(7);
-        lines.push(format!("{}\n", json!([pattern, results(&consul, &pattern, &subjects)])));
+        lines.push(format!(
+            "{}\n",
+            json!([pattern, evaluate_in_consul(&consul, &pattern, &subjects)])
+        ));
     }
-    fs::write(project::root().join(SAMPLE), lines.concat()).unwrap();
+    fs::write(project::root().join(RECORDING_PATH), lines.concat()).unwrap();
 }

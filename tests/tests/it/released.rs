@@ -12,9 +12,9 @@ use product_tests::scratch::Scratch;
 use product_tests::{http, poll, project};
 use serde_json::{Value, json};
 
-use crate::consul;
+use crate::consul_binary;
 use crate::peers::Cluster;
-use difference::difference;
+use difference::first_difference;
 use fixed_ports::{PortLock, Side};
 
 const FORMAT_1: &str = "1-3a3cf76";
@@ -35,10 +35,10 @@ fn every_sample_has_a_test() {
 #[test]
 fn opens_format_1_data_and_resumes_peering() {
     let (port_lock, scratch) = (PortLock::acquire(), Scratch::new("released").unwrap());
-    let sample = Sample::read(FORMAT_1);
+    let sample = ReleaseSample::read(FORMAT_1);
     let [a, b] = [Side::A, Side::B].map(|side| {
         port_lock.unpack(&scratch, &sample.dir, side);
-        sample.start(&port_lock, &scratch, side)
+        sample.start_cluster(&port_lock, &scratch, side)
     });
     // Changed since that release: local proxies now merge `proxy-defaults` and `service-defaults`.
     let merged = "a /v1/agent/services.web-7-sidecar-proxy.Proxy.Config is new: {\"a\":[1,{\"b\":null}],\"protocol\":\"http\"}";
@@ -53,10 +53,10 @@ fn opens_format_1_data_and_resumes_peering() {
 #[test]
 fn opens_format_2_data_with_indexes_locks_and_logins() {
     let (port_lock, scratch) = (PortLock::acquire(), Scratch::new("released").unwrap());
-    let sample = Sample::read(FORMAT_2);
+    let sample = ReleaseSample::read(FORMAT_2);
     let [a, b] = [Side::A, Side::B].map(|side| {
         port_lock.unpack(&scratch, &sample.dir, side);
-        sample.start(&port_lock, &scratch, side)
+        sample.start_cluster(&port_lock, &scratch, side)
     });
     sample.wait_for_differences([&a, &b], &[], "after loading from disk");
     wait_for_peering([&a, &b]);
@@ -68,11 +68,11 @@ fn opens_format_2_data_with_indexes_locks_and_logins() {
 #[test]
 fn restores_format_2_archive_with_locks_and_logins() {
     let (port_lock, scratch) = (PortLock::acquire(), Scratch::new("released").unwrap());
-    let mut sample = Sample::read(FORMAT_2);
+    let mut sample = ReleaseSample::read(FORMAT_2);
     difference::remove_indexes(&mut sample.responses);
     port_lock.unpack(&scratch, &sample.dir, Side::A);
     std::fs::remove_dir_all(scratch.path("a-node-data/raft")).unwrap();
-    let mut a = sample.start(&port_lock, &scratch, Side::A);
+    let mut a = sample.start_cluster(&port_lock, &scratch, Side::A);
 
     let bootstrap = json!({"BootstrapSecret": a.agent.token}).to_string();
     let token = a.agent.token.take();
@@ -83,7 +83,7 @@ fn restores_format_2_archive_with_locks_and_logins() {
     assert!(restored.status.success(), "{restored:?}");
 
     port_lock.unpack(&scratch, &sample.dir, Side::B);
-    let b = sample.start(&port_lock, &scratch, Side::B);
+    let b = sample.start_cluster(&port_lock, &scratch, Side::B);
     wait_for_peering([&a, &b]);
     sample.wait_for_differences([&a, &b], &[], "after the restore");
     sample.assert_locks_and_logins(&a);
@@ -93,7 +93,7 @@ fn restores_format_2_archive_with_locks_and_logins() {
 fn wait_for_peering(clusters: [&Cluster; 2]) {
     for cluster in clusters {
         cluster.wait_for_state("ACTIVE");
-        cluster.expect_synced();
+        cluster.assert_synced();
     }
 }
 
@@ -106,7 +106,7 @@ fn assert_changes_replicate([a, b]: [&Cluster; 2], web_instance: &str) {
 }
 
 /// One directory of `tests/data/released`, whose README describes the files.
-struct Sample {
+struct ReleaseSample {
     dir: PathBuf,
     /// Recorded responses, keyed by cluster and path, such as `a /v1/catalog/nodes`.
     responses: Value,
@@ -115,7 +115,7 @@ struct Sample {
     setup: Value,
 }
 
-impl Sample {
+impl ReleaseSample {
     fn read(name: &str) -> Self {
         let dir = project::root().join("tests/data/released").join(name);
         let read = |name| {
@@ -126,41 +126,41 @@ impl Sample {
         Self { dir, responses, setup: setup.unwrap_or_default() }
     }
 
-    fn start(&self, port_lock: &PortLock, scratch: &Scratch, side: Side) -> Cluster {
-        let mut plan = port_lock.plan(&consul(), side);
+    fn start_cluster(&self, port_lock: &PortLock, scratch: &Scratch, side: Side) -> Cluster {
+        let mut spec = port_lock.agent_spec(&consul_binary(), side);
         for (block, settings) in self.setup["config"][side.name()].as_object().into_iter().flatten()
         {
             let settings = settings.as_object().unwrap().iter();
             let settings: Vec<_> =
                 settings.map(|(key, value)| format!("{key} = {value}")).collect();
-            plan.extra_hcl += &format!("\n{block} {{ {} }}", settings.join(" "));
+            spec.extra_hcl += &format!("\n{block} {{ {} }}", settings.join(" "));
         }
-        let mut agent = Agent::start(scratch, plan).unwrap_or_else(|error| panic!("{error}"));
+        let mut agent = Agent::start(scratch, spec).unwrap_or_else(|error| panic!("{error}"));
         agent.token = self.setup["token"][side.name()].as_str().map(str::to_owned);
-        Cluster { agent, peer: side.peer() }
+        Cluster { agent, peer: side.peer_name() }
     }
 
     /// Polls until only the `expected` differences remain.
     fn wait_for_differences(&self, clusters: [&Cluster; 2], expected: &[&str], context: &str) {
-        let result = poll::until(SETTLE_TIMEOUT, || match self.differences(clusters) {
+        let result = poll::until(SETTLE_TIMEOUT, || match self.find_differences(clusters) {
             found if found == expected => Ok(()),
             found => Err(found),
         });
         assert_eq!(result, Ok(()), "{context}");
     }
 
-    fn differences(&self, [a, b]: [&Cluster; 2]) -> Vec<String> {
+    fn find_differences(&self, [a, b]: [&Cluster; 2]) -> Vec<String> {
         let responses = self.responses.as_object().unwrap().iter();
         let differences = responses.filter_map(|(key, expected)| {
             let (side, path) = key.split_once(' ').unwrap();
             let agent = &if side == "a" { a } else { b }.agent;
             let token = agent.token.as_deref().filter(|_| !path.contains("token="));
             let response =
-                http::request_with_token(token, agent.plan.http, "GET", path, "").unwrap();
+                http::request_with_token(token, agent.spec.http_port, "GET", path, "").unwrap();
             // Errors are recorded as their text.
             let actual =
                 if response.status == 200 { response.json() } else { json!(response.body) };
-            difference(expected, &actual).map(|difference| format!("{key}{difference}"))
+            first_difference(expected, &actual).map(|difference| format!("{key}{difference}"))
         });
         differences.collect()
     }
@@ -174,7 +174,7 @@ impl Sample {
         for method in ["ci-snap", "ci-tail"] {
             let login = json!({"AuthMethod": method, "BearerToken": self.setup["jwt"]}).to_string();
             let response =
-                http::request(a.agent.plan.http, "POST", "/v1/acl/login", &login).unwrap();
+                http::request(a.agent.spec.http_port, "POST", "/v1/acl/login", &login).unwrap();
             assert_eq!(response.json()["AuthMethod"], method, "{}", response.body);
         }
         let rebootstrap = a.agent.request("PUT", "/v1/acl/bootstrap", "").unwrap();

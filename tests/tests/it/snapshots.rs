@@ -4,17 +4,17 @@ use product_tests::agent::{Agent, AgentSpec};
 use product_tests::peers::{self, Cluster};
 use product_tests::scratch::Scratch;
 
-use crate::consul;
+use crate::consul_binary;
 
-/// Saves a snapshot of `lost`, replaces its server with an empty one named `node` on the same
+/// Saves a snapshot of `original`, replaces its server with an empty one named `node` on the same
 /// ports, and restores the snapshot.
-fn replace_from_snapshot(scratch: &Scratch, lost: Cluster, node: &str) -> Cluster {
-    let saved = lost.agent.cli(&["snapshot", "save", "backup.snap"]).unwrap();
+fn replace_from_snapshot(scratch: &Scratch, original: Cluster, node: &str) -> Cluster {
+    let saved = original.agent.cli(&["snapshot", "save", "backup.snap"]).unwrap();
     assert!(saved.status.success(), "{saved:?}");
-    let plan = AgentSpec { node: node.to_owned(), ..lost.agent.plan.clone() };
-    let peer = lost.peer;
-    drop(lost);
-    let agent = Agent::start(scratch, plan).unwrap();
+    let spec = AgentSpec { node: node.to_owned(), ..original.agent.spec.clone() };
+    let peer = original.peer;
+    drop(original);
+    let agent = Agent::start(scratch, spec).unwrap();
     let restored = agent.cli(&["snapshot", "restore", "backup.snap"]).unwrap();
     assert_eq!(String::from_utf8_lossy(&restored.stdout), "Restored snapshot\n", "{restored:?}");
     Cluster { agent, peer }
@@ -23,8 +23,8 @@ fn replace_from_snapshot(scratch: &Scratch, lost: Cluster, node: &str) -> Cluste
 #[test]
 fn restored_cluster_resumes_peering_without_new_token() {
     let scratch = Scratch::new("snapshots").unwrap();
-    let acceptor = Cluster::start(&scratch, &consul(), "north", "to-south");
-    let dialer = Cluster::start(&scratch, &consul(), "south", "to-north");
+    let acceptor = Cluster::start(&scratch, &consul_binary(), "north", "to-south");
+    let dialer = Cluster::start(&scratch, &consul_binary(), "south", "to-north");
     peers::connect(&acceptor, &dialer);
     acceptor.register("web", 8080);
     acceptor.export(&["web"]);

@@ -3,13 +3,14 @@
 use product_tests::agent::{Agent, AgentSpec};
 use product_tests::scratch::Scratch;
 use product_tests::storm::{
-    self, Content, Ledger, PeeredStorm, Settings, Storm, Table, check, first_responses,
+    self, Content, Ledger, PeeredStorm, Settings, Storm, Table, collect_first_responses,
+    find_losses,
 };
 
-use crate::consul;
+use crate::consul_binary;
 
 fn settings(rounds: u32) -> Settings {
-    Settings { binary: consul(), rounds, seed: 7 }
+    Settings { binary: consul_binary(), rounds, seed: 7 }
 }
 
 #[test]
@@ -19,33 +20,34 @@ fn acknowledged_writes_survive_sigkill() {
     let output = String::from_utf8_lossy(&output);
     assert_eq!(report.verdict(), Ok(()), "{output}\n{report}");
     assert_eq!(
-        (report.rounds, report.lost, report.incomplete, report.rejected),
+        (report.rounds, report.lost, report.restarts_with_losses, report.rejected),
         (6, 0, 0, 0),
         "{report}"
     );
     assert!(report.acknowledged() >= 6, "{report}");
-    assert!(report.bytes > 0);
+    assert!(report.disk_bytes > 0);
 }
 
 #[test]
 fn checker_reports_missing_acknowledged_write() {
     let scratch = Scratch::new("storm-checker").unwrap();
-    let mut agent = Agent::start(&scratch, AgentSpec::new(&consul(), "checker", "dc1")).unwrap();
+    let mut agent =
+        Agent::start(&scratch, AgentSpec::new(&consul_binary(), "checker", "dc1")).unwrap();
     agent.request_json("PUT", "/v1/kv/strange", "not ours").unwrap();
     let mut ledger = Ledger::default();
     for (table, name) in [
         (Table::Keys, "key"),
         (Table::Services, "service"),
         (Table::Nodes, "node"),
-        (Table::Shared, "instance"),
+        (Table::ExportedInstances, "instance"),
     ] {
-        ledger.send(table, name, Content::Write(1));
+        ledger.record_sent(table, name, Content::Write(1));
         ledger.acknowledge(table, name, Content::Write(1));
     }
-    let views = first_responses(&mut agent).unwrap();
+    let views = collect_first_responses(&mut agent).unwrap();
     let losses: Vec<String> = views
         .iter()
-        .flat_map(|view| check(&[&ledger], view))
+        .flat_map(|view| find_losses(&[&ledger], view))
         .map(|loss| format!("{} {} {}", loss.source, loss.name, loss.found))
         .collect();
     assert_eq!(
@@ -68,13 +70,13 @@ fn deleting_raft_log_fails_the_run_and_names_lost_keys() {
     let mut storm = Storm::new(&settings(1)).unwrap();
     let mut output = Vec::new();
     while storm.report().acknowledged() < 50 {
-        storm.round(&mut output).unwrap();
+        storm.run_round(&mut output).unwrap();
     }
     std::fs::remove_dir_all(storm.data_dir().join("raft")).unwrap();
     storm.verify(&mut output).unwrap();
     let output = String::from_utf8_lossy(&output);
     assert!(storm.report().lost > 0, "{output}");
-    assert_eq!(storm.report().incomplete, 1);
+    assert_eq!(storm.report().restarts_with_losses, 1);
     assert!(storm.report().verdict().unwrap_err().ends_with("were lost (seed 7)"));
     assert!(output.starts_with("seed 7, first responses after "), "{output}");
     assert!(output.contains("GET /v1/kv/?recurse: \"storm-key-"), "{output}");
@@ -100,6 +102,6 @@ fn comparison_detects_service_missing_on_importer() {
     // A service that is not exported is never imported.
     let body = r#"{ "Node": "n", "Address": "192.0.2.9", "Service": { "Service": "kept-back" } }"#;
     exporter.request_json("PUT", "/v1/catalog/register", body).unwrap();
-    let error = storm.compare().unwrap_err();
+    let error = storm.check_converged().unwrap_err();
     assert!(error.starts_with("kept-back of alpha is only exported; "), "{error}");
 }

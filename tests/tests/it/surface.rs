@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use product_tests::project;
 
-use crate::consul;
+use crate::consul_binary;
 use facts::Surface;
 
 fn data_dir() -> PathBuf {
@@ -18,27 +18,31 @@ fn data_dir() -> PathBuf {
 
 /// Collects the surface of `binary`, which was built from `sources`. Reads are retried for a while
 /// until they show the `expected` facts.
-fn observe(binary: &Path, sources: &Path, expected: &Surface) -> Surface {
+fn collect_surface(binary: &Path, sources: &Path, expected: &Surface) -> Surface {
     let mut surface = Surface::default();
-    declared::commands(binary, &[], &mut surface);
-    declared::settings(sources, &mut surface);
-    corpus::run(binary, &declared::routes(sources), expected, &mut surface);
+    declared::collect_commands(binary, &[], &mut surface);
+    declared::collect_settings(sources, &mut surface);
+    corpus::run(binary, &declared::read_routes(sources), expected, &mut surface);
     surface
 }
 
 #[test]
 fn no_released_surface_is_removed() {
-    let mut promised = Surface::default();
+    let mut released = Surface::default();
     let releases = std::fs::read_dir(project::root().join("tests/data/released")).unwrap();
     for release in releases.map(Result::unwrap).filter(|entry| entry.path().is_dir()) {
         let recording = data_dir().join(release.file_name()).with_extension("tsv");
-        promised.extend(Surface::read(&recording));
+        released.extend(Surface::read(&recording));
     }
     let withdrawn = Surface::read(&data_dir().join("withdrawn.tsv"));
-    let current = observe(&consul(), &project::root(), &promised.without(&withdrawn));
-    let removed = promised.without(&current);
+    let current =
+        collect_surface(&consul_binary(), &project::root(), &released.without(&withdrawn));
+    let removed = released.without(&current);
     let (broken, stale) = (removed.without(&withdrawn), withdrawn.without(&removed));
-    assert!(broken.is_empty(), "this build lacks features that an earlier release offered:\n{broken}");
+    assert!(
+        broken.is_empty(),
+        "this build lacks features that an earlier release offered:\n{broken}"
+    );
     assert!(stale.is_empty(), "remove these from withdrawn.tsv:\n{stale}");
 }
 
@@ -47,7 +51,8 @@ fn no_released_surface_is_removed() {
 fn record() {
     let variable = |name| std::env::var(name).unwrap_or_else(|_| panic!("set {name}"));
     let sources = PathBuf::from(variable("RELEASE_SOURCES"));
-    let [first, second] = [(); 2].map(|()| observe(&consul(), &sources, &Surface::default()));
+    let [first, second] =
+        [(); 2].map(|()| collect_surface(&consul_binary(), &sources, &Surface::default()));
     // Drop facts seen in only one of two runs, since they depend on timing.
     let stable = first.without(&first.without(&second));
     let path = data_dir().join(variable("RELEASE_NAME")).with_extension("tsv");

@@ -8,7 +8,7 @@ use product_tests::project;
 use product_tests::random::Random;
 use product_tests::walkthrough::{self, Failure, Outcome, Settings};
 
-fn page() -> String {
+fn read_page() -> String {
     std::fs::read_to_string(project::root().join("docs/start/walkthrough.md"))
         .expect("the walkthrough should be readable")
 }
@@ -24,7 +24,7 @@ fn run_page(
         serve_http: format!("'{}'", env!("CARGO_BIN_EXE_serve-http")),
         seed: Random::fresh_seed(),
         env: env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
-        keep: false,
+        keep_running: false,
     };
     let mut output = Vec::new();
     let outcome = walkthrough::run(&settings, &mut output);
@@ -40,13 +40,13 @@ fn assert_page_passes(page: String) {
 
 #[test]
 fn every_command_matches_the_page() {
-    assert_page_passes(page());
+    assert_page_passes(read_page());
 }
 
 /// Verifies that the walkthrough can fail.
 #[test]
 fn fails_at_export_when_replication_is_blocked() {
-    let page = page();
+    let page = read_page();
     let (before, after) = page.split_at(page.find("## Export a service").unwrap());
     let page = before.to_owned() + &after.replace("within 60s", "within 10s");
     let (outcome, output) =

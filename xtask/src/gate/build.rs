@@ -32,11 +32,11 @@ pub(super) fn run(root: &Path) -> Result<Artifacts, String> {
     if !output.status.success() {
         return Err(format!("\nbuild: failed ({})", output.status));
     }
-    artifacts(&String::from_utf8_lossy(&output.stdout), root)
+    parse_artifacts(&String::from_utf8_lossy(&output.stdout), root)
 }
 
 /// Reads cargo's messages, one JSON object per line.
-fn artifacts(messages: &str, root: &Path) -> Result<Artifacts, String> {
+fn parse_artifacts(messages: &str, root: &Path) -> Result<Artifacts, String> {
     let (mut consul, mut suites) = (None, Vec::new());
     for message in messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
         let Some(executable) = message["executable"].as_str().map(PathBuf::from) else { continue };
@@ -81,8 +81,8 @@ mod tests {
             executable: executable.into(),
         };
         let suites = vec![suite("lib", "/t/model-1"), suite("consul", "/t/consul-2")];
-        let found = artifacts(&messages.join("\n"), Path::new("/p"));
+        let found = parse_artifacts(&messages.join("\n"), Path::new("/p"));
         assert_eq!(found, Ok(Artifacts { consul: "/t/consul".into(), suites }));
-        assert!(artifacts(&messages[1], Path::new("/p")).is_err());
+        assert!(parse_artifacts(&messages[1], Path::new("/p")).is_err());
     }
 }

@@ -19,8 +19,8 @@ pub(super) fn check(root: &Path, suites: &[Suite]) -> Result<usize, String> {
     }
     let sources = files::read_all(root)?;
     let sources = sources.iter().filter(|file| file.is_rust());
-    match missing(sources.map(|file| (&*file.path, &*file.text)), &listings).as_slice() {
-        [] => Ok(listings.values().map(|listing| listed(listing).count()).sum()),
+    match find_missing_tests(sources.map(|file| (&*file.path, &*file.text)), &listings).as_slice() {
+        [] => Ok(listings.values().map(|listing| listed_test_names(listing).count()).sum()),
         missing => Err(format!(
             "{}\n\nThese tests are not compiled into any test binary; check their `cfg` and \
              `mod` lines.",
@@ -31,16 +31,18 @@ pub(super) fn check(root: &Path, suites: &[Suite]) -> Result<usize, String> {
 
 /// Returns `path: name` for each test in `sources` (pairs of path and text) that is missing from
 /// its package's listing.
-fn missing<'a>(
+fn find_missing_tests<'a>(
     sources: impl Iterator<Item = (&'a str, &'a str)>,
     listings: &BTreeMap<&str, String>,
 ) -> Vec<String> {
-    let mut unmatched: BTreeMap<&str, Vec<&str>> =
-        listings.iter().map(|(package, listing)| (*package, listed(listing).collect())).collect();
+    let mut unmatched: BTreeMap<&str, Vec<&str>> = listings
+        .iter()
+        .map(|(package, listing)| (*package, listed_test_names(listing).collect()))
+        .collect();
     let mut missing = Vec::new();
     for (path, text) in sources {
         let package = listings.keys().rfind(|package| Path::new(path).starts_with(package));
-        for name in declared(&mask::mask(text)) {
+        for name in declared_test_names(&mask::mask(text)) {
             let names = package.and_then(|package| unmatched.get_mut(package));
             let matched = names.and_then(|names| {
                 names.iter().position(|listed| *listed == name).map(|at| names.swap_remove(at))
@@ -54,12 +56,12 @@ fn missing<'a>(
 }
 
 /// Yields the test function names in the output of `--list`.
-fn listed(listing: &str) -> impl Iterator<Item = &str> {
+fn listed_test_names(listing: &str) -> impl Iterator<Item = &str> {
     listing.lines().filter_map(|line| line.strip_suffix(": test")?.rsplit("::").next())
 }
 
 /// Yields the names of functions with a test attribute, except macro-generated names (`fn $name`).
-fn declared(code: &str) -> impl Iterator<Item = &str> {
+fn declared_test_names(code: &str) -> impl Iterator<Item = &str> {
     let attributes = code.match_indices("#[test]").chain(code.match_indices("#[tokio::test"));
     attributes.filter_map(|(at, _)| {
         let (_, signature) = code[at..].split_once("fn ")?;
@@ -82,6 +84,6 @@ mod tests {
             ("ab/src/lib.rs", "#[test]\nfn two() {}"),
         ];
         let expected = ["a/tests/gated.rs: one", "ab/src/lib.rs: two"];
-        assert_eq!(missing(sources.into_iter(), &listings), expected);
+        assert_eq!(find_missing_tests(sources.into_iter(), &listings), expected);
     }
 }

@@ -12,7 +12,7 @@ use crate::{demo, step};
 /// The set of jobs to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Selection {
-    /// The test binaries that are not in [`SLOW`].
+    /// The test binaries that are not in [`SLOW_SUITES`].
     Quick,
     /// Everything for which the tools are installed.
     Full { browser: bool, clients: bool },
@@ -20,7 +20,7 @@ pub(super) enum Selection {
 
 /// Test binaries that `--quick` skips, slowest first. A full run starts them first, so that it ends
 /// with short jobs.
-const SLOW: &[&str] = &[
+const SLOW_SUITES: &[&str] = &[
     "tests hostile",
     "tests it",
     "bench smoke",
@@ -52,9 +52,10 @@ pub(super) fn plan(
         Selection::Quick => (false, false, false),
         Selection::Full { browser, clients } => (true, browser, clients),
     };
-    let mut suites: Vec<Job> = artifacts.suites.iter().map(|suite| job(root, suite)).collect();
-    let rank = |job: &Job| SLOW.iter().position(|slow| *slow == job.name);
-    suites.sort_by_key(|job| rank(job).unwrap_or(SLOW.len()));
+    let mut suites: Vec<Job> =
+        artifacts.suites.iter().map(|suite| suite_job(root, suite)).collect();
+    let rank = |job: &Job| SLOW_SUITES.iter().position(|slow| *slow == job.name);
+    suites.sort_by_key(|job| rank(job).unwrap_or(SLOW_SUITES.len()));
     let fast = suites.split_off(suites.partition_point(|job| rank(job).is_some()));
 
     let xtask = demo::current_program()?;
@@ -85,7 +86,7 @@ pub(super) fn plan(
 
 /// Builds the job that runs a test binary with the directory and environment that cargo would give
 /// it.
-fn job(root: &Path, Suite { package, target, executable }: &Suite) -> Job {
+fn suite_job(root: &Path, Suite { package, target, executable }: &Suite) -> Job {
     let folder = root.join(package);
     let mut command = Command::new(executable);
     command.arg(format!("--test-threads={}", cores() * THREADS_PER_CORE));

@@ -5,14 +5,14 @@ use std::process::Command;
 
 /// A file that records the build with which a job last passed.
 #[derive(Debug)]
-pub(super) struct Stamp {
+pub(super) struct PassRecord {
     file: PathBuf,
     /// The program's path and modification time; `None` if the time cannot be read.
     build: Option<String>,
 }
 
-impl Stamp {
-    pub(super) fn of(file: PathBuf, command: &Command) -> Self {
+impl PassRecord {
+    pub(super) fn new(file: PathBuf, command: &Command) -> Self {
         let program = Path::new(command.get_program());
         let modified = program.metadata().and_then(|metadata| metadata.modified());
         Self { file, build: modified.ok().map(|time| format!("{} {time:?}", program.display())) }
@@ -40,7 +40,7 @@ mod tests {
     fn pass_is_valid_until_binary_changes_or_fails() {
         let scratch = Scratch::new("stamp").unwrap();
         let program = scratch.write("program", "").unwrap();
-        let stamp = || Stamp::of(scratch.path("stamp"), &Command::new(&program));
+        let stamp = || PassRecord::new(scratch.path("stamp"), &Command::new(&program));
         assert!(!stamp().is_current());
         stamp().record(true).unwrap();
         assert!(stamp().is_current());

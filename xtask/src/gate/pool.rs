@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use super::passed::Stamp;
+use super::passed::PassRecord;
 use crate::step;
 
 /// A test binary, or another program that passes by exiting with 0.
@@ -17,12 +17,12 @@ pub(super) struct Job {
 }
 
 impl Job {
-    fn file(&self, logs: &Path, extension: &str) -> PathBuf {
+    fn file_path(&self, logs: &Path, extension: &str) -> PathBuf {
         logs.join(format!("{}.{extension}", self.name.replace([' ', '/'], "-")))
     }
 
-    pub(super) fn stamp(&self, logs: &Path) -> Stamp {
-        Stamp::of(self.file(logs, "passed"), &self.command)
+    pub(super) fn pass_record(&self, logs: &Path) -> PassRecord {
+        PassRecord::new(self.file_path(logs, "passed"), &self.command)
     }
 }
 
@@ -50,7 +50,7 @@ pub(super) fn run(jobs: Vec<Job>, concurrency: usize, logs: &Path) -> Vec<Outcom
 
 fn run_one(job: Job, logs: &Path) -> Outcome {
     let start = Instant::now();
-    let (path, stamp) = (job.file(logs, "log"), job.stamp(logs));
+    let (path, stamp) = (job.file_path(logs, "log"), job.pass_record(logs));
     let Job { name, mut command } = job;
     let ended = std::fs::create_dir_all(logs).and_then(|()| {
         let file = File::create(&path)?;
@@ -62,7 +62,7 @@ fn run_one(job: Job, logs: &Path) -> Outcome {
     });
     let (passed, log) = ended.unwrap_or_else(|e| (false, format!("cannot run {name}: {e}")));
     let verdict = if passed { "ok" } else { "FAILED" };
-    println!("{verdict:<6} {:>11}  {name}", step::duration(start.elapsed()));
+    println!("{verdict:<6} {:>11}  {name}", step::format_duration(start.elapsed()));
     Outcome { name, passed, log }
 }
 
@@ -72,7 +72,7 @@ mod tests {
 
     use super::*;
 
-    fn shell(name: &str, script: &str, folder: &Path) -> Job {
+    fn shell_job(name: &str, script: &str, folder: &Path) -> Job {
         let mut command = Command::new("sh");
         command.args(["-c", script]).current_dir(folder);
         Job { name: name.to_owned(), command }
@@ -85,9 +85,9 @@ mod tests {
         assert!(Command::new("mkfifo").arg(folder.join("pipe")).status().unwrap().success());
         let jobs = vec![
             // The reader and the writer block on the FIFO unless they run concurrently.
-            shell("reader", "cat pipe", folder),
-            shell("writer", "echo through >pipe", folder),
-            shell("failing", "echo cause >&2; exit 3", folder),
+            shell_job("reader", "cat pipe", folder),
+            shell_job("writer", "echo through >pipe", folder),
+            shell_job("failing", "echo cause >&2; exit 3", folder),
             Job { name: "missing".to_owned(), command: Command::new("no-such-program") },
         ];
         let outcomes = run(jobs, 2, &folder.join("logs"));

@@ -42,9 +42,9 @@ const FILES: &[(&str, &str, &str)] = &[
 #[derive(Debug, Clone, Default)]
 pub(super) struct Contents {
     /// Files of the `.deb`, relative to `/`.
-    pub(super) installed: Vec<Member>,
+    pub(super) deb_files: Vec<Member>,
     /// Files of the tarball, relative to its top-level directory.
-    pub(super) unpacked: Vec<Member>,
+    pub(super) tarball_files: Vec<Member>,
 }
 
 impl Contents {
@@ -53,8 +53,8 @@ impl Contents {
         let mut contents = Self::default();
         // Debian ships the licence text itself and requires a copyright file that refers to it.
         let copyright = read(root, "packaging/debian/copyright")?;
-        contents.installed.push(Member::new("usr/share/doc/proconsul/copyright", 0o644, copyright));
-        contents.unpacked.push(Member::new("LICENSE", 0o644, read(root, "LICENSE")?));
+        contents.deb_files.push(Member::new("usr/share/doc/proconsul/copyright", 0o644, copyright));
+        contents.tarball_files.push(Member::new("LICENSE", 0o644, read(root, "LICENSE")?));
         for (source, installed, unpacked) in FILES {
             contents.add(installed, unpacked, 0o644, &read(root, source)?);
         }
@@ -62,9 +62,9 @@ impl Contents {
         let changelog = tarball::gzip(&read(root, "CHANGELOG.md")?)
             .map_err(|e| format!("cannot compress the changelog: {e}"))?;
         let path = "usr/share/doc/proconsul/changelog.gz";
-        contents.installed.push(Member::new(path, 0o644, changelog));
+        contents.deb_files.push(Member::new(path, 0o644, changelog));
         // The manual keeps its layout, so that relative links work in both archives.
-        for page in files_below(root, "docs")? {
+        for page in list_doc_files(root, "docs")? {
             let installed = format!("usr/share/doc/proconsul/{page}");
             contents.add(&installed, &page, 0o644, &read(root, &page)?);
         }
@@ -72,8 +72,8 @@ impl Contents {
     }
 
     pub(super) fn add(&mut self, installed: &str, unpacked: &str, mode: u32, bytes: &[u8]) {
-        self.installed.push(Member::new(installed, mode, bytes));
-        self.unpacked.push(Member::new(unpacked, mode, bytes));
+        self.deb_files.push(Member::new(installed, mode, bytes));
+        self.tarball_files.push(Member::new(unpacked, mode, bytes));
     }
 }
 
@@ -84,14 +84,14 @@ pub(super) fn read(root: &Path, name: &str) -> Result<Vec<u8>, String> {
 
 /// Lists the Markdown and PNG files under `directory`, recursively. Paths are relative to `root`,
 /// and sorted for reproducibility.
-fn files_below(root: &Path, directory: &str) -> Result<Vec<String>, String> {
+fn list_doc_files(root: &Path, directory: &str) -> Result<Vec<String>, String> {
     let failed = |e: std::io::Error| format!("{directory}: {e}");
     let mut files = Vec::new();
     for entry in std::fs::read_dir(root.join(directory)).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         let path = format!("{directory}/{}", entry.file_name().to_string_lossy());
         if entry.file_type().map_err(failed)?.is_dir() {
-            files.extend(files_below(root, &path)?);
+            files.extend(list_doc_files(root, &path)?);
         } else if path.ends_with(".md") || path.ends_with(".png") {
             files.push(path);
         }

@@ -6,11 +6,11 @@ use super::release::Release;
 use super::tarball::{self, Member};
 
 /// The scripts that dpkg runs, below `packaging/debian/`.
-pub(super) const SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
+pub(super) const MAINTAINER_SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
 /// Template of the control file. HashiCorp's package is named `consul`. Ours has a different name,
 /// so that an upgrade never swaps one for the other, and replaces it when installed explicitly.
-const CONTROL: &str = "\
+const CONTROL_TEMPLATE: &str = "\
 Package: proconsul
 Version: @VERSION@
 Architecture: @ARCHITECTURE@
@@ -33,7 +33,7 @@ Description: service discovery and cluster peering, a drop-in consul
 ";
 
 /// Returns the package's file name.
-pub(super) fn name(release: &Release) -> String {
+pub(super) fn file_name(release: &Release) -> String {
     format!("proconsul_{}_{}.deb", release.version, release.executable.debian_architecture)
 }
 
@@ -45,7 +45,7 @@ pub(super) fn write(
 ) -> Result<Vec<u8>, String> {
     let failed = |e| format!("cannot write the .deb: {e}");
     let mut control_files = scripts.to_vec();
-    control_files.push(Member::new("control", 0o644, control(release, files)?));
+    control_files.push(Member::new("control", 0o644, render_control(release, files)?));
     let mut archive = ar::Builder::new(Vec::new());
     for (name, bytes) in [
         ("debian-binary", b"2.0\n".to_vec()),
@@ -60,7 +60,7 @@ pub(super) fn write(
     archive.into_inner().map_err(failed)
 }
 
-fn control(release: &Release, files: &[Member]) -> Result<String, String> {
+fn render_control(release: &Release, files: &[Member]) -> Result<String, String> {
     let kilobytes: usize = files.iter().map(|file| file.bytes.len().div_ceil(1024)).sum();
     // `passwd` creates the service user; `procps` provides /bin/kill for reloads.
     let mut depends = "passwd, procps".to_owned();
@@ -68,7 +68,7 @@ fn control(release: &Release, files: &[Member]) -> Result<String, String> {
         // Writing to a string cannot fail.
         let _ = write!(depends, ", {package}");
     }
-    let control = CONTROL
+    let control = CONTROL_TEMPLATE
         .replace("@VERSION@", &release.version)
         .replace("@ARCHITECTURE@", release.executable.debian_architecture)
         .replace("@SIZE@", &kilobytes.to_string())

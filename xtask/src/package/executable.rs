@@ -33,7 +33,9 @@ impl Executable {
         {
             for at in 0..symbols.len() {
                 let needed = versions.get_requirement(at).map_err(invalid)?;
-                let Some((family, version)) = needed.and_then(|needed| version(needed.name)) else {
+                let Some((family, version)) =
+                    needed.and_then(|needed| parse_symbol_version(needed.name))
+                else {
                     continue;
                 };
                 let newest: &mut Vec<u32> = symbol_versions.entry(family).or_default();
@@ -58,7 +60,7 @@ impl Executable {
 }
 
 /// Splits a symbol version such as `GLIBC_2.34` into family and numbers.
-fn version(name: &str) -> Option<(String, Vec<u32>)> {
+fn parse_symbol_version(name: &str) -> Option<(String, Vec<u32>)> {
     let (family, numbers) = name.rsplit_once('_')?;
     let numbers = numbers.split('.').map(|number| number.parse().ok()).collect::<Option<_>>()?;
     Some((family.to_owned(), numbers))
@@ -89,10 +91,10 @@ mod tests {
 
     #[test]
     fn versions_are_compared_by_number() {
-        let (family, newer) = version("GLIBC_2.34").unwrap();
+        let (family, newer) = parse_symbol_version("GLIBC_2.34").unwrap();
         assert_eq!(family, "GLIBC");
-        assert!(newer > version("GLIBC_2.4").unwrap().1);
-        assert_eq!(version("GLIBC_PRIVATE"), None);
+        assert!(newer > parse_symbol_version("GLIBC_2.4").unwrap().1);
+        assert_eq!(parse_symbol_version("GLIBC_PRIVATE"), None);
         let symbol_versions =
             BTreeMap::from([("GCC".to_owned(), vec![4, 2, 0]), ("X".to_owned(), vec![1])]);
         let unknown =

@@ -12,7 +12,7 @@ const LICENCE_FILE_PREFIXES: [&str; 6] =
     ["licen", "copying", "notice", "copyright", "unlicense", "authors"];
 
 /// Maps each licence text to the packages that use it.
-type Texts = BTreeMap<String, BTreeSet<String>>;
+type LicenceTexts = BTreeMap<String, BTreeSet<String>>;
 
 /// Builds one document that contains each licence text once.
 pub(super) fn collect(machine: &str) -> Result<String, String> {
@@ -29,13 +29,13 @@ pub(super) fn collect(machine: &str) -> Result<String, String> {
     let metadata = serde_json::from_slice(&output.stdout)
         .map_err(|e| format!("cargo metadata returned invalid JSON: {e}"))?;
     let apache = super::contents::read(&root(), "LICENSE")?;
-    let packages = linked(&metadata, "consul").into_iter().map(Package::read);
+    let packages = linked_packages(&metadata, "consul").into_iter().map(Package::read);
     let packages = packages.collect::<Result<Vec<_>, String>>()?;
-    Ok(document(&texts(&packages, String::from_utf8_lossy(&apache).trim())?))
+    Ok(render_document(&group_by_licence_text(&packages, String::from_utf8_lossy(&apache).trim())?))
 }
 
 /// Returns the third-party packages that are linked into `program`.
-fn linked<'a>(metadata: &'a Value, program: &str) -> Vec<&'a Value> {
+fn linked_packages<'a>(metadata: &'a Value, program: &str) -> Vec<&'a Value> {
     let list = |value: &'a Value| value.as_array().map(Vec::as_slice).unwrap_or_default();
     let by_id = |values: &'a [Value]| -> BTreeMap<&'a str, &'a Value> {
         values.iter().filter_map(|value| Some((value["id"].as_str()?, value))).collect()
@@ -97,8 +97,8 @@ impl Package {
 /// Collects the licence texts of all packages. A package published without a licence file uses
 /// those of a package with the same repository and licence, or else the Apache licence if its SPDX
 /// expression allows that.
-fn texts(packages: &[Package], apache: &str) -> Result<Texts, String> {
-    let mut texts = Texts::new();
+fn group_by_licence_text(packages: &[Package], apache: &str) -> Result<LicenceTexts, String> {
+    let mut texts = LicenceTexts::new();
     for package in packages {
         let Package { name, version, licence, repository, .. } = package;
         let siblings = packages.iter().filter(|other| {
@@ -128,7 +128,7 @@ fn texts(packages: &[Package], apache: &str) -> Result<Texts, String> {
     Ok(texts)
 }
 
-fn document(texts: &Texts) -> String {
+fn render_document(texts: &LicenceTexts) -> String {
     let mut document =
         "Proconsul contains the following packages, under these licences.\n".to_owned();
     for (text, packages) in texts {
@@ -159,7 +159,8 @@ mod tests {
                 {"id": "serde", "deps": []},
             ]},
         });
-        let names: Vec<&Value> = linked(&metadata, "consul").iter().map(|p| &p["name"]).collect();
+        let names: Vec<&Value> =
+            linked_packages(&metadata, "consul").iter().map(|p| &p["name"]).collect();
         assert_eq!(names, ["serde"]);
     }
 
@@ -178,7 +179,7 @@ mod tests {
             package("openraft", "MIT OR Apache-2.0", "raft", &[]),
             package("imbl", "MPL-2.0+", "imbl", &["MPL text"]),
         ];
-        let document = document(&texts(&packages, "Apache text").unwrap());
+        let document = render_document(&group_by_licence_text(&packages, "Apache text").unwrap());
         for expected in [
             "tonic 1.0, tonic-prost 1.0\n\nMIT text\n",
             "openraft 1.0\n\nApache text\n",
@@ -187,18 +188,18 @@ mod tests {
         ] {
             assert!(document.contains(expected), "{expected}: {document}");
         }
-        let error = texts(&packages[..1], "Apache text").unwrap_err();
+        let error = group_by_licence_text(&packages[..1], "Apache text").unwrap_err();
         assert_eq!(error, "tonic-prost 1.0 (MIT) has no licence text to ship");
     }
 
     #[test]
     fn lists_each_text_once_with_all_its_packages() {
         let packages = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        let texts = Texts::from([
+        let texts = LicenceTexts::from([
             ("MIT".to_owned(), packages(&["b 1.0", "a 2.0"])),
             ("Other".to_owned(), packages(&["c 3.0"])),
         ]);
-        let document = document(&texts);
+        let document = render_document(&texts);
         assert!(document.contains("a 2.0, b 1.0\n\nMIT\n"), "{document}");
         assert_eq!(document.matches("MIT").count(), 1);
     }

@@ -19,17 +19,17 @@ pub(super) struct Release {
 }
 
 impl Release {
-    pub(super) fn of(binary: &[u8]) -> Result<Self, String> {
+    pub(super) fn from_binary(binary: &[u8]) -> Result<Self, String> {
         Ok(Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            date: date()?,
+            date: release_date()?,
             executable: Executable::read(binary)?,
         })
     }
 }
 
 /// Returns `SOURCE_DATE_EPOCH` if set, or else the time of the last commit.
-fn date() -> Result<u64, String> {
+fn release_date() -> Result<u64, String> {
     if let Ok(value) = std::env::var("SOURCE_DATE_EPOCH") {
         return value
             .parse()

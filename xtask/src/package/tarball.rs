@@ -35,10 +35,10 @@ pub(super) fn write(members: &[Member], date: u64) -> io::Result<Vec<u8>> {
         // The last ancestor is the empty path, which needs no entry.
         parents.pop();
         for folder in parents.into_iter().rev().filter(|folder| folders.insert(folder.to_owned())) {
-            add(&mut archive, folder, EntryType::Directory, 0o755, &[], date)?;
+            append_entry(&mut archive, folder, EntryType::Directory, 0o755, &[], date)?;
         }
         let path = Path::new(&member.path);
-        add(&mut archive, path, EntryType::Regular, member.mode, &member.bytes, date)?;
+        append_entry(&mut archive, path, EntryType::Regular, member.mode, &member.bytes, date)?;
     }
     archive.into_inner()?.finish()
 }
@@ -50,7 +50,7 @@ pub(super) fn gzip(bytes: &[u8]) -> io::Result<Vec<u8>> {
     encoder.finish()
 }
 
-fn add(
+fn append_entry(
     archive: &mut Builder<impl Write>,
     path: &Path,
     kind: EntryType,

@@ -12,7 +12,7 @@ use super::*;
 /// Owner, group, mode and content by path; a folder has no content.
 type Files = BTreeMap<String, (u64, u64, u32, Option<Vec<u8>>)>;
 
-fn release() -> Release {
+fn sample_release() -> Release {
     let symbol_versions =
         BTreeMap::from([("GCC".to_owned(), vec![4, 2, 0]), ("GLIBC".to_owned(), vec![2, 34])]);
     let executable =
@@ -20,9 +20,9 @@ fn release() -> Release {
     Release { version: "1.2.3".to_owned(), date: 1_700_000_000, executable }
 }
 
-fn packed() -> [(String, Vec<u8>); 2] {
+fn build_sample_archives() -> [(String, Vec<u8>); 2] {
     let contents = Contents::read(&root()).unwrap();
-    archives(&release(), b"the binary", contents, &root()).unwrap()
+    build_archives(&sample_release(), b"the binary", contents, &root()).unwrap()
 }
 
 fn unpack(tar_gz: &[u8]) -> Files {
@@ -62,7 +62,7 @@ fn open_deb(bytes: &[u8]) -> (Files, Files) {
 
 #[test]
 fn deb_uses_consul_paths_and_root_ownership() {
-    let [(name, deb), _] = packed();
+    let [(name, deb), _] = build_sample_archives();
     assert_eq!(name, "proconsul_1.2.3_amd64.deb");
     let (_, files) = open_deb(&deb);
     for (path, (user, group, mode, bytes)) in &files {
@@ -95,7 +95,7 @@ fn deb_uses_consul_paths_and_root_ownership() {
 
 #[test]
 fn deb_replaces_consul_and_declares_dependencies() {
-    let [(_, deb), _] = packed();
+    let [(_, deb), _] = build_sample_archives();
     let (control_files, files) = open_deb(&deb);
     let control = String::from_utf8(control_files["control"].3.clone().unwrap()).unwrap();
     for field in [
@@ -117,7 +117,7 @@ fn deb_replaces_consul_and_declares_dependencies() {
 
 #[test]
 fn packaged_docs_have_no_broken_links() {
-    let [(_, deb), _] = packed();
+    let [(_, deb), _] = build_sample_archives();
     let (_, files) = open_deb(&deb);
     for (path, file) in files.iter().filter(|(path, _)| path.ends_with(".md")) {
         let text = String::from_utf8(file.3.clone().unwrap()).unwrap();
@@ -147,9 +147,9 @@ fn resolve_link(page: &str, link: &str) -> String {
 
 #[test]
 fn maintainer_scripts_are_valid_executable_shell() {
-    let [(_, deb), _] = packed();
+    let [(_, deb), _] = build_sample_archives();
     let (control_files, _) = open_deb(&deb);
-    for name in deb::SCRIPTS {
+    for name in deb::MAINTAINER_SCRIPTS {
         let (_, _, mode, bytes) = &control_files[name];
         assert_eq!(*mode, 0o755, "{name}");
         let mut shell = Command::new("sh").arg("-n").stdin(Stdio::piped()).spawn().unwrap();
@@ -162,7 +162,7 @@ fn maintainer_scripts_are_valid_executable_shell() {
 
 #[test]
 fn tarball_has_one_top_level_directory_with_binary() {
-    let [_, (name, bytes)] = packed();
+    let [_, (name, bytes)] = build_sample_archives();
     assert_eq!(name, "proconsul-1.2.3-linux-x86_64.tar.gz");
     let files = unpack(&bytes);
     let folder = name.trim_end_matches(".tar.gz");
@@ -175,12 +175,12 @@ fn tarball_has_one_top_level_directory_with_binary() {
 
 #[test]
 fn archives_are_reproducible() {
-    assert_eq!(packed(), packed());
+    assert_eq!(build_sample_archives(), build_sample_archives());
 }
 
 #[test]
 fn accepts_only_binary_option() {
-    let parse = |line| binary_argument(&arguments::words(line));
+    let parse = |line| parse_binary_argument(&arguments::split_args(line));
     assert_eq!(parse(""), Ok(None));
     assert_eq!(parse("--binary x/consul"), Ok(Some(PathBuf::from("x/consul"))));
     for line in ["x", "--binary", "--version=1", "--binary=a --binary=b"] {

@@ -31,7 +31,7 @@ pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
     let mut used = vec![false; exempt.len()];
     for file in files.iter().filter(|f| f.is_rust()) {
         for comment in comments(&file.text) {
-            for (offset, text) in unresolved(&comment, files) {
+            for (offset, text) in unresolved_citations(&comment, files) {
                 match exempt.iter().position(|krate| file.is_in(krate)) {
                     Some(at) => used[at] = true,
                     None => findings.push(Finding::new(
@@ -49,10 +49,10 @@ pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
 }
 
 /// Returns the offset and error message of each unresolved citation.
-fn unresolved(comment: &Comment, files: &[SourceFile]) -> Vec<(usize, String)> {
+fn unresolved_citations(comment: &Comment, files: &[SourceFile]) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut before = "";
-    for (offset, word) in words(&comment.text) {
+    for (offset, word) in words_with_offsets(&comment.text) {
         if is_section(word) && EXTERNAL_DOCUMENTS.contains(&&*before.to_lowercase()) {
             found.push((
                 offset,
@@ -61,12 +61,15 @@ fn unresolved(comment: &Comment, files: &[SourceFile]) -> Vec<(usize, String)> {
                      reason instead"
                 ),
             ));
-        } else if let Some((traps, row)) = trap(word)
+        } else if let Some((traps, row)) = parse_trap_citation(word)
             && !has_row(files, traps, row)
         {
             found.push((offset, format!("cites {word}, and {traps} has no row {row}")));
         } else if word.ends_with(".md") || word.contains(".md#") {
-            found.extend(page(word, &comment.text[offset..], files).map(|text| (offset, text)));
+            found.extend(
+                check_page_citation(word, &comment.text[offset..], files)
+                    .map(|text| (offset, text)),
+            );
         }
         before = word;
     }
@@ -74,7 +77,7 @@ fn unresolved(comment: &Comment, files: &[SourceFile]) -> Vec<(usize, String)> {
 }
 
 /// Yields the words of `text` without surrounding punctuation, each with its byte offset.
-fn words(text: &str) -> impl Iterator<Item = (usize, &str)> {
+fn words_with_offsets(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut from = 0;
     text.split_whitespace().filter_map(move |word| {
         let start = from + text[from..].find(word)?;
@@ -91,10 +94,10 @@ fn is_section(word: &str) -> bool {
 
 /// Returns the trap page and row that a word cites: a hyphenated ID, optionally prefixed with the
 /// page name, such as `peering/`. An ID with any other prefix never resolves.
-fn trap(word: &str) -> Option<(&'static str, &str)> {
+fn parse_trap_citation(word: &str) -> Option<(&'static str, &str)> {
     let (name, id) = word.split_once('/').unwrap_or(("", word));
     let letter = id.chars().next()?;
-    let page = Page::of(letter)?;
+    let page = Page::for_letter(letter)?;
     let number = id.strip_prefix(letter)?;
     let plain = number.strip_prefix('-').unwrap_or(number);
     let is_number = !plain.is_empty() && plain.bytes().all(|b| b.is_ascii_digit());
@@ -111,7 +114,7 @@ fn has_row(files: &[SourceFile], traps: &str, id: &str) -> bool {
 
 /// Returns an error message if the cited page or heading does not exist. The heading may follow `#`
 /// in `word`, or appear in quotes in `rest`, the comment text from `word` onward.
-fn page(word: &str, rest: &str, files: &[SourceFile]) -> Option<String> {
+fn check_page_citation(word: &str, rest: &str, files: &[SourceFile]) -> Option<String> {
     let (path, anchor) = word.split_once('#').map_or((word, None), |(path, a)| (path, Some(a)));
     let Some(text) = file_text(files, path) else {
         return Some(format!("cites {path}, which does not exist"));

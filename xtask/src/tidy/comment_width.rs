@@ -47,7 +47,7 @@ mod tests {
 
     fn locations(text: &str, exempt: &[&str]) -> Vec<String> {
         let file = SourceFile::new("crates/pure/a/src/b.rs", text);
-        check(&[file], exempt).into_iter().map(|finding| finding.place).collect()
+        check(&[file], exempt).into_iter().map(|finding| finding.location).collect()
     }
 
     #[test]

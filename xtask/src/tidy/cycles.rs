@@ -11,12 +11,12 @@ use super::mask::{mask, without_tests};
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
 /// Modules whose direct submodules are checked like the top-level modules of a crate.
-const NESTED: [&str; 1] = ["crates/pure/state/src/apply"];
+const NESTED_ROOTS: [&str; 1] = ["crates/pure/state/src/apply"];
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let mut crates: BTreeMap<&str, Vec<(&str, String)>> = BTreeMap::new();
     for file in files.iter().filter(|f| f.is_rust() && !is_test_file(&f.path)) {
-        let nested = NESTED.iter().filter_map(|module| {
+        let nested = NESTED_ROOTS.iter().filter_map(|module| {
             Some((*module, file.path.strip_prefix(module)?.strip_prefix('/')?))
         });
         for (krate, inside) in file.path.split_once("/src/").into_iter().chain(nested) {
@@ -25,7 +25,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     }
     let mut findings = Vec::new();
     for (krate, sources) in crates {
-        if let Some(cycle) = find_cycle(&imports(&sources)) {
+        if let Some(cycle) = find_cycle(&collect_imports(&sources)) {
             findings
                 .push(Finding::new(krate, format!("module import cycle: {}", cycle.join(" → "))));
         }
@@ -39,16 +39,16 @@ fn is_test_file(path: &str) -> bool {
 }
 
 /// Reads one crate's imports between top-level modules.
-fn imports(sources: &[(&str, String)]) -> Imports {
+fn collect_imports(sources: &[(&str, String)]) -> Imports {
     let modules: BTreeSet<String> =
         sources.iter().filter_map(|(path, _)| module_of(path)).collect();
     let root = sources.iter().find(|(path, _)| *path == "lib.rs" || *path == "main.rs");
-    let reexports = root.map(|(_, text)| reexports(text, &modules)).unwrap_or_default();
+    let reexports = root.map(|(_, text)| collect_reexports(text, &modules)).unwrap_or_default();
     let mut imports = Imports::new();
     for (path, text) in sources {
         let Some(module) = module_of(path) else { continue };
         let targets = imports.entry(module.clone()).or_default();
-        for name in names_from_root(text, depth(path)) {
+        for name in names_from_root(text, module_depth(path)) {
             let target =
                 if modules.contains(&name) { Some(name) } else { reexports.get(&name).cloned() };
             targets.extend(target.filter(|target| *target != module));
@@ -65,12 +65,12 @@ fn module_of(path: &str) -> Option<String> {
 }
 
 /// Returns the module depth of a file below the crate root.
-fn depth(path: &str) -> usize {
+fn module_depth(path: &str) -> usize {
     path.trim_end_matches(".rs").trim_end_matches("/mod").split('/').count()
 }
 
 /// Maps each name that the crate root re-exports to its module.
-fn reexports(root: &str, modules: &BTreeSet<String>) -> BTreeMap<String, String> {
+fn collect_reexports(root: &str, modules: &BTreeSet<String>) -> BTreeMap<String, String> {
     let mut names = BTreeMap::new();
     for statement in root.split(';') {
         let Some((_, tree)) =
@@ -79,9 +79,9 @@ fn reexports(root: &str, modules: &BTreeSet<String>) -> BTreeMap<String, String>
             continue;
         };
         let tree = tree.trim().trim_start_matches("crate::").trim_start_matches("self::");
-        let module: String = tree.chars().take_while(|c| is_word(*c)).collect();
+        let module: String = tree.chars().take_while(|c| is_ident_char(*c)).collect();
         if modules.contains(&module) {
-            let words = tree.split(|c: char| !is_word(c)).filter(|word| !word.is_empty());
+            let words = tree.split(|c: char| !is_ident_char(c)).filter(|word| !word.is_empty());
             names.extend(words.skip(1).map(|word| (word.to_owned(), module.clone())));
         }
     }
@@ -96,9 +96,9 @@ fn names_from_root(text: &str, depth: usize) -> BTreeSet<String> {
     for (prefix, exact) in [("crate::", true), (super_prefix.as_str(), false)] {
         for (at, _) in text.match_indices(prefix) {
             let before = &text[..at];
-            let is_mid_path = before.ends_with(is_word) || (exact && before.ends_with('$'));
+            let is_mid_path = before.ends_with(is_ident_char) || (exact && before.ends_with('$'));
             if !is_mid_path && (exact || !before.ends_with("::")) {
-                names.extend(heads(&text[at + prefix.len()..]));
+                names.extend(first_segments(&text[at + prefix.len()..]));
             }
         }
     }
@@ -106,9 +106,9 @@ fn names_from_root(text: &str, depth: usize) -> BTreeSet<String> {
 }
 
 /// Returns the first segment of a path, or of each path in a `{…}` group.
-fn heads(tree: &str) -> Vec<String> {
+fn first_segments(tree: &str) -> Vec<String> {
     let Some(group) = tree.strip_prefix('{') else {
-        return vec![tree.chars().take_while(|c| is_word(*c)).collect()];
+        return vec![tree.chars().take_while(|c| is_ident_char(*c)).collect()];
     };
     let (mut depth, mut heads, mut start) = (1usize, Vec::new(), true);
     for (at, c) in group.char_indices() {
@@ -117,8 +117,8 @@ fn heads(tree: &str) -> Vec<String> {
             '}' if depth == 1 => break,
             '}' => depth -= 1,
             ',' if depth == 1 => start = true,
-            _ if start && is_word(c) => {
-                heads.push(group[at..].chars().take_while(|c| is_word(*c)).collect());
+            _ if start && is_ident_char(c) => {
+                heads.push(group[at..].chars().take_while(|c| is_ident_char(*c)).collect());
                 start = false;
             }
             _ => {}
@@ -127,7 +127,7 @@ fn heads(tree: &str) -> Vec<String> {
     heads
 }
 
-fn is_word(c: char) -> bool {
+fn is_ident_char(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
@@ -190,9 +190,9 @@ mod tests {
 
     #[test]
     fn a_cycle_between_command_handlers_is_found() {
-        let file = |name, text| SourceFile::new(&format!("{}/{name}", NESTED[0]), text);
+        let file = |name, text| SourceFile::new(&format!("{}/{name}", NESTED_ROOTS[0]), text);
         let found = check(&[file("x.rs", "use super::{w, y};"), file("y.rs", "use super::x;")]);
-        assert_eq!(found.iter().map(|f| &f.place).collect::<Vec<_>>(), NESTED);
+        assert_eq!(found.iter().map(|f| &f.location).collect::<Vec<_>>(), NESTED_ROOTS);
     }
 
     #[test]

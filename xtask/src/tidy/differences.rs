@@ -17,7 +17,7 @@ fn check_document(files: &[SourceFile], path: &str) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     for (number, line) in document.text.lines().enumerate() {
-        let Some((class, test)) = row(line) else { continue };
+        let Some((class, test)) = parse_row(line) else { continue };
         let location = format!("{path}:{}", number + 1);
         if !CLASSES.iter().any(|known| class.starts_with(known)) {
             findings.push(Finding::new(
@@ -40,7 +40,7 @@ fn check_document(files: &[SourceFile], path: &str) -> Vec<Finding> {
 }
 
 /// Returns the class and test cells of a row; `None` for headers, the legend and other lines.
-fn row(line: &str) -> Option<(&str, &str)> {
+fn parse_row(line: &str) -> Option<(&str, &str)> {
     let cells: Vec<&str> =
         line.trim().strip_prefix('|')?.strip_suffix('|')?.split(" | ").map(str::trim).collect();
     let [_, _, .., class, test] = cells.as_slice() else { return None };
@@ -55,7 +55,7 @@ fn test_exists(files: &[SourceFile], name: &str) -> bool {
         Some((WALKTHROUGH, section)) => {
             files.iter().any(|f| f.path == WALKTHROUGH && links::anchors(&f.text).contains(section))
         }
-        _ => traps::item(files, name).is_some(),
+        _ => traps::find_test_source(files, name).is_some(),
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) fn check(files: &[SourceFile], allowed: &[(&str, &str)]) -> Vec<Findi
     let mut lengths = Vec::new();
     let mut used = Vec::new();
     for file in files.iter().filter(|f| f.is_rust()) {
-        for function in functions(&file.text) {
+        for function in find_functions(&file.text) {
             lengths.push(function.lines);
             if function.lines <= MAX_LINES {
                 continue;
@@ -58,7 +58,7 @@ pub(super) fn check(files: &[SourceFile], allowed: &[(&str, &str)]) -> Vec<Findi
     findings
 }
 
-fn functions(source: &str) -> Vec<Function> {
+fn find_functions(source: &str) -> Vec<Function> {
     let masked = mask(source);
     let mut found = Vec::new();
     for (start, _) in masked.match_indices("fn ") {
@@ -96,7 +96,7 @@ mod tests {
         let files = [SourceFile::new("crates/a/src/lib.rs", &text)];
         let findings = check(&files, &[]);
         assert_eq!(findings.len(), 1);
-        assert_eq!(findings[0].place, "crates/a/src/lib.rs:202");
+        assert_eq!(findings[0].location, "crates/a/src/lib.rs:202");
         assert_eq!(check(&files, &[("crates/a/src/lib.rs::long", "a table")]), []);
         assert_eq!(check(&files[..0], &[("crates/a/src/lib.rs::long", "a table")]).len(), 1);
     }
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn ignores_declaration_without_body() {
-        let found = functions(&source_with_function(10));
+        let found = find_functions(&source_with_function(10));
         assert_eq!(found, [Function { name: "long".to_owned(), line: 2, lines: 10 }]);
     }
 }

@@ -16,22 +16,24 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     };
     let (mut findings, mut named) = (Vec::new(), BTreeSet::new());
     for (number, line) in document.text.lines().enumerate() {
-        let Some([tests, defence, failure]) = row(line) else { continue };
+        let Some([tests, defence, failure]) = parse_row(line) else { continue };
         let mut finding =
             |text| findings.push(Finding::new(format!("{DOCUMENT}:{}", number + 1), text));
-        if quoted(tests).next().is_none() {
+        if code_spans(tests).next().is_none() {
             finding("names no test".to_owned());
         }
-        for test in quoted(tests) {
-            if traps::item(files, test).is_none() {
+        for test in code_spans(tests) {
+            if traps::find_test_source(files, test).is_none() {
                 finding(format!("names the test `{test}`, which does not exist"));
             }
             named.insert(test);
         }
         if defence.is_empty() || failure.is_empty() {
-            finding("lacks the defense, or a description of how the test fails without it".to_owned());
+            finding(
+                "lacks the defense, or a description of how the test fails without it".to_owned(),
+            );
         }
-        for name in crates(defence) {
+        for name in cited_crates(defence) {
             let directory = format!("/{name}/src/");
             if !files.iter().any(|f| f.is_in("crates") && f.path.contains(&directory)) {
                 finding(format!("names the crate `{name}`, which does not exist"));
@@ -40,7 +42,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     }
     for file in files.iter().filter(|f| f.path.starts_with(SUITE) && f.is_rust()) {
         let module = file.path.rsplit('/').next().and_then(|name| name.strip_suffix(".rs"));
-        for test in tests(&file.text) {
+        for test in test_names(&file.text) {
             let name = format!("tests::{}::{test}", module.unwrap_or_default());
             if !named.contains(&*name) {
                 findings
@@ -52,7 +54,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 }
 
 /// Returns the test, defense and failure cells of a row, or `None` for headers and other lines.
-fn row(line: &str) -> Option<[&str; 3]> {
+fn parse_row(line: &str) -> Option<[&str; 3]> {
     let cells: Vec<&str> =
         line.trim().strip_prefix('|')?.strip_suffix('|')?.split(" | ").map(str::trim).collect();
     let [case, tests, defence, failure] = cells.as_slice() else { return None };
@@ -61,16 +63,16 @@ fn row(line: &str) -> Option<[&str; 3]> {
 }
 
 /// Yields the crates that a defense names, each written as a code span before a colon.
-fn crates(cell: &str) -> impl Iterator<Item = &str> {
-    quoted(cell).filter(move |name| cell.contains(&format!("`{name}`:")))
+fn cited_crates(cell: &str) -> impl Iterator<Item = &str> {
+    code_spans(cell).filter(move |name| cell.contains(&format!("`{name}`:")))
 }
 
-fn quoted(cell: &str) -> impl Iterator<Item = &str> {
+fn code_spans(cell: &str) -> impl Iterator<Item = &str> {
     cell.split('`').skip(1).step_by(2)
 }
 
 /// Returns the names of functions marked `#[test]` or `#[tokio::test…]`.
-fn tests(text: &str) -> Vec<&str> {
+fn test_names(text: &str) -> Vec<&str> {
     let (mut names, mut is_test) = (Vec::new(), false);
     for line in text.lines().map(str::trim) {
         is_test |= line == "#[test]" || line.starts_with("#[tokio::test");

@@ -127,7 +127,7 @@ struct Manifest<'a> {
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in files.iter().filter(|f| f.path.ends_with("/Cargo.toml")) {
-        let manifest = read(&file.text);
+        let manifest = parse_manifest(&file.text);
         let Some((_, allowed)) = LAYERS.iter().find(|(name, _)| *name == manifest.name) else {
             findings
                 .push(Finding::new(&file.path, "the package has no row in the table of layers"));
@@ -148,7 +148,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     findings
 }
 
-fn read(text: &str) -> Manifest<'_> {
+fn parse_manifest(text: &str) -> Manifest<'_> {
     let (mut section, mut manifest) = ("", Manifest { name: "", dependencies: Vec::new() });
     for (number, line) in text.lines().enumerate() {
         let line = line.trim();
@@ -170,7 +170,7 @@ fn read(text: &str) -> Manifest<'_> {
 pub(super) fn pure_packages(files: &[SourceFile]) -> Vec<&str> {
     let pure =
         |f: &&SourceFile| f.path.starts_with("crates/pure/") && f.path.ends_with("/Cargo.toml");
-    files.iter().filter(pure).map(|f| read(&f.text).name).collect()
+    files.iter().filter(pure).map(|f| parse_manifest(&f.text).name).collect()
 }
 
 #[cfg(test)]
@@ -179,7 +179,7 @@ mod tests {
 
     fn findings(text: &str) -> Vec<String> {
         let files = [SourceFile::new("crates/pure/x/Cargo.toml", text)];
-        check(&files).into_iter().map(|f| f.place).collect()
+        check(&files).into_iter().map(|f| f.location).collect()
     }
 
     #[test]

@@ -17,26 +17,26 @@ pub(super) const ALLOWED: &[(&str, &str)] = &[];
 pub(super) struct Summary {
     median: usize,
     p90: usize,
-    longest: usize,
+    max: usize,
 }
 
 impl Summary {
-    pub(super) fn of(files: &[SourceFile]) -> Self {
+    pub(super) fn from_files(files: &[SourceFile]) -> Self {
         let product = files.iter().filter(|f| f.is_product());
         let mut lengths: Vec<usize> = product.map(|f| f.text.lines().count()).collect();
         lengths.sort_unstable();
         Self {
             median: percentile(&lengths, 50),
             p90: percentile(&lengths, 90),
-            longest: lengths.last().copied().unwrap_or(0),
+            max: lengths.last().copied().unwrap_or(0),
         }
     }
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { median, p90, longest } = self;
-        write!(f, "product code: median {median} lines, p90 {p90}, longest {longest}")
+        let Self { median, p90, max } = self;
+        write!(f, "product code: median {median} lines, p90 {p90}, longest {max}")
     }
 }
 
@@ -67,7 +67,7 @@ pub(super) fn check(files: &[SourceFile], allowed: &[(&str, &str)]) -> Vec<Findi
                 .push(Finding::new(*path, "remove the unused exemption from the file length rule"));
         }
     }
-    let summary = Summary::of(files);
+    let summary = Summary::from_files(files);
     if summary.median > MAX_MEDIAN_LINES || summary.p90 > MAX_P90_LINES {
         findings.push(Finding::new(
             "crates",

@@ -11,8 +11,8 @@ pub(super) fn check(files: &[SourceFile], exists: impl Fn(&str) -> bool) -> Vec<
     let mut findings = Vec::new();
     for file in files.iter().filter(|file| file.path.ends_with(".md")) {
         for (number, line) in prose_lines(&file.text) {
-            for link in links(line) {
-                if let Err(problem) = resolve(file, &link, files, &exists) {
+            for link in relative_links(line) {
+                if let Err(problem) = check_link(file, &link, files, &exists) {
                     let location = format!("{}:{number}", file.path);
                     findings
                         .push(Finding::new(location, format!("broken link `{link}`: {problem}")));
@@ -23,7 +23,7 @@ pub(super) fn check(files: &[SourceFile], exists: impl Fn(&str) -> bool) -> Vec<
     findings
 }
 
-fn resolve(
+fn check_link(
     from: &SourceFile,
     link: &str,
     files: &[SourceFile],
@@ -32,7 +32,7 @@ fn resolve(
     let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
     let path = match target {
         "" => from.path.clone(),
-        _ => join(&from.path, target).ok_or("it points outside the repository")?,
+        _ => resolve_path(&from.path, target).ok_or("it points outside the repository")?,
     };
     match files.iter().find(|file| file.path == path) {
         None if !exists(&path) => Err("no such file"),
@@ -54,14 +54,14 @@ fn prose_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
 }
 
 /// Returns the targets of inline links and images, except those with a URL scheme.
-fn links(line: &str) -> Vec<String> {
+fn relative_links(line: &str) -> Vec<String> {
     let without_code: String = line.split('`').step_by(2).collect();
     let targets = without_code.split("](").skip(1).filter_map(|rest| rest.split([')', ' ']).next());
     targets.filter(|target| !target.contains(':')).map(str::to_owned).collect()
 }
 
 /// Resolves `target` against the directory of `file`.
-fn join(file: &str, target: &str) -> Option<String> {
+fn resolve_path(file: &str, target: &str) -> Option<String> {
     let mut segments: Vec<&str> = file.split('/').collect();
     segments.pop();
     for segment in target.split('/') {

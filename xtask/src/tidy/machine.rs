@@ -22,7 +22,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     for file in files.iter().filter(|f| f.path != "Cargo.lock") {
         for (number, line) in file.text.lines().enumerate() {
             let location = || format!("{}:{}", file.path, number + 1);
-            if let Some(path) = PATHS.iter().find(|path| names_path(line, path)) {
+            if let Some(path) = PATHS.iter().find(|path| contains_absolute_path(line, path)) {
                 findings.push(Finding::new(
                     location(),
                     format!("contains a machine-specific path ({path}…)"),
@@ -38,7 +38,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 }
 
 /// Returns `true` if `path` occurs as an absolute path, not in the middle of another one.
-fn names_path(line: &str, path: &str) -> bool {
+fn contains_absolute_path(line: &str, path: &str) -> bool {
     let inside = |c: char| c.is_alphanumeric() || "_-.}~*/".contains(c);
     line.match_indices(path).any(|(at, _)| !line[..at].ends_with(inside))
 }
@@ -47,23 +47,27 @@ fn names_path(line: &str, path: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn count(path: &str, text: &str) -> usize {
+    fn count_findings(path: &str, text: &str) -> usize {
         check(&[SourceFile::new(path, text)]).len()
     }
 
     #[test]
     fn reports_machine_specific_paths() {
         for path in PATHS {
-            assert_eq!(count("docs/a.md", &format!("see {path}someone/x")), 1, "{path}");
-            assert_eq!(count("docs/a.md", &format!("see `crates/pki{path}tests.rs`")), 0, "{path}");
+            assert_eq!(count_findings("docs/a.md", &format!("see {path}someone/x")), 1, "{path}");
+            assert_eq!(
+                count_findings("docs/a.md", &format!("see `crates/pki{path}tests.rs`")),
+                0,
+                "{path}"
+            );
         }
     }
 
     #[test]
     fn registry_hosts_are_found_outside_the_lock_file() {
         for host in HOSTS {
-            assert_eq!(count("docs/a.md", &format!("https://{host}/x")), 1, "{host}");
-            assert_eq!(count("Cargo.lock", &format!("https://{host}/x")), 0, "{host}");
+            assert_eq!(count_findings("docs/a.md", &format!("https://{host}/x")), 1, "{host}");
+            assert_eq!(count_findings("Cargo.lock", &format!("https://{host}/x")), 0, "{host}");
         }
     }
 }

@@ -24,7 +24,7 @@ pub(crate) fn mask(source: &str) -> String {
 /// Returns the end of the comment or literal that starts at `at`, if one does.
 pub(super) fn literal_end(bytes: &[u8], at: usize) -> Option<usize> {
     let rest = &bytes[at..];
-    let after_word = at > 0 && is_word(bytes[at - 1]);
+    let after_word = at > 0 && is_ident_byte(bytes[at - 1]);
     match rest {
         [b'/', b'/', ..] => Some(at + rest.iter().position(|&b| b == b'\n').unwrap_or(rest.len())),
         [b'/', b'*', ..] => Some(block_comment_end(bytes, at)),
@@ -37,7 +37,7 @@ pub(super) fn literal_end(bytes: &[u8], at: usize) -> Option<usize> {
     }
 }
 
-fn is_word(byte: u8) -> bool {
+fn is_ident_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
 

@@ -44,7 +44,8 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
         .filter(|file| file.is_product())
         .map(|file| (file.path.as_str(), without_tests(&mask(&file.text))))
         .collect();
-    let oversized = count(&sources).into_iter().filter(|(_, methods)| *methods > MAX_METHODS);
+    let oversized =
+        count_methods_by_type(&sources).into_iter().filter(|(_, methods)| *methods > MAX_METHODS);
     oversized
         .map(|((path, name), methods)| {
             let text = format!(
@@ -56,20 +57,22 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 }
 
 /// Returns the number of methods of each type, keyed by defining file and name.
-fn count<'a>(sources: &'a [(&'a str, String)]) -> BTreeMap<(&'a str, &'a str), usize> {
+fn count_methods_by_type<'a>(
+    sources: &'a [(&'a str, String)],
+) -> BTreeMap<(&'a str, &'a str), usize> {
     let (mut types, mut traits) = (Definitions::default(), Definitions::default());
     let mut blocks = Vec::new();
     for (path, text) in sources {
-        for rest in ["struct", "enum"].into_iter().flat_map(|keyword| items(text, keyword)) {
+        for rest in ["struct", "enum"].into_iter().flat_map(|keyword| find_items(text, keyword)) {
             types.0.entry(last_segment(rest)).or_default().push(path);
         }
-        for rest in items(text, "trait") {
+        for rest in find_items(text, "trait") {
             let name = last_segment(rest);
             traits.0.entry(name).or_default().push(path);
-            let methods = methods(rest);
+            let methods = count_methods(rest);
             blocks.push(Block { path, type_name: None, trait_name: Some(name), methods });
         }
-        blocks.extend(items(text, "impl").map(|rest| impl_block(path, rest)));
+        blocks.extend(find_items(text, "impl").map(|rest| parse_impl_block(path, rest)));
     }
     let mut counts = BTreeMap::new();
     // Per trait: its number of methods, and its implementors.
@@ -97,7 +100,7 @@ fn count<'a>(sources: &'a [(&'a str, String)]) -> BTreeMap<(&'a str, &'a str), u
 
 /// Yields the text after `keyword` for each item that starts with it. `impl Trait` in type position
 /// is not an item.
-fn items<'a>(text: &'a str, keyword: &'a str) -> impl Iterator<Item = &'a str> {
+fn find_items<'a>(text: &'a str, keyword: &'a str) -> impl Iterator<Item = &'a str> {
     text.match_indices(keyword).filter_map(move |(at, _)| {
         let (before, rest) = (&text[..at], &text[at + keyword.len()..]);
         let visibility = before.rsplit('\n').next().unwrap_or_default().trim();
@@ -109,14 +112,19 @@ fn items<'a>(text: &'a str, keyword: &'a str) -> impl Iterator<Item = &'a str> {
     })
 }
 
-fn impl_block<'a>(path: &'a str, rest: &'a str) -> Block<'a> {
+fn parse_impl_block<'a>(path: &'a str, rest: &'a str) -> Block<'a> {
     let header = rest.split('{').next().unwrap_or_default();
     let header = skip_generics(header).split("where").next().unwrap_or_default();
     let (trait_name, implementor) = match header.split_once(" for ") {
         Some((name, implementor)) => (Some(last_segment(name)), implementor),
         None => (None, header),
     };
-    Block { path, type_name: Some(last_segment(implementor)), trait_name, methods: methods(rest) }
+    Block {
+        path,
+        type_name: Some(last_segment(implementor)),
+        trait_name,
+        methods: count_methods(rest),
+    }
 }
 
 fn skip_generics(header: &str) -> &str {
@@ -140,7 +148,7 @@ fn last_segment(text: &str) -> &str {
 }
 
 /// Counts the functions directly inside the first pair of braces.
-fn methods(text: &str) -> usize {
+fn count_methods(text: &str) -> usize {
     let (mut depth, mut methods) = (0, 0);
     for (at, c) in text.char_indices() {
         match c {
@@ -159,7 +167,7 @@ mod tests {
     use super::*;
 
     /// Returns the source of an item with this header and `count` methods.
-    fn block(header: &str, count: usize) -> String {
+    fn block_source(header: &str, count: usize) -> String {
         let method = "    fn f(\n        _: fn(u8),\n    ) -> impl Sized { fn nested() {} }\n";
         format!("{header} {{\n{}}}\n", method.repeat(count))
     }
@@ -173,9 +181,12 @@ mod tests {
 
     #[test]
     fn impl_blocks_are_summed_across_files() {
-        let own = format!("pub struct A<F>(F);\n{}", block("impl<F: Fn() -> u8> A<F>", 30));
+        let own = format!("pub struct A<F>(F);\n{}", block_source("impl<F: Fn() -> u8> A<F>", 30));
         let with = |count| {
-            findings(&[("x/src/a.rs", &own), ("x/src/b.rs", &block("impl crate::A<u8>", count))])
+            findings(&[
+                ("x/src/a.rs", &own),
+                ("x/src/b.rs", &block_source("impl crate::A<u8>", count)),
+            ])
         };
         assert_eq!(with(20), [""; 0]);
         assert_eq!(with(21), ["crates/x/src/a.rs: A has 51 methods"]);
@@ -183,29 +194,34 @@ mod tests {
 
     #[test]
     fn a_trait_counts_only_with_a_single_implementation() {
-        let own = format!("enum A {{}}\n{}{}", block("impl A", 30), block("impl Display for A", 9));
-        let one = block("pub(crate) trait Ext: Sized", 21) + &block("impl Ext for A", 1);
+        let own = format!(
+            "enum A {{}}\n{}{}",
+            block_source("impl A", 30),
+            block_source("impl Display for A", 9)
+        );
+        let one =
+            block_source("pub(crate) trait Ext: Sized", 21) + &block_source("impl Ext for A", 1);
         assert_eq!(
             findings(&[("x/src/a.rs", &own), ("y/src/ext.rs", &one)]),
             ["crates/x/src/a.rs: A has 51 methods"]
         );
-        let two = one + &block("impl Ext for u8", 1);
+        let two = one + &block_source("impl Ext for u8", 1);
         assert_eq!(findings(&[("x/src/a.rs", &own), ("y/src/ext.rs", &two)]), [""; 0]);
     }
 
     #[test]
     fn types_with_the_same_name_are_counted_separately() {
-        let parser = format!("struct Parser;\n{}", block("impl Parser", 30));
+        let parser = format!("struct Parser;\n{}", block_source("impl Parser", 30));
         let mut files = vec![("x/src/a.rs", &*parser), ("x/src/a/c.rs", &*parser)];
         assert_eq!(findings(&files), [""; 0]);
-        let more = block("impl Parser", 21);
+        let more = block_source("impl Parser", 21);
         files.push(("x/src/a/b.rs", &more));
         assert_eq!(findings(&files), ["crates/x/src/a.rs: Parser has 51 methods"]);
     }
 
     #[test]
     fn macros_count_and_tests_do_not() {
-        let large = block("impl A", 51);
+        let large = block_source("impl A", 51);
         let in_macro = format!("struct A;\nmacro_rules! m {{ () => {{\n{large}}} }}\n");
         assert_eq!(findings(&[("x/src/a.rs", &in_macro)]).len(), 1);
         let in_test = format!("struct A;\n#[cfg(test)]\n{large}");

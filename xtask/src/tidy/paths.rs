@@ -12,8 +12,8 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
         return vec![Finding::new("ARCHITECTURE.md", "is missing")];
     };
     let mut findings = Vec::new();
-    for (offset, name) in quoted(&document.text) {
-        for path in expand(name).iter().filter(|path| is_path(path)) {
+    for (offset, name) in code_spans(&document.text) {
+        for path in expand_braces(name).iter().filter(|path| is_path(path)) {
             if !exists(files, path) {
                 let location = format!("ARCHITECTURE.md:{}", line_of(&document.text, offset));
                 findings
@@ -25,7 +25,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 }
 
 /// Returns the inline code spans outside fenced blocks, each with its byte offset.
-fn quoted(text: &str) -> Vec<(usize, &str)> {
+fn code_spans(text: &str) -> Vec<(usize, &str)> {
     let mut found = Vec::new();
     let (mut offset, mut fenced) = (0, false);
     for line in text.split_inclusive('\n') {
@@ -46,7 +46,7 @@ fn quoted(text: &str) -> Vec<(usize, &str)> {
 }
 
 /// Expands braces: `a/{b,c}.rs` yields two paths.
-fn expand(name: &str) -> Vec<String> {
+fn expand_braces(name: &str) -> Vec<String> {
     let (Some(open), Some(close)) = (name.find('{'), name.find('}')) else {
         return vec![name.to_owned()];
     };
@@ -79,7 +79,7 @@ mod tests {
             SourceFile::new("crates/pure/model/src/kv.rs", ""),
             SourceFile::new("crates/pure/model/src/time.rs", ""),
         ];
-        check(&files).into_iter().map(|f| f.place).collect()
+        check(&files).into_iter().map(|f| f.location).collect()
     }
 
     #[test]

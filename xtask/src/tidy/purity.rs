@@ -21,13 +21,13 @@ const EXEMPT: &[(&str, &str, &str)] = &[
 pub(super) fn check(root: &Path, files: &[SourceFile]) -> Result<Vec<Finding>, String> {
     let mut findings = Vec::new();
     for package in pure_packages(files) {
-        findings.extend(check_tree(package, &tree(root, package)?, EXEMPT));
+        findings.extend(check_tree(package, &cargo_tree(root, package)?, EXEMPT));
     }
     Ok(findings)
 }
 
 /// Returns the names and versions of all packages that `package` links, one per line.
-fn tree(root: &Path, package: &str) -> Result<String, String> {
+fn cargo_tree(root: &Path, package: &str) -> Result<String, String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
         .args(["tree", "--edges", "normal", "--prefix", "none", "--package", package])

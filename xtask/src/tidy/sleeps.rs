@@ -43,17 +43,17 @@ fn is_real_sleep(masked: &str, at: usize) -> bool {
 mod tests {
     use super::*;
 
-    fn count(path: &str, text: &str) -> usize {
+    fn count_findings(path: &str, text: &str) -> usize {
         check(&[SourceFile::new(path, text)]).len()
     }
 
     #[test]
     fn a_sleep_in_a_test_is_found() {
         let sleep = "fn f() { std::thread::sleep(x); }\n";
-        assert_eq!(count("crates/a/tests/it/main.rs", sleep), 1);
-        assert_eq!(count("crates/a/src/b/tests.rs", sleep), 1);
+        assert_eq!(count_findings("crates/a/tests/it/main.rs", sleep), 1);
+        assert_eq!(count_findings("crates/a/src/b/tests.rs", sleep), 1);
         assert_eq!(
-            count("crates/a/src/b.rs", &format!("#[cfg(test)]\nmod tests {{ {sleep} }}")),
+            count_findings("crates/a/src/b.rs", &format!("#[cfg(test)]\nmod tests {{ {sleep} }}")),
             1
         );
     }
@@ -61,10 +61,10 @@ mod tests {
     #[test]
     fn ignores_product_code_comments_and_exempt_file() {
         let sleep = "fn f() { tokio::time::sleep(x).await; }\n";
-        assert_eq!(count("crates/a/src/b.rs", sleep), 0);
-        assert_eq!(count(EXEMPT, sleep), 0);
+        assert_eq!(count_findings("crates/a/src/b.rs", sleep), 0);
+        assert_eq!(count_findings(EXEMPT, sleep), 0);
         assert_eq!(
-            count("crates/a/src/tests.rs", "// do not sleep(x)\nfn f() { oversleep(x) }"),
+            count_findings("crates/a/src/tests.rs", "// do not sleep(x)\nfn f() { oversleep(x) }"),
             0
         );
     }
@@ -73,11 +73,17 @@ mod tests {
     fn virtual_time_allows_tokio_sleep_but_not_thread_sleep() {
         let paused = "#[tokio::test(start_paused = true)]\n";
         assert_eq!(
-            count("crates/a/src/tests.rs", &format!("{paused}fn f() {{ time::sleep(x).await }}")),
+            count_findings(
+                "crates/a/src/tests.rs",
+                &format!("{paused}fn f() {{ time::sleep(x).await }}")
+            ),
             0
         );
         assert_eq!(
-            count("crates/a/src/tests.rs", &format!("{paused}fn f() {{ thread::sleep(x) }}")),
+            count_findings(
+                "crates/a/src/tests.rs",
+                &format!("{paused}fn f() {{ thread::sleep(x) }}")
+            ),
             1
         );
     }

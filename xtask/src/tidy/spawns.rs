@@ -32,19 +32,22 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 mod tests {
     use super::*;
 
-    fn count(path: &str, text: &str) -> usize {
+    fn count_findings(path: &str, text: &str) -> usize {
         check(&[SourceFile::new(path, text)]).len()
     }
 
     #[test]
     fn a_bare_spawn_is_found_in_product_code_only() {
         let spawn = "fn f() { tokio::spawn(async {}); }";
-        assert_eq!(count("crates/shell/agent/src/a.rs", spawn), 1);
-        assert_eq!(count("crates/shell/agent/src/a/tests.rs", spawn), 0);
+        assert_eq!(count_findings("crates/shell/agent/src/a.rs", spawn), 1);
+        assert_eq!(count_findings("crates/shell/agent/src/a/tests.rs", spawn), 0);
         assert_eq!(
-            count("crates/shell/agent/src/a.rs", &format!("#[cfg(test)]\nmod tests {{ {spawn} }}")),
+            count_findings(
+                "crates/shell/agent/src/a.rs",
+                &format!("#[cfg(test)]\nmod tests {{ {spawn} }}")
+            ),
             0
         );
-        assert_eq!(count(ALLOWED[0].0, spawn), 0);
+        assert_eq!(count_findings(ALLOWED[0].0, spawn), 0);
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 
 impl Page {
     /// Returns the page whose trap IDs begin with `letter`.
-    pub(super) fn of(letter: char) -> Option<&'static Self> {
+    pub(super) fn for_letter(letter: char) -> Option<&'static Self> {
         PAGES.iter().find(|page| page.row_counts.iter().any(|(known, _)| *known == letter))
     }
 
@@ -45,7 +45,7 @@ impl Page {
         let Some(document) = files.iter().find(|f| f.path == self.path) else {
             return vec![Finding::new(self.path, "is missing")];
         };
-        let rows: Vec<Row<'_>> = rows(self.path, &document.text).collect();
+        let rows: Vec<Row<'_>> = parse_rows(self.path, &document.text).collect();
         let mut findings = Vec::new();
         for (letter, count) in self.row_counts {
             for id in (1..=*count).map(|number| format!("{letter}-{number}")) {
@@ -72,9 +72,9 @@ impl Page {
         }
         let cited = format!("{}/{id}", self.name);
         for test in tests {
-            match item(files, test) {
+            match find_test_source(files, test) {
                 None => finding(format!("names the test `{test}`, which does not exist")),
-                Some(text) if !cites(&text, &cited) => {
+                Some(text) if !cites_row(&text, &cited) => {
                     finding(format!("`{test}` does not name {cited} in a comment"));
                 }
                 Some(_) => {}
@@ -83,7 +83,7 @@ impl Page {
     }
 }
 
-fn rows<'a>(path: &'a str, text: &'a str) -> impl Iterator<Item = Row<'a>> {
+fn parse_rows<'a>(path: &'a str, text: &'a str) -> impl Iterator<Item = Row<'a>> {
     text.lines().enumerate().filter_map(move |(number, line)| {
         let cells: Vec<&str> =
             line.trim().strip_prefix('|')?.strip_suffix('|')?.split(" | ").map(str::trim).collect();
@@ -101,7 +101,7 @@ fn rows<'a>(path: &'a str, text: &'a str) -> impl Iterator<Item = Row<'a>> {
 
 /// Returns the source and comments of `crate::module::function`, where `crate` is the crate's
 /// directory name.
-pub(super) fn item(files: &[SourceFile], name: &str) -> Option<String> {
+pub(super) fn find_test_source(files: &[SourceFile], name: &str) -> Option<String> {
     let path: Vec<&str> = name.split("::").collect();
     let (krate, function) = (path.first()?, path.last()?);
     let module = path.iter().rev().skip(1).find(|part| **part != "tests" || path.len() < 3)?;
@@ -113,10 +113,10 @@ pub(super) fn item(files: &[SourceFile], name: &str) -> Option<String> {
         f.path.contains(&format!("/{module}.rs")) || f.path.contains(&format!("/{module}/"))
     };
     let candidates = files.iter().filter(|f| f.is_rust() && f.path.contains(&folder));
-    candidates.filter(is_module).find_map(|f| excerpt(&f.text, function))
+    candidates.filter(is_module).find_map(|f| function_source(&f.text, function))
 }
 
-fn excerpt(text: &str, function: &str) -> Option<String> {
+fn function_source(text: &str, function: &str) -> Option<String> {
     let lines: Vec<&str> = text.lines().collect();
     let declared = format!("fn {function}(");
     let at = lines.iter().position(|line| line.contains(&declared))?;
@@ -128,7 +128,7 @@ fn excerpt(text: &str, function: &str) -> Option<String> {
 }
 
 /// Returns `true` if a comment cites the row, such as `peering/T-7`.
-fn cites(text: &str, cited: &str) -> bool {
+fn cites_row(text: &str, cited: &str) -> bool {
     let comments =
         text.lines().filter_map(|line| line.split_once("//").map(|(_, comment)| comment));
     comments
@@ -195,9 +195,9 @@ mod tests {
 
     #[test]
     fn a_citation_is_a_whole_number_in_a_comment() {
-        let is_cited = |id: &str| cites(TEST, &format!("peering/{id}"));
+        let is_cited = |id: &str| cites_row(TEST, &format!("peering/{id}"));
         assert!(is_cited("T-12") && is_cited("T-1") && !is_cited("T-2"));
-        assert!(!cites("/// peering/T-12", "peering/T-1"));
-        assert!(!cites("let id = \"peering/T-1\";", "peering/T-1"));
+        assert!(!cites_row("/// peering/T-12", "peering/T-1"));
+        assert!(!cites_row("let id = \"peering/T-1\";", "peering/T-1"));
     }
 }

@@ -125,7 +125,7 @@ mod tests {
 
     fn lines(path: &str, text: &str) -> Vec<String> {
         let findings = check(&[SourceFile::new(path, text)]);
-        findings.into_iter().map(|finding| finding.place.replace(path, "")).collect()
+        findings.into_iter().map(|finding| finding.location.replace(path, "")).collect()
     }
 
     #[test]

@@ -9,7 +9,7 @@ use syntax::filter::{Field, Filter, FilterError};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attributes {
     /// The document that selectors are evaluated against.
-    pub(super) selectable: Value,
+    pub(super) selector_document: Value,
     /// Schema of the fields that selectors may reference.
     pub(super) fields: &'static [Field],
     /// Scalar attributes, keyed by their `${…}` variable name.
@@ -18,14 +18,14 @@ pub struct Attributes {
 
 impl Attributes {
     pub(super) fn empty() -> Self {
-        Self { selectable: Value::Null, fields: &[], values: BTreeMap::new() }
+        Self { selector_document: Value::Null, fields: &[], values: BTreeMap::new() }
     }
 
     /// Returns `true` if `selector` matches. An unparsable selector, such as one stored by a later
     /// release, never matches.
-    pub(super) fn match_selector(&self, selector: &str) -> bool {
+    pub(super) fn matches_selector(&self, selector: &str) -> bool {
         Filter::new(selector, self.fields)
-            .is_ok_and(|filter| filter.requiring_matched_keys().matches(&self.selectable))
+            .is_ok_and(|filter| filter.with_strict_missing_keys().matches(&self.selector_document))
     }
 
     /// Validates a selector before it is stored.
@@ -34,7 +34,7 @@ impl Attributes {
     }
 
     /// Replaces every interpolation value with `fake`, for validating templates.
-    pub(super) fn with_fake_values(mut self) -> Self {
+    pub(super) fn with_placeholder_values(mut self) -> Self {
         self.values.values_mut().for_each(|value| "fake".clone_into(value));
         self
     }

@@ -19,7 +19,7 @@ const ENTITY_HEADER_PREFIX: &str = "X-Consul-IAM-GetEntity-";
 const API_VERSIONS: [&str; 2] = ["2011-06-15", "2010-05-08"];
 
 /// `x-amz-*` headers allowed in a signed request.
-const SIGNED_HEADERS: [&str; 7] = [
+const ALLOWED_AMZ_HEADERS: [&str; 7] = [
     "x-amz-algorithm",
     "x-amz-content-sha256",
     "x-amz-credential",
@@ -29,7 +29,7 @@ const SIGNED_HEADERS: [&str; 7] = [
     "x-amz-signedheaders",
 ];
 
-const FIELDS: &[Field] = &[
+const SELECTOR_FIELDS: &[Field] = &[
     Field::new("entity_name", Kind::String),
     Field::new("entity_id", Kind::String),
     Field::new("account_id", Kind::String),
@@ -78,7 +78,7 @@ impl AwsIamSettings {
             iam_endpoint: fields.text("IAMEndpoint"),
             sts_endpoint: fields.text("STSEndpoint"),
             allowed_headers: fields.texts("AllowedSTSHeaderValues"),
-            max_retries: retries(fields),
+            max_retries: read_max_retries(fields),
         };
         if settings.principals.is_empty() {
             let text = "BoundIAMPrincipalARNs is required and must have at least 1 entry";
@@ -116,7 +116,10 @@ impl AwsIamSettings {
         for (url, name) in
             [(&self.sts_endpoint, "STSEndpoint"), (&self.iam_endpoint, "IAMEndpoint")]
         {
-            if !(url.is_empty() || has_prefix(url, "https://") || has_prefix(url, "http://")) {
+            if !(url.is_empty()
+                || has_prefix_ignoring_case(url, "https://")
+                || has_prefix_ignoring_case(url, "http://"))
+            {
                 let text = format!("{name} is invalid: it must begin with https:// or http://");
                 return InvalidObject::err(text);
             }
@@ -129,7 +132,7 @@ impl AwsIamSettings {
     ///
     /// # Errors
     /// Fails if the token is malformed or contains any other request.
-    pub fn requests(
+    pub fn decode_requests(
         &self,
         bearer: &str,
     ) -> Result<(SignedRequest, Option<SignedRequest>), InvalidObject> {
@@ -143,13 +146,13 @@ impl AwsIamSettings {
         if field("iam_http_request_method") != "POST" {
             return Err("iam_http_request_method must be POST".to_owned());
         }
-        let decoded = |name: &str| decode(name, field(name));
+        let decoded = |name: &str| decode_base64(name, field(name));
         let headers = parse_headers("iam_request_headers", &decoded("iam_request_headers")?)?;
         let body = decoded("iam_request_body")?;
         check_form("iam_request_body", &body, &["GetCallerIdentity"])?;
         // Forward all headers, including those that embed the entity request: the signature covers
         // them.
-        let identity = self.request("sts", &decoded("iam_request_url")?, headers, body)?;
+        let identity = self.build_request("sts", &decoded("iam_request_url")?, headers, body)?;
         if !self.entity_details {
             return Ok((identity, None));
         }
@@ -164,11 +167,11 @@ impl AwsIamSettings {
         let headers = parse_headers(ENTITY_HEADER_PREFIX, part("Headers")?)?;
         let body = part("Body")?.to_owned();
         check_form(ENTITY_HEADER_PREFIX, &body, &["GetRole", "GetUser"])?;
-        let entity = self.request("iam", part("URL")?, headers, body)?;
+        let entity = self.build_request("iam", part("URL")?, headers, body)?;
         Ok((identity, Some(entity)))
     }
 
-    fn request(
+    fn build_request(
         &self,
         service: &str,
         raw_url: &str,
@@ -176,7 +179,7 @@ impl AwsIamSettings {
         body: String,
     ) -> Result<SignedRequest, String> {
         self.check_headers(&headers)?;
-        let (host, url) = self.target(service, raw_url)?;
+        let (host, url) = self.resolve_target(service, raw_url)?;
         // `Accept` would let the client choose the format of the response.
         let is_dropped =
             |name: &str| ["host", "accept"].iter().any(|n| name.eq_ignore_ascii_case(n));
@@ -187,11 +190,12 @@ impl AwsIamSettings {
 
     fn check_headers(&self, headers: &[(String, String)]) -> Result<(), String> {
         let is_allowed = |name: &str| {
-            SIGNED_HEADERS.iter().any(|known| name.eq_ignore_ascii_case(known))
-                || self.allowed_headers.iter().any(|known| name.eq_ignore_ascii_case(known))
+            ALLOWED_AMZ_HEADERS.iter().any(|allowed| name.eq_ignore_ascii_case(allowed))
+                || self.allowed_headers.iter().any(|allowed| name.eq_ignore_ascii_case(allowed))
         };
-        let disallowed =
-            headers.iter().find(|(name, _)| has_prefix(name, "x-amz-") && !is_allowed(name));
+        let disallowed = headers
+            .iter()
+            .find(|(name, _)| has_prefix_ignoring_case(name, "x-amz-") && !is_allowed(name));
         if let Some((name, _)) = disallowed {
             return Err(format!("invalid request header: {name}"));
         }
@@ -220,7 +224,7 @@ impl AwsIamSettings {
 
     /// Returns the host the request was signed for and the URL to send it to, which is always the
     /// configured endpoint or an AWS host.
-    fn target(&self, service: &str, raw_url: &str) -> Result<(String, String), String> {
+    fn resolve_target(&self, service: &str, raw_url: &str) -> Result<(String, String), String> {
         let invalid = || format!("invalid URL for {}", service.to_uppercase());
         let (scheme, rest) = raw_url.split_once("://").unwrap_or(("", raw_url));
         // AWS gives query parameters precedence over the body, and only the body is validated.
@@ -269,7 +273,7 @@ impl AwsIamSettings {
         let tag = |name: &Str| identity.tags.get(&**name).cloned().unwrap_or_default();
         let tags: BTreeMap<&str, String> =
             self.tags.iter().map(|name| (&**name, tag(name))).collect();
-        let selectable = json!({
+        let selector_document = json!({
             "entity_name": name,
             "entity_id": identity.id,
             "account_id": identity.account,
@@ -281,12 +285,12 @@ impl AwsIamSettings {
             let tags = tags.into_iter().map(|(name, tag)| (format!("entity_tags.{name}"), tag));
             values.extend(tags);
         }
-        Attributes { selectable, fields: FIELDS, values }
+        Attributes { selector_document, fields: SELECTOR_FIELDS, values }
     }
 }
 
 /// Reads `MaxRetries`. Earlier releases stored any value, so an invalid one counts as zero.
-fn retries(fields: &mut Fields<'_, '_>) -> u32 {
+fn read_max_retries(fields: &mut Fields<'_, '_>) -> u32 {
     let Some((_, value)) = fields.take("MaxRetries") else { return 0 };
     let count = value.as_f64().or_else(|| value.as_str()?.parse().ok());
     count.map_or(0, |count| count as u32)
@@ -298,7 +302,7 @@ fn single_header<'h>(headers: &'h [(String, String)], name: &str) -> Option<&'h 
     found.next().filter(|_| found.next().is_none()).map(|(_, value)| value.as_str())
 }
 
-fn has_prefix(name: &str, prefix: &str) -> bool {
+fn has_prefix_ignoring_case(name: &str, prefix: &str) -> bool {
     name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
 }
 
@@ -318,7 +322,7 @@ fn is_aws_host(service: &str, host: &str) -> bool {
     is_region && name.strip_suffix("-fips").unwrap_or(name) == service
 }
 
-fn decode(name: &str, text: &str) -> Result<String, String> {
+fn decode_base64(name: &str, text: &str) -> Result<String, String> {
     let bytes = STANDARD.decode(text).map_err(|_| format!("{name} is not valid base64"))?;
     String::from_utf8(bytes).map_err(|_| format!("{name} is not valid UTF-8"))
 }
@@ -366,7 +370,7 @@ mod tests {
         acl::{AuthMethod, MethodConfig},
     };
 
-    const RESPONSE: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult><Arn>arn:aws:sts::123456789012:assumed-role/shop/s1</Arn><UserId>AROA1:s1</UserId><Account>123456789012</Account></GetCallerIdentityResult></GetCallerIdentityResponse>";
+    const CALLER_IDENTITY_RESPONSE: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult><Arn>arn:aws:sts::123456789012:assumed-role/shop/s1</Arn><UserId>AROA1:s1</UserId><Account>123456789012</Account></GetCallerIdentityResult></GetCallerIdentityResponse>";
 
     fn settings(config: Value) -> AwsIamSettings {
         let config = MethodConfig(config.as_object().unwrap().clone());
@@ -389,15 +393,15 @@ mod tests {
         .to_string()
     }
 
-    const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
+    const CALLER_IDENTITY_BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
     #[test]
     fn sends_requests_only_to_aws_or_configured_endpoint() {
         let shop = json!({"BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/shop"]});
         let default_endpoint = settings(shop.clone());
         let url = |settings: &AwsIamSettings, url: &str| {
-            let token = token(url, BODY, json!({"X-Amz-Date": ["now"]}));
-            settings.requests(&token).map(|(request, _)| request.url)
+            let token = token(url, CALLER_IDENTITY_BODY, json!({"X-Amz-Date": ["now"]}));
+            settings.decode_requests(&token).map(|(request, _)| request.url)
         };
         for good in ["https://sts.amazonaws.com/", "https://sts.eu-central-1.amazonaws.com"] {
             assert!(url(&default_endpoint, good).is_ok(), "{good}");
@@ -422,10 +426,10 @@ mod tests {
         assert!(url(&custom, "https://example.com/?Action=GetSessionToken").is_err());
         let token = token(
             "https://example.com/",
-            BODY,
+            CALLER_IDENTITY_BODY,
             json!({"host": "elsewhere", "A": "b", "Accept": "application/json"}),
         );
-        let headers = custom.requests(&token).unwrap().0.headers;
+        let headers = custom.decode_requests(&token).unwrap().0.headers;
         let header = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         assert_eq!(headers, [header("A", "b"), header("Host", "example.com")]);
     }
@@ -440,37 +444,45 @@ mod tests {
             "AWS4-HMAC-SHA256 Credential=x, SignedHeaders=host;x-consul-iam-serverid, Signature=y";
         let error = |body: &str, headers: Value| {
             let token = token("https://sts.amazonaws.com/", body, headers);
-            settings.requests(&token).unwrap_err().to_string()
+            settings.decode_requests(&token).unwrap_err().to_string()
         };
         let good = json!({"Authorization": signed, "X-Consul-IAM-ServerID": "here"});
-        let token = token("https://sts.amazonaws.com/", BODY, good.clone());
-        assert!(settings.requests(&token).is_ok());
+        let token = token("https://sts.amazonaws.com/", CALLER_IDENTITY_BODY, good.clone());
+        assert!(settings.decode_requests(&token).is_ok());
         let other = error("Action=GetUser&Version=2011-06-15", good);
         assert_eq!(other, "iam_request_body error: unexpected value Action=[GetUser]");
-        assert!(error(BODY, json!({"X-Amz-Nope": "1"})).contains("invalid request header"));
-        assert!(error(BODY, json!({"Authorization": signed})).contains("expected X-Consul"));
+        assert!(
+            error(CALLER_IDENTITY_BODY, json!({"X-Amz-Nope": "1"}))
+                .contains("invalid request header")
+        );
+        assert!(
+            error(CALLER_IDENTITY_BODY, json!({"Authorization": signed}))
+                .contains("expected X-Consul")
+        );
         let unsigned = json!({"Authorization": "x", "X-Consul-IAM-ServerID": "here"});
-        assert!(error(BODY, unsigned).contains("is not signed"));
+        assert!(error(CALLER_IDENTITY_BODY, unsigned).contains("is not signed"));
         let twice = json!({"Authorization": [signed, "x"], "X-Consul-IAM-ServerID": "here"});
-        assert!(error(BODY, twice).contains("is not signed"));
-        let malformed = settings.requests("nope").unwrap_err().to_string();
+        assert!(error(CALLER_IDENTITY_BODY, twice).contains("is not signed"));
+        let malformed = settings.decode_requests("nope").unwrap_err().to_string();
         assert!(malformed.starts_with("invalid token: "), "{malformed}");
     }
 
     #[test]
     fn assumed_role_session_matches_its_role() {
         let bound_to = |arn: &str| settings(json!({"BoundIAMPrincipalARNs": [arn]}));
-        let attributes =
-            bound_to("arn:aws:iam::123456789012:role/shop").identify(RESPONSE, None).unwrap();
+        let attributes = bound_to("arn:aws:iam::123456789012:role/shop")
+            .identify(CALLER_IDENTITY_RESPONSE, None)
+            .unwrap();
         assert_eq!(attributes.values["entity_name"], "shop");
         assert_eq!(
             (&*attributes.values["entity_id"], &*attributes.values["account_id"]),
             ("AROA1", "123456789012")
         );
-        let other = bound_to("arn:aws:iam::123456789012:role/other").identify(RESPONSE, None);
+        let other = bound_to("arn:aws:iam::123456789012:role/other")
+            .identify(CALLER_IDENTITY_RESPONSE, None);
         let text = "IAM principal arn:aws:iam::123456789012:role/shop is not trusted";
         assert_eq!(other.unwrap_err().to_string(), text);
-        let doubled = format!("{RESPONSE}{RESPONSE}");
+        let doubled = format!("{CALLER_IDENTITY_RESPONSE}{CALLER_IDENTITY_RESPONSE}");
         assert!(bound_to("arn:aws:iam::1:role/x").identify(&doubled, None).is_err());
     }
 
@@ -486,9 +498,9 @@ mod tests {
                 "<GetRoleResponse><GetRoleResult><Role><Path>/team/</Path><Arn>arn:aws:iam::123456789012:role/team/shop</Arn><RoleId>{id}</RoleId><Tags><member><Key>service</Key><Value>web</Value></member></Tags></Role></GetRoleResult></GetRoleResponse>"
             )
         };
-        let attributes = settings.identify(RESPONSE, Some(&role("AROA1"))).unwrap();
+        let attributes = settings.identify(CALLER_IDENTITY_RESPONSE, Some(&role("AROA1"))).unwrap();
         assert_eq!(attributes.values["entity_path"], "/team/");
         assert_eq!(attributes.values["entity_tags.service"], "web");
-        assert!(settings.identify(RESPONSE, Some(&role("AROA2"))).is_err());
+        assert!(settings.identify(CALLER_IDENTITY_RESPONSE, Some(&role("AROA2"))).is_err());
     }
 }

@@ -31,11 +31,11 @@ pub struct AwsIdentity {
 impl AwsIdentity {
     /// Parses the response to `GetCallerIdentity`, and to `GetRole` or `GetUser` if there is one.
     pub(super) fn read(identity: &str, details: Option<&str>) -> Result<Self, String> {
-        let document = parse(identity)?;
+        let document = parse_xml(identity)?;
         let result = result_element(&document, "GetCallerIdentity")?;
-        let (kind, arn) = parse_principal(text(result, "Arn")?)?;
-        let id = text(result, "UserId")?.split(':').next().unwrap_or_default().to_owned();
-        let account = text(result, "Account")?.to_owned();
+        let (kind, arn) = parse_principal(child_text(result, "Arn")?)?;
+        let id = child_text(result, "UserId")?.split(':').next().unwrap_or_default().to_owned();
+        let account = child_text(result, "Account")?.to_owned();
         let identity = Self { arn, id, account, kind, ..Self::default() };
         match details {
             Some(details) => identity.with_details(details),
@@ -45,15 +45,19 @@ impl AwsIdentity {
 
     fn with_details(mut self, details: &str) -> Result<Self, String> {
         let kind = self.kind;
-        let document = parse(details)?;
-        let entity = child(result_element(&document, &format!("Get{kind}"))?, kind)?;
-        if self.id.is_empty() || text(entity, &format!("{kind}Id"))? != self.id {
+        let document = parse_xml(details)?;
+        let entity = only_child(result_element(&document, &format!("Get{kind}"))?, kind)?;
+        if self.id.is_empty() || child_text(entity, &format!("{kind}Id"))? != self.id {
             return Err("the IAM entity does not match the caller's identity".to_owned());
         }
         for member in children(entity, "Tags").flat_map(|tags| children(tags, "member")) {
-            self.tags.insert(text(member, "Key")?.to_owned(), text(member, "Value")?.to_owned());
+            self.tags.insert(
+                child_text(member, "Key")?.to_owned(),
+                child_text(member, "Value")?.to_owned(),
+            );
         }
-        let (arn, path) = (text(entity, "Arn")?.to_owned(), text(entity, "Path")?.to_owned());
+        let (arn, path) =
+            (child_text(entity, "Arn")?.to_owned(), child_text(entity, "Path")?.to_owned());
         Ok(Self { arn, path, ..self })
     }
 
@@ -80,7 +84,7 @@ pub struct AwsSessionKeys {
     /// The `SecretAccessKey` element.
     pub secret: Secret<String>,
     /// The `SessionToken` element.
-    pub session: Secret<String>,
+    pub session_token: Secret<String>,
 }
 
 impl AwsSessionKeys {
@@ -90,27 +94,28 @@ impl AwsSessionKeys {
     /// Fails if the response is malformed. The error never quotes the response, which contains
     /// credentials.
     pub fn from_web_identity(response: &str) -> Result<Self, String> {
-        let document = parse(response)?;
-        let keys = child(result_element(&document, "AssumeRoleWithWebIdentity")?, "Credentials")?;
+        let document = parse_xml(response)?;
+        let keys =
+            only_child(result_element(&document, "AssumeRoleWithWebIdentity")?, "Credentials")?;
         Ok(Self {
-            key_id: text(keys, "AccessKeyId")?.to_owned(),
-            secret: Secret::new(text(keys, "SecretAccessKey")?.to_owned()),
-            session: Secret::new(text(keys, "SessionToken")?.to_owned()),
+            key_id: child_text(keys, "AccessKeyId")?.to_owned(),
+            secret: Secret::new(child_text(keys, "SecretAccessKey")?.to_owned()),
+            session_token: Secret::new(child_text(keys, "SessionToken")?.to_owned()),
         })
     }
 }
 
 /// Returns the code of an error response, such as `ExpiredToken`. The message is omitted because it
 /// can quote the signed request, including the session token.
-pub fn aws_error(response: &str) -> Option<String> {
-    let document = parse(response).ok()?;
-    let error = child(document.root_element(), "Error").ok()?;
-    text(error, "Code").ok().map(model::sanitize_name)
+pub fn aws_error_code(response: &str) -> Option<String> {
+    let document = parse_xml(response).ok()?;
+    let error = only_child(document.root_element(), "Error").ok()?;
+    child_text(error, "Code").ok().map(model::sanitize_name)
 }
 
 /// Parses a response of at most [`MAX_ELEMENTS`] elements. The parser rejects DTDs, which rules out
 /// entity expansion attacks.
-fn parse(xml: &str) -> Result<Document<'_>, String> {
+fn parse_xml(xml: &str) -> Result<Document<'_>, String> {
     let elements = xml.split('<').skip(1).filter(|tag| !tag.starts_with('/')).count();
     if elements > MAX_ELEMENTS {
         return Err(format!("the AWS response has more than {MAX_ELEMENTS} XML elements"));
@@ -128,14 +133,14 @@ fn result_element<'a, 'x>(
     if root.tag_name().name() != format!("{action}Response") {
         return Err(format!("the AWS response is not a {action}Response"));
     }
-    child(root, &format!("{action}Result"))
+    only_child(root, &format!("{action}Result"))
 }
 
 fn children<'a, 'x>(parent: Node<'a, 'x>, name: &str) -> impl Iterator<Item = Node<'a, 'x>> {
     parent.children().filter(move |node| node.is_element() && node.tag_name().name() == name)
 }
 
-fn child<'a, 'x>(parent: Node<'a, 'x>, name: &str) -> Result<Node<'a, 'x>, String> {
+fn only_child<'a, 'x>(parent: Node<'a, 'x>, name: &str) -> Result<Node<'a, 'x>, String> {
     let mut found = children(parent, name);
     match (found.next(), found.next()) {
         (Some(only), None) => Ok(only),
@@ -144,8 +149,8 @@ fn child<'a, 'x>(parent: Node<'a, 'x>, name: &str) -> Result<Node<'a, 'x>, Strin
 }
 
 /// Returns the text of the only child called `name`, which must contain nothing else.
-fn text<'a>(parent: Node<'a, '_>, name: &str) -> Result<&'a str, String> {
-    let mut content = child(parent, name)?.children();
+fn child_text<'a>(parent: Node<'a, '_>, name: &str) -> Result<&'a str, String> {
+    let mut content = only_child(parent, name)?.children();
     match (content.next(), content.next()) {
         (None, _) => Ok(""),
         (Some(only), None) if only.is_text() => Ok(only.text().unwrap_or_default()),

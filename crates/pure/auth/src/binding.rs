@@ -23,13 +23,13 @@ pub struct Binding {
 ///
 /// # Errors
 /// Fails if interpolation produces an invalid name.
-pub fn bind<'r>(
+pub fn apply_binding_rules<'r>(
     rules: impl IntoIterator<Item = &'r BindingRule>,
     caller: &Attributes,
     datacenter: &Str,
 ) -> Result<Binding, InvalidObject> {
     let mut binding = Binding::default();
-    let matching = rules.into_iter().filter(|rule| caller.match_selector(&rule.selector));
+    let matching = rules.into_iter().filter(|rule| caller.matches_selector(&rule.selector));
     for rule in matching {
         apply_rule(&mut binding, rule, caller, datacenter).map_err(InvalidObject)?;
     }
@@ -108,7 +108,7 @@ pub fn check_binding_rule(rule: &BindingRule, blank: Attributes) -> Result<(), I
         return invalid("BindVars cannot be set when bind type is not templated-policy".to_owned());
     }
     let result =
-        apply_rule(&mut Binding::default(), rule, &blank.with_fake_values(), &"dc1".into());
+        apply_rule(&mut Binding::default(), rule, &blank.with_placeholder_values(), &"dc1".into());
     result.or_else(|reason| {
         let kind = &rule.bind_type;
         invalid(format!(
@@ -134,7 +134,7 @@ mod tests {
         }
     }
 
-    fn caller() -> Attributes {
+    fn caller_attributes() -> Attributes {
         let rules = ClaimMappings {
             values: [("name".into(), "name".into()), ("age".into(), "age".into())].into(),
             lists: [("groups".into(), "groups".into())].into(),
@@ -153,7 +153,7 @@ mod tests {
             rule("node", "node-${value.age}", ""),
             rule("policy", "global-management", "value.nope==1"),
         ];
-        let bound = bind(&rules, &caller(), &"dc1".into()).unwrap();
+        let bound = apply_binding_rules(&rules, &caller_attributes(), &"dc1".into()).unwrap();
         assert_eq!(&*bound.grants.service_identities[0].service_name, "web");
         assert_eq!(bound.grants.service_identities.len(), 1);
         assert_eq!(&*bound.grants.node_identities[0].node_name, "node-42");
@@ -165,13 +165,13 @@ mod tests {
     #[test]
     fn invalid_bind_name_fails_the_login() {
         let rules = [rule("service", "ok", ""), rule("service", "a b", "")];
-        let error = bind(&rules, &caller(), &"dc1".into()).unwrap_err();
+        let error = apply_binding_rules(&rules, &caller_attributes(), &"dc1".into()).unwrap_err();
         assert_eq!(error.to_string(), "invalid bind name: \"a b\"");
     }
 
     #[test]
     fn validates_rules_with_fake_attributes() {
-        let check = |rule: &BindingRule| check_binding_rule(rule, caller());
+        let check = |rule: &BindingRule| check_binding_rule(rule, caller_attributes());
         assert_eq!(check(&rule("service", "${value.name}", "value.nope==1")), Ok(()));
         for (kind, name, selector, expected) in [
             ("", "x", "", "no BindType is set"),

@@ -13,15 +13,15 @@ use super::Attributes;
 use model::Str;
 
 /// Default leeway used to derive a missing `exp` or `nbf` claim, in seconds.
-const DEFAULT_LEEWAY: i64 = 150;
+const DEFAULT_LEEWAY_SECS: i64 = 150;
 /// Default clock skew tolerance, in seconds.
-const DEFAULT_SKEW: i64 = 60;
+const DEFAULT_CLOCK_SKEW_SECS: i64 = 60;
 
 /// Largest magnitude of a numeric claim: 2^53 - 1. Consul rounds larger numbers, so a selector
 /// would see a different value in Consul than here.
-const MAX_NUMBER: f64 = 9_007_199_254_740_991.0;
+const MAX_SAFE_INTEGER: f64 = 9_007_199_254_740_991.0;
 
-const FIELDS: &[Field] = &[
+const SELECTOR_FIELDS: &[Field] = &[
     Field::new("value", Kind::Map(&Kind::String)),
     Field::new("list", Kind::Map(&Kind::List(&Kind::String))),
 ];
@@ -56,7 +56,7 @@ pub struct Leeways {
     pub clock_skew_leeway: GoDuration,
 }
 
-fn seconds(leeway: GoDuration, default: i64) -> i64 {
+fn leeway_secs(leeway: GoDuration, default: i64) -> i64 {
     match leeway.0 {
         0 => default,
         nanoseconds => (nanoseconds / 1_000_000_000).max(0),
@@ -66,14 +66,14 @@ fn seconds(leeway: GoDuration, default: i64) -> i64 {
 /// Returns a time claim in seconds since the Unix epoch, or `None` if it is missing or null.
 pub(super) fn time_claim(claims: &Value, name: &str) -> Result<Option<i64>, String> {
     let Some(value) = claims.get(name).filter(|value| !value.is_null()) else { return Ok(None) };
-    let time = value.as_f64().filter(|time| time.abs() <= MAX_NUMBER);
+    let time = value.as_f64().filter(|time| time.abs() <= MAX_SAFE_INTEGER);
     time.map(|time| Some(time as i64))
         .ok_or_else(|| format!("the claim {name:?} is not a timestamp"))
 }
 
 /// Checks the types of the registered string claims (RFC 7519, 4.1). A malformed `aud` must not be
 /// treated as absent. As in Consul, a null `aud` is accepted only with OIDC discovery.
-pub(super) fn check_registered(claims: &Value, is_discovered: bool) -> Result<(), String> {
+pub(super) fn check_registered_claims(claims: &Value, is_discovered: bool) -> Result<(), String> {
     let is_malformed = |name: &&str| !(claims[*name].is_null() || claims[*name].is_string());
     if let Some(name) = ["iss", "sub", "jti"].into_iter().find(is_malformed) {
         return Err(format!("error validating claims: the claim {name:?} must be a string"));
@@ -91,7 +91,7 @@ pub(super) fn check_registered(claims: &Value, is_discovered: bool) -> Result<()
 
 impl Leeways {
     /// Checks that the claims are valid at `now`, in seconds since the Unix epoch.
-    pub(super) fn check(self, claims: &Value, now: i64) -> Result<(), String> {
+    pub(super) fn check_time_claims(self, claims: &Value, now: i64) -> Result<(), String> {
         let at = |name: &str| time_claim(claims, name).map(Option::unwrap_or_default);
         let (issued, not_before, expires) = (at("iat")?, at("nbf")?, at("exp")?);
         if issued == 0 && not_before == 0 && expires == 0 {
@@ -101,15 +101,17 @@ impl Leeways {
         let expires = match expires {
             0 => issued
                 .max(not_before)
-                .saturating_add(seconds(self.expiration_leeway, DEFAULT_LEEWAY)),
+                .saturating_add(leeway_secs(self.expiration_leeway, DEFAULT_LEEWAY_SECS)),
             expires => expires,
         };
         let not_before = match (not_before, issued) {
-            (0, 0) => expires.saturating_sub(seconds(self.not_before_leeway, DEFAULT_LEEWAY)),
+            (0, 0) => {
+                expires.saturating_sub(leeway_secs(self.not_before_leeway, DEFAULT_LEEWAY_SECS))
+            }
             (0, issued) => issued,
             (not_before, _) => not_before,
         };
-        let skew = seconds(self.clock_skew_leeway, DEFAULT_SKEW);
+        let skew = leeway_secs(self.clock_skew_leeway, DEFAULT_CLOCK_SKEW_SECS);
         let invalid = |reason: &str| Err(format!("error validating claims: {reason}"));
         if now.saturating_add(skew) < not_before {
             return invalid("token not valid yet (nbf)");
@@ -129,7 +131,7 @@ impl Leeways {
 /// rejected if none is bound.
 pub(super) fn check_audience(claims: &Value, bound: &[Str], strict: bool) -> Result<(), String> {
     let audience: Vec<&str> = match claims.get("aud") {
-        Some(Value::String(one)) => vec![one],
+        Some(Value::String(audience_name)) => vec![audience_name],
         Some(Value::Array(all)) => all.iter().filter_map(Value::as_str).collect(),
         _ => Vec::new(),
     };
@@ -168,8 +170,8 @@ pub(crate) fn map_claims(claims: &Value, rules: &ClaimMappings) -> Result<Attrib
     let variable =
         |name: &Str| (format!("value.{name}"), values.get(&**name).cloned().unwrap_or_default());
     Ok(Attributes {
-        selectable: json!({"value": values, "list": lists}),
-        fields: FIELDS,
+        selector_document: json!({"value": values, "list": lists}),
+        fields: SELECTOR_FIELDS,
         values: rules.values.values().map(variable).collect(),
     })
 }
@@ -204,7 +206,7 @@ fn claim_to_string(value: &Value) -> Option<String> {
         Value::String(text) => Some(text.clone()),
         Value::Bool(flag) => Some(flag.to_string()),
         Value::Number(number) => {
-            let exact = number.as_f64().filter(|number| number.abs() <= MAX_NUMBER);
+            let exact = number.as_f64().filter(|number| number.abs() <= MAX_SAFE_INTEGER);
             exact.map(|number| (number as i64).to_string())
         }
         _ => None,
@@ -227,7 +229,7 @@ mod tests {
     /// acl/A-56
     #[test]
     fn validates_time_claims_with_one_minute_skew() {
-        let check = |claims: Value| Leeways::default().check(&claims, 10_000);
+        let check = |claims: Value| Leeways::default().check_time_claims(&claims, 10_000);
         for good in [
             json!({"iat": 9_990, "exp": 10_600}),
             json!({"iat": 9_000, "exp": 9_950}),
@@ -280,7 +282,7 @@ mod tests {
         let value = |name: &str| attributes.values[&format!("value.{name}")].clone();
         assert_eq!([value("lead"), value("age"), value("boss")], ["Ann", "42", "true"]);
         assert_eq!(
-            (value("absent"), &attributes.selectable["list"]["one"]),
+            (value("absent"), &attributes.selector_document["list"]["one"]),
             ("".into(), &json!(["single"]))
         );
         assert!(map_claims(&json!({"age": [1]}), &rules).is_err());

@@ -8,7 +8,7 @@ use model::{Secret, Str, acl::InvalidObject};
 use syntax::decoder::Fields;
 
 /// Lifetime of an assertion, in seconds.
-const LIFETIME: i64 = 300;
+const LIFETIME_SECS: i64 = 300;
 
 /// The settings of `OIDCClientAssertion`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl ClientAssertion {
 
     /// Builds the JWT for one token request. `id` must be unique, `now` is in seconds since the
     /// Unix epoch, and `sign` computes an RS256 signature from a PEM key and a message.
-    pub fn jwt(
+    pub fn build_jwt(
         &self,
         client: &str,
         id: &str,
@@ -59,7 +59,7 @@ impl ClientAssertion {
             "aud": audience,
             "jti": id,
             "iat": now,
-            "exp": now.saturating_add(LIFETIME),
+            "exp": now.saturating_add(LIFETIME_SECS),
         });
         let signed = format!("{}.{}", part(json!({"alg": "RS256", "typ": "JWT"})), part(claims));
         let signature = sign(self.key.expose(), signed.as_bytes())?;

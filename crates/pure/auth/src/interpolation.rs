@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 /// # Errors
 /// Fails on an unknown variable or an unterminated `${`.
 pub(super) fn interpolate(text: &str, values: &BTreeMap<String, String>) -> Result<String, String> {
-    substitute(text, values, lower_case)
+    substitute(text, values, lowercase_without_ascii_folding)
 }
 
 /// Lowercases `value`, but never maps a non-ASCII character to ASCII: the Kelvin sign would turn a
 /// look-alike claim into the name of another service.
-fn lower_case(value: &str) -> String {
+fn lowercase_without_ascii_folding(value: &str) -> String {
     let mut lower = String::with_capacity(value.len());
     for c in value.chars() {
         match !c.is_ascii() && c.to_lowercase().any(|part| part.is_ascii()) {

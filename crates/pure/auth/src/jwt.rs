@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{
     Attributes, ClaimMappings, Leeways,
-    claims::{check_audience, check_registered, map_claims, time_claim},
+    claims::{check_audience, check_registered_claims, map_claims, time_claim},
     unique_keys::has_unique_keys,
 };
 use model::{Str, acl::InvalidObject};
@@ -19,10 +19,10 @@ pub const SUPPORTED_ALGORITHMS: [&str; 10] =
     ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA"];
 
 /// Maximum time that `nbf` may be in the future for a discovered provider's token, in seconds.
-const DISCOVERY_NBF_LEEWAY: i64 = 300;
+const DISCOVERY_NBF_LEEWAY_SECS: i64 = 300;
 
 /// Google's discovery URL. Its tokens may name the issuer without the scheme.
-const GOOGLE: &str = "https://accounts.google.com";
+const GOOGLE_DISCOVERY_URL: &str = "https://accounts.google.com";
 
 /// Registered claims (RFC 7519, 4.1) that decide whether a token is valid.
 const VALIDATED_CLAIMS: [&str; 5] = ["iss", "aud", "exp", "nbf", "iat"];
@@ -134,7 +134,7 @@ impl JwtSettings {
             not_before_leeway: fields.duration("NotBeforeLeeway").unwrap_or_default(),
             clock_skew_leeway: fields.duration("ClockSkewLeeway").unwrap_or_default(),
         };
-        Self { source: source?, algorithms, issuer, audiences, claims, leeways }.check()
+        Self { source: source?, algorithms, issuer, audiences, claims, leeways }.validated()
     }
 
     /// Reads the ID token validation settings of an `oidc` auth method.
@@ -151,10 +151,10 @@ impl JwtSettings {
             claims: ClaimMappings::read(fields),
             leeways: Leeways::default(),
         };
-        settings.check()
+        settings.validated()
     }
 
-    fn check(self) -> Result<Self, InvalidObject> {
+    fn validated(self) -> Result<Self, InvalidObject> {
         let is_unknown = |name: &&Str| !SUPPORTED_ALGORITHMS.contains(&&***name);
         if let Some(name) = self.algorithms.iter().find(is_unknown) {
             return InvalidObject::err(format!("Invalid supported algorithm: {name}"));
@@ -211,15 +211,15 @@ impl JwtSettings {
     /// Validates the time, issuer and audience claims.
     pub(super) fn check_claims(&self, jwt: &Jwt, now: i64) -> Result<(), String> {
         let claims = &jwt.claims;
-        check_registered(claims, matches!(self.source, KeySource::Discovery { .. }))?;
-        check_spelling(claims)?;
+        check_registered_claims(claims, matches!(self.source, KeySource::Discovery { .. }))?;
+        reject_claim_case_variants(claims)?;
         let issuer = claims["iss"].as_str().unwrap_or_default();
         if let KeySource::Discovery { url, .. } = &self.source {
             check_id_token(claims, url, issuer, now)
                 .map_err(|reason| format!("error validating signature: {reason}"))?;
             return check_audience(claims, &self.audiences, false);
         }
-        self.leeways.check(claims, now)?;
+        self.leeways.check_time_claims(claims, now)?;
         if !self.issuer.is_empty() && *self.issuer != *issuer {
             return Err("error validating claims: invalid issuer claim (iss)".to_owned());
         }
@@ -229,7 +229,7 @@ impl JwtSettings {
 
 /// Rejects case variants of validated claims. Go's JSON decoder treats `EXP` as `exp`, so Consul
 /// may enforce a claim that we would skip.
-fn check_spelling(claims: &Value) -> Result<(), String> {
+fn reject_claim_case_variants(claims: &Value) -> Result<(), String> {
     let mut keys = claims.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
     let is_variant = |key: &&str| {
         VALIDATED_CLAIMS.iter().any(|name| key != name && key.eq_ignore_ascii_case(name))
@@ -242,7 +242,8 @@ fn check_spelling(claims: &Value) -> Result<(), String> {
 /// Validates a token from a discovered provider: `exp` is required and has no leeway, and the
 /// configured leeways do not apply.
 fn check_id_token(claims: &Value, provider: &str, issuer: &str, now: i64) -> Result<(), String> {
-    let is_google = provider == GOOGLE && GOOGLE.strip_prefix("https://") == Some(issuer);
+    let is_google = provider == GOOGLE_DISCOVERY_URL
+        && GOOGLE_DISCOVERY_URL.strip_prefix("https://") == Some(issuer);
     if provider != issuer && !is_google {
         return Err(format!(
             "id token issued by a different provider, expected {provider:?} got {issuer:?}"
@@ -254,7 +255,7 @@ fn check_id_token(claims: &Value, provider: &str, issuer: &str, now: i64) -> Res
         return Err("token is expired (exp)".to_owned());
     }
     match time_claim(claims, "nbf")? {
-        Some(not_before) if not_before > now.saturating_add(DISCOVERY_NBF_LEEWAY) => {
+        Some(not_before) if not_before > now.saturating_add(DISCOVERY_NBF_LEEWAY_SECS) => {
             Err("token not valid yet (nbf)".to_owned())
         }
         _ => Ok(()),
@@ -269,20 +270,20 @@ mod tests {
     use super::*;
     use syntax::decoder::read_object;
 
-    fn encoded(header: &Value, claims: &Value) -> String {
+    fn encode_jwt(header: &Value, claims: &Value) -> String {
         let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
         format!("{}.{}.c2ln", part(header), part(claims))
     }
 
     #[test]
     fn parses_compact_jws_header_and_claims() {
-        let text = encoded(&json!({"alg": "RS256", "kid": "k1"}), &json!({"iss": "corp"}));
+        let text = encode_jwt(&json!({"alg": "RS256", "kid": "k1"}), &json!({"iss": "corp"}));
         let jwt = Jwt::parse(&text).unwrap();
         assert_eq!((&*jwt.algorithm, jwt.key_id.as_deref()), ("RS256", Some("k1")));
         assert_eq!((jwt.claims["iss"].as_str(), &*jwt.signature), (Some("corp"), &b"sig"[..]));
         assert!(!format!("{jwt:?}").contains("corp"));
         assert_eq!(Jwt::parse("nope").unwrap_err(), "compact JWS format must have three parts");
-        let without_alg = encoded(&json!({}), &json!({}));
+        let without_alg = encode_jwt(&json!({}), &json!({}));
         assert!(Jwt::parse(&without_alg).unwrap_err().contains("algorithm"));
     }
 
@@ -290,7 +291,7 @@ mod tests {
     #[test]
     fn unbound_audience_is_accepted_only_with_discovery() {
         let claims = json!({"iss": "https://idp", "aud": "other", "iat": 1_000, "exp": 1_060});
-        let jwt = Jwt::parse(&encoded(&json!({"alg": "RS256"}), &claims)).unwrap();
+        let jwt = Jwt::parse(&encode_jwt(&json!({"alg": "RS256"}), &claims)).unwrap();
         let rejection = |source: Value| {
             let settings = read_object("", &source, &mut Vec::new(), JwtSettings::read).unwrap();
             settings.identify(&jwt, 1_000).err().map(|error| error.to_string())

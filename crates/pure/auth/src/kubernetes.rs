@@ -19,7 +19,7 @@ const ACCOUNT_FIELDS: &[Field] = &[
     Field::new("name", Kind::String),
     Field::new("uid", Kind::String),
 ];
-const FIELDS: &[Field] = &[Field::new("serviceaccount", Kind::Object(ACCOUNT_FIELDS))];
+const SELECTOR_FIELDS: &[Field] = &[Field::new("serviceaccount", Kind::Object(ACCOUNT_FIELDS))];
 
 /// Configuration of a `kubernetes` auth method.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl KubernetesSettings {
 
 impl ServiceAccount {
     /// Builds the TokenReview request for a caller's bearer token.
-    pub fn review(bearer: &str) -> Value {
+    pub fn token_review_request(bearer: &str) -> Value {
         json!({
             "kind": "TokenReview",
             "apiVersion": "authentication.k8s.io/v1",
@@ -112,14 +112,14 @@ impl ServiceAccount {
 
 impl From<ServiceAccount> for Attributes {
     fn from(ServiceAccount { namespace, name, uid }: ServiceAccount) -> Self {
-        let selectable =
+        let selector_document =
             json!({"serviceaccount": {"namespace": namespace, "name": name, "uid": uid}});
         let values = BTreeMap::from([
             ("serviceaccount.namespace".to_owned(), namespace),
             ("serviceaccount.name".to_owned(), name),
             ("serviceaccount.uid".to_owned(), uid),
         ]);
-        Self { selectable, fields: FIELDS, values }
+        Self { selector_document, fields: SELECTOR_FIELDS, values }
     }
 }
 
@@ -127,7 +127,7 @@ impl From<ServiceAccount> for Attributes {
 mod tests {
     use super::*;
 
-    fn review(user: &str) -> Result<ServiceAccount, String> {
+    fn account_for_user(user: &str) -> Result<ServiceAccount, String> {
         let user = json!({"username": user, "uid": "u1"});
         let response = json!({"status": {"authenticated": true, "user": user}});
         ServiceAccount::from_review(&response).map_err(|error| error.to_string())
@@ -135,15 +135,18 @@ mod tests {
 
     #[test]
     fn accepts_only_service_accounts() {
-        let account = review("system:serviceaccount:shop:web").unwrap();
+        let account = account_for_user("system:serviceaccount:shop:web").unwrap();
         assert_eq!((&*account.namespace, &*account.name), ("shop", "web"));
         let annotated =
             json!({"metadata": {"annotations": {SERVICE_NAME_ANNOTATION: "web-renamed"}}});
         assert_eq!(account.clone().with_annotated_name(&annotated).name, "web-renamed");
         assert_eq!(account.clone().with_annotated_name(&json!({})), account);
-        assert_eq!(review("ann").unwrap_err(), "lookup failed: unexpected username format");
-        assert!(review("system:node:a:b").unwrap_err().contains("not a service account"));
-        assert!(review("system:serviceaccount:a/..:b").is_err());
+        assert_eq!(
+            account_for_user("ann").unwrap_err(),
+            "lookup failed: unexpected username format"
+        );
+        assert!(account_for_user("system:node:a:b").unwrap_err().contains("not a service account"));
+        assert!(account_for_user("system:serviceaccount:a/..:b").is_err());
         let error = ServiceAccount::from_review(&json!({"status": {"user": {}}})).unwrap_err();
         assert_eq!(error.to_string(), "lookup failed: service account jwt not valid");
     }

@@ -4,7 +4,7 @@
 //!
 //! 1. [`Method::parse`] turns the stored configuration of an auth method into typed settings.
 //! 2. The settings validate the caller's credentials and produce its [`Attributes`].
-//! 3. [`bind`] evaluates the binding rules against those attributes, which yields the grants and
+//! 3. [`apply_binding_rules`] evaluates the binding rules against those attributes, which yields the grants and
 //!    roles of the new token.
 //!
 //! This crate does no I/O. It builds requests to identity providers and parses their responses; the
@@ -28,8 +28,8 @@ mod unique_keys;
 
 pub use attributes::Attributes;
 pub use aws_iam::{AwsIamSettings, SignedRequest};
-pub use aws_response::{AwsIdentity, AwsSessionKeys, aws_error, parse_aws_entity};
-pub use binding::{Binding, bind, check_binding_rule};
+pub use aws_response::{AwsIdentity, AwsSessionKeys, aws_error_code, parse_aws_entity};
+pub use binding::{Binding, apply_binding_rules, check_binding_rule};
 pub use claims::{ClaimMappings, Leeways};
 pub use client_assertion::ClientAssertion;
 pub use jwt::{Jwt, JwtSettings, KeySource, SUPPORTED_ALGORITHMS};

@@ -16,7 +16,7 @@ pub const METHOD_TYPES: [&str; 4] = ["aws-iam", "jwt", "kubernetes", "oidc"];
 
 /// Settings that apply only to type `oidc`. Consul's Go client also sends them, with zero values,
 /// for type `jwt`.
-const OIDC_ONLY: [&str; 7] = [
+const OIDC_ONLY_SETTINGS: [&str; 7] = [
     "OIDCClientID",
     "OIDCClientSecret",
     "OIDCClientAssertion",
@@ -28,7 +28,7 @@ const OIDC_ONLY: [&str; 7] = [
 
 /// Settings that apply only to type `jwt`. Consul's Go client also sends them, with zero values,
 /// for type `oidc`.
-const JWT_ONLY: [&str; 7] = [
+const JWT_ONLY_SETTINGS: [&str; 7] = [
     "JWKSURL",
     "JWKSCACert",
     "JWTValidationPubKeys",
@@ -62,13 +62,13 @@ impl Method {
         let parsed = read_object("", &config, &mut problems, |fields| match &*method.kind {
             "jwt" => {
                 let settings = JwtSettings::read(fields);
-                reject_if_set(fields, &OIDC_ONLY, "jwt").and(settings).map(Self::Jwt)
+                reject_if_set(fields, &OIDC_ONLY_SETTINGS, "jwt").and(settings).map(Self::Jwt)
             }
             "kubernetes" => KubernetesSettings::read(fields).map(Self::Kubernetes),
             "aws-iam" => AwsIamSettings::read(fields).map(Self::AwsIam),
             "oidc" => {
                 let settings = OidcSettings::read(fields);
-                reject_if_set(fields, &JWT_ONLY, "oidc").and(settings).map(Self::Oidc)
+                reject_if_set(fields, &JWT_ONLY_SETTINGS, "oidc").and(settings).map(Self::Oidc)
             }
             _ => InvalidObject::err(format!("Type should be one of: [{}]", METHOD_TYPES.join(" "))),
         });
@@ -103,10 +103,14 @@ impl Method {
     pub fn warning(method: &AuthMethod) -> Option<String> {
         let parsed = match Self::parse(method) {
             Ok(parsed) => parsed,
-            Err(error) => return Some(format!("logins fail until the auth method is updated: {error}")),
+            Err(error) => {
+                return Some(format!("logins fail until the auth method is updated: {error}"));
+            }
         };
         if let Err(error) = Self::parse_strict(method) {
-            return Some(format!("no longer accepted for new auth methods, and some logins may fail: {error}"));
+            return Some(format!(
+                "no longer accepted for new auth methods, and some logins may fail: {error}"
+            ));
         }
         let ca = match &parsed {
             Self::Jwt(JwtSettings {
@@ -127,7 +131,7 @@ impl Method {
     pub fn blank_attributes(&self) -> Attributes {
         match self {
             Self::Jwt(settings) => settings.blank_attributes(),
-            Self::Oidc(settings) => settings.tokens.blank_attributes(),
+            Self::Oidc(settings) => settings.id_token_settings.blank_attributes(),
             Self::Kubernetes(_) => super::ServiceAccount::default().into(),
             Self::AwsIam(settings) => settings.attributes(&super::AwsIdentity::default()),
         }

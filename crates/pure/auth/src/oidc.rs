@@ -29,7 +29,7 @@ const LOGIN_TIMEOUT_SECS: i64 = 600;
 const MAX_ERROR_CHARS: usize = 400;
 
 /// `client_assertion_type` of a JWT (RFC 7523, 2.2).
-const JWT_BEARER: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
+const JWT_BEARER_ASSERTION_TYPE: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 
 /// Client authentication method for the token request.
 #[derive(Clone, Debug)]
@@ -46,13 +46,13 @@ pub enum ClientAuth {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OidcSettings {
     /// Validation settings for the provider's ID tokens.
-    pub tokens: JwtSettings,
+    pub id_token_settings: JwtSettings,
     /// The provider's discovery URL.
     pub provider: Str,
     /// PEM CA certificates for the provider. If empty, the system roots are used.
     pub ca: Str,
     /// The `OIDCClientID` setting.
-    pub client: Str,
+    pub client_id: Str,
     /// If set, authenticates the client instead of the client secret.
     pub assertion: Option<ClientAssertion>,
     secret: Secret<String>,
@@ -70,7 +70,8 @@ pub struct OidcLogin {
     /// Caller-supplied metadata describing the token.
     pub meta: BTreeMap<Str, Str>,
     /// Start time, in seconds since the Unix epoch.
-    pub began: i64,
+    #[serde(rename = "began")]
+    pub started_at: i64,
     /// Random value that makes each login unique.
     pub salt: (u64, u64),
 }
@@ -79,13 +80,13 @@ impl OidcSettings {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidObject> {
         fields.ignore(&["VerboseOIDCLogging"]);
         let (provider, ca) = (fields.text("OIDCDiscoveryURL"), fields.text("OIDCDiscoveryCACert"));
-        let (client, secret) = (fields.text("OIDCClientID"), fields.text("OIDCClientSecret"));
+        let (client_id, secret) = (fields.text("OIDCClientID"), fields.text("OIDCClientSecret"));
         let redirects = fields.texts("AllowedRedirectURIs");
         let (scopes, acr_values) = (fields.texts("OIDCScopes"), fields.texts("OIDCACRValues"));
         let pkce = fields.flag("OIDCClientUsePKCE").unwrap_or(true);
         let assertion =
             fields.nested("OIDCClientAssertion", |fields| ClientAssertion::read(fields, &provider));
-        let tokens = JwtSettings::read_provider(fields, &provider, &ca)?;
+        let id_token_settings = JwtSettings::read_provider(fields, &provider, &ca)?;
         let assertion = assertion.transpose()?;
         if assertion.is_some() && !secret.is_empty() {
             let text = "only one of 'OIDCClientSecret' and 'OIDCClientAssertion' may be set";
@@ -93,7 +94,7 @@ impl OidcSettings {
         }
         for (is_missing, field) in [
             (provider.is_empty(), "OIDCDiscoveryURL"),
-            (client.is_empty(), "OIDCClientID"),
+            (client_id.is_empty(), "OIDCClientID"),
             (secret.is_empty() && assertion.is_none(), "OIDCClientSecret"),
             (redirects.is_empty(), "AllowedRedirectURIs"),
         ] {
@@ -103,10 +104,10 @@ impl OidcSettings {
         }
         let secret = Secret::new(secret.to_string());
         Ok(Self {
-            tokens,
+            id_token_settings,
             provider,
             ca,
-            client,
+            client_id,
             assertion,
             secret,
             pkce,
@@ -119,16 +120,20 @@ impl OidcSettings {
     /// Checks `url` against `AllowedRedirectURIs`. The port of a loopback address is ignored,
     /// because a local client listens on any free port.
     pub fn check_redirect(&self, url: &str) -> Result<(), InvalidObject> {
-        match self.redirects.iter().any(|allowed| without_port(allowed) == without_port(url)) {
+        match self
+            .redirects
+            .iter()
+            .any(|allowed| without_loopback_port(allowed) == without_loopback_port(url))
+        {
             _ if url.is_empty() => InvalidObject::err("missing redirect_uri"),
             true => Ok(()),
             false => InvalidObject::err(format!("unauthorized redirect_uri: {url}")),
         }
     }
 
-    /// Encodes `login` as an authenticated `state` parameter. Completing the login requires the
+    /// Encodes `login` as an authenticated `encode_state` parameter. Completing the login requires the
     /// same `nonce`.
-    pub fn state(&self, method: &str, login: &OidcLogin, nonce: &str) -> String {
+    pub fn encode_state(&self, method: &str, login: &OidcLogin, nonce: &str) -> String {
         let login = serde_json::to_vec(login).unwrap_or_default();
         let login = URL_SAFE_NO_PAD.encode(login);
         let mac = self.mac(&["state", method, nonce, &login]);
@@ -137,7 +142,13 @@ impl OidcSettings {
 
     /// Decodes a `state` parameter. Returns `None` if it is forged, expired, or was issued for
     /// another method or nonce.
-    pub fn login(&self, method: &str, state: &str, nonce: &str, now: i64) -> Option<OidcLogin> {
+    pub fn decode_state(
+        &self,
+        method: &str,
+        state: &str,
+        nonce: &str,
+        now: i64,
+    ) -> Option<OidcLogin> {
         let (login, mac) = state.split_once('.')?;
         let expected = self.mac(&["state", method, nonce, login]);
         // Compare MACs of the MACs, so that timing reveals nothing about the expected value.
@@ -145,7 +156,7 @@ impl OidcSettings {
             return None;
         }
         let login: OidcLogin = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(login).ok()?).ok()?;
-        (login.began..=login.began.saturating_add(LOGIN_TIMEOUT_SECS))
+        (login.started_at..=login.started_at.saturating_add(LOGIN_TIMEOUT_SECS))
             .contains(&now)
             .then_some(login)
     }
@@ -164,7 +175,7 @@ impl OidcSettings {
 
     /// Derives the PKCE code verifier (RFC 7636) from `state`, so that any server can complete the
     /// login and the verifier never passes through the browser.
-    fn verifier(&self, state: &str) -> String {
+    fn pkce_verifier(&self, state: &str) -> String {
         self.mac(&["pkce", state])
     }
 
@@ -173,9 +184,9 @@ impl OidcSettings {
         let scopes = ["openid"].into_iter().chain(self.scopes.iter().map(|scope| &**scope));
         let (scopes, nonce) = (scopes.collect::<Vec<_>>().join(" "), self.nonce(state));
         let acr_values = self.acr_values.join(" ");
-        let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(self.verifier(state)));
+        let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(self.pkce_verifier(state)));
         let mut fields = vec![
-            ("client_id", &*self.client),
+            ("client_id", &*self.client_id),
             ("nonce", &nonce),
             ("redirect_uri", &login.redirect),
             ("response_type", "code"),
@@ -189,18 +200,18 @@ impl OidcSettings {
             fields.insert(0, ("acr_values", &acr_values));
         }
         let separator = if endpoint.contains('?') { '&' } else { '?' };
-        format!("{endpoint}{separator}{}", form(&fields))
+        format!("{endpoint}{separator}{}", encode_form(&fields))
     }
 
     /// Returns the body and `Authorization` header of the token request that redeems `code`.
-    pub fn exchange(
+    pub fn token_request(
         &self,
         login: &OidcLogin,
         state: &str,
         code: &str,
         auth: &ClientAuth,
     ) -> (String, Option<String>) {
-        let (secret, verifier) = (self.secret.expose().as_str(), self.verifier(state));
+        let (secret, verifier) = (self.secret.expose().as_str(), self.pkce_verifier(state));
         let mut fields = vec![
             ("code", code),
             ("grant_type", "authorization_code"),
@@ -211,19 +222,19 @@ impl OidcSettings {
         }
         match auth {
             ClientAuth::Basic => {
-                let pair = format!("{}:{}", escaped(&self.client), escaped(secret));
-                return (form(&fields), Some(format!("Basic {}", STANDARD.encode(pair))));
+                let pair = format!("{}:{}", query_escape(&self.client_id), query_escape(secret));
+                return (encode_form(&fields), Some(format!("Basic {}", STANDARD.encode(pair))));
             }
             ClientAuth::Form => {
-                fields.extend([("client_id", &*self.client), ("client_secret", secret)]);
+                fields.extend([("client_id", &*self.client_id), ("client_secret", secret)]);
             }
             ClientAuth::Assertion(jwt) => fields.extend([
-                ("client_id", &*self.client),
-                ("client_assertion_type", JWT_BEARER),
+                ("client_id", &*self.client_id),
+                ("client_assertion_type", JWT_BEARER_ASSERTION_TYPE),
                 ("client_assertion", jwt.expose().as_str()),
             ]),
         }
-        (form(&fields), None)
+        (encode_form(&fields), None)
     }
 
     /// Formats `error` and `error_description` of a token endpoint's error response (RFC 6749, 5.2)
@@ -236,8 +247,12 @@ impl OidcSettings {
             ClientAuth::Assertion(jwt) => jwt.expose(),
             ClientAuth::Basic | ClientAuth::Form => self.secret.expose(),
         };
-        let basic = STANDARD.encode(format!("{}:{}", escaped(&self.client), escaped(credential)));
-        for echo in [basic, escaped(credential), credential.clone()] {
+        let basic = STANDARD.encode(format!(
+            "{}:{}",
+            query_escape(&self.client_id),
+            query_escape(credential)
+        ));
+        for echo in [basic, query_escape(credential), credential.clone()] {
             text = text.replace(&echo, REDACTED);
         }
         let text: String = text.chars().take(MAX_ERROR_CHARS).collect();
@@ -249,9 +264,9 @@ impl OidcSettings {
     ///
     /// # Errors
     /// Fails if the time, issuer, audience or nonce claims are invalid.
-    pub fn check(&self, jwt: &Jwt, state: &str, now: i64) -> Result<(), InvalidObject> {
-        self.tokens.check_claims(jwt, now).map_err(InvalidObject)?;
-        check_audience(&jwt.claims, std::slice::from_ref(&self.client), true)
+    pub fn check_id_token(&self, jwt: &Jwt, state: &str, now: i64) -> Result<(), InvalidObject> {
+        self.id_token_settings.check_claims(jwt, now).map_err(InvalidObject)?;
+        check_audience(&jwt.claims, std::slice::from_ref(&self.client_id), true)
             .map_err(InvalidObject)?;
         match jwt.claims["nonce"].as_str() == Some(&*self.nonce(state)) {
             true => Ok(()),
@@ -274,12 +289,12 @@ impl OidcSettings {
         {
             claims.extend(userinfo);
         }
-        self.tokens.attributes(&claims).map_err(InvalidObject)
+        self.id_token_settings.attributes(&claims).map_err(InvalidObject)
     }
 }
 
 /// Strips the port from a loopback URL.
-fn without_port(url: &str) -> String {
+fn without_loopback_port(url: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     let name = host.trim_end_matches(|c: char| c.is_ascii_digit()).strip_suffix(':');
@@ -288,13 +303,13 @@ fn without_port(url: &str) -> String {
     format!("{scheme}://{}{path}", loopback.unwrap_or(host))
 }
 
-fn form(fields: &[(&str, &str)]) -> String {
-    let pairs = fields.iter().map(|(name, value)| format!("{name}={}", escaped(value)));
+fn encode_form(fields: &[(&str, &str)]) -> String {
+    let pairs = fields.iter().map(|(name, value)| format!("{name}={}", query_escape(value)));
     pairs.collect::<Vec<_>>().join("&")
 }
 
 /// Form-encodes like Go's `url.QueryEscape`.
-fn escaped(text: &str) -> String {
+fn query_escape(text: &str) -> String {
     const ESCAPED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     utf8_percent_encode(text, ESCAPED).to_string().replace("%20", "+")
@@ -324,14 +339,14 @@ mod tests {
 
     fn login() -> OidcLogin {
         let redirect = "http://localhost:8550/oidc/callback".into();
-        OidcLogin { redirect, meta: BTreeMap::new(), began: 1_000, salt: (1, 2) }
+        OidcLogin { redirect, meta: BTreeMap::new(), started_at: 1_000, salt: (1, 2) }
     }
 
     #[test]
     fn state_is_bound_to_method_nonce_and_time() {
         let settings = settings();
-        let state = settings.state("m", &login(), "mine");
-        assert_eq!(settings.login("m", &state, "mine", 1_600), Some(login()));
+        let state = settings.encode_state("m", &login(), "mine");
+        assert_eq!(settings.decode_state("m", &state, "mine", 1_600), Some(login()));
         let forged = state.replacen('e', "f", 1);
         for (method, state, nonce, now) in [
             ("other", &*state, "mine", 1_000),
@@ -340,7 +355,7 @@ mod tests {
             ("m", &forged, "mine", 1_000),
             ("m", "", "mine", 1_000),
         ] {
-            assert_eq!(settings.login(method, state, nonce, now), None);
+            assert_eq!(settings.decode_state(method, state, nonce, now), None);
         }
     }
 
@@ -368,10 +383,10 @@ mod tests {
         let redirect = "redirect_uri=http%3A%2F%2Flocalhost%3A8550%2Foidc%2Fcallback";
         assert!(url.starts_with("http://provider/auth?client_id=consul&nonce="), "{url}");
         assert!(url.contains(redirect) && url.contains("&scope=openid+groups&state=s&"), "{url}");
-        let (form, header) = settings.exchange(&login(), "s", "c/d", &ClientAuth::Basic);
+        let (form, header) = settings.token_request(&login(), "s", "c/d", &ClientAuth::Basic);
         assert!(form.starts_with("code=c%2Fd&grant_type=authorization_code&"), "{form}");
         assert_eq!(header.as_deref(), Some("Basic Y29uc3VsOmh1bnRlcjI="));
-        let (form, _) = settings.exchange(&login(), "s", "c", &ClientAuth::Form);
+        let (form, _) = settings.token_request(&login(), "s", "c", &ClientAuth::Form);
         assert!(form.ends_with("&client_secret=hunter2"));
     }
 
@@ -382,7 +397,7 @@ mod tests {
             let claims = json!({"iss": "http://provider", "aud": audience, "iat": 1_000, "exp": 2_000, "nonce": nonce});
             let (algorithm, signing_input) = ("RS256".to_owned(), String::new());
             let jwt = Jwt { algorithm, key_id: None, claims, signing_input, signature: Vec::new() };
-            settings.check(&jwt, "s", 1_000).map_err(|error| error.to_string())
+            settings.check_id_token(&jwt, "s", 1_000).map_err(|error| error.to_string())
         };
         assert_eq!(check("consul", &settings.nonce("s")), Ok(()));
         assert_eq!(check("consul", &settings.nonce("t")).unwrap_err(), "Invalid ID token nonce.");

@@ -11,7 +11,10 @@ const MAX_KEYS: usize = 100;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SigningKey {
     /// RSA, as big-endian numbers without leading zeros.
-    Rsa { modulus: Vec<u8>, exponent: Vec<u8> },
+    Rsa {
+        modulus: Vec<u8>,
+        exponent: Vec<u8>,
+    },
     /// An uncompressed point on a NIST curve. The length identifies the curve.
     Ecdsa(Vec<u8>),
     Ed25519(Vec<u8>),
@@ -28,10 +31,10 @@ pub struct KeySet {
 impl KeySet {
     /// Parses a JWKS, skipping keys that are malformed, of an unknown type or not intended for
     /// signatures.
-    pub fn read(set: &Value) -> Self {
+    pub fn from_jwks(set: &Value) -> Self {
         let keys = set["keys"].as_array().into_iter().flatten().take(MAX_KEYS);
         let keys =
-            keys.filter_map(|key| Some((key["kid"].as_str().map(str::to_owned), read(key)?)));
+            keys.filter_map(|key| Some((key["kid"].as_str().map(str::to_owned), parse_jwk(key)?)));
         Self { keys: keys.collect(), algorithms: Vec::new() }
     }
 
@@ -54,7 +57,7 @@ impl KeySet {
     }
 }
 
-fn read(key: &Value) -> Option<SigningKey> {
+fn parse_jwk(key: &Value) -> Option<SigningKey> {
     if key["use"].as_str().is_some_and(|purpose| purpose != "sig") {
         return None;
     }
@@ -96,7 +99,7 @@ mod tests {
 
     #[test]
     fn key_set_keeps_only_valid_signature_keys() {
-        let set = KeySet::read(&json!({"keys": [
+        let set = KeySet::from_jwks(&json!({"keys": [
             {"kty": "RSA", "kid": "k1", "use": "sig", "n": "AAEC", "e": "AQAB"},
             {"kty": "RSA", "kid": "k2", "use": "enc", "n": "AQ", "e": "AQAB"},
             {"kty": "oct", "k": "AQ"},
@@ -107,6 +110,6 @@ mod tests {
         assert_eq!(set.keys.len(), 2);
         let rsa = SigningKey::Rsa { modulus: vec![1, 2], exponent: vec![1, 0, 1] };
         assert_eq!(set.keys[0], (Some("k1".to_owned()), rsa));
-        assert_eq!(KeySet::read(&json!([])), KeySet::default());
+        assert_eq!(KeySet::from_jwks(&json!([])), KeySet::default());
     }
 }

@@ -3,7 +3,7 @@
 use super::{Attributes, interpolation::substitute};
 use model::{
     Str,
-    acl::{AuthMethod, InvalidObject, MAX_TOKEN_NAME},
+    acl::{AuthMethod, InvalidObject, MAX_TOKEN_NAME_LEN},
 };
 
 /// Renders the name of a login's token, truncated to the maximum length. Empty if the method has no
@@ -17,7 +17,7 @@ pub fn token_name(method: &AuthMethod, caller: &Attributes) -> Result<Str, Inval
     values.insert("auth_method_name".to_owned(), method.name.to_string());
     let name = substitute(&method.token_name_format, &values, str::to_owned)
         .map_err(|reason| InvalidObject(format!("invalid TokenNameFormat: {reason}")))?;
-    Ok(name.chars().take(MAX_TOKEN_NAME).collect::<String>().into())
+    Ok(name.chars().take(MAX_TOKEN_NAME_LEN).collect::<String>().into())
 }
 
 /// Validates a method's format against `blank`, the attributes its logins provide.
@@ -28,8 +28,8 @@ pub fn check_token_name_format(
     method: &AuthMethod,
     blank: &Attributes,
 ) -> Result<(), InvalidObject> {
-    if method.token_name_format.chars().count() > MAX_TOKEN_NAME {
-        let text = format!("TokenNameFormat is longer than {MAX_TOKEN_NAME} characters");
+    if method.token_name_format.chars().count() > MAX_TOKEN_NAME_LEN {
+        let text = format!("TokenNameFormat is longer than {MAX_TOKEN_NAME_LEN} characters");
         return InvalidObject::err(text);
     }
     token_name(method, blank).map(drop)

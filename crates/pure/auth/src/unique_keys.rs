@@ -6,12 +6,12 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 
 /// Returns `true` if `json` is valid JSON without duplicate object keys.
 pub(super) fn has_unique_keys(json: &[u8]) -> bool {
-    serde_json::from_slice::<Unique>(json).is_ok()
+    serde_json::from_slice::<UniqueKeysVisitor>(json).is_ok()
 }
 
-struct Unique;
+struct UniqueKeysVisitor;
 
-impl<'de> Deserialize<'de> for Unique {
+impl<'de> Deserialize<'de> for UniqueKeysVisitor {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(Self)
     }
@@ -25,7 +25,7 @@ macro_rules! accept {
     )*};
 }
 
-impl<'de> Visitor<'de> for Unique {
+impl<'de> Visitor<'de> for UniqueKeysVisitor {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

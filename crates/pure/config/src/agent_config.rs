@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use model::AutopilotConfig;
 use model::acl::{AclSettings, DefaultPolicy};
-use model::peering::PeeringSwitch;
+use model::peering::PeeringEnabled;
 
 use crate::environment::Environment;
 use crate::error::ConfigError;
@@ -93,7 +93,7 @@ pub struct AgentConfig {
     pub agent_tokens: AgentTokenConfig,
     pub acl: AclSettings,
     /// `peering.enabled`: enables cluster peering.
-    pub peering: PeeringSwitch,
+    pub peering: PeeringEnabled,
     /// `connect`: the service mesh and its CA.
     pub connect: ConnectConfig,
     /// `default_intention_policy`: decision when no intention matches; `None` if unset.
@@ -170,7 +170,7 @@ impl AgentConfig {
         warnings.extend(
             exposed_api_warning(&resolved, &listeners, &tls).filter(|_| !denies_by_default),
         );
-        let tagged = cluster.tagged(&resolved)?;
+        let tagged = cluster.tagged_addresses(&resolved)?;
         let node = NodeConfig::build(&settings, environment, tagged, &mut warnings)?;
         let data_dir = data_dir(&settings, &mut warnings)?;
         let (bootstrap, bootstrap_expect) = bootstrap::build(&settings, server, &mut warnings)?;
@@ -231,7 +231,7 @@ impl AgentConfig {
     }
 
     /// Returns `true` if this server may elect itself leader (dev mode or bootstrap mode).
-    pub fn elects_itself(&self) -> bool {
+    pub fn can_self_elect(&self) -> bool {
         self.server && (self.dev || self.bootstrap)
     }
 }
@@ -257,7 +257,7 @@ fn exposed_api_warning(
         })
         .unzip();
     keys.dedup();
-    (!keys.is_empty()).then(|| Warning::OpenApi { addresses: addresses.join(", "), keys })
+    (!keys.is_empty()).then(|| Warning::UnprotectedApi { addresses: addresses.join(", "), keys })
 }
 
 /// Reads `data_dir`, which is required except in dev mode.

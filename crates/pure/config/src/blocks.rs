@@ -8,10 +8,10 @@ use serde_json::{Map, Value};
 const LIST_FIELDS: &[&str] = &["checks", "upstreams", "paths", "envoyextensions"];
 
 /// Replaces each single-object list with the object, except in true list fields.
-pub(crate) fn unwrap(definition: Map<String, Value>) -> Map<String, Value> {
+pub(crate) fn unwrap_blocks(definition: Map<String, Value>) -> Map<String, Value> {
     // `ports` is a list only at the top level; deeper, as in a proxy's `config`, it is a
     // user-defined key.
-    unwrap_members(definition, |name| is_list(name) || name.eq_ignore_ascii_case("ports"))
+    unwrap_members(definition, |name| is_list_field(name) || name.eq_ignore_ascii_case("ports"))
 }
 
 fn unwrap_members(object: Map<String, Value>, stays_list: fn(&str) -> bool) -> Map<String, Value> {
@@ -26,7 +26,7 @@ fn unwrap_members(object: Map<String, Value>, stays_list: fn(&str) -> bool) -> M
 
 fn unwrap_field(stays_list: bool, value: Value) -> Value {
     match value {
-        Value::Object(object) => Value::Object(unwrap_members(object, is_list)),
+        Value::Object(object) => Value::Object(unwrap_members(object, is_list_field)),
         Value::Array(mut items) => {
             if !stays_list && items.len() == 1 && items.iter().all(Value::is_object) {
                 return items.pop().map_or(Value::Null, |only| unwrap_field(false, only));
@@ -39,7 +39,7 @@ fn unwrap_field(stays_list: bool, value: Value) -> Value {
 
 /// Returns `true` for a list field, ignoring case and underscores (`EnvoyExtensions`,
 /// `envoy_extensions`).
-fn is_list(name: &str) -> bool {
+fn is_list_field(name: &str) -> bool {
     let normalized: String =
         name.chars().filter(|c| *c != '_').map(|c| c.to_ascii_lowercase()).collect();
     LIST_FIELDS.contains(&normalized.as_str())
@@ -61,7 +61,9 @@ mod tests {
             connect { sidecar_service { proxy { upstreams { destination_name = "db" } config { x = 1 } } } }
             Proxy { Expose { Paths = [ { path = "/a" } ] } }
         "#;
-        let Value::Object(parsed) = syntax::hcl::parse(text).unwrap() else { panic!("expected an object") };
+        let Value::Object(parsed) = syntax::hcl::parse(text).unwrap() else {
+            panic!("expected an object")
+        };
         let expected = json!({
             "name": "web",
             "tags": ["a"],
@@ -74,7 +76,7 @@ mod tests {
             }}},
             "Proxy": {"Expose": {"Paths": [{"path": "/a"}]}},
         });
-        assert_eq!(Value::Object(unwrap(parsed)), expected);
+        assert_eq!(Value::Object(unwrap_blocks(parsed)), expected);
     }
 
     #[test]
@@ -84,6 +86,9 @@ mod tests {
         else {
             panic!("expected an object")
         };
-        assert_eq!(Value::Object(unwrap(parsed)), json!({"check": [{"id": "a"}, {"id": "b"}]}));
+        assert_eq!(
+            Value::Object(unwrap_blocks(parsed)),
+            json!({"check": [{"id": "a"}, {"id": "b"}]})
+        );
     }
 }

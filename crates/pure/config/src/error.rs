@@ -97,7 +97,7 @@ pub enum ConfigError {
     #[error("node_meta invalid: {0}")]
     NodeMeta(NodeMetaError),
     /// `log_level` is not a known level.
-    #[error("Invalid log level: {}{}. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]", .0, syntax::whitespace::note(.0))]
+    #[error("Invalid log level: {}{}. Valid log levels are: [TRACE DEBUG INFO WARN ERR ERROR]", .0, syntax::whitespace::hint_suffix(.0))]
     LogLevel(String),
     #[error(transparent)]
     Address(#[from] AddressError),
@@ -125,13 +125,13 @@ pub enum ConfigError {
     BootstrapOnClient,
     /// `bootstrap_expect` on a client.
     #[error("'bootstrap_expect > 0' requires 'server = true'")]
-    ExpectOnClient,
+    BootstrapExpectOnClient,
     /// `bootstrap_expect` with `-dev`.
     #[error("'bootstrap_expect > 0' not allowed in dev mode")]
-    ExpectInDevMode,
+    BootstrapExpectInDevMode,
     /// `bootstrap_expect` with `bootstrap`.
     #[error("'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive")]
-    ExpectAndBootstrap,
+    BootstrapExpectWithBootstrap,
     /// Invalid settings for the built-in CA.
     #[error("connect.ca_config: {0}")]
     CaConfig(model::connect::CaSettingsError),
@@ -215,13 +215,13 @@ pub enum NodeMetaError {
 pub struct RejectedSetting {
     pub key: String,
     /// The consequence of ignoring the setting.
-    pub unprotected: &'static str,
+    pub consequence: &'static str,
     pub origin: Origin,
 }
 
 /// Omits the value, which may be a secret.
 impl fmt::Display for RejectedSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({}): {}", self.key, self.origin, self.unprotected)
+        write!(f, "{} ({}): {}", self.key, self.origin, self.consequence)
     }
 }

@@ -13,7 +13,7 @@ use crate::agent_config::{AgentConfig, Definition};
 use crate::error::ConfigError;
 use crate::warning::Warning;
 
-const BOOTSTRAP: &str = "config_entries.bootstrap";
+const BOOTSTRAP_KEY: &str = "config_entries.bootstrap";
 
 /// The decoded form of [`crate::Definitions`]. All lists are in source order.
 #[derive(Debug, Default)]
@@ -33,26 +33,30 @@ impl FileDefinitions {
     /// Fails on the first invalid definition, reporting its source location.
     pub fn read(config: &AgentConfig) -> Result<Self, ConfigError> {
         let (raw, agent_partition) = (&config.definitions, config.node.partition.as_str());
-        let entries =
-            decode_all(BOOTSTRAP, &raw.config_entries, |raw| config_entry(raw, agent_partition))?;
+        let entries = decode_all(BOOTSTRAP_KEY, &raw.config_entries, |raw| {
+            decode_config_entry(raw, agent_partition)
+        })?;
         let mut read = Self {
-            services: decode_all("services", &raw.services, |raw| service(raw, agent_partition))?,
-            checks: decode_all("checks", &raw.checks, |raw| check(raw, agent_partition))?,
+            services: decode_all("services", &raw.services, |raw| {
+                decode_service(raw, agent_partition)
+            })?,
+            checks: decode_all("checks", &raw.checks, |raw| decode_check(raw, agent_partition))?,
             ..Self::default()
         };
         for (entry, raw) in entries.into_iter().zip(&raw.config_entries) {
             match entry {
                 Ok(entry) => read.config_entries.push(entry),
                 Err(capability) => read.warnings.push(Warning::Unimplemented {
-                    key: BOOTSTRAP.to_owned(),
+                    key: BOOTSTRAP_KEY.to_owned(),
                     capability,
                     origin: raw.origin.clone(),
                 }),
             }
         }
         for raw in raw.services.iter().chain(&raw.config_entries) {
-            let to_warning = |text| Warning::StraySpace { text, origin: raw.origin.clone() };
-            read.warnings.extend(whitespace::warning(&raw.object).map(to_warning));
+            let to_warning =
+                |text| Warning::SurroundingWhitespace { text, origin: raw.origin.clone() };
+            read.warnings.extend(whitespace::first_warning(&raw.object).map(to_warning));
         }
         Ok(read)
     }
@@ -72,59 +76,59 @@ fn decode_all<T>(
     raw.iter().enumerate().map(decode_one).collect()
 }
 
-fn service(raw: &Value, agent_partition: &str) -> Result<ServiceDefinition, String> {
-    let mut service = ServiceDefinition::decode(raw).map_err(text)?;
-    require_agent_partition(partitions(&service), agent_partition)?;
+fn decode_service(raw: &Value, agent_partition: &str) -> Result<ServiceDefinition, String> {
+    let mut service = ServiceDefinition::decode(raw).map_err(to_single_line)?;
+    require_agent_partition(referenced_partitions(&service), agent_partition)?;
     // Proxy validation compares this partition with those of the upstreams.
     service.partition = agent_partition.into();
-    service.validate().map_err(text)?;
+    service.validate().map_err(to_single_line)?;
     Ok(service)
 }
 
-fn check(raw: &Value, agent_partition: &str) -> Result<CheckDefinition, String> {
-    let mut check = CheckDefinition::decode(raw).map_err(text)?;
+fn decode_check(raw: &Value, agent_partition: &str) -> Result<CheckDefinition, String> {
+    let mut check = CheckDefinition::decode(raw).map_err(to_single_line)?;
     require_agent_partition(vec![&check.partition], agent_partition)?;
     if check.name.is_empty() {
         // Unlike the HTTP API, files may omit the name.
         check.name = check.id.clone();
     }
-    check.validate_registration().map_err(text)?;
+    check.validate_registration().map_err(to_single_line)?;
     Ok(check)
 }
 
 /// Decodes a config entry. The inner `Err` holds its kind if that kind is not writable.
-fn config_entry(
+fn decode_config_entry(
     raw: &Value,
     agent_partition: &str,
 ) -> Result<Result<ConfigEntry, &'static str>, String> {
     let mut entry = match ConfigEntry::decode(raw) {
         Ok(entry) => entry,
         Err(DecodeError::Unwritable(kind)) => return Ok(Err(kind.kind())),
-        Err(error) => return Err(text(error)),
+        Err(error) => return Err(to_single_line(error)),
     };
     let or_default =
-        |given: &Str, default: &str| if given.is_empty() { default.into() } else { given.clone() };
+        |value: &Str, default: &str| if value.is_empty() { default.into() } else { value.clone() };
     let tenancy = entry.tenancy();
     let (partition, namespace) = (
         or_default(tenancy.partition(), agent_partition),
         or_default(tenancy.namespace(), DEFAULT),
     );
     entry.set_tenancy(&Tenancy { partition, namespace });
-    entry.normalise().map_err(text)?;
+    entry.normalise().map_err(to_single_line)?;
     Ok(Ok(entry))
 }
 
 /// Formats an error on one line, even if it lists several violations.
-fn text(error: impl ToString) -> String {
+fn to_single_line(error: impl ToString) -> String {
     error.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// Returns every partition referenced by a service, its checks and its sidecar.
-fn partitions(service: &ServiceDefinition) -> Vec<&Str> {
+fn referenced_partitions(service: &ServiceDefinition) -> Vec<&Str> {
     let mut referenced = vec![&service.partition];
     referenced.extend(service.checks.iter().map(|check| &check.partition));
     if let Some(sidecar) = &service.connect.sidecar_service {
-        referenced.extend(partitions(sidecar));
+        referenced.extend(referenced_partitions(sidecar));
     }
     referenced
 }

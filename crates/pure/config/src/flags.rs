@@ -107,7 +107,7 @@ impl AgentArgs {
 
     /// Applies one flag value. Lists and maps accumulate; other values are replaced.
     fn set(&mut self, key: &'static Key, name: &'static str, raw: &str) -> Result<(), FlagError> {
-        let target = keys::find(key.into).unwrap_or(key);
+        let target = keys::find(key.forwards_to).unwrap_or(key);
         if key.support == Support::Deprecated {
             let new = target.flags.first().copied().unwrap_or(target.path);
             let warning = Warning::DeprecatedFlag { old: name, new };
@@ -173,7 +173,7 @@ fn parse_bool_flag(name: &str, raw: &str) -> Result<bool, FlagError> {
     parse_bool(raw).ok_or_else(|| FlagError::InvalidBool {
         name: name.to_owned(),
         value: raw.to_owned(),
-        reason: error::reason("ParseBool", raw, "invalid syntax"),
+        reason: error::strconv_error("ParseBool", raw, "invalid syntax"),
     })
 }
 
@@ -182,7 +182,7 @@ fn flag_value(kind: Kind, name: &'static str, raw: &str) -> Result<Value, FlagEr
         Kind::Bool => parse_bool_flag(name, raw).map(Value::Bool),
         Kind::Int | Kind::Port => match raw.parse::<i64>() {
             Ok(number) => Ok(Value::from(number)),
-            Err(error) => Err(error::not_integer(name, raw, &error)),
+            Err(error) => Err(error::invalid_integer_error(name, raw, &error)),
         },
         Kind::StringList => Ok(Value::from(vec![raw])),
         Kind::StringMap => {

@@ -32,7 +32,7 @@ pub enum FileError {
     Encoding { path: String, cause: EncodingError },
     /// The file or directory does not exist or cannot be opened.
     #[error("config: Open failed on {path}. {cause}")]
-    NotOpened {
+    OpenFailed {
         path: String,
         /// The OS error message.
         cause: String,
@@ -93,10 +93,7 @@ mod tests {
     fn encoding_error_reports_position() {
         assert_eq!(decode_file("a", b"gr\xc3\xbcn".to_vec()).unwrap(), "gr\u{fc}n");
         let error = decode_file("a.hcl", b"x\n\xc3\xbc\xff".to_vec()).unwrap_err().to_string();
-        assert!(
-            error.starts_with("failed to parse a.hcl: At 2:2: invalid UTF-8"),
-            "{error}"
-        );
+        assert!(error.starts_with("failed to parse a.hcl: At 2:2: invalid UTF-8"), "{error}");
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub fn suggest_addresses(requested: IpAddr, interfaces: &[Interface]) -> Vec<IpA
 
 /// The advertise address selected for an agent bound to a wildcard address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Advertised<'m> {
+pub(crate) struct AdvertiseSelection<'m> {
     pub(crate) chosen: &'m Interface,
     /// Other plausible candidates.
     pub(crate) others: Vec<&'m Interface>,
@@ -72,7 +72,7 @@ pub(crate) struct Advertised<'m> {
 pub(crate) fn select_advertise_addr(
     is_ipv4: bool,
     interfaces: &[Interface],
-) -> Option<Advertised<'_>> {
+) -> Option<AdvertiseSelection<'_>> {
     let is_preferred = |iface: &&Interface| match is_ipv4 {
         true => iface.network().is_private(),
         false => !iface.network().is_special(),
@@ -93,7 +93,10 @@ pub(crate) fn select_advertise_addr(
     // network.
     let default_route_addrs =
         reachable().filter(|iface| iface.has_default_route && !chosen.has_default_route);
-    Some(Advertised { chosen, others: others.iter().copied().chain(default_route_addrs).collect() })
+    Some(AdvertiseSelection {
+        chosen,
+        others: others.iter().copied().chain(default_route_addrs).collect(),
+    })
 }
 
 #[cfg(test)]
@@ -102,7 +105,7 @@ pub(crate) mod tests {
 
     /// Parses one interface per line, as in `eth0 10.0.0.5/24 default`. `lo` is loopback; `down`
     /// marks it as down.
-    pub(crate) fn machine(text: &str) -> Vec<Interface> {
+    pub(crate) fn parse_interfaces(text: &str) -> Vec<Interface> {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let interface = |line: &str| {
             let words: Vec<&str> = line.split_whitespace().collect();
@@ -126,8 +129,8 @@ pub(crate) mod tests {
     }
 
     fn advertised(is_ipv4: bool, text: &str) -> Option<(String, usize)> {
-        let machine = machine(text);
-        let found = select_advertise_addr(is_ipv4, &machine)?;
+        let interfaces = parse_interfaces(text);
+        let found = select_advertise_addr(is_ipv4, &interfaces)?;
         Some((found.chosen.ip.to_string(), found.others.len()))
     }
 
@@ -154,7 +157,7 @@ pub(crate) mod tests {
     #[test]
     fn suggests_local_addresses_for_unknown_address() {
         let suggest = |requested: &str, text: &str| {
-            suggest_addresses(requested.parse().unwrap(), &machine(text))
+            suggest_addresses(requested.parse().unwrap(), &parse_interfaces(text))
                 .iter()
                 .map(ToString::to_string)
                 .collect::<Vec<_>>()

@@ -23,7 +23,7 @@ pub struct Key {
     pub templated: bool,
     /// Key that receives the value: the replacement of a deprecated key, or the list that a single
     /// definition is appended to.
-    pub into: &'static str,
+    pub forwards_to: &'static str,
     /// One sentence for the reference page and the help text.
     pub doc: &'static str,
 }
@@ -137,8 +137,8 @@ impl Key {
         self
     }
 
-    pub(crate) const fn rejected(mut self, unprotected: &'static str) -> Self {
-        self.support = Support::Rejected(unprotected);
+    pub(crate) const fn rejected(mut self, consequence: &'static str) -> Self {
+        self.support = Support::Rejected(consequence);
         self
     }
 
@@ -149,7 +149,7 @@ impl Key {
 
     pub(crate) const fn deprecated(mut self, replacement: &'static str) -> Self {
         self.support = Support::Deprecated;
-        self.into = replacement;
+        self.forwards_to = replacement;
         self
     }
 
@@ -159,7 +159,7 @@ impl Key {
     }
 
     pub(crate) const fn appends_to(mut self, list: &'static str) -> Self {
-        self.into = list;
+        self.forwards_to = list;
         self
     }
 }
@@ -176,7 +176,7 @@ pub(crate) const fn key(path: &'static str, kind: Kind, doc: &'static str) -> Ke
         support: Support::Supported,
         flags: &[],
         templated: false,
-        into: "",
+        forwards_to: "",
         doc,
     }
 }

@@ -69,7 +69,7 @@ pub(crate) enum Child {
 
 /// Looks up `name` in the section `parent` (empty for the top level), ignoring case as Consul's
 /// decoder does.
-pub(crate) fn child(parent: &str, name: &str) -> Child {
+pub(crate) fn lookup_child(parent: &str, name: &str) -> Child {
     let mut wildcard = None;
     for key in all() {
         let Some(rest) = relative_path(parent, key.path) else { continue };

@@ -11,7 +11,7 @@ pub(crate) struct Network {
 }
 
 /// The special-purpose registry of RFC 6890.
-const SPECIAL: &[Network] = &[
+const SPECIAL_PURPOSE: &[Network] = &[
     v4([0, 0, 0, 0], 8),
     v4([10, 0, 0, 0], 8),
     v4([100, 64, 0, 0], 10),
@@ -35,7 +35,7 @@ const SPECIAL: &[Network] = &[
     v6([0xfe80, 0, 0, 0, 0, 0, 0, 0], 10),
 ];
 
-/// The subset of [`SPECIAL`] that routers do not forward.
+/// The subset of [`SPECIAL_PURPOSE`] that routers do not forward.
 const NON_FORWARDABLE: &[Network] = &[
     v4([0, 0, 0, 0], 8),
     v4([127, 0, 0, 0], 8),
@@ -76,16 +76,16 @@ pub(crate) fn rfc_ranges(number: &str) -> Option<&'static [Network]> {
     const SHARED: &[Network] = &[v4([100, 64, 0, 0], 10)];
     const LINK_LOCAL: &[Network] = &[v4([169, 254, 0, 0], 16)];
     const UNIQUE_LOCAL: &[Network] = &[v6([0xfc00, 0, 0, 0, 0, 0, 0, 0], 7)];
-    const HOST: &[Network] = &[v4([0, 0, 0, 0], 8), v4([127, 0, 0, 0], 8)];
-    const ALLOCATED: &[Network] =
+    const THIS_HOST: &[Network] = &[v4([0, 0, 0, 0], 8), v4([127, 0, 0, 0], 8)];
+    const PRIVATE_USE: &[Network] =
         &[v4([10, 0, 0, 0], 8), v4([172, 16, 0, 0], 12), v4([192, 168, 0, 0], 16)];
     Some(match number {
-        "1122" => HOST,
-        "1918" => ALLOCATED,
+        "1122" => THIS_HOST,
+        "1918" => PRIVATE_USE,
         "3927" => LINK_LOCAL,
         "4193" => UNIQUE_LOCAL,
         "6598" => SHARED,
-        "6890" => SPECIAL,
+        "6890" => SPECIAL_PURPOSE,
         _ => return None,
     })
 }
@@ -95,7 +95,7 @@ impl Network {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (ip, prefix) = text.split_once('/').map_or((text, None), |(ip, p)| (ip, Some(p)));
         let ip: IpAddr = ip.parse().ok()?;
-        let width = width(ip);
+        let width = address_bits(ip);
         let prefix = prefix.map_or(Some(width), |prefix| prefix.parse().ok())?;
         (prefix <= width).then_some(Self { ip, prefix })
     }
@@ -103,7 +103,9 @@ impl Network {
     /// Returns `true` if `other` lies entirely within this network.
     pub(crate) fn contains(self, other: Self) -> bool {
         let same_family = self.ip.is_ipv4() == other.ip.is_ipv4();
-        same_family && self.first() <= other.first() && self.last() >= other.last()
+        same_family
+            && self.first_addr() <= other.first_addr()
+            && self.last_addr() >= other.last_addr()
     }
 
     /// Returns `true` if routers may forward packets to this address.
@@ -114,7 +116,7 @@ impl Network {
     /// Returns `true` if the address is in the special-purpose registry, which includes private
     /// networks.
     pub(crate) fn is_special(self) -> bool {
-        SPECIAL.iter().any(|special| special.contains(self.host()))
+        SPECIAL_PURPOSE.iter().any(|special| special.contains(self.host()))
     }
 
     /// Returns `true` if the address is in a range that is advertised by default.
@@ -123,22 +125,22 @@ impl Network {
     }
 
     fn host(self) -> Self {
-        Self { prefix: width(self.ip), ..self }
+        Self { prefix: address_bits(self.ip), ..self }
     }
 
     /// Returns the network's first address as an integer.
-    pub(crate) fn first(self) -> u128 {
-        bits(self.ip) & !self.host_mask()
+    pub(crate) fn first_addr(self) -> u128 {
+        ip_to_u128(self.ip) & !self.host_mask()
     }
 
     /// Returns the network's last address as an integer.
-    pub(crate) fn last(self) -> u128 {
-        self.first() | self.host_mask()
+    pub(crate) fn last_addr(self) -> u128 {
+        self.first_addr() | self.host_mask()
     }
 
     /// Returns the host mask, which is also the highest host number.
     pub(crate) fn host_mask(self) -> u128 {
-        let host_bits = u32::from(width(self.ip).saturating_sub(self.prefix));
+        let host_bits = u32::from(address_bits(self.ip).saturating_sub(self.prefix));
         1_u128.checked_shl(host_bits).map_or(u128::MAX, |size| size - 1)
     }
 
@@ -155,7 +157,7 @@ impl Network {
 /// Formats as `10.0.0.5/24`, omitting the prefix length for a single host.
 impl std::fmt::Display for Network {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if self.prefix == width(self.ip) {
+        if self.prefix == address_bits(self.ip) {
             write!(f, "{}", self.ip)
         } else {
             write!(f, "{}/{}", self.ip, self.prefix)
@@ -164,12 +166,12 @@ impl std::fmt::Display for Network {
 }
 
 /// Returns the address width of the IP family, in bits.
-pub(crate) fn width(ip: IpAddr) -> u8 {
+pub(crate) fn address_bits(ip: IpAddr) -> u8 {
     if ip.is_ipv4() { 32 } else { 128 }
 }
 
 /// Converts an address to an integer.
-pub(crate) fn bits(ip: IpAddr) -> u128 {
+pub(crate) fn ip_to_u128(ip: IpAddr) -> u128 {
     match ip {
         IpAddr::V4(ip) => ip.to_bits().into(),
         IpAddr::V6(ip) => ip.to_bits(),

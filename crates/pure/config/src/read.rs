@@ -55,7 +55,7 @@ pub(crate) fn parse_duration(
 }
 
 /// Reads a non-negative integer; zero if unset.
-pub(crate) fn count<T: TryFrom<i64> + Default>(
+pub(crate) fn non_negative_int<T: TryFrom<i64> + Default>(
     settings: &Settings,
     key: &'static str,
 ) -> Result<T, ConfigError> {

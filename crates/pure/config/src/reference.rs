@@ -48,33 +48,37 @@ pub fn reference() -> String {
             section.title
         ));
         for key in section.keys {
-            page.push_str(&row(key));
+            page.push_str(&format_row(key));
         }
     }
     page
 }
 
-fn row(key: &Key) -> String {
+fn format_row(key: &Key) -> String {
     format!(
         "| `{}` | {} | {} | {} | {} | {} | {}{} |\n",
         key.path,
-        kind(key.kind),
-        default(key),
+        kind_label(key.kind),
+        format_default(key),
         key.flags.iter().map(|flag| format!("`-{flag}`")).collect::<Vec<_>>().join(" "),
         if key.reloadable { "yes" } else { "" },
-        support(key.support),
+        support_label(key.support),
         key.doc,
-        if key.into.is_empty() { String::new() } else { format!(" Sets `{}`.", key.into) },
+        if key.forwards_to.is_empty() {
+            String::new()
+        } else {
+            format!(" Sets `{}`.", key.forwards_to)
+        },
     )
 }
 
-fn default(key: &Key) -> String {
+fn format_default(key: &Key) -> String {
     let code = |text: &str| if text.is_empty() { String::new() } else { format!("`{text}`") };
     let dev = if key.dev.is_empty() { String::new() } else { format!(" (dev: `{}`)", key.dev) };
     format!("{}{dev}", code(key.default)).trim_start().to_owned()
 }
 
-fn kind(kind: Kind) -> &'static str {
+fn kind_label(kind: Kind) -> &'static str {
     match kind {
         Kind::Bool => "boolean",
         Kind::Int => "integer",
@@ -90,12 +94,12 @@ fn kind(kind: Kind) -> &'static str {
     }
 }
 
-fn support(support: Support) -> String {
+fn support_label(support: Support) -> String {
     match support {
         Support::Supported => "yes".to_owned(),
-        Support::NoOp(why) => format!("no-op: {why}"),
+        Support::NoOp(reason) => format!("no-op: {reason}"),
         Support::Unimplemented(capability) => format!("not yet: {capability}"),
-        Support::Rejected(unprotected) => format!("refused: {unprotected}"),
+        Support::Rejected(consequence) => format!("refused: {consequence}"),
         Support::Enterprise(_) => "Enterprise".to_owned(),
         Support::Deprecated => "deprecated".to_owned(),
         Support::Ignored => "no effect".to_owned(),

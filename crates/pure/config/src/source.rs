@@ -49,7 +49,7 @@ impl Source {
         let (root, positions) =
             parse_root(text, format).map_err(|error| to_error(SourceProblem::Syntax(error)))?;
         let mut reader = Reader { name: name.into(), settings: Vec::new(), problems: Vec::new() };
-        reader.section("", &root, &positions);
+        reader.read_section("", &root, &positions);
         if reader.problems.is_empty() {
             Ok(forward::canonicalize(reader.settings))
         } else {
@@ -89,7 +89,10 @@ fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, KeyPosi
         other => Err(HclError {
             line: 1,
             column: 1,
-            message: format!("expected an object at the top level, found {}", value::describe_type(&other)),
+            message: format!(
+                "expected an object at the top level, found {}",
+                value::describe_type(&other)
+            ),
             kind: HclErrorKind::Other,
         }),
     }
@@ -103,14 +106,19 @@ struct Reader {
 }
 
 impl Reader {
-    /// Reads the members of `section`, a key table path (empty for the top level).
-    fn section(&mut self, section: &str, members: &Map<String, Value>, positions: &KeyPositions) {
+    /// Reads the members of `read_section`, a key table path (empty for the top level).
+    fn read_section(
+        &mut self,
+        section: &str,
+        members: &Map<String, Value>,
+        positions: &KeyPositions,
+    ) {
         for (name, value) in members {
             let position = positions.position(name);
-            match keys::child(section, name) {
+            match keys::lookup_child(section, name) {
                 Child::Leaf(key) if !value.is_null() => {
                     let path = if key.path.ends_with('*') {
-                        join(section, name)
+                        join_path(section, name)
                     } else {
                         key.path.to_owned()
                     };
@@ -119,8 +127,9 @@ impl Reader {
                     match value::decode(key.kind, value, unwrap) {
                         Ok(value) => {
                             let nested = positions.child(name);
-                            self.problems
-                                .extend(definition_keys::unknown(key, name, &value, nested));
+                            self.problems.extend(definition_keys::find_unknown_keys(
+                                key, name, &value, nested,
+                            ));
                             let origin = Origin::Text { name: Arc::clone(&self.name), position };
                             self.settings.push(Setting { key, path, value, origin });
                         }
@@ -134,14 +143,14 @@ impl Reader {
                 }
                 Child::Leaf(_) => {}
                 Child::Section(path) => {
-                    self.subsection(path, value, position, positions.child(name));
+                    self.read_subsection(path, value, position, positions.child(name));
                 }
                 Child::Unknown => self.report_unknown(section, name, position),
             }
         }
     }
 
-    fn subsection(
+    fn read_subsection(
         &mut self,
         path: &'static str,
         value: &Value,
@@ -152,7 +161,7 @@ impl Reader {
             return;
         }
         match as_object(value) {
-            Some(members) => self.section(path, &members, nested),
+            Some(members) => self.read_section(path, &members, nested),
             None => self.problems.push(KeyProblem::WrongType {
                 path: path.to_owned(),
                 expected: "an object",
@@ -164,15 +173,15 @@ impl Reader {
 
     fn report_unknown(&mut self, section: &str, name: &str, position: Option<Position>) {
         self.problems.push(KeyProblem::Unknown {
-            path: join(section, name),
+            path: join_path(section, name),
             position,
             suggestion: spelling::closest(name, keys::names_in(section))
-                .map(|name| join(section, name)),
+                .map(|name| join_path(section, name)),
         });
     }
 }
 
-fn join(section: &str, name: &str) -> String {
+fn join_path(section: &str, name: &str) -> String {
     if section.is_empty() { name.to_owned() } else { format!("{section}.{name}") }
 }
 

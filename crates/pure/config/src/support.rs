@@ -31,10 +31,10 @@ pub(crate) fn check(settings: &Settings) -> Result<Vec<Warning>, ConfigError> {
                     warnings.push(warning);
                 }
             }
-            Support::Rejected(unprotected) if is_set(&setting.value) => {
+            Support::Rejected(consequence) if is_set(&setting.value) => {
                 rejected.push(RejectedSetting {
                     key: setting.path.clone(),
-                    unprotected,
+                    consequence,
                     origin: setting.origin.clone(),
                 })
             }

@@ -83,10 +83,10 @@ fn expand(text: &str, interfaces: &[Interface]) -> Result<String, TemplateError>
     let mut expanded = String::new();
     let mut rest = text;
     while let Some((before, action)) = rest.split_once("{{") {
-        let Action { tokens, remaining, trims_before } = token::action(action)?;
+        let Action { tokens, remaining, trims_before } = token::tokenize_action(action)?;
         expanded.push_str(if trims_before { before.trim_end() } else { before });
-        let mut pipeline = Pipeline { tokens: tokens.into_iter().peekable(), machine: interfaces };
-        match pipeline.value(0)? {
+        let mut pipeline = Pipeline { tokens: tokens.into_iter().peekable(), interfaces };
+        match pipeline.eval_pipeline(0)? {
             _ if pipeline.tokens.peek().is_some() => {
                 return Err(TemplateError::new("unmatched \")\""));
             }
@@ -106,58 +106,58 @@ fn expand(text: &str, interfaces: &[Interface]) -> Result<String, TemplateError>
 
 struct Pipeline<'m> {
     tokens: std::iter::Peekable<std::vec::IntoIter<Token>>,
-    machine: &'m [Interface],
+    interfaces: &'m [Interface],
 }
 
 impl Pipeline<'_> {
     /// Evaluates `command | command …`, passing each result to the next command as its last
     /// argument.
-    fn value(&mut self, depth: usize) -> Result<Value, TemplateError> {
-        let mut value = self.command(None, depth)?;
+    fn eval_pipeline(&mut self, depth: usize) -> Result<Value, TemplateError> {
+        let mut value = self.eval_command(None, depth)?;
         while self.tokens.next_if_eq(&Token::Pipe).is_some() {
-            value = self.command(Some(value), depth)?;
+            value = self.eval_command(Some(value), depth)?;
         }
         Ok(value)
     }
 
     /// Evaluates a function call or a single value.
-    fn command(&mut self, piped: Option<Value>, depth: usize) -> Result<Value, TemplateError> {
-        let function = match self.tokens.next_if(|token| matches!(token, Token::Word(_))) {
-            Some(Token::Word(name)) => Some(name),
+    fn eval_command(&mut self, piped: Option<Value>, depth: usize) -> Result<Value, TemplateError> {
+        let function = match self.tokens.next_if(|token| matches!(token, Token::Identifier(_))) {
+            Some(Token::Identifier(name)) => Some(name),
             _ => None,
         };
         let mut arguments = Vec::new();
-        while let Some(argument) = self.argument(depth)? {
+        while let Some(argument) = self.eval_argument(depth)? {
             arguments.push(argument);
         }
         match (function, arguments.as_mut_slice(), &piped) {
             (Some(function), ..) => {
                 arguments.extend(piped);
-                call(&function, arguments, self.machine)
+                call(&function, arguments, self.interfaces)
             }
             (None, [_], None) => Ok(arguments.remove(0)),
             _ => Err(TemplateError::new("missing function name")),
         }
     }
 
-    fn argument(&mut self, depth: usize) -> Result<Option<Value>, TemplateError> {
-        let is_terminator = |token: &Token| matches!(token, Token::Pipe | Token::Close);
+    fn eval_argument(&mut self, depth: usize) -> Result<Option<Value>, TemplateError> {
+        let is_terminator = |token: &Token| matches!(token, Token::Pipe | Token::CloseParen);
         let Some(token) = self.tokens.next_if(|token| !is_terminator(token)) else {
             return Ok(None);
         };
         Ok(Some(match token {
             Token::Text(text) => Value::Text(text),
             Token::Number(number) => Value::Number(number),
-            Token::Dot => Value::Interfaces(self.machine.to_vec()),
-            Token::Word(function) => call(&function, Vec::new(), self.machine)?,
-            Token::Open if depth < MAX_DEPTH => {
-                let value = self.value(depth + 1)?;
-                if self.tokens.next() != Some(Token::Close) {
+            Token::Dot => Value::Interfaces(self.interfaces.to_vec()),
+            Token::Identifier(function) => call(&function, Vec::new(), self.interfaces)?,
+            Token::OpenParen if depth < MAX_DEPTH => {
+                let value = self.eval_pipeline(depth + 1)?;
+                if self.tokens.next() != Some(Token::CloseParen) {
                     return Err(TemplateError::new("unclosed \"(\""));
                 }
                 value
             }
-            Token::Open | Token::Close | Token::Pipe => {
+            Token::OpenParen | Token::CloseParen | Token::Pipe => {
                 return Err(TemplateError::new("parentheses are nested too deeply"));
             }
         }))

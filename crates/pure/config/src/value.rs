@@ -30,10 +30,10 @@ pub(crate) fn decode(kind: Kind, value: &Value, unwrap: bool) -> Result<Value, T
             Value::String(_) => Ok(value.clone()),
             _ => Err(mismatch()),
         },
-        Kind::StringList => strings(as_list(value)).ok_or_else(mismatch),
-        Kind::StringMap => string_map(value).ok_or_else(mismatch),
+        Kind::StringList => to_string_list(as_list(value)).ok_or_else(mismatch),
+        Kind::StringMap => to_string_map(value).ok_or_else(mismatch),
         Kind::Any => Ok(value.clone()),
-        Kind::Blocks => objects(value, unwrap).ok_or_else(mismatch),
+        Kind::Blocks => to_object_list(value, unwrap).ok_or_else(mismatch),
     }
 }
 
@@ -78,13 +78,13 @@ fn to_float(value: &Value) -> Option<Number> {
     }
 }
 
-fn strings(items: Vec<&Value>) -> Option<Value> {
+fn to_string_list(items: Vec<&Value>) -> Option<Value> {
     let texts: Option<Vec<Value>> =
         items.into_iter().map(|item| item.is_string().then(|| item.clone())).collect();
     texts.map(Value::Array)
 }
 
-fn string_map(value: &Value) -> Option<Value> {
+fn to_string_map(value: &Value) -> Option<Value> {
     if value.as_array().is_some_and(Vec::is_empty) {
         return Some(Value::Object(Map::new()));
     }
@@ -92,12 +92,12 @@ fn string_map(value: &Value) -> Option<Value> {
     object.values().all(Value::is_string).then(|| Value::Object(object.into_owned()))
 }
 
-fn objects(value: &Value, unwrap: bool) -> Option<Value> {
+fn to_object_list(value: &Value, unwrap: bool) -> Option<Value> {
     let items: Option<Vec<Value>> = as_list(value)
         .into_iter()
         .map(|item| {
             let object = as_object(item)?.into_owned();
-            Some(Value::Object(if unwrap { blocks::unwrap(object) } else { object }))
+            Some(Value::Object(if unwrap { blocks::unwrap_blocks(object) } else { object }))
         })
         .collect();
     items.map(Value::Array)
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn ok(kind: Kind, value: Value) -> Value {
+    fn decode_ok(kind: Kind, value: Value) -> Value {
         decode(kind, &value, false).unwrap()
     }
 
@@ -146,10 +146,10 @@ mod tests {
 
     #[test]
     fn scalars_may_be_strings() {
-        assert_eq!(ok(Kind::Bool, json!("true")), json!(true));
-        assert_eq!(ok(Kind::Int, json!("-5")), json!(-5));
-        assert_eq!(ok(Kind::Int, json!(8500.0)), json!(8500));
-        assert_eq!(ok(Kind::Float, json!("0.5")), json!(0.5));
+        assert_eq!(decode_ok(Kind::Bool, json!("true")), json!(true));
+        assert_eq!(decode_ok(Kind::Int, json!("-5")), json!(-5));
+        assert_eq!(decode_ok(Kind::Int, json!(8500.0)), json!(8500));
+        assert_eq!(decode_ok(Kind::Float, json!("0.5")), json!(0.5));
     }
 
     #[test]
@@ -170,13 +170,13 @@ mod tests {
 
     #[test]
     fn single_values_and_blocks_become_lists_and_objects() {
-        assert_eq!(ok(Kind::StringList, json!("a")), json!(["a"]));
+        assert_eq!(decode_ok(Kind::StringList, json!("a")), json!(["a"]));
         assert_eq!(
-            ok(Kind::StringMap, json!([{"a": "1"}, {"b": "2"}])),
+            decode_ok(Kind::StringMap, json!([{"a": "1"}, {"b": "2"}])),
             json!({"a": "1", "b": "2"})
         );
-        assert_eq!(ok(Kind::StringMap, json!([])), json!({}));
-        assert_eq!(ok(Kind::Blocks, json!({"a": 1})), json!([{"a": 1}]));
-        assert_eq!(ok(Kind::Blocks, json!([[{"a": 1}]])), json!([{"a": 1}]));
+        assert_eq!(decode_ok(Kind::StringMap, json!([])), json!({}));
+        assert_eq!(decode_ok(Kind::Blocks, json!({"a": 1})), json!([{"a": 1}]));
+        assert_eq!(decode_ok(Kind::Blocks, json!([[{"a": 1}]])), json!([{"a": 1}]));
     }
 }

@@ -10,7 +10,7 @@ pub enum Warning {
     /// A deprecated key, whose value was applied to its replacement.
     DeprecatedKey { old: &'static str, new: &'static str },
     /// A name or an address in a definition begins or ends with a space.
-    StraySpace {
+    SurroundingWhitespace {
         /// The warning message, including the key and value.
         text: String,
         origin: Origin,
@@ -63,7 +63,7 @@ pub enum Warning {
     /// `bootstrap_expect` is above 1.
     BootstrapExpectIgnored { servers: u32 },
     /// The HTTP API listens on a non-loopback address without access control.
-    OpenApi {
+    UnprotectedApi {
         /// The exposed addresses, comma-separated.
         addresses: String,
         /// The keys that configure those addresses.
@@ -74,7 +74,7 @@ pub enum Warning {
     /// `enable_script_checks = true`: anyone who can register a check can run programs.
     RemoteScripts,
     /// A deprecated name for a TLS version.
-    OldTlsVersion { old: String, new: &'static str },
+    DeprecatedTlsVersion { old: String, new: &'static str },
     /// Unsupported cipher suites were ignored.
     CipherSuitesIgnored {
         key: &'static str,
@@ -89,7 +89,7 @@ pub enum Warning {
     /// The HTTPS API is enabled without an operator-provided certificate.
     HttpsWithoutCertificate,
     /// `encrypt` is set, but gossip is not implemented.
-    NoGossip,
+    GossipKeyUnused,
     /// A `telemetry.prefix_filter` rule that starts with neither `+` nor `-`.
     PrefixFilter { rule: String },
 }
@@ -113,7 +113,7 @@ impl fmt::Display for Warning {
                 f,
                 "\"{key}\" ({origin}) has no effect: this version does not support {capability}"
             ),
-            Self::StraySpace { text, origin } => write!(f, "{origin}: {text}"),
+            Self::SurroundingWhitespace { text, origin } => write!(f, "{origin}: {text}"),
             Self::SkippedFile { path } => write!(
                 f,
                 "skipping file {path}, extension must be .hcl or .json, \
@@ -156,7 +156,7 @@ impl fmt::Display for Warning {
                 "bootstrap_expect = {servers} is ignored: this version does not support \
                  multi-server clusters, so this server runs as a single-server cluster"
             ),
-            Self::OpenApi { addresses, keys } => write!(
+            Self::UnprotectedApi { addresses, keys } => write!(
                 f,
                 "the HTTP API listens on {addresses} without access control: any client that \
                  can reach it has full read and write access; set {} to \"127.0.0.1\", enable \
@@ -171,7 +171,7 @@ impl fmt::Display for Warning {
                 "using enable-script-checks without ACLs and without allow_write_http_from is \
                  DANGEROUS, use enable-local-script-checks instead",
             ),
-            Self::OldTlsVersion { old, new } => write!(
+            Self::DeprecatedTlsVersion { old, new } => write!(
                 f,
                 "'tls_min_version' value '{old}' is deprecated, please specify '{new}' instead"
             ),
@@ -183,7 +183,7 @@ impl fmt::Display for Warning {
                 "{section} does not apply to the HTTP API: HTTPS is disabled; set ports.https \
                  to enable it"
             ),
-            Self::NoGossip => f.write_str(
+            Self::GossipKeyUnused => f.write_str(
                 "encrypt: the key is stored but unused, because this version does not support \
                  gossip",
             ),

@@ -18,7 +18,7 @@ pub(crate) enum Host {
 pub(crate) struct Endpoint {
     pub(crate) host: Host,
     /// `true` if this is the node's main address, so the node's DNS name resolves to it.
-    pub(crate) via_node: bool,
+    pub(crate) is_node_address: bool,
     pub(crate) port: u16,
 }
 
@@ -33,18 +33,18 @@ impl Host {
 }
 
 /// Candidate addresses: the main one and the tagged one for each IP family.
-struct Candidates<'a> {
+struct AddressCandidates<'a> {
     main: &'a str,
     ipv4: &'a str,
     ipv6: &'a str,
 }
 
-impl<'a> Candidates<'a> {
+impl<'a> AddressCandidates<'a> {
     /// Collects the candidates, looking up tagged addresses with `tagged`. With `wan`, WAN tags
     /// take precedence.
     fn new(main: &'a str, wan: bool, tagged: impl Fn(&str) -> Option<&'a str>) -> Self {
-        let pick = |wan_value: &str, local: &str| {
-            wan.then(|| tagged(wan_value)).flatten().or_else(|| tagged(local)).unwrap_or("")
+        let pick = |wan_tag: &str, local: &str| {
+            wan.then(|| tagged(wan_tag)).flatten().or_else(|| tagged(local)).unwrap_or("")
         };
         Self {
             main: wan.then(|| tagged("wan")).flatten().unwrap_or(main),
@@ -68,7 +68,7 @@ impl<'a> Candidates<'a> {
 fn node_address<'n>(zone: &Zone, node: &'n Node, kind: RecordType) -> &'n str {
     let wan = zone.translate_wan && !node.datacenter.eq_ignore_ascii_case(&zone.datacenter);
     let tagged = |tag: &str| node.tagged_addresses.get(tag).map(|address| &**address);
-    Candidates::new(&node.address, wan, tagged).choose(kind)
+    AddressCandidates::new(&node.address, wan, tagged).choose(kind)
 }
 
 /// Returns the node's address, or `None` if it is empty or invalid.
@@ -89,24 +89,24 @@ pub(crate) fn instance_endpoint(
     let tagged = |tag: &str| service.tagged_addresses.get(tag);
     let address = |tag: &str| tagged(tag).map(|tagged| &*tagged.address);
     let port = match tagged("wan") {
-        Some(wan_value) if wan && wan_value.port != 0 => wan_value.port,
+        Some(wan_address) if wan && wan_address.port != 0 => wan_address.port,
         _ => service.port,
     };
-    let service_address = Candidates::new(&service.address, wan, address).choose(kind);
-    let via_node = || {
+    let service_address = AddressCandidates::new(&service.address, wan, address).choose(kind);
+    let is_node_address = || {
         let text = node_address(zone, &instance.node, kind);
-        let via_node = *text == *instance.node.address;
-        Some(Endpoint { host: Host::parse(text)?, via_node, port })
+        let is_node_address = *text == *instance.node.address;
+        Some(Endpoint { host: Host::parse(text)?, is_node_address, port })
     };
     if service_address.is_empty() {
-        return via_node();
+        return is_node_address();
     }
     let host = Host::parse(service_address)?;
     match &host {
         // A CNAME to the queried name would loop.
         Host::Name(name) if name.eq_ignore_case(question) => {
-            via_node().filter(|endpoint| matches!(endpoint.host, Host::Ip(_)))
+            is_node_address().filter(|endpoint| matches!(endpoint.host, Host::Ip(_)))
         }
-        _ => Some(Endpoint { host, via_node: false, port }),
+        _ => Some(Endpoint { host, is_node_address: false, port }),
     }
 }

@@ -17,7 +17,7 @@ use state::Executed;
 pub(crate) use alias::MAX_CNAME_DEPTH;
 
 use crate::{
-    Data, DomainName, Draft, Rcode, Record, RecordType, Zone,
+    DomainName, Draft, Rcode, Record, RecordData, RecordType, Zone,
     location::Location,
     lookup::Catalog,
     name::{self, ParsedName},
@@ -61,7 +61,7 @@ pub(crate) struct Answerer<'a> {
     pub(crate) subnet: Option<IpAddr>,
     /// `true` if the client supports EDNS. Without EDNS, fewer records are returned for a CNAME
     /// target.
-    pub(crate) edns: bool,
+    pub(crate) supports_edns: bool,
     /// Results from recursors; `None` on the first pass, before they are queried.
     pub(crate) resolved: Option<&'a Resolved>,
     /// External names that need to be resolved by a recursor.
@@ -76,32 +76,35 @@ pub(crate) struct Question<'a> {
     /// Labels to the left of the zone.
     pub(crate) labels: &'a [&'a [u8]],
     /// The zone in the client's letter case, used as the suffix of names in the answer.
-    pub(crate) spelled: &'a DomainName,
+    pub(crate) client_zone: &'a DomainName,
     /// The zone as configured.
     pub(crate) zone: &'a DomainName,
     /// Number of CNAMEs that may still be followed.
-    pub(crate) depth: u8,
+    pub(crate) remaining_cnames: u8,
 }
 
 impl Answerer<'_> {
     /// Returns all records for a question.
     pub(crate) fn answer(&self, question: &Question<'_>) -> Draft {
-        let mut draft = self.records(question);
+        let mut draft = self.lookup_records(question);
         // Hints apply only to the original question, and need EDNS to be delivered.
-        if draft.rcode == Rcode::NxDomain && self.edns && question.depth == MAX_CNAME_DEPTH {
-            draft.hint = self.hint(question);
+        if draft.rcode == Rcode::NxDomain
+            && self.supports_edns
+            && question.remaining_cnames == MAX_CNAME_DEPTH
+        {
+            draft.hint = self.nxdomain_hint(question);
         }
         draft
     }
 
-    fn records(&self, question: &Question<'_>) -> Draft {
+    fn lookup_records(&self, question: &Question<'_>) -> Draft {
         match question.kind {
             RecordType::Axfr => return Draft::new(Rcode::NotImp),
-            RecordType::Soa | RecordType::Ns => return self.authority(question),
+            RecordType::Soa | RecordType::Ns => return self.answer_authority(question),
             _ => {}
         }
         match self.parse_lookup(question) {
-            None => self.not_found(question.zone),
+            None => self.nxdomain(question.zone),
             Some(lookup) => self.dispatch(question, &lookup),
         }
     }
@@ -113,36 +116,36 @@ impl Answerer<'_> {
     }
 
     fn dispatch(&self, question: &Question<'_>, lookup: &ParsedName) -> Draft {
-        if lookup.location().is_some_and(|location| !self.exists(location)) {
-            return self.not_found(question.zone);
+        if lookup.location().is_some_and(|location| !self.tenancy_exists(location)) {
+            return self.nxdomain(question.zone);
         }
         let found = match lookup {
             ParsedName::Service { name, tag, port, location } => {
-                self.service(question, name, tag.as_deref(), port.as_deref(), location)
+                self.answer_service(question, name, tag.as_deref(), port.as_deref(), location)
             }
-            ParsedName::Connect { name, location } => self.connect(question, name, location),
-            ParsedName::Node { name, location } => self.node(question, name, location),
+            ParsedName::Connect { name, location } => self.answer_connect(question, name, location),
+            ParsedName::Node { name, location } => self.answer_node(question, name, location),
             ParsedName::Virtual { name, location } => {
-                self.virtual_address(question, name, location)
+                self.answer_virtual_ip(question, name, location)
             }
-            ParsedName::Address(ip) => Some(self.addr_lookup(question, *ip)),
-            ParsedName::Ingress { name, location } => self.ingress(question, name, location),
+            ParsedName::Address(ip) => Some(self.answer_addr(question, *ip)),
+            ParsedName::Ingress { name, location } => self.answer_ingress(question, name, location),
             ParsedName::PreparedQuery { name, location } => {
-                self.prepared_query(question, name, location)
+                self.answer_prepared_query(question, name, location)
             }
         };
-        found.unwrap_or_else(|| self.not_found(question.zone))
+        found.unwrap_or_else(|| self.nxdomain(question.zone))
     }
 
     /// Answers with the service's virtual IP. An unknown service and one without a virtual IP both
     /// yield an empty NOERROR answer.
-    fn virtual_address(
+    fn answer_virtual_ip(
         &self,
         question: &Question<'_>,
         name: &str,
         location: &Location,
     ) -> Option<Draft> {
-        let locality = self.locality(location)?;
+        let locality = self.resolve_locality(location)?;
         let found = self.catalog.virtual_address(&locality.selector(name, None, true));
         let record = |ip| self.address_record(question, ip);
         // The address is returned regardless of the requested record type, as in Consul.
@@ -154,7 +157,7 @@ impl Answerer<'_> {
 
     /// Answers an `addr` lookup with the address encoded in the name. It goes in the additional
     /// section if another record type was requested.
-    fn addr_lookup(&self, question: &Question<'_>, ip: IpAddr) -> Draft {
+    fn answer_addr(&self, question: &Question<'_>, ip: IpAddr) -> Draft {
         let mut draft = Draft::new(Rcode::NoError);
         let section = if question.kind.accepts_address(ip) {
             &mut draft.answers
@@ -169,9 +172,9 @@ impl Answerer<'_> {
     fn address_record(&self, question: &Question<'_>, ip: IpAddr) -> Option<Record> {
         let left: Vec<Vec<u8>> =
             question.labels.iter().map(|label| label.to_ascii_lowercase()).collect();
-        let labels = left.iter().map(Vec::as_slice).chain(question.spelled.labels());
+        let labels = left.iter().map(Vec::as_slice).chain(question.client_zone.labels());
         let name = DomainName::from_labels(labels)?;
-        Some(self.record(&name, self.node_ttl(), Data::Address(ip)))
+        Some(self.build_record(&name, self.node_ttl(), RecordData::Address(ip)))
     }
 
     /// Adds the SOA to an empty answer, marking it as NODATA (RFC 2308 section 2.2).
@@ -182,7 +185,7 @@ impl Answerer<'_> {
         draft
     }
 
-    fn record(&self, name: &DomainName, ttl: u32, data: Data) -> Record {
+    fn build_record(&self, name: &DomainName, ttl: u32, data: RecordData) -> Record {
         Record { name: name.clone(), ttl, data }
     }
 

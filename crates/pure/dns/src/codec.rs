@@ -5,7 +5,7 @@ mod encode;
 mod name;
 mod writer;
 
-pub use decode::{Rejected, decode, decode_records};
+pub use decode::{PacketRejection, decode, decode_records};
 pub use encode::{Compression, Header, encode, encode_question, encode_rejection};
 
 /// Size of a message header, in bytes.

@@ -95,13 +95,13 @@ impl DomainName {
         let mut labels: Vec<&[u8]> = self.labels().collect();
         let inside = labels.len().checked_sub(zone.labels().count())?;
         let tail = labels.split_off(inside);
-        let same = tail.iter().zip(zone.labels()).all(|(a, b)| a.eq_ignore_ascii_case(b));
-        let client_zone = Self::from_labels(tail).filter(|_| same)?;
+        let is_match = tail.iter().zip(zone.labels()).all(|(a, b)| a.eq_ignore_ascii_case(b));
+        let client_zone = Self::from_labels(tail).filter(|_| is_match)?;
         Some((labels, client_zone))
     }
 
     /// Writes the presentation form, escaping octets outside printable ASCII as `\ddd`.
-    fn write(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn fmt_presentation(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.wire.is_empty() {
             return f.write_str(".");
         }
@@ -121,13 +121,13 @@ impl DomainName {
 
 impl fmt::Display for DomainName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.write(f)
+        self.fmt_presentation(f)
     }
 }
 
 impl fmt::Debug for DomainName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.write(f)
+        self.fmt_presentation(f)
     }
 }
 
@@ -145,9 +145,10 @@ mod tests {
         assert_eq!(name(".").to_string(), ".");
         assert_eq!(DomainName::parse("a..b"), None);
         assert_eq!(DomainName::parse(&"x".repeat(64)), None);
-        let longest = format!("{}{}", format!("{}.", "x".repeat(63)).repeat(3), "y".repeat(61));
-        assert_eq!(name(&longest).wire_len(), 255);
-        assert_eq!(DomainName::parse(&format!("{longest}y")), None);
+        let max_length_name =
+            format!("{}{}", format!("{}.", "x".repeat(63)).repeat(3), "y".repeat(61));
+        assert_eq!(name(&max_length_name).wire_len(), 255);
+        assert_eq!(DomainName::parse(&format!("{max_length_name}y")), None);
         let odd = DomainName::from_labels([&b"a.b \\"[..], &[0xff][..]]).unwrap();
         assert_eq!(odd.to_string(), "a\\.b\\032\\\\.\\255.");
     }

@@ -44,7 +44,7 @@ pub use domain_name::DomainName;
 pub use draft::{Draft, Rcode};
 pub use location::{Cluster, Location};
 pub use name::{ParsedName, parse};
-pub use record::{Authority, Data, Record, RecordType, Service};
+pub use record::{Authority, Record, RecordData, RecordType, Service};
 pub use request::{Edns, Request, Subnet, Transport};
 pub use respond::{PendingAnswer, Responder, Step};
 pub use source::{Lookup, Source};

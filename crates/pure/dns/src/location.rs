@@ -89,7 +89,7 @@ impl Location {
 
     /// Returns `true` if the suffix is a keyword with no label before it. Such a suffix can still
     /// be parsed as a datacenter of that name.
-    pub(crate) fn is_lone_keyword(suffix: &[&str]) -> bool {
+    pub(crate) fn is_bare_keyword(suffix: &[&str]) -> bool {
         matches!(suffix, [keyword] if SuffixKeyword::parse(keyword).is_some() || keyword.eq_ignore_ascii_case(PORT_KEYWORD))
     }
 
@@ -125,7 +125,7 @@ mod tests {
 
     use super::*;
 
-    fn place(text: &str) -> Option<Location> {
+    fn parse_location(text: &str) -> Option<Location> {
         let labels: Vec<&str> = text.split('.').filter(|label| !label.is_empty()).collect();
         Location::parse(&labels)
     }
@@ -137,11 +137,11 @@ mod tests {
             Some(Location { partition, namespace, cluster })
         };
         let (dc, peer) = (Cluster::Datacenter("dc1".into()), Cluster::Peer("east".into()));
-        assert_eq!(place(""), Some(Location::default()));
-        assert_eq!(place("dev.ns.team.ap"), full(Cluster::Local));
-        assert_eq!(place("dev.ns.team.ap.dc1.dc"), full(dc.clone()));
-        assert_eq!(place("dc1.DC.team.Ap.dev.NS"), full(dc));
-        assert_eq!(place("team.ap.east.peer.dev.ns"), full(peer));
+        assert_eq!(parse_location(""), Some(Location::default()));
+        assert_eq!(parse_location("dev.ns.team.ap"), full(Cluster::Local));
+        assert_eq!(parse_location("dev.ns.team.ap.dc1.dc"), full(dc.clone()));
+        assert_eq!(parse_location("dc1.DC.team.Ap.dev.NS"), full(dc));
+        assert_eq!(parse_location("team.ap.east.peer.dev.ns"), full(peer));
         for bad in [
             "dev.ns.dev.ns",
             "team.ap.other.ap",
@@ -152,7 +152,7 @@ mod tests {
             "group.sg",
             "dev.ns.group.sg",
         ] {
-            assert_eq!(place(bad), None, "{bad}");
+            assert_eq!(parse_location(bad), None, "{bad}");
         }
     }
 

@@ -51,7 +51,10 @@ impl<'a> Catalog<'a> {
 
     /// Returns the instances that are neither critical nor in maintenance or, with `only_passing`,
     /// only the passing ones.
-    pub(crate) fn healthy(&self, selector: &InstanceSelector<'_>) -> Vec<CheckServiceNode> {
+    pub(crate) fn healthy_instances(
+        &self,
+        selector: &InstanceSelector<'_>,
+    ) -> Vec<CheckServiceNode> {
         let mut instances = self.instances(selector);
         // External monitors may report custom statuses, which are treated like warnings.
         let is_acceptable = |check: &Arc<HealthCheck>| match CheckStatus::parse(&check.status) {
@@ -157,7 +160,7 @@ mod tests {
         for (service, tag) in [("web", "v1"), ("wEb", "V1")] {
             let scope = &Scope::default();
             let tag = Some(tag);
-            catalog.healthy(&InstanceSelector {
+            catalog.healthy_instances(&InstanceSelector {
                 scope,
                 namespace: "default",
                 service,

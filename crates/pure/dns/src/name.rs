@@ -54,7 +54,7 @@ pub enum ParsedName {
 
 /// The keyword label that selects the type of lookup.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum LookupKind {
     Service,
     Connect,
     Virtual,
@@ -64,18 +64,21 @@ enum Kind {
     Addr,
 }
 
-impl Kind {
+impl LookupKind {
     fn parse(label: &str) -> Option<Self> {
-        const KEYWORDS: [(&str, Kind); 7] = [
-            ("service", Kind::Service),
-            ("connect", Kind::Connect),
-            ("virtual", Kind::Virtual),
-            ("ingress", Kind::Ingress),
-            ("node", Kind::Node),
-            ("query", Kind::Query),
-            ("addr", Kind::Addr),
+        const KEYWORDS: [(&str, LookupKind); 7] = [
+            ("service", LookupKind::Service),
+            ("connect", LookupKind::Connect),
+            ("virtual", LookupKind::Virtual),
+            ("ingress", LookupKind::Ingress),
+            ("node", LookupKind::Node),
+            ("query", LookupKind::Query),
+            ("addr", LookupKind::Addr),
         ];
-        KEYWORDS.iter().find(|(word, _)| word.eq_ignore_ascii_case(label)).map(|(_, kind)| *kind)
+        KEYWORDS
+            .iter()
+            .find(|(keyword, _)| keyword.eq_ignore_ascii_case(label))
+            .map(|(_, kind)| *kind)
     }
 }
 
@@ -98,7 +101,7 @@ impl ParsedName {
 struct NameSplit<'l> {
     /// Labels to the left of the keyword.
     parts: &'l [&'l str],
-    kind: Kind,
+    kind: LookupKind,
     /// Labels to the right of the keyword.
     suffix: &'l [&'l str],
 }
@@ -111,21 +114,23 @@ struct NameSplit<'l> {
 /// The rightmost keyword wins, unless that leaves an invalid suffix. This allows localities that
 /// are named like a keyword, such as the partition `node` in `n1.node.node.ap`.
 pub fn parse(labels: &[&str], srv: bool) -> Option<ParsedName> {
-    let has_complete_suffix = |split: &NameSplit<'_>| !Location::is_lone_keyword(split.suffix);
-    let first = splits(labels, srv).filter(has_complete_suffix).find_map(|split| split.to_lookup());
-    first.or_else(|| splits(labels, srv).find_map(|split| split.to_lookup()))
+    let has_complete_suffix = |split: &NameSplit<'_>| !Location::is_bare_keyword(split.suffix);
+    let first = candidate_splits(labels, srv)
+        .filter(has_complete_suffix)
+        .find_map(|split| split.to_lookup());
+    first.or_else(|| candidate_splits(labels, srv).find_map(|split| split.to_lookup()))
 }
 
 /// Iterates over all candidate splits, starting at the rightmost keyword.
-fn splits<'l>(labels: &'l [&'l str], srv: bool) -> impl Iterator<Item = NameSplit<'l>> {
+fn candidate_splits<'l>(labels: &'l [&'l str], srv: bool) -> impl Iterator<Item = NameSplit<'l>> {
     let protocol = labels.iter().rposition(|label| srv && label.starts_with('_'));
-    let kind = |index: usize| labels.get(index).and_then(|label| Kind::parse(label));
+    let kind = |index: usize| labels.get(index).and_then(|label| LookupKind::parse(label));
     // Do not imply `service` where it is written explicitly.
     let implicit =
-        protocol.map(|index| index + 1).filter(|index| kind(*index) != Some(Kind::Service));
+        protocol.map(|index| index + 1).filter(|index| kind(*index) != Some(LookupKind::Service));
     (0..=labels.len()).rev().flat_map(move |index| {
         let explicit = kind(index).map(|kind| (kind, index + 1));
-        let implicit = (implicit == Some(index)).then_some((Kind::Service, index));
+        let implicit = (implicit == Some(index)).then_some((LookupKind::Service, index));
         [explicit, implicit].into_iter().flatten().filter_map(move |(kind, right)| {
             Some(NameSplit { parts: labels.get(..index)?, kind, suffix: labels.get(right..)? })
         })
@@ -138,19 +143,19 @@ impl NameSplit<'_> {
         let last = (*parts.last()?).to_owned();
         let location = || Location::parse(suffix);
         match kind {
-            Kind::Service => service(parts, suffix),
-            Kind::Connect => {
+            LookupKind::Service => parse_service(parts, suffix),
+            LookupKind::Connect => {
                 Some(ParsedName::Connect { name: last, location: location()?.without_peer() })
             }
-            Kind::Ingress => {
+            LookupKind::Ingress => {
                 Some(ParsedName::Ingress { name: last, location: location()?.without_peer() })
             }
-            Kind::Virtual => {
+            LookupKind::Virtual => {
                 Some(ParsedName::Virtual { name: last, location: Location::parse_virtual(suffix)? })
             }
-            Kind::Node => node(parts, location()?),
-            Kind::Query => prepared_query(parts, location()?),
-            Kind::Addr => match parts {
+            LookupKind::Node => parse_node(parts, location()?),
+            LookupKind::Query => parse_prepared_query(parts, location()?),
+            LookupKind::Addr => match parts {
                 [hex] => parse_hex_address(hex).map(ParsedName::Address),
                 _ => None,
             },
@@ -159,14 +164,14 @@ impl NameSplit<'_> {
 }
 
 /// Builds a node lookup. The namespace must be absent or `default`.
-fn node(parts: &[&str], location: Location) -> Option<ParsedName> {
+fn parse_node(parts: &[&str], location: Location) -> Option<ParsedName> {
     let default = |namespace: &String| namespace.eq_ignore_ascii_case(DEFAULT);
     let namespaced = location.namespace.as_ref().is_some_and(|namespace| !default(namespace));
     (!namespaced).then(|| ParsedName::Node { name: parts.join("."), location })
 }
 
 /// Parses `_web._tcp`, `_web._tag` (RFC 2782), `web` or `tag.web`. The tag may contain dots.
-fn service(parts: &[&str], suffix: &[&str]) -> Option<ParsedName> {
+fn parse_service(parts: &[&str], suffix: &[&str]) -> Option<ParsedName> {
     let (port, location) = Location::parse_with_port(suffix)?;
     if let [name, tag] = parts
         && let (Some(name), Some(tag)) = (name.strip_prefix('_'), tag.strip_prefix('_'))
@@ -180,7 +185,7 @@ fn service(parts: &[&str], suffix: &[&str]) -> Option<ParsedName> {
 }
 
 /// Parses `name`, `name.with.dots` or `_name._tcp`. The protocol label is ignored.
-fn prepared_query(parts: &[&str], location: Location) -> Option<ParsedName> {
+fn parse_prepared_query(parts: &[&str], location: Location) -> Option<ParsedName> {
     if location.namespace.is_some() || matches!(location.cluster, Cluster::Peer(_)) {
         return None;
     }

@@ -23,7 +23,7 @@ pub enum RecordType {
 }
 
 impl RecordType {
-    const NUMBERS: [(Self, u16); 11] = [
+    const TYPE_CODES: [(Self, u16); 11] = [
         (Self::A, 1),
         (Self::Ns, 2),
         (Self::Cname, 5),
@@ -39,15 +39,18 @@ impl RecordType {
 
     /// Converts a numeric type code.
     pub fn from_number(number: u16) -> Self {
-        let known = Self::NUMBERS.iter().find(|(_, known)| *known == number);
-        known.map_or(Self::Other(number), |(kind, _)| *kind)
+        let entry = Self::TYPE_CODES.iter().find(|(_, entry)| *entry == number);
+        entry.map_or(Self::Other(number), |(kind, _)| *kind)
     }
 
     /// Returns the numeric type code.
     pub fn number(self) -> u16 {
         match self {
             Self::Other(number) => number,
-            known => Self::NUMBERS.iter().find(|(kind, _)| *kind == known).map_or(0, |(_, n)| *n),
+            record_type => Self::TYPE_CODES
+                .iter()
+                .find(|(kind, _)| *kind == record_type)
+                .map_or(0, |(_, n)| *n),
         }
     }
 
@@ -64,21 +67,21 @@ impl RecordType {
 
 /// Type-specific data of a record (RDATA).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Data {
+pub enum RecordData {
     /// A or AAAA, depending on the address family.
     Address(IpAddr),
     /// CNAME with its target.
-    Alias(DomainName),
+    Cname(DomainName),
     /// NS: a name server of the zone.
     NameServer(DomainName),
     /// PTR with its target.
-    Pointer(DomainName),
+    Ptr(DomainName),
     /// SOA: the zone's start of authority.
-    Authority(Authority),
+    Soa(Authority),
     /// SRV (RFC 2782).
-    Service(Service),
+    Srv(Service),
     /// TXT. Split into strings of at most 255 bytes when encoded.
-    Text(String),
+    Txt(String),
 }
 
 /// Data of an SOA record. Times are in seconds.
@@ -112,21 +115,21 @@ pub struct Record {
     pub name: DomainName,
     /// Time to live, in seconds.
     pub ttl: u32,
-    pub data: Data,
+    pub data: RecordData,
 }
 
-impl Data {
+impl RecordData {
     /// Returns the record type.
     pub const fn kind(&self) -> RecordType {
         match self {
             Self::Address(IpAddr::V4(_)) => RecordType::A,
             Self::Address(IpAddr::V6(_)) => RecordType::Aaaa,
-            Self::Alias(_) => RecordType::Cname,
+            Self::Cname(_) => RecordType::Cname,
             Self::NameServer(_) => RecordType::Ns,
-            Self::Pointer(_) => RecordType::Ptr,
-            Self::Authority(_) => RecordType::Soa,
-            Self::Service(_) => RecordType::Srv,
-            Self::Text(_) => RecordType::Txt,
+            Self::Ptr(_) => RecordType::Ptr,
+            Self::Soa(_) => RecordType::Soa,
+            Self::Srv(_) => RecordType::Srv,
+            Self::Txt(_) => RecordType::Txt,
         }
     }
 }
@@ -135,14 +138,14 @@ impl Record {
     /// Returns the name that an SRV, NS or CNAME record points to.
     pub const fn target(&self) -> Option<&DomainName> {
         match &self.data {
-            Data::Service(service) => Some(&service.target),
-            Data::NameServer(name) | Data::Alias(name) => Some(name),
+            RecordData::Srv(service) => Some(&service.target),
+            RecordData::NameServer(name) | RecordData::Cname(name) => Some(name),
             _ => None,
         }
     }
 
     /// Returns `true` for address and CNAME records, which help to resolve a target.
     pub const fn is_glue(&self) -> bool {
-        matches!(self.data, Data::Address(_) | Data::Alias(_))
+        matches!(self.data, RecordData::Address(_) | RecordData::Cname(_))
     }
 }

@@ -40,7 +40,7 @@ impl RecursorQuery {
     }
 
     /// Builds a query for the addresses of a CNAME target.
-    pub fn addresses(name: &DomainName, kind: RecordType, id: u16) -> Self {
+    pub fn for_addresses(name: &DomainName, kind: RecordType, id: u16) -> Self {
         let packet = codec::encode_question(id, name, kind);
         Self { question_len: packet.len() - HEADER_LEN, packet }
     }
@@ -57,7 +57,7 @@ impl RecursorQuery {
         else {
             return self.classify_header_only(reply);
         };
-        if !self.same_id(reply) || !sent.eq_ignore_ascii_case(echoed) {
+        if !self.has_matching_id(reply) || !sent.eq_ignore_ascii_case(echoed) {
             return ReplyKind::Unrelated;
         }
         match rcode(reply) {
@@ -68,11 +68,12 @@ impl RecursorQuery {
 
     /// Classifies a reply without a question section, which error replies may omit.
     fn classify_header_only(&self, reply: &[u8]) -> ReplyKind {
-        let is_error = reply.len() >= HEADER_LEN && self.same_id(reply) && rcode(reply) != 0;
+        let is_error =
+            reply.len() >= HEADER_LEN && self.has_matching_id(reply) && rcode(reply) != 0;
         if is_error { ReplyKind::Failed } else { ReplyKind::Unrelated }
     }
 
-    fn same_id(&self, reply: &[u8]) -> bool {
+    fn has_matching_id(&self, reply: &[u8]) -> bool {
         reply.get(..2) == self.packet.get(..2)
             && reply.get(2).is_some_and(|flags| flags & 0x80 != 0)
     }
@@ -90,7 +91,7 @@ fn set_id(packet: &mut [u8], id: u16) {
 
 /// Prepares a recursor's reply for the client by restoring its ID. A reply that is too large is
 /// replaced by an empty one with TC set.
-pub fn relay(request: &Request, mut reply: Vec<u8>, transport: Transport) -> Option<Vec<u8>> {
+pub fn relay_reply(request: &Request, mut reply: Vec<u8>, transport: Transport) -> Option<Vec<u8>> {
     let max_len = match transport {
         Transport::Tcp => usize::from(u16::MAX),
         Transport::Udp => request.edns.map_or(512, |edns| usize::from(edns.udp_size.max(512))),

@@ -12,11 +12,11 @@ use crate::{
     reverse,
     source::Source,
     truncate,
-    zone::NameOwner,
+    zone::NameClass,
 };
 
 /// Record type DS, Delegation Signer (RFC 4034 section 5).
-const DS: u16 = 43;
+const TYPE_DS: u16 = 43;
 
 /// The listener's next action for a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,7 +78,7 @@ impl<'a> Responder<'a> {
     /// Makes the responder reply with SERVFAIL, except to NS and SOA questions, if the source sets
     /// `token_is_valid` to `false` during the lookup.
     #[must_use]
-    pub const fn servfail_unless(self, token_is_valid: &'a Cell<bool>) -> Self {
+    pub const fn with_token_validity(self, token_is_valid: &'a Cell<bool>) -> Self {
         Self { token_is_valid: Some(token_is_valid), ..self }
     }
 
@@ -101,16 +101,16 @@ impl<'a> Responder<'a> {
         resolved: &Resolved,
         transport: Transport,
     ) -> Option<Vec<u8>> {
-        let draft = match self.zone.owner(&request.name) {
-            NameOwner::Zone { labels, spelled: client_zone, zone } => {
+        let draft = match self.zone.classify(&request.name) {
+            NameClass::Zone { labels, client_zone, zone } => {
                 let question = question(request, &labels, &client_zone, zone);
                 self.answerer(request, Some(resolved)).answer(&question)
             }
-            NameOwner::Reverse(_) | NameOwner::External => {
+            NameClass::Reverse(_) | NameClass::External => {
                 Draft::non_authoritative(Rcode::ServFail)
             }
         };
-        self.fit(request, &draft, transport)
+        self.encode_reply(request, &draft, transport)
     }
 
     fn first_pass(&self, request: Request, transport: Transport) -> Step {
@@ -119,27 +119,27 @@ impl<'a> Responder<'a> {
         }
         // DS records belong to the parent zone (RFC 4035 section 3.1.4.1), which this server does
         // not serve.
-        if request.kind.number() == DS && self.zone.has_recursors() {
+        if request.kind.number() == TYPE_DS && self.zone.has_recursors() {
             return Step::Forward(Box::new(request));
         }
-        let draft = match self.zone.owner(&request.name) {
-            NameOwner::External if self.zone.has_recursors() => {
+        let draft = match self.zone.classify(&request.name) {
+            NameClass::External if self.zone.has_recursors() => {
                 return Step::Forward(Box::new(request));
             }
-            NameOwner::External => Draft::non_authoritative(Rcode::Refused),
+            NameClass::External => Draft::non_authoritative(Rcode::Refused),
             _ if !matches!(request.class, CLASS_IN | CLASS_ANY) => {
                 Draft::non_authoritative(Rcode::Refused)
             }
-            NameOwner::Reverse(labels) => {
+            NameClass::Reverse(labels) => {
                 let answerer = self.answerer(&request, None);
-                let ip = reverse::address(&labels);
-                match answerer.reverse(&request.name, request.kind, ip) {
+                let ip = reverse::parse_address(&labels);
+                match answerer.answer_reverse(&request.name, request.kind, ip) {
                     Some(draft) => draft,
                     None if self.zone.has_recursors() => return Step::Forward(Box::new(request)),
-                    None => answerer.not_found(self.zone.domain()),
+                    None => answerer.nxdomain(self.zone.domain()),
                 }
             }
-            NameOwner::Zone { labels, spelled: client_zone, zone } => {
+            NameClass::Zone { labels, client_zone, zone } => {
                 let answerer = self.answerer(&request, None);
                 let draft = answerer.answer(&question(&request, &labels, &client_zone, zone));
                 // NS and SOA are answered even without a valid token; only the server list is
@@ -181,18 +181,23 @@ impl<'a> Responder<'a> {
             execute: self.execute,
             subnet: request.edns.and_then(|edns| edns.subnet).map(|subnet| subnet.address),
             context: self.context,
-            edns: request.edns.is_some(),
+            supports_edns: request.edns.is_some(),
             resolved,
             unresolved: RefCell::default(),
         }
     }
 
     fn reply(&self, request: &Request, draft: &Draft, transport: Transport) -> Step {
-        self.fit(request, draft, transport).map_or(Step::Ignore, Step::Reply)
+        self.encode_reply(request, draft, transport).map_or(Step::Ignore, Step::Reply)
     }
 
-    fn fit(&self, request: &Request, draft: &Draft, transport: Transport) -> Option<Vec<u8>> {
-        truncate::fit(request, draft, transport, &self.zone.config)
+    fn encode_reply(
+        &self,
+        request: &Request,
+        draft: &Draft,
+        transport: Transport,
+    ) -> Option<Vec<u8>> {
+        truncate::encode_truncated(request, draft, transport, &self.zone.config)
     }
 }
 
@@ -206,8 +211,8 @@ fn question<'q>(
         name: &request.name,
         kind: request.kind,
         labels,
-        spelled: client_zone,
+        client_zone,
         zone,
-        depth: MAX_CNAME_DEPTH,
+        remaining_cnames: MAX_CNAME_DEPTH,
     }
 }

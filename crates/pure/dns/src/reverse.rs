@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 /// Parses the IP address from the labels to the left of `arpa`.
-pub(crate) fn address(labels: &[&[u8]]) -> Option<IpAddr> {
+pub(crate) fn parse_address(labels: &[&[u8]]) -> Option<IpAddr> {
     let (family, digits) = labels.split_last()?;
     if family.eq_ignore_ascii_case(b"in-addr") {
         let mut octets = [0_u8; 4];
@@ -35,16 +35,16 @@ pub(crate) fn address(labels: &[&[u8]]) -> Option<IpAddr> {
 mod tests {
     use super::*;
 
-    fn read(name: &str) -> Option<IpAddr> {
+    fn parse_name(name: &str) -> Option<IpAddr> {
         let labels: Vec<&[u8]> = name.split('.').map(str::as_bytes).collect();
-        address(&labels)
+        parse_address(&labels)
     }
 
     #[test]
     fn parses_ipv4_and_ipv6_reverse_names() {
-        assert_eq!(read("42.0.0.10.in-addr"), Some("10.0.0.42".parse().unwrap()));
-        let six = format!("1.{}8.B.d.0.1.0.0.2.IP6", "0.".repeat(23));
-        assert_eq!(read(&six), Some("2001:db8::1".parse().unwrap()));
+        assert_eq!(parse_name("42.0.0.10.in-addr"), Some("10.0.0.42".parse().unwrap()));
+        let ipv6_name = format!("1.{}8.B.d.0.1.0.0.2.IP6", "0.".repeat(23));
+        assert_eq!(parse_name(&ipv6_name), Some("2001:db8::1".parse().unwrap()));
         for bad in [
             "0.0.10.in-addr",
             "256.0.0.10.in-addr",
@@ -52,9 +52,9 @@ mod tests {
             "1.2.3.4.other",
             "in-addr",
         ] {
-            assert_eq!(read(bad), None, "{bad}");
+            assert_eq!(parse_name(bad), None, "{bad}");
         }
-        assert_eq!(read(&six.replacen('1', "g", 1)), None);
-        assert_eq!(read(&six.replacen('1', "11", 1)), None);
+        assert_eq!(parse_name(&ipv6_name.replacen('1', "g", 1)), None);
+        assert_eq!(parse_name(&ipv6_name.replacen('1', "11", 1)), None);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use config::DnsConfig;
 
 use crate::{
-    Data, DomainName, Draft, Record, RecordType, Request, Transport,
+    DomainName, Draft, Record, RecordData, RecordType, Request, Transport,
     codec::{Compression, Header, encode},
 };
 
@@ -14,7 +14,7 @@ const MIN_UDP_SIZE: usize = 512;
 /// Maximum size of a UDP response, in bytes: 65,535 minus the largest IP and UDP headers.
 const MAX_UDP_SIZE: usize = 65_535 - 68;
 /// Bytes left unused in a datagram. Matches Consul, so that the same number of records fits.
-const UDP_RESERVE: usize = 8;
+const UDP_RESERVED_BYTES: usize = 8;
 /// Maximum size of a TCP response, in bytes: 65,535 minus a DNS header.
 const MAX_TCP_SIZE: usize = 65_535 - 12;
 /// Upper bound on `udp_answer_limit`.
@@ -42,7 +42,7 @@ impl Limits {
         }
         let offered = request.edns.map_or(0, |edns| usize::from(edns.udp_size));
         let size = offered.clamp(MIN_UDP_SIZE, MAX_UDP_SIZE);
-        let bytes = size - UDP_RESERVE;
+        let bytes = size - UDP_RESERVED_BYTES;
         let limit = config.udp_answer_limit.min(MAX_UDP_ANSWERS);
         if size == MIN_UDP_SIZE && answers > limit {
             Self { bytes, answers: limit, measure_uncompressed: true }
@@ -59,41 +59,41 @@ impl Limits {
 /// on them.
 ///
 /// If answers were dropped, TC is set when `enable_truncate` is on, over TCP, or when none is left.
-pub(crate) fn fit(
+pub(crate) fn encode_truncated(
     request: &Request,
     draft: &Draft,
     transport: Transport,
     config: &DnsConfig,
 ) -> Option<Vec<u8>> {
-    let count = draft.answers.iter().filter(|record| !is_alias(record)).count();
+    let count = draft.answers.iter().filter(|record| !is_cname(record)).count();
     let limits = Limits::new(request, count, transport, config);
     let compression = if config.disable_compression { Compression::Off } else { Compression::On };
-    let fitter = Fitter { request, draft, config, compression, limits };
+    let truncator = Truncator { request, draft, config, compression, limits };
     // Fast path: nearly all answers fit. `measure_uncompressed` is never set here, because it
     // implies too many answers.
     if count <= limits.answers {
-        let full = encode(request, fitter.header(false), draft, compression);
+        let full = encode(request, truncator.header(false), draft, compression);
         if full.as_ref().is_some_and(|bytes| bytes.len() <= limits.bytes) {
             return full;
         }
     }
-    let best = fitter.max_fitting(count.min(limits.answers));
-    let mut partial = fitter.truncated_to(best);
-    if !fitter.fits(&partial) {
+    let best = truncator.max_fitting_answers(count.min(limits.answers));
+    let mut partial = truncator.truncated_to(best);
+    if !truncator.fits(&partial) {
         partial.additionals.clear();
     }
-    if !fitter.fits(&partial) {
+    if !truncator.fits(&partial) {
         partial.authorities.clear();
     }
-    if !fitter.fits(&partial) {
+    if !truncator.fits(&partial) {
         partial.answers.clear();
     }
     let missing = partial.answers.len() < draft.answers.len();
     let truncated = missing && (config.enable_truncate || transport == Transport::Tcp || best == 0);
-    encode(request, fitter.header(truncated), &partial, compression)
+    encode(request, truncator.header(truncated), &partial, compression)
 }
 
-struct Fitter<'a> {
+struct Truncator<'a> {
     request: &'a Request,
     draft: &'a Draft,
     config: &'a DnsConfig,
@@ -101,7 +101,7 @@ struct Fitter<'a> {
     limits: Limits,
 }
 
-impl Fitter<'_> {
+impl Truncator<'_> {
     fn header(&self, truncated: bool) -> Header {
         Header { truncated, recursion_available: !self.config.recursors.is_empty() }
     }
@@ -114,7 +114,7 @@ impl Fitter<'_> {
     }
 
     /// Returns the largest number of answers, up to `count`, that fits.
-    fn max_fitting(&self, count: usize) -> usize {
+    fn max_fitting_answers(&self, count: usize) -> usize {
         let (mut fitting, mut too_many) = (0, count + 1);
         while too_many - fitting > 1 {
             let middle = fitting + (too_many - fitting) / 2;
@@ -125,11 +125,11 @@ impl Fitter<'_> {
             }
         }
         // If no answer fits together with its glue, try to return one answer without glue.
-        if fitting == 0 && count > 0 { self.fits_without_glue() } else { fitting }
+        if fitting == 0 && count > 0 { self.count_fitting_without_glue() } else { fitting }
     }
 
     /// Returns 1 if the first answer fits without glue, otherwise 0.
-    fn fits_without_glue(&self) -> usize {
+    fn count_fitting_without_glue(&self) -> usize {
         let mut partial = self.truncated_to(1);
         partial.additionals.clear();
         usize::from(!partial.answers.is_empty() && self.fits(&partial))
@@ -139,13 +139,13 @@ impl Fitter<'_> {
     fn truncated_to(&self, count: usize) -> Draft {
         let mut remaining = count;
         let mut should_keep = |record: &&Record| {
-            let keep = is_alias(record) || remaining > 0;
-            remaining -= usize::from(!is_alias(record) && remaining > 0);
+            let keep = is_cname(record) || remaining > 0;
+            remaining -= usize::from(!is_cname(record) && remaining > 0);
             keep
         };
         let answers: Vec<Record> =
             self.draft.answers.iter().filter(&mut should_keep).cloned().collect();
-        let additionals = glue(&answers, &self.draft.additionals);
+        let additionals = reachable_glue(&answers, &self.draft.additionals);
         // A negative answer needs its SOA; otherwise the authority section is optional.
         let authorities = match self.draft.answers.is_empty() {
             true => self.draft.authorities.clone(),
@@ -157,12 +157,12 @@ impl Fitter<'_> {
     }
 }
 
-const fn is_alias(record: &Record) -> bool {
-    matches!(record.data, Data::Alias(_))
+const fn is_cname(record: &Record) -> bool {
+    matches!(record.data, RecordData::Cname(_))
 }
 
 /// Returns the address and CNAME records reachable from `answers`, in their original order.
-fn glue(answers: &[Record], additionals: &[Record]) -> Vec<Record> {
+fn reachable_glue(answers: &[Record], additionals: &[Record]) -> Vec<Record> {
     let mut targets: BTreeSet<DomainName> =
         answers.iter().filter_map(|record| record.target()).map(|name| name.to_lower()).collect();
     // One pass suffices, because CNAMEs precede their targets.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config::DnsConfig;
 
-use crate::{Authority, Data, DomainName, Record};
+use crate::{Authority, DomainName, Record, RecordData};
 
 /// A configured domain is not a valid domain name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,10 +34,10 @@ pub struct Zone {
 
 /// The zone that a name belongs to.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum NameOwner<'n> {
+pub(crate) enum NameClass<'n> {
     /// A served zone: the labels to its left, the zone in the client's case, and the zone as
     /// configured.
-    Zone { labels: Vec<&'n [u8]>, spelled: DomainName, zone: &'n DomainName },
+    Zone { labels: Vec<&'n [u8]>, client_zone: DomainName, zone: &'n DomainName },
     /// A reverse lookup, with the labels to the left of `arpa`.
     Reverse(Vec<&'n [u8]>),
     /// Outside all served zones.
@@ -79,7 +79,7 @@ impl Zone {
     }
 
     /// Classifies a name. If it is in several zones, the longest wins.
-    pub(crate) fn owner<'n>(&'n self, name: &'n DomainName) -> NameOwner<'n> {
+    pub(crate) fn classify<'n>(&'n self, name: &'n DomainName) -> NameClass<'n> {
         let served = std::iter::once(&self.domain)
             .chain(&self.alt_domain)
             .filter_map(|zone| {
@@ -90,10 +90,10 @@ impl Zone {
             (Some((zone, labels, client_zone)), reverse)
                 if reverse.is_none() || zone.wire_len() >= self.arpa.wire_len() =>
             {
-                NameOwner::Zone { labels, spelled: client_zone, zone }
+                NameClass::Zone { labels, client_zone, zone }
             }
-            (_, Some((labels, _))) => NameOwner::Reverse(labels),
-            _ => NameOwner::External,
+            (_, Some((labels, _))) => NameClass::Reverse(labels),
+            _ => NameClass::External,
         }
     }
 
@@ -115,7 +115,7 @@ impl Zone {
             // The SOA's TTL equals its minimum field, because resolvers use the lower of the two
             // for negative caching (RFC 2308).
             ttl: times.min_ttl,
-            data: Data::Authority(Authority {
+            data: RecordData::Soa(Authority {
                 server: zone.prepend("ns")?,
                 mailbox: zone.prepend("hostmaster")?,
                 serial,

@@ -11,7 +11,8 @@ use crate::{rule::Rule, trust::Trust};
 #[serde(rename_all = "PascalCase")]
 pub enum DefaultPolicy {
     /// The explicit `default_intention_policy` setting.
-    Set(bool),
+    #[serde(rename = "Set")]
+    Explicit(bool),
     /// Derived from the ACL default policy; `true` if ACLs are disabled.
     Implied(bool),
 }
@@ -19,7 +20,7 @@ pub enum DefaultPolicy {
 impl DefaultPolicy {
     /// Returns `true` if callers from the local cluster are allowed.
     pub const fn allows(self) -> bool {
-        let (Self::Set(allows) | Self::Implied(allows)) = self;
+        let (Self::Explicit(allows) | Self::Implied(allows)) = self;
         allows
     }
 }
@@ -52,14 +53,14 @@ pub fn decide(rules: &[Rule], caller: &Caller, default: DefaultPolicy) -> Decisi
 /// Authorizes a caller that is known under several peer names. The first rule that matches any of
 /// them applies.
 fn decide_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decision {
-    let matches_caller = |rule: &Rule| names.iter().any(|caller| rule.is_from(caller));
+    let matches_caller = |rule: &Rule| names.iter().any(|caller| rule.matches_caller(caller));
     if let Some(index) = rules.iter().position(matches_caller) {
         let rule = &rules[index];
         return Decision { allowed: rule.allows(), reason: match_reason(rule), rule: Some(index) };
     }
     let peer_caller = names.iter().find(|caller| !caller.peer.is_empty());
     let (allowed, reason) = match (default, peer_caller) {
-        (DefaultPolicy::Set(allows), _) => (allows, "Default intention policy".into()),
+        (DefaultPolicy::Explicit(allows), _) => (allows, "Default intention policy".into()),
         (DefaultPolicy::Implied(_), Some(Caller { peer, service })) => {
             (false, format!("No intention matches {:?} at peer {peer:?}", service.name))
         }

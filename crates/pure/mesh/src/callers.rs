@@ -39,7 +39,7 @@ impl InboundPolicy {
     pub fn authorize(&self, uri: &str, default: DefaultPolicy) -> Decision {
         match &self.trust {
             Some(trust) => authorize(&self.rules, uri, trust, default),
-            None => denied("the cluster has no certificate authority yet".into()),
+            None => deny("the cluster has no certificate authority yet".into()),
         }
     }
 
@@ -52,10 +52,7 @@ impl InboundPolicy {
         if peer.is_empty() || self.trust.as_ref().is_some_and(is_exported) {
             return decide(&self.rules, caller, default);
         }
-        denied(format!(
-            "The service is not exported to peer {:?}, or there is no such peer",
-            &**peer
-        ))
+        deny(format!("The service is not exported to peer {:?}, or there is no such peer", &**peer))
     }
 }
 
@@ -92,6 +89,6 @@ impl Query for CallersQuery {
     }
 }
 
-fn denied(reason: String) -> Decision {
+fn deny(reason: String) -> Decision {
     Decision { allowed: false, reason, rule: None }
 }

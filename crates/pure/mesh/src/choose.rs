@@ -12,15 +12,15 @@ pub fn choose(
     random: u64,
     usable: impl Fn(&Endpoint) -> bool,
 ) -> Option<(usize, &Endpoint)> {
-    let all = || {
-        let callees = upstream.callees.iter().enumerate();
+    let usable_endpoints = || {
+        let groups = upstream.endpoint_groups.iter().enumerate();
         let pairs =
-            callees.flat_map(|(index, callee)| callee.endpoints.iter().map(move |e| (index, e)));
+            groups.flat_map(|(index, group)| group.endpoints.iter().map(move |e| (index, e)));
         pairs.filter(|(_, endpoint)| usable(endpoint))
     };
-    let sum: u64 = all().map(|(_, endpoint)| u64::from(endpoint.weight)).sum();
+    let sum: u64 = usable_endpoints().map(|(_, endpoint)| u64::from(endpoint.weight)).sum();
     let mut remaining = random.checked_rem(sum)?;
-    all().find(|(_, endpoint)| {
+    usable_endpoints().find(|(_, endpoint)| {
         let weight = u64::from(endpoint.weight);
         let is_selected = remaining < weight;
         remaining = remaining.saturating_sub(weight);
@@ -33,7 +33,7 @@ mod tests {
     use super::*;
     use crate::{
         plan::EndpointGroup,
-        sidecar::{Listen, UpstreamSpec},
+        sidecar::{HostPort, UpstreamSpec},
     };
 
     fn upstream(weights: &[u16]) -> Upstream {
@@ -42,16 +42,17 @@ mod tests {
             port,
             weight: *weight,
         };
-        let listen = Listen { address: "127.0.0.1".into(), port: 1 };
-        let callee = |endpoints| EndpointGroup { sni: "x".into(), ids: Vec::new(), endpoints };
+        let listen = HostPort { address: "127.0.0.1".into(), port: 1 };
+        let group =
+            |endpoints| EndpointGroup { sni: "x".into(), spiffe_ids: Vec::new(), endpoints };
         let (first, second) = weights.split_at(weights.len() / 2);
         Upstream {
-            spec: UpstreamSpec::plain("db", listen),
-            callees: vec![
-                callee((0..).zip(first).map(endpoint).collect()),
-                callee((100..).zip(second).map(endpoint).collect()),
+            spec: UpstreamSpec::local("db", listen),
+            endpoint_groups: vec![
+                group((0..).zip(first).map(endpoint).collect()),
+                group((100..).zip(second).map(endpoint).collect()),
             ],
-            obstacle: None,
+            error: None,
         }
     }
 

@@ -14,16 +14,16 @@ pub fn service_uri(id: &ServiceId) -> String {
     let ServiceId { host, partition, namespace, datacenter, name } = id;
     let mut uri = format!("spiffe://{host}");
     if &**partition != DEFAULT {
-        push(&mut uri, "ap", partition);
+        push_segment(&mut uri, "ap", partition);
     }
-    push(&mut uri, "ns", namespace);
-    push(&mut uri, "dc", datacenter);
-    push(&mut uri, "svc", name);
+    push_segment(&mut uri, "ns", namespace);
+    push_segment(&mut uri, "dc", datacenter);
+    push_segment(&mut uri, "svc", name);
     uri
 }
 
 /// Appends `/KIND/NAME`, percent-encoding the name as Consul does.
-fn push(uri: &mut String, kind: &str, name: &str) {
+fn push_segment(uri: &mut String, kind: &str, name: &str) {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
         .remove(b'-')
         .remove(b'_')

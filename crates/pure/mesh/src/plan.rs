@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     authorize::{Decision, DefaultPolicy, authorize},
     rule::Rule,
-    sidecar::{Application, Listen, UpstreamSpec, plan_permissions},
+    sidecar::{ApplicationAddress, HostPort, UpstreamSpec, plan_permissions},
     trust::Trust,
 };
 
@@ -34,7 +34,7 @@ pub struct Plan {
 impl Plan {
     /// Returns the ACL permissions required to read this plan, the same as for the equivalent
     /// [`Sidecar`](crate::Sidecar).
-    pub fn requires(&self) -> Required {
+    pub fn required_permissions(&self) -> Required {
         plan_permissions(
             &self.tenancy,
             &self.service,
@@ -48,9 +48,9 @@ impl Plan {
 #[serde(rename_all = "PascalCase")]
 pub struct Inbound {
     /// Address on which other proxies connect.
-    pub listen: Listen,
+    pub listen: HostPort,
     /// Address to which authorized connections are forwarded.
-    pub application: Application,
+    pub application: ApplicationAddress,
     /// Timeout for connecting to the application.
     pub application_timeout: Duration,
     /// Timeout for the TLS handshake.
@@ -69,10 +69,12 @@ pub struct Upstream {
     #[serde(rename = "Wanted")]
     pub spec: UpstreamSpec,
     /// Healthy endpoints, grouped by identity.
-    pub callees: Vec<EndpointGroup>,
+    #[serde(rename = "Callees")]
+    pub endpoint_groups: Vec<EndpointGroup>,
     /// Reason that there are no endpoints.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub obstacle: Option<UpstreamError>,
+    #[serde(rename = "Obstacle")]
+    pub error: Option<UpstreamError>,
 }
 
 /// Endpoints that share an SNI and the same identities. They are verified with the roots of
@@ -83,7 +85,8 @@ pub struct EndpointGroup {
     /// Server name to send in the TLS handshake.
     pub sni: Str,
     /// SPIFFE URIs, one of which must be in the server's certificate. Never empty.
-    pub ids: Vec<Str>,
+    #[serde(rename = "Ids")]
+    pub spiffe_ids: Vec<Str>,
     /// Addresses to connect to. Never empty.
     pub endpoints: Vec<Endpoint>,
 }
@@ -105,32 +108,42 @@ pub struct Endpoint {
 pub enum UpstreamError {
     /// No prepared query has this name or ID.
     #[error("no prepared query matches this name: see GET /v1/query")]
-    NoQuery,
+    #[serde(rename = "NoQuery")]
+    UnknownQuery,
     /// The prepared query returns no instances.
     #[error("the prepared query returned no healthy instance with a sidecar")]
-    EmptyQuery,
+    #[serde(rename = "EmptyQuery")]
+    EmptyQueryResult,
     /// ACLs hide some instances, and none of the visible ones is usable.
     #[error(
         "its instances are filtered by ACLs: the proxy's token needs service:read on the \
          service and its sidecar, and node:read on their nodes"
     )]
-    Hidden,
+    #[serde(rename = "Hidden")]
+    FilteredByAcls,
     /// The upstream is in another datacenter.
-    #[error("upstreams in other datacenters are not supported: peer the clusters and set \
-         destination_peer")]
+    #[error(
+        "upstreams in other datacenters are not supported: peer the clusters and set \
+         destination_peer"
+    )]
     OtherDatacenter,
     /// There is no such peering, or it is being deleted.
     #[error("there is no such peer: see `consul peering list`")]
-    NoPeer,
+    #[serde(rename = "NoPeer")]
+    UnknownPeer,
     /// The peer's CA roots have not been imported yet.
     #[error("the peer has not sent its CA roots yet")]
-    NoBundle,
+    #[serde(rename = "NoBundle")]
+    MissingTrustBundle,
     /// The peer's trust bundle claims the local trust domain.
     #[error("the peer claims this cluster's trust domain, so its CA roots are rejected")]
-    FalseBundle,
+    #[serde(rename = "FalseBundle")]
+    TrustDomainConflict,
     /// No instance accepts mesh connections.
-    #[error("no instance with a sidecar was found; a service in a peer must also be exported to \
-         this cluster")]
+    #[error(
+        "no instance with a sidecar was found; a service in a peer must also be exported to \
+         this cluster"
+    )]
     NoInstance,
     /// All instances are critical.
     #[error("none of its instances is healthy")]

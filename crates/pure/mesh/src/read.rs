@@ -13,12 +13,12 @@ use model::{
     connect::ServiceId,
     intention::{Service, matches_name},
     peering::TrustBundle,
-    prepared_query::NEAR_ADDRESS,
+    prepared_query::NEAR_IP,
     tenancy::namespace_matches,
 };
 use serde::{Deserialize, Serialize};
 use state::{
-    Execution, Reader, ServiceQuery,
+    ExecuteRequest, Reader, ServiceQuery,
     query::{self, KeyListPolicy, LeaderView, Query},
 };
 
@@ -56,7 +56,8 @@ pub enum ProxyRef {
         id: Str,
     },
     /// An unregistered proxy that supplies its own configuration.
-    Described(Sidecar),
+    #[serde(rename = "Described")]
+    Inline(Sidecar),
 }
 
 /// Reason that no plan can be built yet. The reader watches the rows whose change could resolve the
@@ -65,11 +66,13 @@ pub enum ProxyRef {
 pub enum PlanError {
     /// No service has this ID, or it is not a proxy.
     #[error("proxy {id:?} is not registered on node {node:?}")]
-    NoProxy { node: Str, id: Str },
+    #[serde(rename = "NoProxy")]
+    ProxyNotRegistered { node: Str, id: Str },
     /// The cluster has no CA yet.
     #[error("the cluster has no certificate authority yet")]
-    NoAuthority,
-    /// The reader's token lacks a permission of [`Sidecar::requires`]. Never shown to the client.
+    #[serde(rename = "NoAuthority")]
+    CaNotInitialized,
+    /// The reader's token lacks a permission of [`Sidecar::required_permissions`]. Never shown to the client.
     #[error("Permission denied")]
     Denied(Box<Sidecar>),
 }
@@ -83,7 +86,7 @@ impl Query for PlanQuery {
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
         match &self.proxy {
-            ProxyRef::Described(sidecar) => sidecar.requires(),
+            ProxyRef::Inline(sidecar) => sidecar.required_permissions(),
             // The service is known only from the catalog, so `plan` checks the permissions.
             ProxyRef::Registered { .. } => Required::Nothing,
         }
@@ -111,11 +114,14 @@ impl Query for PlanQuery {
 /// Fails if the proxy is not registered, the cluster has no CA, or the token lacks permission.
 pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     let (sidecar, warnings) = match &query.proxy {
-        ProxyRef::Described(sidecar) => (sidecar.clone(), Vec::new()),
-        ProxyRef::Registered { tenancy, node, id } => registered(reader, tenancy, node, id)
-            .ok_or_else(|| PlanError::NoProxy { node: node.clone(), id: id.clone() })?,
+        ProxyRef::Inline(sidecar) => (sidecar.clone(), Vec::new()),
+        ProxyRef::Registered { tenancy, node, id } => {
+            read_registered_sidecar(reader, tenancy, node, id).ok_or_else(|| {
+                PlanError::ProxyNotRegistered { node: node.clone(), id: id.clone() }
+            })?
+        }
     };
-    if reader.missing_permission(&sidecar.requires()).is_some() {
+    if reader.missing_permission(&sidecar.required_permissions()).is_some() {
         return Err(PlanError::Denied(Box::new(sidecar)));
     }
     let Sidecar { service, tenancy, listen, upstreams, .. } = sidecar;
@@ -124,8 +130,9 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
         Some(_) => trust_for(reader, &local),
         None => local_trust(reader),
     }
-    .ok_or(PlanError::NoAuthority)?;
-    let upstreams = upstreams.into_iter().map(|spec| upstream(reader, spec, &mut trust)).collect();
+    .ok_or(PlanError::CaNotInitialized)?;
+    let upstreams =
+        upstreams.into_iter().map(|spec| resolve_upstream(reader, spec, &mut trust)).collect();
     let inbound = listen.map(|listen| Inbound {
         listen,
         application: sidecar.application,
@@ -148,8 +155,8 @@ pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
 pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
     let mut trust = local_trust(reader)?;
     let partition = &service.tenancy.partition;
-    for peer in exported_to(reader, service) {
-        if let Ok(bundle) = bundle(reader, partition, &peer)
+    for peer in consumer_peers(reader, service) {
+        if let Ok(bundle) = read_peer_bundle(reader, partition, &peer)
             // Exports match peer names case-sensitively, as the peering stream does.
             && bundle.peer_name == peer
         {
@@ -161,7 +168,7 @@ pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
 }
 
 /// Returns a registered proxy's configuration and the warnings about its registration.
-fn registered(
+fn read_registered_sidecar(
     reader: &Reader<'_>,
     tenancy: &Tenancy,
     node: &Str,
@@ -182,7 +189,7 @@ fn local_trust(reader: &Reader<'_>) -> Option<Trust> {
     Some(Trust { local: Arc::new(local), ..Trust::default() })
 }
 
-fn entry(
+fn read_config_entry(
     reader: &Reader<'_>,
     tenancy: Tenancy,
     kind: &str,
@@ -194,9 +201,10 @@ fn entry(
 
 /// Returns the peers that a service is exported to. Reads only the config entry, without expanding
 /// `*` into services.
-fn exported_to(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
+fn consumer_peers(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
     let Service { name, tenancy: Tenancy { partition, namespace } } = service;
-    let found = entry(reader, Tenancy::of_partition(partition), "exported-services", partition);
+    let found =
+        read_config_entry(reader, Tenancy::of_partition(partition), "exported-services", partition);
     let Some(ConfigEntry::ExportedServices(exports)) = found.as_deref() else {
         return BTreeSet::new();
     };
@@ -209,37 +217,37 @@ fn exported_to(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
 }
 
 /// Returns the trust bundle of a peering that is not deleted or terminated.
-fn bundle(
+fn read_peer_bundle(
     reader: &Reader<'_>,
     partition: &Str,
     peer: &Str,
 ) -> Result<Arc<TrustBundle>, UpstreamError> {
     let query = query::PeeringGet { partition: partition.clone(), name: peer.clone() };
-    let Some(row) = reader.query_unfiltered(&query) else { return Err(UpstreamError::NoPeer) };
+    let Some(row) = reader.query_unfiltered(&query) else { return Err(UpstreamError::UnknownPeer) };
     if !row.peering.state.is_live() {
-        return Err(UpstreamError::NoPeer);
+        return Err(UpstreamError::UnknownPeer);
     }
     let query = query::TrustBundleGet { partition: partition.clone(), peer: peer.clone() };
-    reader.query_unfiltered(&query).ok_or(UpstreamError::NoBundle)
+    reader.query_unfiltered(&query).ok_or(UpstreamError::MissingTrustBundle)
 }
 
-fn upstream(reader: &Reader<'_>, mut spec: UpstreamSpec, trust: &mut Trust) -> Upstream {
+fn resolve_upstream(reader: &Reader<'_>, mut spec: UpstreamSpec, trust: &mut Trust) -> Upstream {
     let found = match spec.is_query {
-        true => callees_of_query(reader, &mut spec, trust),
-        false => callees_of_service(reader, &mut spec, trust),
+        true => resolve_query_endpoints(reader, &mut spec, trust),
+        false => resolve_service_endpoints(reader, &mut spec, trust),
     };
     match found {
-        Ok(callees) => Upstream { spec, callees, obstacle: None },
-        Err(obstacle) => Upstream { spec, callees: Vec::new(), obstacle: Some(obstacle) },
+        Ok(groups) => Upstream { spec, endpoint_groups: groups, error: None },
+        Err(error) => Upstream { spec, endpoint_groups: Vec::new(), error: Some(error) },
     }
 }
 
-fn callees_of_service(
+fn resolve_service_endpoints(
     reader: &Reader<'_>,
     spec: &mut UpstreamSpec,
     trust: &mut Trust,
 ) -> Result<Vec<EndpointGroup>, UpstreamError> {
-    trust_peer(reader, spec, trust)?;
+    add_peer_trust(reader, spec, trust)?;
     let query = ServiceQuery {
         scope: Scope::peer(&spec.tenancy.partition, &spec.peer),
         namespace: spec.tenancy.namespace.clone(),
@@ -249,39 +257,43 @@ fn callees_of_service(
     };
 
     let visible = reader.query(&query);
-    callees(&visible, spec, trust).map_err(|obstacle| {
+    group_endpoints(&visible, spec, trust).map_err(|error| {
         let is_filtered =
             reader.filtered_by_acls() && reader.query_unfiltered(&query).len() > visible.len();
-        if is_filtered { UpstreamError::Hidden } else { obstacle }
+        if is_filtered { UpstreamError::FilteredByAcls } else { error }
     })
 }
 
 /// Resolves a prepared query upstream. Sets `spec.peer` to the peer that the results come from,
 /// because that peer's roots verify them.
-fn callees_of_query(
+fn resolve_query_endpoints(
     reader: &Reader<'_>,
     spec: &mut UpstreamSpec,
     trust: &mut Trust,
 ) -> Result<Vec<EndpointGroup>, UpstreamError> {
-    let execution = Execution {
+    let execution = ExecuteRequest {
         partition: spec.tenancy.partition.clone(),
         query: spec.name.clone(),
         limit: 0,
         connect: true,
         // Sorting by distance to an address is a no-op when no address is given. Plans are
         // unordered and must not be invalidated by network coordinate updates.
-        near: NEAR_ADDRESS.into(),
+        near: NEAR_IP.into(),
         agent: Str::default(),
         address: None,
         seed: 0,
     };
     // Stream status is not in the store, so peers are tried in the query's order.
-    let found = reader.execute(&execution, &|_| true).map_err(|_| UpstreamError::NoQuery)?;
+    let found = reader.execute(&execution, &|_| true).map_err(|_| UpstreamError::UnknownQuery)?;
     if found.nodes.is_empty() {
         let unfiltered = || Reader::new(reader.store()).execute(&execution, &|_| true);
         let is_hidden =
             reader.filtered_by_acls() && unfiltered().is_ok_and(|all| !all.nodes.is_empty());
-        return Err(if is_hidden { UpstreamError::Hidden } else { UpstreamError::EmptyQuery });
+        return Err(if is_hidden {
+            UpstreamError::FilteredByAcls
+        } else {
+            UpstreamError::EmptyQueryResult
+        });
     }
     let mut target = UpstreamSpec {
         name: found.service,
@@ -289,13 +301,13 @@ fn callees_of_query(
         peer: found.scope.peer,
         ..spec.clone()
     };
-    trust_peer(reader, &mut target, trust)?;
+    add_peer_trust(reader, &mut target, trust)?;
     spec.peer = target.peer.clone();
-    callees(&found.nodes, &target, trust)
+    group_endpoints(&found.nodes, &target, trust)
 }
 
 /// Adds the trust bundle of the upstream's peer to `trust`. Does nothing for a local upstream.
-fn trust_peer(
+fn add_peer_trust(
     reader: &Reader<'_>,
     spec: &mut UpstreamSpec,
     trust: &mut Trust,
@@ -303,17 +315,17 @@ fn trust_peer(
     if spec.peer.is_empty() {
         return Ok(());
     }
-    let bundle = bundle(reader, &spec.tenancy.partition, &spec.peer)?;
+    let bundle = read_peer_bundle(reader, &spec.tenancy.partition, &spec.peer)?;
     // Normalize the peer name, which users may write in any case.
     spec.peer = bundle.peer_name.clone();
     // A peer of the same name in another partition must not replace the roots that verify callers.
     if **trust.peers.entry(spec.peer.clone()).or_insert_with(|| Arc::clone(&bundle)) != *bundle {
-        return Err(UpstreamError::NoPeer);
+        return Err(UpstreamError::UnknownPeer);
     }
-    trust.upstream_bundle(&spec.peer).map(drop).ok_or(UpstreamError::FalseBundle)
+    trust.upstream_bundle(&spec.peer).map(drop).ok_or(UpstreamError::TrustDomainConflict)
 }
 
-fn callees(
+fn group_endpoints(
     instances: &[CheckServiceNode],
     spec: &UpstreamSpec,
     trust: &Trust,
@@ -340,9 +352,9 @@ fn callees(
         (true, false) => Err(UpstreamError::NoInstance),
         (false, _) => Ok(groups
             .into_iter()
-            .map(|((sni, ids), endpoints)| EndpointGroup {
+            .map(|((sni, spiffe_ids), endpoints)| EndpointGroup {
                 sni,
-                ids,
+                spiffe_ids,
                 endpoints: endpoints.into_iter().collect(),
             })
             .collect()),

@@ -5,7 +5,7 @@ use std::{cmp::Reverse, fmt};
 use model::{
     ConfigEntry, Str,
     config_entry::{Action, EntryTenancy, Source},
-    intention::{Caller, Service, matches_name, sorted, unsorted},
+    intention::{Caller, Service, iter_intentions, matches_name, sort_intentions},
 };
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,9 @@ pub fn rules<'e>(
     entries: impl IntoIterator<Item = &'e ConfigEntry>,
     destination: &Service,
 ) -> Vec<Rule> {
-    let mut intentions = sorted(unsorted(entries).filter(|intention| intention.is_to(destination)));
+    let mut intentions = sort_intentions(
+        iter_intentions(entries).filter(|intention| intention.matches_destination(destination)),
+    );
     // Names match case-insensitively, so if two sources differ only in case, the one that denies
     // must come first.
     intentions.sort_by_cached_key(|intention| {
@@ -47,7 +49,7 @@ pub fn rules<'e>(
 impl Rule {
     /// Returns `true` if the rule's source matches `caller`. A source without a peer matches only
     /// local services.
-    pub fn is_from(&self, caller: &Caller) -> bool {
+    pub fn matches_caller(&self, caller: &Caller) -> bool {
         matches_name(&self.source.name, &caller.service.name)
             && self.source.peer.eq_ignore_ascii_case(&caller.peer)
             && Caller::from_source(&self.source, &self.tenancy)

@@ -22,9 +22,9 @@ pub struct Sidecar {
     /// Partition and namespace of the service.
     pub tenancy: Tenancy,
     /// Address on which other proxies connect; `None` for an outbound-only proxy.
-    pub listen: Option<Listen>,
+    pub listen: Option<HostPort>,
     /// Address to which authorized connections are forwarded.
-    pub application: Application,
+    pub application: ApplicationAddress,
     /// Timeout for connecting to the application.
     pub application_timeout: Duration,
     /// Timeout for the TLS handshake.
@@ -36,7 +36,7 @@ pub struct Sidecar {
 /// A TCP address to listen on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Listen {
+pub struct HostPort {
     /// IP address or host name.
     pub address: Str,
     pub port: u16,
@@ -45,8 +45,8 @@ pub struct Listen {
 /// The listen address of an upstream.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Bind {
-    Tcp(Listen),
+pub enum BindAddress {
+    Tcp(HostPort),
     #[serde(rename_all = "PascalCase")]
     Unix {
         /// Path of the socket file.
@@ -59,8 +59,8 @@ pub enum Bind {
 /// Address of the local application.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub enum Application {
-    Tcp(Listen),
+pub enum ApplicationAddress {
+    Tcp(HostPort),
     Unix(Str),
 }
 
@@ -83,7 +83,7 @@ pub struct UpstreamSpec {
     #[serde(default)]
     pub is_query: bool,
     /// Local address on which the proxy accepts connections for this upstream.
-    pub listen: Bind,
+    pub listen: BindAddress,
     /// Timeout for connecting to one instance, including the handshake.
     pub connect_timeout: Duration,
 }
@@ -98,18 +98,19 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) fn plan_permissions<'w>(
     tenancy: &Tenancy,
     service: &Str,
-    called: impl Iterator<Item = &'w UpstreamSpec>,
+    upstreams: impl Iterator<Item = &'w UpstreamSpec>,
 ) -> Required {
     let write = Permission::named(Resource::Service, Write, tenancy, service);
-    let called = called.filter(|called| called.peer.is_empty() && !called.is_query);
-    let reads = called
-        .map(|called| Permission::named(Resource::Service, Read, &called.tenancy, &called.name));
+    let upstreams = upstreams.filter(|upstreams| upstreams.peer.is_empty() && !upstreams.is_query);
+    let reads = upstreams.map(|upstreams| {
+        Permission::named(Resource::Service, Read, &upstreams.tenancy, &upstreams.name)
+    });
     Required::All([write].into_iter().chain(reads).collect())
 }
 
 impl Sidecar {
     /// Returns the ACL permissions required to read this proxy's plan.
-    pub fn requires(&self) -> Required {
+    pub fn required_permissions(&self) -> Required {
         plan_permissions(&self.tenancy, &self.service, self.upstreams.iter())
     }
 
@@ -123,16 +124,24 @@ impl Sidecar {
             Tenancy { partition: node.partition.clone(), namespace: service.namespace.clone() };
         let ConnectProxy { destination_service_name, config, upstreams, .. } = &service.proxy;
         let any: Str = "0.0.0.0".into();
-        let listen = Listen {
-            address: first_non_empty(&[&text(config, "bind_address"), &service.address, &any]),
-            port: number(config, "bind_port").unwrap_or(service.port),
+        let listen = HostPort {
+            address: first_non_empty(&[
+                &config_str(config, "bind_address"),
+                &service.address,
+                &any,
+            ]),
+            port: config_number(config, "bind_port").unwrap_or(service.port),
         };
         Some(Self {
             service: destination_service_name.clone(),
             listen: (listen.port != 0).then_some(listen),
             application: application(&service.proxy),
-            application_timeout: millis(config, "local_connect_timeout_ms", APPLICATION_TIMEOUT),
-            handshake_timeout: millis(config, "handshake_timeout_ms", HANDSHAKE_TIMEOUT),
+            application_timeout: config_millis(
+                config,
+                "local_connect_timeout_ms",
+                APPLICATION_TIMEOUT,
+            ),
+            handshake_timeout: config_millis(config, "handshake_timeout_ms", HANDSHAKE_TIMEOUT),
             upstreams: upstreams
                 .iter()
                 .filter_map(|upstream| UpstreamSpec::from_upstream(upstream, &tenancy))
@@ -144,14 +153,14 @@ impl Sidecar {
 
 impl UpstreamSpec {
     /// Creates an upstream for a local service in the default partition and namespace.
-    pub fn plain(name: &str, listen: Listen) -> Self {
+    pub fn local(name: &str, listen: HostPort) -> Self {
         Self {
             name: name.into(),
             tenancy: Tenancy::default(),
             peer: "".into(),
             datacenter: "".into(),
             is_query: false,
-            listen: Bind::Tcp(listen),
+            listen: BindAddress::Tcp(listen),
             connect_timeout: CONNECT_TIMEOUT,
         }
     }
@@ -161,10 +170,11 @@ impl UpstreamSpec {
     fn from_upstream(upstream: &Upstream, default_tenancy: &Tenancy) -> Option<Self> {
         let listen = match (upstream.local_bind_port, &upstream.local_bind_socket_path) {
             (0, path) if path.is_empty() => return None,
-            (0, path) => {
-                Bind::Unix { path: path.clone(), mode: upstream.local_bind_socket_mode.clone() }
-            }
-            (port, _) => Bind::Tcp(Listen {
+            (0, path) => BindAddress::Unix {
+                path: path.clone(),
+                mode: upstream.local_bind_socket_mode.clone(),
+            },
+            (port, _) => BindAddress::Tcp(HostPort {
                 address: first_non_empty(&[&upstream.local_bind_address, &"127.0.0.1".into()]),
                 port,
             }),
@@ -185,12 +195,12 @@ impl UpstreamSpec {
             datacenter: upstream.datacenter.clone(),
             is_query: &*upstream.destination_type == "prepared_query",
             listen,
-            connect_timeout: millis(&upstream.config, "connect_timeout_ms", CONNECT_TIMEOUT),
+            connect_timeout: config_millis(&upstream.config, "connect_timeout_ms", CONNECT_TIMEOUT),
         })
     }
 }
 
-impl fmt::Display for Listen {
+impl fmt::Display for HostPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.address.contains(':') {
             true => write!(f, "[{}]:{}", self.address, self.port),
@@ -199,7 +209,7 @@ impl fmt::Display for Listen {
     }
 }
 
-impl fmt::Display for Bind {
+impl fmt::Display for BindAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Tcp(address) => address.fmt(f),
@@ -216,7 +226,7 @@ impl fmt::Display for UpstreamSpec {
     }
 }
 
-impl fmt::Display for Application {
+impl fmt::Display for ApplicationAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Tcp(address) => address.fmt(f),
@@ -241,11 +251,11 @@ pub(crate) fn warnings(proxy: &ConnectProxy) -> Vec<String> {
     settings.chain(unbound).collect()
 }
 
-fn application(proxy: &ConnectProxy) -> Application {
+fn application(proxy: &ConnectProxy) -> ApplicationAddress {
     if !proxy.local_service_socket_path.is_empty() {
-        return Application::Unix(proxy.local_service_socket_path.clone());
+        return ApplicationAddress::Unix(proxy.local_service_socket_path.clone());
     }
-    Application::Tcp(Listen {
+    ApplicationAddress::Tcp(HostPort {
         address: first_non_empty(&[&proxy.local_service_address, &"127.0.0.1".into()]),
         port: proxy.local_service_port,
     })
@@ -257,18 +267,18 @@ fn first_non_empty(texts: &[&Str]) -> Str {
     found.map(|text| Str::clone(text)).unwrap_or_default()
 }
 
-fn text(config: &Map<String, Value>, key: &str) -> Str {
+fn config_str(config: &Map<String, Value>, key: &str) -> Str {
     config.get(key).and_then(Value::as_str).unwrap_or_default().into()
 }
 
 /// Reads a number, which may also be given as a string.
-fn number<N: TryFrom<u64>>(config: &Map<String, Value>, key: &str) -> Option<N> {
+fn config_number<N: TryFrom<u64>>(config: &Map<String, Value>, key: &str) -> Option<N> {
     let value = config.get(key)?;
     let number = value.as_u64().or_else(|| value.as_str()?.trim().parse().ok())?;
     N::try_from(number).ok()
 }
 
 /// Reads a duration in milliseconds, returning `default` if it is absent or zero.
-fn millis(config: &Map<String, Value>, key: &str, default: Duration) -> Duration {
-    number(config, key).filter(|millis| *millis != 0).map_or(default, Duration::from_millis)
+fn config_millis(config: &Map<String, Value>, key: &str, default: Duration) -> Duration {
+    config_number(config, key).filter(|millis| *millis != 0).map_or(default, Duration::from_millis)
 }

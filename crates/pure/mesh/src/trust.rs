@@ -34,12 +34,12 @@ pub struct Trust {
 pub enum IdentityError {
     /// The URI is invalid, or identifies an agent or a gateway.
     #[error("the certificate does not contain a service identity")]
-    NoService,
+    NotAService,
     /// The trust domain is neither local nor that of a peer that may connect.
     #[error(
         "trust domain {trust_domain:?}, partition {partition:?}, belongs neither to this cluster nor to a peer that the service is exported to"
     )]
-    Unknown {
+    UnknownTrustDomain {
         /// Host of the URI.
         trust_domain: Str,
         /// Partition in the URI.
@@ -47,7 +47,7 @@ pub enum IdentityError {
     },
     /// Peers with unrelated roots claim the same trust domain.
     #[error("trust domain {trust_domain:?} is claimed by several peers: {}", peers.join(", "))]
-    Contested {
+    AmbiguousTrustDomain {
         /// Host of the URI.
         trust_domain: Str,
         /// Local names of the claiming peers.
@@ -62,7 +62,7 @@ impl Trust {
     /// Fails if the URI is not a service identity, or if its trust domain is unknown or contested.
     pub fn callers(&self, uri: &str) -> Result<Vec<Caller>, IdentityError> {
         let Some(SpiffeId::Service(id)) = SpiffeId::parse(uri) else {
-            return Err(IdentityError::NoService);
+            return Err(IdentityError::NotAService);
         };
         let ServiceId { host, partition, namespace, name, .. } = id;
         if self.is_local(&host) {
@@ -70,9 +70,9 @@ impl Trust {
             return Ok(vec![Caller { peer: "".into(), service }]);
         }
         let claims = self.bundles_claiming(&host);
-        if is_contested(&claims) {
+        if is_ambiguous(&claims) {
             let peers = claims.iter().map(|bundle| bundle.peer_name.to_string()).collect();
-            return Err(IdentityError::Contested { trust_domain: host, peers });
+            return Err(IdentityError::AmbiguousTrustDomain { trust_domain: host, peers });
         }
         let service = Service { name, tenancy: Tenancy { partition: default_name(), namespace } };
         let peerings = claims
@@ -85,7 +85,7 @@ impl Trust {
         let names: Vec<Caller> = peerings.map(to_caller).collect();
         match names.is_empty() {
             false => Ok(names),
-            true => Err(IdentityError::Unknown { trust_domain: host, partition }),
+            true => Err(IdentityError::UnknownTrustDomain { trust_domain: host, partition }),
         }
     }
 
@@ -97,7 +97,7 @@ impl Trust {
     pub fn inbound_bundles(&self) -> Vec<TrustBundle> {
         let peer_bundles = self.caller_bundles().filter(|bundle| {
             !self.is_local(&bundle.trust_domain)
-                && !is_contested(&self.bundles_claiming(&bundle.trust_domain))
+                && !is_ambiguous(&self.bundles_claiming(&bundle.trust_domain))
         });
         let mut bundles = vec![TrustBundle::clone(&self.local)];
         for bundle in peer_bundles {
@@ -144,7 +144,7 @@ fn exported_partition(bundle: &TrustBundle) -> &str {
 
 /// Returns `true` if bundles that claim one trust domain share no root. Several peerings with the
 /// same cluster always share one, although a new root may arrive on one of them first.
-fn is_contested(claims: &[&TrustBundle]) -> bool {
+fn is_ambiguous(claims: &[&TrustBundle]) -> bool {
     let Some((first, others)) = claims.split_first() else { return false };
     let is_common = |root: &String| others.iter().all(|other| other.root_pems.contains(root));
     !others.is_empty() && !first.root_pems.iter().any(is_common)
@@ -172,12 +172,12 @@ mod tests {
         }
     }
 
-    fn peer_of(trust: &Trust, uri: &str) -> Result<String, IdentityError> {
+    fn caller_peers(trust: &Trust, uri: &str) -> Result<String, IdentityError> {
         let names = trust.callers(uri)?;
         Ok(names.iter().map(|caller| &*caller.peer).collect::<Vec<_>>().join(" "))
     }
 
-    fn verified_by(trust: &Trust) -> Vec<String> {
+    fn inbound_peer_names(trust: &Trust) -> Vec<String> {
         trust.inbound_bundles().into_iter().map(|bundle| bundle.peer_name.to_string()).collect()
     }
 
@@ -188,8 +188,8 @@ mod tests {
     #[test]
     fn peer_cannot_claim_local_trust_domain() {
         let trust = trust(&[bundle("liar", "Home.consul", "", &["l"])]);
-        assert_eq!(peer_of(&trust, HOME).as_deref(), Ok(""));
-        assert_eq!(verified_by(&trust), [""]);
+        assert_eq!(caller_peers(&trust, HOME).as_deref(), Ok(""));
+        assert_eq!(inbound_peer_names(&trust), [""]);
         assert_eq!(trust.upstream_bundle("liar"), None);
     }
 
@@ -198,8 +198,11 @@ mod tests {
         for partition in ["", "team"] {
             let east = bundle("east", "east.consul", "", &["e"]);
             let trust = trust(&[east, bundle("liar", "east.consul", partition, &["l"])]);
-            assert!(matches!(peer_of(&trust, EAST), Err(IdentityError::Contested { .. })));
-            assert_eq!(verified_by(&trust), [""]);
+            assert!(matches!(
+                caller_peers(&trust, EAST),
+                Err(IdentityError::AmbiguousTrustDomain { .. })
+            ));
+            assert_eq!(inbound_peer_names(&trust), [""]);
         }
     }
 
@@ -207,27 +210,33 @@ mod tests {
     fn partitions_of_one_cluster_are_two_peers() {
         let east = bundle("east", "east.consul", "default", &["old", "new"]);
         let trust = trust(&[east, bundle("team", "east.consul", "Team", &["old"])]);
-        assert_eq!(peer_of(&trust, EAST).as_deref(), Ok("east"));
-        assert_eq!(peer_of(&trust, EAST_TEAM).as_deref(), Ok("team"));
-        assert_eq!(verified_by(&trust), ["", "east", "team"]);
+        assert_eq!(caller_peers(&trust, EAST).as_deref(), Ok("east"));
+        assert_eq!(caller_peers(&trust, EAST_TEAM).as_deref(), Ok("team"));
+        assert_eq!(inbound_peer_names(&trust), ["", "east", "team"]);
     }
 
     #[test]
     fn two_peerings_with_one_cluster_give_caller_two_names() {
         let east = bundle("east", "east.consul", "", &["old", "new"]);
         let trust = trust(&[east, bundle("ost", "East.consul", "default", &["old", "liar's"])]);
-        assert_eq!(peer_of(&trust, EAST).as_deref(), Ok("east ost"));
-        assert_eq!(verified_by(&trust), ["", "east"]);
+        assert_eq!(caller_peers(&trust, EAST).as_deref(), Ok("east ost"));
+        assert_eq!(inbound_peer_names(&trust), ["", "east"]);
         assert_eq!(trust.inbound_bundles()[1].root_pems, ["old"], "only the roots common to both");
     }
 
     #[test]
     fn rejects_callers_from_peer_without_export() {
         let mut trust = trust(&[bundle("east", "east.consul", "", &["e"])]);
-        assert!(matches!(peer_of(&trust, EAST_TEAM), Err(IdentityError::Unknown { .. })));
+        assert!(matches!(
+            caller_peers(&trust, EAST_TEAM),
+            Err(IdentityError::UnknownTrustDomain { .. })
+        ));
         trust.callers.clear();
-        assert!(matches!(peer_of(&trust, EAST), Err(IdentityError::Unknown { .. })));
-        assert_eq!(verified_by(&trust), [""]);
+        assert!(matches!(
+            caller_peers(&trust, EAST),
+            Err(IdentityError::UnknownTrustDomain { .. })
+        ));
+        assert_eq!(inbound_peer_names(&trust), [""]);
         assert!(trust.upstream_bundle("east").is_some(), "its services may still be called");
     }
 }

@@ -17,7 +17,7 @@ mod token;
 mod auth_method;
 mod binding_rule;
 
-mod place;
+mod object_macro;
 
 mod builtin;
 mod settings;
@@ -39,7 +39,7 @@ pub use policy::Policy;
 pub use role::Role;
 pub use settings::AclSettings;
 pub use template::{TEMPLATES, Template, TemplateVariables, TemplatedPolicy};
-pub use token::{MAX_TOKEN_NAME, MIN_TOKEN_TTL, REDACTED, Token};
+pub use token::{MAX_TOKEN_NAME_LEN, MIN_TOKEN_TTL, REDACTED, Token};
 
 /// A validation error for an ACL object. The message follows Consul's wording, which clients match
 /// on.

@@ -40,4 +40,4 @@ pub use service_health::{AgentCheck, AgentServiceHealth, aggregated_status};
 pub use service_rules::{
     DefinitionError, TaggedAddressError, validate_instance, validate_instance_meta,
 };
-pub use sidecar::{SIDECAR_LISTENING, default_sidecar_checks};
+pub use sidecar::{SIDECAR_LISTENING_CHECK_NAME, default_sidecar_checks};

@@ -34,8 +34,8 @@ pub use proxy_settings::{AccessLogs, EnvoyExtension, TransparentProxy};
 pub use registration::{Deregistration, Registration, RegistrationError};
 pub use reserved_check::ReservedCheckId;
 pub use service::{
-    CONNECT_PROXY, CONSUL, GATEWAYS, INGRESS_GATEWAY, MESH_GATEWAY, NodeService, ServiceAddress,
-    TERMINATING_GATEWAY, VIRTUAL_ADDRESS, Weights,
+    CONNECT_PROXY, CONSUL_SERVICE_NAME, GATEWAY_KINDS, INGRESS_GATEWAY, MESH_GATEWAY, NodeService,
+    ServiceAddress, TERMINATING_GATEWAY, VIRTUAL_IP_TAG, Weights,
 };
 pub use service_name::ServiceName;
 pub use view::{CheckServiceNode, ServiceNode};

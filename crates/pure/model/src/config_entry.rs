@@ -121,11 +121,11 @@ use crate::{Str, Tenancy, sanitize_name};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     #[error("Payload does not contain a kind/Kind key at the top level")]
-    NoKind,
+    MissingKind,
     /// `Kind` is not a string.
     #[error("Kind value in payload is not a string")]
     KindNotString,
-    #[error("invalid config entry kind: {}{}{}", sanitize_name(.0), syntax::whitespace::note(.0), suggestion_suffix(.0, known_kinds()))]
+    #[error("invalid config entry kind: {}{}{}", sanitize_name(.0), syntax::whitespace::hint_suffix(.0), suggestion_suffix(.0, known_kinds()))]
     UnknownKind(String),
     /// A kind introduced by a newer Consul release.
     #[error("config entries of kind {0:?} are not supported")]
@@ -155,7 +155,7 @@ impl ConfigEntry {
         };
         let kind = object
             .and_then(|map| map.iter().find(|(key, _)| is_spelling_of(key, "Kind")))
-            .ok_or(DecodeError::NoKind)?;
+            .ok_or(DecodeError::MissingKind)?;
         let kind = kind.1.as_str().ok_or(DecodeError::KindNotString)?;
         let (mut problems, mut extra_problems) = (Vec::new(), Vec::new());
         if newer_fields::NEWER_KINDS.contains(&kind) {
@@ -164,12 +164,12 @@ impl ConfigEntry {
         let value = newer_fields::without_newer_fields(kind, value, &mut extra_problems);
         let entry = read_object("", &value, &mut problems, |fields| {
             fields.ignore(&["Kind"]);
-            Self::read(kind, fields, &mut extra_problems).ok_or_else(
-                || match UnwritableKind::named(kind) {
+            Self::read(kind, fields, &mut extra_problems).ok_or_else(|| {
+                match UnwritableKind::from_kind(kind) {
                     Some(unwritable) => unwritable.into(),
                     None => DecodeError::UnknownKind(kind.to_owned()),
-                },
-            )
+                }
+            })
         })?;
         problems.append(&mut extra_problems);
         if problems.is_empty() { Ok(entry) } else { Err(Problems(problems).into()) }
@@ -196,7 +196,7 @@ impl ConfigEntry {
 }
 
 /// Reads `Meta`, and ignores the indexes and hash that clients may echo back.
-fn read_tail(fields: &mut Fields<'_, '_>) -> BTreeMap<Str, Str> {
+fn read_meta(fields: &mut Fields<'_, '_>) -> BTreeMap<Str, Str> {
     fields.ignore(&["CreateIndex", "ModifyIndex", "Hash"]);
     fields.text_map("Meta")
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use ca_settings::{
-    CA_STATE, CaKeyKind, CaSettings, CaSettingsError, KEY_PLACEHOLDER, SigningLimit,
+    CaKeyKind, CaSettings, CaSettingsError, KEY_PLACEHOLDER, PROVIDER_STATE_KEY, SigningLimit,
 };
 pub use server_name::{peered_sni, service_sni};
 pub use spiffe_id::{ServiceId, SpiffeId};
@@ -101,7 +101,7 @@ impl CaState {
     }
 
     /// Returns the signing root.
-    pub fn active(&self) -> Option<&CaRoot> {
+    pub fn active_root(&self) -> Option<&CaRoot> {
         self.roots.iter().find(|root| root.active)
     }
 
@@ -113,9 +113,9 @@ impl CaState {
     }
 
     /// Returns the public roots, as served by the API.
-    pub fn public(&self) -> CaRoots {
+    pub fn public_roots(&self) -> CaRoots {
         CaRoots {
-            active_root_id: self.active().map(|root| root.id.clone()).unwrap_or_default(),
+            active_root_id: self.active_root().map(|root| root.id.clone()).unwrap_or_default(),
             trust_domain: self.trust_domain(),
             roots: self.roots.clone(),
         }
@@ -136,13 +136,13 @@ mod tests {
     #[test]
     fn state_without_config_uses_default_settings() {
         #[derive(Serialize)]
-        struct Earlier {
+        struct LegacyCaState {
             cluster_id: &'static str,
             roots: [CaRoot; 0],
             private_key: &'static str,
         }
-        let earlier = Earlier { cluster_id: "x", roots: [], private_key: "k" };
-        let bytes = rmp_serde::to_vec_named(&earlier).unwrap();
+        let legacy = LegacyCaState { cluster_id: "x", roots: [], private_key: "k" };
+        let bytes = rmp_serde::to_vec_named(&legacy).unwrap();
         let ca: CaState = rmp_serde::from_slice(&bytes).unwrap();
         assert_eq!(ca.settings(), CaSettings::default());
     }

@@ -29,9 +29,9 @@ pub struct Coordinate {
 }
 
 /// Serializes whole numbers as Go does in JSON: `0`, not `0.0`.
-struct Number(f64);
+struct GoFloat(f64);
 
-impl Serialize for Number {
+impl Serialize for GoFloat {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_whole = self.0.fract() == 0.0 && self.0.abs() < 1e15;
         match serializer.is_human_readable() && is_whole {
@@ -42,11 +42,11 @@ impl Serialize for Number {
 }
 
 fn number<S: Serializer>(number: &f64, serializer: S) -> Result<S::Ok, S::Error> {
-    Number(*number).serialize(serializer)
+    GoFloat(*number).serialize(serializer)
 }
 
 fn numbers<S: Serializer>(numbers: &[f64], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(numbers.iter().copied().map(Number))
+    serializer.collect_seq(numbers.iter().copied().map(GoFloat))
 }
 
 impl Default for Coordinate {
@@ -59,7 +59,7 @@ impl Default for Coordinate {
 /// Compares bitwise, so that NaN equals itself.
 impl PartialEq for Coordinate {
     fn eq(&self, other: &Self) -> bool {
-        self.numbers().map(f64::to_bits).eq(other.numbers().map(f64::to_bits))
+        self.components().map(f64::to_bits).eq(other.components().map(f64::to_bits))
     }
 }
 
@@ -73,21 +73,21 @@ pub enum InvalidCoordinate {
     NotFinite,
     /// The vector's length is not [`DIMENSIONS`].
     #[error("incompatible coordinate")]
-    Dimensions,
+    WrongDimensions,
 }
 
 impl Coordinate {
-    fn numbers(&self) -> impl Iterator<Item = f64> + '_ {
+    fn components(&self) -> impl Iterator<Item = f64> + '_ {
         self.vec.iter().copied().chain([self.error, self.adjustment, self.height])
     }
 
     /// Validates a coordinate from untrusted input.
     pub fn validate(&self) -> Result<(), InvalidCoordinate> {
-        if !self.numbers().all(f64::is_finite) {
+        if !self.components().all(f64::is_finite) {
             return Err(InvalidCoordinate::NotFinite);
         }
         if self.vec.len() != DIMENSIONS {
-            return Err(InvalidCoordinate::Dimensions);
+            return Err(InvalidCoordinate::WrongDimensions);
         }
         Ok(())
     }
@@ -129,8 +129,8 @@ impl Distances {
         }
         let origin = nodes.get(&from.to_lowercase())?;
         let distance = |(name, other): (&String, &BTreeMap<&str, &Coordinate>)| {
-            let (one, other) = in_common_segment(origin, other)?;
-            Some((name.clone(), one.distance_to(other)))
+            let (first, other) = coordinates_in_common_segment(origin, other)?;
+            Some((name.clone(), first.distance_to(other)))
         };
         Some(Self(nodes.iter().filter_map(distance).collect()))
     }
@@ -138,35 +138,37 @@ impl Distances {
     /// Stably sorts `rows` by distance, with unknown nodes last. `node` returns a row's node name.
     pub fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
         // Differences below one nanosecond are ignored.
-        let nanos = |row: &T| self.to(node(row)).map_or(u64::MAX, |seconds| (seconds * 1e9) as u64);
+        let nanos = |row: &T| {
+            self.distance_to(node(row)).map_or(u64::MAX, |seconds| (seconds * 1e9) as u64)
+        };
         rows.sort_by_cached_key(nanos);
     }
 
     /// Returns the distance to `node` in seconds, if known.
-    pub fn to(&self, node: &str) -> Option<f64> {
+    pub fn distance_to(&self, node: &str) -> Option<f64> {
         self.0.get(&node.to_lowercase()).copied()
     }
 }
 
 /// Returns the coordinates of two nodes in a common segment. Clients are in one segment and servers
 /// are in all.
-fn in_common_segment<'c>(
-    one: &BTreeMap<&str, &'c Coordinate>,
+fn coordinates_in_common_segment<'c>(
+    first: &BTreeMap<&str, &'c Coordinate>,
     other: &BTreeMap<&str, &'c Coordinate>,
 ) -> Option<(&'c Coordinate, &'c Coordinate)> {
     let sole_segment = |set: &BTreeMap<&'_ str, &'c Coordinate>| match set.len() {
         1 => set.keys().next().map(|segment| (*segment).to_owned()),
         _ => None,
     };
-    let segment = sole_segment(other).or_else(|| sole_segment(one)).unwrap_or_default();
-    Some((*one.get(&*segment)?, *other.get(&*segment)?))
+    let segment = sole_segment(other).or_else(|| sole_segment(first)).unwrap_or_default();
+    Some((*first.get(&*segment)?, *other.get(&*segment)?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn at(position: f64) -> Coordinate {
+    fn coordinate_at(position: f64) -> Coordinate {
         let mut coordinate = Coordinate { height: 0.0, ..Coordinate::default() };
         coordinate.vec[0] = position;
         coordinate
@@ -177,36 +179,36 @@ mod tests {
             node: name.into(),
             segment: segment.into(),
             partition: default_name(),
-            coord: at(position),
+            coord: coordinate_at(position),
         })
     }
 
     #[test]
     fn distance_adds_heights_and_adjustments_unless_negative() {
         let near = |distance: f64, expected: f64| assert!((distance - expected).abs() < 1e-9);
-        let mut one = Coordinate { height: 0.25, ..at(1.0) };
-        let other = Coordinate { adjustment: 0.5, ..at(4.0) };
-        near(one.distance_to(&other), 3.75);
-        one.adjustment = -9.0;
-        near(one.distance_to(&other), 3.25);
+        let mut first = Coordinate { height: 0.25, ..coordinate_at(1.0) };
+        let other = Coordinate { adjustment: 0.5, ..coordinate_at(4.0) };
+        near(first.distance_to(&other), 3.75);
+        first.adjustment = -9.0;
+        near(first.distance_to(&other), 3.25);
     }
 
     #[test]
     fn json_matches_go() {
         let json = r#"{"Vec":[0.5,0,0,0,0,0,0,0],"Error":1.5,"Adjustment":0,"Height":0}"#;
-        assert_eq!(serde_json::to_string(&at(0.5)).unwrap(), json);
-        assert_eq!(serde_json::from_str::<Coordinate>(json).unwrap(), at(0.5));
-        let bytes = rmp_serde::to_vec_named(&at(0.0)).unwrap();
-        assert_eq!(rmp_serde::from_slice::<Coordinate>(&bytes).unwrap(), at(0.0));
+        assert_eq!(serde_json::to_string(&coordinate_at(0.5)).unwrap(), json);
+        assert_eq!(serde_json::from_str::<Coordinate>(json).unwrap(), coordinate_at(0.5));
+        let bytes = rmp_serde::to_vec_named(&coordinate_at(0.0)).unwrap();
+        assert_eq!(rmp_serde::from_slice::<Coordinate>(&bytes).unwrap(), coordinate_at(0.0));
     }
 
     #[test]
     fn rejects_non_finite_and_wrong_dimension_coordinates() {
-        assert_eq!(at(f64::NAN).validate(), Err(InvalidCoordinate::NotFinite));
-        let flat = Coordinate { vec: vec![0.0], ..at(0.0) };
-        assert_eq!(flat.validate(), Err(InvalidCoordinate::Dimensions));
+        assert_eq!(coordinate_at(f64::NAN).validate(), Err(InvalidCoordinate::NotFinite));
+        let flat = Coordinate { vec: vec![0.0], ..coordinate_at(0.0) };
+        assert_eq!(flat.validate(), Err(InvalidCoordinate::WrongDimensions));
         assert_eq!(Coordinate::default().validate(), Ok(()));
-        assert_eq!(at(f64::NAN), at(f64::NAN));
+        assert_eq!(coordinate_at(f64::NAN), coordinate_at(f64::NAN));
     }
 
     #[test]

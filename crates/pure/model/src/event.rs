@@ -1,21 +1,21 @@
 //! User events: a name, a small payload, and filters that select the receiving agents.
 
 use serde::{Deserialize, Serialize};
-use syntax::pattern::{Budget, Compiler, Dialect, Pattern, PatternError, TooCostly};
+use syntax::pattern::{Budget, BudgetExceeded, Compiler, Dialect, Pattern, PatternError};
 
 use crate::{Str, shape};
 
 /// Number of recent events that an agent retains.
 pub const MAX_RECENT_EVENTS: usize = 256;
 /// Name of the events used by `consul exec`.
-pub const REMOTE_EXEC: &str = "_rexec";
+pub const REMOTE_EXEC_EVENT: &str = "_rexec";
 
 /// Latest supported event format version.
-const VERSION: u8 = 1;
+const EVENT_VERSION: u8 = 1;
 /// Maximum encoded size of an event, in bytes. This is a gossip limit.
 const MAX_EVENT_BYTES: usize = 512;
 /// Prefix of an event's name in gossip messages.
-const PREFIX: &str = "consul:event:";
+const GOSSIP_NAME_PREFIX: &str = "consul:event:";
 
 /// A user event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,11 +74,11 @@ pub enum EventError {
 /// Memory limit for compiling the three filters of an event, in bytes.
 const MAX_PATTERN_BYTES: usize = 1 << 20;
 /// Maximum work for matching the filters against an agent's services, in steps.
-const MAX_STEPS: u64 = 10_000_000;
+const MAX_MATCH_STEPS: u64 = 10_000_000;
 
 /// The compiled filters of an event.
 #[derive(Clone, Debug)]
-pub struct Audience {
+pub struct EventFilters {
     node: Option<Pattern>,
     service: Option<Pattern>,
     tag: Option<Pattern>,
@@ -87,11 +87,11 @@ pub struct Audience {
 impl UserEvent {
     /// Creates an event without filters. The caller generates the ID.
     pub fn new(id: Str, name: Str, payload: Vec<u8>) -> Self {
-        Self { id, name, payload, version: VERSION, ..Self::default() }
+        Self { id, name, payload, version: EVENT_VERSION, ..Self::default() }
     }
 
     /// Validates the event and compiles its filters.
-    pub fn audience(&self) -> Result<Audience, EventError> {
+    pub fn compile_filters(&self) -> Result<EventFilters, EventError> {
         if self.name.is_empty() {
             return Err(EventError::MissingName);
         }
@@ -106,12 +106,12 @@ impl UserEvent {
                 read.map_err(|cause| EventError::Filter { filter, cause })
             }
         };
-        let audience = Audience {
+        let audience = EventFilters {
             node: pattern("node", &self.node_filter)?,
             service: pattern("service", &self.service_filter)?,
             tag: pattern("tag", &self.tag_filter)?,
         };
-        match self.sizes() {
+        match self.encoded_sizes() {
             (plain, _) if plain > MAX_EVENT_BYTES => Err(EventError::TooLarge),
             (_, encoded) if encoded > MAX_EVENT_BYTES => Err(EventError::TooLargeEncoded),
             _ => Ok(audience),
@@ -130,7 +130,7 @@ impl UserEvent {
 
     /// Returns the event's size in bytes as Consul computes it: the name plus the MessagePack body,
     /// and the full gossip message.
-    fn sizes(&self) -> (usize, usize) {
+    fn encoded_sizes(&self) -> (usize, usize) {
         let text = |text: &str| match text.len() {
             short @ 0..32 => 1 + short,
             middle @ 32..256 => 2 + middle,
@@ -146,25 +146,25 @@ impl UserEvent {
         };
         // A map of `ID`, `n`, `p`, `nf`, `sf`, `tf` and `v`.
         let packed = 1 + 3 + text(&self.id) + 2 + text(&self.name) + payload + filters + 3;
-        let name = PREFIX.len() + self.name.len();
+        let name = GOSSIP_NAME_PREFIX.len() + self.name.len();
         // A type byte, and a map of `LTime`, `Name`, `Payload` and `CC`.
         let raw = |length: usize| if length < 32 { 1 + length } else { 3 + length };
         (name + packed, 1 + 1 + 7 + 5 + raw(name) + 8 + raw(packed) + 4)
     }
 }
 
-impl Audience {
+impl EventFilters {
     /// Returns `true` if the filters select an agent on `node` with `services`, given as name and
     /// tags.
     ///
     /// # Errors
     /// Fails if matching exceeds the work limit.
-    pub fn includes<'s>(
+    pub fn matches_agent<'s>(
         &self,
         node: &str,
         services: impl IntoIterator<Item = (&'s str, &'s [Str])>,
-    ) -> Result<bool, TooCostly> {
-        let mut budget = Budget::new(MAX_STEPS);
+    ) -> Result<bool, BudgetExceeded> {
+        let mut budget = Budget::new(MAX_MATCH_STEPS);
         let mut passes = |pattern: &Option<Pattern>, text: &str| match pattern {
             Some(pattern) => budget.spend(pattern.cost(text)).map(|()| pattern.is_match(text)),
             None => Ok(true),
@@ -226,9 +226,9 @@ mod tests {
         let tags: [Str; 2] = ["v1".into(), "blue".into()];
         let is_selected = |filters| {
             event(filters)
-                .audience()
+                .compile_filters()
                 .unwrap()
-                .includes("s1", [("web", &tags[..]), ("db", &tags[..0])])
+                .matches_agent("s1", [("web", &tags[..]), ("db", &tags[..0])])
                 .unwrap()
         };
         assert!(
@@ -245,26 +245,29 @@ mod tests {
 
     #[test]
     fn validation_errors_match_consul() {
-        let error = |event: UserEvent| event.audience().unwrap_err().to_string();
+        let error = |event: UserEvent| event.compile_filters().unwrap_err().to_string();
         assert_eq!(error(UserEvent::default()), "User event missing name");
         assert!(error(event(["", "", "x"])).starts_with("Cannot provide tag filter"));
         let unclosed = error(event(["(", "", ""]));
         assert_eq!(unclosed, "Invalid node filter: error parsing regexp: unclosed group");
         let with_payload_size = |bytes| UserEvent { payload: vec![b'x'; bytes], ..event([""; 3]) };
-        assert!(with_payload_size(404).audience().is_ok());
+        assert!(with_payload_size(404).compile_filters().is_ok());
         assert!(error(with_payload_size(405)).ends_with("limit of 512 bytes after encoding"));
         assert!(error(with_payload_size(435)).ends_with("limit of 512 bytes before encoding"));
     }
 
     #[test]
     fn filters_use_go_syntax_and_share_limits() {
-        let audience = event([r"^[\w-.]+$", "", ""]).audience().unwrap();
-        assert_eq!(audience.includes("web-1.a", []), Ok(true));
-        assert!(event([r"\pL{15}", "", ""]).audience().is_ok());
-        let error = event([r"\pL{15}"; 3]).audience().unwrap_err().to_string();
+        let audience = event([r"^[\w-.]+$", "", ""]).compile_filters().unwrap();
+        assert_eq!(audience.matches_agent("web-1.a", []), Ok(true));
+        assert!(event([r"\pL{15}", "", ""]).compile_filters().is_ok());
+        let error = event([r"\pL{15}"; 3]).compile_filters().unwrap_err().to_string();
         assert!(error.contains("size limit"), "{error}");
-        let costly = event(["", "web", "[ab]{900}c"]).audience().unwrap();
+        let costly = event(["", "web", "[ab]{900}c"]).compile_filters().unwrap();
         let tags = [Str::from("ab".repeat(10_000))];
-        assert_eq!(costly.includes("n", [("web", &tags[..])]), Err(TooCostly(MAX_STEPS)));
+        assert_eq!(
+            costly.matches_agent("n", [("web", &tags[..])]),
+            Err(BudgetExceeded(MAX_MATCH_STEPS))
+        );
     }
 }

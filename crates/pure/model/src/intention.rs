@@ -16,7 +16,7 @@ use crate::{
     tenancy::default_name,
 };
 
-pub use change::{IntentionChange, IntentionError, normalised};
+pub use change::{IntentionChange, IntentionError, normalise_keeping_legacy_fields};
 pub use peer_intentions::PeerIntentions;
 use serde::{Deserialize, Serialize};
 
@@ -64,7 +64,7 @@ impl Caller {
     /// Resolves a source, taking omitted tenancy from the entry.
     pub fn from_source(source: &Source, entry_tenancy: &EntryTenancy) -> Self {
         #[cfg(test)]
-        callers_made::add();
+        callers_made::increment();
         let Source { name, peer, partition, namespace, .. } = source;
         let or = |name: &Str, fallback: &Str| if name.is_empty() { fallback } else { name }.clone();
         let tenancy = match peer.is_empty() {
@@ -84,7 +84,7 @@ impl Caller {
 }
 
 /// Iterates over the intentions in `entries`, in stored order.
-pub fn unsorted<'e>(
+pub fn iter_intentions<'e>(
     entries: impl IntoIterator<Item = &'e ConfigEntry>,
 ) -> impl Iterator<Item = Intention<'e>> {
     let entries = entries.into_iter().filter_map(ServiceIntentions::of);
@@ -92,7 +92,9 @@ pub fn unsorted<'e>(
 }
 
 /// Sorts intentions by descending precedence, then by source and destination.
-pub fn sorted<'e>(intentions: impl IntoIterator<Item = Intention<'e>>) -> Vec<Intention<'e>> {
+pub fn sort_intentions<'e>(
+    intentions: impl IntoIterator<Item = Intention<'e>>,
+) -> Vec<Intention<'e>> {
     let mut intentions: Vec<Intention<'e>> = intentions.into_iter().collect();
     intentions.sort_by_cached_key(|intention| {
         (Reverse(intention.source.precedence), intention.caller(), intention.destination())
@@ -100,10 +102,10 @@ pub fn sorted<'e>(intentions: impl IntoIterator<Item = Intention<'e>>) -> Vec<In
     intentions
 }
 
-/// Returns all intentions in `entries`, [`sorted`]. Sorting dominates the cost, so filter
-/// [`unsorted`] first if only some are needed.
+/// Returns all intentions in `entries`, [`sort_intentions`]. Sorting dominates the cost, so filter
+/// [`iter_intentions`] first if only some are needed.
 pub fn by_precedence<'e>(entries: impl IntoIterator<Item = &'e ConfigEntry>) -> Vec<Intention<'e>> {
-    sorted(unsorted(entries))
+    sort_intentions(iter_intentions(entries))
 }
 
 /// Returns the intention that decides between two local services, or `None` if the default policy
@@ -113,8 +115,9 @@ pub fn find_match<'e>(
     source: &Service,
     destination: &Service,
 ) -> Option<Intention<'e>> {
-    let decides =
-        |intention: &&Intention<'e>| intention.is_from(source) && intention.is_to(destination);
+    let decides = |intention: &&Intention<'e>| {
+        intention.matches_source(source) && intention.matches_destination(destination)
+    };
     let mut matching = intentions.iter().filter(decides);
     let first = matching.next()?;
     // Intentions tie only if their names differ in letter case. In that case, a denial wins.
@@ -145,14 +148,14 @@ impl Intention<'_> {
     }
 
     /// Returns `true` if the source matches the local `service`.
-    pub fn is_from(&self, service: &Service) -> bool {
+    pub fn matches_source(&self, service: &Service) -> bool {
         self.source.peer.is_empty()
             && matches_name(&self.source.name, &service.name)
             && self.caller().service.tenancy_matches(service)
     }
 
     /// Returns `true` if the destination matches `service`.
-    pub fn is_to(&self, service: &Service) -> bool {
+    pub fn matches_destination(&self, service: &Service) -> bool {
         matches_name(&self.entry.name, &service.name) && self.destination().tenancy_matches(service)
     }
 
@@ -186,7 +189,7 @@ mod callers_made {
         static COUNT: Cell<usize> = const { Cell::new(0) };
     }
 
-    pub(super) fn add() {
+    pub(super) fn increment() {
         COUNT.set(count() + 1);
     }
 
@@ -201,7 +204,7 @@ mod tests {
 
     use super::*;
 
-    fn match_names<'e>(
+    fn find_match_by_names<'e>(
         intentions: &[Intention<'e>],
         source: &str,
         destination: &str,
@@ -243,11 +246,15 @@ mod tests {
         let order: Vec<u8> =
             intentions.iter().map(|intention| intention.source.precedence).collect();
         assert_eq!(order, [9, 9, 8, 5]);
-        let found = |source, destination| match_names(&intentions, source, destination).unwrap();
+        let found =
+            |source, destination| find_match_by_names(&intentions, source, destination).unwrap();
         assert!(found("web", "db").allows() && found("web", "db").is_exact());
-        assert!(!found("api", "db").allows(), "the peer's api is a different service from the local api");
+        assert!(
+            !found("api", "db").allows(),
+            "the peer's api is a different service from the local api"
+        );
         assert!(!found("web", "cache").allows() && !found("web", "cache").is_exact());
-        assert_eq!(match_names(&[], "web", "db"), None);
+        assert_eq!(find_match_by_names(&[], "web", "db"), None);
     }
 
     #[test]
@@ -265,15 +272,17 @@ mod tests {
         };
         assert_eq!(
             (
-                count(&|intention| intention.is_to(&Service::in_default_tenancy("db"))),
-                count(&|intention| intention.is_to(&Service::in_default_tenancy("x")))
+                count(
+                    &|intention| intention.matches_destination(&Service::in_default_tenancy("db"))
+                ),
+                count(&|intention| intention.matches_destination(&Service::in_default_tenancy("x")))
             ),
             (3, 1)
         );
         assert_eq!(
             (
-                count(&|intention| intention.is_from(&Service::in_default_tenancy("web"))),
-                count(&|intention| intention.is_from(&Service::in_default_tenancy("x")))
+                count(&|intention| intention.matches_source(&Service::in_default_tenancy("web"))),
+                count(&|intention| intention.matches_source(&Service::in_default_tenancy("x")))
             ),
             (2, 1)
         );

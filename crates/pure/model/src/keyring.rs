@@ -13,23 +13,23 @@ pub struct GossipKey(Secret<Vec<u8>>);
 pub enum KeyError {
     /// Invalid base64 at this byte offset.
     #[error("illegal base64 data at input byte {0}")]
-    Encoding(usize),
+    InvalidBase64(usize),
     /// Unsupported key length.
     #[error("key size must be 16, 24 or 32 bytes")]
-    Size,
+    InvalidSize,
     /// The key is not installed.
     #[error("Requested key is not in the keyring")]
-    Unknown,
+    NotInstalled,
     /// The primary key cannot be removed.
     #[error("Removing the primary key is not allowed")]
-    Primary,
+    CannotRemovePrimary,
 }
 
 impl GossipKey {
     /// Parses a base64-encoded key.
     pub fn parse(text: &str) -> Result<Self, KeyError> {
         let bytes = STANDARD.decode(text).map_err(|error| {
-            KeyError::Encoding(match error {
+            KeyError::InvalidBase64(match error {
                 DecodeError::InvalidByte(position, _)
                 | DecodeError::InvalidLastSymbol(position, _) => position,
                 DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => {
@@ -39,7 +39,7 @@ impl GossipKey {
         })?;
         match bytes.len() {
             16 | 24 | 32 => Ok(Self(Secret::new(bytes))),
-            _ => Err(KeyError::Size),
+            _ => Err(KeyError::InvalidSize),
         }
     }
 
@@ -78,10 +78,13 @@ impl Keyring {
     /// Makes `key` the primary.
     ///
     /// # Errors
-    /// Returns [`KeyError::Unknown`] if it is not installed.
+    /// Returns [`KeyError::NotInstalled`] if it is not installed.
     pub fn set_primary(&mut self, key: &GossipKey) -> Result<(), KeyError> {
-        let position =
-            self.keys.iter().position(|installed| installed == key).ok_or(KeyError::Unknown)?;
+        let position = self
+            .keys
+            .iter()
+            .position(|installed| installed == key)
+            .ok_or(KeyError::NotInstalled)?;
         self.keys[..=position].rotate_right(1);
         Ok(())
     }
@@ -89,10 +92,10 @@ impl Keyring {
     /// Removes `key`, if it is installed.
     ///
     /// # Errors
-    /// Returns [`KeyError::Primary`] if it is the primary.
+    /// Returns [`KeyError::CannotRemovePrimary`] if it is the primary.
     pub fn remove(&mut self, key: &GossipKey) -> Result<(), KeyError> {
         if self.keys.first() == Some(key) {
-            return Err(KeyError::Primary);
+            return Err(KeyError::CannotRemovePrimary);
         }
         self.keys.retain(|installed| installed != key);
         Ok(())
@@ -111,10 +114,10 @@ mod tests {
     fn rotates_key_by_install_use_and_remove() {
         let (old, new) = (key(1), key(2));
         let mut keyring = Keyring::new([old.clone()]);
-        assert_eq!(keyring.set_primary(&new), Err(KeyError::Unknown));
+        assert_eq!(keyring.set_primary(&new), Err(KeyError::NotInstalled));
         keyring.install(new.clone());
         keyring.install(new.clone());
-        assert_eq!(keyring.remove(&old), Err(KeyError::Primary));
+        assert_eq!(keyring.remove(&old), Err(KeyError::CannotRemovePrimary));
         keyring.set_primary(&new).unwrap();
         assert_eq!(keyring.keys(), [new.clone(), old.clone()]);
         keyring.remove(&old).unwrap();
@@ -123,9 +126,9 @@ mod tests {
 
     #[test]
     fn rejects_invalid_keys_and_redacts_debug() {
-        assert_eq!(GossipKey::parse("short"), Err(KeyError::Encoding(4)));
-        assert_eq!(GossipKey::parse("ab!d"), Err(KeyError::Encoding(2)));
-        assert_eq!(GossipKey::parse("YWJj"), Err(KeyError::Size));
+        assert_eq!(GossipKey::parse("short"), Err(KeyError::InvalidBase64(4)));
+        assert_eq!(GossipKey::parse("ab!d"), Err(KeyError::InvalidBase64(2)));
+        assert_eq!(GossipKey::parse("YWJj"), Err(KeyError::InvalidSize));
         assert_eq!(key(7).expose(), "BwcHBwcHBwcHBwcHBwcHBw==");
         assert!(!format!("{:?}", Keyring::new([key(7)])).contains('7'));
     }

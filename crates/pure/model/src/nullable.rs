@@ -15,7 +15,7 @@ use syntax::decoder::Fields;
 pub struct Nullable<C> {
     items: C,
     /// Set if the client wrote `[]` or `{}`. Has no effect while there are items.
-    is_written_empty: bool,
+    is_explicitly_empty: bool,
 }
 
 impl<C: Default + PartialEq> Nullable<C> {
@@ -25,20 +25,20 @@ impl<C: Default + PartialEq> Nullable<C> {
         name: &'static str,
         read: impl FnOnce(&mut Fields<'a, 'p>, &'static str) -> C,
     ) -> Self {
-        let is_written_empty = fields.is_empty_collection(name);
-        Self { items: read(fields, name), is_written_empty }
+        let is_explicitly_empty = fields.is_empty_collection(name);
+        Self { items: read(fields, name), is_explicitly_empty }
     }
 
     /// Returns the collection, or `None` if it serializes as `null`.
     fn as_option(&self) -> Option<&C> {
-        (self.is_written_empty || self.items != C::default()).then_some(&self.items)
+        (self.is_explicitly_empty || self.items != C::default()).then_some(&self.items)
     }
 }
 
 /// An empty collection becomes `null`.
 impl<C> From<C> for Nullable<C> {
     fn from(items: C) -> Self {
-        Self { items, is_written_empty: false }
+        Self { items, is_explicitly_empty: false }
     }
 }
 
@@ -73,8 +73,8 @@ impl<C: Default + PartialEq + Serialize> Serialize for Nullable<C> {
 impl<'de, C: Default + PartialEq + Deserialize<'de>> Deserialize<'de> for Nullable<C> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let items = Option::<C>::deserialize(deserializer)?;
-        let is_written_empty = items.as_ref().is_some_and(|items| *items == C::default());
-        Ok(Self { items: items.unwrap_or_default(), is_written_empty })
+        let is_explicitly_empty = items.as_ref().is_some_and(|items| *items == C::default());
+        Ok(Self { items: items.unwrap_or_default(), is_explicitly_empty })
     }
 }
 

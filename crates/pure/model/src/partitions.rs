@@ -74,8 +74,8 @@ pub struct InvalidTenancyName {
     pub name: String,
 }
 
-fn check(kind: &'static str, name: &str) -> Result<(), InvalidTenancyName> {
-    if label::is_label(name) {
+fn validate_tenancy_name(kind: &'static str, name: &str) -> Result<(), InvalidTenancyName> {
+    if label::is_dns_label(name) {
         return Ok(());
     }
     Err(InvalidTenancyName { kind, name: name.to_owned() })
@@ -96,7 +96,7 @@ impl Partition {
 
     /// Checks that the name is a lowercase DNS label.
     pub fn validate(&self) -> Result<(), InvalidTenancyName> {
-        check("partition", &self.name)
+        validate_tenancy_name("partition", &self.name)
     }
 
     /// Returns `true` if `name` is the default partition's.
@@ -151,7 +151,7 @@ impl Namespace {
 
     /// Checks that the name is a lowercase DNS label.
     pub fn validate(&self) -> Result<(), InvalidTenancyName> {
-        check("namespace", &self.name)
+        validate_tenancy_name("namespace", &self.name)
     }
 }
 

@@ -5,7 +5,7 @@
 //! and opens the replication stream.
 //!
 //! The Raft log holds a [`StoredPeering`]. The stream's status is never stored: the leader overlays
-//! [`StreamStatus`] and [`Live`], and computes the `ACTIVE` and `FAILING` states, when a peering is
+//! [`StreamStatus`] and [`LiveStatus`], and computes the `ACTIVE` and `FAILING` states, when a peering is
 //! read.
 
 mod diagnosis;
@@ -25,10 +25,10 @@ pub use diagnosis::{Diagnosis, ServiceHealth, Step, Verdict};
 pub use finding::{
     FailingCheck, Finding, UnhealthyInstance, UnhealthyService, UnregisteredService,
 };
-pub use freshness::{Freshness, Live};
+pub use freshness::{Freshness, LiveStatus};
 pub use name::{InvalidPeerName, validate_name};
-pub use switch::PeeringSwitch;
-pub use token::{PeeringToken, Remote, TokenError, is_server_address};
+pub use switch::PeeringEnabled;
+pub use token::{PeeringToken, TokenError, TokenRemoteInfo, is_server_address};
 pub use tombstone::PeeringTombstone;
 
 use crate::{Secret, Str, Timestamp, shape};
@@ -165,7 +165,7 @@ pub struct StoredPeering {
     pub manual_addresses: Vec<Str>,
     /// Overlaid by the leader on read. Never stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub live: Option<Live>,
+    pub live: Option<LiveStatus>,
 }
 
 impl StoredPeering {

@@ -1,16 +1,16 @@
 //! Prepared queries: named service lookups with filters and failover. A query is not serializable
 //! as JSON, because the caller must decide whether to expose its token.
 
-mod limits;
 mod template;
+mod validation;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use syntax::lazy_pattern::LazyPattern;
 
-pub use limits::InvalidQuery;
 pub use template::TemplateError;
+pub use validation::InvalidQuery;
 
 use crate::{
     Secret, Str,
@@ -23,7 +23,7 @@ use crate::{
 pub const NEAR_AGENT: &str = "_agent";
 
 /// `Near` value that selects the node with the client's IP address.
-pub const NEAR_ADDRESS: &str = "_ip";
+pub const NEAR_IP: &str = "_ip";
 
 /// A prepared query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +88,7 @@ pub struct PreparedQueryService {
     /// Checks to ignore when filtering by health.
     #[serde(rename = "IgnoreCheckIDs", with = "shape::null_when_empty_list")]
     pub ignore_check_ids: Vec<Str>,
-    /// Sorts results by distance from this node. See [`NEAR_AGENT`] and [`NEAR_ADDRESS`].
+    /// Sorts results by distance from this node. See [`NEAR_AGENT`] and [`NEAR_IP`].
     pub near: Str,
     /// Required tags. A `!` prefix excludes a tag instead.
     #[serde(with = "shape::null_when_empty_list")]

@@ -22,7 +22,7 @@ impl<T> Secret<T> {
 
 impl Secret<String> {
     /// Compares in constant time with respect to the contents.
-    pub fn matches(&self, other: &Self) -> bool {
+    pub fn constant_time_eq(&self, other: &Self) -> bool {
         let (left, right) = (self.0.as_bytes(), other.0.as_bytes());
         let difference = left.iter().zip(right).fold(0, |acc, (a, b)| acc | (a ^ b));
         left.len() == right.len() && difference == 0

@@ -14,7 +14,8 @@ use crate::{
 
 /// `Meta` pair that marks a generated entry. Adding it to a hand-written entry hands that entry
 /// over to the generator.
-const MANAGED: (&str, &str) = ("managed-by-controller", "consul.io/exported-services-v1-compat");
+const MANAGED_BY_META: (&str, &str) =
+    ("managed-by-controller", "consul.io/exported-services-v1-compat");
 
 /// A set of services and their consumers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,7 +112,10 @@ impl ServiceExport {
 
     /// Returns `true` if an `exported-services` entry is generated from these resources.
     pub fn is_managed(entry: &ExportedServices) -> bool {
-        entry.meta.get(MANAGED.0).is_some_and(|controller| &**controller == MANAGED.1)
+        entry
+            .meta
+            .get(MANAGED_BY_META.0)
+            .is_some_and(|controller| &**controller == MANAGED_BY_META.1)
     }
 
     /// Builds the partition's `exported-services` entry as the union of `exports`.
@@ -141,7 +145,7 @@ impl ServiceExport {
         ExportedServices {
             name: partition.clone(),
             services: services.collect(),
-            meta: BTreeMap::from([(MANAGED.0.into(), MANAGED.1.into())]),
+            meta: BTreeMap::from([(MANAGED_BY_META.0.into(), MANAGED_BY_META.1.into())]),
             tenancy: EntryTenancy::from_tenancy(&Tenancy::of_partition(partition)),
             create_index: 0,
             modify_index: 0,

@@ -10,7 +10,7 @@ impl QualifiedName {
     /// Returns the canonical form for comparison. The catalog ignores the case of service names,
     /// and namespaces are already lowercase.
     #[must_use]
-    pub fn folded(&self) -> Self {
+    pub fn case_folded(&self) -> Self {
         Self { namespace: self.namespace.clone(), name: self.name.to_lowercase().into() }
     }
 }
@@ -38,7 +38,7 @@ impl ServiceList {
 
     /// Returns `true` if a stored service should be retained: it is listed, or is the sidecar proxy
     /// of a listed service. Lists never name the proxies.
-    pub fn retains(&self, namespace: &str, name: &str) -> bool {
+    pub fn should_retain(&self, namespace: &str, name: &str) -> bool {
         let name = name.to_lowercase();
         self.contains_folded(namespace, &name)
             || name
@@ -55,7 +55,7 @@ impl<'a> FromIterator<&'a QualifiedName> for ServiceList {
     fn from_iter<I: IntoIterator<Item = &'a QualifiedName>>(names: I) -> Self {
         let mut list = Self::default();
         for name in names {
-            let QualifiedName { namespace, name } = name.folded();
+            let QualifiedName { namespace, name } = name.case_folded();
             list.names.entry(namespace).or_default().insert(name);
         }
         list
@@ -90,26 +90,31 @@ mod tests {
     fn retains_listed_services_and_proxies_ignoring_case() {
         let list = list(&[("default", "Web")]);
         for retained in ["web", "WEB", "web-sidecar-proxy", "Web-Sidecar-Proxy"] {
-            assert!(list.retains("default", retained), "{retained}");
+            assert!(list.should_retain("default", retained), "{retained}");
         }
         for pruned in ["api", "api-sidecar-proxy", "web-sidecar-proxy-sidecar-proxy", "web-", ""] {
-            assert!(!list.retains("default", pruned), "{pruned}");
+            assert!(!list.should_retain("default", pruned), "{pruned}");
         }
     }
 
     #[test]
     fn does_not_retain_services_of_other_namespaces() {
         let list = list(&[("team", "web")]);
-        assert!(list.retains("team", "web") && list.retains("team", "web-sidecar-proxy"));
-        assert!(!list.retains("default", "web") && !list.retains("default", "web-sidecar-proxy"));
-        assert!(!ServiceList::default().retains("team", "web"));
+        assert!(
+            list.should_retain("team", "web") && list.should_retain("team", "web-sidecar-proxy")
+        );
+        assert!(
+            !list.should_retain("default", "web")
+                && !list.should_retain("default", "web-sidecar-proxy")
+        );
+        assert!(!ServiceList::default().should_retain("team", "web"));
     }
 
     #[test]
     fn listed_proxy_does_not_retain_its_service() {
         let list = list(&[("default", "web-sidecar-proxy")]);
-        assert!(list.retains("default", "web-sidecar-proxy"));
-        assert!(!list.retains("default", "web"));
+        assert!(list.should_retain("default", "web-sidecar-proxy"));
+        assert!(!list.should_retain("default", "web"));
     }
 
     #[test]

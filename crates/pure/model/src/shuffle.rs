@@ -18,7 +18,7 @@ impl SplitMix64 {
     }
 
     /// Returns a number below `bound`, which must not be 0.
-    const fn below(&mut self, bound: usize) -> usize {
+    const fn next_below(&mut self, bound: usize) -> usize {
         // The upper half of the product is uniform up to a bias of bound / 2^64.
         ((self.next() as u128 * bound as u128) >> 64) as usize
     }
@@ -26,7 +26,7 @@ impl SplitMix64 {
     /// Shuffles `items` (Fisher-Yates).
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
-            items.swap(last, self.below(last + 1));
+            items.swap(last, self.next_below(last + 1));
         }
     }
 }

@@ -90,7 +90,8 @@ pub enum TxnOperation {
     Service(CatalogVerb, Str, Box<NodeService>),
     Check(CatalogVerb, Box<HealthCheck>),
     /// Destroys the session with this ID.
-    EndSession(Tenancy, Str),
+    #[serde(rename = "EndSession")]
+    DestroySession(Tenancy, Str),
 }
 
 impl TxnOperation {
@@ -101,7 +102,7 @@ impl TxnOperation {
             Self::Node(verb, _) | Self::Service(verb, ..) | Self::Check(verb, _) => {
                 *verb != CatalogVerb::Get
             }
-            Self::EndSession(..) => true,
+            Self::DestroySession(..) => true,
         }
     }
 }

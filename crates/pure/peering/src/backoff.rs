@@ -49,37 +49,37 @@ impl Backoff {
 }
 
 /// Returns `base * 2^exponent`, capped at `max`.
-fn exponential_delay(unit: u64, times: u32, max: u64) -> u64 {
-    2u64.checked_pow(times).and_then(|factor| unit.checked_mul(factor)).unwrap_or(max).min(max)
+fn exponential_delay(base: u64, exponent: u32, max: u64) -> u64 {
+    2u64.checked_pow(exponent).and_then(|factor| base.checked_mul(factor)).unwrap_or(max).min(max)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn delays(code: Option<i32>, count: usize) -> Vec<u64> {
+    fn collect_delays(code: Option<i32>, count: usize) -> Vec<u64> {
         let mut backoff = Backoff::default();
         (0..count).map(|_| backoff.on_failure(code)).collect()
     }
 
     #[test]
     fn ordinary_failures_double_up_to_64_seconds() {
-        let seconds: Vec<u64> = delays(None, 8).iter().map(|ms| ms / 1000).collect();
+        let seconds: Vec<u64> = collect_delays(None, 8).iter().map(|ms| ms / 1000).collect();
         assert_eq!(seconds, [2, 4, 8, 16, 32, 64, 64, 64]);
-        assert_eq!(delays(Some(14), 1), [2_000]);
+        assert_eq!(collect_delays(Some(14), 1), [2_000]);
     }
 
     /// peering/T-6
     #[test]
     fn retries_quickly_after_reaching_follower() {
         let expected = [8, 8, 8, 8, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, 8192];
-        assert_eq!(delays(Some(FAILED_PRECONDITION), 16), expected);
+        assert_eq!(collect_delays(Some(FAILED_PRECONDITION), 16), expected);
     }
 
     /// peering/I-39
     #[test]
     fn resource_exhausted_uses_constant_delay() {
-        assert_eq!(delays(Some(RESOURCE_EXHAUSTED), 3), [8192, 8192, 8192]);
+        assert_eq!(collect_delays(Some(RESOURCE_EXHAUSTED), 3), [8192, 8192, 8192]);
     }
 
     /// peering/I-32
@@ -88,7 +88,7 @@ mod tests {
         for (code, ceiling) in
             [(None, MAX_DELAY_MS), (Some(FAILED_PRECONDITION), MAX_FOLLOWER_DELAY_MS)]
         {
-            assert!(delays(code, 5_000).iter().skip(40).all(|wait| *wait == ceiling));
+            assert!(collect_delays(code, 5_000).iter().skip(40).all(|wait| *wait == ceiling));
         }
         let mut saturated = Backoff { failures: u32::MAX };
         assert_eq!(saturated.on_failure(None), MAX_DELAY_MS);

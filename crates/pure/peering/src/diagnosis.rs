@@ -58,8 +58,8 @@ pub enum ConnectionProbe {
 pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let peering = &input.row.peering;
     let reader = Reader::new(input.store);
-    let imported = services::imported(&reader, input);
-    let exported = services::exported(&reader, input);
+    let imported = services::imported_service_health(&reader, input);
+    let exported = services::exported_service_health(&reader, input);
     let mut findings = connection_findings(input);
     let verdict = connection_verdict(&findings).unwrap_or_else(|| {
         findings.extend(services::findings(&reader, input));
@@ -127,8 +127,8 @@ pub fn diagnose_unknown_peer(
 ) -> Diagnosis {
     let exported = Reader::new(store).exports_to(partition, name);
     let exported = exported.iter().map(|service| service.to_string().into()).collect();
-    let meant = closest(name, peerings.iter().map(|peering| &**peering)).map(Str::from);
-    let findings = vec![Finding::NoPeering { exported, meant }];
+    let suggestion = closest(name, peerings.iter().map(|peering| &**peering)).map(Str::from);
+    let findings = vec![Finding::ExportedToUnknownPeer { exported, suggestion }];
     let context = ReportContext {
         store,
         peer: name,
@@ -163,26 +163,30 @@ pub fn diagnose_unknown_peer(
 fn connection_findings(input: &DiagnosisInput<'_>) -> Vec<Finding> {
     let address_problems = || {
         let problems = input.address_problems.iter();
-        problems.map(|reason| Finding::OwnAddresses { reason: reason.clone() })
+        problems.map(|reason| Finding::UnusableAdvertisedAddresses { reason: reason.clone() })
     };
     match (input.row.peering.state, &input.probe) {
-        (PeeringState::Deleting, _) => vec![Finding::DeletedHere],
-        (PeeringState::Terminated, _) => vec![Finding::DeletedThere],
+        (PeeringState::Deleting, _) => vec![Finding::DeletedLocally],
+        (PeeringState::Terminated, _) => vec![Finding::DeletedByPeer],
         (_, ConnectionProbe::Responsive) => Vec::new(),
-        (_, ConnectionProbe::Unresponsive) => vec![Finding::Silent],
-        (_, ConnectionProbe::DialFailed(failures)) if failures.is_empty() => vec![Finding::Silent],
+        (_, ConnectionProbe::Unresponsive) => vec![Finding::StreamSilent],
+        (_, ConnectionProbe::DialFailed(failures)) if failures.is_empty() => {
+            vec![Finding::StreamSilent]
+        }
         (_, ConnectionProbe::DialFailed(failures)) => failures.clone(),
         (PeeringState::Pending, ConnectionProbe::AwaitingDialer) => {
             [Finding::TokenUnused].into_iter().chain(address_problems()).collect()
         }
-        (_, ConnectionProbe::AwaitingDialer) => vec![Finding::Away],
+        (_, ConnectionProbe::AwaitingDialer) => vec![Finding::DialerDisconnected],
     }
 }
 
 /// Returns the verdict implied by the connection findings, or `None` if the connection is healthy.
 fn connection_verdict(findings: &[Finding]) -> Option<Verdict> {
     Some(match findings.first()? {
-        Finding::DeletedHere | Finding::DeletedThere | Finding::Forgotten { .. } => Verdict::Ended,
+        Finding::DeletedLocally | Finding::DeletedByPeer | Finding::UnknownToPeer { .. } => {
+            Verdict::Ended
+        }
         Finding::TokenUnused => Verdict::Waiting,
         _ => Verdict::Broken,
     })
@@ -190,7 +194,7 @@ fn connection_verdict(findings: &[Finding]) -> Option<Verdict> {
 
 /// Returns `true` if the finding may be intentional and so does not affect the verdict.
 const fn is_informational(finding: &Finding) -> bool {
-    matches!(finding, Finding::NobodyMayCall { .. })
+    matches!(finding, Finding::NoAllowingIntention { .. })
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ pub fn service_payload(instances: &[CheckServiceNode]) -> ExportedService {
         .filter(|instance| is_typical(instance))
         .map(|instance| {
             let service = row::service(&instance.service);
-            let checks = check::flatten(instance, &service).into_iter().collect();
+            let checks = check::aggregate(instance, &service).into_iter().collect();
             WireInstance { node: Some(row::node(&instance.node)), service: Some(service), checks }
         })
         .collect();
@@ -62,13 +62,13 @@ pub fn proxy_payload(plan: &ProxyPlan<'_>, endpoints: &[CheckServiceNode]) -> Ex
     let nodes = sorted_exportable(endpoints)
         .into_iter()
         .enumerate()
-        .map(|(index, endpoints)| plan.instance(index, endpoints))
+        .map(|(index, endpoints)| plan.build_instance(index, endpoints))
         .collect();
     ExportedService { nodes }
 }
 
 impl ProxyPlan<'_> {
-    fn name(&self) -> ServiceName {
+    fn service_name(&self) -> ServiceName {
         ServiceName::parse(self.service, &self.identity.partition)
     }
 
@@ -80,14 +80,14 @@ impl ProxyPlan<'_> {
         let name = match &*service.kind {
             "" => &service.service,
             CONNECT_PROXY => &service.proxy.destination_service_name,
-            _ => return self.name(),
+            _ => return self.service_name(),
         };
-        ServiceName { name: name.clone(), ..self.name() }
+        ServiceName { name: name.clone(), ..self.service_name() }
     }
 
     fn peer_meta(&self, endpoint: &CheckServiceNode) -> PeeringServiceMeta {
         let protocol = if self.protocol.is_empty() { TCP } else { self.protocol };
-        let name = self.name();
+        let name = self.service_name();
         let certificate_name = self.certificate_name(endpoint);
         let main = self.identity.service_spiffe_id(&certificate_name, &self.identity.datacenter);
         let mut ids = vec![main, self.identity.gateway_spiffe_id()];
@@ -122,7 +122,7 @@ impl ProxyPlan<'_> {
             .collect()
     }
 
-    fn instance(&self, index: usize, endpoint: &CheckServiceNode) -> WireInstance {
+    fn build_instance(&self, index: usize, endpoint: &CheckServiceNode) -> WireInstance {
         let bare = bare_name(self.service);
         let proxy = proxy_name(bare);
         // If the endpoint has no service ID, the name is used without an `-instance-N` suffix.
@@ -130,7 +130,7 @@ impl ProxyPlan<'_> {
             true => name.to_owned(),
             false => format!("{name}-instance-{index}"),
         };
-        let name = self.name();
+        let name = self.service_name();
         let service = NodeService {
             kind: CONNECT_PROXY.to_owned(),
             id: numbered(&proxy),
@@ -150,7 +150,7 @@ impl ProxyPlan<'_> {
             }),
             ..row::endpoint_fields(&endpoint.service)
         };
-        let checks = check::flatten(endpoint, &service).into_iter().collect();
+        let checks = check::aggregate(endpoint, &service).into_iter().collect();
         WireInstance { node: Some(row::node(&endpoint.node)), service: Some(service), checks }
     }
 }

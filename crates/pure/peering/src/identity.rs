@@ -33,7 +33,7 @@ impl ServiceName {
     /// from builds with tenancy. An unqualified name is placed in `partition` and the default
     /// namespace.
     pub fn parse(text: &str, partition: &str) -> Self {
-        match split(text) {
+        match split_qualified(text) {
             Some([partition, namespace, name]) => {
                 Self { partition: partition.into(), namespace: namespace.into(), name: name.into() }
             }
@@ -58,20 +58,20 @@ impl fmt::Display for ServiceName {
 
 /// Returns the last segment of a three-part name, or else the whole text (`peering/T-24`).
 pub fn bare_name(text: &str) -> &str {
-    split(text).map_or(text, |[_, _, name]| name)
+    split_qualified(text).map_or(text, |[_, _, name]| name)
 }
 
 /// Returns `true` if the name has no partition and namespace prefix.
 pub(crate) fn is_unqualified(text: &str) -> bool {
-    split(text).is_none()
+    split_qualified(text).is_none()
 }
 
 /// Splits `<partition>/<namespace>/<name>`. Returns `None` unless there are exactly three non-empty
 /// parts.
-fn split(text: &str) -> Option<[&str; 3]> {
+fn split_qualified(text: &str) -> Option<[&str; 3]> {
     let mut parts = text.split('/');
-    let split = [parts.next()?, parts.next()?, parts.next()?];
-    (parts.next().is_none() && split.iter().all(|part| !part.is_empty())).then_some(split)
+    let segments = [parts.next()?, parts.next()?, parts.next()?];
+    (parts.next().is_none() && segments.iter().all(|part| !part.is_empty())).then_some(segments)
 }
 
 /// Identity of the local cluster as presented to a peer.
@@ -128,7 +128,7 @@ pub fn wire_tenancy_name(name: &str) -> String {
 mod tests {
     use super::*;
 
-    fn cluster(partition: &str) -> ClusterIdentity {
+    fn cluster_identity(partition: &str) -> ClusterIdentity {
         ClusterIdentity {
             trust_domain: "td.consul".into(),
             datacenter: "dc1".into(),
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn sni_and_spiffe_ids_in_default_partition() {
         let web = ServiceName::parse("web", "");
-        let cluster = cluster("default");
+        let cluster = cluster_identity("default");
         assert_eq!(
             cluster.sni(&web, "cluster-02"),
             "web.default.default.cluster-02.external.td.consul"
@@ -164,7 +164,7 @@ mod tests {
     #[test]
     fn sni_and_spiffe_ids_in_other_partition() {
         let web = ServiceName::parse("web", "team");
-        let cluster = cluster("team");
+        let cluster = cluster_identity("team");
         assert_eq!(
             cluster.sni(&web, "cluster-02"),
             "web.default.team.cluster-02.external.td.consul"

@@ -75,7 +75,7 @@ pub(crate) fn qualified_name(service: &ImportedService) -> QualifiedName {
 ///
 /// # Errors
 /// Returns the first validation failure. Its text is sent back to the exporter.
-pub fn read(
+pub fn decode_upsert(
     resource: Resource,
     id: &str,
     payload: &Any,
@@ -88,13 +88,13 @@ pub fn read(
     }
     let bytes = payload.value.as_slice();
     Ok(match resource {
-        Resource::ExportedService => ImportRequest::Service(service(id, bytes, local)?),
+        Resource::ExportedService => ImportRequest::Service(decode_service(id, bytes, local)?),
         Resource::ExportedServiceList => ImportRequest::List(lists.read(bytes)?),
         Resource::TrustBundle => {
-            ImportRequest::TrustBundle(trust_bundle(decode_bounded(bytes)?, local)?)
+            ImportRequest::TrustBundle(convert_trust_bundle(decode_bounded(bytes)?, local)?)
         }
         Resource::ServerAddresses => {
-            ImportRequest::ServerAddresses(server_addresses(&decode_bounded(bytes)?)?)
+            ImportRequest::ServerAddresses(convert_server_addresses(&decode_bounded(bytes)?)?)
         }
     })
 }
@@ -119,7 +119,7 @@ pub(crate) fn instance_cost(instance: &CheckServiceNode) -> usize {
 ///
 /// # Errors
 /// The error names the offending entry and field.
-pub fn service(
+pub fn decode_service(
     id: &str,
     payload: &[u8],
     local: &LocalNames,
@@ -137,7 +137,7 @@ pub fn service(
     let mut nodes: BTreeMap<String, Arc<Node>> = BTreeMap::new();
     let mut rows: BTreeMap<(String, String), CheckServiceNode> = BTreeMap::new();
     let mut budget = MAX_ROWS_BYTES;
-    for (entry, instance) in entries(payload).enumerate() {
+    for (entry, instance) in repeated_entries(payload).enumerate() {
         let mut row =
             instance::InstanceReader { entry, name: &name, local }.read(instance?, budget)?;
         budget = budget.saturating_sub(instance_cost(&row));
@@ -153,7 +153,7 @@ pub fn service(
 }
 
 /// Iterates over the values of a message's repeated field 1.
-fn entries(payload: &[u8]) -> impl Iterator<Item = Result<&[u8], ImportError>> {
+fn repeated_entries(payload: &[u8]) -> impl Iterator<Item = Result<&[u8], ImportError>> {
     fields(payload).filter_map(|field| match field {
         Ok((ENTRIES_FIELD, content)) => Some(Ok(content)),
         Ok(_) => None,
@@ -174,7 +174,7 @@ pub(crate) fn imported_name(text: &str) -> QualifiedName {
 /// # Errors
 /// Fails if the trust domain is empty or there are no roots. Storing no roots would make the next
 /// dial use plaintext.
-pub fn trust_bundle(
+pub fn convert_trust_bundle(
     payload: PeeringTrustBundle,
     local: &LocalNames,
 ) -> Result<TrustBundle, ImportError> {
@@ -204,7 +204,7 @@ pub fn trust_bundle(
 ///
 /// # Errors
 /// Fails if the list or any address is empty. Storing either would turn a dialer into an acceptor.
-pub fn server_addresses(payload: &PeeringServerAddresses) -> Result<Vec<Str>, ImportError> {
+pub fn convert_server_addresses(payload: &PeeringServerAddresses) -> Result<Vec<Str>, ImportError> {
     if payload.addresses.is_empty() || payload.addresses.iter().any(String::is_empty) {
         return Err(ImportError::NoAddresses);
     }

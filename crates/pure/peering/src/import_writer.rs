@@ -131,13 +131,13 @@ impl ImportWriter {
                 if self.reject_conflicting_bundle(store) {
                     continue;
                 }
-                let batch = self.plan(store)?;
+                let batch = self.plan_next_batch(store)?;
                 self.batches.push_back(batch);
             }
             if let Some(planned) = self.batches.front()?.commands.front() {
                 let command = planned.narrowed.as_ref().unwrap_or(&planned.full);
                 self.is_writing = true;
-                let attempt = WriteAttempt::after_failures(self.failures, command.clone());
+                let attempt = WriteAttempt::for_failure_count(self.failures, command.clone());
                 return Some(ImportStep::Write(Box::new(attempt)));
             }
             // The batch is fully written, or was empty.
@@ -159,14 +159,14 @@ impl ImportWriter {
             Err(WriteError::Transient(_)) if failures + 1 < RETRY_DELAYS_MS.len() => {
                 self.failures = failures + 1;
             }
-            Err(WriteError::Transient(message)) => self.end(Code::Unavailable, message),
+            Err(WriteError::Transient(message)) => self.end_stream(Code::Unavailable, message),
             Err(WriteError::Rejected(ApplyError::StaleEpoch | ApplyError::UnknownPeering(_))) => {
                 self.on_stale_epoch(store);
             }
             // Rows replaced by a narrowed command still count against the peer's budget, so the
             // full service may fit where the narrowed one did not.
             Err(WriteError::Rejected(ApplyError::PeerTooLarge { .. })) if batch.is_narrowed() => {
-                batch.widen();
+                batch.fall_back_to_full();
             }
             Err(WriteError::Rejected(ApplyError::PeerTooLarge { .. }))
                 if batch.tickets.len() > 1 =>
@@ -187,17 +187,17 @@ impl ImportWriter {
         let Some((ticket, ImportRequest::TrustBundle(bundle))) = self.requests.front() else {
             return false;
         };
-        let Some(rival) = trust_domain::find_conflict(bundle, &self.options.id, store) else {
+        let Some(conflict) = trust_domain::find_conflict(bundle, &self.options.id, store) else {
             return false;
         };
         let ticket = *ticket;
         self.requests.pop_front();
-        self.report_result(ticket, Err(rival.to_string()));
+        self.report_result(ticket, Err(conflict.to_string()));
         true
     }
 
     /// Plans the commands for the next requests against the current `store`.
-    fn plan(&mut self, store: &Store) -> Option<Batch> {
+    fn plan_next_batch(&mut self, store: &Store) -> Option<Batch> {
         let (ticket, request) = self.requests.pop_front()?;
         let (id, epoch) = (self.options.id.clone(), self.options.epoch);
         let mut tickets = vec![ticket];
@@ -205,7 +205,7 @@ impl ImportWriter {
             ImportRequest::Service(first) => {
                 let entries = batch::next_entries(first, &mut self.requests, &mut tickets);
                 for service in entries.iter().flatten() {
-                    self.pruning.record_import(&qualified_name(service).folded());
+                    self.pruning.record_import(&qualified_name(service).case_folded());
                 }
                 let command =
                     |services| Command::ReplaceImported { id: id.clone(), epoch, services };
@@ -226,7 +226,7 @@ impl ImportWriter {
         };
         let commands = commands
             .into_iter()
-            .map(|full| PlannedCommand { narrowed: self.narrowing.narrowed(&full, store), full })
+            .map(|full| PlannedCommand { narrowed: self.narrowing.narrow(&full, store), full })
             .collect();
         Some(Batch { tickets, commands })
     }
@@ -261,15 +261,15 @@ impl ImportWriter {
     /// Handles a write that the store rejected because the peering was deleted or a newer stream
     /// superseded this one.
     fn on_stale_epoch(&mut self, store: &Store) {
-        let row = store.peering_with_id(&self.options.id);
+        let row = store.peering_by_id(&self.options.id);
         if row.is_some_and(|row| row.peering.state.is_live()) {
-            return self.end(Code::Aborted, "superseded by a newer stream".to_owned());
+            return self.end_stream(Code::Aborted, "superseded by a newer stream".to_owned());
         }
         self.clear();
         self.steps.push_back(ImportStep::Notify(Event::LocalDelete));
     }
 
-    fn end(&mut self, code: Code, message: String) {
+    fn end_stream(&mut self, code: Code, message: String) {
         self.clear();
         self.steps.push_back(ImportStep::End { code, message });
     }
@@ -298,7 +298,7 @@ impl Batch {
     }
 
     /// Falls back from the narrowed command to the full one.
-    fn widen(&mut self) {
+    fn fall_back_to_full(&mut self) {
         if let Some(planned) = self.commands.front_mut() {
             planned.narrowed = None;
         }

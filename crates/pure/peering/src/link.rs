@@ -47,7 +47,7 @@ use timers::Timers;
 
 /// Time to wait for the peer to close the stream after a Terminated, in milliseconds. Closing
 /// earlier could lose the message (`peering/T-18`).
-pub const DRAIN_MS: u64 = 30_000;
+pub const DRAIN_TIMEOUT_MS: u64 = 30_000;
 
 /// The local end of the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,7 +106,7 @@ impl Link {
     /// Creates a link at time `now`, with the subscriptions and a dialer's Open queued for sending.
     pub fn new(options: LinkOptions, now: u64) -> Self {
         let LinkOptions { role, peer_name, partition } = options;
-        let control = frame::first_frames(&role, &partition);
+        let control = frame::initial_frames(&role, &partition);
         let remote_id = match role {
             Role::Dialer { remote_id, .. } => Some(remote_id),
             Role::Acceptor => None,
@@ -135,7 +135,7 @@ impl Link {
             Event::Frame(frame) => self.on_frame(frame, now),
             Event::ExportsChanged(change) => self.exporter.on_exports_changed(change),
             Event::Imported { ticket, result } => {
-                self.importer.imported(ticket, result, now, &mut self.status);
+                self.importer.on_import_result(ticket, result, now, &mut self.status);
             }
             Event::RequestProof { number } => self.request_proof(number),
             Event::LocalDelete => self.on_local_delete(now),
@@ -170,8 +170,11 @@ impl Link {
             return None;
         }
         if self.timers.take_heartbeat(now) {
-            let proof = self.exporter.proof(&self.status);
-            return Some(frame::heartbeat(proof, self.exporter.report(&self.status)));
+            let proof = self.exporter.build_proof(&self.status);
+            return Some(frame::heartbeat(
+                proof,
+                self.exporter.take_oversized_report(&self.status),
+            ));
         }
         if let Some(ack) = self.importer.next_ack() {
             self.timers.set_reading(self.importer.is_ready(), now);
@@ -185,7 +188,7 @@ impl Link {
         }
         let proof = self.exporter.take_due_proof(&self.status);
         (proof.is_some() || self.exporter.is_report_due(&self.status))
-            .then(|| frame::heartbeat(proof, self.exporter.report(&self.status)))
+            .then(|| frame::heartbeat(proof, self.exporter.take_oversized_report(&self.status)))
     }
 
     /// Returns the time at which [`Event::Timer`] is due, or `None` once the stream has ended.
@@ -301,7 +304,7 @@ impl Link {
     }
 
     fn on_terminated(&mut self, now: u64) {
-        self.drain(now);
+        self.start_draining(now);
         self.effects.push_back(Effect::Terminated);
         self.half_close();
     }
@@ -312,7 +315,7 @@ impl Link {
         }
         // An unsent Open must go first, or the acceptor would reject the stream.
         let unsent = std::mem::take(&mut self.control);
-        self.drain(now);
+        self.start_draining(now);
         self.control = unsent;
         self.control.push_back(frame::terminated());
     }
@@ -327,7 +330,7 @@ impl Link {
 
     fn on_timer(&mut self, now: u64) {
         match self.phase {
-            Phase::Running if self.timers.expired(now) => {
+            Phase::Running if self.timers.poll_timeout(now) => {
                 self.fail(Code::Unknown, "heartbeat timeout".to_owned());
             }
             Phase::Draining { until } if now >= until => self.end(),
@@ -345,9 +348,9 @@ impl Link {
 
     /// Stops importing and exporting and enters the draining phase. Import effects that the caller
     /// has not polled are dropped.
-    fn drain(&mut self, now: u64) {
+    fn start_draining(&mut self, now: u64) {
         self.discard_pending();
-        self.phase = Phase::Draining { until: now.saturating_add(DRAIN_MS) };
+        self.phase = Phase::Draining { until: now.saturating_add(DRAIN_TIMEOUT_MS) };
     }
 
     fn end(&mut self) {

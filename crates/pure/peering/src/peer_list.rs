@@ -22,7 +22,7 @@ struct Entry {
 
 impl From<QualifiedName> for Entry {
     fn from(name: QualifiedName) -> Self {
-        let folded = name.folded();
+        let folded = name.case_folded();
         Self { spelling: (folded.name != name.name).then_some(name.name), folded }
     }
 }
@@ -59,7 +59,7 @@ impl PeerList {
 
     /// Returns `true` if a stored service is retained when this list is applied: it is listed, or
     /// is the sidecar proxy of a listed service. Lists never name proxies.
-    pub(crate) fn keeps(&self, folded: &QualifiedName) -> bool {
+    pub(crate) fn retains(&self, folded: &QualifiedName) -> bool {
         let service =
             |name: &str| QualifiedName { namespace: folded.namespace.clone(), name: name.into() };
         let proxied = || folded.name.strip_suffix(SIDECAR_SUFFIX).map(service);
@@ -125,8 +125,8 @@ mod tests {
             let reference: ServiceList = names.iter().collect();
             let list: PeerList = names.into_iter().collect();
             let QualifiedName { namespace, name } = &lookup;
-            prop_assert_eq!(list.contains(&lookup.folded()), reference.contains(namespace, name));
-            prop_assert_eq!(list.keeps(&lookup.folded()), reference.retains(namespace, name));
+            prop_assert_eq!(list.contains(&lookup.case_folded()), reference.contains(namespace, name));
+            prop_assert_eq!(list.retains(&lookup.case_folded()), reference.should_retain(namespace, name));
         }
 
         #[test]

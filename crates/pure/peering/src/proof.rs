@@ -43,12 +43,12 @@ pub(crate) struct DigestSet<K> {
     /// A `None` value means that the peer's copy is unknown, as after a NACK.
     rows: BTreeMap<K, Option<Digest>>,
     sum: Digest,
-    unknown: usize,
+    unknown_count: usize,
 }
 
 impl<K> Default for DigestSet<K> {
     fn default() -> Self {
-        Self { rows: BTreeMap::new(), sum: EMPTY_DIGEST, unknown: 0 }
+        Self { rows: BTreeMap::new(), sum: EMPTY_DIGEST, unknown_count: 0 }
     }
 }
 
@@ -66,9 +66,9 @@ impl<K: Ord> DigestSet<K> {
     }
 
     pub(crate) fn put(&mut self, key: K, digest: Option<Digest>) {
-        self.account(digest, true);
+        self.update_sum(digest, true);
         if let Some(old) = self.rows.insert(key, digest) {
-            self.account(old, false);
+            self.update_sum(old, false);
         }
     }
 
@@ -76,26 +76,26 @@ impl<K: Ord> DigestSet<K> {
     pub(crate) fn remove(&mut self, key: &K) -> bool {
         let old = self.rows.remove(key);
         if let Some(old) = old {
-            self.account(old, false);
+            self.update_sum(old, false);
         }
         old.is_some()
     }
 
     /// Returns the XOR of all digests, or `None` if any is unknown.
     pub(crate) const fn sum(&self) -> Option<Digest> {
-        if self.unknown == 0 { Some(self.sum) } else { None }
+        if self.unknown_count == 0 { Some(self.sum) } else { None }
     }
 
-    const fn account(&mut self, digest: Option<Digest>, is_added: bool) {
+    const fn update_sum(&mut self, digest: Option<Digest>, is_added: bool) {
         match digest {
             Some(digest) => self.sum ^= digest,
-            None if is_added => self.unknown += 1,
-            None => self.unknown -= 1,
+            None if is_added => self.unknown_count += 1,
+            None => self.unknown_count -= 1,
         }
     }
 }
 
-pub(crate) fn message(index: u64, digest: Digest, request_number: u64) -> Proof {
+pub(crate) fn build_proof(index: u64, digest: Digest, request_number: u64) -> Proof {
     Proof { index, digest: digest.to_be_bytes().to_vec(), answers: request_number }
 }
 
@@ -159,7 +159,7 @@ impl ImportedDigests {
     pub(crate) fn retain(&mut self, list: &PeerList) {
         for name in self.pruning.advance(list).unwrap_or_else(|| self.all_names(list)) {
             let key = ProofKey::Service(name.clone());
-            if !list.keeps(&name) {
+            if !list.retains(&name) {
                 self.digests.remove(&key);
                 self.empty.remove(&name);
             }
@@ -204,7 +204,7 @@ impl ImportedDigests {
 mod tests {
     use super::*;
 
-    fn service(id: &str, payload: &[u8]) -> Digest {
+    fn service_digest(id: &str, payload: &[u8]) -> Digest {
         digest(Resource::ExportedService, id, payload)
     }
 
@@ -216,33 +216,33 @@ mod tests {
         names.iter().map(|name| QualifiedName::in_default_namespace(name)).collect()
     }
 
-    fn imported_with(all: &[(&str, &[u8])]) -> ImportedDigests {
+    fn imported_digests(all: &[(&str, &[u8])]) -> ImportedDigests {
         let mut imported = ImportedDigests::default();
         for (id, payload) in all {
-            imported.put(service_key(id), service(id, payload));
+            imported.put(service_key(id), service_digest(id, payload));
         }
         imported
     }
 
     #[test]
     fn digest_detects_differences_and_ignores_order() {
-        let all = [service("web", b"1"), service("api", b"2")];
-        let proof = message(7, all[1] ^ all[0], 0);
-        assert!(imported_with(&[("web", b"1"), ("api", b"2")]).matches_proof(&proof));
+        let all = [service_digest("web", b"1"), service_digest("api", b"2")];
+        let proof = build_proof(7, all[1] ^ all[0], 0);
+        assert!(imported_digests(&[("web", b"1"), ("api", b"2")]).matches_proof(&proof));
         for other in [
             &[("web", b"1".as_slice())][..],
             &[("web", b"2"), ("api", b"1")],
             &[("web", b"1"), ("api", b"2"), ("db", b"3")],
             &[("web", b"1"), ("api", b"3")],
         ] {
-            assert!(!imported_with(other).matches_proof(&proof), "{other:?}");
+            assert!(!imported_digests(other).matches_proof(&proof), "{other:?}");
         }
     }
 
     #[test]
     fn empty_service_has_zero_digest_but_counts_as_received() {
-        let mut imported = imported_with(&[("web", b"")]);
-        assert!(imported.matches_proof(&message(1, EMPTY_DIGEST, 0)));
+        let mut imported = imported_digests(&[("web", b"")]);
+        assert!(imported.matches_proof(&build_proof(1, EMPTY_DIGEST, 0)));
         assert!(!imported.is_complete(), "no list yet");
         imported.retain(&list(&["web"]));
         assert!(imported.is_complete());
@@ -254,15 +254,15 @@ mod tests {
 
     #[test]
     fn tracking_of_empty_services_is_bounded() {
-        let mut imported = imported_with(&[("web", b"1")]);
+        let mut imported = imported_digests(&[("web", b"1")]);
         let empty = |imported: &mut ImportedDigests, name: String| {
             imported.put(service_key(&name), EMPTY_DIGEST);
         };
         (0..2 * MAX_EMPTY_SERVICES).for_each(|number| empty(&mut imported, number.to_string()));
         assert_eq!(imported.tracked_count(), MAX_EMPTY_SERVICES + 1);
         empty(&mut imported, "web".to_owned());
-        imported.put(service_key("api"), service("api", b"2"));
-        assert!(imported.matches_proof(&message(1, service("api", b"2"), 0)));
+        imported.put(service_key("api"), service_digest("api", b"2"));
+        assert!(imported.matches_proof(&build_proof(1, service_digest("api", b"2"), 0)));
     }
 
     #[test]
@@ -270,19 +270,19 @@ mod tests {
         let mut imported = ImportedDigests::default();
         for number in 0..2 * MAX_EMPTY_SERVICES {
             let name = number.to_string();
-            let digest = service(&name, b"1");
+            let digest = service_digest(&name, b"1");
             imported.put(service_key(&name), digest);
             imported.put(service_key(&name), EMPTY_DIGEST);
         }
         assert_eq!(imported.tracked_count(), MAX_EMPTY_SERVICES);
-        assert!(imported.matches_proof(&message(1, EMPTY_DIGEST, 0)));
+        assert!(imported.matches_proof(&build_proof(1, EMPTY_DIGEST, 0)));
     }
 
     #[test]
     fn unlisting_a_service_drops_its_proxy() {
         let mut imported =
-            imported_with(&[("web", b"1"), ("web-sidecar-proxy", b"2"), ("api", b"3")]);
+            imported_digests(&[("web", b"1"), ("web-sidecar-proxy", b"2"), ("api", b"3")]);
         imported.retain(&list(&["api"]));
-        assert!(imported.matches_proof(&message(1, service("api", b"3"), 0)));
+        assert!(imported.matches_proof(&build_proof(1, service_digest("api", b"3"), 0)));
     }
 }

@@ -31,7 +31,7 @@ impl Pruning {
     /// Records that a service was received.
     pub(crate) fn record_import(&mut self, folded: &QualifiedName) {
         if self.unlisted.len() <= MAX_TRACKED_NAMES
-            && self.list().is_some_and(|list| !list.keeps(folded))
+            && self.list().is_some_and(|list| !list.retains(folded))
         {
             self.unlisted.insert(folded.clone());
         }
@@ -56,18 +56,18 @@ impl Pruning {
 mod tests {
     use super::*;
 
-    fn numbered(count: usize) -> impl Iterator<Item = QualifiedName> {
+    fn numbered_names(count: usize) -> impl Iterator<Item = QualifiedName> {
         (0..count).map(|number| QualifiedName::in_default_namespace(&number.to_string()))
     }
 
     #[test]
     fn only_first_list_requires_full_comparison() {
         let mut pruning = Pruning::default();
-        assert_eq!(pruning.advance(&numbered(1_000).collect()), None);
+        assert_eq!(pruning.advance(&numbered_names(1_000).collect()), None);
         for name in ["7", "7-sidecar-proxy", "unlisted"] {
             pruning.record_import(&QualifiedName::in_default_namespace(name));
         }
-        let shorter = numbered(999).collect();
+        let shorter = numbered_names(999).collect();
         let expected =
             ["999", "999-sidecar-proxy", "unlisted"].map(QualifiedName::in_default_namespace);
         assert_eq!(pruning.advance(&shorter), Some(expected.into()));
@@ -78,9 +78,9 @@ mod tests {
     fn falls_back_to_full_comparison_above_limit() {
         let (mut pruning, empty) = (Pruning::default(), PeerList::default());
         pruning.advance(&empty);
-        numbered(2 * MAX_TRACKED_NAMES).for_each(|name| pruning.record_import(&name));
+        numbered_names(2 * MAX_TRACKED_NAMES).for_each(|name| pruning.record_import(&name));
         assert_eq!(pruning.unlisted.len(), MAX_TRACKED_NAMES + 1);
         assert_eq!(pruning.advance(&empty), None);
-        assert_eq!(pruning.advance(&numbered(MAX_TRACKED_NAMES).collect()), None);
+        assert_eq!(pruning.advance(&numbered_names(MAX_TRACKED_NAMES).collect()), None);
     }
 }

@@ -106,14 +106,14 @@ pub fn reported_state(
     if !stored.is_live() {
         return stored;
     }
-    let fresh = |at: u64| now.saturating_sub(at) <= ACTIVE_WINDOW_MS;
+    let is_recent = |at: u64| now.saturating_sub(at) <= ACTIVE_WINDOW_MS;
     let is_down = record.last_error.is_some() || (had_stream && record.link.is_none());
     let failing_or_stored = if is_down { PeeringState::Failing } else { stored };
     match record.link.as_ref().filter(|_| record.connected) {
         None => failing_or_stored,
         Some(link) => match link.last_frame {
-            Some(last_frame) if fresh(last_frame) => PeeringState::Active,
-            None if fresh(link.connected_at) => failing_or_stored,
+            Some(last_frame) if is_recent(last_frame) => PeeringState::Active,
+            None if is_recent(link.connected_at) => failing_or_stored,
             _ => PeeringState::Failing,
         },
     }
@@ -123,9 +123,9 @@ pub fn reported_state(
 mod tests {
     use super::*;
 
-    const STORED: PeeringState = PeeringState::Establishing;
+    const STORED_STATE: PeeringState = PeeringState::Establishing;
 
-    fn stream(connected_at: u64, last_frame: Option<u64>) -> StreamRecord {
+    fn record_with_stream(connected_at: u64, last_frame: Option<u64>) -> StreamRecord {
         let mut record = StreamRecord::default();
         record.update(&LinkStatus { connected_at, last_frame, ..LinkStatus::default() });
         record
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn reports_stored_state_without_stream() {
         let record = StreamRecord::default();
-        assert_eq!(reported_state(STORED, &record, false, 5_000_000), STORED);
+        assert_eq!(reported_state(STORED_STATE, &record, false, 5_000_000), STORED_STATE);
         assert_eq!(
             reported_state(PeeringState::Pending, &record, false, 5_000_000),
             PeeringState::Pending
@@ -143,51 +143,54 @@ mod tests {
 
     #[test]
     fn first_frame_makes_peering_active() {
-        assert_eq!(reported_state(STORED, &stream(1_000, None), false, 1_500), STORED);
         assert_eq!(
-            reported_state(STORED, &stream(1_000, Some(1_500)), false, 1_500),
+            reported_state(STORED_STATE, &record_with_stream(1_000, None), false, 1_500),
+            STORED_STATE
+        );
+        assert_eq!(
+            reported_state(STORED_STATE, &record_with_stream(1_000, Some(1_500)), false, 1_500),
             PeeringState::Active
         );
     }
 
     #[test]
     fn open_stream_is_failing_after_three_missed_heartbeats() {
-        let record = stream(1_000, Some(10_000));
-        assert_eq!(reported_state(STORED, &record, false, 55_000), PeeringState::Active);
-        assert_eq!(reported_state(STORED, &record, false, 55_001), PeeringState::Failing);
+        let record = record_with_stream(1_000, Some(10_000));
+        assert_eq!(reported_state(STORED_STATE, &record, false, 55_000), PeeringState::Active);
+        assert_eq!(reported_state(STORED_STATE, &record, false, 55_001), PeeringState::Failing);
         assert_eq!(
-            reported_state(STORED, &stream(1_000, None), false, 46_001),
+            reported_state(STORED_STATE, &record_with_stream(1_000, None), false, 46_001),
             PeeringState::Failing
         );
     }
 
     #[test]
     fn broken_stream_is_failing_until_next_frame() {
-        let mut record = stream(1_000, Some(2_000));
+        let mut record = record_with_stream(1_000, Some(2_000));
         record.on_stream_end(Some("heartbeat timeout".into()), 2_001);
-        assert_eq!(reported_state(STORED, &record, false, 2_001), PeeringState::Failing);
+        assert_eq!(reported_state(STORED_STATE, &record, false, 2_001), PeeringState::Failing);
         record.update(&LinkStatus { connected_at: 9_000, ..LinkStatus::default() });
-        assert_eq!(reported_state(STORED, &record, false, 9_001), PeeringState::Failing);
+        assert_eq!(reported_state(STORED_STATE, &record, false, 9_001), PeeringState::Failing);
         assert_eq!(record.last_error.as_deref(), Some("heartbeat timeout"));
         record.update(&LinkStatus {
             connected_at: 9_000,
             last_frame: Some(9_002),
             ..LinkStatus::default()
         });
-        assert_eq!(reported_state(STORED, &record, false, 9_003), PeeringState::Active);
+        assert_eq!(reported_state(STORED_STATE, &record, false, 9_003), PeeringState::Active);
         assert_eq!(record.last_error, None);
     }
 
     #[test]
     fn reports_stored_state_after_clean_end() {
-        let mut record = stream(1_000, Some(2_000));
+        let mut record = record_with_stream(1_000, Some(2_000));
         record.on_stream_end(None, 2_001);
-        assert_eq!(reported_state(STORED, &record, false, 2_001), STORED);
+        assert_eq!(reported_state(STORED_STATE, &record, false, 2_001), STORED_STATE);
     }
 
     #[test]
     fn reports_stored_state_for_deleted_peering() {
-        let record = stream(1_000, Some(2_000));
+        let record = record_with_stream(1_000, Some(2_000));
         for stored in [PeeringState::Deleting, PeeringState::Terminated] {
             assert_eq!(reported_state(stored, &record, false, 2_001), stored);
         }
@@ -200,7 +203,7 @@ mod tests {
             assert_eq!(reported_state(stored, &record, true, 2_001), PeeringState::Failing);
         }
         assert_eq!(
-            reported_state(STORED, &stream(1_000, Some(2_000)), true, 2_001),
+            reported_state(STORED_STATE, &record_with_stream(1_000, Some(2_000)), true, 2_001),
             PeeringState::Active
         );
     }
@@ -220,8 +223,8 @@ mod tests {
         record.mark_down(96_000);
         assert_eq!(record.down_since, Some(5_000));
         assert_eq!(record.update(&at(100_000, None)), None);
-        let back = ConnectEvent::Reconnected { downtime_ms: 96_000 };
-        assert_eq!(record.update(&at(100_000, Some(101_000))), Some(back));
+        let reconnected = ConnectEvent::Reconnected { downtime_ms: 96_000 };
+        assert_eq!(record.update(&at(100_000, Some(101_000))), Some(reconnected));
         assert_eq!((record.down_since, record.established_streams), (None, 2));
     }
 }

@@ -108,10 +108,10 @@ impl ExportsChanged {
             |names: BTreeSet<_>| names.into_iter().map(|name| wire_name(partition, name)).collect();
         Self {
             index,
-            list: affected.list,
-            list_names: to_wire(affected.relisted),
+            list: affected.export_list,
+            list_names: to_wire(affected.listing_changed),
             names: to_wire(affected.services),
-            membership_changed: to_wire(affected.regrouped),
+            membership_changed: to_wire(affected.membership_changed),
             gateways: affected.gateways,
             bundle: affected.roots,
             addresses: affected.addresses,
@@ -122,7 +122,7 @@ impl ExportsChanged {
     /// notifications.
     pub fn everything(store: &Store, partition: &str, peer_name: &str) -> Self {
         let names = Reader::new(store).exports_to(partition, peer_name);
-        let folded = names.iter().map(QualifiedName::folded).collect();
+        let folded = names.iter().map(QualifiedName::case_folded).collect();
         Self::from_affected(partition, store.index(), Affected::everything(folded))
     }
 }

@@ -23,7 +23,7 @@ impl Termination {
 
     /// Returns the next attempt. A zero delay marks the start of a new round of retries.
     pub fn next_write(&self) -> WriteAttempt {
-        WriteAttempt::after_failures(self.failures, self.command.clone())
+        WriteAttempt::for_failure_count(self.failures, self.command.clone())
     }
 
     /// Handles the result of an attempt. Returns `true` once the termination is committed.

@@ -18,7 +18,7 @@ pub struct WriteAttempt {
 impl WriteAttempt {
     /// Returns the attempt that follows `failures` failed ones. The schedule wraps around after its
     /// last delay.
-    pub(crate) fn after_failures(failures: usize, command: Command) -> Self {
+    pub(crate) fn for_failure_count(failures: usize, command: Command) -> Self {
         let wait = RETRY_DELAYS_MS.get(failures % RETRY_DELAYS_MS.len()).copied();
         Self { wait: Duration::from_millis(wait.unwrap_or(0)), command }
     }

@@ -1,6 +1,6 @@
 //! Applies committed commands to the store.
 //!
-//! [`run`] dispatches each command to a function in the module of its domain. These functions write
+//! [`dispatch`] dispatches each command to a function in the module of its domain. These functions write
 //! through a [`Transaction`], and call each other for cascades: deleting a node deletes its checks,
 //! which invalidates sessions, which releases locks. Imports between the modules are acyclic.
 
@@ -35,13 +35,14 @@ pub(crate) mod txn;
 mod virtual_address_sync;
 mod virtual_addresses;
 
-pub(crate) use adopt::adopt;
+pub(crate) use adopt::import_consul_snapshot;
 pub use import::MAX_IMPORT_BYTES;
 pub use import_budget::MAX_PEER_BYTES;
 
 use self::transaction::Transaction;
 use crate::{
-    ApplyError, Command, Envelope, Reply, Store, apply_version::VIRTUAL_ADDRESSES, tracker::Touched,
+    ApplyError, Command, Envelope, Reply, Store, apply_version::VIRTUAL_IPS_VERSION,
+    tracker::Touched,
 };
 
 /// Outcome of applying a command.
@@ -78,7 +79,7 @@ impl Store {
         // before writing changed nothing when it was rejected.
         let before = (cfg!(debug_assertions) || !validates_before_writing).then(|| self.clone());
         let mut transaction = Transaction { wall_clock, ..Transaction::new(self) };
-        let result = run(&mut transaction, &envelope.command);
+        let result = dispatch(&mut transaction, &envelope.command);
         let touched = transaction.touched;
         let applied = match result {
             Ok(reply) => Applied { reply, touched },
@@ -93,7 +94,7 @@ impl Store {
                 Applied { reply: Reply::Rejected(error), touched: Vec::new() }
             }
         };
-        self.replies.remember(self.index, self.now, envelope.request_id, applied.reply.clone());
+        self.replies.put(self.index, self.now, envelope.request_id, applied.reply.clone());
         applied
     }
 }
@@ -118,7 +119,7 @@ impl Command {
     }
 }
 
-fn run(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyError> {
+fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyError> {
     match command {
         Command::Register(registration) => catalog::register(tx, registration.clone()),
         Command::Deregister(deregistration) => catalog::deregister(tx, deregistration),
@@ -147,33 +148,33 @@ fn run(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyError>
             service_exports::delete(tx, tenancy, name, *cas)
         }
         Command::PartitionPut { partition, create } => {
-            tenancy::partition_put(tx, partition, *create)
+            tenancy::put_partition(tx, partition, *create)
         }
-        Command::PartitionDelete { name } => tenancy::partition_delete(tx, name),
+        Command::PartitionDelete { name } => tenancy::delete_partition(tx, name),
         Command::NamespacePut { namespace, create } => {
-            tenancy::namespace_put(tx, namespace, *create)
+            tenancy::put_namespace(tx, namespace, *create)
         }
-        Command::NamespaceDelete { tenancy } => tenancy::namespace_delete(tx, tenancy),
+        Command::NamespaceDelete { tenancy } => tenancy::delete_namespace(tx, tenancy),
         Command::TenancyCleanup { partition, namespace } => {
-            Ok(tenancy_cleanup::step(tx, partition, namespace.as_deref()))
+            Ok(tenancy_cleanup::run_step(tx, partition, namespace.as_deref()))
         }
         Command::CaInitialise(ca) => Ok(ca::initialise(tx, ca)),
         Command::CaReplace { ca, index } => Ok(ca::replace(tx, ca, *index)),
         Command::PeeringGenerate { peering, establishment } => {
-            peering::generate(tx, peering, establishment)
+            peering::generate_token(tx, peering, establishment)
         }
         Command::PeeringExchange { id, establishment, pending } => {
-            peering::exchange(tx, id, establishment, pending)
+            peering::exchange_secret(tx, id, establishment, pending)
         }
         Command::PeeringPromote { id, pending, remote } => {
-            peering::promote(tx, id, pending, remote)
+            peering::promote_secret(tx, id, pending, remote)
         }
         Command::PeeringEstablish { peering, active } => peering::establish(tx, peering, active),
         Command::PeeringDelete { partition, name } => Ok(peering::delete(tx, partition, name)),
         Command::PeeringTerminate { id, epoch } => Ok(peering::terminate(tx, id, *epoch)),
         Command::PeeringCleanup { id } => Ok(peering::cleanup(tx, id)),
         Command::TrustBundlePut { id, epoch, bundle } => {
-            peering::trust_bundle_put(tx, id, *epoch, bundle)
+            peering::put_trust_bundle(tx, id, *epoch, bundle)
         }
         Command::PeeringAddresses { id, epoch, addresses } => {
             peering::put_addresses(tx, id, *epoch, addresses)
@@ -202,7 +203,7 @@ fn run(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyError>
             let before = tx.store.apply_version;
             tx.store.apply_version = before.max(*version);
             config_rows::reconcile_gateways(tx);
-            if before < VIRTUAL_ADDRESSES {
+            if before < VIRTUAL_IPS_VERSION {
                 virtual_address_sync::allocate_all(tx);
             }
             Ok(Reply::Done)

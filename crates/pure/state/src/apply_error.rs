@@ -28,8 +28,10 @@ pub enum ApplyError {
     )]
     UnknownNamespace { partition: Str, namespace: Str },
     /// A write targets a partition or namespace that is being deleted.
-    #[error("{kind} \"{name}\" is being deleted; wait for the deletion to finish before creating it \
-         again")]
+    #[error(
+        "{kind} \"{name}\" is being deleted; wait for the deletion to finish before creating it \
+         again"
+    )]
     TenancyDeleting {
         /// `partition` or `namespace`.
         #[serde(rename = "noun")]
@@ -79,11 +81,15 @@ pub enum ApplyError {
     IsAcceptor(Str),
     /// A wrong, used or superseded establishment secret.
     #[error("invalid peering establishment secret")]
-    EstablishmentSecret,
+    #[serde(rename = "EstablishmentSecret")]
+    InvalidEstablishmentSecret,
     #[error("invalid peering stream secret")]
-    StreamSecret,
+    #[serde(rename = "StreamSecret")]
+    InvalidStreamSecret,
     /// An import from a superseded stream, or for a deleted peering.
-    #[error("import rejected: a newer stream has started for this peering, or the peering was deleted")]
+    #[error(
+        "import rejected: a newer stream has started for this peering, or the peering was deleted"
+    )]
     StaleEpoch,
     #[error(transparent)]
     Acl(#[from] AclApplyError),
@@ -134,6 +140,6 @@ fn join_txn_errors(errors: &[TxnError]) -> String {
 }
 
 /// Rejects an ACL command with this message.
-pub(crate) fn conflict<T>(text: impl Into<String>) -> Result<T, ApplyError> {
+pub(crate) fn acl_conflict<T>(text: impl Into<String>) -> Result<T, ApplyError> {
     Err(ApplyError::Acl(AclApplyError::Conflict(text.into())))
 }

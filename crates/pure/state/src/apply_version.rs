@@ -8,28 +8,28 @@ pub const APPLY_VERSION: u32 = 5;
 
 /// First version in which a deleted peering leaves a tombstone until the peer is notified, and a
 /// terminated peering's name can be reused.
-pub(crate) const PEERING_TOMBSTONES: u32 = 3;
+pub(crate) const PEERING_TOMBSTONES_VERSION: u32 = 3;
 
 /// First version in which API gateways and routes have a status, and ingress gateways are
 /// revalidated when their services' protocols change.
-pub(crate) const GATEWAYS: u32 = 4;
+pub(crate) const GATEWAY_STATUS_VERSION: u32 = 4;
 
 /// First version in which registering a node ID under a new name replaces the old node.
-pub(crate) const NODE_RENAMES: u32 = 5;
+pub(crate) const NODE_RENAMES_VERSION: u32 = 5;
 
 /// First version that limits the failover targets and redirects of a discovery chain, and the total
 /// size of the chains that one write affects.
-pub(crate) const CHAIN_DETOURS: u32 = 5;
+pub(crate) const CHAIN_LIMITS_VERSION: u32 = 5;
 
 /// First version in which a recursive KV delete leaves a single tombstone.
-pub(crate) const ONE_TOMBSTONE: u32 = 4;
+pub(crate) const PREFIX_TOMBSTONE_VERSION: u32 = 4;
 
 /// First version in which mesh services have virtual IPs.
-pub(crate) const VIRTUAL_ADDRESSES: u32 = 4;
+pub(crate) const VIRTUAL_IPS_VERSION: u32 = 4;
 
 /// First version in which a log entry can carry the leader's wall clock in addition to the log
 /// time, and a restore caps the restored lock delays.
-pub const WALL_CLOCK: u32 = 5;
+pub const WALL_CLOCK_VERSION: u32 = 5;
 
 /// Expands to a command's serialized name: its identifier, or the legacy name given.
 macro_rules! stored_name {

@@ -19,14 +19,15 @@ use serde::{Deserialize, Serialize};
 pub use write::PreparedArchive;
 
 use crate::{
-    APPLY_VERSION, ArchiveError, ArchiveSource, Restored, apply::adopt, restored::read_store,
+    APPLY_VERSION, ArchiveError, ArchiveSource, Restored, apply::import_consul_snapshot,
+    restored::read_store,
 };
 
-const META: &str = "meta.json";
-const STATE: &str = "state.bin";
-const SUMS: &str = "SHA256SUMS";
+const META_FILE: &str = "meta.json";
+const STATE_FILE: &str = "state.bin";
+const SUMS_FILE: &str = "SHA256SUMS";
 
-/// `Version` of Proconsul archives. Consul, which writes 1, rejects it up front; an unreadable
+/// `UnsupportedVersion` of Proconsul archives. Consul, which writes 1, rejects it up front; an unreadable
 /// `state.bin` would otherwise stop its servers permanently.
 const NATIVE_VERSION: u64 = 2;
 const CONSUL_VERSION: u64 = 1;
@@ -51,15 +52,16 @@ pub struct ArchiveMeta {
 impl ArchiveMeta {
     /// Parses the `meta.json` of a `state.bin` that has `size` bytes.
     fn read(json: &[u8], size: u64) -> Result<Self, ArchiveError> {
-        let meta: Self = serde_json::from_slice(json)
-            .map_err(|_| ArchiveError::Damaged(format!("{META} is not valid archive metadata")))?;
+        let meta: Self = serde_json::from_slice(json).map_err(|_| {
+            ArchiveError::Damaged(format!("{META_FILE} is not valid archive metadata"))
+        })?;
         if meta.size != size {
-            let reason = format!("{STATE} has {size} bytes instead of {}", meta.size);
+            let reason = format!("{STATE_FILE} has {size} bytes instead of {}", meta.size);
             return Err(ArchiveError::Damaged(reason));
         }
         match meta.version {
             NATIVE_VERSION | CONSUL_VERSION => Ok(meta),
-            other => Err(ArchiveError::Version(other)),
+            other => Err(ArchiveError::UnsupportedVersion(other)),
         }
     }
 }
@@ -117,14 +119,14 @@ impl Archive {
     }
 
     /// Converts the archive into a store, with warnings.
-    pub fn restored(&self) -> Result<Restored, ArchiveError> {
+    pub fn to_store(&self) -> Result<Restored, ArchiveError> {
         if self.meta.version == CONSUL_VERSION {
-            return adopt(self.meta.index, &*self.state);
+            return import_consul_snapshot(self.meta.index, &*self.state);
         }
         let store = read_store(&*self.state)?;
         // A newer archive may have rows that this release would drop.
         if store.apply_version() > APPLY_VERSION {
-            return Err(ArchiveError::Newer);
+            return Err(ArchiveError::NewerRelease);
         }
         Ok(Restored { warnings: crate::acl_warnings(&store), store })
     }
@@ -142,8 +144,8 @@ struct PackedState(Box<dyn ArchiveSource>);
 impl ArchiveSource for PackedState {
     fn open(&self) -> io::Result<Box<dyn Read + '_>> {
         let mut plain = GzDecoder::new(self.0.open()?);
-        while let Some(header) = tar::next(&mut plain)? {
-            if header.is_file && header.name == STATE {
+        while let Some(header) = tar::read_header(&mut plain)? {
+            if header.is_file && header.name == STATE_FILE {
                 return Ok(Box::new(plain.take(header.size)));
             }
             tar::skip(&mut plain, header.size)?;

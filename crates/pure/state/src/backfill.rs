@@ -4,14 +4,14 @@ use model::{NodeService, QualifiedName, Scope};
 
 use crate::{
     Key, Store,
-    keys::{instance_of_name_index, name_prefix, node_id_key, status_key},
+    keys::{name_prefix, node_id_key, service_key_from_name_index, status_key},
 };
 
 /// Returns a service's name in the casing of its first typical (non-proxy, non-gateway) instance.
-pub(crate) fn typical_name(store: &Store, service: &Key) -> Option<QualifiedName> {
+pub(crate) fn typical_service_name(store: &Store, service: &Key) -> Option<QualifiedName> {
     let instances = store.services_by_name.range(service);
     let mut rows =
-        instances.filter_map(|(key, _)| store.services.get(&instance_of_name_index(key)?));
+        instances.filter_map(|(key, _)| store.services.get(&service_key_from_name_index(key)?));
     rows.find(|instance| instance.kind.is_empty()).map(|instance| QualifiedName {
         namespace: instance.namespace.clone(),
         name: instance.service.clone(),
@@ -22,7 +22,7 @@ pub(crate) fn typical_name(store: &Store, service: &Key) -> Option<QualifiedName
 pub(crate) fn fill_derived_indexes(store: &mut Store) {
     store.config_index.refresh(&store.config);
     fill_node_id_index(store);
-    if store.checks_by_status.is_pristine() {
+    if store.checks_by_status.is_unused() {
         // The indexes of earlier deletions are unknown, so no query may report an index below that
         // of the newest change.
         store.checks_by_status.floor = store.checks.max_index();
@@ -32,7 +32,7 @@ pub(crate) fn fill_derived_indexes(store: &mut Store) {
             store.checks_by_status.put(row.index, status_key(&scope, &node, &row.value), ());
         }
     }
-    if store.service_names.is_pristine() {
+    if store.service_names.is_unused() {
         store.service_names.floor = store.services.max_index();
         for (key, row) in &store.services.rows {
             let Some([partition, peer, ..]) = key.parts_exact::<5>() else { continue };
@@ -41,7 +41,7 @@ pub(crate) fn fill_derived_indexes(store: &mut Store) {
             if peer.is_empty()
                 && kind.is_empty()
                 && store.service_names.get(&key).is_none()
-                && let Some(name) = typical_name(store, &key)
+                && let Some(name) = typical_service_name(store, &key)
             {
                 store.service_names.put(row.index, key, name);
             }
@@ -51,7 +51,7 @@ pub(crate) fn fill_derived_indexes(store: &mut Store) {
 
 /// Builds `nodes_by_id` after reading a snapshot that was written without it.
 fn fill_node_id_index(store: &mut Store) {
-    if !store.nodes_by_id.is_pristine() {
+    if !store.nodes_by_id.is_unused() {
         return;
     }
     for (key, row) in &store.nodes.rows {

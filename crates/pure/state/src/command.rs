@@ -19,7 +19,7 @@ use serde_bytes::ByteBuf;
 use crate::ApplyError;
 
 /// Default grace period for restored nodes whose agents have not joined, in milliseconds: one day.
-pub const NODE_GRACE: u64 = 24 * 60 * 60 * 1_000;
+pub const DEFAULT_NODE_GRACE_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// A change to the store. The proposer generates all IDs, secrets and timestamps, so applying is
 /// deterministic.
@@ -330,7 +330,7 @@ pub enum Command {
 }
 
 const fn node_grace() -> u64 {
-    NODE_GRACE
+    DEFAULT_NODE_GRACE_MS
 }
 
 impl Command {
@@ -400,7 +400,7 @@ pub enum Accepted {
 
 impl Reply {
     /// Converts the reply into a `Result`, with a rejection as the error.
-    pub fn accepted(self) -> Result<Accepted, ApplyError> {
+    pub fn into_result(self) -> Result<Accepted, ApplyError> {
         match self {
             Self::Done => Ok(Accepted::Done),
             Self::Bool(done) => Ok(Accepted::Bool(done)),
@@ -414,7 +414,7 @@ impl Reply {
 
 impl Accepted {
     /// Returns `true` unless the reply is `Bool(false)`.
-    pub const fn is_done(&self) -> bool {
+    pub const fn is_success(&self) -> bool {
         !matches!(self, Self::Bool(false))
     }
 }

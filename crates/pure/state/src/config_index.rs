@@ -13,7 +13,7 @@ use model::{
 
 use crate::{
     Key,
-    keys::fold,
+    keys::fold_case,
     table::{Row, Table, visits},
 };
 
@@ -43,7 +43,7 @@ impl ConfigIndex {
         }
         let mut contents = Contents { rows: table.rows.clone(), groups: OrdMap::new() };
         for (key, row) in &table.rows {
-            visits::count();
+            visits::record();
             contents.insert(key, &row.value);
         }
         self.0 = Arc::new(contents);
@@ -64,18 +64,18 @@ impl ConfigIndex {
 
     /// Returns all entries of a kind, in table order.
     pub(crate) fn of_kind(&self, kind: &str) -> Vec<&ConfigEntry> {
-        self.members(&Key::of(&[kind]))
+        self.group_entries(&Key::of(&[kind]))
     }
 
     /// Returns the entries of a kind that reference a service, in table order.
     pub(crate) fn leading_to(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
-        self.members(&link(kind, service))
+        self.group_entries(&reference_group_key(kind, service))
     }
 
-    fn members(&self, group: &Key) -> Vec<&ConfigEntry> {
+    fn group_entries(&self, group: &Key) -> Vec<&ConfigEntry> {
         let from = self.0.groups.range((group.clone(), Key::of(&[]))..);
-        let members = from.take_while(|((of, _), _)| of == group).inspect(|_| visits::count());
-        members.map(|(_, entry)| &**entry).collect()
+        let entries = from.take_while(|((of, _), _)| of == group).inspect(|_| visits::record());
+        entries.map(|(_, entry)| &**entry).collect()
     }
 }
 
@@ -94,10 +94,12 @@ impl fmt::Debug for ConfigIndex {
 }
 
 fn entry_groups(entry: &ConfigEntry) -> Vec<Key> {
-    let links = linked_services(entry).into_iter().map(|service| link(entry.kind(), &service));
+    let links = linked_services(entry)
+        .into_iter()
+        .map(|service| reference_group_key(entry.kind(), &service));
     links.chain([Key::of(&[entry.kind()])]).collect()
 }
 
-fn link(kind: &str, ServiceId { tenancy, name }: &ServiceId) -> Key {
-    Key::of(&[kind, &tenancy.partition, &tenancy.namespace, &fold(name)])
+fn reference_group_key(kind: &str, ServiceId { tenancy, name }: &ServiceId) -> Key {
+    Key::of(&[kind, &tenancy.partition, &tenancy.namespace, &fold_case(name)])
 }

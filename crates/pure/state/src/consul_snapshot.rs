@@ -5,9 +5,9 @@ mod protobuf;
 mod value;
 
 pub(crate) use protobuf::Message;
-pub(crate) use value::{InvalidMsgpack, Value};
+pub(crate) use value::{InvalidEncoding, Value};
 
-use crate::{ArchiveError, ArchiveSource, framing::Values};
+use crate::{ArchiveError, ArchiveSource, framing::ValueReader};
 
 /// Maximum number of msgpack values in one record. Each takes about 50 bytes when it is decoded.
 const MAX_RECORD_ITEMS: u64 = 2 << 20;
@@ -94,25 +94,25 @@ pub(crate) struct Records<'s> {
     pub(crate) last_index: u64,
     /// Size of the header in bytes.
     pub(crate) header_size: u64,
-    values: Values<'s>,
+    values: ValueReader<'s>,
     current: Vec<u8>,
 }
 
 impl<'s> Records<'s> {
     pub(crate) fn open(state: &'s dyn ArchiveSource) -> Result<Self, ArchiveError> {
         let unreadable = |error| ArchiveError::from_row_error(&error);
-        let mut values = Values::new(state.open().map_err(unreadable)?);
+        let mut values = ValueReader::new(state.open().map_err(unreadable)?);
         let mut current = Vec::new();
         values.copy(&mut current, MAX_RECORD_ITEMS).map_err(unreadable)?;
         let last_index = decode(&current)?.get("LastIndex").and_then(Value::number);
-        let last_index = last_index.ok_or_else(ArchiveError::bad_rows)?;
+        let last_index = last_index.ok_or_else(ArchiveError::unreadable_rows)?;
         Ok(Self { last_index, header_size: current.len() as u64, values, current })
     }
 
     /// Reads the next record's type (one of [`kinds`]) and encoded value.
     pub(crate) fn read_next(&mut self) -> Result<Option<(u8, &[u8])>, ArchiveError> {
         let unreadable = |error| ArchiveError::from_row_error(&error);
-        let Some(kind) = self.values.byte().map_err(unreadable)? else { return Ok(None) };
+        let Some(kind) = self.values.read_byte().map_err(unreadable)? else { return Ok(None) };
         self.current.clear();
         self.values.copy(&mut self.current, MAX_RECORD_ITEMS).map_err(unreadable)?;
         Ok(Some((kind, &self.current)))
@@ -121,5 +121,5 @@ impl<'s> Records<'s> {
 
 /// Decodes a record's value.
 pub(crate) fn decode(mut encoded: &[u8]) -> Result<Value<'_>, ArchiveError> {
-    Value::read(&mut encoded).map_err(|InvalidMsgpack| ArchiveError::bad_rows())
+    Value::read(&mut encoded).map_err(|InvalidEncoding| ArchiveError::unreadable_rows())
 }

@@ -34,7 +34,7 @@ pub struct Envelope {
 
 /// The stored form of an [`Envelope`], with the command borrowed or owned.
 #[derive(Serialize, Deserialize)]
-struct Stored<C> {
+struct StoredEnvelope<C> {
     format: u16,
     now: u64,
     request_id: RequestId,
@@ -45,14 +45,12 @@ struct Stored<C> {
 
 /// Error encoding or decoding a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum StoredBytesError {
+pub enum EnvelopeError {
     /// Corrupt, or not written by Proconsul.
     #[error("stored command cannot be read: {0}")]
     Damaged(String),
     /// The command was introduced by a newer release.
-    #[error(
-        "stored command \"{name}\" is not supported by this release; run the newer release"
-    )]
+    #[error("stored command \"{name}\" is not supported by this release; run the newer release")]
     UnknownCommand { name: String },
     /// The encoding format is newer than this release supports.
     #[error(
@@ -69,7 +67,7 @@ impl Envelope {
     ///
     /// # Errors
     /// Fails only if a value cannot be serialized.
-    pub fn encode(&self) -> Result<Vec<u8>, StoredBytesError> {
+    pub fn encode(&self) -> Result<Vec<u8>, EnvelopeError> {
         self.encode_with_wall_clock(None)
     }
 
@@ -81,27 +79,27 @@ impl Envelope {
     pub fn encode_with_wall_clock(
         &self,
         wall_clock: Option<u64>,
-    ) -> Result<Vec<u8>, StoredBytesError> {
+    ) -> Result<Vec<u8>, EnvelopeError> {
         let Self { format, now, request_id, ref command } = *self;
-        let stored = Stored { format, now, request_id, command, wall_clock };
+        let stored = StoredEnvelope { format, now, request_id, command, wall_clock };
         msgpack::write(Vec::with_capacity(INITIAL_CAPACITY), &stored)
-            .map_err(|error| StoredBytesError::Damaged(error.to_string()))
+            .map_err(|error| EnvelopeError::Damaged(error.to_string()))
     }
 
     /// Decodes the output of [`Self::encode`] from this or an earlier release.
-    pub fn decode(bytes: &[u8]) -> Result<Self, StoredBytesError> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, EnvelopeError> {
         Self::decode_with_wall_clock(bytes).map(|(envelope, _)| envelope)
     }
 
     /// Decodes the output of [`Self::encode_with_wall_clock`].
-    pub fn decode_with_wall_clock(bytes: &[u8]) -> Result<(Self, Option<u64>), StoredBytesError> {
+    pub fn decode_with_wall_clock(bytes: &[u8]) -> Result<(Self, Option<u64>), EnvelopeError> {
         #[derive(Deserialize)]
         struct Version {
             format: u16,
         }
-        let damaged = |error| StoredBytesError::Damaged(msgpack::reason(&error));
-        let read = msgpack::read::<Stored<Command>>(bytes).map(|stored| {
-            let Stored { format, now, request_id, command, wall_clock } = stored;
+        let damaged = |error| EnvelopeError::Damaged(msgpack::describe_error(&error));
+        let read = msgpack::read::<StoredEnvelope<Command>>(bytes).map(|stored| {
+            let StoredEnvelope { format, now, request_id, command, wall_clock } = stored;
             (Self { format, now, request_id, command }, wall_clock)
         });
         if let Ok((envelope, _)) = &read
@@ -111,10 +109,10 @@ impl Envelope {
         }
         let Version { format } = msgpack::read(bytes).map_err(damaged)?;
         if format > FORMAT {
-            return Err(StoredBytesError::Newer { found: format });
+            return Err(EnvelopeError::Newer { found: format });
         }
         read.map_err(|error| match unknown_command(bytes) {
-            Some(name) => StoredBytesError::UnknownCommand { name },
+            Some(name) => EnvelopeError::UnknownCommand { name },
             None => damaged(error),
         })
     }
@@ -166,19 +164,19 @@ mod tests {
     #[test]
     fn distinguishes_newer_release_from_corruption() {
         let put = BTreeMap::from([("FoldSpace", BTreeMap::from([("by", 1)]))]);
-        let unknown = StoredBytesError::UnknownCommand { name: "FoldSpace".into() };
+        let unknown = EnvelopeError::UnknownCommand { name: "FoldSpace".into() };
         assert_eq!(Envelope::decode(&future_envelope(FORMAT, &put)), Err(unknown.clone()));
         assert_eq!(Envelope::decode(&future_envelope(FORMAT, "FoldSpace")), Err(unknown.clone()));
         assert_eq!(
             unknown.to_string(),
             "stored command \"FoldSpace\" is not supported by this release; run the newer release"
         );
-        let newer = StoredBytesError::Newer { found: FORMAT + 1 };
+        let newer = EnvelopeError::Newer { found: FORMAT + 1 };
         assert_eq!(Envelope::decode(&future_envelope(FORMAT + 1, &put)), Err(newer));
-        let known = BTreeMap::from([("KvPut", 7)]);
+        let malformed = BTreeMap::from([("KvPut", 7)]);
         assert!(matches!(
-            Envelope::decode(&future_envelope(FORMAT, known)),
-            Err(StoredBytesError::Damaged(_))
+            Envelope::decode(&future_envelope(FORMAT, malformed)),
+            Err(EnvelopeError::Damaged(_))
         ));
     }
 

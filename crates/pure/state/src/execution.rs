@@ -6,7 +6,7 @@ use model::{
     CheckServiceNode, CheckStatus, PeeringState, PreparedQuery, Scope, Secret, Str,
     acl::Required,
     coordinate::Distances,
-    prepared_query::{NEAR_ADDRESS, NEAR_AGENT, PreparedQueryService},
+    prepared_query::{NEAR_AGENT, NEAR_IP, PreparedQueryService},
     shuffle::SplitMix64,
 };
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use crate::{
 
 /// Request to execute a prepared query.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Execution {
+pub struct ExecuteRequest {
     pub partition: Str,
     /// Query ID or name.
     pub query: Str,
@@ -60,7 +60,7 @@ impl Executed {
     }
 }
 
-impl Query for Execution {
+impl Query for ExecuteRequest {
     type Output = Result<Executed, QueryLookupError>;
 
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
@@ -101,7 +101,7 @@ impl Query for Execution {
 struct Target {
     scope: Scope,
     namespace: Str,
-    is_first: bool,
+    is_primary: bool,
 }
 
 impl Reader<'_> {
@@ -113,7 +113,7 @@ impl Reader<'_> {
     /// Returns [`QueryLookupError`] if the query cannot be resolved.
     pub fn execute(
         &self,
-        execution: &Execution,
+        execution: &ExecuteRequest,
         is_healthy: &dyn Fn(&Scope) -> bool,
     ) -> Result<Executed, QueryLookupError> {
         let query = self.resolve_prepared_query(&execution.partition, &execution.query)?;
@@ -123,11 +123,11 @@ impl Reader<'_> {
         let mut failovers = 0;
         let mut tried = None;
         for target in failover_targets {
-            failovers += usize::from(!target.is_first);
-            let mut nodes = instances_at(self, &target, &query.service, execution.connect);
+            failovers += usize::from(!target.is_primary);
+            let mut nodes = matching_instances(self, &target, &query.service, execution.connect);
             SplitMix64::new(execution.seed).shuffle(&mut nodes);
             if target.scope.is_local() {
-                sort_by_nearness(self, &mut nodes, &target.scope, &query.service.near, execution);
+                sort_by_proximity(self, &mut nodes, &target.scope, &query.service.near, execution);
             }
             if execution.limit > 0 {
                 nodes.truncate(execution.limit);
@@ -145,7 +145,7 @@ impl Reader<'_> {
     }
 }
 
-fn instances_at(
+fn matching_instances(
     reader: &Reader<'_>,
     target: &Target,
     criteria: &PreparedQueryService,
@@ -164,17 +164,17 @@ fn instances_at(
 }
 
 /// Sorts instances by distance from the `near` node, with those on that node first.
-fn sort_by_nearness(
+fn sort_by_proximity(
     reader: &Reader<'_>,
     nodes: &mut [CheckServiceNode],
     scope: &Scope,
     default_near: &Str,
-    execution: &Execution,
+    execution: &ExecuteRequest,
 ) {
     let near = if execution.near.is_empty() { default_near } else { &execution.near };
     let near = match &**near {
         NEAR_AGENT => Some(execution.agent.clone()),
-        NEAR_ADDRESS => execution.address.and_then(|address| node_at(reader, scope, address)),
+        NEAR_IP => execution.address.and_then(|address| node_with_address(reader, scope, address)),
         "" => None,
         _ => Some(near.clone()),
     };
@@ -189,7 +189,7 @@ fn sort_by_nearness(
     nodes.sort_by_key(|instance| instance.node.node.to_lowercase() != near.to_lowercase());
 }
 
-fn node_at(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Option<Str> {
+fn node_with_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Option<Str> {
     let nodes = reader.query_unfiltered(&NodeList { scope: scope.clone() });
     let matches_address = |text: &str| text.parse() == Ok(address.to_canonical());
     nodes.iter().find(|node| matches_address(&node.address)).map(|node| node.node.clone())
@@ -206,13 +206,13 @@ fn failover_targets(query: &PreparedQuery) -> Vec<Target> {
     let first = Target {
         scope: scope(&service.partition, &service.peer),
         namespace: service.namespace(),
-        is_first: true,
+        is_primary: true,
     };
     let targets = service.failover.targets.iter().filter(|target| target.datacenter.is_empty());
     let others = targets.map(|target| Target {
         scope: scope(&target.partition, &target.peer),
         namespace: target.namespace(),
-        is_first: false,
+        is_primary: false,
     });
     std::iter::once(first).chain(others).collect()
 }

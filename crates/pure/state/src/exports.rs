@@ -9,7 +9,7 @@ use std::{
 
 use model::{
     CheckServiceNode, ConfigEntry, QualifiedName, Scope, Str, Tenancy,
-    catalog::{CONSUL, MESH_GATEWAY, SIDECAR_SUFFIX},
+    catalog::{CONSUL_SERVICE_NAME, MESH_GATEWAY, SIDECAR_SUFFIX},
     config_entry::{Consumer, ExportedService},
     tenancy::{ALL_NAMESPACES, DEFAULT, default_name},
 };
@@ -19,14 +19,14 @@ pub use affected::Affected;
 
 use crate::{
     Reader, Store,
-    keys::{fold, name_prefix, namespace_prefix, scope_prefix},
+    keys::{fold_case, name_prefix, namespace_prefix, scope_prefix},
     service_query::ServiceQuery,
 };
 
 /// One row of `/v1/exported-services`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Exported {
+pub struct ResolvedExport {
     pub service: Str,
     /// The exporting partition.
     #[serde(default = "default_name", skip_serializing_if = "is_default")]
@@ -54,7 +54,7 @@ pub struct Consumers {
 
 impl Store {
     /// Returns `true` if the service has a proxy or a Connect-native instance. Only then is a proxy
-    /// exported as well. Changes are reported in [`Affected::relisted`].
+    /// exported as well. Changes are reported in [`Affected::listing_changed`].
     pub fn has_proxy(&self, partition: &str, service: &QualifiedName) -> bool {
         let prefix = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
         self.services_by_destination.range(&prefix).next().is_some()
@@ -107,7 +107,7 @@ impl Reader<'_> {
                 .filter_map(|name| typical_service(self, partition, name))
                 .collect(),
             name => {
-                let is_candidate = candidate_names.get(&*fold(name)).is_some_and(|name| {
+                let is_candidate = candidate_names.get(&*fold_case(name)).is_some_and(|name| {
                     let namespace = service.namespace.to_lowercase().into();
                     candidates.contains(&QualifiedName { namespace, name: (*name).into() })
                 });
@@ -156,10 +156,10 @@ impl Reader<'_> {
     }
 
     /// Returns every exported service with its consumers, with `*` expanded.
-    pub(crate) fn exported(&self, partition: &str) -> Vec<Exported> {
+    pub(crate) fn resolved_exports(&self, partition: &str) -> Vec<ResolvedExport> {
         let mut all: BTreeMap<QualifiedName, Consumers> = BTreeMap::new();
         let entry = exported_services_entry(self, partition);
-        for service in elements(entry.as_deref()) {
+        for service in entry_services(entry.as_deref()) {
             for name in expand_names(self, partition, service) {
                 let consumers = all.entry(name).or_default();
                 for Consumer { peer, partition } in &service.consumers {
@@ -171,7 +171,7 @@ impl Reader<'_> {
                 }
             }
         }
-        let row = |(name, consumers): (QualifiedName, _)| Exported {
+        let row = |(name, consumers): (QualifiedName, _)| ResolvedExport {
             service: name.name,
             partition: partition.into(),
             namespace: name.namespace,
@@ -195,7 +195,7 @@ fn collect_exports(
     };
     let entry = exported_services_entry(reader, partition);
     let mut names: Vec<QualifiedName> =
-        elements(entry.as_deref()).iter().filter(is_for_peer).flat_map(expand).collect();
+        entry_services(entry.as_deref()).iter().filter(is_for_peer).flat_map(expand).collect();
     names.sort();
     names.dedup();
     names
@@ -213,7 +213,7 @@ fn expand_names(
 ) -> Vec<QualifiedName> {
     match &*service.name {
         "*" => typical_services(reader, partition, &service.namespace),
-        name if name.eq_ignore_ascii_case(CONSUL) => Vec::new(),
+        name if name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME) => Vec::new(),
         _ => {
             vec![QualifiedName { namespace: service.namespace.clone(), name: service.name.clone() }]
         }
@@ -228,7 +228,7 @@ fn typical_service(
 ) -> Option<QualifiedName> {
     let key = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
     let name = reader.get(&reader.store.service_names, &key)?;
-    (!name.name.eq_ignore_ascii_case(CONSUL)).then(|| QualifiedName::clone(name))
+    (!name.name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME)).then(|| QualifiedName::clone(name))
 }
 
 fn typical_services(reader: &Reader<'_>, partition: &str, namespace: &str) -> Vec<QualifiedName> {
@@ -236,12 +236,12 @@ fn typical_services(reader: &Reader<'_>, partition: &str, namespace: &str) -> Ve
     let names = reader.range(&reader.store.service_names, &prefix).into_iter();
     names
         .map(|(_, name)| QualifiedName::clone(name))
-        .filter(|name| !name.name.eq_ignore_ascii_case(CONSUL))
+        .filter(|name| !name.name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME))
         .collect()
 }
 
 /// Returns the services listed in an `exported-services` entry.
-fn elements(entry: Option<&ConfigEntry>) -> &[ExportedService] {
+fn entry_services(entry: Option<&ConfigEntry>) -> &[ExportedService] {
     match entry {
         Some(ConfigEntry::ExportedServices(entry)) => &entry.services,
         _ => &[],

@@ -7,7 +7,7 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 pub(crate) const MAX_ROW_BYTES: u64 = 64 << 20;
 
 /// A stream of msgpack values. A value above a limit yields [`ErrorKind::FileTooLarge`].
-pub(crate) struct Values<'r>(BufReader<Box<dyn Read + 'r>>);
+pub(crate) struct ValueReader<'r>(BufReader<Box<dyn Read + 'r>>);
 
 /// Payload that follows a value's header.
 enum Content {
@@ -16,13 +16,13 @@ enum Content {
     Pairs(u64),
 }
 
-impl<'r> Values<'r> {
+impl<'r> ValueReader<'r> {
     pub(crate) fn new(from: Box<dyn Read + 'r>) -> Self {
         Self(BufReader::with_capacity(64 << 10, from))
     }
 
     /// Reads the next byte, or returns `None` at the end of the stream.
-    pub(crate) fn byte(&mut self) -> io::Result<Option<u8>> {
+    pub(crate) fn read_byte(&mut self) -> io::Result<Option<u8>> {
         let byte = self.0.fill_buf()?.first().copied();
         self.0.consume(usize::from(byte.is_some()));
         Ok(byte)
@@ -30,7 +30,7 @@ impl<'r> Values<'r> {
 
     /// Enters a map and returns its number of pairs.
     pub(crate) fn enter_map(&mut self) -> io::Result<u64> {
-        match self.header(&mut io::sink())?.0 {
+        match self.copy_header(&mut io::sink())?.0 {
             Content::Pairs(count) => Ok(count),
             _ => Err(ErrorKind::InvalidData.into()),
         }
@@ -38,7 +38,7 @@ impl<'r> Values<'r> {
 
     /// Enters an array and returns its number of items.
     pub(crate) fn enter_array(&mut self) -> io::Result<u64> {
-        match self.header(&mut io::sink())?.0 {
+        match self.copy_header(&mut io::sink())?.0 {
             Content::Items(count) => Ok(count),
             _ => Err(ErrorKind::InvalidData.into()),
         }
@@ -60,7 +60,7 @@ impl<'r> Values<'r> {
     fn transfer(&mut self, to: &mut dyn Write, max_bytes: u64, max_items: u64) -> io::Result<()> {
         let (mut done, mut items, mut size) = (0_u64, 1_u64, 0_u64);
         while done < items {
-            let (content, header_size) = self.header(to)?;
+            let (content, header_size) = self.copy_header(to)?;
             let (mut rest, nested) = match content {
                 Content::Bytes(length) => (length, 0),
                 Content::Items(count) => (0, count),
@@ -87,8 +87,8 @@ impl<'r> Values<'r> {
     }
 
     /// Copies the header of the next value. Also returns the header's size in bytes.
-    fn header(&mut self, to: &mut dyn Write) -> io::Result<(Content, u64)> {
-        let marker = self.byte()?.ok_or(ErrorKind::UnexpectedEof)?;
+    fn copy_header(&mut self, to: &mut dyn Write) -> io::Result<(Content, u64)> {
+        let marker = self.read_byte()?.ok_or(ErrorKind::UnexpectedEof)?;
         let width: usize = match marker {
             0xc4 | 0xc7 | 0xd9 => 1,
             0xc5 | 0xc8 | 0xda | 0xdc | 0xde => 2,
@@ -126,9 +126,9 @@ mod tests {
 
     use super::*;
 
-    fn first(bytes: &[u8], max_items: u64) -> Result<Vec<u8>, ErrorKind> {
+    fn copy_first_value(bytes: &[u8], max_items: u64) -> Result<Vec<u8>, ErrorKind> {
         let mut copied = Vec::new();
-        let result = Values::new(Box::new(bytes)).copy(&mut copied, max_items);
+        let result = ValueReader::new(Box::new(bytes)).copy(&mut copied, max_items);
         result.map(|()| copied).map_err(|error| error.kind())
     }
 
@@ -153,9 +153,9 @@ mod tests {
 
     #[test]
     fn a_value_above_a_limit_is_rejected_by_its_header() {
-        assert_eq!(first(b"\xc6\x04\0\0\0", 9), Err(ErrorKind::FileTooLarge));
-        assert_eq!(first(b"\x93\x01\x02\x03", 3), Err(ErrorKind::FileTooLarge));
-        assert_eq!(first(b"\x93\x01\x02\x03", 4).unwrap().len(), 4);
+        assert_eq!(copy_first_value(b"\xc6\x04\0\0\0", 9), Err(ErrorKind::FileTooLarge));
+        assert_eq!(copy_first_value(b"\x93\x01\x02\x03", 3), Err(ErrorKind::FileTooLarge));
+        assert_eq!(copy_first_value(b"\x93\x01\x02\x03", 4).unwrap().len(), 4);
     }
 
     proptest! {
@@ -164,14 +164,14 @@ mod tests {
             let mut encoded = Vec::new();
             rmpv::encode::write_value(&mut encoded, &value).unwrap();
             let followed = [&encoded[..], b"\x01"].concat();
-            let truncated = first(&encoded[..encoded.len() - 1], u64::MAX);
+            let truncated = copy_first_value(&encoded[..encoded.len() - 1], u64::MAX);
             prop_assert_eq!(truncated, Err(ErrorKind::UnexpectedEof));
-            prop_assert_eq!(first(&followed, u64::MAX), Ok(encoded));
+            prop_assert_eq!(copy_first_value(&followed, u64::MAX), Ok(encoded));
         }
 
         #[test]
         fn any_bytes_give_a_prefix_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..99)) {
-            if let Ok(copied) = first(&bytes, u64::MAX) {
+            if let Ok(copied) = copy_first_value(&bytes, u64::MAX) {
                 prop_assert!(bytes.starts_with(&copied));
             }
         }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// Terminator of a part. It sorts before an escaped NUL and before any other byte, so `("a", …)` <
 /// `("a\0", …)` < `("ab", …)`.
-const END: [u8; 2] = [0, 1];
+const PART_TERMINATOR: [u8; 2] = [0, 1];
 const ESCAPED_NUL: [u8; 2] = [0, 0xff];
 
 /// A tuple of strings. Parts are terminated, so `("a", "bc")` and `("ab", "c")` are different keys.
@@ -22,11 +22,12 @@ impl Key {
     /// Builds the prefix of all keys that start with `parts` and whose next part starts with
     /// `partial`.
     pub fn with_partial(parts: &[&str], partial: &str) -> Self {
-        let size = parts.iter().map(|part| part.len() + END.len()).sum::<usize>() + partial.len();
+        let size = parts.iter().map(|part| part.len() + PART_TERMINATOR.len()).sum::<usize>()
+            + partial.len();
         let mut bytes = Vec::with_capacity(size);
         for part in parts {
             push_escaped(&mut bytes, part);
-            bytes.extend(END);
+            bytes.extend(PART_TERMINATOR);
         }
         push_escaped(&mut bytes, partial);
         Self(bytes.into())
@@ -57,12 +58,12 @@ impl Key {
         while let Some(byte) = bytes.next() {
             match byte {
                 0 if bytes.next() == Some(ESCAPED_NUL[1]) => part.push(0),
-                0 => parts.push(text(&mut part)),
+                0 => parts.push(take_string(&mut part)),
                 byte => part.push(byte),
             }
         }
         if !part.is_empty() {
-            parts.push(text(&mut part));
+            parts.push(take_string(&mut part));
         }
         parts
     }
@@ -75,8 +76,8 @@ impl Key {
         let mut ends = [0; N];
         let (mut count, mut at) = (0, 0);
         while let Some(zero) = self.0.get(at..)?.iter().position(|byte| *byte == 0) {
-            at += zero + END.len();
-            if self.0.get(at - 1) == Some(&END[1]) {
+            at += zero + PART_TERMINATOR.len();
+            if self.0.get(at - 1) == Some(&PART_TERMINATOR[1]) {
                 *ends.get_mut(count)? = at;
                 count += 1;
             }
@@ -98,8 +99,8 @@ impl Key {
         for _ in 0..count {
             // The second byte distinguishes a terminator from an escaped NUL.
             loop {
-                at += self.0.get(at..)?.iter().position(|byte| *byte == 0)? + END.len();
-                if self.0.get(at - 1) == Some(&END[1]) {
+                at += self.0.get(at..)?.iter().position(|byte| *byte == 0)? + PART_TERMINATOR.len();
+                if self.0.get(at - 1) == Some(&PART_TERMINATOR[1]) {
                     break;
                 }
             }
@@ -137,7 +138,7 @@ fn push_escaped(bytes: &mut Vec<u8>, part: &str) {
     }
 }
 
-fn text(part: &mut Vec<u8>) -> String {
+fn take_string(part: &mut Vec<u8>) -> String {
     String::from_utf8_lossy(&std::mem::take(part)).into_owned()
 }
 

@@ -13,18 +13,18 @@ use model::{
 };
 
 pub(crate) use prepared_query::{
-    QueryKeys, queries_of_session, query_key, query_name_key, query_of_session_index,
+    QueryKeys, query_key, query_key_from_session_index, query_name_key, session_queries_prefix,
 };
 pub(crate) use session::{
-    SessionKeys, lock_key, locked_key, session_key, session_keys, session_locks_prefix,
-    session_of_check_index, session_of_node_index, session_prefix, sessions_of_check,
-    sessions_of_node,
+    SessionKeys, check_sessions_prefix, kv_key_from_lock_index, lock_key, node_sessions_prefix,
+    session_key, session_key_from_check_index, session_key_from_node_index, session_keys,
+    session_locks_prefix, session_prefix,
 };
 
 use crate::Key;
 
 /// Lowercases a name for use in a key.
-pub(crate) fn fold(name: &str) -> Cow<'_, str> {
+pub(crate) fn fold_case(name: &str) -> Cow<'_, str> {
     match name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
         true => name.into(),
         false => name.to_lowercase().into(),
@@ -47,70 +47,71 @@ pub(crate) fn namespace_prefix(scope: &Scope, namespace: &str) -> Key {
 
 /// Returns a node's key, which is also the prefix of its instances and checks.
 pub(crate) fn node_key(scope: &Scope, node: &str) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, &fold(node)])
+    Key::of(&[&scope.partition, &scope.peer, &fold_case(node)])
 }
 
 /// Returns a node's key in `nodes_by_id`, or `None` if `id` does not have the length of a UUID.
 /// Peers may send any text as an ID.
 pub(crate) fn node_id_key(scope: &Scope, id: &str, node: &str) -> Option<Key> {
-    (id.len() == 36).then(|| Key::of(&[&scope.partition, &scope.peer, &fold(id), &fold(node)]))
+    (id.len() == 36)
+        .then(|| Key::of(&[&scope.partition, &scope.peer, &fold_case(id), &fold_case(node)]))
 }
 
 /// Returns the `nodes_by_id` prefix of all nodes whose IDs start with `start`.
 pub(crate) fn node_id_prefix(scope: &Scope, start: &str) -> Key {
-    Key::with_partial(&[&scope.partition, &scope.peer], &fold(start))
+    Key::with_partial(&[&scope.partition, &scope.peer], &fold_case(start))
 }
 
 /// Converts a `nodes_by_id` key to the node's key.
-pub(crate) fn node_of_id_index(index: &Key) -> Option<Key> {
+pub(crate) fn node_key_from_id_index(index: &Key) -> Option<Key> {
     index.pick::<4>(&[0, 1, 3])
 }
 
 pub(crate) fn service_key(scope: &Scope, node: &str, namespace: &str, id: &str) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, &fold(node), namespace, &fold(id)])
+    Key::of(&[&scope.partition, &scope.peer, &fold_case(node), namespace, &fold_case(id)])
 }
 
 pub(crate) fn check_key(scope: &Scope, node: &str, namespace: &str, check_id: &str) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, &fold(node), namespace, &fold(check_id)])
+    Key::of(&[&scope.partition, &scope.peer, &fold_case(node), namespace, &fold_case(check_id)])
 }
 
 /// Returns the key of a node's coordinate, or with `None` the prefix of all its segments.
 pub(crate) fn coordinate_key(scope: &Scope, node: &str, segment: Option<&str>) -> Key {
-    let (partition, peer, node) = (&scope.partition, &scope.peer, fold(node));
+    let (partition, peer, node) = (&scope.partition, &scope.peer, fold_case(node));
     match segment {
-        Some(segment) => Key::of(&[partition, peer, &node, &fold(segment)]),
+        Some(segment) => Key::of(&[partition, peer, &node, &fold_case(segment)]),
         None => Key::of(&[partition, peer, &node]),
     }
 }
 
 /// Returns the index prefix of an instance's checks, or of the node-level checks if `service_id` is
 /// empty.
-pub(crate) fn checks_of_instance(
+pub(crate) fn instance_checks_prefix(
     scope: &Scope,
     node: &str,
     namespace: &str,
     service_id: &str,
 ) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, &fold(node), namespace, &fold(service_id)])
+    Key::of(&[&scope.partition, &scope.peer, &fold_case(node), namespace, &fold_case(service_id)])
 }
 
 /// Returns a check's key in `checks_by_instance`.
 pub(crate) fn instance_check_key(scope: &Scope, node: &str, check: &HealthCheck) -> Key {
-    let (namespace, id) = (&check.namespace, fold(&check.service_id));
+    let (namespace, id) = (&check.namespace, fold_case(&check.service_id));
     let (partition, peer): (&str, &str) = (&scope.partition, &scope.peer);
-    Key::of(&[partition, peer, &fold(node), namespace, &id, &fold(&check.check_id)])
+    Key::of(&[partition, peer, &fold_case(node), namespace, &id, &fold_case(&check.check_id)])
 }
 
 /// Converts a `checks_by_instance` key to the check's key.
-pub(crate) fn check_key_of_index(index: &Key) -> Option<Key> {
+pub(crate) fn check_key_from_instance_index(index: &Key) -> Option<Key> {
     index.pick::<6>(&[0, 1, 2, 3, 5])
 }
 
 /// Returns a check's key in `checks_by_status`.
 pub(crate) fn status_key(scope: &Scope, node: &str, check: &HealthCheck) -> Key {
     let (partition, peer): (&str, &str) = (&scope.partition, &scope.peer);
-    let id = fold(&check.check_id);
-    Key::of(&[partition, peer, &check.status, &fold(node), &check.namespace, &id])
+    let id = fold_case(&check.check_id);
+    Key::of(&[partition, peer, &check.status, &fold_case(node), &check.namespace, &id])
 }
 
 /// Returns the index prefix of all checks with a status.
@@ -119,13 +120,13 @@ pub(crate) fn status_prefix(scope: &Scope, status: &str) -> Key {
 }
 
 /// Converts a `checks_by_status` key to the check's key.
-pub(crate) fn check_key_of_status(index: &Key) -> Option<Key> {
+pub(crate) fn check_key_from_status_index(index: &Key) -> Option<Key> {
     index.pick::<6>(&[0, 1, 3, 4, 5])
 }
 
 /// Returns the prefix of a service's instances in the by-name and by-destination indexes.
 pub(crate) fn name_prefix(scope: &Scope, namespace: &str, name: &str) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, namespace, &fold(name)])
+    Key::of(&[&scope.partition, &scope.peer, namespace, &fold_case(name)])
 }
 
 /// Returns an instance's key in `services_by_name`. `node` and `id` must be lowercase.
@@ -136,7 +137,7 @@ pub(crate) fn instance_key(
     node: &str,
     id: &str,
 ) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, namespace, &fold(name), node, id])
+    Key::of(&[&scope.partition, &scope.peer, namespace, &fold_case(name), node, id])
 }
 
 /// Returns the index prefix of the instances of a kind.
@@ -145,12 +146,12 @@ pub(crate) fn kind_prefix(scope: &Scope, kind: &str) -> Key {
 }
 
 /// Converts a `services_by_name` or `services_by_destination` key to the instance's key.
-pub(crate) fn instance_of_name_index(index: &Key) -> Option<Key> {
+pub(crate) fn service_key_from_name_index(index: &Key) -> Option<Key> {
     index.pick::<6>(&[0, 1, 4, 2, 5])
 }
 
 /// Converts a `services_by_kind` key to the instance's key.
-pub(crate) fn instance_of_kind_index(index: &Key) -> Option<Key> {
+pub(crate) fn service_key_from_kind_index(index: &Key) -> Option<Key> {
     index.pick::<7>(&[0, 1, 5, 3, 6])
 }
 
@@ -162,7 +163,7 @@ pub(crate) struct IndexKeys {
 }
 
 /// Returns the service for which an instance accepts mesh connections.
-pub(crate) fn destination(service: &NodeService) -> Option<&Str> {
+pub(crate) fn mesh_destination(service: &NodeService) -> Option<&Str> {
     match &*service.kind {
         CONNECT_PROXY => Some(&service.proxy.destination_service_name),
         _ if service.connect.native => Some(&service.service),
@@ -173,13 +174,12 @@ pub(crate) fn destination(service: &NodeService) -> Option<&Str> {
 pub(crate) fn index_keys(scope: &Scope, node: &str, service: &NodeService) -> IndexKeys {
     let (partition, peer): (&str, &str) = (&scope.partition, &scope.peer);
     let namespace: &str = &service.namespace;
-    let (name, node, id) = (fold(&service.service), fold(node), fold(&service.id));
-    let destination = destination(service);
+    let (name, node, id) = (fold_case(&service.service), fold_case(node), fold_case(&service.id));
+    let target = mesh_destination(service);
     IndexKeys {
         by_name: Key::of(&[partition, peer, namespace, &name, &node, &id]),
-        by_destination: destination.map(|destination| {
-            Key::of(&[partition, peer, namespace, &fold(destination), &node, &id])
-        }),
+        by_destination: target
+            .map(|target| Key::of(&[partition, peer, namespace, &fold_case(target), &node, &id])),
         by_kind: (!service.kind.is_empty())
             .then(|| Key::of(&[partition, peer, &service.kind, namespace, &name, &node, &id])),
     }
@@ -197,7 +197,7 @@ pub(crate) fn kv_prefix(tenancy: &Tenancy, prefix: &str) -> Key {
 /// Returns a config entry's key. Names are case-insensitive. Partition-wide kinds always use the
 /// default namespace.
 pub(crate) fn config_key(tenancy: &Tenancy, kind: &str, name: &str) -> Key {
-    Key::of(&[&tenancy.partition, namespace_of_kind(tenancy, kind), kind, &fold(name)])
+    Key::of(&[&tenancy.partition, namespace_of_kind(tenancy, kind), kind, &fold_case(name)])
 }
 
 /// Returns the prefix of a kind's entries, or with [`ALL_NAMESPACES`] of all entries in the
@@ -214,7 +214,7 @@ fn namespace_of_kind<'t>(tenancy: &'t Tenancy, kind: &str) -> &'t str {
 }
 
 pub(crate) fn service_export_key(tenancy: &Tenancy, name: &str) -> Key {
-    Key::of(&[&tenancy.partition, &tenancy.namespace, &fold(name)])
+    Key::of(&[&tenancy.partition, &tenancy.namespace, &fold_case(name)])
 }
 
 /// Returns the key of an ACL object, given its ID or lowercase name.

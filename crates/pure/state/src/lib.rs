@@ -73,14 +73,14 @@ pub use apply::{
     peering_tombstones, restore, tenancy, tombstones,
 };
 pub use apply_error::{AclApplyError, ApplyError};
-pub use apply_version::{APPLY_VERSION, WALL_CLOCK};
+pub use apply_version::{APPLY_VERSION, WALL_CLOCK_VERSION};
 pub use archive::{
     Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, MAX_STATE_BYTES, PreparedArchive, Record,
 };
 pub use chain_warnings::chain_warnings;
-pub use command::{Accepted, AclCommand, Command, ImportedService, NODE_GRACE, Reply};
-pub use envelope::{Envelope, FORMAT, RequestId, StoredBytesError};
-pub use execution::{Executed, Execution};
+pub use command::{Accepted, AclCommand, Command, DEFAULT_NODE_GRACE_MS, ImportedService, Reply};
+pub use envelope::{Envelope, EnvelopeError, FORMAT, RequestId};
+pub use execution::{ExecuteRequest, Executed};
 pub use key::Key;
 pub use permissions::TxnVisibility;
 pub use restored::{ArchiveError, Restored, pack_for_log};

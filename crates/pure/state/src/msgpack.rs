@@ -13,16 +13,16 @@ use decoder::Decoder;
 use tokens::Tokens;
 
 /// Size of the write buffer for streams, in bytes.
-const BLOCK: usize = 256 << 10;
+const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
 /// Decodes a value from a byte slice.
 pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
-    T::deserialize(&mut Decoder::new(Tokens::of_bytes(bytes)))
+    T::deserialize(&mut Decoder::new(Tokens::from_bytes(bytes)))
 }
 
 /// Decodes a value from a stream. Reads are buffered, so bytes after the value may be consumed.
 pub(crate) fn read_from<T: DeserializeOwned>(from: &mut dyn Read) -> Result<T, Error> {
-    T::deserialize(&mut Decoder::new(Tokens::of_stream(from)))
+    T::deserialize(&mut Decoder::new(Tokens::from_stream(from)))
 }
 
 /// Appends `value` to `buffer`.
@@ -33,7 +33,7 @@ pub(crate) fn write<T: Serialize>(buffer: Vec<u8>, value: &T) -> Result<Vec<u8>,
 
 /// Writes `value` to a stream in blocks, and flushes it.
 pub(crate) fn write_to<T: Serialize>(to: &mut dyn Write, value: &T) -> io::Result<()> {
-    let mut sink = Sink { buffer: Vec::with_capacity(BLOCK), stream: Some(to) };
+    let mut sink = Sink { buffer: Vec::with_capacity(WRITE_BUFFER_BYTES), stream: Some(to) };
     rmp_serde::encode::write_named(&mut sink, value).map_err(|error| match error {
         EncodeError::InvalidValueWrite(error) => error.into(),
         other => io::Error::other(other),
@@ -65,7 +65,7 @@ impl Write for Sink<'_> {
     // Not inlined, to limit code size: it is called for every field of every type.
     #[inline(never)]
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if self.buffer.len() + bytes.len() > BLOCK {
+        if self.buffer.len() + bytes.len() > WRITE_BUFFER_BYTES {
             self.drain()?;
         }
         self.buffer.extend_from_slice(bytes);
@@ -79,7 +79,7 @@ impl Write for Sink<'_> {
 }
 
 /// Describes a decoding error without quoting the input, which may hold secrets.
-pub(crate) fn reason(error: &Error) -> String {
+pub(crate) fn describe_error(error: &Error) -> String {
     match error {
         // Only "missing field" is safe: other messages may quote values.
         Error::Syntax(text) | Error::Uncategorized(text) => match text.starts_with("missing field")
@@ -172,7 +172,8 @@ mod tests {
         };
         let keys = (0..70_000).map(|key| (key.to_string(), Shape::Unit)).collect();
         let many = Shape::List(vec![Shape::Unit; 70_000]);
-        let shape = Shape::List(vec![large(1000), large(3 * BLOCK), many, Shape::Map(keys)]);
+        let shape =
+            Shape::List(vec![large(1000), large(3 * WRITE_BUFFER_BYTES), many, Shape::Map(keys)]);
         let mut bytes = Vec::new();
         write_to(&mut bytes, &shape).unwrap();
         assert!(bytes == rmp_serde::to_vec_named(&shape).unwrap());
@@ -198,7 +199,7 @@ mod tests {
         struct Row {
             kind: Kind,
         }
-        let reason_for = |bytes: &[u8]| reason(&read::<Row>(bytes).unwrap_err());
+        let reason_for = |bytes: &[u8]| describe_error(&read::<Row>(bytes).unwrap_err());
         assert!(matches!(read(b"\x81\xa4kind\xa5Known"), Ok(Row { kind: Kind::Known })));
         assert_eq!(reason_for(b"\x81\xa4kind\xa7hunter2"), "a field has an invalid value");
         assert_eq!(reason_for(b"\x80"), "missing field `kind`");

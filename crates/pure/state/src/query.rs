@@ -251,7 +251,7 @@ impl Reader<'_> {
     /// blocking queries: neither reveals which rows are hidden.
     pub fn query<Q: StoreQuery>(&self, query: &Q) -> Q::Rows {
         let rows = query.read(self);
-        let Some(acl) = AclFilter::of(self) else { return rows };
+        let Some(acl) = AclFilter::from_reader(self) else { return rows };
         if !acl.allows(&query.permissions(KeyListPolicy::Disabled)) {
             self.mark_filtered(true);
             return Q::Rows::denied();

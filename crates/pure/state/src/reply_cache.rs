@@ -47,9 +47,10 @@ impl ReplyCache {
     }
 
     /// Caches a reply, then evicts the oldest ones until the age, count and size limits hold.
-    pub(crate) fn remember(&mut self, index: u64, now: u64, request: RequestId, reply: Reply) {
+    pub(crate) fn put(&mut self, index: u64, now: u64, request: RequestId, reply: Reply) {
         // A transaction can return entire key trees, which would evict all other replies.
-        let should_keep = size(&reply) <= MAX_REPLY_BYTES || !matches!(reply, Reply::Results(_));
+        let should_keep =
+            reply_bytes(&reply) <= MAX_REPLY_BYTES || !matches!(reply, Reply::Results(_));
         let reply = if should_keep { reply } else { Reply::Rejected(ApplyError::TxnResultEvicted) };
         self.insert(CachedReply { index, at: now, request, reply });
         while let Some((_, oldest)) = self.by_index.get_min() {
@@ -59,7 +60,8 @@ impl ReplyCache {
             if should_keep {
                 break;
             }
-            let (index, request, bytes) = (oldest.index, oldest.request, size(&oldest.reply));
+            let (index, request, bytes) =
+                (oldest.index, oldest.request, reply_bytes(&oldest.reply));
             self.by_index.remove(&index);
             self.index_of.remove(&request);
             self.bytes -= bytes;
@@ -72,10 +74,10 @@ impl ReplyCache {
     }
 
     fn insert(&mut self, cached: CachedReply) {
-        self.bytes += size(&cached.reply);
+        self.bytes += reply_bytes(&cached.reply);
         self.index_of.insert(cached.request, cached.index);
         if let Some(replaced) = self.by_index.insert(cached.index, cached) {
-            self.bytes -= size(&replaced.reply);
+            self.bytes -= reply_bytes(&replaced.reply);
         }
     }
 }
@@ -92,7 +94,7 @@ impl FromIterator<CachedReply> for ReplyCache {
 const ROW_OVERHEAD: usize = 64;
 
 /// Returns the approximate size of a cached reply, in bytes.
-fn size(reply: &Reply) -> usize {
+fn reply_bytes(reply: &Reply) -> usize {
     ROW_OVERHEAD
         + match reply {
             Reply::Done | Reply::Bool(_) | Reply::Index(_) => 0,

@@ -41,10 +41,10 @@ pub enum ArchiveError {
     Io(String),
     /// The archive has an unsupported format version.
     #[error("the archive has format {0}, which this release cannot read")]
-    Version(u64),
+    UnsupportedVersion(u64),
     /// Written by a newer release.
     #[error("the archive was written by a newer release: restore it with that release")]
-    Newer,
+    NewerRelease,
 }
 
 impl ArchiveError {
@@ -61,18 +61,18 @@ impl ArchiveError {
         match error.kind() {
             _ if error.raw_os_error().is_some() => Self::Io(error.to_string()),
             io::ErrorKind::FileTooLarge => Self::RowTooLarge,
-            _ => Self::bad_rows(),
+            _ => Self::unreadable_rows(),
         }
     }
 
-    pub(crate) fn bad_rows() -> Self {
+    pub(crate) fn unreadable_rows() -> Self {
         Self::Damaged("its rows cannot be read".into())
     }
 
     pub(crate) fn from_snapshot_error(error: SnapshotError) -> Self {
         match error {
             SnapshotError::Damaged(reason) => Self::Damaged(reason),
-            SnapshotError::Newer { .. } => Self::Newer,
+            SnapshotError::Newer { .. } => Self::NewerRelease,
         }
     }
 }

@@ -93,7 +93,7 @@ macro_rules! document {
                     now: self.now,
                     $($table: {
                         let TableSnapshot { rows, tombstones, floor } = self.$table;
-                        Table::with(TableId::$id, rows, tombstones, floor)
+                        Table::from_parts(TableId::$id, rows, tombstones, floor)
                     },)*
                     apply_version: self.apply_version,
                     replies: self.reply_cache.into_iter().collect(),
@@ -160,7 +160,7 @@ impl Store {
         if format > FORMAT {
             return Err(SnapshotError::Newer { found: format });
         }
-        decoded.map(Document::into_store).map_err(|error| damaged(&msgpack::reason(&error)))
+        decoded.map(Document::into_store).map_err(|error| damaged(&msgpack::describe_error(&error)))
     }
 
     /// Like [`Self::read_snapshot_from`], for a byte slice.

@@ -82,7 +82,7 @@ impl Store {
 
     /// Returns the reply to a request that was already applied, for a client that retries, possibly
     /// through another agent. Replies are cached for five minutes.
-    pub fn reply_to(&self, request: RequestId) -> Option<&Reply> {
+    pub fn cached_reply(&self, request: RequestId) -> Option<&Reply> {
         self.replies.get(request)
     }
 

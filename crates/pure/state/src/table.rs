@@ -108,10 +108,10 @@ impl<V> Clone for Contents<V> {
 
 impl<V> Table<V> {
     pub(crate) fn new(id: TableId) -> Self {
-        Self::with(id, OrdMap::new(), OrdMap::new(), 0)
+        Self::from_parts(id, OrdMap::new(), OrdMap::new(), 0)
     }
 
-    pub(crate) fn with(
+    pub(crate) fn from_parts(
         id: TableId,
         rows: OrdMap<Key, Row<V>>,
         tombstones: OrdMap<Key, u64>,
@@ -125,7 +125,7 @@ impl<V> Table<V> {
 
 impl<V> Contents<V> {
     /// Returns `true` if the table has never had a row.
-    pub(crate) fn is_pristine(&self) -> bool {
+    pub(crate) fn is_unused(&self) -> bool {
         self.rows.is_empty() && self.tombstones.is_empty() && self.floor == 0
     }
 
@@ -140,7 +140,7 @@ impl<V> Contents<V> {
         let mut newest = self.covering_tombstone(prefix).unwrap_or(0).max(self.floor);
         let (mut first, mut last) = (None, None);
         for (start, index) in self.blocks.below(prefix) {
-            visits::count();
+            visits::record();
             first.get_or_insert(start);
             if let Some((_, block_index)) = last.replace((start, index)) {
                 newest = newest.max(block_index);
@@ -160,7 +160,7 @@ impl<V> Contents<V> {
         let range = (Bound::Included(from), until.map_or(Bound::Unbounded, Bound::Excluded));
         let rows = self.rows.range::<_, Key>(range).map(|(key, row)| (key, row.index));
         let tombstones = self.tombstones.range::<_, Key>(range).map(|(key, index)| (key, *index));
-        rows.chain(tombstones).inspect(|_| visits::count())
+        rows.chain(tombstones).inspect(|_| visits::record())
     }
 
     /// Updates the blocks after a row or tombstone was written.
@@ -176,7 +176,7 @@ impl<V> Contents<V> {
 
     /// Rebuilds the blocks from all keys.
     fn rebuild_blocks(&mut self) {
-        self.blocks = Blocks::of(self.rows.iter().map(|(key, row)| (key, row.index)));
+        self.blocks = Blocks::from_sorted(self.rows.iter().map(|(key, row)| (key, row.index)));
         for (key, index) in self.tombstones.clone() {
             self.record_change(&key, index);
         }
@@ -200,13 +200,13 @@ impl<V> Contents<V> {
         prefix: &'p Key,
         from: Key,
     ) -> impl Iterator<Item = (&'a Key, &'a Row<V>)> + use<'a, 'p, V> {
-        let rows = self.rows.range(from..).inspect(|_| visits::count());
+        let rows = self.rows.range(from..).inspect(|_| visits::record());
         rows.take_while(move |(key, _)| key.starts_with(prefix))
     }
 
     /// Returns the last row whose key is at most `key`.
     pub(crate) fn last_at_or_before(&self, key: &Key) -> Option<(&Key, &Arc<V>)> {
-        visits::count();
+        visits::record();
         self.rows.get_prev(key).map(|(key, row)| (key, &row.value))
     }
 
@@ -227,7 +227,7 @@ impl<V> Contents<V> {
 
     /// Returns the highest index of a deletion under `prefix`, or the floor. With many tombstones,
     /// it may return the higher index of a live row.
-    pub(crate) fn deleted_below(&self, prefix: &Key) -> u64 {
+    pub(crate) fn max_deletion_index_below(&self, prefix: &Key) -> u64 {
         let above = self.covering_tombstone(prefix).unwrap_or(0).max(self.floor);
         let mut below = self.tombstones_below(prefix).map(|(_, index)| *index);
         let newest = below.by_ref().take(MAX_SCANNED_TOMBSTONES).fold(above, u64::max);
@@ -238,7 +238,7 @@ impl<V> Contents<V> {
         &'a self,
         prefix: &'p Key,
     ) -> impl Iterator<Item = (&'a Key, &'a u64)> + use<'a, 'p, V> {
-        let from = self.tombstones.range(prefix.clone()..).inspect(|_| visits::count());
+        let from = self.tombstones.range(prefix.clone()..).inspect(|_| visits::record());
         from.take_while(move |(key, _)| key.starts_with(prefix))
     }
 
@@ -374,14 +374,14 @@ pub(crate) mod visits {
     }
 
     #[inline]
-    pub(crate) fn count() {
+    pub(crate) fn record() {
         #[cfg(test)]
         ROWS.set(ROWS.get() + 1);
     }
 
     /// Returns the number of rows that `work` visits.
     #[cfg(test)]
-    pub(crate) fn of(work: impl FnOnce()) -> usize {
+    pub(crate) fn count_during(work: impl FnOnce()) -> usize {
         let before = ROWS.get();
         work();
         ROWS.get() - before

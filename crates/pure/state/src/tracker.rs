@@ -102,7 +102,7 @@ impl<'s> Reader<'s> {
     pub(crate) fn range<V>(&self, table: &'s Table<V>, prefix: &Key) -> Vec<(&'s Key, &'s Arc<V>)> {
         let rows: Vec<(&Key, &Row<V>)> = table.range(prefix).collect();
         let newest = rows.iter().map(|(_, row)| row.index).max().unwrap_or(0);
-        self.record(table.id, prefix, false, newest.max(table.deleted_below(prefix)));
+        self.record(table.id, prefix, false, newest.max(table.max_deletion_index_below(prefix)));
         rows.into_iter().map(|(key, row)| (key, &row.value)).collect()
     }
 
@@ -126,7 +126,7 @@ impl<'s> Reader<'s> {
             // Widen unless the list shrank by half; otherwise every further row could trigger
             // another sort.
             if tracker.dependencies.len() > MAX_DEPENDENCIES / 2 {
-                widen(&mut tracker.dependencies);
+                widen_to_tables(&mut tracker.dependencies);
                 tracker.whole_tables =
                     tracker.dependencies.iter().map(|dependency| dependency.table).collect();
             }
@@ -148,7 +148,7 @@ fn deduplicate(dependencies: &mut Vec<Dependency>) {
 }
 
 /// Replaces all dependencies on a table by one on the whole table.
-fn widen(dependencies: &mut Vec<Dependency>) {
+fn widen_to_tables(dependencies: &mut Vec<Dependency>) {
     let mut tables: Vec<TableId> = dependencies.iter().map(|d| d.table).collect();
     tables.sort();
     tables.dedup();

@@ -2,20 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::catalog::CONSUL;
+use model::catalog::CONSUL_SERVICE_NAME;
 
 use crate::Store;
 
 /// The kinds of mesh instances that are counted separately, as named in metrics and the API.
 const MESH_KINDS: [&str; 6] = [
     "api-gateway",
-    NATIVE,
+    CONNECT_NATIVE,
     "connect-proxy",
     "ingress-gateway",
     "mesh-gateway",
     "terminating-gateway",
 ];
-const NATIVE: &str = "connect-native";
+const CONNECT_NATIVE: &str = "connect-native";
 
 /// Row counts, excluding imported rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,9 +54,9 @@ impl Store {
             let service = &row.value;
             names.insert((&service.partition, &service.namespace, &service.service));
             usage.service_instances += 1;
-            let is_plain = service.kind.is_empty() && &*service.service != CONSUL;
+            let is_plain = service.kind.is_empty() && &*service.service != CONSUL_SERVICE_NAME;
             usage.billable_service_instances += usize::from(is_plain);
-            let native = service.connect.native.then_some(NATIVE);
+            let native = service.connect.native.then_some(CONNECT_NATIVE);
             for kind in [Some(&*service.kind), native].into_iter().flatten() {
                 if let Some(count) = usage.mesh_instances.get_mut(kind) {
                     *count += 1;

@@ -80,13 +80,18 @@ impl<'a, 'p> Fields<'a, 'p> {
     /// Creates a weakly typed cursor over `value` at `path` (`""` for the root). Records a problem
     /// unless it is an object or a list of one.
     pub fn new(path: &str, value: &'a Value, problems: &'p mut Vec<Problem>) -> Self {
-        Self::typed(Typing::Weak, path, value, problems)
+        Self::with_typing(Typing::Weak, path, value, problems)
     }
 
-    fn typed(typing: Typing, path: &str, value: &'a Value, problems: &'p mut Vec<Problem>) -> Self {
+    fn with_typing(
+        typing: Typing,
+        path: &str,
+        value: &'a Value,
+        problems: &'p mut Vec<Problem>,
+    ) -> Self {
         let single = unwrap_single(typing, value);
         if !single.is_object() && !single.is_null() {
-            problems.push(Problem::kind(path, "an object", value));
+            problems.push(Problem::type_mismatch(path, "an object", value));
         }
         let keys = single.as_object().into_iter().flatten();
         let remaining = keys.map(|(key, value)| (key.as_str(), value)).collect();
@@ -145,14 +150,14 @@ impl<'a, 'p> Fields<'a, 'p> {
     }
 
     /// Consumes a scalar value, unwrapping a one-element list under weak typing.
-    fn single(&mut self, name: &'static str) -> Option<(String, &'a Value)> {
+    fn take_scalar(&mut self, name: &'static str) -> Option<(String, &'a Value)> {
         let (path, value) = self.take(name)?;
         let value = unwrap_single(self.typing, value);
         (!value.is_null()).then_some((path, value))
     }
 
     /// Passes `read` through, recording a type mismatch at `path` if it is `None`.
-    fn expect<T>(
+    fn record_if_mismatch<T>(
         &mut self,
         expected: &'static str,
         path: &str,
@@ -160,7 +165,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         read: Option<T>,
     ) -> Option<T> {
         if read.is_none() {
-            self.problems.push(Problem::kind(path, expected, value));
+            self.problems.push(Problem::type_mismatch(path, expected, value));
         }
         read
     }
@@ -178,7 +183,7 @@ impl<'a, 'p> Fields<'a, 'p> {
             (Typing::Weak, Value::Bool(flag)) => Some(Arc::from(if *flag { "1" } else { "0" })),
             _ => None,
         };
-        self.expect("a string", path, value, text).unwrap_or_else(|| Arc::from(""))
+        self.record_if_mismatch("a string", path, value, text).unwrap_or_else(|| Arc::from(""))
     }
 
     /// Reads a number, defaulting to zero.
@@ -188,14 +193,14 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// Reads an optional number.
     pub fn optional_number<N: FromStr + Default>(&mut self, name: &'static str) -> Option<N> {
-        let (path, value) = self.single(name)?;
+        let (path, value) = self.take_scalar(name)?;
         Some(self.number_at(&path, value))
     }
 
     /// Reads a list of numbers.
     pub fn numbers<N: FromStr + Default>(&mut self, name: &'static str) -> Vec<N> {
         let Some((path, value)) = self.take(name) else { return Vec::new() };
-        let items = self.items(&path, value);
+        let items = self.list_items(&path, value);
         items.into_iter().map(|(path, value)| self.number_at(&path, value)).collect()
     }
 
@@ -212,14 +217,14 @@ impl<'a, 'p> Fields<'a, 'p> {
             _ => None,
         };
         if number.is_none() {
-            self.problems.push(Problem::number::<N>(path, value));
+            self.problems.push(Problem::invalid_number::<N>(path, value));
         }
         number.unwrap_or_default()
     }
 
     /// Reads an optional boolean.
     pub fn flag(&mut self, name: &'static str) -> Option<bool> {
-        let (path, value) = self.single(name)?;
+        let (path, value) = self.take_scalar(name)?;
         let flag = match (self.typing, value) {
             (_, Value::Bool(flag)) => Some(*flag),
             (Typing::Weak, Value::String(text)) if text.is_empty() => Some(false),
@@ -227,12 +232,12 @@ impl<'a, 'p> Fields<'a, 'p> {
             (Typing::Weak, Value::Number(number)) => number.as_f64().map(|number| number != 0.0),
             _ => None,
         };
-        self.expect("a boolean", &path, value, flag)
+        self.record_if_mismatch("a boolean", &path, value, flag)
     }
 
     /// Reads an optional duration, given as a Go duration string or a number of nanoseconds.
     pub fn duration(&mut self, name: &'static str) -> Option<GoDuration> {
-        let (path, value) = self.single(name)?;
+        let (path, value) = self.take_scalar(name)?;
         let duration = match value {
             // Go rejects an empty string. Go clients omit the key, but others send it empty.
             Value::String(text) if text.is_empty() => return None,
@@ -249,18 +254,18 @@ impl<'a, 'p> Fields<'a, 'p> {
             }
             _ => None,
         };
-        self.expect("a duration such as \"10s\"", &path, value, duration)
+        self.record_if_mismatch("a duration such as \"10s\"", &path, value, duration)
     }
 
     /// Returns the items of the list at `path`, each with its own path.
-    fn items(&mut self, path: &str, value: &'a Value) -> Vec<(String, &'a Value)> {
+    fn list_items(&mut self, path: &str, value: &'a Value) -> Vec<(String, &'a Value)> {
         let items = match (self.typing, value) {
             (_, Value::Array(items)) => items.as_slice(),
             (_, Value::Null) => &[],
             (Typing::Weak, Value::Object(map)) if map.is_empty() => &[],
             (Typing::Weak, single) => std::slice::from_ref(single),
             (Typing::Strict, _) => {
-                self.problems.push(Problem::kind(path, "a list", value));
+                self.problems.push(Problem::type_mismatch(path, "a list", value));
                 &[]
             }
         };
@@ -278,20 +283,20 @@ impl<'a, 'p> Fields<'a, 'p> {
     }
 
     fn texts_at(&mut self, path: &str, value: &'a Value) -> Vec<Str> {
-        let items = self.items(path, value);
+        let items = self.list_items(path, value);
         items.into_iter().map(|(path, value)| self.text_at(&path, value)).collect()
     }
 
     /// Returns the entries of an object with user-defined keys, each with its path. Repeated HCL1
     /// blocks are merged.
-    fn pairs(&mut self, name: &'static str) -> Vec<(&'a str, String, &'a Value)> {
+    fn take_map_entries(&mut self, name: &'static str) -> Vec<(&'a str, String, &'a Value)> {
         let Some((path, value)) = self.take(name) else { return Vec::new() };
         let maps = match (self.typing, value) {
             (Typing::Weak, Value::Array(items)) => items.as_slice(),
             (_, single) => std::slice::from_ref(single),
         };
         if let Some(other) = maps.iter().find(|map| !map.is_object()) {
-            self.problems.push(Problem::kind(&path, "an object", other));
+            self.problems.push(Problem::type_mismatch(&path, "an object", other));
         }
         let pairs = maps.iter().filter_map(Value::as_object).flatten();
         pairs.map(|(key, value)| (key.as_str(), join_path(&path, key), value)).collect()
@@ -299,26 +304,26 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// Reads a map of strings.
     pub fn text_map(&mut self, name: &'static str) -> BTreeMap<Str, Str> {
-        let pairs = self.pairs(name).into_iter();
+        let pairs = self.take_map_entries(name).into_iter();
         pairs.map(|(key, path, value)| (Arc::from(key), self.text_at(&path, value))).collect()
     }
 
     /// Reads a map of string lists.
     pub fn text_lists(&mut self, name: &'static str) -> BTreeMap<String, Vec<String>> {
         let owned = |texts: Vec<Str>| texts.iter().map(ToString::to_string).collect();
-        let pairs = self.pairs(name).into_iter();
+        let pairs = self.take_map_entries(name).into_iter();
         pairs
             .map(|(key, path, value)| (key.to_owned(), owned(self.texts_at(&path, value))))
             .collect()
     }
 
     /// Reads a map of objects.
-    pub fn members<T>(
+    pub fn object_map<T>(
         &mut self,
         name: &'static str,
         mut read: impl FnMut(&mut Fields<'a, '_>) -> T,
     ) -> BTreeMap<Str, T> {
-        let pairs = self.pairs(name).into_iter();
+        let pairs = self.take_map_entries(name).into_iter();
         pairs
             .map(|(key, path, value)| (Arc::from(key), self.read(&path, value, &mut read)))
             .collect()
@@ -326,7 +331,7 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// Reads an opaque object unchanged.
     pub fn object(&mut self, name: &'static str) -> Map<String, Value> {
-        let pairs = self.pairs(name).into_iter();
+        let pairs = self.take_map_entries(name).into_iter();
         pairs.map(|(key, _, value)| (key.to_owned(), value.clone())).collect()
     }
 
@@ -337,7 +342,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         value: &'a Value,
         read: impl FnOnce(&mut Fields<'a, '_>) -> T,
     ) -> T {
-        Fields::typed(self.typing, path, value, self.problems).read_and_finish(read)
+        Fields::with_typing(self.typing, path, value, self.problems).read_and_finish(read)
     }
 
     fn read_and_finish<T>(mut self, read: impl FnOnce(&mut Self) -> T) -> T {
@@ -363,7 +368,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         mut read: impl FnMut(&mut Fields<'a, '_>) -> T,
     ) -> Vec<T> {
         let Some((path, value)) = self.take(name) else { return Vec::new() };
-        let items = self.items(&path, value);
+        let items = self.list_items(&path, value);
         items.into_iter().map(|(path, value)| self.read(&path, value, &mut read)).collect()
     }
 
@@ -373,13 +378,17 @@ impl<'a, 'p> Fields<'a, 'p> {
         for (key, value) in &self.remaining {
             if value.as_str() == Some("") && is_spelling_of(key, name) {
                 let expected = "a non-empty value, or null for no limit";
-                self.problems.push(Problem::kind(&join_path(&self.path, key), expected, value));
+                self.problems.push(Problem::type_mismatch(
+                    &join_path(&self.path, key),
+                    expected,
+                    value,
+                ));
             }
         }
     }
 
     /// Records that two keys of this object conflict.
-    pub fn conflict(&mut self, first: &str, second: &str) {
+    pub fn report_conflict(&mut self, first: &str, second: &str) {
         let (first, second) = (self.path_of(first), self.path_of(second));
         self.problems.push(Problem::Conflict { first, second });
     }
@@ -392,7 +401,7 @@ impl<'a, 'p> Fields<'a, 'p> {
     }
 
     /// Discards all remaining keys instead of reporting them as unknown.
-    pub fn ignore_others(&mut self) {
+    pub fn ignore_remaining(&mut self) {
         self.remaining.clear();
     }
 
@@ -404,7 +413,7 @@ impl<'a, 'p> Fields<'a, 'p> {
                 ..MAX_SUGGESTIONS => closest_key(key, &self.requested),
                 _ => None,
             };
-            self.problems.push(Problem::Unknown { path, meant: suggestion });
+            self.problems.push(Problem::UnknownKey { path, suggestion });
         }
     }
 }
@@ -419,7 +428,8 @@ pub fn decode<'a, T>(
     read: impl FnOnce(&mut Fields<'a, '_>) -> T,
 ) -> Result<T, Problem> {
     let mut problems = Vec::new();
-    let result = Fields::typed(Typing::Strict, "", value, &mut problems).read_and_finish(read);
+    let result =
+        Fields::with_typing(Typing::Strict, "", value, &mut problems).read_and_finish(read);
     problems.into_iter().next().map_or(Ok(result), Err)
 }
 
@@ -429,7 +439,7 @@ pub fn problems<'a, T>(
     read: impl FnOnce(&mut Fields<'a, '_>) -> T,
 ) -> Vec<Problem> {
     let mut problems = Vec::new();
-    Fields::typed(Typing::Strict, "", value, &mut problems).read_and_finish(read);
+    Fields::with_typing(Typing::Strict, "", value, &mut problems).read_and_finish(read);
     problems
 }
 

@@ -85,14 +85,14 @@ impl fmt::Display for GoDuration {
                 push_decimal(&mut text, magnitude, MICROSECOND, "\u{b5}s")
             }
             _ if magnitude < SECOND => push_decimal(&mut text, magnitude, MILLISECOND, "ms"),
-            _ => push_clock(&mut text, magnitude),
+            _ => push_hours_minutes_seconds(&mut text, magnitude),
         }
         f.pad(&text)
     }
 }
 
 /// Appends `magnitude` in hours, minutes and seconds, omitting leading units that are zero.
-fn push_clock(text: &mut String, magnitude: u64) {
+fn push_hours_minutes_seconds(text: &mut String, magnitude: u64) {
     let (hours, minutes) = (magnitude / HOUR, magnitude % HOUR / MINUTE);
     if hours > 0 {
         text.push_str(&format!("{hours}h"));

@@ -12,7 +12,7 @@ pub(crate) enum Escaped {
 /// Decodes the escape after a backslash and returns it with its length in (ASCII) characters.
 ///
 /// On error, returns the offset of the first invalid character.
-pub(crate) fn read(text: &str) -> Result<(Escaped, usize), usize> {
+pub(crate) fn decode_escape(text: &str) -> Result<(Escaped, usize), usize> {
     let simple = |byte| Ok((Escaped::Byte(byte), 1));
     match text.as_bytes().first().ok_or(0usize)? {
         b'a' => simple(0x07),
@@ -24,16 +24,16 @@ pub(crate) fn read(text: &str) -> Result<(Escaped, usize), usize> {
         b'v' => simple(0x0b),
         b'\\' => simple(b'\\'),
         b'"' => simple(b'"'),
-        b'0'..=b'7' => Ok((byte(digits(text, 0, 3, 8)?)?, 3)),
-        b'x' => Ok((byte(digits(text, 1, 2, 16)?)?, 3)),
-        b'u' => Ok((Escaped::CodePoint(digits(text, 1, 4, 16)?), 5)),
-        b'U' => Ok((Escaped::CodePoint(digits(text, 1, 8, 16)?), 9)),
+        b'0'..=b'7' => Ok((byte(parse_digits(text, 0, 3, 8)?)?, 3)),
+        b'x' => Ok((byte(parse_digits(text, 1, 2, 16)?)?, 3)),
+        b'u' => Ok((Escaped::CodePoint(parse_digits(text, 1, 4, 16)?), 5)),
+        b'U' => Ok((Escaped::CodePoint(parse_digits(text, 1, 8, 16)?), 9)),
         _ => Err(0),
     }
 }
 
 /// Appends a character as UTF-8.
-pub(crate) fn push(bytes: &mut Vec<u8>, character: char) {
+pub(crate) fn push_utf8(bytes: &mut Vec<u8>, character: char) {
     bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
 }
 
@@ -42,7 +42,7 @@ fn byte(value: u32) -> Result<Escaped, usize> {
 }
 
 /// Parses exactly `count` digits, starting at offset `skip`.
-fn digits(text: &str, skip: usize, count: usize, radix: u32) -> Result<u32, usize> {
+fn parse_digits(text: &str, skip: usize, count: usize, radix: u32) -> Result<u32, usize> {
     let mut characters = text.chars().skip(skip);
     (0..count).try_fold(0, |value, index| {
         let digit = characters.next().and_then(|c| c.to_digit(radix));

@@ -17,7 +17,7 @@ mod schema;
 
 use serde_json::Value;
 
-use crate::pattern::{Budget, Compiler, Dialect, TooCostly};
+use crate::pattern::{Budget, BudgetExceeded, Compiler, Dialect};
 use compile::Predicate;
 pub use error::{FilterError, Problem};
 pub use schema::{Field, Kind};
@@ -101,7 +101,7 @@ impl Filter {
     ///
     /// # Errors
     /// Fails before starting a comparison that would exceed the budget.
-    pub fn evaluate(&self, row: &Value, max_steps: u64) -> Result<bool, TooCostly> {
+    pub fn evaluate(&self, row: &Value, max_steps: u64) -> Result<bool, BudgetExceeded> {
         let Some(predicate) = &self.predicate else { return Ok(true) };
         predicate.evaluate(row, &mut Budget::new(max_steps))
     }

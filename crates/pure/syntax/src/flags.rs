@@ -4,7 +4,7 @@ mod error;
 mod page;
 
 pub use error::FlagError;
-pub use page::{entry, paragraph};
+pub use page::{format_flag, wrap_paragraph};
 
 /// A cursor over command-line arguments that yields one flag at a time.
 ///
@@ -80,7 +80,7 @@ impl<'a, S: AsRef<str>> CommandLine<'a, S> {
             return Ok("true");
         }
         let Some((value, rest)) = self.rest.split_first() else {
-            return Err(FlagError::NoArgument(flag.name.to_owned()));
+            return Err(FlagError::MissingArgument(flag.name.to_owned()));
         };
         self.rest = rest;
         Ok(value.as_ref())

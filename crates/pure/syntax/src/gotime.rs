@@ -9,7 +9,7 @@ use std::{fmt, str::FromStr};
 
 use calendar::SECONDS_PER_DAY;
 
-const NANOSECONDS: i64 = 1_000_000_000;
+const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
 /// A UTC timestamp with nanosecond precision, in the years 0 to 9999 (the range of RFC 3339).
 ///
@@ -38,7 +38,7 @@ impl GoTime {
     /// Returns `None` outside the years 0 to 9999, or if `nanoseconds` is 10^9 or more.
     pub fn new(seconds: i64, nanoseconds: u32) -> Option<Self> {
         let in_range = (calendar::FIRST_SECOND..=calendar::LAST_SECOND).contains(&seconds);
-        let overflows_second = i64::from(nanoseconds) >= NANOSECONDS;
+        let overflows_second = i64::from(nanoseconds) >= NANOS_PER_SECOND;
         (in_range && !overflows_second).then_some(Self { seconds, nanoseconds })
     }
 
@@ -46,15 +46,15 @@ impl GoTime {
     /// 2262.
     pub const fn from_unix_nanos(nanoseconds: i64) -> Self {
         Self {
-            seconds: nanoseconds.div_euclid(NANOSECONDS),
-            nanoseconds: nanoseconds.rem_euclid(NANOSECONDS) as u32,
+            seconds: nanoseconds.div_euclid(NANOS_PER_SECOND),
+            nanoseconds: nanoseconds.rem_euclid(NANOS_PER_SECOND) as u32,
         }
     }
 
     /// Returns the nanoseconds since the Unix epoch, or `None` outside the years 1677 to 2262, such
     /// as for [`Self::ZERO`].
     pub fn unix_nanos(self) -> Option<i64> {
-        let total = i128::from(self.seconds) * i128::from(NANOSECONDS);
+        let total = i128::from(self.seconds) * i128::from(NANOS_PER_SECOND);
         i64::try_from(total + i128::from(self.nanoseconds)).ok()
     }
 
@@ -70,11 +70,11 @@ impl GoTime {
 
     /// Formats as RFC 3339 in UTC, without trailing fractional zeros: `2026-11-22T21:06:24.5Z`.
     pub fn rfc3339(self) -> String {
-        let (date, clock) = self.date_and_clock();
+        let (date, clock) = self.format_date_and_time();
         format!("{date}T{clock}Z")
     }
 
-    fn date_and_clock(self) -> (String, String) {
+    fn format_date_and_time(self) -> (String, String) {
         let date = calendar::from_days(self.seconds.div_euclid(SECONDS_PER_DAY));
         let second = self.seconds.rem_euclid(SECONDS_PER_DAY);
         let (hours, minutes, seconds) = (second / 3600, second % 3600 / 60, second % 60);
@@ -95,7 +95,7 @@ impl Default for GoTime {
 
 impl fmt::Display for GoTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (date, clock) = self.date_and_clock();
+        let (date, clock) = self.format_date_and_time();
         write!(f, "{date} {clock} +0000 UTC")
     }
 }

@@ -68,7 +68,7 @@ pub fn parse_with_positions(text: &str) -> Result<(Value, KeyPositions), HclErro
     }
     let normalized = text.contains("\r\n").then(|| text.replace("\r\n", "\n"));
     let text = normalized.as_deref().unwrap_or(text);
-    parser::parse(text).map_err(|error| unquoted::explain(text, error))
+    parser::parse(text).map_err(|error| unquoted::with_quoting_hint(text, error))
 }
 
 #[cfg(test)]

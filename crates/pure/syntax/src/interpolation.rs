@@ -35,15 +35,15 @@ pub trait InterpolationScope {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
     #[error("unknown variable accessed: {0}")]
-    Variable(String),
+    UnknownVariable(String),
     #[error("unknown function called: {0}")]
-    Function(String),
+    UnknownFunction(String),
     #[error("expected {expected}, found {found}")]
     Unexpected { expected: &'static str, found: String },
     #[error("cannot evaluate {0}")]
-    Calculation(&'static str),
+    InvalidOperation(&'static str),
     #[error("expressions are nested too deeply")]
-    Depth,
+    TooDeep,
 }
 
 /// Replaces each `${…}` expression with its value. `$${` is a literal `${`.

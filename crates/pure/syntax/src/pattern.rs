@@ -11,18 +11,18 @@ mod rust_syntax;
 use regex_automata::{meta::Regex, nfa::thompson::WhichCaptures};
 use regex_syntax::hir::{Hir, HirKind};
 
-pub use budget::{Budget, TooCostly};
+pub use budget::{Budget, BudgetExceeded};
 pub use error::PatternError;
 
 /// Maximum length of a pattern, in bytes.
 const MAX_LENGTH: usize = 64 * 1024;
 /// Maximum size of the automaton of one pattern, in bytes.
-const MAX_SIZE: usize = 1 << 20;
+const MAX_AUTOMATON_BYTES: usize = 1 << 20;
 /// Maximum size of a pattern multiplied by its number of groups, in bytes: a search keeps the
 /// positions of all groups for every state.
-const MAX_CAPTURE_SIZE: usize = 16 << 20;
+const MAX_CAPTURE_BYTES: usize = 16 << 20;
 /// Size of the cache of a pattern's lazy DFA, in bytes.
-const CACHE_SIZE: usize = 256 * 1024;
+const DFA_CACHE_BYTES: usize = 256 * 1024;
 /// Maximum nesting of groups and repetitions. The compiler recurses, and Go's 1,000 levels would
 /// overflow the stack of a thread.
 const MAX_DEPTH: u32 = 64;
@@ -53,7 +53,7 @@ pub struct Pattern {
     /// Number of groups as written, the whole match included.
     groups: usize,
     /// Maximum number of states that are active at one byte of a text.
-    width: u64,
+    max_active_states: u64,
 }
 
 /// A parsed pattern; see the fields of [`Pattern`].
@@ -91,16 +91,16 @@ impl Compiler {
         let remaining = usize::try_from(self.memory.remaining()).unwrap_or(usize::MAX);
         let config = Regex::config()
             .which_captures(captures)
-            .nfa_size_limit(Some(remaining.min(MAX_SIZE)))
-            .hybrid_cache_capacity(CACHE_SIZE)
+            .nfa_size_limit(Some(remaining.min(MAX_AUTOMATON_BYTES)))
+            .hybrid_cache_capacity(DFA_CACHE_BYTES)
             .onepass(false);
         let built = Regex::builder().configure(config).build_from_hir(&hir);
         let regex = built.map_err(|_| PatternError::TooLarge)?;
-        if regex.memory_usage().saturating_mul(regex.captures_len()) > MAX_CAPTURE_SIZE {
+        if regex.memory_usage().saturating_mul(regex.captures_len()) > MAX_CAPTURE_BYTES {
             return Err(PatternError::TooLarge);
         }
         self.memory = Budget::new(remaining.saturating_sub(regex.memory_usage()) as u64);
-        Ok(Pattern { regex, first_group, groups, width: width(&hir) })
+        Ok(Pattern { regex, first_group, groups, max_active_states: max_active_states(&hir) })
     }
 }
 
@@ -110,7 +110,7 @@ impl Pattern {
     /// # Errors
     /// Fails if the pattern is invalid or too large.
     pub fn new(text: &str) -> Result<Self, PatternError> {
-        Compiler::new(Dialect::GoOrRust, 2 * MAX_SIZE).build(text, WhichCaptures::All)
+        Compiler::new(Dialect::GoOrRust, 2 * MAX_AUTOMATON_BYTES).build(text, WhichCaptures::All)
     }
 
     /// Returns the full match followed by each capture group, with `""` for a group that did not
@@ -136,7 +136,7 @@ impl Pattern {
     /// Returns an upper bound on the steps that [`Self::is_match`] takes. A search cannot be
     /// interrupted, so callers charge this before starting it.
     pub const fn cost(&self, text: &str) -> u64 {
-        self.width.saturating_mul(text.len() as u64 + 1)
+        self.max_active_states.saturating_mul(text.len() as u64 + 1)
     }
 
     /// Returns an upper bound on the steps that [`Self::groups`] takes, including the copying of
@@ -146,9 +146,9 @@ impl Pattern {
     }
 }
 
-/// Computes [`Pattern::width`]: the size of the pattern with its repetitions expanded.
-fn width(hir: &Hir) -> u64 {
-    let inner = hir.kind().subs().iter().map(width).fold(1, u64::saturating_add);
+/// Computes [`Pattern::max_active_states`]: the size of the pattern with its repetitions expanded.
+fn max_active_states(hir: &Hir) -> u64 {
+    let inner = hir.kind().subs().iter().map(max_active_states).fold(1, u64::saturating_add);
     match hir.kind() {
         HirKind::Literal(literal) => literal.0.len() as u64,
         HirKind::Repetition(repetition) => {

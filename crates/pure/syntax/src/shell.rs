@@ -33,7 +33,7 @@ pub fn quoted(word: &str) -> String {
 
 /// Quotes the positional arguments of a `consul` command, prepending `--` if any could be mistaken
 /// for a flag.
-pub fn arguments(words: &[&str]) -> String {
+pub fn quote_arguments(words: &[&str]) -> String {
     let end_of_flags = if words.iter().any(|word| word.starts_with('-')) { "-- " } else { "" };
     let words: Vec<String> = words.iter().map(|word| quoted(word)).collect();
     format!("{end_of_flags}{}", words.join(" "))
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn arguments_are_never_parsed_as_flags() {
-        assert_eq!(arguments(&["web", "db"]), "web db");
-        assert_eq!(arguments(&["-http-addr=x:80", "@value"]), "-- -http-addr=x:80 @value");
+        assert_eq!(quote_arguments(&["web", "db"]), "web db");
+        assert_eq!(quote_arguments(&["-http-addr=x:80", "@value"]), "-- -http-addr=x:80 @value");
     }
 }

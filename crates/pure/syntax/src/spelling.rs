@@ -22,7 +22,7 @@ pub fn closest<'a>(input: &str, candidates: impl IntoIterator<Item = &'a str>) -
         if shorter < 2 || target.len().abs_diff(input.len()) > allowed {
             return None;
         }
-        Some(distance(&input, &target)).filter(|distance| *distance <= allowed)
+        Some(edit_distance(&input, &target)).filter(|distance| *distance <= allowed)
     };
     candidates
         .into_iter()
@@ -38,7 +38,7 @@ pub fn suggestion_suffix<'a>(input: &str, candidates: impl IntoIterator<Item = &
 
 /// Computes the edit distance, counting insertions, deletions, substitutions and adjacent
 /// transpositions.
-fn distance(input: &[char], target: &[char]) -> usize {
+fn edit_distance(input: &[char], target: &[char]) -> usize {
     let mut two_rows_up: Vec<usize> = Vec::new();
     let mut previous_row: Vec<usize> = (0..=input.len()).collect();
     for (i, letter) in target.iter().enumerate() {
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn computes_edit_distance() {
         let between = |a: &str, b: &str| {
-            distance(&a.chars().collect::<Vec<_>>(), &b.chars().collect::<Vec<_>>())
+            edit_distance(&a.chars().collect::<Vec<_>>(), &b.chars().collect::<Vec<_>>())
         };
         assert_eq!(between("kitten", "sitting"), 3);
         assert_eq!(between("", "abc"), 3);

@@ -12,7 +12,7 @@ pub fn parse_bool(text: &str) -> Option<bool> {
 }
 
 /// Combines a sign and a magnitude. Returns `None` on overflow.
-pub(crate) fn signed(is_negative: bool, magnitude: u64) -> Option<i64> {
+pub(crate) fn apply_sign(is_negative: bool, magnitude: u64) -> Option<i64> {
     if is_negative { 0i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }
 }
 

@@ -64,40 +64,40 @@ fn decode_bytes(bytes: Vec<u8>) -> Result<String, EncodingError> {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
             Err(EncodingError { line: 1, column: 1, encoding: Encoding::Utf32 })
         }
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
         // UTF-16 without a BOM: our formats start with an ASCII character and contain no NUL.
-        [b' '..=b'~', 0, ..] => utf16(&bytes, u16::from_le_bytes),
-        [0, b' '..=b'~', ..] => utf16(&bytes, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest.to_vec()),
-        _ => utf8(bytes),
+        [b' '..=b'~', 0, ..] => decode_utf16(&bytes, u16::from_le_bytes),
+        [0, b' '..=b'~', ..] => decode_utf16(&bytes, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] => decode_utf8(rest.to_vec()),
+        _ => decode_utf8(bytes),
     }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
     for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
         match character {
             Ok(character) => text.push(character),
-            Err(_) => return Err(EncodingError::after(&text, Encoding::Utf16)),
+            Err(_) => return Err(EncodingError::at_end_of(&text, Encoding::Utf16)),
         }
     }
-    if rest.is_empty() { Ok(text) } else { Err(EncodingError::after(&text, Encoding::Utf16)) }
+    if rest.is_empty() { Ok(text) } else { Err(EncodingError::at_end_of(&text, Encoding::Utf16)) }
 }
 
-fn utf8(bytes: Vec<u8>) -> Result<String, EncodingError> {
+fn decode_utf8(bytes: Vec<u8>) -> Result<String, EncodingError> {
     String::from_utf8(bytes).map_err(|error| {
         let (valid, invalid) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
         let is_text = |byte: &u8| !byte.is_ascii_control() || byte.is_ascii_whitespace();
         let is_all_text = valid.iter().chain(invalid).all(is_text);
         let encoding = if is_all_text { Encoding::Latin1 } else { Encoding::Binary };
-        EncodingError::after(&String::from_utf8_lossy(valid), encoding)
+        EncodingError::at_end_of(&String::from_utf8_lossy(valid), encoding)
     })
 }
 
 impl EncodingError {
-    fn after(valid: &str, encoding: Encoding) -> Self {
+    fn at_end_of(valid: &str, encoding: Encoding) -> Self {
         let line = valid.rsplit('\n').next().unwrap_or_default();
         let breaks = valid.matches('\n').count();
         Self { line: breaks + 1, column: line.chars().count() + 1, encoding }
@@ -130,7 +130,11 @@ mod tests {
         assert!(decode_error(b"\xff\xfe\0\0x\0\0\0").2.contains("UTF-32"));
         let (line, column, text) = decode_error(b"\xff\xfea\0\n\0\x00\xd8");
         assert!((line, column) == (2, 1) && text.contains("invalid UTF-16"), "{text}");
-        assert_eq!(decode_error(b"\xfe\xff\0a\0").1, 2, "the input ends in the middle of a code unit");
+        assert_eq!(
+            decode_error(b"\xfe\xff\0a\0").1,
+            2,
+            "the input ends in the middle of a code unit"
+        );
     }
 
     #[test]

@@ -6,19 +6,19 @@ use serde_json::{Map, Value};
 use crate::{decoder::is_spelling_of, sanitize::sanitize_name};
 
 /// Keys whose values are compared or dialed, and are not secret.
-const NAMES: [&str; 7] =
+const CHECKED_KEYS: [&str; 7] =
     ["Name", "ID", "Address", "Peer", "Service", "DestinationName", "DestinationPeer"];
 /// Keys of opaque objects, whose contents are not inspected.
-const OPAQUE: [&str; 4] = ["Arguments", "Config", "Header", "Meta"];
+const OPAQUE_KEYS: [&str; 4] = ["Arguments", "Config", "Header", "Meta"];
 
 /// Returns a hint to append to an error that quotes `value`, or an empty string if it has no stray
 /// whitespace.
-pub fn note(value: &str) -> &'static str {
+pub fn hint_suffix(value: &str) -> &'static str {
     if value.trim() == value { "" } else { " (with leading or trailing whitespace)" }
 }
 
 /// Returns a warning for the first name or address in `definition` with stray whitespace.
-pub fn warning(definition: &Map<String, Value>) -> Option<String> {
+pub fn first_warning(definition: &Map<String, Value>) -> Option<String> {
     definition.iter().find_map(|(key, value)| check_value(key, value))
 }
 
@@ -27,12 +27,14 @@ fn check_value(key: &str, value: &Value) -> Option<String> {
         |names: &[&'static str]| names.iter().copied().find(|name| is_spelling_of(key, name));
     match value {
         Value::String(text) if text.trim() != text => {
-            let (name, text) = (find_key(&NAMES)?, sanitize_name(text));
-            Some(format!("{name} \"{text}\" has leading or trailing whitespace, which is not trimmed; \
-                 remove it"))
+            let (name, text) = (find_key(&CHECKED_KEYS)?, sanitize_name(text));
+            Some(format!(
+                "{name} \"{text}\" has leading or trailing whitespace, which is not trimmed; \
+                 remove it"
+            ))
         }
         Value::Array(items) => items.iter().find_map(|item| check_value(key, item)),
-        Value::Object(object) if find_key(&OPAQUE).is_none() => warning(object),
+        Value::Object(object) if find_key(&OPAQUE_KEYS).is_none() => first_warning(object),
         _ => None,
     }
 }
@@ -45,7 +47,7 @@ mod tests {
 
     #[test]
     fn checks_only_names_and_addresses() {
-        let warning_for = |value: Value| warning(value.as_object().unwrap());
+        let warning_for = |value: Value| first_warning(value.as_object().unwrap());
         assert_eq!(
             warning_for(
                 json!({"Name": "a b", "proxy": {"upstreams": [{"destination_peer": "b "}]}})

@@ -30,17 +30,17 @@ struct Fragment {
 impl Commands {
     /// Creates a panel with one command.
     pub(crate) fn new(text: impl Into<String>) -> Self {
-        Self::default().and(text)
+        Self::default().add_command(text)
     }
 
     /// Adds another command.
-    pub(crate) fn and(mut self, text: impl Into<String>) -> Self {
+    pub(crate) fn add_command(mut self, text: impl Into<String>) -> Self {
         self.blocks.push(vec![Fragment { text: text.into(), binding: "", is_in_file: false }]);
         self
     }
 
     /// Appends static text to the last command.
-    pub(crate) fn then(self, text: impl Into<String>) -> Self {
+    pub(crate) fn append(self, text: impl Into<String>) -> Self {
         self.append_bound("", text)
     }
 
@@ -67,18 +67,23 @@ impl Commands {
         self
     }
 
-    /// Adds a `curl` command that sends `GET` to the API path `call`.
-    pub(crate) fn and_get(self, context: &RenderContext<'_>, call: &str) -> Self {
-        self.and_curl(context, "", call)
+    /// Adds a `curl` command that sends `GET` to the API path `api_path`.
+    pub(crate) fn add_curl_get(self, context: &RenderContext<'_>, api_path: &str) -> Self {
+        self.add_curl(context, "", api_path)
     }
 
-    /// Adds a `curl` command that sends `DELETE` to the API path `call`.
-    pub(crate) fn and_delete(self, context: &RenderContext<'_>, call: &str) -> Self {
-        self.and_curl(context, "--request DELETE ", call)
+    /// Adds a `curl` command that sends `DELETE` to the API path `api_path`.
+    pub(crate) fn add_curl_delete(self, context: &RenderContext<'_>, api_path: &str) -> Self {
+        self.add_curl(context, "--request DELETE ", api_path)
     }
 
-    /// Adds a `curl` command with the given options.
-    pub(crate) fn and_curl(self, context: &RenderContext<'_>, options: &str, call: &str) -> Self {
-        self.and(context.curl(options) + &quoted(&context.url(call)))
+    /// Adds a `curl_prefix` command with the given options.
+    pub(crate) fn add_curl(
+        self,
+        context: &RenderContext<'_>,
+        options: &str,
+        api_path: &str,
+    ) -> Self {
+        self.add_command(context.curl_prefix(options) + &quoted(&context.url(api_path)))
     }
 }

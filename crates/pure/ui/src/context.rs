@@ -1,22 +1,22 @@
 //! Context shared by all templates: URLs, status badges and relative times.
 
+mod acl_notice;
 mod age;
 mod badge;
-mod hidden;
 
 use askama::filters::Safe;
 use model::{PeeringState, Str, Timestamp};
 
-pub(crate) use age::{Age, Clock};
+use acl_notice::AclNotice;
+pub(crate) use age::{Age, TimeOfDay};
 pub(crate) use badge::{Badge, Tone};
-use hidden::AclNotice;
 
 use crate::{
     asset,
     data::{Body, PageData, PeerRow, UiAction},
     location::{PageLocation, TenancyLevel},
-    page::{Dialog, ListOptions, Tab, Topic},
-    shell::{Shell, Visitor},
+    page::{Dialog, ListOptions, PageKind, Tab},
+    shell::{Shell, UserIdentity},
     url,
 };
 
@@ -29,7 +29,7 @@ pub(crate) struct RenderContext<'a> {
     /// ages, so that elapsed time alone does not produce an update.
     pub(crate) now: Option<Timestamp>,
     /// The page's [`crate::Parts::fingerprint`].
-    pub(crate) mark: &'a str,
+    pub(crate) fingerprint: &'a str,
 }
 
 impl RenderContext<'_> {
@@ -44,31 +44,31 @@ impl RenderContext<'_> {
     }
 
     /// Returns the URL of a page about the local cluster.
-    pub(crate) fn to(&self, path: &str) -> String {
-        self.to_in_peer("", path)
+    pub(crate) fn href(&self, path: &str) -> String {
+        self.href_in_peer("", path)
     }
 
     /// Returns the URL of a page about data imported from `peer`.
-    pub(crate) fn to_in_peer(&self, peer: &str, path: &str) -> String {
+    pub(crate) fn href_in_peer(&self, peer: &str, path: &str) -> String {
         format!("{}{}{path}", self.shell.base, self.location().prefix(peer))
     }
 
-    pub(crate) fn to_peer(&self, name: &str, tab: Tab) -> String {
-        let path = format!("peers/{}/{}", url::segment(name), tab.path());
-        self.to(path.trim_end_matches('/'))
+    pub(crate) fn peer_url(&self, name: &str, tab: Tab) -> String {
+        let path = format!("peers/{}/{}", url::encode_segment(name), tab.path());
+        self.href(path.trim_end_matches('/'))
     }
 
-    pub(crate) fn to_service(&self, peer: &str, name: &str) -> String {
-        self.to_in_peer(peer, &format!("services/{}", url::segment(name)))
+    pub(crate) fn service_url(&self, peer: &str, name: &str) -> String {
+        self.href_in_peer(peer, &format!("services/{}", url::encode_segment(name)))
     }
 
-    pub(crate) fn to_node(&self, peer: &str, name: &str) -> String {
-        self.to_in_peer(peer, &format!("nodes/{}", url::segment(name)))
+    pub(crate) fn node_url(&self, peer: &str, name: &str) -> String {
+        self.href_in_peer(peer, &format!("nodes/{}", url::encode_segment(name)))
     }
 
     /// Returns the URL of a list page with the given filters.
-    pub(crate) fn to_list(&self, path: &str, list: &ListOptions) -> String {
-        self.to(path) + &list.query()
+    pub(crate) fn list_url(&self, path: &str, list: &ListOptions) -> String {
+        self.href(path) + &list.query()
     }
 
     pub(crate) fn style(&self) -> Safe<&'static str> {
@@ -81,13 +81,13 @@ impl RenderContext<'_> {
     }
 
     /// Adds the page's partition and namespace to an API path.
-    pub(crate) fn call(&self, path: &str) -> String {
+    pub(crate) fn api_path(&self, path: &str) -> String {
         self.with_parameters(path, TenancyLevel::Namespace)
     }
 
     /// Adds only the page's partition to an API path, for objects that are partition-wide or named
     /// with their namespace.
-    pub(crate) fn call_partition(&self, path: &str) -> String {
+    pub(crate) fn partition_api_path(&self, path: &str) -> String {
         self.with_parameters(path, TenancyLevel::Partition)
     }
 
@@ -101,16 +101,16 @@ impl RenderContext<'_> {
         }
     }
 
-    /// Returns the absolute URL of an API path, for `curl` commands.
-    pub(crate) fn url(&self, call: &str) -> String {
-        format!("{}{call}", self.shell.address)
+    /// Returns the absolute URL of an API path, for `curl_prefix` commands.
+    pub(crate) fn url(&self, api_path: &str) -> String {
+        format!("{}{api_path}", self.shell.address)
     }
 
-    /// Starts a `curl` command. With ACLs enabled, it sends the token from `CONSUL_HTTP_TOKEN`, as
+    /// Starts a `curl_prefix` command. With ACLs enabled, it sends the token from `CONSUL_HTTP_TOKEN`, as
     /// the CLI does.
-    pub(crate) fn curl(&self, options: &str) -> String {
+    pub(crate) fn curl_prefix(&self, options: &str) -> String {
         let token = match self.shell.visitor {
-            Visitor::AclsDisabled => "",
+            UserIdentity::AclsDisabled => "",
             _ => "--header \"X-Consul-Token: $CONSUL_HTTP_TOKEN\" ",
         };
         format!("curl {token}{options}")
@@ -128,54 +128,54 @@ impl RenderContext<'_> {
 
     /// Formats the time since `at`: `4 s`.
     pub(crate) const fn age(&self, at: &Timestamp) -> Age {
-        Age { at: *at, now: self.now, ago: false }
+        Age { at: *at, now: self.now, with_ago_suffix: false }
     }
 
     /// Formats the time since `at` for use in a sentence: `4 s ago`.
     pub(crate) const fn ago(&self, at: &Timestamp) -> Age {
-        Age { at: *at, now: self.now, ago: true }
+        Age { at: *at, now: self.now, with_ago_suffix: true }
     }
 
     /// Returns the URL of the page's update stream.
     ///
     /// It is empty for an error page, and for a page that reports an invalid token, because
     /// anonymous updates would immediately remove that notice.
-    pub(crate) fn updates(&self) -> String {
-        let has_invalid_token = self.shell.visitor == Visitor::InvalidToken;
+    pub(crate) fn updates_url(&self) -> String {
+        let has_invalid_token = self.shell.visitor == UserIdentity::InvalidToken;
         if has_invalid_token || matches!(self.data.body, Body::Error { .. }) {
             return String::new();
         }
-        let page = url::segment(&self.data.page.path());
-        format!("{}live?page={page}&mark={}", self.shell.base, self.mark)
+        let page = url::encode_segment(&self.data.page.path());
+        format!("{}live?page={page}&mark={}", self.shell.base, self.fingerprint)
     }
 
     /// Returns the URL of the login page, which redirects back to this page.
-    pub(crate) fn to_login(&self) -> String {
-        let login = self.to("login");
+    pub(crate) fn login_url(&self) -> String {
+        let login = self.href("login");
         match self.data.page.topic {
-            Topic::Login => login,
-            _ => format!("{login}?then={}", url::segment(&self.data.page.path())),
+            PageKind::Login => login,
+            _ => format!("{login}?then={}", url::encode_segment(&self.data.page.path())),
         }
     }
 
     pub(crate) fn acls_enabled(&self) -> bool {
-        self.shell.visitor != Visitor::AclsDisabled
+        self.shell.visitor != UserIdentity::AclsDisabled
     }
 
     /// Returns the user's authentication state as a keyword for the client-side script.
     pub(crate) const fn visitor(&self) -> &'static str {
         match self.shell.visitor {
-            Visitor::AclsDisabled => "anybody",
-            Visitor::Anonymous => "anonymous",
-            Visitor::Authenticated { .. } => "holder",
-            Visitor::InvalidToken => "former",
+            UserIdentity::AclsDisabled => "anybody",
+            UserIdentity::Anonymous => "anonymous",
+            UserIdentity::Authenticated { .. } => "holder",
+            UserIdentity::InvalidToken => "former",
         }
     }
 
     /// Returns the description and accessor ID of the user's token.
     pub(crate) const fn holder(&self) -> Option<(&Str, &Str)> {
         match &self.shell.visitor {
-            Visitor::Authenticated { name, accessor } => Some((name, accessor)),
+            UserIdentity::Authenticated { name, accessor } => Some((name, accessor)),
             _ => None,
         }
     }
@@ -187,7 +187,7 @@ impl RenderContext<'_> {
     }
 
     /// Returns the notice about results hidden by ACLs.
-    pub(crate) fn hidden(&self) -> AclNotice {
+    pub(crate) fn acl_notice(&self) -> AclNotice {
         AclNotice::new(self)
     }
 
@@ -201,30 +201,30 @@ impl RenderContext<'_> {
     /// Returns the navigation section of the page.
     pub(crate) const fn section(&self) -> &'static str {
         match self.data.page.topic {
-            Topic::Peers | Topic::Peer { .. } | Topic::Exports { .. } => "peers",
-            Topic::Services | Topic::Service { .. } => "services",
-            Topic::Nodes | Topic::Node { .. } => "nodes",
-            Topic::Intentions(_) => "intentions",
-            Topic::Keys { .. } | Topic::Key { .. } | Topic::NewKey { .. } => "kv",
-            Topic::Acl(_) => "acls",
-            Topic::Login => "login",
+            PageKind::Peers | PageKind::Peer { .. } | PageKind::Exports { .. } => "peers",
+            PageKind::Services | PageKind::Service { .. } => "services",
+            PageKind::Nodes | PageKind::Node { .. } => "nodes",
+            PageKind::Intentions(_) => "intentions",
+            PageKind::Keys { .. } | PageKind::Key { .. } | PageKind::NewKey { .. } => "kv",
+            PageKind::Acl(_) => "acls",
+            PageKind::Login => "login",
         }
     }
 
     /// Returns the `aria-current` attribute if `section` is the page's section.
-    pub(crate) fn current(&self, section: &str) -> Safe<&'static str> {
+    pub(crate) fn aria_current(&self, section: &str) -> Safe<&'static str> {
         Safe(if section == self.section() { r#" aria-current="page""# } else { "" })
     }
 
     /// Returns the number of failing peers.
-    pub(crate) fn failing(&self) -> usize {
+    pub(crate) fn failing_count(&self) -> usize {
         let is_failing = |peer: &&PeerRow| peer.state == PeeringState::Failing;
         self.data.peers.iter().filter(is_failing).count()
     }
 
     /// Returns the time at which the page's data was read.
-    pub(crate) const fn clock(&self) -> Clock {
-        Clock(self.data.now)
+    pub(crate) const fn clock(&self) -> TimeOfDay {
+        TimeOfDay(self.data.now)
     }
 
     /// Returns the display name of the local cluster, which is its datacenter.

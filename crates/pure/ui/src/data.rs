@@ -26,7 +26,7 @@ use state::{
     query::{self, KeyListPolicy, LeaderView, Query},
 };
 
-pub use acl::{Acls, LinkChoices, Provider, TokenRow, UsedBy};
+pub use acl::{AclData, LinkChoices, OidcProvider, TokenRow, UsedBy};
 pub use callers::{CallerRow, Callers, Decision, PeerCallers};
 pub use catalog::NodeRow;
 pub use exports::{ExportChoice, Exports};
@@ -45,7 +45,7 @@ pub(crate) use sidecars::Sidecars;
 use crate::{
     live::LivePeerings,
     location::PageLocation,
-    page::{AclView, ListOptions, Page, Topic},
+    page::{AclView, ListOptions, Page, PageKind},
 };
 
 /// A snapshot of the data that one page displays.
@@ -74,9 +74,9 @@ pub enum Body {
     Intentions(Intentions),
     Exports(Exports),
     Keys(Keys),
-    Acls(Box<Acls>),
+    Acls(Box<AclData>),
     /// The login page, with the available OIDC providers.
-    Login(Vec<Provider>),
+    Login(Vec<OidcProvider>),
     /// The request for the page failed.
     Error {
         /// The server's error message.
@@ -113,18 +113,20 @@ impl Query for Page {
     /// filtered instead.
     fn required_permissions(&self, key_list: KeyListPolicy) -> Required {
         let tenancy = || self.location.tenancy.clone();
-        let to_list = |prefix: Str| {
+        let list_permissions = |prefix: Str| {
             query::KvList { tenancy: tenancy(), prefix }.required_permissions(key_list)
         };
         match &self.topic {
-            Topic::Key { key } => {
+            PageKind::Key { key } => {
                 let get = query::KvGet { tenancy: tenancy(), key: key.clone() };
                 Required::All(vec![
                     get.required_permissions(key_list),
-                    to_list(parent_folder(key).into()),
+                    list_permissions(parent_folder(key).into()),
                 ])
             }
-            Topic::Keys { folder } | Topic::NewKey { folder } => to_list(folder.clone()),
+            PageKind::Keys { folder } | PageKind::NewKey { folder } => {
+                list_permissions(folder.clone())
+            }
             _ => Required::Nothing,
         }
     }
@@ -153,45 +155,45 @@ impl Page {
         let not_found =
             |kind: &str, name: &Str| Body::NotFound { kind: kind.into(), name: name.clone() };
         let body = match &self.topic {
-            Topic::Peers => Body::Peers,
-            Topic::Peer { name, .. } => match Peer::read(reader, live, &self.location, name) {
+            PageKind::Peers => Body::Peers,
+            PageKind::Peer { name, .. } => match Peer::read(reader, live, &self.location, name) {
                 Some(peer) => Body::Peer(Box::new(peer)),
                 None => not_found("peer", name),
             },
-            Topic::Services => Body::Services(catalog::services(reader, self, &peers)),
-            Topic::Service { name } => match Service::read(reader, &self.location, name) {
+            PageKind::Services => Body::Services(catalog::services(reader, self, &peers)),
+            PageKind::Service { name } => match Service::read(reader, &self.location, name) {
                 Some(service) => Body::Service(Box::new(service)),
                 None => not_found("service", name),
             },
-            Topic::Nodes => Body::Nodes(catalog::nodes(reader, self, &peers)),
-            Topic::Node { name } => match Node::read(reader, &self.location, name) {
+            PageKind::Nodes => Body::Nodes(catalog::nodes(reader, self, &peers)),
+            PageKind::Node { name } => match Node::read(reader, &self.location, name) {
                 Some(node) => Body::Node(Box::new(node)),
                 None => not_found("node", name),
             },
-            Topic::Intentions(draft) => {
+            PageKind::Intentions(draft) => {
                 Body::Intentions(Intentions::read(reader, &self.location, draft))
             }
-            Topic::Exports { peer } => {
+            PageKind::Exports { peer } => {
                 match peers.iter().find(|row| row.name.eq_ignore_ascii_case(peer)) {
                     Some(row) => Body::Exports(Exports::read(reader, &self.location, &row.name)),
                     None => not_found("peer", peer),
                 }
             }
-            Topic::Keys { .. } | Topic::Key { .. } | Topic::NewKey { .. } => {
+            PageKind::Keys { .. } | PageKind::Key { .. } | PageKind::NewKey { .. } => {
                 match (Keys::read(reader, &self.location, &self.topic), &self.topic) {
                     (Some(keys), _) => Body::Keys(keys),
-                    (None, Topic::Key { key }) => not_found("key", key),
+                    (None, PageKind::Key { key }) => not_found("key", key),
                     (None, _) => not_found("folder", &"".into()),
                 }
             }
-            Topic::Acl(acl) => {
-                match (Acls::read(reader, &self.location.tenancy, acl, now), &acl.open) {
+            PageKind::Acl(acl) => {
+                match (AclData::read(reader, &self.location.tenancy, acl, now), &acl.open) {
                     (Some(acls), _) => Body::Acls(Box::new(acls)),
-                    (None, AclView::One(name)) => not_found(acl.kind.one(), name),
+                    (None, AclView::Detail(name)) => not_found(acl.kind.one(), name),
                     (None, _) => not_found("page", &acl.path().into()),
                 }
             }
-            Topic::Login => Body::Login(Provider::all(reader, &self.location.tenancy)),
+            PageKind::Login => Body::Login(OidcProvider::list(reader, &self.location.tenancy)),
         };
         PageData {
             page: self.clone(),
@@ -211,8 +213,12 @@ impl PageData {
             tenancy: Tenancy::default(),
             peer: "".into(),
         };
-        let page =
-            Page { location, topic: Topic::Services, list: ListOptions::default(), dialog: None };
+        let page = Page {
+            location,
+            topic: PageKind::Services,
+            list: ListOptions::default(),
+            dialog: None,
+        };
         let body = Body::NotFound { kind: "page".into(), name: path.into() };
         Self { page, now, peers: Vec::new(), body, permissions: PagePermissions::default() }
     }

@@ -22,7 +22,7 @@
 //! * `GET {base}live?page=PATH&mark=MARK` is a `text/event-stream`. PATH, unescaped once, is a
 //!   page's path and query. The server keeps the [`Parts`] that it sent last: initially the page's
 //!   own if their [`Parts::fingerprint`] is MARK, and none otherwise. After each change it sends
-//!   [`Part::event`] for each of [`Parts::changed_since`]. It sends [`heartbeat_event`] at the start and every ten
+//!   [`Part::to_event`] for each of [`Parts::changed_since`]. It sends [`heartbeat_event`] at the start and every ten
 //!   seconds.
 
 mod url;
@@ -49,4 +49,4 @@ pub use live::LivePeerings;
 pub use location::PageLocation;
 pub use page::Page;
 pub use part::{Part, Parts, heartbeat_event};
-pub use shell::{IntentionPolicy, Shell, Toggle, Visitor};
+pub use shell::{FeatureState, IntentionPolicy, Shell, UserIdentity};

@@ -20,7 +20,7 @@ pub struct PageLocation {
 impl PageLocation {
     /// Removes the location from the front of `parts`. Returns `None` if there is no datacenter
     /// segment.
-    pub(crate) fn take(parts: &mut Vec<String>) -> Option<Self> {
+    pub(crate) fn take_from_segments(parts: &mut Vec<String>) -> Option<Self> {
         let mut location =
             Self { datacenter: "".into(), tenancy: Tenancy::default(), peer: "".into() };
         while !parts.is_empty() {
@@ -52,40 +52,41 @@ impl PageLocation {
     pub(crate) fn prefix(&self, peer: &str) -> String {
         let mut path = String::new();
         for (sigil, name) in [
-            ('_', unless_default(&self.tenancy.partition)),
-            ('~', unless_default(&self.tenancy.namespace)),
+            ('_', non_default_name(&self.tenancy.partition)),
+            ('~', non_default_name(&self.tenancy.namespace)),
             (':', peer),
         ] {
             if !name.is_empty() {
                 path.push(sigil);
-                path.push_str(&url::segment(name));
+                path.push_str(&url::encode_segment(name));
                 path.push('/');
             }
         }
-        path + &url::segment(&self.datacenter) + "/"
+        path + &url::encode_segment(&self.datacenter) + "/"
     }
 
     /// Returns API query parameters such as `partition=lab` and `ns=team`, omitting defaults.
     pub(crate) fn parameters(&self, level: TenancyLevel) -> Vec<String> {
-        let format_pair = |(key, name): (&str, &str)| format!("{key}={}", url::segment(name));
-        self.names(level, ["partition", "ns"]).map(format_pair).collect()
+        let format_pair =
+            |(key, name): (&str, &str)| format!("{key}={}", url::encode_segment(name));
+        self.non_default_names(level, ["partition", "ns"]).map(format_pair).collect()
     }
 
     /// Returns CLI flags such as ` -partition lab`, omitting defaults.
     pub(crate) fn flags(&self, level: TenancyLevel) -> String {
         let format_pair = |(flag, name): (&str, &str)| format!(" -{flag} {}", quoted(name));
-        self.names(level, ["partition", "namespace"]).map(format_pair).collect()
+        self.non_default_names(level, ["partition", "namespace"]).map(format_pair).collect()
     }
 
-    fn names<'s>(
+    fn non_default_names<'s>(
         &'s self,
         level: TenancyLevel,
         keys: [&'static str; 2],
     ) -> impl Iterator<Item = (&'static str, &'s str)> {
         let Tenancy { partition, namespace } = &self.tenancy;
         let namespace =
-            if level == TenancyLevel::Namespace { unless_default(namespace) } else { "" };
-        let names = [unless_default(partition), namespace];
+            if level == TenancyLevel::Namespace { non_default_name(namespace) } else { "" };
+        let names = [non_default_name(partition), namespace];
         keys.into_iter().zip(names).filter(|(_, name)| !name.is_empty())
     }
 }
@@ -99,7 +100,7 @@ pub(crate) enum TenancyLevel {
     Namespace,
 }
 
-fn unless_default(name: &str) -> &str {
+fn non_default_name(name: &str) -> &str {
     if name == DEFAULT { "" } else { name }
 }
 
@@ -110,14 +111,14 @@ mod tests {
     #[test]
     fn path_prefix_round_trips() {
         let mut parts = ["_lab", "~team", ":east", "dc1", "services"].map(str::to_owned).to_vec();
-        let location = PageLocation::take(&mut parts).unwrap();
+        let location = PageLocation::take_from_segments(&mut parts).unwrap();
         assert_eq!(location.scope(), Scope::peer("lab", "east"));
         assert_eq!(location.prefix("east"), "_lab/~team/:east/dc1/");
         assert_eq!(location.flags(TenancyLevel::Namespace), " -partition lab -namespace team");
         assert_eq!(location.parameters(TenancyLevel::Partition), ["partition=lab"]);
         assert_eq!(parts, ["services"]);
         let mut parts = vec!["dc1".to_owned()];
-        assert_eq!(PageLocation::take(&mut parts).unwrap().prefix(""), "dc1/");
-        assert_eq!(PageLocation::take(&mut parts), None);
+        assert_eq!(PageLocation::take_from_segments(&mut parts).unwrap().prefix(""), "dc1/");
+        assert_eq!(PageLocation::take_from_segments(&mut parts), None);
     }
 }

@@ -8,7 +8,7 @@ mod path;
 use model::Str;
 use serde::{Deserialize, Serialize};
 
-pub use acl::{Acl, AclKind, AclView};
+pub use acl::{AclKind, AclPage, AclView};
 pub use dialog::Dialog;
 pub(crate) use list::LOCAL_CLUSTER;
 pub use list::{ListOptions, Sort};
@@ -19,7 +19,7 @@ use crate::{location::PageLocation, url};
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Page {
     pub location: PageLocation,
-    pub topic: Topic,
+    pub topic: PageKind,
     /// Search, filters and sort order.
     pub list: ListOptions,
     /// The open dialog, if any.
@@ -28,7 +28,7 @@ pub struct Page {
 
 /// The subject of a page.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Topic {
+pub enum PageKind {
     Peers,
     Peer { name: Str, tab: Tab },
     Exports { peer: Str },
@@ -40,7 +40,7 @@ pub enum Topic {
     Keys { folder: Str },
     Key { key: Str },
     NewKey { folder: Str },
-    Acl(Acl),
+    Acl(AclPage),
     Login,
 }
 
@@ -65,58 +65,59 @@ pub struct IntentionDraft {
 impl Page {
     /// Returns the path of the start page.
     pub fn home(datacenter: &str) -> String {
-        format!("{}/services", url::segment(datacenter))
+        format!("{}/services", url::encode_segment(datacenter))
     }
 
     /// Parses the percent-encoded path after [`crate::Shell::base`] and the query. Returns `None`
     /// if no page matches.
     pub fn parse(path: &str, query: &str) -> Option<Self> {
         let mut parts: Vec<String> = path.split('/').map(url::decode).collect();
-        let location = PageLocation::take(&mut parts)?;
+        let location = PageLocation::take_from_segments(&mut parts)?;
         let parts: Vec<&str> = parts.iter().map(String::as_str).collect();
-        let pairs: Vec<(String, String)> = url::pairs(query).collect();
+        let pairs: Vec<(String, String)> = url::query_pairs(query).collect();
         let value = |key: &str| -> Str {
             let found = pairs.iter().find(|(name, _)| name == key);
             found.map_or("", |(_, value)| value.as_str()).into()
         };
         let topic = match parts.as_slice() {
-            [] | [""] | ["services"] | ["services", ""] => Topic::Services,
-            ["services", name, ..] => Topic::Service { name: (*name).into() },
-            ["peers"] | ["peers", ""] => Topic::Peers,
-            ["peers", name, "export"] => Topic::Exports { peer: (*name).into() },
-            ["peers", name, rest @ ..] => {
-                Topic::Peer { name: (*name).into(), tab: Tab::from_segment(rest.first().copied()) }
-            }
-            ["nodes"] | ["nodes", ""] => Topic::Nodes,
-            ["nodes", name, ..] => Topic::Node { name: (*name).into() },
-            ["intentions", ..] => Topic::Intentions(IntentionDraft {
+            [] | [""] | ["services"] | ["services", ""] => PageKind::Services,
+            ["services", name, ..] => PageKind::Service { name: (*name).into() },
+            ["peers"] | ["peers", ""] => PageKind::Peers,
+            ["peers", name, "export"] => PageKind::Exports { peer: (*name).into() },
+            ["peers", name, rest @ ..] => PageKind::Peer {
+                name: (*name).into(),
+                tab: Tab::from_segment(rest.first().copied()),
+            },
+            ["nodes"] | ["nodes", ""] => PageKind::Nodes,
+            ["nodes", name, ..] => PageKind::Node { name: (*name).into() },
+            ["intentions", ..] => PageKind::Intentions(IntentionDraft {
                 peer: value("source-peer"),
                 source: value("source"),
                 destination: value("destination"),
             }),
             ["kv", rest @ ..] => parse_kv_path(rest),
-            ["acls", rest @ ..] => Topic::Acl(Acl::parse(rest)?),
-            ["login"] => Topic::Login,
+            ["acls", rest @ ..] => PageKind::Acl(AclPage::parse(rest)?),
+            ["login"] => PageKind::Login,
             _ => return None,
         };
-        let dialog = Dialog::read(&pairs);
-        Some(Self { location, topic, list: ListOptions::read(&pairs), dialog })
+        let dialog = Dialog::from_query(&pairs);
+        Some(Self { location, topic, list: ListOptions::from_query(&pairs), dialog })
     }
 }
 
 /// Parses a KV path: `a/b/` is a folder, `a/b/edit` the key `a/b`, and `a/b/create` a new key in
 /// `a/b/`.
-fn parse_kv_path(parts: &[&str]) -> Topic {
+fn parse_kv_path(parts: &[&str]) -> PageKind {
     let joined = |parts: &[&str]| -> Str { parts.join("/").into() };
     match parts {
-        [] | [""] => Topic::Keys { folder: "".into() },
-        ["create"] => Topic::NewKey { folder: "".into() },
-        [key @ .., "edit"] if !key.is_empty() => Topic::Key { key: joined(key) },
+        [] | [""] => PageKind::Keys { folder: "".into() },
+        ["create"] => PageKind::NewKey { folder: "".into() },
+        [key @ .., "edit"] if !key.is_empty() => PageKind::Key { key: joined(key) },
         [folder @ .., "create"] => {
-            Topic::NewKey { folder: (joined(folder).to_string() + "/").into() }
+            PageKind::NewKey { folder: (joined(folder).to_string() + "/").into() }
         }
-        [folder @ .., ""] => Topic::Keys { folder: (joined(folder).to_string() + "/").into() },
-        folder => Topic::Keys { folder: (joined(folder).to_string() + "/").into() },
+        [folder @ .., ""] => PageKind::Keys { folder: (joined(folder).to_string() + "/").into() },
+        folder => PageKind::Keys { folder: (joined(folder).to_string() + "/").into() },
     }
 }
 
@@ -144,39 +145,39 @@ impl Tab {
 mod tests {
     use super::*;
 
-    fn topic(path: &str) -> Option<Topic> {
+    fn topic(path: &str) -> Option<PageKind> {
         Page::parse(path, "").map(|page| page.topic)
     }
 
     #[test]
     fn parses_consul_ui_paths() {
-        let peer = |tab| Some(Topic::Peer { name: "east".into(), tab });
-        assert_eq!(topic("dc1/peers"), Some(Topic::Peers));
+        let peer = |tab| Some(PageKind::Peer { name: "east".into(), tab });
+        assert_eq!(topic("dc1/peers"), Some(PageKind::Peers));
         assert_eq!(topic("dc1/peers/east"), peer(Tab::Overview));
         assert_eq!(topic("dc1/peers/east/imported-services"), peer(Tab::Imported));
         assert_eq!(topic("dc1/peers/east/addresses"), peer(Tab::Addresses));
         assert_eq!(
             topic("dc1/services/web/instances"),
-            Some(Topic::Service { name: "web".into() })
+            Some(PageKind::Service { name: "web".into() })
         );
-        assert_eq!(topic("dc1"), Some(Topic::Services));
-        assert_eq!(topic(":east/dc1/nodes/a%2Fb"), Some(Topic::Node { name: "a/b".into() }));
-        let acl = |kind, open| Some(Topic::Acl(Acl { kind, open }));
+        assert_eq!(topic("dc1"), Some(PageKind::Services));
+        assert_eq!(topic(":east/dc1/nodes/a%2Fb"), Some(PageKind::Node { name: "a/b".into() }));
+        let acl = |kind, open| Some(PageKind::Acl(AclPage { kind, open }));
         assert_eq!(topic("dc1/acls"), acl(AclKind::Tokens, AclView::List));
         assert_eq!(topic("dc1/acls/policies/create"), acl(AclKind::Policies, AclView::New));
-        assert_eq!(topic("dc1/acls/roles/r1"), acl(AclKind::Roles, AclView::One("r1".into())));
+        assert_eq!(topic("dc1/acls/roles/r1"), acl(AclKind::Roles, AclView::Detail("r1".into())));
         assert_eq!((topic(""), topic("dc1/nonsense"), topic("dc1/acls/x")), (None, None, None));
     }
 
     #[test]
     fn distinguishes_keys_from_folders() {
-        let folder = |folder: &str| Some(Topic::Keys { folder: folder.into() });
+        let folder = |folder: &str| Some(PageKind::Keys { folder: folder.into() });
         assert_eq!(topic("dc1/kv"), folder(""));
         assert_eq!(topic("dc1/kv/"), folder(""));
         assert_eq!(topic("dc1/kv/a/b/"), folder("a/b/"));
-        assert_eq!(topic("dc1/kv/a/b/edit"), Some(Topic::Key { key: "a/b".into() }));
-        assert_eq!(topic("dc1/kv/a//edit"), Some(Topic::Key { key: "a/".into() }));
-        assert_eq!(topic("dc1/kv/create"), Some(Topic::NewKey { folder: "".into() }));
-        assert_eq!(topic("dc1/kv/a/create"), Some(Topic::NewKey { folder: "a/".into() }));
+        assert_eq!(topic("dc1/kv/a/b/edit"), Some(PageKind::Key { key: "a/b".into() }));
+        assert_eq!(topic("dc1/kv/a//edit"), Some(PageKind::Key { key: "a/".into() }));
+        assert_eq!(topic("dc1/kv/create"), Some(PageKind::NewKey { folder: "".into() }));
+        assert_eq!(topic("dc1/kv/a/create"), Some(PageKind::NewKey { folder: "a/".into() }));
     }
 }

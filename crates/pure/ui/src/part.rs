@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, fmt::Write};
 use model::Timestamp;
 use sha2::{Digest, Sha256};
 
-const BEGIN: &str = "<!--[-->";
-const END: &str = "<!--]-->";
+const BEGIN_MARKER: &str = "<!--[-->";
+const END_MARKER: &str = "<!--]-->";
 
 /// An element that updates live.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct Parts(Vec<Part>);
 
 /// Removes the part markers from a page.
 pub(crate) fn strip_markers(html: &str) -> String {
-    html.replace(BEGIN, "").replace(END, "")
+    html.replace(BEGIN_MARKER, "").replace(END_MARKER, "")
 }
 
 impl Parts {
@@ -40,8 +40,8 @@ impl Parts {
         let mut rest = html;
         while let Some(index) = rest.find("<!--") {
             let (text, comment) = rest.split_at(index);
-            extend(&mut parts, &open, text);
-            rest = if let Some(after) = comment.strip_prefix(BEGIN) {
+            append_text(&mut parts, &open, text);
+            rest = if let Some(after) = comment.strip_prefix(BEGIN_MARKER) {
                 let id = first_id(after).to_owned();
                 if let Some(outer) = open.last() {
                     let _ = write!(parts[*outer].skeleton, "<!--{id}-->");
@@ -50,12 +50,12 @@ impl Parts {
                 open.push(parts.len());
                 parts.push(Part { id, html: String::new(), skeleton: String::new(), parent });
                 after
-            } else if let Some(after) = comment.strip_prefix(END) {
+            } else if let Some(after) = comment.strip_prefix(END_MARKER) {
                 open.pop();
                 after
             } else {
                 let (begin, after) = comment.split_at(4);
-                extend(&mut parts, &open, begin);
+                append_text(&mut parts, &open, begin);
                 after
             };
         }
@@ -69,12 +69,12 @@ impl Parts {
     /// Returns the parts to send to a browser that shows `older`. If a part was added, removed or
     /// moved, its parent is sent instead.
     pub fn changed_since(&self, older: &Self) -> Vec<&Part> {
-        let frames: BTreeMap<&str, &str> =
+        let skeletons: BTreeMap<&str, &str> =
             older.0.iter().map(|part| (part.id.as_str(), part.skeleton.as_str())).collect();
         let (mut covered, mut changed) = (vec![false; self.0.len()], Vec::new());
         for (index, part) in self.0.iter().enumerate() {
             covered[index] = part.parent.is_some_and(|outer| covered[outer]);
-            if !covered[index] && frames.get(part.id.as_str()) != Some(&part.skeleton.as_str()) {
+            if !covered[index] && skeletons.get(part.id.as_str()) != Some(&part.skeleton.as_str()) {
                 covered[index] = true;
                 changed.push(part);
             }
@@ -92,7 +92,7 @@ impl Parts {
 
 impl Part {
     /// Encodes the part as a server-sent event.
-    pub fn event(&self) -> String {
+    pub fn to_event(&self) -> String {
         let mut event = "event: part\n".to_owned();
         for line in self.html.replace("\r\n", "\n").split(['\n', '\r']) {
             let _ = writeln!(event, "data: {line}");
@@ -106,7 +106,7 @@ pub fn heartbeat_event(now: Timestamp) -> String {
     format!("event: beat\ndata: {now}\n\n")
 }
 
-fn extend(parts: &mut [Part], open: &[usize], text: &str) {
+fn append_text(parts: &mut [Part], open: &[usize], text: &str) {
     for index in open {
         parts[*index].html.push_str(text);
     }
@@ -156,7 +156,7 @@ mod tests {
     fn event_prefixes_every_line_with_data() {
         let part = Parts::extract("<!--[--><p id=\"a\">x\n\ny\r\nz</p><!--]-->").0.remove(0);
         assert_eq!(
-            part.event(),
+            part.to_event(),
             "event: part\ndata: <p id=\"a\">x\ndata: \ndata: y\ndata: z</p>\n\n"
         );
     }

@@ -12,8 +12,8 @@ pub struct Shell {
     /// Base URL of the HTTP API for `curl` commands, such as `http://127.0.0.1:8500`.
     pub address: Str,
     /// The state of `peering.enabled`.
-    pub peering: Toggle,
-    pub visitor: Visitor,
+    pub peering: FeatureState,
+    pub visitor: UserIdentity,
     /// The decision for calls that no intention matches.
     pub intention_policy: IntentionPolicy,
 }
@@ -29,7 +29,7 @@ pub struct IntentionPolicy {
 
 /// The authentication state of the user who views a page.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Visitor {
+pub enum UserIdentity {
     /// ACLs are disabled, so users are not identified.
     AclsDisabled,
     /// The request has no token.
@@ -47,7 +47,7 @@ pub enum Visitor {
 
 /// State of a feature that the operator can enable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Toggle {
+pub enum FeatureState {
     On,
     Off {
         /// The configuration that enables it, such as `peering { enabled = true }`.
@@ -63,8 +63,8 @@ impl Shell {
             version: version.into(),
             base: "/ui/".into(),
             address: "http://127.0.0.1:8500".into(),
-            peering: Toggle::On,
-            visitor: Visitor::AclsDisabled,
+            peering: FeatureState::On,
+            visitor: UserIdentity::AclsDisabled,
             intention_policy: IntentionPolicy { allows_local: true, allows_peers: false },
         }
     }
@@ -72,8 +72,8 @@ impl Shell {
     /// Returns the configuration that would enable peering, or `None` if it is enabled.
     pub(crate) fn peering_setting(&self) -> Option<&str> {
         match &self.peering {
-            Toggle::On => None,
-            Toggle::Off { setting } => Some(setting),
+            FeatureState::On => None,
+            FeatureState::Off { setting } => Some(setting),
         }
     }
 }

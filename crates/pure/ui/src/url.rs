@@ -7,19 +7,19 @@ const ESCAPED_IN_SEGMENT: &AsciiSet = &ESCAPED_IN_ID.remove(b'-').remove(b'.').r
 const ESCAPED_IN_PATH: &AsciiSet = &ESCAPED_IN_SEGMENT.remove(b'/');
 
 /// Percent-encodes a name as one path segment or query value.
-pub(crate) fn segment(name: &str) -> String {
+pub(crate) fn encode_segment(name: &str) -> String {
     utf8_percent_encode(name, ESCAPED_IN_SEGMENT).to_string()
 }
 
 /// Percent-encodes a key as a path, keeping its slashes.
-pub(crate) fn path(key: &str) -> String {
+pub(crate) fn encode_path(key: &str) -> String {
     utf8_percent_encode(key, ESCAPED_IN_PATH).to_string()
 }
 
 /// Percent-encodes a key for an API path. The API removes empty segments, so a slash that would
 /// create one is encoded too.
-pub(crate) fn api_path(key: &str) -> String {
-    let escaped = path(key);
+pub(crate) fn encode_api_path(key: &str) -> String {
+    let escaped = encode_path(key);
     let parts = escaped.split_inclusive('/');
     parts.map(|part| if part == "/" { "%2F" } else { part }).collect()
 }
@@ -46,7 +46,7 @@ pub(crate) fn decode(text: &str) -> String {
 }
 
 /// Returns the decoded pairs of a query string in order, treating `+` as a space.
-pub(crate) fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
+pub(crate) fn query_pairs(query: &str) -> impl Iterator<Item = (String, String)> {
     query.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         (decode(&name.replace('+', " ")), decode(&value.replace('+', " ")))
@@ -62,11 +62,11 @@ mod tests {
     proptest! {
         #[test]
         fn name_round_trips_through_url(name in "\\PC*") {
-            prop_assert_eq!(decode(&segment(&name)), name.as_str());
-            prop_assert_eq!(decode(&path(&name)), name.as_str());
-            prop_assert_eq!(decode(&api_path(&name)), name.as_str());
-            let query = format!("a={}&b", segment(&name));
-            let read: Vec<_> = pairs(&query).collect();
+            prop_assert_eq!(decode(&encode_segment(&name)), name.as_str());
+            prop_assert_eq!(decode(&encode_path(&name)), name.as_str());
+            prop_assert_eq!(decode(&encode_api_path(&name)), name.as_str());
+            let query = format!("a={}&b", encode_segment(&name));
+            let read: Vec<_> = query_pairs(&query).collect();
             prop_assert_eq!(&read[0], &("a".to_owned(), name));
         }
 
@@ -84,8 +84,8 @@ mod tests {
 
     #[test]
     fn api_paths_have_no_empty_segments() {
-        assert_eq!(api_path("a b/c/"), "a%20b/c/");
-        assert_eq!(api_path("/a//b///"), "%2Fa/%2Fb/%2F%2F");
+        assert_eq!(encode_api_path("a b/c/"), "a%20b/c/");
+        assert_eq!(encode_api_path("/a//b///"), "%2Fa/%2Fb/%2F%2F");
     }
 
     #[test]

@@ -38,7 +38,7 @@ use model::Str;
 use crate::{
     context::RenderContext,
     data::{Body, PageData},
-    page::Topic,
+    page::PageKind,
     part::{Parts, strip_markers},
     shell::Shell,
 };
@@ -54,13 +54,18 @@ impl PageData {
             shell,
             data: self,
             now: Some(self.now),
-            mark: &fingerprint,
+            fingerprint: &fingerprint,
         }))
     }
 
     /// Renders the parts of the page that update live.
     pub fn parts(&self, shell: &Shell) -> Parts {
-        Parts::extract(&self.render(&RenderContext { shell, data: self, now: None, mark: "" }))
+        Parts::extract(&self.render(&RenderContext {
+            shell,
+            data: self,
+            now: None,
+            fingerprint: "",
+        }))
     }
 
     fn render(&self, context: &RenderContext<'_>) -> String {
@@ -75,7 +80,7 @@ impl PageData {
             Body::Nodes(rows) => render_template(&nodes::View::new(context, rows)),
             Body::Node(node) => render_template(&node::View::new(context, node)),
             Body::Intentions(data) => match &self.page.topic {
-                Topic::Intentions(draft) => {
+                PageKind::Intentions(draft) => {
                     render_template(&intentions::View::new(context, data, draft))
                 }
                 _ => String::new(),

@@ -30,7 +30,7 @@ use crate::{
     leaf_certs,
     local::{Local, LocalError, Settings, cluster_catalog::ClusterCatalog},
     net::{
-        dns::{self, Dns, DnsContext, DnsSockets},
+        dns::{self, DnsContext, DnsServer, DnsSockets},
         grpc::Grpc,
         listeners::Listeners,
         rate_limiter::RateLimiter,
@@ -62,7 +62,7 @@ struct Shared {
     /// Cancels the task that writes the bootstrap config entries.
     bootstrap_cancel: Mutex<CancellationToken>,
     /// Serializes reloads.
-    reloading: AsyncMutex<()>,
+    reload_lock: AsyncMutex<()>,
     /// Command-line arguments, needed to reload the configuration.
     args: AgentArgs,
     node_id: String,
@@ -76,7 +76,7 @@ struct Shared {
     local: Local,
     leaf_certs: LeafCertCache,
     agent_tokens: AgentTokens,
-    dns: Dns,
+    dns: DnsServer,
     tls: Arc<ListenerTls>,
     /// Operator-supplied certificates, tracked for expiry warnings.
     certificates: Certificates,
@@ -89,7 +89,7 @@ struct Shared {
     keyrings: Keyrings,
     rate_limiter: RateLimiter,
     audit: AuditLog,
-    started: Instant,
+    started_at: Instant,
     log: OnceLock<LogFeed>,
 }
 
@@ -131,16 +131,16 @@ impl Agent {
                 for listener in grpc_tls {
                     services.serve(listener, true);
                 }
-                if let Err(error) = agent.run_local(definitions).await {
+                if let Err(error) = agent.start_local_state(definitions).await {
                     agent.shutdown().await;
                     return Err(error);
                 }
-                agent.leave_former_partitions(former);
-                agent.reload_on_changes(watcher);
-                agent.watch_certificates();
-                agent.renew_leaf_certs();
-                agent.publish_coordinate();
-                agent.send_metrics();
+                agent.deregister_from_former_partitions(former);
+                agent.spawn_auto_reload(watcher);
+                agent.spawn_expiry_warnings();
+                agent.spawn_leaf_cert_renewal();
+                agent.spawn_coordinate_updates();
+                agent.spawn_metric_sinks();
                 Ok((agent, api))
             }
             Err(error) => {
@@ -176,7 +176,7 @@ impl Agent {
         }
         let certificates = Certificates::default();
         certificates.replace(tls.certificates.clone());
-        certificates.warn();
+        certificates.warn_of_expiry();
         let certificate = Arc::clone(server.certificate());
         let tls_configs =
             tls.configs(&certificate).map_err(|error| StartError::Tls(error.to_string()))?;
@@ -228,21 +228,21 @@ impl Agent {
                 keyrings,
                 rate_limiter,
                 audit,
-                started: Instant::now(),
+                started_at: Instant::now(),
                 log: OnceLock::new(),
-                reloading: AsyncMutex::new(()),
+                reload_lock: AsyncMutex::new(()),
             }),
         };
         Ok((agent, services))
     }
 
     /// Registers the definitions from configuration files, then starts checks and anti-entropy.
-    async fn run_local(&self, definitions: FileDefinitions) -> Result<(), StartError> {
+    async fn start_local_state(&self, definitions: FileDefinitions) -> Result<(), StartError> {
         let FileDefinitions { services, checks, config_entries, warnings } = definitions;
         for warning in warnings {
             tracing::warn!("{warning}");
         }
-        for problem in self.local().load_files(services, checks).await {
+        for problem in self.local().register_file_definitions(services, checks).await {
             match problem.error {
                 // A storage error, such as a full disk, fails only this registration and does not
                 // prevent startup.
@@ -256,13 +256,13 @@ impl Agent {
             let catalog = Arc::new(ClusterCatalog { cluster: agent.cluster().clone(), partition });
             agent.local().run(catalog, stop).await;
         });
-        self.write_entries(config_entries);
+        self.write_bootstrap_entries(config_entries);
         Ok(())
     }
 
     /// Writes the bootstrap config entries that are missing from the store. Cancels writes still
     /// pending from before a reload.
-    fn write_entries(&self, entries: Vec<ConfigEntry>) {
+    fn write_bootstrap_entries(&self, entries: Vec<ConfigEntry>) {
         let stop = self.stopping().child_token();
         let mut previous = self.shared.bootstrap_cancel.lock();
         std::mem::replace(&mut *previous, stop.clone()).cancel();
@@ -275,7 +275,7 @@ impl Agent {
     }
 
     /// Deregisters this node from its previous partitions.
-    fn leave_former_partitions(&self, former: FormerPartitions) {
+    fn deregister_from_former_partitions(&self, former: FormerPartitions) {
         let agent = self.clone();
         self.spawn(async move {
             let leaving = Box::pin(former.leave(agent.local().node(), agent.cluster()));
@@ -285,19 +285,19 @@ impl Agent {
     }
 
     /// Warns periodically about operator-supplied certificates that expire soon.
-    fn watch_certificates(&self) {
+    fn spawn_expiry_warnings(&self) {
         let agent = self.clone();
         self.spawn(async move {
             let sleep = || tokio::time::sleep(expiry::WARNING_INTERVAL);
             while agent.stopping().run_until_cancelled(sleep()).await.is_some() {
-                agent.shared.certificates.warn();
+                agent.shared.certificates.warn_of_expiry();
             }
         });
     }
 
     /// Reloads the configuration whenever `watcher` reports a change. `watcher` is `None` unless
     /// `auto_reload_config` is set.
-    fn reload_on_changes(&self, watcher: Option<FileWatcher>) {
+    fn spawn_auto_reload(&self, watcher: Option<FileWatcher>) {
         let Some(mut watcher) = watcher else { return };
         let agent = self.clone();
         self.spawn(async move {
@@ -312,7 +312,7 @@ impl Agent {
     }
 
     /// Spawns the leaf certificate renewal task.
-    fn renew_leaf_certs(&self) {
+    fn spawn_leaf_cert_renewal(&self) {
         let agent = self.clone();
         self.spawn(async move {
             agent
@@ -324,7 +324,7 @@ impl Agent {
 
     /// Spawns the task that publishes this node's network coordinate, unless coordinates are
     /// disabled.
-    fn publish_coordinate(&self) {
+    fn spawn_coordinate_updates(&self) {
         if !self.startup_config().coordinates {
             return;
         }
@@ -397,7 +397,7 @@ impl Agent {
     /// Fails if the new configuration is invalid; the old one stays in effect.
     pub async fn reload(&self) -> Result<(), LoadError> {
         // Serialize reloads, or older files could overwrite newer ones.
-        let _guard = self.shared.reloading.lock().await;
+        let _guard = self.shared.reload_lock.lock().await;
         let args = self.shared.args.clone();
         // Reading files blocks.
         let loaded = tokio::task::spawn_blocking(move || {
@@ -428,19 +428,19 @@ impl Agent {
         // Certificates are replaced even if no setting has changed: their files may have.
         self.shared.tls.replace(tls_configs);
         self.shared.certificates.replace(tls.certificates);
-        self.shared.certificates.warn();
+        self.shared.certificates.warn_of_expiry();
         self.shared.agent_tokens.reload(&next.agent_tokens);
         self.shared.rate_limiter.reload(next.limits.requests);
         self.shared.config.send_replace(Arc::new(next));
         let local = self.local().clone();
         // Spawned so that it completes even if the requesting client disconnects.
         let registering = self.shared.tasks.spawn(async move {
-            for problem in local.load_files(services, checks).await {
+            for problem in local.register_file_definitions(services, checks).await {
                 tracing::error!("{problem}");
             }
         });
         registering.await.map_err(|_| LoadError::Stopping)?;
-        self.write_entries(config_entries);
+        self.write_bootstrap_entries(config_entries);
         tracing::info!("configuration reloaded");
         Ok(())
     }
@@ -476,7 +476,7 @@ impl Agent {
     }
 
     pub fn uptime(&self) -> Duration {
-        self.shared.started.elapsed()
+        self.shared.started_at.elapsed()
     }
 
     /// Sets the process's log feed. Only the first call has an effect.

@@ -16,7 +16,7 @@ use parking_lot::{RwLock, RwLockReadGuard};
 
 use crate::{StartError, storage::small_file};
 
-const FILE: &str = "acl-tokens.json";
+const TOKENS_FILE: &str = "acl-tokens.json";
 
 /// The agent's tokens. Clones share them.
 #[derive(Clone, Debug)]
@@ -51,13 +51,14 @@ impl AgentTokens {
         configured: &Configured,
         data_dir: Option<&Path>,
     ) -> Result<Self, StartError> {
-        let file = data_dir.filter(|_| configured.persist).map(|directory| directory.join(FILE));
+        let file =
+            data_dir.filter(|_| configured.persist).map(|directory| directory.join(TOKENS_FILE));
         let persisted = match &file {
             Some(path) => file::load(path)?,
             None => BTreeMap::new(),
         };
         let tokens = Tokens { configured: configured.secrets.clone(), overrides: persisted };
-        tokens.warn();
+        tokens.warn_of_overrides();
         Ok(Self { shared: Arc::new(Shared { file, tokens: RwLock::new(tokens) }) })
     }
 
@@ -69,7 +70,7 @@ impl AgentTokens {
         if self.shared.file.is_none() {
             tokens.overrides.clear();
         }
-        tokens.warn();
+        tokens.warn_of_overrides();
     }
 
     /// Sets a token through the API. An empty secret clears it.
@@ -95,7 +96,9 @@ impl AgentTokens {
     pub fn caller(&self, request_token: Option<Secret<String>>) -> Caller {
         let tokens = self.tokens();
         let is_recovery = |secret: &Secret<String>| {
-            tokens.get(AgentTokenKind::AgentRecovery).is_some_and(|token| token.matches(secret))
+            tokens
+                .get(AgentTokenKind::AgentRecovery)
+                .is_some_and(|token| token.constant_time_eq(secret))
         };
         match request_token {
             Some(secret) if is_recovery(&secret) => Caller::Recovery,
@@ -122,7 +125,7 @@ impl AgentTokens {
 }
 
 impl Tokens {
-    fn warn(&self) {
+    fn warn_of_overrides(&self) {
         for token in self.overrides.keys().filter(|token| self.configured.contains_key(token)) {
             let name = token.as_str();
             tracing::warn!(
@@ -137,8 +140,8 @@ mod tests {
     use super::*;
 
     fn configured(persist: bool, tokens: &[(AgentTokenKind, &str)]) -> Configured {
-        let secret = |text: &str| Secret::new(text.to_owned());
-        let secrets = tokens.iter().map(|(token, text)| (*token, secret(text))).collect();
+        let to_secret = |text: &str| Secret::new(text.to_owned());
+        let secrets = tokens.iter().map(|(token, text)| (*token, to_secret(text))).collect();
         Configured { secrets, persist }
     }
 
@@ -176,7 +179,7 @@ mod tests {
         open(true).set(AgentTokenKind::Default, Secret::new("set".to_owned())).unwrap();
         assert_eq!(secret(&open(true).caller(None)), Some("set"));
         assert_eq!(secret(&open(false).caller(None)), Some("d"));
-        let path = directory.path().join(FILE);
+        let path = directory.path().join(TOKENS_FILE);
         assert!(std::fs::read_to_string(&path).unwrap().contains(r#""default":"set""#));
         #[cfg(unix)]
         {

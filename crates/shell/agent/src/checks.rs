@@ -36,7 +36,7 @@ mod runners;
 
 pub use alias::alias_outcome;
 pub(crate) use http::HttpProbe;
-pub use launcher::{LAUNCHER, launch};
+pub use launcher::{LAUNCHER_ARGV0, launch};
 pub use outcome::Outcome;
 pub(crate) use output::TailBuffer;
 pub use output::{truncate_output, truncate_ttl_output};
@@ -44,7 +44,7 @@ pub(crate) use plan::output_limit;
 pub use plan::{MIN_INTERVAL, Plan, Probe};
 pub(crate) use program::Program;
 pub(crate) use reap::is_overdue;
-pub use reap::{MIN_REAP_AFTER, reap_after};
+pub use reap::{MIN_DEREGISTRATION_DELAY, deregistration_delay};
 pub use redirect::resolve as redirect_target;
 pub use runners::{Generation, Runners, Sink};
 pub use single_request::OutboundRequest;

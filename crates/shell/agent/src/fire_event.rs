@@ -1,6 +1,6 @@
 //! Authorization and local delivery of user events.
 
-use model::{Caller, Str, UserEvent, event::REMOTE_EXEC, tenancy::ALL_NAMESPACES};
+use model::{Caller, Str, UserEvent, event::REMOTE_EXEC_EVENT, tenancy::ALL_NAMESPACES};
 use server::RpcError;
 use uuid::Uuid;
 
@@ -12,19 +12,19 @@ impl Agent {
     /// # Errors
     /// [`RpcError::InvalidRequest`] if the event is invalid, and [`RpcError::PermissionDenied`] if
     /// the caller lacks `event:write` on its name.
-    pub fn fire(&self, caller: &Caller, event: UserEvent) -> Result<UserEvent, RpcError> {
+    pub fn fire_event(&self, caller: &Caller, event: UserEvent) -> Result<UserEvent, RpcError> {
         let event = UserEvent { id: Uuid::new_v4().to_string().into(), ..event };
         // Authorize first, so that unauthorized callers cannot trigger regex compilation.
         self.authorize(caller, AgentAction::FireEvent(&event.name))?;
         let audience =
-            event.audience().map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
+            event.compile_filters().map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
         let services = self.local().services(ALL_NAMESPACES);
         let services = services.values().map(|service| (&*service.service, &*service.tags));
-        let matches_agent = audience.includes(&self.local().node().node, services);
+        let matches_agent = audience.matches_agent(&self.local().node().node, services);
         let matches_agent =
             matches_agent.map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
         tracing::debug!(event = &*event.name, id = &*event.id, "new event");
-        if &*event.name == REMOTE_EXEC {
+        if &*event.name == REMOTE_EXEC_EVENT {
             self.events().record(event.clone(), false);
             if matches_agent {
                 self.handle_remote_exec(&event.payload, &event.id);

@@ -50,7 +50,7 @@ struct Slot {
     service: Service,
     current: watch::Sender<Option<Arc<Leaf>>>,
     /// Held during signing, so that concurrent callers share one request.
-    signing: AsyncMutex<()>,
+    signing_lock: AsyncMutex<()>,
     last_used: Mutex<Instant>,
 }
 
@@ -71,7 +71,7 @@ impl LeafCertCache {
         if let Some(leaf) = slot.current().filter(|leaf| is_valid(leaf)) {
             return Ok(leaf);
         }
-        let _guard = slot.signing.lock().await;
+        let _guard = slot.signing_lock.lock().await;
         // Another caller may have renewed it while we waited for the lock.
         match slot.current() {
             Some(leaf) if is_valid(&leaf) => Ok(leaf),
@@ -81,7 +81,7 @@ impl LeafCertCache {
 
     /// Like [`Self::get`], but blocks until the certificate's index differs from `index` or `wait`
     /// elapses.
-    pub async fn get_after(
+    pub async fn get_blocking(
         &self,
         caller: &Caller,
         service: &Service,
@@ -126,8 +126,8 @@ impl LeafCertCache {
             datacenter: self.shared.datacenter.clone(),
             name,
         });
-        let key =
-            pki::request_service(&uri).map_err(|error| RpcError::Internal(error.to_string()))?;
+        let key = pki::generate_service_csr(&uri)
+            .map_err(|error| RpcError::Internal(error.to_string()))?;
         let request = SignLeaf { csr_pem: key.csr_pem };
         let signed = self.shared.cluster.operate(&Caller::Agent, request).await?;
         let previous_index = slot.current().map_or(0, |leaf| leaf.index);
@@ -166,7 +166,7 @@ impl Slot {
         Self {
             service: service.clone(),
             current: watch::Sender::new(None),
-            signing: AsyncMutex::default(),
+            signing_lock: AsyncMutex::default(),
             last_used: Mutex::new(Instant::now()),
         }
     }

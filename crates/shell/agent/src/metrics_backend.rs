@@ -13,7 +13,7 @@ use hyper::body::Incoming;
 use percent_encoding::{AsciiSet, utf8_percent_encode};
 use tokio::time::timeout;
 
-use crate::checks::{OutboundRequest, url::COMPONENT};
+use crate::checks::{OutboundRequest, url::COMPONENT_ENCODE_SET};
 
 /// Timeout for the backend's response headers.
 const BACKEND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -88,7 +88,7 @@ pub fn forwardable_headers(headers: &HeaderMap) -> HeaderMap {
 }
 
 /// Characters to percent-encode in a path (RFC 3986, 3.3).
-const PATH: &AsciiSet = &COMPONENT
+const PATH_ENCODE_SET: &AsciiSet = &COMPONENT_ENCODE_SET
     .remove(b'/')
     .remove(b':')
     .remove(b'@')
@@ -119,12 +119,12 @@ fn backend_url<'q>(
     if !allowed.is_empty() && !allowed.contains(&path) {
         return Err(MetricsProxyError::Forbidden(path));
     }
-    let mut path_and_query = utf8_percent_encode(&path, PATH).to_string();
+    let mut path_and_query = utf8_percent_encode(&path, PATH_ENCODE_SET).to_string();
     for (position, (name, value)) in query.enumerate() {
         path_and_query.push(if position == 0 { '?' } else { '&' });
-        path_and_query.extend(utf8_percent_encode(name, COMPONENT));
+        path_and_query.extend(utf8_percent_encode(name, COMPONENT_ENCODE_SET));
         path_and_query.push('=');
-        path_and_query.extend(utf8_percent_encode(value, COMPONENT));
+        path_and_query.extend(utf8_percent_encode(value, COMPONENT_ENCODE_SET));
     }
     let mut parts: Parts = base.clone().into_parts();
     parts.path_and_query =

@@ -8,7 +8,7 @@ use model::{
         Permission, Required, Resource,
     },
     agent::{CheckDefinition, ScopedId, ServiceDefinition, default_sidecar_checks},
-    catalog::{CONSUL, ReservedCheckId},
+    catalog::{CONSUL_SERVICE_NAME, ReservedCheckId},
 };
 use server::RpcError;
 
@@ -46,7 +46,7 @@ impl Agent {
     /// Returns [`RpcError::PermissionDenied`], naming the missing permission.
     pub fn authorize(&self, caller: &Caller, action: AgentAction<'_>) -> Result<(), RpcError> {
         let node = self.local().node();
-        self.cluster().require(caller, &action.requires(&node.partition, &node.node))
+        self.cluster().require(caller, &action.required_permission(&node.partition, &node.node))
     }
 
     /// Returns the ACL checks for changes to this node's services and health checks.
@@ -98,7 +98,10 @@ impl RegistrationAcl<'_> {
         }
         // The `consul` instance exists only in the catalog, not in the local registry.
         if has_server_id(&row, &local.node().partition) {
-            self.agent.authorize(caller, AgentAction::WriteService(&row.namespace, CONSUL))?;
+            self.agent.authorize(
+                caller,
+                AgentAction::WriteService(&row.namespace, CONSUL_SERVICE_NAME),
+            )?;
         }
         let checks = definition.planned_checks(&local.node().node, &row);
         let mut ids = checks.iter().map(|check| ScopedId::from_check(&check.row));
@@ -125,7 +128,7 @@ impl RegistrationAcl<'_> {
         id: &ScopedId,
         service_id: &str,
     ) -> Result<(), RpcError> {
-        if ReservedCheckId::is_foreign(&id.id, service_id) {
+        if ReservedCheckId::requires_node_write(&id.id, service_id) {
             self.agent.authorize(caller, AgentAction::WriteNode)?;
         }
         let existing = self.agent.local().checks_ignoring_case(id);
@@ -163,7 +166,7 @@ impl RegistrationAcl<'_> {
 }
 
 impl AgentAction<'_> {
-    fn requires(self, partition: &Str, node: &Str) -> Required {
+    fn required_permission(self, partition: &Str, node: &Str) -> Required {
         let partition_tenancy = Tenancy::of_partition(partition);
         let on_node =
             |resource, access| Permission::named(resource, access, &partition_tenancy, node);

@@ -26,10 +26,10 @@ const START_FAILURE_CODE: i32 = 255;
 pub(crate) enum ExecError {
     /// The event payload or the job is malformed.
     #[error("failed to decode the remote exec {0}")]
-    Unreadable(&'static str),
+    Malformed(&'static str),
     /// The job does not exist, or the agent token lacks permission to read it.
     #[error("no job found at {0:?}; the agent token needs read permission on that key")]
-    NoJob(String),
+    JobNotFound(String),
     /// The key cannot be written, for example because the agent token lacks write permission.
     #[error("cannot write {key:?}: {cause}")]
     Write { key: String, cause: RpcError },
@@ -50,13 +50,13 @@ struct JobReporter<'a> {
 
 /// Runs the job that an event refers to.
 pub(crate) async fn run(agent: &Agent, payload: &[u8]) -> Result<(), ExecError> {
-    let event = ExecEvent::read(payload).ok_or(ExecError::Unreadable("event"))?;
+    let event = ExecEvent::parse(payload).ok_or(ExecError::Malformed("event"))?;
     let caller = agent.agent_tokens().agent_caller();
     let key = event.key("job");
     let query = query::KvGet { tenancy: Tenancy::default(), key: key.as_str().into() };
     let found = agent.cluster().query_stale(&caller, &query).ok().flatten();
-    let entry = found.ok_or(ExecError::NoJob(key))?;
-    let job = Job::read(&entry.value).ok_or(ExecError::Unreadable("job"))?;
+    let entry = found.ok_or(ExecError::JobNotFound(key))?;
+    let job = Job::parse(&entry.value).ok_or(ExecError::Malformed("job"))?;
     let prefix = event.key(&agent.local().node().node);
     let reporter = JobReporter { agent, caller, prefix, session: event.session };
     reporter.write("ack", Bytes::new()).await?;
@@ -68,15 +68,16 @@ pub(crate) async fn run(agent: &Agent, payload: &[u8]) -> Result<(), ExecError> 
 impl JobReporter<'_> {
     /// Runs the job, writes its output and returns its exit code.
     async fn execute(&self, job: &Job) -> Result<i32, ExecError> {
-        let started = job.prepare().and_then(|work| Ok((Program::start(&work.args)?, work)));
-        let (program, work) = match started {
+        let started =
+            job.prepare().and_then(|prepared| Ok((Program::start(&prepared.args)?, prepared)));
+        let (program, prepared) = match started {
             Ok(started) => started,
             Err(cause) => {
                 self.write("out/00000", format!("{cause}\n").into()).await?;
                 return Ok(START_FAILURE_CODE);
             }
         };
-        let _script: PreparedJob = work;
+        let _script: PreparedJob = prepared;
         let Program { mut child, output, mut group } = program;
         let mut chunks = OutputChunks::new(output, job.wait.max(MIN_HEARTBEAT_INTERVAL));
         let mut number = 0_u32;
@@ -106,7 +107,7 @@ impl JobReporter<'_> {
         let written =
             self.agent.cluster().command(&self.caller, Command::KvAcquire { entry }).await;
         match written {
-            Ok(accepted) if accepted.is_done() => Ok(()),
+            Ok(accepted) if accepted.is_success() => Ok(()),
             Ok(_) => Err(ExecError::SessionEnded),
             Err(cause) => Err(ExecError::Write { key, cause }),
         }

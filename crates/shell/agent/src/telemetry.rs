@@ -33,12 +33,12 @@ impl MetricNames {
 
     /// Returns the full name of a counter or sample, or `None` if it is filtered out.
     pub fn full_name(&self, name: &str) -> Option<String> {
-        self.allowed([&self.prefix, name])
+        self.join_if_allowed([&self.prefix, name])
     }
 
     /// Returns the full name of a gauge, or `None` if it is filtered out.
     pub fn gauge_name(&self, name: &str) -> Option<String> {
-        self.allowed([&self.prefix, &self.host, name])
+        self.join_if_allowed([&self.prefix, &self.host, name])
     }
 
     /// Returns the gauges that pass the filter, with full names.
@@ -47,7 +47,7 @@ impl MetricNames {
         gauges.into_iter().filter_map(qualify).collect()
     }
 
-    fn allowed<const N: usize>(&self, parts: [&str; N]) -> Option<String> {
+    fn join_if_allowed<const N: usize>(&self, parts: [&str; N]) -> Option<String> {
         let parts = parts.into_iter().filter(|part| !part.is_empty());
         let name = parts.collect::<Vec<_>>().join(".");
         self.filter.allows(&name).then_some(name)
@@ -74,7 +74,7 @@ impl Agent {
     /// Collects the gauges, without prefix or host name.
     async fn raw_gauges(&self) -> Vec<Gauge> {
         let mut gauges = gauges::agent_gauges(self);
-        gauges.extend(peerings::peerings(self.cluster()).await);
+        gauges.extend(peerings::collect_peering_gauges(self.cluster()).await);
         gauges
     }
 }

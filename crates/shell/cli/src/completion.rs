@@ -40,7 +40,9 @@ fn candidates(input: &str) -> Vec<String> {
     };
     let Some(entry) = registry::longest_match(&words) else {
         return match words.is_empty() {
-            true if current.starts_with('-') => flags(&current, GLOBAL_FLAGS.iter().copied()),
+            true if current.starts_with('-') => {
+                matching_flags(&current, GLOBAL_FLAGS.iter().copied())
+            }
             true => names(registry::top_level().map(|entry| entry.page.path).collect()),
             false => Vec::new(),
         };
@@ -57,7 +59,7 @@ fn candidates(input: &str) -> Vec<String> {
         return names(known_values(flag));
     }
     if current.starts_with('-') {
-        return flags(&current, docs.iter().map(|flag| flag.name));
+        return matching_flags(&current, docs.iter().map(|flag| flag.name));
     }
     Vec::new()
 }
@@ -80,7 +82,7 @@ fn known_values(flag: &FlagDoc) -> Vec<&'static str> {
 }
 
 /// Returns the flags that start with `current`, using the same number of dashes.
-fn flags<'a>(current: &str, names: impl Iterator<Item = &'a str>) -> Vec<String> {
+fn matching_flags<'a>(current: &str, names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let dashes = if current.starts_with("--") { "--" } else { "-" };
     let flags = names.map(|name| format!("{dashes}{name}"));
     flags.filter(|flag| flag.starts_with(current)).collect()

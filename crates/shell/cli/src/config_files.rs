@@ -3,7 +3,7 @@
 use config::{FileError, Format, SourceText, Warning};
 
 use crate::environment::Environment;
-use crate::input::reason;
+use crate::input::describe_io_error;
 
 /// A loaded configuration file.
 pub(crate) struct ConfigFile {
@@ -32,11 +32,11 @@ pub(crate) fn read(
 ) -> Result<(Vec<ConfigFile>, Vec<Warning>), FileError> {
     let (mut files, mut warnings) = (Vec::new(), Vec::new());
     for path in paths {
-        if !environment.path(path).is_dir() {
+        if !environment.resolve_path(path).is_dir() {
             files.push(read_file(environment, path, Format::for_file(path, forced)?)?);
             continue;
         }
-        for name in names(environment, path)? {
+        for name in list_file_names(environment, path)? {
             let path = format!("{}/{name}", path.trim_end_matches('/'));
             match Format::for_directory_entry(&path, forced) {
                 Ok(format) => files.push(read_file(environment, &path, format)?),
@@ -48,13 +48,13 @@ pub(crate) fn read(
 }
 
 /// Returns the sorted names of the files in a directory, ignoring subdirectories.
-fn names(environment: &Environment, path: &str) -> Result<Vec<String>, FileError> {
-    let open_error = |error: std::io::Error| FileError::NotOpened {
+fn list_file_names(environment: &Environment, path: &str) -> Result<Vec<String>, FileError> {
+    let open_error = |error: std::io::Error| FileError::OpenFailed {
         path: path.to_owned(),
-        cause: reason(&error),
+        cause: describe_io_error(&error),
     };
     let mut names = Vec::new();
-    for entry in std::fs::read_dir(environment.path(path)).map_err(open_error)? {
+    for entry in std::fs::read_dir(environment.resolve_path(path)).map_err(open_error)? {
         let entry = entry.map_err(open_error)?;
         if entry.path().is_file() {
             names.push(entry.file_name().to_string_lossy().into_owned());
@@ -69,12 +69,14 @@ fn read_file(
     path: &str,
     format: Format,
 ) -> Result<ConfigFile, FileError> {
-    match std::fs::read(environment.path(path)) {
+    match std::fs::read(environment.resolve_path(path)) {
         Ok(bytes) => Ok(ConfigFile {
             name: path.to_owned(),
             text: config::decode_file(path, bytes)?,
             format,
         }),
-        Err(error) => Err(FileError::Unreadable { path: path.to_owned(), cause: reason(&error) }),
+        Err(error) => {
+            Err(FileError::Unreadable { path: path.to_owned(), cause: describe_io_error(&error) })
+        }
     }
 }

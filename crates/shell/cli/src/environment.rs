@@ -43,7 +43,7 @@ impl Environment {
     }
 
     /// Resolves a path against this environment's working directory.
-    pub(crate) fn path(&self, input: &str) -> PathBuf {
+    pub(crate) fn resolve_path(&self, input: &str) -> PathBuf {
         if self.directory.as_os_str().is_empty() {
             Path::new(input).to_path_buf()
         } else {

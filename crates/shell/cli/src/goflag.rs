@@ -60,7 +60,7 @@ pub struct FlagSet<'a> {
 struct Flag<'a> {
     doc: FlagDoc,
     target: Target<'a>,
-    is_given: bool,
+    is_set: bool,
 }
 
 impl<'a> FlagSet<'a> {
@@ -75,14 +75,14 @@ impl<'a> FlagSet<'a> {
     }
 
     /// Binds an optional string flag. `hint` is the value placeholder on the help page.
-    pub fn optional(
+    pub fn optional_string(
         &mut self,
         target: &'a mut Option<String>,
         name: &'static str,
         hint: &'static str,
         doc: &'static str,
     ) {
-        self.bind(Target::Optional(target), name, hint, doc);
+        self.bind(Target::OptionalText(target), name, hint, doc);
     }
 
     /// Binds a boolean flag: `-name` or `-name=false`.
@@ -158,8 +158,8 @@ impl<'a> FlagSet<'a> {
         doc: &'static str,
     ) {
         let section = self.section.unwrap_or(Section::Command);
-        let doc = FlagDoc { name, hint, doc: doc.into(), section, default: target.default() };
-        self.flags.insert(name, Flag { doc, target, is_given: false });
+        let doc = FlagDoc { name, hint, doc: doc.into(), section, default: target.default_text() };
+        self.flags.insert(name, Flag { doc, target, is_set: false });
     }
 
     /// Returns the help information of all flags, sorted by name.
@@ -171,7 +171,7 @@ impl<'a> FlagSet<'a> {
     /// Returns `true` if the flag is defined but was not given.
     #[must_use]
     pub fn is_unset(&self, name: &str) -> bool {
-        self.flags.get(name).is_some_and(|flag| !flag.is_given)
+        self.flags.get(name).is_some_and(|flag| !flag.is_set)
     }
 
     /// Sets the bound variables from `argv` and returns the remaining positional arguments.
@@ -185,7 +185,7 @@ impl<'a> FlagSet<'a> {
             let Some(flag) = self.flags.get_mut(parsed.name) else {
                 return Err(FlagError::undefined(parsed.name, self.flags.keys().copied()));
             };
-            flag.is_given = true;
+            flag.is_set = true;
             let is_switch = flag.target.is_switch();
             let value = line.value_of(&parsed, is_switch)?;
             flag.target.set(value).map_err(|reason| {

@@ -1,7 +1,7 @@
 //! Renders help pages in Consul's layout: usage, description, then flags in two sections.
 //! Command-specific flags come first, because users look for those.
 
-use syntax::flags::{entry, paragraph};
+use syntax::flags::{format_flag, wrap_paragraph};
 
 use crate::goflag::{FlagDoc, Section};
 
@@ -28,7 +28,7 @@ pub(crate) fn command_help(page: &HelpPage, flags: &[FlagDoc]) -> String {
         if flags.peek().is_some() {
             text.push_str(&format!("\n{title}\n"));
         }
-        text.extend(flags.map(|flag| entry(flag.name, flag.hint, &flag.doc)));
+        text.extend(flags.map(|flag| format_flag(flag.name, flag.hint, &flag.doc)));
     }
     text
 }
@@ -40,7 +40,7 @@ pub(crate) fn group_help<'a>(
 ) -> String {
     let rows =
         children.map(|child| (child.path.rsplit(' ').next().unwrap_or_default(), child.synopsis));
-    format!("{}\nSubcommands:\n{}", usage_and_description(page), listing(rows))
+    format!("{}\nSubcommands:\n{}", usage_and_description(page), format_command_list(rows))
 }
 
 /// Renders the top-level help page.
@@ -48,7 +48,7 @@ pub(crate) fn top_level_help<'a>(pages: impl Iterator<Item = &'a HelpPage>) -> S
     let rows = pages.map(|page| (page.path, page.synopsis));
     format!(
         "Usage: consul [--version] [--help] <command> [<args>]\n\nAvailable commands are:\n{}",
-        listing(rows)
+        format_command_list(rows)
     )
 }
 
@@ -64,13 +64,13 @@ fn usage_and_description(page: &HelpPage) -> String {
         if about.starts_with("$ ") {
             text.push_str(&format!("      {about}\n"));
         } else {
-            text.push_str(&paragraph(about, 2));
+            text.push_str(&wrap_paragraph(about, 2));
         }
     }
     text
 }
 
-fn listing<'a>(rows: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+fn format_command_list<'a>(rows: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let rows: Vec<_> = rows.collect();
     let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     rows.iter().map(|(name, synopsis)| format!("    {name:width$}    {synopsis}\n")).collect()
@@ -95,7 +95,7 @@ mod tests {
         set.switch(&mut cas, "cas", "Compare first.");
         set.string(&mut name, "a-name", "A name.");
         set.section(Section::Http);
-        set.optional(&mut token, "token", "value", "A token.");
+        set.optional_string(&mut token, "token", "value", "A token.");
         assert_eq!(
             command_help(&PAGE, &set.docs()),
             "Usage: consul x y [options] NAME\n\n  Does y.\n\n      $ consul x y name\n\

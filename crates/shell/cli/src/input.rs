@@ -27,48 +27,53 @@ pub(crate) enum InputError {
 }
 
 /// Reads a file.
-pub(crate) fn file(environment: &Environment, path: &str) -> Result<Vec<u8>, InputError> {
-    std::fs::read(environment.path(path))
-        .map_err(|error| InputError::File { path: path.to_owned(), reason: reason(&error) })
+pub(crate) fn read_file(environment: &Environment, path: &str) -> Result<Vec<u8>, InputError> {
+    std::fs::read(environment.resolve_path(path)).map_err(|error| InputError::File {
+        path: path.to_owned(),
+        reason: describe_io_error(&error),
+    })
 }
 
 /// Reads standard input to the end.
-pub(crate) fn stdin(environment: &mut Environment) -> Result<Vec<u8>, InputError> {
+pub(crate) fn read_stdin(environment: &mut Environment) -> Result<Vec<u8>, InputError> {
     let mut bytes = Vec::new();
     match environment.stdin.read_to_end(&mut bytes) {
         Ok(_) => Ok(bytes),
-        Err(error) => Err(InputError::Stdin(reason(&error))),
+        Err(error) => Err(InputError::Stdin(describe_io_error(&error))),
     }
 }
 
 /// Reads a file for `@path` and stdin for `-`; any other argument is the value itself.
-pub(crate) fn data_arg(
+pub(crate) fn read_data_arg(
     environment: &mut Environment,
-    data_arg: &str,
+    arg: &str,
 ) -> Result<Vec<u8>, InputError> {
-    match data_arg.strip_prefix('@') {
-        Some(path) => file(environment, path),
-        None if data_arg == "-" => stdin(environment),
-        None => Ok(data_arg.as_bytes().to_vec()),
+    match arg.strip_prefix('@') {
+        Some(path) => read_file(environment, path),
+        None if arg == "-" => read_stdin(environment),
+        None => Ok(arg.as_bytes().to_vec()),
     }
 }
 
-/// Reads stdin for `-`, and otherwise the file at `path`.
-pub(crate) fn path(environment: &mut Environment, path: &str) -> Result<Vec<u8>, InputError> {
+/// Reads stdin for `-`, and otherwise the file at `read_file_or_stdin`.
+pub(crate) fn read_file_or_stdin(
+    environment: &mut Environment,
+    path: &str,
+) -> Result<Vec<u8>, InputError> {
     match path {
         "" => Err(InputError::NoPath),
-        "-" => stdin(environment),
-        path => file(environment, path),
+        "-" => read_stdin(environment),
+        path => read_file(environment, path),
     }
 }
 
 /// Decodes input as text, accepting the encodings that Windows editors use.
-pub(crate) fn text(read: Result<Vec<u8>, InputError>) -> Result<String, InputError> {
+pub(crate) fn decode_text(read: Result<Vec<u8>, InputError>) -> Result<String, InputError> {
     text::decode(read?).map_err(InputError::Encoding)
 }
 
 /// Formats an I/O error in the short lowercase form that Go prints.
-pub(crate) fn reason(error: &io::Error) -> String {
+pub(crate) fn describe_io_error(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::NotFound => "no such file or directory".to_owned(),
         io::ErrorKind::PermissionDenied => "permission denied".to_owned(),

@@ -30,7 +30,7 @@ mod unknown;
 pub mod goflag;
 pub mod report;
 
-pub use commands::lock::{SUPERVISOR, supervise};
+pub use commands::lock::{SUPERVISOR_ARGV0, supervise};
 pub use environment::Environment;
 pub use reference::reference;
-pub use run::{commands, run, run_in};
+pub use run::{command_paths, run, run_in};

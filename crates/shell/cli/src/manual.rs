@@ -140,12 +140,12 @@ mod tests {
 
     #[test]
     fn uses_only_known_roff_requests() {
-        const KNOWN: &[&str] = &[
+        const ROFF_REQUESTS: &[&str] = &[
             ".TH", ".SH", ".SS", ".B", ".BR", ".I", ".RI", ".PP", ".TP", ".RS", ".RE", ".nf",
             ".fi", ".br",
         ];
         for line in page().lines().filter(|line| line.starts_with(['.', '\''])) {
-            assert!(KNOWN.contains(&line.split(' ').next().unwrap()), "{line}");
+            assert!(ROFF_REQUESTS.contains(&line.split(' ').next().unwrap()), "{line}");
         }
         assert_eq!(escape_roff(".x -a\\b"), "\\&.x \\-a\\eb");
     }

@@ -18,7 +18,7 @@ The exit status is 0 on success, 1 on an error and 127 for an unknown command. S
 with 2 when nothing was found or access is denied.
 ";
 
-const ENVIRONMENT: &str = "
+const ENVIRONMENT_SECTION: &str = "
 These environment variables have no flag:
 
 | Variable | Description |
@@ -33,20 +33,20 @@ pub fn reference() -> String {
     let mut page = INTRODUCTION.to_owned();
     page.push_str("\n| Command | Description |\n| --- | --- |\n");
     for entry in ENTRIES.iter().filter(|entry| !entry.page.path.contains(' ')) {
-        let (path, synopsis) = (entry.page.path, escape(entry.page.synopsis));
+        let (path, synopsis) = (entry.page.path, escape_markdown(entry.page.synopsis));
         page.push_str(&format!("| [`{path}`](#consul-{path}) | {synopsis} |\n"));
     }
     let shared = shared_flags();
     page.push_str("\n## Connection flags\n");
     page.push_str(&flag_table(&shared));
-    page.push_str(ENVIRONMENT);
+    page.push_str(ENVIRONMENT_SECTION);
     for entry in ENTRIES {
-        page.push_str(&section(entry, &shared));
+        page.push_str(&command_section(entry, &shared));
     }
     page
 }
 
-fn section(entry: &CommandEntry, shared: &[FlagDoc]) -> String {
+fn command_section(entry: &CommandEntry, shared: &[FlagDoc]) -> String {
     let path = entry.page.path;
     let level = if path.contains(' ') { "###" } else { "##" };
     let mut text = format!("\n{level} consul {path}\n");
@@ -59,20 +59,20 @@ fn section(entry: &CommandEntry, shared: &[FlagDoc]) -> String {
         text.push_str("```\n");
     }
     if entry.page.about.is_empty() {
-        text.push_str(&format!("\n{}\n", escape(entry.page.synopsis)));
+        text.push_str(&format!("\n{}\n", escape_markdown(entry.page.synopsis)));
     }
     for paragraph in entry.page.about {
         text.push_str(&match paragraph.strip_prefix("$ ") {
             Some(example) => format!("\n```sh\n{example}\n```\n"),
-            None => format!("\n{}\n", escape(paragraph)),
+            None => format!("\n{}\n", escape_markdown(paragraph)),
         });
     }
-    let (inherited, own): (Vec<_>, Vec<_>) =
+    let (inherited, specific): (Vec<_>, Vec<_>) =
         entry.flags().into_iter().partition(|flag| shared.contains(flag));
-    text.push_str(&flag_table(&own));
+    text.push_str(&flag_table(&specific));
     if !inherited.is_empty() {
         let absent = shared.iter().filter(|flag| !inherited.contains(flag));
-        let absent = absent.filter(|flag| own.iter().all(|other| other.name != flag.name));
+        let absent = absent.filter(|flag| specific.iter().all(|other| other.name != flag.name));
         let absent: Vec<_> = absent.map(|flag| format!("`-{}`", flag.name)).collect();
         text.push_str("\nAccepts the [connection flags](#connection-flags)");
         if !absent.is_empty() {
@@ -90,7 +90,7 @@ fn flag_table(flags: &[FlagDoc]) -> String {
     let mut table = String::from("\n| Flag | Description |\n| --- | --- |\n");
     for flag in flags {
         let hint = if flag.hint.is_empty() { String::new() } else { format!("=<{}>", flag.hint) };
-        let cells = [format!("`-{}{hint}`", flag.name), escape(&flag.doc)];
+        let cells = [format!("`-{}{hint}`", flag.name), escape_markdown(&flag.doc)];
         let [name, doc] = cells.map(|cell| cell.replace('|', "\\|"));
         table.push_str(&format!("| {name} | {doc} |\n"));
     }
@@ -98,7 +98,7 @@ fn flag_table(flags: &[FlagDoc]) -> String {
 }
 
 /// Joins the lines of a help text and escapes Markdown syntax outside its code spans.
-fn escape(text: &str) -> String {
+fn escape_markdown(text: &str) -> String {
     let mut escaped = String::new();
     let mut in_code = false;
     for c in text.split_whitespace().collect::<Vec<_>>().join(" ").chars() {
@@ -119,7 +119,7 @@ mod tests {
     fn lists_every_command_and_flag() {
         let (page, shared) = (reference(), shared_flags());
         for entry in ENTRIES {
-            let section = section(entry, &shared);
+            let section = command_section(entry, &shared);
             assert!(page.contains(&section), "{}", entry.page.path);
             for flag in entry.flags() {
                 let text = if shared.contains(&flag) { &page } else { &section };
@@ -130,6 +130,6 @@ mod tests {
 
     #[test]
     fn escapes_markdown_outside_code_spans() {
-        assert_eq!(escape("<name> or *\n  `a*<b>`"), "\\<name> or \\* `a*<b>`");
+        assert_eq!(escape_markdown("<name> or *\n  `a*<b>`"), "\\<name> or \\* `a*<b>`");
     }
 }

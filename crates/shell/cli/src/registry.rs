@@ -75,7 +75,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<acl::TokenList>(),
     CommandEntry::command::<acl::TokenRead>(),
     CommandEntry::command::<acl::TokenUpdate>(),
-    CommandEntry::external(AGENT, config::usage, agent_flags),
+    CommandEntry::external(AGENT_PAGE, config::usage, agent_flags),
     CommandEntry::group(catalog::GROUP),
     CommandEntry::command::<Datacenters>(),
     CommandEntry::command::<Nodes>(),
@@ -176,7 +176,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<Watch>(),
 ];
 
-const AGENT: HelpPage = HelpPage {
+const AGENT_PAGE: HelpPage = HelpPage {
     path: "agent",
     synopsis: "Run an agent",
     usage: &["[options]"],
@@ -195,7 +195,7 @@ fn agent_flags() -> Vec<FlagDoc> {
 }
 
 /// The action for `consul -v`.
-pub(crate) const VERSION: Action = CommandEntry::action_for::<Version>();
+pub(crate) const VERSION_ACTION: Action = CommandEntry::action_for::<Version>();
 
 /// Consul commands that are not implemented yet, listed so that they are not reported as typos.
 const UNIMPLEMENTED: &[&str] =

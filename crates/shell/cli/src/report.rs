@@ -28,7 +28,7 @@ impl Report {
     /// Outputs text, which may span several lines, and a newline. Control characters other than
     /// newlines and tabs are escaped.
     pub fn text(text: impl AsRef<str>) -> Self {
-        Self::bytes(terminal::block(text.as_ref()).as_bytes())
+        Self::bytes(terminal::escape_block(text.as_ref()).as_bytes())
     }
 
     /// Outputs one line that may contain untrusted names; embedded newlines are escaped too.
@@ -45,12 +45,12 @@ impl Report {
 
     /// Outputs one line per item, escaping control characters and newlines.
     pub fn lines<T: AsRef<str>>(lines: impl IntoIterator<Item = T>) -> Self {
-        Self::raw_lines(lines.into_iter().map(|line| terminal::line(line.as_ref())))
+        Self::raw_lines(lines.into_iter().map(|line| terminal::escape_line(line.as_ref())))
     }
 
     /// Outputs each item as [`Self::text`] does.
     pub(crate) fn blocks<T: AsRef<str>>(blocks: impl IntoIterator<Item = T>) -> Self {
-        Self::raw_lines(blocks.into_iter().map(|block| terminal::block(block.as_ref())))
+        Self::raw_lines(blocks.into_iter().map(|block| terminal::escape_block(block.as_ref())))
     }
 
     /// Outputs one unescaped line per item.
@@ -187,7 +187,7 @@ impl Console {
 
     /// Writes a line to stderr, ignoring errors since there is nowhere to report them.
     pub(crate) fn print_stderr(&mut self, line: &str) {
-        drop(writeln!(self.err, "{}", terminal::block(line)));
+        drop(writeln!(self.err, "{}", terminal::escape_block(line)));
     }
 }
 
@@ -196,9 +196,9 @@ mod tests {
     use super::{Console, Failure, Report};
     use std::io::{Error, ErrorKind, Write};
 
-    struct Broken(ErrorKind);
+    struct FailingWriter(ErrorKind);
 
-    impl Write for Broken {
+    impl Write for FailingWriter {
         fn write(&mut self, _: &[u8]) -> Result<usize, Error> {
             Err(self.0.into())
         }
@@ -208,7 +208,7 @@ mod tests {
     }
 
     fn print_to(kind: ErrorKind, report: &Report) -> i32 {
-        Console::new(Box::new(Broken(kind)), Box::new(std::io::sink())).print(report)
+        Console::new(Box::new(FailingWriter(kind)), Box::new(std::io::sink())).print(report)
     }
 
     #[test]

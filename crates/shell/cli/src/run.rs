@@ -33,7 +33,7 @@ pub fn run_in(argv: Vec<String>, mut environment: Environment) -> i32 {
     }
     let line = CommandLine::split(argv);
     if line.version {
-        return execute(registry::VERSION, Vec::new(), &mut environment);
+        return execute(registry::VERSION_ACTION, Vec::new(), &mut environment);
     }
     let Some(entry) = line.entry else { return report_unknown_command(&line, &mut environment) };
     if line.help {
@@ -80,8 +80,9 @@ fn run_global_flag(word: &str, environment: &Environment) -> Option<Result<Repor
 
 fn report_unknown_command(line: &CommandLine, environment: &mut Environment) -> i32 {
     let console = &mut environment.console;
-    if let Some(later) = registry::find_unimplemented(&line.words) {
-        let text = format!("`consul {later}` is not supported by this version of Proconsul.");
+    if let Some(unimplemented) = registry::find_unimplemented(&line.words) {
+        let text =
+            format!("`consul {unimplemented}` is not supported by this version of Proconsul.");
         return console.fail(&Failure::new(text).exit(127));
     }
     if !line.words.is_empty() {
@@ -166,6 +167,6 @@ impl CommandLine {
 
 /// Returns the paths of all commands, for completeness checks.
 #[must_use]
-pub fn commands() -> Vec<&'static str> {
+pub fn command_paths() -> Vec<&'static str> {
     ENTRIES.iter().map(|entry| entry.page.path).collect()
 }

@@ -130,7 +130,7 @@ impl CommandEntry {
     }
 
     pub(crate) const fn action_for<V: Subcommand>() -> Action {
-        Action { flags: flag_docs::<V>, run: start::<V> }
+        Action { flags: flag_docs::<V>, run: parse_and_run::<V> }
     }
 }
 
@@ -146,7 +146,10 @@ fn flag_docs<V: Subcommand>() -> Vec<FlagDoc> {
     set.docs()
 }
 
-fn start<V: Subcommand>(argv: Vec<String>, environment: &mut Environment) -> CommandFuture<'_> {
+fn parse_and_run<V: Subcommand>(
+    argv: Vec<String>,
+    environment: &mut Environment,
+) -> CommandFuture<'_> {
     Box::pin(async move {
         let mut command = V::default();
         let mut set = FlagSet::default();

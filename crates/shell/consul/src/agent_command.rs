@@ -26,25 +26,27 @@ enum ShutdownMode {
 pub(crate) fn run(argv: &[String]) -> i32 {
     let args = match config::parse_args(argv) {
         Ok(args) if args.help => {
-            banner::help();
+            banner::print_help();
             return 0;
         }
         Ok(args) => args,
-        Err(error) => return banner::failure(&error.startup_line()),
+        Err(error) => return banner::print_failure(&error.startup_line()),
     };
     let (config, warnings) = match agent::load(&args) {
         Ok(loaded) => loaded,
-        Err(error) => return banner::failure(&error.to_string()),
+        Err(error) => return banner::print_failure(&error.to_string()),
     };
     agent::raise_open_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => return banner::failure(&format!("failed to start the async runtime: {error}")),
+        Err(error) => {
+            return banner::print_failure(&format!("failed to start the async runtime: {error}"));
+        }
     };
-    let log = match logging::start(&config.logging) {
+    let log = match logging::init(&config.logging) {
         Ok(log) => log,
-        Err(error) => return banner::failure(&error.to_string()),
+        Err(error) => return banner::print_failure(&error.to_string()),
     };
     let code = runtime.block_on(serve(args, config, &warnings, log));
     // Abandon tasks that are still blocking, such as DNS lookups.
@@ -60,7 +62,7 @@ async fn serve(
 ) -> i32 {
     let as_json = config.logging.json;
     if !as_json {
-        banner::starting();
+        banner::print_starting();
     }
     for warning in warnings {
         tracing::warn!("{warning}");
@@ -84,7 +86,7 @@ async fn serve(
     agent.set_log_feed(log.feed.clone());
     watch_log_level(&agent, log);
     if !as_json {
-        banner::started(&agent);
+        banner::print_started(&agent);
     }
     for listener in listeners.http {
         agent.spawn(http_api::serve(listener, agent.clone()));
@@ -100,10 +102,10 @@ async fn serve(
         ShutdownMode::Leave => tracing::info!("Graceful shutdown: leaving"),
         ShutdownMode::Immediate => tracing::info!("Graceful shutdown disabled. Exiting"),
     }
-    manager.stopping();
+    manager.notify_stopping();
     tokio::select! {
         () = agent.shutdown() => {}
-        () = second_signal() => return 1,
+        () = wait_for_second_signal() => return 1,
     }
     match mode {
         ShutdownMode::Leave => 0,
@@ -118,7 +120,7 @@ fn report_startup_error(error: &dyn std::error::Error, as_json: bool) -> i32 {
         tracing::error!(%error, "Error starting agent");
         return 1;
     }
-    banner::failure(&format!("Error starting agent: {error}"))
+    banner::print_failure(&format!("Error starting agent: {error}"))
 }
 
 /// Notifies the service manager once the leader has initialized the management token, the Autopilot
@@ -127,7 +129,7 @@ fn notify_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
     let (server, stopping) = (agent.server().clone(), agent.stopping().clone());
     agent.spawn(async move {
         if stopping.run_until_cancelled(server.initialised()).await.is_some() {
-            manager.ready();
+            manager.notify_ready();
         }
     });
 }
@@ -160,13 +162,13 @@ async fn wait_for_shutdown(
         tokio::select! {
             () = recv_signal(&mut hangup) => {
                 tracing::info!(signal = "hangup", "Caught");
-                manager.reloading();
+                manager.notify_reloading();
                 if let Err(error) = agent.reload().await {
                     tracing::error!(%error, "reload failed; keeping the previous configuration");
                 }
-                manager.reloaded();
+                manager.notify_reloaded();
             }
-            () = recv_signal(&mut sigusr1) => banner::metrics(&http_api::metrics_dump(agent).await),
+            () = recv_signal(&mut sigusr1) => banner::print_metrics(&http_api::metrics_dump(agent).await),
             () = recv_signal(&mut interrupt) => {
                 tracing::info!(signal = "interrupt", "Caught");
                 return if leave_config.skip_on_interrupt { ShutdownMode::Immediate } else { ShutdownMode::Leave };
@@ -181,7 +183,7 @@ async fn wait_for_shutdown(
 }
 
 /// Waits for a second signal, which aborts the shutdown.
-async fn second_signal() {
+async fn wait_for_second_signal() {
     let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
     let [Ok(mut interrupt), Ok(mut terminate)] = kinds.map(signal) else {
         return std::future::pending().await;

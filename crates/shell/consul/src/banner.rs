@@ -8,28 +8,28 @@ use std::io::Write as _;
 use agent::{Agent, COMPATIBLE_VERSION};
 
 /// Prints the usage of `consul agent`.
-pub(crate) fn help() {
+pub(crate) fn print_help() {
     let _ = write!(std::io::stdout(), "{}", config::usage());
 }
 
 /// Prints a startup error and returns the exit code.
-pub(crate) fn failure(text: &str) -> i32 {
+pub(crate) fn print_failure(text: &str) -> i32 {
     let _ = writeln!(std::io::stderr(), "==> {text}");
     1
 }
 
 /// Prints the metrics dump requested by SIGUSR1.
-pub(crate) fn metrics(dump: &str) {
+pub(crate) fn print_metrics(dump: &str) {
     let _ = std::io::stderr().write_all(dump.as_bytes());
 }
 
 /// Prints the first line of the banner.
-pub(crate) fn starting() {
+pub(crate) fn print_starting() {
     let _ = writeln!(std::io::stdout(), "==> Starting Consul agent...");
 }
 
 /// Prints the agent's identity and listen addresses.
-pub(crate) fn started(agent: &Agent) {
+pub(crate) fn print_started(agent: &Agent) {
     let config = agent.config();
     let port = |port: Option<u16>| port.map_or_else(|| "-1".to_owned(), |port| port.to_string());
     let ports = &config.ports;

@@ -9,7 +9,7 @@ use crate::{
 };
 use agent::{LogFeed, LogFile};
 use config::{LogConfig, LogLevel};
-use log_lines::Output;
+use log_lines::OutputLayer;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{
     Layer, Registry, filter::Targets, layer::SubscriberExt, reload, util::SubscriberInitExt,
@@ -35,7 +35,7 @@ impl LogHandle {
     /// Sets the minimum level that is logged.
     pub(crate) fn set_level(&self, level: LogLevel) {
         // Fails only if the subscriber has been dropped.
-        let _ = self.filter.reload(filter(level));
+        let _ = self.filter.reload(targets_for_level(level));
     }
 }
 
@@ -43,7 +43,7 @@ impl LogHandle {
 ///
 /// # Errors
 /// Fails if the log file cannot be opened.
-pub(crate) fn start(config: &LogConfig) -> Result<LogHandle, LogError> {
+pub(crate) fn init(config: &LogConfig) -> Result<LogHandle, LogError> {
     let file = match &config.file {
         None => None,
         Some(file) => Some(
@@ -53,15 +53,15 @@ pub(crate) fn start(config: &LogConfig) -> Result<LogHandle, LogError> {
     };
     let mut writers: Vec<Box<dyn io::Write + Send>> = vec![Box::new(io::stdout())];
     writers.extend(file.map(|file| Box::new(file) as Box<dyn io::Write + Send>));
-    let output = Output::new(config.json, writers);
-    let (filter, handle) = reload::Layer::new(filter(config.level));
+    let output = OutputLayer::new(config.json, writers);
+    let (filter, handle) = reload::Layer::new(targets_for_level(config.level));
     let feed = LogFeed::default();
     let monitor = MonitorLayer(feed.clone()).with_filter(MonitorFilter(feed.clone()));
     tracing_subscriber::registry().with(output.with_filter(filter)).with(monitor).init();
     Ok(LogHandle { feed, filter: handle })
 }
 
-fn filter(level: LogLevel) -> Targets {
+fn targets_for_level(level: LogLevel) -> Targets {
     let level = match level {
         LogLevel::Trace => LevelFilter::TRACE,
         LogLevel::Debug => LevelFilter::DEBUG,

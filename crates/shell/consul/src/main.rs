@@ -27,14 +27,14 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 fn main() -> ExitCode {
     let mut args = std::env::args_os();
     let name = args.next().unwrap_or_default();
-    if name == agent::checks::LAUNCHER {
+    if name == agent::checks::LAUNCHER_ARGV0 {
         return exit_code(agent::checks::launch(args));
     }
-    if name == cli::SUPERVISOR {
+    if name == cli::SUPERVISOR_ARGV0 {
         return exit_code(cli::supervise(args));
     }
-    if name == profiles::OBSERVER {
-        return exit_code(profiles::observe(args));
+    if name == profiles::OBSERVER_ARGV0 {
+        return exit_code(profiles::observer_main(args));
     }
     let _failpoints = fail::has_failpoints().then(fail::FailScenario::setup);
     if let Some((revision, date)) = env!("BUILD_COMMIT").split_once(' ') {

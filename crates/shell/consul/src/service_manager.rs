@@ -44,13 +44,13 @@ impl ServiceManager {
     }
 
     /// Reports that the agent is ready to serve.
-    pub(crate) fn ready(&self) {
+    pub(crate) fn notify_ready(&self) {
         self.ready_sent.store(true, Ordering::Relaxed);
         self.notify("READY=1");
     }
 
-    /// Reports the start of a configuration reload; [`Self::reloaded`] reports its end.
-    pub(crate) fn reloading(&self) {
+    /// Reports the start of a configuration reload; [`Self::notify_reloaded`] reports its end.
+    pub(crate) fn notify_reloading(&self) {
         if self.ready_sent.load(Ordering::Relaxed) {
             let now = clock_gettime(ClockId::Monotonic);
             let micros = now.tv_sec * 1_000_000 + now.tv_nsec / 1_000;
@@ -59,14 +59,14 @@ impl ServiceManager {
     }
 
     /// Reports the end of a reload. Does nothing if the agent has not become ready yet.
-    pub(crate) fn reloaded(&self) {
+    pub(crate) fn notify_reloaded(&self) {
         if self.ready_sent.load(Ordering::Relaxed) {
             self.notify("READY=1");
         }
     }
 
     /// Reports that the agent is shutting down.
-    pub(crate) fn stopping(&self) {
+    pub(crate) fn notify_stopping(&self) {
         self.notify("STOPPING=1");
     }
 
@@ -82,10 +82,10 @@ impl ServiceManager {
 fn send(socket: &OsStr, message: &str) -> io::Result<()> {
     let sender = UnixDatagram::unbound()?;
     sender.set_write_timeout(Some(SEND_TIMEOUT))?;
-    sender.send_to_addr(message.as_bytes(), &address(socket)?).map(drop)
+    sender.send_to_addr(message.as_bytes(), &socket_addr(socket)?).map(drop)
 }
 
-fn address(socket: &OsStr) -> io::Result<SocketAddr> {
+fn socket_addr(socket: &OsStr) -> io::Result<SocketAddr> {
     #[cfg(target_os = "linux")]
     if let Some(name) = socket.as_bytes().strip_prefix(b"@") {
         return <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name);
@@ -116,14 +116,14 @@ mod tests {
         let path = dir.path().join("notify");
         let listener = UnixDatagram::bind(&path).unwrap();
         let reload = |manager: &ServiceManager| {
-            manager.reloading();
-            manager.reloaded();
+            manager.notify_reloading();
+            manager.notify_reloaded();
         };
         assert_eq!(collect_notifications(&listener, path.as_os_str(), reload), [""; 0]);
         let messages = collect_notifications(&listener, path.as_os_str(), |manager| {
-            manager.ready();
+            manager.notify_ready();
             reload(manager);
-            manager.stopping();
+            manager.notify_stopping();
         });
         assert_eq!(
             (&*messages[0], &*messages[2], &*messages[3]),
@@ -141,13 +141,16 @@ mod tests {
             <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(&name).unwrap();
         let listener = UnixDatagram::bind_addr(&address).unwrap();
         let socket = OsString::from(format!("@{name}"));
-        assert_eq!(collect_notifications(&listener, &socket, ServiceManager::ready), ["READY=1"]);
+        assert_eq!(
+            collect_notifications(&listener, &socket, ServiceManager::notify_ready),
+            ["READY=1"]
+        );
     }
 
     #[test]
     fn tolerates_missing_notify_socket() {
-        ServiceManager::new(None).ready();
-        ServiceManager::new(Some("".into())).stopping();
+        ServiceManager::new(None).notify_ready();
+        ServiceManager::new(Some("".into())).notify_stopping();
         assert!(send(OsStr::new("/no/such/socket"), "READY=1").is_err());
     }
 }

@@ -8,7 +8,7 @@ use http::{HeaderName, HeaderValue, Request, Response, header::VARY};
 use hyper::body::Body;
 
 use crate::{
-    live_views::Views,
+    live_views::LiveViews,
     request::{body_budget::BodyBudgets, read_options::WaitLimits},
     response::{cached::CachedQueries, gzip, reply::ReplyBody},
 };
@@ -24,7 +24,7 @@ struct Shared {
     agent: Agent,
     wait_limits: WaitLimits,
     cached_queries: CachedQueries,
-    views: Views,
+    views: LiveViews,
     body_budgets: BodyBudgets,
     response_headers: Vec<(HeaderName, HeaderValue)>,
 }
@@ -59,7 +59,7 @@ impl HttpApi {
             shared: Arc::new(Shared {
                 wait_limits,
                 cached_queries: CachedQueries::default(),
-                views: Views::new(scheme),
+                views: LiveViews::new(scheme),
                 body_budgets: BodyBudgets::default(),
                 response_headers,
                 agent,
@@ -80,16 +80,16 @@ impl HttpApi {
         B::Error: std::fmt::Display,
     {
         let compress = gzip::is_accepted(request.headers());
-        let (method, path) = (request.method().clone(), self.logged_path(&request));
-        let audited = self.audit(&request, &path);
+        let (method, path) = (request.method().clone(), self.redacted_path(&request));
+        let audit_guard = self.begin_audit(&request, &path);
         let dispatched = self.dispatch(request);
         let api = self.clone();
         async move {
-            let mut reply = dispatched.reply(&api).await;
+            let mut reply = dispatched.into_reply(&api).await;
             // The query string is omitted because it may contain a token.
             tracing::debug!(%method, path, status = reply.status.as_u16(), "request finished");
-            if let Some(mut audited) = audited {
-                audited.set_status(reply.status.as_u16());
+            if let Some(mut audit_guard) = audit_guard {
+                audit_guard.set_status(reply.status.as_u16());
             }
             for (name, value) in &api.shared.response_headers {
                 reply.headers.insert(name, value.clone());
@@ -124,7 +124,7 @@ impl HttpApi {
     }
 
     /// Returns the live views of open UI pages.
-    pub(crate) fn views(&self) -> &Views {
+    pub(crate) fn views(&self) -> &LiveViews {
         &self.shared.views
     }
 

@@ -63,8 +63,8 @@ impl Call {
     }
 
     /// Checks that the caller has permission for an agent-local action.
-    pub(crate) fn authorize(&self, act: AgentAction<'_>) -> Result<(), HttpError> {
-        Ok(self.api.agent().authorize(&self.caller, act)?)
+    pub(crate) fn authorize(&self, action: AgentAction<'_>) -> Result<(), HttpError> {
+        Ok(self.api.agent().authorize(&self.caller, action)?)
     }
 
     /// Resolves the caller's token to its ACL identity.
@@ -73,7 +73,7 @@ impl Call {
     }
 
     /// Applies a command on behalf of the caller.
-    pub(crate) async fn command(&self, command: Command) -> Result<Accepted, RpcError> {
+    pub(crate) async fn apply_command(&self, command: Command) -> Result<Accepted, RpcError> {
         self.cluster().command(&self.caller, command).await
     }
 
@@ -127,7 +127,7 @@ impl Call {
 
     /// Returns a 200 response with `value` as JSON, honouring `?pretty`.
     pub(crate) fn json<T: Serialize + ?Sized>(&self, value: &T) -> Result<Reply, HttpError> {
-        Ok(Reply::encoded(self.serialize_json(value)?.into()))
+        Ok(Reply::from_json_bytes(self.serialize_json(value)?.into()))
     }
 
     /// Serializes the body for [`Self::json`].
@@ -135,16 +135,16 @@ impl Call {
         &self,
         value: &T,
     ) -> Result<Vec<u8>, HttpError> {
-        reply::serialize(value, Layout::new(self.params.has("pretty"), self.is_indented()))
+        reply::serialize(value, Layout::new(self.params.has("pretty"), self.always_indents_json()))
     }
 
     /// Returns `true` if all JSON responses are indented, as in dev mode.
-    pub(crate) fn is_indented(&self) -> bool {
+    pub(crate) fn always_indents_json(&self) -> bool {
         self.api.agent().config().dev
     }
 
     /// Returns the complete body, or the 413 error of JSON endpoints.
-    pub(crate) fn bytes(&self) -> Result<&Bytes, HttpError> {
+    pub(crate) fn body_bytes(&self) -> Result<&Bytes, HttpError> {
         match &self.body {
             ReceivedBody::Complete(bytes) => Ok(bytes),
             ReceivedBody::TooLarge { size, limit } => Err(HttpError::new(
@@ -155,13 +155,13 @@ impl Call {
     }
 
     /// Decodes the body as a JSON object. Error messages start with `prefix`.
-    pub(crate) fn decode<T>(
+    pub(crate) fn decode_body<T>(
         &self,
         prefix: &str,
         read: impl FnOnce(&mut Fields<'_, '_>) -> T,
     ) -> Result<T, HttpError> {
-        let decode_error = |error: BodyError| HttpError::undecodable(prefix, &error);
-        body::decode(self.bytes()?, read).map_err(decode_error)
+        let decode_error = |error: BodyError| HttpError::decode_failed(prefix, &error);
+        body::decode(self.body_bytes()?, read).map_err(decode_error)
     }
 
     /// Parses an optional numeric parameter. An invalid value yields 500, as in Consul.
@@ -170,12 +170,12 @@ impl Call {
             return Ok(None);
         }
         let text = self.params.get(name);
-        let failed = |_| HttpError::internal(format!("invalid ?{name}={text}: expected a number"));
-        text.parse().map(Some).map_err(failed)
+        let invalid = |_| HttpError::internal(format!("invalid ?{name}={text}: expected a number"));
+        text.parse().map(Some).map_err(invalid)
     }
 
     /// Parses a boolean parameter, which is `true` if present without a value.
-    pub(crate) fn flag(&self, name: &str) -> Result<bool, HttpError> {
+    pub(crate) fn flag_param(&self, name: &str) -> Result<bool, HttpError> {
         if self.params.get(name).is_empty() {
             return Ok(self.params.has(name));
         }

@@ -25,13 +25,13 @@ use crate::{
     endpoint::{BodyType, Endpoint, HandlerFuture, RouteMatch, UNKNOWN_ENDPOINT},
     error::HttpError,
     request::{
-        body::{MAX_JSON, ReceivedBody, receive},
+        body::{MAX_JSON_BYTES, ReceivedBody, receive},
         tenancy::RequestedTenancy,
         token,
         upload::Upload,
     },
     response::reply::Reply,
-    routes::{TABLE, debug, root::UI_DISABLED},
+    routes::{ROUTE_TABLE, debug, root::UI_DISABLED},
     uri::{path, percent::decode_unreserved, query::Params},
     web,
 };
@@ -52,7 +52,7 @@ pub(crate) enum Dispatched {
 
 impl Dispatched {
     /// Waits for the response, which still lacks the headers common to all responses.
-    pub(crate) async fn reply(self, api: &HttpApi) -> Reply {
+    pub(crate) async fn into_reply(self, api: &HttpApi) -> Reply {
         match self {
             Self::Done(reply) => reply,
             Self::Page(future) => future.await,
@@ -92,8 +92,9 @@ impl HttpApi {
             return Dispatched::Page(Box::pin(page.reply()));
         }
         let raw = &*decode_unreserved(parts.uri.path());
-        let found = TABLE.find(raw);
-        let redirect_to = path::cleaned(raw).map(|redirect_to| location(&redirect_to, &parts));
+        let found = ROUTE_TABLE.find(raw);
+        let redirect_to = path::canonical_redirect(raw)
+            .map(|redirect_to| redirect_location(&redirect_to, &parts));
         if let Some(redirect_to) = &redirect_to
             && !matches!(
                 found,
@@ -105,7 +106,7 @@ impl HttpApi {
         let (endpoint, path_suffix) = match found {
             RouteMatch::Endpoint(endpoint, path_suffix) => (endpoint, path_suffix.to_owned()),
             RouteMatch::MissingSlash(path) => {
-                return Dispatched::Done(Reply::redirect(&location(path, &parts)));
+                return Dispatched::Done(Reply::redirect(&redirect_location(path, &parts)));
             }
             RouteMatch::NotFound => {
                 let text = match raw {
@@ -155,7 +156,7 @@ impl HttpApi {
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: std::fmt::Display,
     {
-        self.limit_rate(endpoint, &parts.method, path_suffix)?;
+        self.check_rate_limit(endpoint, &parts.method, path_suffix)?;
         let path_suffix = path::decode_suffix(path_suffix)?;
         let params = Params::parse(parts.uri.query().unwrap_or_default())?;
         let requested_tenancy = RequestedTenancy::parse(&params, &parts.headers)?;
@@ -169,11 +170,11 @@ impl HttpApi {
             token.secret
         });
         let cluster = self.agent().cluster();
-        let caller = match cluster.has_access_control() {
+        let caller = match cluster.acls_enabled() {
             true => self.agent().agent_tokens().caller(token),
             false => Caller::Client(token),
         };
-        if cluster.has_access_control() && !endpoint.skips_token_check {
+        if cluster.acls_enabled() && !endpoint.skips_token_check {
             cluster.identify(&caller)?;
         }
         let mut call = Call {
@@ -211,7 +212,7 @@ impl HttpApi {
     fn body_limit(&self, endpoint: &Endpoint) -> Option<usize> {
         let limits = &self.agent().config().limits;
         let limit = match endpoint.body_type {
-            BodyType::Object => return Some(MAX_JSON),
+            BodyType::Object => return Some(MAX_JSON_BYTES),
             BodyType::Archive => return None,
             BodyType::Value => limits.kv_max_value_size,
             BodyType::Transaction => limits.txn_max_req_len,
@@ -221,7 +222,7 @@ impl HttpApi {
 }
 
 /// Builds a redirect target from `path` and the request's query string.
-fn location(path: &str, parts: &Parts) -> String {
+fn redirect_location(path: &str, parts: &Parts) -> String {
     // Browsers treat a backslash as a slash, and a leading `//` as the start of a host name.
     let path = path.replace('\\', "%5C");
     match parts.uri.query() {

@@ -95,10 +95,10 @@ impl Endpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::routes::{ENDPOINTS, TABLE};
+    use crate::routes::{ENDPOINTS, ROUTE_TABLE};
 
     fn lookup(path: &str) -> String {
-        match TABLE.find(path) {
+        match ROUTE_TABLE.find(path) {
             RouteMatch::Endpoint(endpoint, rest) => format!("{} + {rest}", endpoint.path),
             RouteMatch::MissingSlash(path) => format!("to {path}"),
             RouteMatch::NotFound => "nothing".to_owned(),
@@ -129,7 +129,9 @@ mod tests {
 
     #[test]
     fn allow_header_starts_with_options() {
-        let RouteMatch::Endpoint(endpoint, _) = TABLE.find("/v1/peering/token") else { panic!() };
+        let RouteMatch::Endpoint(endpoint, _) = ROUTE_TABLE.find("/v1/peering/token") else {
+            panic!()
+        };
         assert_eq!(endpoint.allow_header(), "OPTIONS,POST");
         assert!(endpoint.allows(&Method::POST) && !endpoint.allows(&Method::GET));
     }

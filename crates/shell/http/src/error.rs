@@ -41,7 +41,7 @@ impl HttpError {
     }
 
     /// Returns the 400 error for an undecodable body, with the endpoint's message prefix.
-    pub(crate) fn undecodable(prefix: &str, error: &impl std::fmt::Display) -> Self {
+    pub(crate) fn decode_failed(prefix: &str, error: &impl std::fmt::Display) -> Self {
         Self::bad_request(format!("{prefix}{error}"))
     }
 
@@ -92,8 +92,8 @@ impl From<LocalError> for HttpError {
             LocalError::Definition(_)
             | LocalError::Check(_)
             | LocalError::ReservedServiceId(_)
-            | LocalError::OtherPartition { .. } => StatusCode::BAD_REQUEST,
-            LocalError::CheckOfUnknownService(_)
+            | LocalError::PartitionMismatch { .. } => StatusCode::BAD_REQUEST,
+            LocalError::CheckServiceNotFound(_)
             | LocalError::UnknownService(_)
             | LocalError::UnknownCheck(_) => StatusCode::NOT_FOUND,
             LocalError::ScriptsDisabled

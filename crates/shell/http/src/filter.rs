@@ -14,7 +14,7 @@ use crate::{call::Call, error::HttpError};
 impl Call {
     /// Returns the rows that match `?filter=`, which is evaluated on their JSON form. An invalid
     /// expression is an error even if there are no rows.
-    pub(crate) async fn filtered<T: Serialize + Send + 'static>(
+    pub(crate) async fn apply_filter<T: Serialize + Send + 'static>(
         &self,
         rows: Vec<T>,
         fields: &'static [Field],
@@ -24,12 +24,12 @@ impl Call {
             return Ok(rows);
         }
         // Boxed to keep the futures of blocking queries small.
-        Box::pin(run::filtered(expression, fields, rows)).await
+        Box::pin(run::filter_rows(expression, fields, rows)).await
     }
 
     /// Returns a cache key made of the filter and format parameters. For the same result, equal
     /// keys yield equal bodies.
-    pub(crate) fn format_key(&self) -> String {
+    pub(crate) fn format_cache_key(&self) -> String {
         let mut key = String::new();
         for name in ["filter", "passing", "node-meta", "pretty"] {
             for value in self.params.all(name) {
@@ -42,7 +42,7 @@ impl Call {
     }
 
     /// Parses the `?node-meta=key:value` parameters.
-    pub(crate) fn node_meta(&self) -> NodeMetaFilter<'_> {
+    pub(crate) fn node_meta_filter(&self) -> NodeMetaFilter<'_> {
         NodeMetaFilter(
             self.params
                 .all("node-meta")

@@ -16,23 +16,23 @@ use self::stream_quota::StreamQuota;
 
 /// The live views of one listener.
 #[derive(Debug)]
-pub(crate) struct Views {
+pub(crate) struct LiveViews {
     /// The listener's URL scheme: `http` or `https`.
     scheme: &'static str,
     /// Keyed by page name and by the address of the query result, which differs between ACL
     /// permissions.
-    views: Mutex<HashMap<(String, usize), Weak<View>>>,
+    views: Mutex<HashMap<(String, usize), Weak<LiveView>>>,
     streams: StreamQuota,
 }
 
 /// One version of a page's content.
 #[derive(Debug)]
-pub(crate) struct View {
+pub(crate) struct LiveView {
     result: Arc<CachedResult<PageData>>,
     parts: OnceLock<Parts>,
 }
 
-impl Views {
+impl LiveViews {
     pub(crate) fn new(scheme: &'static str) -> Self {
         Self { scheme, views: Mutex::default(), streams: StreamQuota::default() }
     }
@@ -46,21 +46,25 @@ impl Views {
     }
 
     /// Returns the shared view of a query result for the page `name`.
-    pub(crate) fn view(&self, name: &str, result: &Arc<CachedResult<PageData>>) -> Arc<View> {
+    pub(crate) fn get_or_create(
+        &self,
+        name: &str,
+        result: &Arc<CachedResult<PageData>>,
+    ) -> Arc<LiveView> {
         let mut views = self.views.lock();
         // A view keeps its result alive, so the address cannot be reused while the view exists.
         let key = (name.to_owned(), Arc::as_ptr(result).addr());
         if let Some(view) = views.get(&key).and_then(Weak::upgrade) {
             return view;
         }
-        let view = Arc::new(View { result: result.clone(), parts: OnceLock::new() });
+        let view = Arc::new(LiveView { result: result.clone(), parts: OnceLock::new() });
         views.retain(|_, view| view.strong_count() > 0);
         views.insert(key, Arc::downgrade(&view));
         view
     }
 }
 
-impl View {
+impl LiveView {
     /// Returns the dynamic parts of the page. The first caller renders them while the others wait.
     pub(crate) fn parts(&self, shell: &Shell) -> &Parts {
         self.parts.get_or_init(|| self.result.value().parts(shell))

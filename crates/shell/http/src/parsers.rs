@@ -46,14 +46,14 @@ impl BodyKind {
 
 /// Returns the redirect target for a non-canonical path, or `None` if the path is canonical.
 pub fn redirect_target(path: &str) -> Option<String> {
-    path::cleaned(path)
+    path::canonical_redirect(path)
 }
 
 /// Decodes the path suffix after an endpoint's prefix.
 ///
 /// # Errors
 /// Fails on an invalid escape or a non-printable character.
-pub fn path_suffix(raw: &str) -> Result<String, String> {
+pub fn decode_path_suffix(raw: &str) -> Result<String, String> {
     path::decode_suffix(raw).map_err(|error| error.to_string())
 }
 
@@ -61,7 +61,7 @@ pub fn path_suffix(raw: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// Fails on an invalid escape or a semicolon.
-pub fn query(raw: &str) -> Result<Vec<(String, String)>, String> {
+pub fn parse_query(raw: &str) -> Result<Vec<(String, String)>, String> {
     let params = Params::parse(raw).map_err(|error| error.to_string())?;
     let pair = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     Ok(params.pairs().map(pair).collect())
@@ -76,27 +76,31 @@ pub fn encode_query(text: &str) -> String {
 ///
 /// # Errors
 /// Fails on the first invalid option.
-pub fn options(raw: &str, headers: &HeaderMap, waits: Waits) -> Result<Options, String> {
+pub fn parse_options(
+    raw: &str,
+    headers: &HeaderMap,
+    waits: WaitTimes,
+) -> Result<ParsedOptions, String> {
     let params = Params::parse(raw).map_err(|error| error.to_string())?;
     let text = |failure: HttpError| failure.text;
     let requested = RequestedTenancy::parse(&params, headers).map_err(text)?;
-    let Waits { default, max } = waits;
+    let WaitTimes { default, max } = waits;
     let limits = WaitLimits { default, max, use_cache: true };
     let request = ReadRequest::parse(&params, headers, limits, "dc1").map_err(text)?;
     let name = |named: Option<crate::request::tenancy::SourcedName>| {
         named.map(|named| named.name.to_string())
     };
-    Ok(Options {
+    Ok(ParsedOptions {
         partition: name(requested.partition),
         namespace: name(requested.namespace),
-        wait: request.options(1.0).wait,
+        wait: request.to_read_options(1.0).wait,
         has_token: token::find(&params, headers).is_some(),
     })
 }
 
 /// Wait limits for blocking queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Waits {
+pub struct WaitTimes {
     /// The wait time if the request has no `?wait`.
     pub default: std::time::Duration,
     /// The maximum wait time, before up to 1/16 of jitter is added.
@@ -105,7 +109,7 @@ pub struct Waits {
 
 /// The result of [`options`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Options {
+pub struct ParsedOptions {
     /// The requested partition, in lower case.
     pub partition: Option<String>,
     /// The requested namespace, in lower case.
@@ -120,7 +124,7 @@ pub struct Options {
 ///
 /// # Errors
 /// Returns the error message without the endpoint's prefix.
-pub fn body(kind: BodyKind, bytes: &[u8]) -> Result<String, String> {
+pub fn parse_body(kind: BodyKind, bytes: &[u8]) -> Result<String, String> {
     let tenancy = |names: &[BodyTenancy<'_>]| {
         names
             .iter()
@@ -145,11 +149,13 @@ pub fn body(kind: BodyKind, bytes: &[u8]) -> Result<String, String> {
             Ok(format!("{body:?}"))
         }
         BodyKind::Partition => {
-            let body = body::decode(bytes, decode::tenancy::partition).map_err(decode_error)?;
+            let body =
+                body::decode(bytes, decode::tenancy::read_partition).map_err(decode_error)?;
             Ok(format!("{body:?}"))
         }
         BodyKind::Namespace => {
-            let body = body::decode(bytes, decode::tenancy::namespace).map_err(decode_error)?;
+            let body =
+                body::decode(bytes, decode::tenancy::read_namespace).map_err(decode_error)?;
             Ok(format!("{body:?}"))
         }
         BodyKind::PreparedQuery => {

@@ -52,7 +52,7 @@ use std::sync::LazyLock;
 use crate::endpoint::{BodyType, Endpoint, RouteMatch, RouteTable};
 
 /// All endpoints, indexed by path.
-pub(crate) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| RouteTable::new(ENDPOINTS));
+pub(crate) static ROUTE_TABLE: LazyLock<RouteTable> = LazyLock::new(|| RouteTable::new(ENDPOINTS));
 
 /// Defines an endpoint with its handler: `endpoint!("/v1/path", [GET, PUT], handler)`.
 macro_rules! endpoint {
@@ -83,7 +83,7 @@ pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static [&'static str
 /// Maps a request path to its endpoint's path. The raw path may contain a secret, and has too many
 /// distinct values to group by.
 pub(crate) fn endpoint_path(path: &str) -> &'static str {
-    match TABLE.find(path) {
+    match ROUTE_TABLE.find(path) {
         RouteMatch::Endpoint(endpoint, _) => endpoint.path,
         RouteMatch::MissingSlash(path) => path,
         RouteMatch::NotFound => "(unknown path)",
@@ -92,34 +92,34 @@ pub(crate) fn endpoint_path(path: &str) -> &'static str {
 
 /// All endpoints of the HTTP API.
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
-    open!("/", [GET, HEAD], root::page),
+    open!("/", [GET, HEAD], root::redirect_to_ui),
     // ACLs
     open!("/v1/acl/bootstrap", [PUT], acl::bootstrap),
     open!("/v1/acl/login", [POST], acl::log_in),
     open!("/v1/acl/logout", [POST], acl::log_out),
     open!("/v1/acl/oidc/auth-url", [POST], acl::oidc_auth_url),
     open!("/v1/acl/oidc/callback", [POST], acl::oidc_callback),
-    open!("/v1/acl/replication", [GET], acl::replication),
-    endpoint!("/v1/acl/policies", [GET], acl::policies),
+    open!("/v1/acl/replication", [GET], acl::replication_status),
+    endpoint!("/v1/acl/policies", [GET], acl::list_policies),
     endpoint!("/v1/acl/policy", [PUT], acl::create_policy),
     endpoint!("/v1/acl/policy/", [GET, PUT, DELETE], acl::policy),
     endpoint!("/v1/acl/policy/name/", [GET], acl::policy_by_name),
-    endpoint!("/v1/acl/roles", [GET], acl::roles),
+    endpoint!("/v1/acl/roles", [GET], acl::list_roles),
     endpoint!("/v1/acl/role", [PUT], acl::create_role),
     endpoint!("/v1/acl/role/name/", [GET], acl::role_by_name),
     endpoint!("/v1/acl/role/", [GET, PUT, DELETE], acl::role),
-    endpoint!("/v1/acl/binding-rules", [GET], acl::binding_rules),
+    endpoint!("/v1/acl/binding-rules", [GET], acl::list_binding_rules),
     endpoint!("/v1/acl/binding-rule", [PUT], acl::create_binding_rule),
     endpoint!("/v1/acl/binding-rule/", [GET, PUT, DELETE], acl::binding_rule),
-    endpoint!("/v1/acl/auth-methods", [GET], acl::methods),
-    endpoint!("/v1/acl/auth-method", [PUT], acl::create_method),
-    endpoint!("/v1/acl/auth-method/", [GET, PUT, DELETE], acl::method),
-    endpoint!("/v1/acl/tokens", [GET], acl::tokens),
+    endpoint!("/v1/acl/auth-methods", [GET], acl::list_auth_methods),
+    endpoint!("/v1/acl/auth-method", [PUT], acl::create_auth_method),
+    endpoint!("/v1/acl/auth-method/", [GET, PUT, DELETE], acl::auth_method),
+    endpoint!("/v1/acl/tokens", [GET], acl::list_tokens),
     endpoint!("/v1/acl/token", [PUT], acl::create_token),
     open!("/v1/acl/token/self", [GET], acl::self_token),
     endpoint!("/v1/acl/token/", [GET, PUT, DELETE], acl::token),
-    endpoint!("/v1/acl/templated-policies", [GET], acl::templates),
-    endpoint!("/v1/acl/templated-policy/name/", [GET], acl::template),
+    endpoint!("/v1/acl/templated-policies", [GET], acl::list_templates),
+    endpoint!("/v1/acl/templated-policy/name/", [GET], acl::get_template),
     endpoint!("/v1/acl/templated-policy/preview/", [POST], acl::preview),
     endpoint!("/v1/internal/acl/authorize", [POST], acl::authorize),
     endpoint!("/v1/agent/token/", [PUT], agent::set_token),
@@ -153,8 +153,8 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     open!("/v1/agent/connect/authorize", [POST], authorize::authorize),
     open!("/v1/agent/connect/ca/roots", [GET], ca::agent_roots),
     endpoint!("/v1/agent/connect/ca/leaf/", [GET], leaf::leaf),
-    endpoint!("/v1/agent/connect/plan", [POST], plan::for_described),
-    endpoint!("/v1/agent/connect/plan/", [GET], plan::for_registered),
+    endpoint!("/v1/agent/connect/plan", [POST], plan::get_unregistered),
+    endpoint!("/v1/agent/connect/plan/", [GET], plan::get_registered),
     // The catalog, config entries and health
     endpoint!("/v1/catalog/register", [PUT], catalog::register),
     endpoint!("/v1/catalog/deregister", [PUT], catalog::deregister),
@@ -169,15 +169,15 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/config", [PUT], config::put),
     endpoint!("/v1/config/", [GET, DELETE], config::entry),
     endpoint!("/v1/discovery-chain/", [GET, POST], discovery_chain::chain),
-    endpoint!("/v1/exported-services", [GET], exports::exported),
-    endpoint!("/v1/imported-services", [GET], exports::imported),
+    endpoint!("/v1/exported-services", [GET], exports::list_exported),
+    endpoint!("/v1/imported-services", [GET], exports::list_imported),
     endpoint!("/api/multicluster/v2/exportedservices", [GET], service_exports::list),
     endpoint!(
         "/api/multicluster/v2/exportedservices/",
         [GET, PUT, DELETE],
         service_exports::by_name
     ),
-    endpoint!("/v1/internal/ui/exported-services", [GET], exports::to_peer),
+    endpoint!("/v1/internal/ui/exported-services", [GET], exports::list_exported_to_peer),
     endpoint!("/v1/health/node/", [GET], health::node),
     endpoint!("/v1/health/checks/", [GET], health::checks),
     endpoint!("/v1/health/state/", [GET], health::state),
@@ -191,19 +191,19 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     // The service mesh
     open!("/v1/connect/ca/roots", [GET], ca::roots),
     endpoint!("/v1/connect/ca/configuration", [GET, PUT], ca::configuration),
-    endpoint!("/v1/connect/intentions", [GET, POST], intentions::all),
+    endpoint!("/v1/connect/intentions", [GET, POST], intentions::list_or_create),
     endpoint!("/v1/connect/intentions/", [GET, PUT, DELETE], intention_writes::by_id),
     endpoint!("/v1/connect/intentions/exact", [GET, PUT, DELETE], intention_writes::exact),
-    endpoint!("/v1/connect/intentions/match", [GET], intentions::matching),
+    endpoint!("/v1/connect/intentions/match", [GET], intentions::match_intentions),
     endpoint!("/v1/connect/intentions/check", [GET], intentions::check),
     // Tenancy, peering, KV, sessions, prepared queries, coordinates, UI and operator endpoints
     endpoint!("/v1/partition", [PUT], tenancy::create_partition),
     endpoint!("/v1/partition/", [GET, PUT, DELETE], tenancy::partition),
-    endpoint!("/v1/partitions", [GET], tenancy::partitions),
+    endpoint!("/v1/partitions", [GET], tenancy::list_partitions),
     endpoint!("/v1/namespace", [PUT], tenancy::create_namespace),
     endpoint!("/v1/namespace/", [GET, PUT, DELETE], tenancy::namespace),
-    endpoint!("/v1/namespaces", [GET], tenancy::namespaces),
-    endpoint!("/v1/peering/token", [POST], peering::token),
+    endpoint!("/v1/namespaces", [GET], tenancy::list_namespaces),
+    endpoint!("/v1/peering/token", [POST], peering::generate_token),
     endpoint!("/v1/peering/establish", [POST], peering::establish),
     endpoint!("/v1/peering/", [GET, DELETE], peering::get_or_delete),
     endpoint!("/v1/peering/doctor/", [GET], peering_diagnostics::diagnose),
@@ -226,7 +226,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     Endpoint { body_type: BodyType::Transaction, ..endpoint!("/v1/txn", [PUT], txn::transact) },
     Endpoint {
         body_type: BodyType::Archive,
-        ..endpoint!("/v1/snapshot", [GET, PUT], snapshot::archive)
+        ..endpoint!("/v1/snapshot", [GET, PUT], snapshot::save_or_restore)
     },
     open!("/v1/status/leader", [GET], status::leader),
     open!("/v1/status/peers", [GET], status::peers),
@@ -271,7 +271,7 @@ mod tests {
             .map(|pair| pair[0])
             .filter_map(|row| {
                 let (method, rest) = row.split_once(' ')?;
-                match TABLE.find(rest.split(['?', ' ']).next()?) {
+                match ROUTE_TABLE.find(rest.split(['?', ' ']).next()?) {
                     RouteMatch::Endpoint(endpoint, _) => Some((method, endpoint.path)),
                     _ => None,
                 }

@@ -11,7 +11,7 @@ use crate::{api::HttpApi, uri::percent::encode_query};
 
 impl WatchSource for HttpApi {
     async fn fetch(&self, watch: &Watch, after: Option<u64>) -> Result<(u64, Value), String> {
-        let mut request = Request::get(target(watch, after));
+        let mut request = Request::get(request_target(watch, after));
         if !watch.token.expose().is_empty() {
             request = request.header("x-consul-token", watch.token.expose());
         }
@@ -30,12 +30,15 @@ impl WatchSource for HttpApi {
         };
         let index = parts.headers.get("x-consul-index").and_then(|index| index.to_str().ok());
         let index = index.and_then(|index| index.parse().ok());
-        Ok((index.ok_or("the response has no X-Consul-Index header")?, watch.query.value(result)))
+        Ok((
+            index.ok_or("the response has no X-Consul-Index header")?,
+            watch.query.to_payload(result),
+        ))
     }
 }
 
 /// Builds the path and query string of a watch request.
-fn target(watch: &Watch, after: Option<u64>) -> String {
+fn request_target(watch: &Watch, after: Option<u64>) -> String {
     let query = &watch.query;
     // Escape the name so that it stays a single path segment.
     let name = encode_query(&query.name).replace('+', "%20").replace('.', "%2E");

@@ -70,7 +70,7 @@ pub(crate) fn ui_request(api: &HttpApi, parts: &Parts) -> Option<UiRequest> {
         method: parts.method.clone(),
         path: path.to_owned(),
         query: parts.uri.query().unwrap_or_default().to_owned(),
-        host: shell::host(&parts.uri, &parts.headers),
+        host: shell::request_host(&parts.uri, &parts.headers),
         headers: parts.headers.clone(),
         client: parts.extensions.get::<ClientAddress>().map(|client| client.0.ip().to_canonical()),
     })
@@ -80,26 +80,26 @@ impl UiRequest {
     /// Routes the request to a redirect, an update stream, an asset or a page.
     pub(crate) async fn reply(self) -> Reply {
         if !matches!(self.method, Method::GET | Method::HEAD) {
-            let rejection = Reply::bare(StatusCode::METHOD_NOT_ALLOWED);
+            let rejection = Reply::from_status(StatusCode::METHOD_NOT_ALLOWED);
             return rejection.with_header("allow", "GET,HEAD");
         }
         let reply = match self.path.as_str() {
             "" => {
-                let home = format!("{}{}", self.base(), ui::Page::home(self.datacenter()));
-                Reply::bare(StatusCode::TEMPORARY_REDIRECT).with_header("location", &home)
+                let home = format!("{}{}", self.content_path(), ui::Page::home(self.datacenter()));
+                Reply::from_status(StatusCode::TEMPORARY_REDIRECT).with_header("location", &home)
             }
             // Pages of a datacenter named `live` or `assets` still fall through to the page
             // handler.
             "live" if self.query.contains("page=") => self.stream_updates().await,
-            path => match path.strip_prefix("assets/").and_then(|name| self.file(name)) {
+            path => match path.strip_prefix("assets/").and_then(|name| self.asset_reply(name)) {
                 Some(file) => file,
-                None => self.page().await,
+                None => self.page_reply().await,
             },
         };
         reply.with_header("x-content-type-options", "nosniff")
     }
 
-    fn base(&self) -> String {
+    fn content_path(&self) -> String {
         self.api.agent().config().ui.content_path.clone()
     }
 

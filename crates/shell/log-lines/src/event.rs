@@ -16,7 +16,7 @@ pub fn line_from_event(event: &Event<'_>) -> Line {
     let mut line = Line {
         timestamp: SystemTime::now(),
         level: *metadata.level(),
-        module: module::name(metadata.target()),
+        module: module::logger_name(metadata.target()),
         message: String::new(),
         fields: Vec::new(),
     };
@@ -38,7 +38,7 @@ impl Visit for FieldVisitor<'_> {
         match field.name() {
             "message" => value.clone_into(&mut self.0.message),
             // Events bridged from the `log` crate carry their source location in `log.*` fields.
-            "log.target" => self.0.module = module::name(value),
+            "log.target" => self.0.module = module::logger_name(value),
             name if name.starts_with("log.") => {}
             _ => self.push_field(field, value.into()),
         }

@@ -1,7 +1,7 @@
 //! Log formatting compatible with Consul's, so that existing log tooling keeps working.
 //!
 //! A `tracing` event becomes a [`Line`], with its Rust module path mapped to Consul's logger name.
-//! A line renders as text or JSON. [`Output`] is the layer that writes lines to stdout and log
+//! A line renders as text or JSON. [`OutputLayer`] is the layer that writes lines to stdout and log
 //! files; the HTTP monitor endpoint streams the same lines.
 
 mod line;
@@ -12,4 +12,4 @@ mod output;
 
 pub use event::line_from_event;
 pub use line::Line;
-pub use output::Output;
+pub use output::OutputLayer;

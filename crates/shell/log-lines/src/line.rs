@@ -21,9 +21,9 @@ pub struct Line {
 impl Line {
     /// Formats the record as a newline-terminated line: `2006-01-02T15:04:05.000Z [INFO]
     /// agent.dns: message: key=value other="two words"`.
-    pub fn text(&self) -> String {
+    pub fn to_text(&self) -> String {
         let level = format!("[{}]", self.level);
-        let time = time(self.timestamp, 3);
+        let time = format_timestamp(self.timestamp, 3);
         let mut text = format!("{time} {level:<7} {}: {}", self.module, self.message);
         for (i, (name, value)) in self.fields.iter().enumerate() {
             text.push_str(if i == 0 { ": " } else { " " });
@@ -40,13 +40,13 @@ impl Line {
     }
 
     /// Formats the record as a newline-terminated JSON object.
-    pub fn json(&self) -> String {
+    pub fn to_json(&self) -> String {
         let mut object = Map::new();
         for (name, value) in [
             ("@level", self.level.as_str().to_ascii_lowercase()),
             ("@message", self.message.clone()),
             ("@module", self.module.clone()),
-            ("@timestamp", time(self.timestamp, 6)),
+            ("@timestamp", format_timestamp(self.timestamp, 6)),
         ] {
             object.insert(name.to_owned(), Value::String(value));
         }
@@ -63,7 +63,7 @@ fn is_plain(value: &str) -> bool {
 }
 
 /// Formats a time as RFC 3339 in UTC, with exactly `digits` fractional digits.
-fn time(timestamp: SystemTime, digits: usize) -> String {
+fn format_timestamp(timestamp: SystemTime, digits: usize) -> String {
     let since_epoch = timestamp.duration_since(UNIX_EPOCH).unwrap_or_default();
     let seconds = i64::try_from(since_epoch.as_secs()).unwrap_or(i64::MAX);
     let whole_seconds = format_rfc3339(seconds.saturating_mul(1_000_000_000));
@@ -77,7 +77,7 @@ mod tests {
 
     use super::*;
 
-    fn line() -> Line {
+    fn sample_line() -> Line {
         Line {
             timestamp: UNIX_EPOCH + Duration::from_millis(1500),
             level: Level::INFO,
@@ -90,16 +90,20 @@ mod tests {
     #[test]
     fn text_has_time_level_module_message_and_fields() {
         let expected = "1970-01-01T00:00:01.500Z [INFO]  agent.dns: started: port=53 zone=a.b why=\"a b\\n\"\n";
-        assert_eq!(line().text(), expected);
-        let bare =
-            Line { level: Level::ERROR, message: "a\nb".to_owned(), fields: vec![], ..line() };
-        assert_eq!(bare.text(), "1970-01-01T00:00:01.500Z [ERROR] agent.dns: a\\nb\n");
+        assert_eq!(sample_line().to_text(), expected);
+        let bare = Line {
+            level: Level::ERROR,
+            message: "a\nb".to_owned(),
+            fields: vec![],
+            ..sample_line()
+        };
+        assert_eq!(bare.to_text(), "1970-01-01T00:00:01.500Z [ERROR] agent.dns: a\\nb\n");
     }
 
     #[test]
     fn json_uses_consul_keys_and_keeps_numbers() {
         let expected = "{\"@level\":\"info\",\"@message\":\"started\",\"@module\":\"agent.dns\",\
             \"@timestamp\":\"1970-01-01T00:00:01.500000Z\",\"port\":53,\"zone\":\"a.b\",\"why\":\"a b\\n\"}\n";
-        assert_eq!(line().json(), expected);
+        assert_eq!(sample_line().to_json(), expected);
     }
 }

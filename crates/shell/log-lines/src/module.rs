@@ -28,7 +28,7 @@ const LOGGER_NAMES: &[(&str, &str)] = &[
 
 /// Returns the logger name for a module path such as `agent::net::dns::udp`. Third-party modules
 /// keep their path, with dots as separators.
-pub(crate) fn name(path: &str) -> String {
+pub(crate) fn logger_name(path: &str) -> String {
     let match_prefix = |prefix: &str| {
         let rest = path.strip_prefix(prefix)?;
         (rest.is_empty() || rest.starts_with("::")).then_some(())
@@ -54,7 +54,7 @@ mod tests {
             ("serverless::x", "serverless.x"),
             ("h2::client", "h2.client"),
         ] {
-            assert_eq!(name(path), expected, "{path}");
+            assert_eq!(logger_name(path), expected, "{path}");
         }
     }
 }

@@ -9,28 +9,28 @@ use tracing_subscriber::{Layer, layer::Context};
 use crate::line_from_event;
 
 /// A layer that writes each event as one line to every writer.
-pub struct Output {
+pub struct OutputLayer {
     json: bool,
     writers: Mutex<Vec<Box<dyn Write + Send>>>,
 }
 
-impl Output {
+impl OutputLayer {
     /// Creates a layer that writes text lines, or JSON objects if `json` is set.
     pub fn new(json: bool, writers: Vec<Box<dyn Write + Send>>) -> Self {
         Self { json, writers: Mutex::new(writers) }
     }
 }
 
-impl fmt::Debug for Output {
+impl fmt::Debug for OutputLayer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Output").field("json", &self.json).finish_non_exhaustive()
     }
 }
 
-impl<S: Subscriber> Layer<S> for Output {
+impl<S: Subscriber> Layer<S> for OutputLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let line = line_from_event(event);
-        let line = if self.json { line.json() } else { line.text() };
+        let line = if self.json { line.to_json() } else { line.to_text() };
         for writer in self.writers.lock().iter_mut() {
             // A full disk or closed pipe must not stop the process, and there is nowhere to report
             // it.
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn broken_writer_does_not_block_other_writers() {
         let buffer = SharedBuffer::default();
-        let output = Output::new(true, vec![Box::new(BrokenWriter), Box::new(buffer.clone())]);
+        let output = OutputLayer::new(true, vec![Box::new(BrokenWriter), Box::new(buffer.clone())]);
         tracing::subscriber::with_default(tracing_subscriber::registry().with(output), || {
             tracing::warn!(target: "agent::net::dns", count = 3, name = %"x", "said {}", 1);
         });

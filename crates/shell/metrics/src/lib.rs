@@ -23,7 +23,7 @@ pub use histogram::Histogram;
 /// Length of an aggregation interval, in milliseconds.
 const INTERVAL_MS: u64 = 10_000;
 
-const RATE_LIMIT: &str = "rpc.rate_limit.exceeded";
+const RATE_LIMIT_METRIC: &str = "rpc.rate_limit.exceeded";
 
 /// Label names and values. A pair with an empty name is unused.
 pub type Labels = [(&'static str, &'static str); 2];
@@ -67,14 +67,14 @@ pub struct Reading {
 /// Registry of all counters and samples.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    rows: Mutex<BTreeMap<Series, Row>>,
+    rows: Mutex<BTreeMap<Series, SeriesState>>,
     sinks: OnceLock<Vec<mpsc::Sender<Measurement>>>,
     /// Index of the interval of the first measurement.
     first_interval: OnceLock<u64>,
 }
 
 #[derive(Debug)]
-struct Row {
+struct SeriesState {
     kind: Kind,
     /// Aggregate of all intervals before the current one.
     past: Histogram,
@@ -84,7 +84,7 @@ struct Row {
     previous: Histogram,
 }
 
-impl Row {
+impl SeriesState {
     /// Rolls over to `interval` if it is a new one.
     fn advance(&mut self, interval: u64) {
         // A measurement that is one interval old comes from a delayed thread and counts toward the
@@ -108,12 +108,12 @@ impl Series {
     /// Returns the series for rate-limited requests. `limit` packs `limit_type` and `mode`,
     /// separated by a space, because a series has only two labels.
     pub const fn rate_limit(limit: &'static str, operation: &'static str) -> Self {
-        Self { name: RATE_LIMIT, labels: Some([("limit", limit), ("op", operation)]) }
+        Self { name: RATE_LIMIT_METRIC, labels: Some([("limit", limit), ("op", operation)]) }
     }
 
     /// Returns the labels for output. Slashes in paths become underscores, as in Consul.
     pub fn display_labels(&self) -> Vec<(&'static str, String)> {
-        if let (RATE_LIMIT, Some([(_, limit), (_, operation)])) = (self.name, self.labels) {
+        if let (RATE_LIMIT_METRIC, Some([(_, limit), (_, operation)])) = (self.name, self.labels) {
             let (limit, mode) = limit.split_once(' ').unwrap_or_default();
             let labels = [("limit_type", limit), ("op", operation), ("mode", mode)];
             return labels.map(|(name, value)| (name, value.to_owned())).into();
@@ -160,7 +160,7 @@ impl Metrics {
     fn record_at(&self, interval: u64, series: Series, kind: Kind, value: f64) {
         self.first_interval.get_or_init(|| interval);
         let mut rows = self.rows();
-        let row = rows.entry(series).or_insert_with(|| Row {
+        let row = rows.entry(series).or_insert_with(|| SeriesState {
             kind,
             past: Histogram::default(),
             interval,
@@ -197,7 +197,7 @@ impl Metrics {
         let _ = self.sinks.set(sinks);
     }
 
-    fn rows(&self) -> MutexGuard<'_, BTreeMap<Series, Row>> {
+    fn rows(&self) -> MutexGuard<'_, BTreeMap<Series, SeriesState>> {
         self.rows.lock()
     }
 }
@@ -222,7 +222,11 @@ mod tests {
         let metrics = Metrics::default();
         let count = |interval| metrics.record_at(interval, "x".into(), Kind::Counter, 1.0);
         count(7);
-        assert_eq!(recent(&metrics, 7), (70_000, 1, 1), "the first interval must be reported while it is incomplete");
+        assert_eq!(
+            recent(&metrics, 7),
+            (70_000, 1, 1),
+            "the first interval must be reported while it is incomplete"
+        );
         count(7);
         count(8);
         assert_eq!(recent(&metrics, 8), (70_000, 2, 3));

@@ -19,7 +19,7 @@ use crate::{
 /// A PEM-encoded certificate and its private key.
 #[derive(Clone, Debug)]
 pub struct CertAndKey {
-    pub certificate: String,
+    pub cert_params: String,
     /// PKCS#8 PEM.
     pub private_key: Secret<String>,
 }
@@ -78,8 +78,8 @@ pub fn new_agent_ca(spec: &AgentCaParams, now: u64) -> Result<CertAndKey, SignEr
         });
     }
     set_validity(&mut params, now, spec.lifetime)?;
-    let certificate = params.self_signed(&key)?;
-    Ok(CertAndKey { certificate: certificate.pem(), private_key: Secret::new(key.serialize_pem()) })
+    let cert_params = params.self_signed(&key)?;
+    Ok(CertAndKey { cert_params: cert_params.pem(), private_key: Secret::new(key.serialize_pem()) })
 }
 
 /// Issues a certificate from a PEM-encoded CA certificate and key. `now` is in seconds since the
@@ -88,12 +88,12 @@ pub fn new_agent_ca(spec: &AgentCaParams, now: u64) -> Result<CertAndKey, SignEr
 /// # Errors
 /// Fails if the CA cannot sign, or for the same reasons as [`new_agent_ca`].
 pub fn issue_agent_certificate(
-    authority: &str,
-    authority_key: &Secret<String>,
+    ca_pem: &str,
+    ca_key: &Secret<String>,
     spec: &AgentCertParams,
     now: u64,
 ) -> Result<CertAndKey, SignError> {
-    let issuer = leaf::issuer(authority, authority_key)?;
+    let issuer = leaf::load_issuer(ca_pem, ca_key)?;
     let key = KeyPair::generate()?;
     let serial = fingerprint::random_serial(64).map_err(|_| SignError::Random)?;
     let mut params = base_params(&key, spec.common_name.clone(), serial);
@@ -108,8 +108,8 @@ pub fn issue_agent_certificate(
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     }
     set_validity(&mut params, now, spec.lifetime)?;
-    let certificate = params.signed_by(&key, &issuer)?;
-    Ok(CertAndKey { certificate: certificate.pem(), private_key: Secret::new(key.serialize_pem()) })
+    let cert_params = params.signed_by(&key, &issuer)?;
+    Ok(CertAndKey { cert_params: cert_params.pem(), private_key: Secret::new(key.serialize_pem()) })
 }
 
 fn base_params(key: &KeyPair, common_name: String, serial: u64) -> CertificateParams {
@@ -145,19 +145,19 @@ mod tests {
     const NOW: u64 = 1_800_000_000;
     const YEAR: Duration = Duration::from_secs(365 * 86_400);
 
-    fn is_valid_for(authority: &CertAndKey, leaf: &CertAndKey, name: &str) -> bool {
+    fn is_valid_for(ca: &CertAndKey, leaf: &CertAndKey, name: &str) -> bool {
         let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let mut roots = RootCertStore::empty();
-        roots.add(der(&authority.certificate)).unwrap();
+        roots.add(der(&ca.cert_params)).unwrap();
         let provider = crate::tls::provider().into();
         let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider);
         let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW));
         let name = ServerName::try_from(name.to_owned()).unwrap();
         let verifier = verifier.build().unwrap();
-        verifier.verify_server_cert(&der(&leaf.certificate), &[], &name, &[], now).is_ok()
+        verifier.verify_server_cert(&der(&leaf.cert_params), &[], &name, &[], now).is_ok()
     }
 
-    fn certificate(names: &[&str]) -> AgentCertParams {
+    fn cert_params(names: &[&str]) -> AgentCertParams {
         AgentCertParams {
             common_name: "server.dc1.consul".into(),
             dns_names: names.iter().map(|name| (*name).to_owned()).collect(),
@@ -171,9 +171,9 @@ mod tests {
     fn certificate_is_valid_for_its_names_and_addresses() {
         let spec = AgentCaParams { lifetime: YEAR, ..AgentCaParams::default() };
         let authority = new_agent_ca(&spec, NOW).unwrap();
-        let spec = certificate(&["server.dc1.consul", "localhost"]);
+        let spec = cert_params(&["server.dc1.consul", "localhost"]);
         let issue = |authority: &CertAndKey, key: &CertAndKey| {
-            issue_agent_certificate(&authority.certificate, &key.private_key, &spec, NOW)
+            issue_agent_certificate(&authority.cert_params, &key.private_key, &spec, NOW)
         };
         let signed = issue(&authority, &authority).unwrap();
         for name in ["server.dc1.consul", "localhost", "127.0.0.1"] {
@@ -193,8 +193,8 @@ mod tests {
         };
         let authority = new_agent_ca(&spec, NOW).unwrap();
         let signed = |names: &[&str]| {
-            let (pem, key) = (&authority.certificate, &authority.private_key);
-            issue_agent_certificate(pem, key, &certificate(names), NOW).unwrap()
+            let (pem, key) = (&authority.cert_params, &authority.private_key);
+            issue_agent_certificate(pem, key, &cert_params(names), NOW).unwrap()
         };
         let name = "server.dc1.consul";
         assert!(is_valid_for(&authority, &signed(&[name, "localhost"]), name));

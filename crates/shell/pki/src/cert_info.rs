@@ -16,7 +16,7 @@ pub enum CertificateError {
     NoPem,
     /// The first block is not a certificate. Holds its label, truncated to 40 characters.
     #[error("the first PEM block is {0:?}; expected \"CERTIFICATE\"")]
-    OtherBlock(String),
+    UnexpectedBlock(String),
     /// The block's bytes are not the DER of an X.509 certificate.
     #[error("not an X.509 certificate: {0}")]
     Malformed(String),
@@ -46,10 +46,10 @@ pub struct CertificateInfo {
 }
 
 /// Extracts the reported fields from the first certificate in `pem`.
-pub fn describe(pem: &str) -> Result<CertificateInfo, CertificateError> {
+pub fn describe_certificate(pem: &str) -> Result<CertificateInfo, CertificateError> {
     let der = first_certificate(pem)?;
     let certificate = parse(&der)?;
-    let (private_key_type, private_key_bits) = key_kind(&certificate);
+    let (private_key_type, private_key_bits) = key_type_and_bits(&certificate);
     let serial = strip_sign_byte(certificate.raw_serial());
     Ok(CertificateInfo {
         id: fingerprint::certificate_id(&der),
@@ -66,14 +66,14 @@ pub fn describe(pem: &str) -> Result<CertificateInfo, CertificateError> {
 /// Returns `true` if the first certificate in `pem` expired before `now` (Unix seconds).
 pub(crate) fn is_expired(pem: &str, now: u64) -> bool {
     let now = Timestamp::from_millis(now.saturating_mul(1_000));
-    describe(pem).is_ok_and(|info| info.not_after < now)
+    describe_certificate(pem).is_ok_and(|info| info.not_after < now)
 }
 
 /// Returns the DER of the first PEM block, which must be a certificate.
 pub(crate) fn first_certificate(pem: &str) -> Result<Vec<u8>, CertificateError> {
     let block = pem::blocks(pem).next().ok_or(CertificateError::NoPem)?;
     if block.label != pem::CERTIFICATE {
-        return Err(CertificateError::OtherBlock(block.label.chars().take(40).collect()));
+        return Err(CertificateError::UnexpectedBlock(block.label.chars().take(40).collect()));
     }
     Ok(block.contents)
 }
@@ -87,7 +87,7 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError>
     if rest.is_empty() { Ok(certificate) } else { Err(CertificateError::TrailingBytes(rest.len())) }
 }
 
-fn key_kind(certificate: &X509Certificate<'_>) -> (&'static str, u32) {
+fn key_type_and_bits(certificate: &X509Certificate<'_>) -> (&'static str, u32) {
     let Ok(key) = certificate.public_key().parsed() else { return ("", 0) };
     let bits = u32::try_from(key.key_size()).unwrap_or_default();
     match key {
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn describes_consul_root_like_consul_api() {
-        let info = describe(CONSUL_ROOT).unwrap();
+        let info = describe_certificate(CONSUL_ROOT).unwrap();
         assert_eq!(info.id, "a9:a3:d9:22:e7:b2:e4:b8:e1:c4:56:9a:c7:20:9d:b8:52:78:cc:b7");
         assert_eq!(info.serial_number, 7);
         assert_eq!(info.serial_hex, "07");
@@ -144,11 +144,14 @@ mod tests {
 
     #[test]
     fn distinguishes_parse_errors() {
-        assert_eq!(describe("nope"), Err(CertificateError::NoPem));
+        assert_eq!(describe_certificate("nope"), Err(CertificateError::NoPem));
         let key = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
-        assert_eq!(describe(key), Err(CertificateError::OtherBlock("PRIVATE KEY".to_owned())));
+        assert_eq!(
+            describe_certificate(key),
+            Err(CertificateError::UnexpectedBlock("PRIVATE KEY".to_owned()))
+        );
         let junk = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
-        assert!(matches!(describe(junk), Err(CertificateError::Malformed(_))));
+        assert!(matches!(describe_certificate(junk), Err(CertificateError::Malformed(_))));
     }
 
     #[test]

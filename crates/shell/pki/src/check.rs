@@ -38,7 +38,7 @@ pub fn check_ca_pems(ca_pems: &[String]) -> Result<(), CaError> {
 pub(crate) fn trust_roots(ca_pems: &[String]) -> Result<RootCertStore, CaError> {
     let mut roots = RootCertStore::empty();
     for (entry, text) in (1..).zip(ca_pems) {
-        check_first(entry, text)?;
+        check_first_certificate(entry, text)?;
         for block in pem::blocks(text).filter(|block| block.label == pem::CERTIFICATE) {
             roots.add(block.contents.into()).map_err(|error| CaError::Root {
                 entry,
@@ -49,7 +49,7 @@ pub(crate) fn trust_roots(ca_pems: &[String]) -> Result<RootCertStore, CaError> 
     Ok(roots)
 }
 
-fn check_first(entry: usize, text: &str) -> Result<(), CaError> {
+fn check_first_certificate(entry: usize, text: &str) -> Result<(), CaError> {
     let to_error = |cause| match cause {
         CertificateError::NoPem => CaError::NoPem { entry },
         cause => CaError::Certificate { entry, cause },

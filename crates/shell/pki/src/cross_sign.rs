@@ -20,11 +20,11 @@ use crate::{
 
 /// Validity of a cross-signed certificate. Leaves of the old root expire sooner, unless the
 /// operator raised their TTL.
-const LIFETIME: Duration = Duration::from_secs(7 * 86_400);
+const CROSS_SIGNED_LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 
 /// Maximum number of cross-signed certificates sent with a leaf. rustls-webpki does not build paths
 /// with more intermediates, so older certificates would be useless.
-const MAX_CHAIN: usize = 6;
+const MAX_CROSS_SIGNED_CERTS: usize = 6;
 
 /// Cross-signs `new` with `old`, and appends the unexpired cross-signed certificates of `old`.
 ///
@@ -42,7 +42,7 @@ pub fn attach_cross_signed(
     let copy = cross_sign(new, old, old_key, now)?;
     let earlier = old.intermediate_certs.iter().filter(|pem| !cert_info::is_expired(pem, now));
     new.intermediate_certs =
-        std::iter::once(copy).chain(earlier.cloned()).take(MAX_CHAIN).collect();
+        std::iter::once(copy).chain(earlier.cloned()).take(MAX_CROSS_SIGNED_CERTS).collect();
     Ok(())
 }
 
@@ -55,17 +55,17 @@ pub(crate) fn cross_sign(
     old_key: &Secret<String>,
     now: u64,
 ) -> Result<String, SignError> {
-    let issuer = leaf::issuer(&old.root_cert, old_key)?;
+    let issuer = leaf::load_issuer(&old.root_cert, old_key)?;
     let der = cert_info::first_certificate(&new.root_cert)?;
     let root = cert_info::parse(&der)?;
     let mut params = CertificateParams::default();
-    params.distinguished_name = subject(root.subject()).ok_or(SignError::Subject)?;
+    params.distinguished_name = copy_subject(root.subject()).ok_or(SignError::Subject)?;
     params.custom_extensions = root.extensions().iter().filter_map(copy_extension).collect();
     params.use_authority_key_identifier_extension = true;
     let serial = fingerprint::random_serial(53).map_err(|_| SignError::Random)?;
     params.serial_number = Some(SerialNumber::from(serial));
-    validity::set_period(&mut params, now, LIFETIME)
-        .ok_or(SignError::Validity { now, seconds: LIFETIME.as_secs() })?;
+    validity::set_period(&mut params, now, CROSS_SIGNED_LIFETIME)
+        .ok_or(SignError::Validity { now, seconds: CROSS_SIGNED_LIFETIME.as_secs() })?;
     let key = SubjectPublicKeyInfo::from_der(root.public_key().raw)?;
     let signed = params.signed_by(&key, &issuer)?;
     // A subject that re-encodes differently would break chain building for every verifier.
@@ -89,8 +89,8 @@ fn copy_extension(extension: &X509Extension<'_>) -> Option<CustomExtension> {
     Some(copy)
 }
 
-fn subject(name: &X509Name<'_>) -> Option<DistinguishedName> {
-    let mut subject = DistinguishedName::new();
+fn copy_subject(name: &X509Name<'_>) -> Option<DistinguishedName> {
+    let mut copy_subject = DistinguishedName::new();
     for attribute in name.iter_attributes() {
         let text = std::str::from_utf8(attribute.attr_value().data).ok()?;
         let value = match attribute.attr_value().tag() {
@@ -99,9 +99,9 @@ fn subject(name: &X509Name<'_>) -> Option<DistinguishedName> {
             Tag::Ia5String => DnValue::Ia5String(text.try_into().ok()?),
             _ => return None,
         };
-        subject.push(DnType::CustomDnType(oid_arcs(attribute.attr_type())?), value);
+        copy_subject.push(DnType::CustomDnType(oid_arcs(attribute.attr_type())?), value);
     }
-    Some(subject)
+    Some(copy_subject)
 }
 
 fn oid_arcs(oid: &Oid<'_>) -> Option<Vec<u64>> {

@@ -11,7 +11,7 @@ use crate::{pem, tls::provider, trust_certificates};
 ///
 /// # Errors
 /// Fails if none of the certificates is usable.
-pub fn https_client(
+pub fn https_client_config(
     ca_pem: &str,
     system_roots: impl FnOnce() -> Vec<CertificateDer<'static>>,
 ) -> Result<Arc<ClientConfig>, Error> {

@@ -12,10 +12,10 @@ use x509_parser::{
 use crate::{cert_info, pem};
 
 /// The object identifier of Ed25519 keys.
-const ED25519: &str = "1.3.101.112";
+const ED25519_OID: &str = "1.3.101.112";
 
 /// Parses a PEM public key or certificate. Returns `None` if it has no supported verification key.
-pub fn read_signing_key(text: &str) -> Option<SigningKey> {
+pub fn parse_signing_key(text: &str) -> Option<SigningKey> {
     let block = pem::blocks(text).next()?;
     if block.label == pem::CERTIFICATE {
         return to_signing_key(cert_info::parse(&block.contents).ok()?.public_key());
@@ -33,7 +33,7 @@ fn to_signing_key(key: &SubjectPublicKeyInfo<'_>) -> Option<SigningKey> {
             exponent: strip_leading_zeros(rsa.exponent),
         }),
         PublicKey::EC(point) => Some(SigningKey::Ecdsa(point.data().to_vec())),
-        _ if key.algorithm.algorithm.to_id_string() == ED25519 => {
+        _ if key.algorithm.algorithm.to_id_string() == ED25519_OID => {
             Some(SigningKey::Ed25519(key.subject_public_key.data.to_vec()))
         }
         _ => None,
@@ -73,9 +73,10 @@ pub fn is_signed_by(jwt: &Jwt, key: &SigningKey) -> bool {
 pub fn sign_rs256(key_pem: &str, message: &[u8]) -> Option<Vec<u8>> {
     let der = pem::blocks(key_pem).find(|block| block.label.ends_with("PRIVATE KEY"))?.contents;
     let key = RsaKeyPair::from_pkcs8(&der).or_else(|_| RsaKeyPair::from_der(&der)).ok()?;
-    let mut signed = vec![0; key.public_modulus_len()];
-    key.sign(&signature::RSA_PKCS1_SHA256, &SystemRandom::new(), message, &mut signed).ok()?;
-    Some(signed)
+    let mut signature_bytes = vec![0; key.public_modulus_len()];
+    key.sign(&signature::RSA_PKCS1_SHA256, &SystemRandom::new(), message, &mut signature_bytes)
+        .ok()?;
+    Some(signature_bytes)
 }
 
 fn rsa_parameters(algorithm: &str) -> Option<&'static RsaParameters> {
@@ -98,9 +99,9 @@ mod tests {
     use super::*;
 
     /// Returns a token that claims `algorithm`, signed with a new P-256 key, and that key.
-    fn signed(algorithm: &str) -> (Jwt, SigningKey) {
+    fn signed_jwt(algorithm: &str) -> (Jwt, SigningKey) {
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
-        let key = read_signing_key(&pair.public_key_pem()).unwrap();
+        let key = parse_signing_key(&pair.public_key_pem()).unwrap();
         let pair =
             EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &pair.serialize_der());
         let signature = pair.unwrap().sign(&SystemRandom::new(), b"header.claims").unwrap();
@@ -116,9 +117,9 @@ mod tests {
 
     #[test]
     fn signature_verifies_only_with_its_key_and_message() {
-        let (jwt, key) = signed("ES256");
+        let (jwt, key) = signed_jwt("ES256");
         assert!(is_signed_by(&jwt, &key));
-        assert!(!is_signed_by(&jwt, &signed("ES256").1));
+        assert!(!is_signed_by(&jwt, &signed_jwt("ES256").1));
         let changed = Jwt { signing_input: "header.others".to_owned(), ..jwt };
         assert!(!is_signed_by(&changed, &key));
     }
@@ -127,7 +128,7 @@ mod tests {
     #[test]
     fn key_type_restricts_algorithm() {
         for algorithm in ["HS256", "none", "RS256", "EdDSA", "ES384"] {
-            let (jwt, key) = signed(algorithm);
+            let (jwt, key) = signed_jwt(algorithm);
             assert!(!is_signed_by(&jwt, &key), "{algorithm}");
         }
     }
@@ -135,7 +136,7 @@ mod tests {
     #[test]
     fn reads_key_from_certificate() {
         let root = include_str!("../tests/data/official_root.pem");
-        assert!(matches!(read_signing_key(root), Some(SigningKey::Ecdsa(_))));
-        assert_eq!(read_signing_key("nope"), None);
+        assert!(matches!(parse_signing_key(root), Some(SigningKey::Ecdsa(_))));
+        assert_eq!(parse_signing_key("nope"), None);
     }
 }

@@ -10,9 +10,9 @@ use rcgen::{
 use rustls_pki_types::CertificateDer;
 
 use crate::{
-    cert_info::{self, CertificateError, describe},
+    cert_info::{self, CertificateError, describe_certificate},
     fingerprint,
-    name::{ServerNameError, peering_server_name, server_name, server_uri},
+    name::{ServerNameError, parse_server_name, peering_server_name, server_uri},
     pem,
     root_key::RootKey,
     validity,
@@ -61,9 +61,7 @@ pub enum SignError {
     )]
     Validity { now: u64, seconds: u64 },
     /// A root's subject cannot be copied onto other certificates.
-    #[error(
-        "unsupported subject: each attribute type, such as OU or DC, may appear only once"
-    )]
+    #[error("unsupported subject: each attribute type, such as OU or DC, may appear only once")]
     Subject,
     /// The system's random number generator failed.
     #[error("cannot generate a certificate: the system's random number generator failed")]
@@ -78,7 +76,7 @@ pub enum SignError {
 /// It has a P-256 key, an empty subject, one DNS and one URI SAN, and both server and client usage.
 /// The type of `root_key` determines the signature algorithm. It is valid for `ttl` (72 h in
 /// Consul) from one minute before `now` (Unix seconds).
-pub fn issue_server(
+pub fn issue_server_leaf(
     root: &CaRoot,
     root_key: &Secret<String>,
     datacenter: &str,
@@ -86,13 +84,13 @@ pub fn issue_server(
     now: u64,
     ttl: Duration,
 ) -> Result<ServerLeaf, SignError> {
-    let issuer = issuer(&root.root_cert, root_key)?;
+    let issuer = load_issuer(&root.root_cert, root_key)?;
     let dns_name = peering_server_name(datacenter, trust_domain);
     // Validate now; otherwise an invalid name would surface only at the first handshake.
-    server_name(&dns_name)?;
+    parse_server_name(&dns_name)?;
 
     let key = KeyPair::generate()?;
-    let mut params = params(&key)?;
+    let mut params = base_params(&key)?;
     params.subject_alt_names = vec![
         SanType::DnsName(dns_name.as_str().try_into()?),
         SanType::URI(server_uri(datacenter, trust_domain).try_into()?),
@@ -101,7 +99,7 @@ pub fn issue_server(
         .ok_or(SignError::Validity { now, seconds: ttl.as_secs() })?;
 
     let chain_pem = chain_pem(&params.signed_by(&key, &issuer)?, root, now);
-    let info = describe(&chain_pem)?;
+    let info = describe_certificate(&chain_pem)?;
     let chain = pem::blocks(&chain_pem).map(|block| block.contents.into()).collect();
     Ok(ServerLeaf {
         chain_pem,
@@ -123,12 +121,12 @@ pub(crate) fn chain_pem(leaf: &Certificate, root: &CaRoot, now: u64) -> String {
 
 /// Builds an issuer after checking that the key matches the root. Every peer would reject a leaf
 /// signed with another key.
-pub(crate) fn issuer(
+pub(crate) fn load_issuer(
     root_pem: &str,
     root_key: &Secret<String>,
 ) -> Result<Issuer<'static, KeyPair>, SignError> {
     let der = cert_info::first_certificate(root_pem)?;
-    let key = RootKey::read(root_key).map_err(|_| SignError::RootKey)?;
+    let key = RootKey::from_pem(root_key).map_err(|_| SignError::RootKey)?;
     if !key.is_key_of(&cert_info::parse(&der)?) {
         return Err(SignError::KeyMismatch);
     }
@@ -137,12 +135,12 @@ pub(crate) fn issuer(
 
 /// Returns `true` if `key` is the private key of `root`.
 pub fn is_key_of(key: &Secret<String>, root: &CaRoot) -> bool {
-    issuer(&root.root_cert, key).is_ok()
+    load_issuer(&root.root_cert, key).is_ok()
 }
 
 /// Returns the parameters common to all leaves. The subject is empty, which makes the SAN extension
 /// critical.
-pub(crate) fn params(key: &impl PublicKeyData) -> Result<CertificateParams, SignError> {
+pub(crate) fn base_params(key: &impl PublicKeyData) -> Result<CertificateParams, SignError> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.is_ca = IsCa::ExplicitNoCa;

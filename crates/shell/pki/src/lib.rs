@@ -2,11 +2,11 @@
 //!
 //! The crate covers three uses of TLS:
 //!
-//! - **Peering.** [`new_root`] creates or imports the cluster's CA root, and [`issue_server`]
+//! - **Peering.** [`new_root`] creates or imports the cluster's CA root, and [`issue_server_leaf`]
 //!   issues the leaf that servers present through [`PeeringCertificate`]. Dialers verify it with
 //!   [`peering_client_config`]. On rotation, the new root is cross-signed by the old one.
-//! - **Service mesh.** An agent creates a key and CSR with [`request_service`], and the leader
-//!   signs it with [`issue_service`]. [`ServiceIdentity`] builds mutual TLS configurations that
+//! - **Service mesh.** An agent creates a key and CSR with [`generate_service_csr`], and the leader
+//!   signs it with [`issue_service_leaf`]. [`ServiceIdentity`] builds mutual TLS configurations that
 //!   authenticate both ends by SPIFFE URI.
 //! - **Operator certificates.** [`ListenerTls`] holds the reloadable configurations of the HTTPS
 //!   and gRPC listeners, and [`issue_agent_certificate`] backs `consul tls`.
@@ -56,21 +56,21 @@ mod jwt_key;
 pub use agent_tls::{
     AgentCaParams, AgentCertParams, CertAndKey, issue_agent_certificate, new_agent_ca,
 };
-pub use cert_info::{CertificateError, CertificateInfo, describe};
+pub use cert_info::{CertificateError, CertificateInfo, describe_certificate};
 pub use check::{CaError, check_ca_pems};
 pub use cross_sign::attach_cross_signed;
-pub use https_client::https_client;
-pub use jwt_key::{is_signed_by, read_signing_key, sign_rs256};
-pub use leaf::{ServerLeaf, SignError, is_key_of, issue_server};
+pub use https_client::https_client_config;
+pub use jwt_key::{is_signed_by, parse_signing_key, sign_rs256};
+pub use leaf::{ServerLeaf, SignError, is_key_of, issue_server_leaf};
 pub use listener::{ListenerConfigs, ListenerSettings, ListenerTls};
-pub use name::{ServerNameError, peering_server_name, server_name, trust_domain};
+pub use name::{ServerNameError, parse_server_name, peering_server_name, trust_domain};
 pub use operator::{ClientAuthority, OperatorChain, OperatorError, OperatorIdentity};
 pub use root::{NewRoot, RootError, new_root};
 pub use root_key::RootKeyError;
 pub use server_verifier::{describe_verification_error, trust_certificates};
 pub use service_leaf::{
-    IssueError, NewServiceKey, RequestError, ServiceLeaf, ServiceRequest, issue_service,
-    request_service,
+    CsrError, IssueError, NewServiceKey, ServiceCsr, ServiceLeaf, generate_service_csr,
+    issue_service_leaf,
 };
 pub use service_tls::{
     PeerCertRejection, ServiceIdentity, describe_handshake_error, leaf_uri, sni,

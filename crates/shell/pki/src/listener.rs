@@ -22,9 +22,9 @@ pub struct ListenerSettings {
     /// Certificate to present; defaults to the one issued by the cluster's CA.
     pub identity: Option<OperatorIdentity>,
     /// CAs that client certificates must chain to. `None` disables client authentication.
-    pub clients: Option<ClientAuthority>,
+    pub client_ca: Option<ClientAuthority>,
     /// Disables TLS 1.2.
-    pub only_tls13: bool,
+    pub tls13_only: bool,
     /// IANA names of the TLS 1.2 cipher suites to offer; empty offers all.
     pub cipher_suites: Vec<&'static str>,
 }
@@ -41,7 +41,7 @@ struct GrpcConfigs {
     /// requests no client certificate.
     peering: Arc<ServerConfig>,
     /// Configuration for all other server names.
-    others: Arc<ServerConfig>,
+    non_peering: Arc<ServerConfig>,
 }
 
 /// The active TLS configurations of both listeners, replaceable at runtime.
@@ -60,12 +60,12 @@ impl ListenerConfigs {
         grpc: &ListenerSettings,
         certificate: &Arc<PeeringCertificate>,
     ) -> Result<Self, TlsError> {
-        let peers = ListenerSettings { identity: None, clients: None, ..grpc.clone() };
+        let peers = ListenerSettings { identity: None, client_ca: None, ..grpc.clone() };
         Ok(Self {
-            https: server_config(https, certificate, &[tls::H2, b"http/1.1"])?,
+            https: server_config(https, certificate, &[tls::ALPN_H2, b"http/1.1"])?,
             grpc: Arc::new(GrpcConfigs {
-                peering: server_config(&peers, certificate, &[tls::H2])?,
-                others: server_config(grpc, certificate, &[tls::H2])?,
+                peering: server_config(&peers, certificate, &[tls::ALPN_H2])?,
+                non_peering: server_config(grpc, certificate, &[tls::ALPN_H2])?,
             }),
         })
     }
@@ -94,7 +94,7 @@ impl ListenerTls {
     pub fn grpc(&self, server_name: Option<&str>) -> Arc<ServerConfig> {
         let current = self.current.load();
         let is_peer = server_name.is_some_and(|name| self.certificate.matches_server_name(name));
-        Arc::clone(if is_peer { &current.grpc.peering } else { &current.grpc.others })
+        Arc::clone(if is_peer { &current.grpc.peering } else { &current.grpc.non_peering })
     }
 }
 
@@ -103,12 +103,12 @@ fn server_config(
     certificate: &Arc<PeeringCertificate>,
     protocols: &[&[u8]],
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let provider = Arc::new(provider(&settings.cipher_suites));
+    let provider = Arc::new(provider_with_suites(&settings.cipher_suites));
     let versions: &[_] =
-        if settings.only_tls13 { &[&version::TLS13] } else { &[&version::TLS13, &version::TLS12] };
+        if settings.tls13_only { &[&version::TLS13] } else { &[&version::TLS13, &version::TLS12] };
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(versions)?;
-    let builder = match &settings.clients {
+    let builder = match &settings.client_ca {
         None => builder.with_no_client_auth(),
         Some(authority) => {
             let roots = Arc::new(authority.roots.clone());
@@ -134,7 +134,7 @@ fn server_config(
 
 /// Returns a provider with all TLS 1.3 suites and the named TLS 1.2 suites, or all if `names` is
 /// empty.
-fn provider(names: &[&str]) -> CryptoProvider {
+fn provider_with_suites(names: &[&str]) -> CryptoProvider {
     let mut provider = tls::provider();
     let is_enabled = |suite: &SupportedCipherSuite| {
         let name = suite.suite().as_str();

@@ -33,7 +33,7 @@ pub struct ServerNameError {
 
 /// Parses a peering token's `ServerName`. Underscores are allowed, because datacenter names may
 /// contain them. An IP address is accepted but not sent as SNI.
-pub fn server_name(name: &str) -> Result<ServerName<'static>, ServerNameError> {
+pub fn parse_server_name(name: &str) -> Result<ServerName<'static>, ServerNameError> {
     ServerName::try_from(name.to_owned()).map_err(|_| {
         // The token is untrusted, so the name could be megabytes long.
         ServerNameError { name: name.chars().take(255).collect() }
@@ -61,14 +61,14 @@ mod tests {
     /// Covers trap `peering/I-34`.
     #[test]
     fn server_names_may_contain_underscores() {
-        let name = server_name("server.eu_west_1.peering.5090d317-eb97.consul").unwrap();
+        let name = parse_server_name("server.eu_west_1.peering.5090d317-eb97.consul").unwrap();
         assert_eq!(name.to_str(), "server.eu_west_1.peering.5090d317-eb97.consul");
     }
 
     #[test]
     fn invalid_server_name_error_includes_name() {
         for bad in ["", "a b", "server..consul", "x/y", "ä.consul"] {
-            let error = server_name(bad).unwrap_err();
+            let error = parse_server_name(bad).unwrap_err();
             assert!(error.to_string().starts_with(&format!("{bad:?} is not a valid")), "{error}");
         }
     }

@@ -29,29 +29,29 @@ impl<'a> Constraints<'a> {
     /// Returns `None` if the DER is malformed.
     fn parse(content: &'a [u8]) -> Option<Self> {
         let mut parsed = Self::default();
-        for (list, subtrees) in elements(content)? {
+        for (list, subtrees) in parse_der_elements(content)? {
             let hosts = match list {
                 PERMITTED => &mut parsed.permitted,
                 EXCLUDED => &mut parsed.excluded,
                 _ => return None,
             };
             let mut others = Vec::new();
-            for (tag, subtree) in elements(subtrees)? {
+            for (tag, subtree) in parse_der_elements(subtrees)? {
                 // A subtree must have exactly one element, because RFC 5280 forbids the `minimum`
                 // and `maximum` fields.
-                match (tag, &*elements(subtree)?) {
+                match (tag, &*parse_der_elements(subtree)?) {
                     (SEQUENCE, &[(URI, host)]) if host.is_ascii() => {
                         hosts.push(std::str::from_utf8(host).ok()?);
                     }
                     (SEQUENCE, &[(kind, _)]) if kind != URI => {
                         parsed.has_directory_names |= kind == DIRECTORY_NAME;
-                        others.extend(encode(SEQUENCE, subtree));
+                        others.extend(encode_der(SEQUENCE, subtree));
                     }
                     _ => return None,
                 }
             }
             if !others.is_empty() {
-                parsed.rest.extend(encode(list, &others));
+                parsed.rest.extend(encode_der(list, &others));
             }
         }
         Some(parsed)
@@ -77,24 +77,27 @@ fn covers(constraint: &str, host: &str) -> bool {
 
 /// Makes the roots usable for certificates with a URI in `trust_domain`, where their constraints
 /// permit it. The caller must check that the leaf's URI is in that trust domain.
-pub(crate) fn apply(roots: &mut RootCertStore, trust_domain: &str) {
+pub(crate) fn strip_satisfied_uri_constraints(roots: &mut RootCertStore, trust_domain: &str) {
     for anchor in &mut roots.roots {
-        remove_if(anchor, |constraints| constraints.permits(trust_domain));
+        strip_uri_constraints_if(anchor, |constraints| constraints.permits(trust_domain));
     }
 }
 
 /// Removes all URI constraints, for a verifier that identifies the remote end by DNS name only.
 /// Such a verifier gains nothing from them, because the CA could issue the same certificate without
 /// a URI.
-pub(crate) fn ignore(roots: &mut RootCertStore) {
+pub(crate) fn strip_uri_constraints(roots: &mut RootCertStore) {
     for anchor in &mut roots.roots {
-        remove_if(anchor, |_| true);
+        strip_uri_constraints_if(anchor, |_| true);
     }
 }
 
-fn remove_if(anchor: &mut TrustAnchor<'_>, is_met: impl Fn(&Constraints<'_>) -> bool) {
+fn strip_uri_constraints_if(
+    anchor: &mut TrustAnchor<'_>,
+    predicate: impl Fn(&Constraints<'_>) -> bool,
+) {
     let parsed = anchor.name_constraints.as_deref().and_then(Constraints::parse);
-    if let Some(rest) = parsed.filter(is_met).map(|constraints| constraints.rest) {
+    if let Some(rest) = parsed.filter(predicate).map(|constraints| constraints.rest) {
         anchor.name_constraints = (!rest.is_empty()).then(|| rest.into());
     }
 }
@@ -118,16 +121,16 @@ pub(crate) fn unusable_reason(anchor: &TrustAnchor<'_>, trust_domain: &str) -> O
 /// Removes URI subtrees from a `nameConstraints` extension value. Returns `None` if nothing
 /// remains; a malformed value is returned unchanged.
 pub(crate) fn without_uris(value: &[u8]) -> Option<Vec<u8>> {
-    let parsed = match elements(value).as_deref() {
+    let parsed = match parse_der_elements(value).as_deref() {
         Some(&[(SEQUENCE, content)]) => Constraints::parse(content),
         _ => None,
     };
     let Some(Constraints { rest, .. }) = parsed else { return Some(value.to_vec()) };
-    (!rest.is_empty()).then(|| encode(SEQUENCE, &rest))
+    (!rest.is_empty()).then(|| encode_der(SEQUENCE, &rest))
 }
 
 /// Splits DER into `(identifier octet, content)` pairs.
-fn elements(mut bytes: &[u8]) -> Option<Vec<(u8, &[u8])>> {
+fn parse_der_elements(mut bytes: &[u8]) -> Option<Vec<(u8, &[u8])>> {
     let mut parsed = Vec::new();
     while let Some(&tag) = bytes.first() {
         let (rest, element) = Any::from_der(bytes).ok()?;
@@ -137,7 +140,7 @@ fn elements(mut bytes: &[u8]) -> Option<Vec<(u8, &[u8])>> {
     Some(parsed)
 }
 
-fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
+fn encode_der(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = content.len().to_be_bytes();
     let digits: Vec<u8> = length.into_iter().skip_while(|digit| *digit == 0).collect();
     let head = match content.len() {

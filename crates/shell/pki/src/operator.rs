@@ -21,20 +21,16 @@ pub enum OperatorError {
     /// The first certificate is malformed.
     #[error("{0}")]
     Certificate(String),
-    #[error(
-        "no private key found: expected unencrypted PKCS#8, SEC 1 or PKCS#1 PEM"
-    )]
+    #[error("no private key found: expected unencrypted PKCS#8, SEC 1 or PKCS#1 PEM")]
     NoKey,
     /// The key type is not supported for TLS.
-    #[error(
-        "unsupported private key: expected ECDSA, Ed25519, or RSA of at least 2048 bits"
-    )]
-    Key,
+    #[error("unsupported private key: expected ECDSA, Ed25519, or RSA of at least 2048 bits")]
+    UnsupportedKey,
     #[error("the private key does not match the certificate")]
-    Mismatch,
+    KeyMismatch,
     /// No certificate is usable as a trust anchor.
     #[error("no certificate in the file is usable as a CA")]
-    Authority,
+    NoTrustAnchor,
 }
 
 /// A certificate and its intermediates.
@@ -42,7 +38,7 @@ pub enum OperatorError {
 pub struct OperatorChain {
     chain: Vec<CertificateDer<'static>>,
     /// Number of malformed PEM blocks that were skipped.
-    pub damaged: usize,
+    pub malformed_blocks: usize,
     pub not_before: Timestamp,
     pub not_after: Timestamp,
 }
@@ -68,7 +64,7 @@ impl OperatorChain {
     /// # Errors
     /// Fails if there is no certificate or the first is malformed. The caller must check expiry.
     pub fn from_pem(pem: &[u8]) -> Result<Self, OperatorError> {
-        let (chain, damaged) = certificates(pem);
+        let (chain, malformed_blocks) = parse_certificates(pem);
         let first = chain.first().ok_or(OperatorError::NoCertificate)?;
         let parsed = cert_info::parse(first)
             .map_err(|error| OperatorError::Certificate(error.to_string()))?;
@@ -78,7 +74,7 @@ impl OperatorChain {
         Ok(Self {
             not_before: cert_info::to_timestamp(not_before),
             not_after: cert_info::to_timestamp(not_after),
-            damaged,
+            malformed_blocks,
             chain,
         })
     }
@@ -90,16 +86,16 @@ impl OperatorChain {
     pub fn with_key(self, pem: &[u8]) -> Result<OperatorIdentity, OperatorError> {
         let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| OperatorError::NoKey)?;
         let key: Arc<dyn SigningKey> =
-            aws_lc_rs::sign::any_supported_type(&key).map_err(|_| OperatorError::Key)?;
+            aws_lc_rs::sign::any_supported_type(&key).map_err(|_| OperatorError::UnsupportedKey)?;
         let certified = CertifiedKey::new(self.chain, key);
         match certified.keys_match() {
             Ok(()) | Err(Error::InconsistentKeys(InconsistentKeys::Unknown)) => {
                 Ok(OperatorIdentity { certified: Arc::new(certified) })
             }
-            Err(Error::InconsistentKeys(_)) => Err(OperatorError::Mismatch),
+            Err(Error::InconsistentKeys(_)) => Err(OperatorError::KeyMismatch),
             Err(error) => match keys_match(&certified) {
                 Some(true) => Ok(OperatorIdentity { certified: Arc::new(certified) }),
-                Some(false) => Err(OperatorError::Mismatch),
+                Some(false) => Err(OperatorError::KeyMismatch),
                 None => Err(OperatorError::Certificate(error.to_string())),
             },
         }
@@ -131,13 +127,13 @@ impl ClientAuthority {
     /// # Errors
     /// Fails if `pem` has no usable certificate.
     pub fn add_pem(&mut self, pem: &[u8]) -> Result<usize, OperatorError> {
-        let (certificates, damaged) = certificates(pem);
+        let (certificates, malformed_blocks) = parse_certificates(pem);
         if certificates.is_empty() {
             return Err(OperatorError::NoCertificate);
         }
         self.certificates.extend_from_slice(&certificates);
         let (added, ignored) = self.roots.add_parsable_certificates(certificates);
-        if added == 0 { Err(OperatorError::Authority) } else { Ok(ignored + damaged) }
+        if added == 0 { Err(OperatorError::NoTrustAnchor) } else { Ok(ignored + malformed_blocks) }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -153,13 +149,13 @@ impl Default for ClientAuthority {
 
 /// Returns the well-formed certificate blocks in order, and the number of blocks of any type that
 /// are truncated or not valid base64.
-fn certificates(pem: &[u8]) -> (Vec<CertificateDer<'static>>, usize) {
-    let mut damaged = 0;
+fn parse_certificates(pem: &[u8]) -> (Vec<CertificateDer<'static>>, usize) {
+    let mut malformed_blocks = 0;
     let well_formed = CertificateDer::pem_slice_iter(pem).filter_map(|block| {
-        damaged += usize::from(block.is_err());
+        malformed_blocks += usize::from(block.is_err());
         block.ok()
     });
-    (well_formed.collect(), damaged)
+    (well_formed.collect(), malformed_blocks)
 }
 
 #[cfg(test)]
@@ -169,7 +165,7 @@ mod tests {
 
     use super::*;
 
-    fn self_signed() -> (String, String) {
+    fn self_signed_pair() -> (String, String) {
         let Made { cert, signing_key } =
             generate_simple_self_signed(vec!["a.example".to_owned()]).unwrap();
         (cert.pem(), signing_key.serialize_pem())
@@ -185,7 +181,7 @@ mod tests {
 
     #[test]
     fn loads_pair_from_separate_or_combined_files() {
-        let (certificate, key) = self_signed();
+        let (certificate, key) = self_signed_pair();
         let chain = OperatorChain::from_pem(certificate.as_bytes()).unwrap();
         assert!(chain.not_before.0 < chain.not_after.0);
         chain.with_key(key.as_bytes()).unwrap();
@@ -198,29 +194,30 @@ mod tests {
         let pair = include_str!("../tests/data/version-1.pem");
         OperatorChain::from_pem(pair.as_bytes()).unwrap().with_key(pair.as_bytes()).unwrap();
         let mismatch = "the private key does not match the certificate";
-        assert_eq!(error_message(pair, &self_signed().1), mismatch);
+        assert_eq!(error_message(pair, &self_signed_pair().1), mismatch);
     }
 
     #[test]
     fn malformed_blocks_are_counted() {
-        let ((one, _), (two, _)) = (self_signed(), self_signed());
+        let ((one, _), (two, _)) = (self_signed_pair(), self_signed_pair());
         let truncated = format!("{one}{}", &two[..two.len() / 2]);
-        assert_eq!(OperatorChain::from_pem(truncated.as_bytes()).unwrap().damaged, 1);
-        assert_eq!(OperatorChain::from_pem(format!("{one}{two}").as_bytes()).unwrap().damaged, 0);
+        assert_eq!(OperatorChain::from_pem(truncated.as_bytes()).unwrap().malformed_blocks, 1);
+        assert_eq!(
+            OperatorChain::from_pem(format!("{one}{two}").as_bytes()).unwrap().malformed_blocks,
+            0
+        );
         assert_eq!(ClientAuthority::new().add_pem(truncated.as_bytes()).unwrap(), 1);
     }
 
     #[test]
     fn rejects_invalid_pairs_with_reason() {
-        let ((certificate, key), (_, other)) = (self_signed(), self_signed());
+        let ((certificate, key), (_, other)) = (self_signed_pair(), self_signed_pair());
         assert_eq!(
             error_message(&certificate, &other),
             "the private key does not match the certificate"
         );
         assert!(error_message(&key, &key).starts_with("no certificate found"));
-        assert!(
-            error_message(&certificate, &certificate).starts_with("no private key found")
-        );
+        assert!(error_message(&certificate, &certificate).starts_with("no private key found"));
         let junk = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
         assert!(error_message(junk, &key).starts_with("not an X.509 certificate"));
         let junk = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
@@ -229,13 +226,13 @@ mod tests {
 
     #[test]
     fn add_pem_counts_unusable_certificates() {
-        let ((one, key), (two, _)) = (self_signed(), self_signed());
+        let ((one, key), (two, _)) = (self_signed_pair(), self_signed_pair());
         let mut authority = ClientAuthority::new();
         assert!(authority.is_empty());
         assert_eq!(authority.add_pem(format!("{one}{two}").as_bytes()).unwrap(), 0);
         let junk = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
         assert_eq!(authority.add_pem(format!("{junk}{one}").as_bytes()).unwrap(), 1);
-        assert!(matches!(authority.add_pem(junk.as_bytes()), Err(OperatorError::Authority)));
+        assert!(matches!(authority.add_pem(junk.as_bytes()), Err(OperatorError::NoTrustAnchor)));
         assert!(matches!(authority.add_pem(key.as_bytes()), Err(OperatorError::NoCertificate)));
         assert_eq!(authority.roots.len(), 3);
     }
@@ -245,7 +242,7 @@ mod tests {
         fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {
             let _ = OperatorChain::from_pem(&bytes);
             let _ = ClientAuthority::new().add_pem(&bytes);
-            let (certificate, _) = self_signed();
+            let (certificate, _) = self_signed_pair();
             let chain = OperatorChain::from_pem(certificate.as_bytes()).unwrap();
             prop_assert!(chain.with_key(&bytes).is_err());
         }

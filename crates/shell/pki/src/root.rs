@@ -14,7 +14,7 @@ use rcgen::{
 use rustls::RootCertStore;
 
 use crate::{
-    cert_info::{self, CertificateError, describe},
+    cert_info::{self, CertificateError, describe_certificate},
     cross_sign::cross_sign,
     fingerprint,
     leaf::SignError,
@@ -55,7 +55,7 @@ pub enum RootError {
     #[error(transparent)]
     Key(#[from] RootKeyError),
     #[error("failed to parse the root certificate: {0}")]
-    Describe(#[from] CertificateError),
+    Parse(#[from] CertificateError),
     /// TLS clients would reject the certificate as a trust anchor.
     #[error("the root certificate is unusable: {0}")]
     Unusable(String),
@@ -74,7 +74,7 @@ pub enum RootError {
         "the root certificate is valid from {from} until {until} (Unix time), but the current \
          time is {now}"
     )]
-    Expired {
+    OutsideValidityPeriod {
         /// Start of validity, in Unix seconds.
         from: i64,
         /// End of validity, in Unix seconds.
@@ -90,17 +90,17 @@ pub enum RootError {
 pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<NewRoot, RootError> {
     let cluster_id = cluster_id.to_ascii_lowercase();
     let key = match &settings.private_key {
-        Some(pem) => RootKey::read(pem)?,
+        Some(pem) => RootKey::from_pem(pem)?,
         None => RootKey::generate(settings.key_kind)?,
     };
     let certificate = match &settings.root_cert {
         Some(certificate) => import_root(certificate, &key, &trust_domain(&cluster_id), now)?,
         None => {
             let lifetime = settings.root_cert_ttl.to_std().unwrap_or_default();
-            params(&cluster_id, &key, lifetime, now)?.self_signed(&key.pair)?.pem()
+            root_params(&cluster_id, &key, lifetime, now)?.self_signed(&key.pair)?.pem()
         }
     };
-    let info = describe(&certificate)?;
+    let info = describe_certificate(&certificate)?;
     let root = CaRoot {
         id: info.id,
         name: ROOT_NAME.to_owned(),
@@ -143,7 +143,7 @@ fn import_root(
     let validity = certificate.validity();
     let (from, until) = (validity.not_before.timestamp(), validity.not_after.timestamp());
     if !(from..=until).contains(&i64::try_from(now).unwrap_or(i64::MAX)) {
-        return Err(RootError::Expired { from, until, now });
+        return Err(RootError::OutsideValidityPeriod { from, until, now });
     }
     let unusable = |error: rustls::Error| RootError::Unusable(error.to_string());
     let mut store = RootCertStore::empty();
@@ -158,7 +158,7 @@ fn import_root(
 /// Builds root parameters with Consul's subject, extensions and key identifiers. Unlike Consul's,
 /// the root is backdated by a minute, so that a peer with a slow clock can dial immediately (trap
 /// `peering/T-45`).
-fn params(
+fn root_params(
     cluster_id: &str,
     key: &RootKey,
     lifetime: Duration,
@@ -169,7 +169,7 @@ fn params(
     let uri = trust_domain_uri(&trust_domain(cluster_id)).try_into().map_err(bad_id)?;
 
     let mut params = CertificateParams::default();
-    params.distinguished_name = subject(cluster_id)?;
+    params.distinguished_name = generate_subject(cluster_id)?;
     params.subject_alt_names = vec![SanType::URI(uri)];
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![
@@ -189,7 +189,7 @@ fn params(
 
 /// Builds `CN=pri-<8 random characters>.consul.ca.<first 8 of the cluster id>.consul`. The random
 /// part distinguishes a cluster's successive roots.
-fn subject(cluster_id: &str) -> Result<DistinguishedName, RootError> {
+fn generate_subject(cluster_id: &str) -> Result<DistinguishedName, RootError> {
     let label = fingerprint::random_label(8).map_err(|_| RootError::Random)?;
     let cluster: String = cluster_id.chars().take(8).collect();
     let common_name = format!("pri-{label}.consul.ca.{cluster}.consul")

@@ -23,7 +23,7 @@ pub enum RootKeyError {
     #[error(
         "failed to parse the CA private key: expected an ECDSA or RSA key in PKCS#8, SEC 1 or PKCS#1 PEM"
     )]
-    Unreadable,
+    Malformed,
     #[error("cannot generate a private key: {0}")]
     Generate(rcgen::Error),
 }
@@ -43,11 +43,11 @@ impl RootKey {
     }
 
     /// Parses the first private key in a PEM document, ignoring other blocks such as EC parameters.
-    pub(crate) fn read(text: &Secret<String>) -> Result<Self, RootKeyError> {
+    pub(crate) fn from_pem(text: &Secret<String>) -> Result<Self, RootKeyError> {
         let key = pem::blocks(text.expose()).find(|block| block.label.ends_with("PRIVATE KEY"));
-        let key = key.ok_or(RootKeyError::Unreadable)?;
+        let key = key.ok_or(RootKeyError::Malformed)?;
         let pair =
-            KeyPair::try_from(key.contents.as_slice()).map_err(|_| RootKeyError::Unreadable)?;
+            KeyPair::try_from(key.contents.as_slice()).map_err(|_| RootKeyError::Malformed)?;
         Ok(Self { pair, pem: Secret::new(pem::encode(&key.label, key.contents)) })
     }
 

@@ -49,7 +49,8 @@ pub fn describe_verification_error(error: &Error) -> Option<String> {
         | CertificateError::BadSignature
         | CertificateError::Other(_) => {
             "certificate signed by unknown authority; specify the certificate or its CA with \
-             -ca-file".to_owned()
+             -ca-file"
+                .to_owned()
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
             "certificate has expired, or the system clock is wrong".to_owned()
@@ -59,7 +60,8 @@ pub fn describe_verification_error(error: &Error) -> Option<String> {
         }
         CertificateError::NotValidForName => {
             "certificate is not valid for this name; set the expected name with \
-             -tls-server-name".to_owned()
+             -tls-server-name"
+                .to_owned()
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             let presented = match presented.as_slice() {
@@ -155,7 +157,7 @@ mod tests {
 
     /// Creates a self-signed CA with a DNS SAN, like `openssl req -x509 -addext
     /// subjectAltName=DNS:a.example`.
-    fn self_signed(name: &str) -> CertificateDer<'static> {
+    fn self_signed_ca(name: &str) -> CertificateDer<'static> {
         let mut params = CertificateParams::new(vec![name.to_owned()]).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
@@ -181,13 +183,13 @@ mod tests {
 
     #[test]
     fn pinned_certificate_is_checked_for_name_and_validity() {
-        let (self_signed, other) = (self_signed("a.example"), self_signed("a.example"));
-        assert_eq!(verify(&self_signed, &self_signed, "a.example", 2026), Ok(()));
+        let (self_signed_ca, other) = (self_signed_ca("a.example"), self_signed_ca("a.example"));
+        assert_eq!(verify(&self_signed_ca, &self_signed_ca, "a.example", 2026), Ok(()));
         let error_for =
-            |presented, name, year| verify(&self_signed, presented, name, year).unwrap_err();
-        assert!(error_for(&self_signed, "b.example", 2026).contains("valid for"), "name");
-        assert!(error_for(&self_signed, "a.example", 5000).contains("has expired"), "late");
-        assert!(error_for(&self_signed, "a.example", 1971).contains("not yet valid"), "early");
+            |presented, name, year| verify(&self_signed_ca, presented, name, year).unwrap_err();
+        assert!(error_for(&self_signed_ca, "b.example", 2026).contains("valid for"), "name");
+        assert!(error_for(&self_signed_ca, "a.example", 5000).contains("has expired"), "late");
+        assert!(error_for(&self_signed_ca, "a.example", 1971).contains("not yet valid"), "early");
         let text = error_for(&other, "a.example", 2026);
         let expected =
             "failed to verify certificate: x509: certificate signed by unknown authority; ";

@@ -18,7 +18,7 @@ use x509_parser::{
 };
 
 use crate::{
-    cert_info::{self, describe},
+    cert_info::{self, describe_certificate},
     leaf::{self, SignError},
     pem, validity,
 };
@@ -36,7 +36,7 @@ pub struct NewServiceKey {
 
 /// A CSR with a verified signature, which proves possession of the key.
 #[derive(Clone, Debug)]
-pub struct ServiceRequest {
+pub struct ServiceCsr {
     service: ServiceId,
     uri: String,
     /// DER of the SubjectPublicKeyInfo.
@@ -61,13 +61,13 @@ pub struct ServiceLeaf {
 
 /// An error in a CSR, always caused by the requester.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RequestError {
+pub enum CsrError {
     /// The CSR is malformed or its signature is invalid.
     #[error("failed to parse the CSR: expected a signed PKCS#10 request in PEM")]
-    Unreadable,
+    Malformed,
     /// The CSR does not have exactly one URI SAN, or has an email SAN.
     #[error("the CSR must contain exactly one URI SAN and no email SAN")]
-    Names,
+    InvalidSans,
     /// The URI is not a service identity.
     #[error("the CSR's URI {0:?} is not a service identity")]
     NotAService(String),
@@ -77,8 +77,10 @@ pub enum RequestError {
 #[derive(Debug, thiserror::Error)]
 pub enum IssueError {
     /// The request is for another cluster.
-    #[error("the CSR is for trust domain {requested:?}, but this cluster's trust domain is \
-         {expected:?}")]
+    #[error(
+        "the CSR is for trust domain {requested:?}, but this cluster's trust domain is \
+         {expected:?}"
+    )]
     TrustDomain { requested: String, expected: String },
     /// The request is for another datacenter.
     #[error("the CSR is for datacenter {requested:?}, but this datacenter is {expected:?}")]
@@ -95,38 +97,38 @@ pub enum IssueError {
 ///
 /// # Errors
 /// Fails if the URI is not ASCII or key generation fails.
-pub fn request_service(uri: &str) -> Result<NewServiceKey, SignError> {
+pub fn generate_service_csr(uri: &str) -> Result<NewServiceKey, SignError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.subject_alt_names = vec![SanType::URI(uri.try_into()?)];
     let csr_pem = params.serialize_request(&key)?.pem()?;
-    let sec1 = sec1(&key).ok_or(SignError::Random)?;
+    let sec1 = to_sec1_der(&key).ok_or(SignError::Random)?;
     Ok(NewServiceKey { csr_pem, private_key: Secret::new(pem::encode("EC PRIVATE KEY", sec1)) })
 }
 
-fn sec1(key: &KeyPair) -> Option<Vec<u8>> {
+fn to_sec1_der(key: &KeyPair) -> Option<Vec<u8>> {
     let pair =
         EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &key.serialize_der()).ok()?;
     let der: EcPrivateKeyRfc5915Der<'_> = pair.private_key().as_der().ok()?;
     Some(der.as_ref().to_vec())
 }
 
-impl ServiceRequest {
-    /// Parses and verifies a CSR, such as one from [`request_service`].
+impl ServiceCsr {
+    /// Parses and verifies a CSR, such as one from [`generate_service_csr`].
     ///
     /// Only the URI and public key are used, so a service cannot obtain other names, such as a
     /// server's.
     ///
     /// # Errors
     /// Fails unless the CSR is validly signed and identifies exactly one service.
-    pub fn read(csr_pem: &str) -> Result<Self, RequestError> {
+    pub fn from_pem(csr_pem: &str) -> Result<Self, CsrError> {
         let block = pem::blocks(csr_pem).next().filter(|block| block.label == CSR_LABEL);
-        let block = block.ok_or(RequestError::Unreadable)?;
-        let (rest, request) = X509CertificationRequest::from_der(&block.contents)
-            .map_err(|_| RequestError::Unreadable)?;
+        let block = block.ok_or(CsrError::Malformed)?;
+        let (rest, request) =
+            X509CertificationRequest::from_der(&block.contents).map_err(|_| CsrError::Malformed)?;
         if !rest.is_empty() || request.verify_signature().is_err() {
-            return Err(RequestError::Unreadable);
+            return Err(CsrError::Malformed);
         }
         let mut uris = Vec::new();
         for extension in request.requested_extensions().into_iter().flatten() {
@@ -134,14 +136,14 @@ impl ServiceRequest {
             for name in &names.general_names {
                 match name {
                     GeneralName::URI(uri) => uris.push(*uri),
-                    GeneralName::RFC822Name(_) => return Err(RequestError::Names),
+                    GeneralName::RFC822Name(_) => return Err(CsrError::InvalidSans),
                     _ => {}
                 }
             }
         }
-        let [uri] = uris[..] else { return Err(RequestError::Names) };
+        let [uri] = uris[..] else { return Err(CsrError::InvalidSans) };
         let Some(SpiffeId::Service(service)) = SpiffeId::parse(uri) else {
-            return Err(RequestError::NotAService(uri.chars().take(255).collect()));
+            return Err(CsrError::NotAService(uri.chars().take(255).collect()));
         };
         let key = request.certification_request_info.subject_pki.raw.to_vec();
         Ok(Self { service, uri: uri.to_owned(), key })
@@ -160,10 +162,10 @@ impl ServiceRequest {
 ///
 /// # Errors
 /// Fails if the service belongs to another trust domain or datacenter, or the root cannot sign.
-pub fn issue_service(
+pub fn issue_service_leaf(
     root: &CaRoot,
     root_key: &Secret<String>,
-    request: &ServiceRequest,
+    request: &ServiceCsr,
     datacenter: &str,
     now: u64,
     ttl: Duration,
@@ -186,18 +188,18 @@ pub fn issue_service(
 fn sign(
     root: &CaRoot,
     root_key: &Secret<String>,
-    request: &ServiceRequest,
+    request: &ServiceCsr,
     now: u64,
     ttl: Duration,
 ) -> Result<ServiceLeaf, SignError> {
-    let issuer = leaf::issuer(&root.root_cert, root_key)?;
+    let issuer = leaf::load_issuer(&root.root_cert, root_key)?;
     let key = SubjectPublicKeyInfo::from_der(&request.key)?;
-    let mut params = leaf::params(&key)?;
+    let mut params = leaf::base_params(&key)?;
     params.subject_alt_names = vec![SanType::URI(request.uri.as_str().try_into()?)];
     validity::set_period(&mut params, now, ttl)
         .ok_or(SignError::Validity { now, seconds: ttl.as_secs() })?;
     let chain_pem = leaf::chain_pem(&params.signed_by(&key, &issuer)?, root, now);
-    let info = describe(&chain_pem)?;
+    let info = describe_certificate(&chain_pem)?;
     Ok(ServiceLeaf {
         chain_pem,
         uri: request.uri.clone(),

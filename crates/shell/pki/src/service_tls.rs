@@ -51,7 +51,7 @@ pub enum PeerCertRejection {
     NoIdentity,
     /// No trust bundle covers the certificate's trust domain and partition.
     #[error("{0:?} belongs to a cluster that is not trusted")]
-    UnknownCluster(String),
+    UntrustedCluster(String),
     /// The server's identity is not among the expected ones.
     #[error("the server identified as {0:?}, which is not the requested service")]
     UnexpectedIdentity(String),
@@ -118,7 +118,7 @@ impl ServiceIdentity {
     ) -> Result<Arc<ClientConfig>, TlsError> {
         let provider = Arc::new(provider());
         let verifier = UpstreamVerifier {
-            roots: roots(bundle).ok_or(TlsError::NoRoots)?,
+            roots: bundle_roots(bundle).ok_or(TlsError::NoRoots)?,
             trust_domain: bundle.trust_domain.clone(),
             ids: ids.to_vec(),
             algorithms: provider.signature_verification_algorithms,
@@ -208,7 +208,7 @@ struct UpstreamVerifier {
 
 impl ClusterVerifier {
     fn new(bundle: &TrustBundle, provider: &Arc<CryptoProvider>) -> Option<Self> {
-        let roots = Arc::new(roots(bundle)?);
+        let roots = Arc::new(bundle_roots(bundle)?);
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider))
             .build()
             .ok()?;
@@ -242,14 +242,15 @@ impl ClientCertVerifier for DownstreamVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let uri = leaf_uri(std::slice::from_ref(leaf))
-            .ok_or_else(|| reject(PeerCertRejection::NoIdentity))?;
+            .ok_or_else(|| rejection_error(PeerCertRejection::NoIdentity))?;
         let cluster = match SpiffeId::parse(&uri) {
             Some(SpiffeId::Service(service)) => {
                 self.clusters.iter().find(|cluster| cluster.covers(&service))
             }
-            _ => return Err(reject(PeerCertRejection::NoIdentity)),
+            _ => return Err(rejection_error(PeerCertRejection::NoIdentity)),
         };
-        let cluster = cluster.ok_or_else(|| reject(PeerCertRejection::UnknownCluster(uri)))?;
+        let cluster =
+            cluster.ok_or_else(|| rejection_error(PeerCertRejection::UntrustedCluster(uri)))?;
         cluster.verifier.verify_client_cert(leaf, intermediates, now)
     }
 
@@ -286,7 +287,7 @@ impl ServerCertVerifier for UpstreamVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let uri = leaf_uri(std::slice::from_ref(leaf))
-            .ok_or_else(|| reject(PeerCertRejection::NoIdentity))?;
+            .ok_or_else(|| rejection_error(PeerCertRejection::NoIdentity))?;
         verify_server_cert_signed_by_trust_anchor(
             &ParsedCertificate::try_from(leaf)?,
             &self.roots,
@@ -297,13 +298,13 @@ impl ServerCertVerifier for UpstreamVerifier {
         // A peer supplies the expected IDs of its services, so also check the trust domain.
         // Otherwise the peer could claim an identity in ours.
         let (host, path) =
-            host_and_path(&uri).ok_or_else(|| reject(PeerCertRejection::NoIdentity))?;
+            split_spiffe_uri(&uri).ok_or_else(|| rejection_error(PeerCertRejection::NoIdentity))?;
         let is_expected = |id: &Str| {
-            host_and_path(id).is_some_and(|(h, p)| h.eq_ignore_ascii_case(host) && p == path)
+            split_spiffe_uri(id).is_some_and(|(h, p)| h.eq_ignore_ascii_case(host) && p == path)
         };
         match host.eq_ignore_ascii_case(&self.trust_domain) && self.ids.iter().any(is_expected) {
             true => Ok(ServerCertVerified::assertion()),
-            false => Err(reject(PeerCertRejection::UnexpectedIdentity(uri))),
+            false => Err(rejection_error(PeerCertRejection::UnexpectedIdentity(uri))),
         }
     }
 
@@ -331,25 +332,25 @@ impl ServerCertVerifier for UpstreamVerifier {
 }
 
 /// Splits a SPIFFE URI. The trust domain is case-insensitive; the path is not.
-fn host_and_path(uri: &str) -> Option<(&str, &str)> {
+fn split_spiffe_uri(uri: &str) -> Option<(&str, &str)> {
     let rest = uri.strip_prefix("spiffe://")?;
     Some(rest.split_at(rest.find('/').unwrap_or(rest.len())))
 }
 
-fn reject(reason: PeerCertRejection) -> Error {
+fn rejection_error(reason: PeerCertRejection) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(reason))))
 }
 
 /// Collects the bundle's parsable roots, so that one corrupt root does not cut off the whole
 /// cluster.
-fn roots(bundle: &TrustBundle) -> Option<RootCertStore> {
+fn bundle_roots(bundle: &TrustBundle) -> Option<RootCertStore> {
     let mut roots = RootCertStore::empty();
     let blocks = bundle.root_pems.iter().flat_map(|text| pem::blocks(text));
     roots.add_parsable_certificates(
         blocks.filter(|block| block.label == pem::CERTIFICATE).map(|block| block.contents.into()),
     );
     // Both verifiers accept only URIs of the bundle's trust domain.
-    name_constraints::apply(&mut roots, &bundle.trust_domain);
+    name_constraints::strip_satisfied_uri_constraints(&mut roots, &bundle.trust_domain);
     (!roots.is_empty()).then_some(roots)
 }
 

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// ALPN identifier of HTTP/2, as used by gRPC.
-pub(crate) const H2: &[u8] = b"h2";
+pub(crate) const ALPN_H2: &[u8] = b"h2";
 
 /// An error building a TLS configuration.
 #[derive(Debug, thiserror::Error)]
@@ -51,10 +51,10 @@ pub enum TlsError {
 /// certificate from another CA must never appear on this port (trap `peering/T-15`).
 #[derive(Default)]
 pub struct PeeringCertificate {
-    current: ArcSwapOption<Presented>,
+    current: ArcSwapOption<InstalledLeaf>,
 }
 
-struct Presented {
+struct InstalledLeaf {
     leaf: ServerLeaf,
     certified: Arc<CertifiedKey>,
 }
@@ -70,8 +70,8 @@ impl PeeringCertificate {
         let key = PrivateKeyDer::from_pem_slice(leaf.private_key.expose().as_bytes())
             .map_err(|_| TlsError::Key)?;
         let certified = CertifiedKey::from_der(leaf.chain.clone(), key, &provider())?;
-        let presented = Presented { leaf: leaf.clone(), certified: Arc::new(certified) };
-        self.current.store(Some(Arc::new(presented)));
+        let installed = InstalledLeaf { leaf: leaf.clone(), certified: Arc::new(certified) };
+        self.current.store(Some(Arc::new(installed)));
         Ok(())
     }
 
@@ -85,8 +85,8 @@ impl PeeringCertificate {
     pub fn needs_renewal(&self, root: &CaRoot, now: u64) -> bool {
         let now = Timestamp::from_millis(now.saturating_mul(1_000));
         let current = self.current.load();
-        current.as_ref().is_none_or(|presented| {
-            let leaf = &presented.leaf;
+        current.as_ref().is_none_or(|installed| {
+            let leaf = &installed.leaf;
             let half_life = leaf.not_before.0 / 2 + leaf.not_after.0 / 2;
             leaf.root_id != root.id || now < leaf.not_before || now.0 > half_life
         })
@@ -97,13 +97,13 @@ impl PeeringCertificate {
     /// certificate.
     pub fn is_not_yet_valid(&self, now: u64) -> bool {
         let now = Timestamp::from_millis(now.saturating_mul(1_000));
-        self.current.load().as_ref().is_some_and(|presented| now < presented.leaf.not_before)
+        self.current.load().as_ref().is_some_and(|installed| now < installed.leaf.not_before)
     }
 
     /// Returns `true` if `server_name` is the peering server name.
     pub(crate) fn matches_server_name(&self, server_name: &str) -> bool {
         match self.current.load().as_ref() {
-            Some(presented) => presented.leaf.server_name.eq_ignore_ascii_case(server_name),
+            Some(installed) => installed.leaf.server_name.eq_ignore_ascii_case(server_name),
             // Without a certificate, fall back to matching the name's pattern.
             None => server_name.starts_with("server.") && server_name.contains(".peering."),
         }
@@ -133,7 +133,7 @@ impl ResolvesServerCert for PeeringCertificate {
 /// `peering/T-3`). Resumption is disabled, so every connection is verified against these roots.
 pub fn peering_client_config(ca_pems: &[String]) -> Result<Arc<ClientConfig>, TlsError> {
     let mut roots = check::trust_roots(ca_pems)?;
-    name_constraints::ignore(&mut roots);
+    name_constraints::strip_uri_constraints(&mut roots);
     if roots.is_empty() {
         return Err(TlsError::NoRoots);
     }
@@ -141,7 +141,7 @@ pub fn peering_client_config(ca_pems: &[String]) -> Result<Arc<ClientConfig>, Tl
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();
-    config.alpn_protocols = vec![H2.to_vec()];
+    config.alpn_protocols = vec![ALPN_H2.to_vec()];
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }

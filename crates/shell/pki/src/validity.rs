@@ -9,7 +9,7 @@ use rcgen::CertificateParams;
 const BACKDATE_SECONDS: u64 = 60;
 
 /// The last second that an X.509 date can express: the end of the year 9999.
-const LAST_SECOND: u64 = 253_402_300_799;
+const MAX_UNIX_SECONDS: u64 = 253_402_300_799;
 
 /// Sets the validity period to start one minute before `now` (Unix seconds) and last for
 /// `lifetime`. As in Consul, it therefore also ends one minute early.
@@ -21,7 +21,7 @@ pub(crate) fn set_period(
     lifetime: Duration,
 ) -> Option<()> {
     let start = now.saturating_sub(BACKDATE_SECONDS);
-    let end = start.checked_add(lifetime.as_secs()).filter(|end| *end <= LAST_SECOND)?;
+    let end = start.checked_add(lifetime.as_secs()).filter(|end| *end <= MAX_UNIX_SECONDS)?;
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     params.not_before = epoch.checked_add(Duration::from_secs(start).try_into().ok()?)?;
     params.not_after = epoch.checked_add(Duration::from_secs(end).try_into().ok()?)?;
@@ -45,7 +45,7 @@ mod tests {
         let mut params = CertificateParams::default();
         assert!(set_period(&mut params, u64::MAX, Duration::from_secs(1)).is_none());
         assert!(set_period(&mut params, 0, Duration::MAX).is_none());
-        assert!(set_period(&mut params, LAST_SECOND, Duration::from_secs(61)).is_none());
-        assert!(set_period(&mut params, LAST_SECOND, Duration::from_secs(60)).is_some());
+        assert!(set_period(&mut params, MAX_UNIX_SECONDS, Duration::from_secs(61)).is_none());
+        assert!(set_period(&mut params, MAX_UNIX_SECONDS, Duration::from_secs(60)).is_some());
     }
 }

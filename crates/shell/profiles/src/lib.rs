@@ -24,9 +24,9 @@ mod request;
 mod memory;
 mod trace;
 
-pub use memory::resident;
-pub use observer::{OBSERVER, observe};
+pub use memory::resident_memory;
+pub use observer::{OBSERVER_ARGV0, observer_main};
 pub use pprof::{Frame, Profile};
-pub use request::{ProfileError, StackFormat, cpu_time, stacks, symbolize};
+pub use request::{ProfileError, StackFormat, capture_cpu_profile, capture_stacks, symbolize};
 pub use threads::{CpuTime, thread_cpu_time, thread_ids, thread_name};
 pub use trace::ThreadSampler;

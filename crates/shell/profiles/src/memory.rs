@@ -9,7 +9,7 @@ use crate::pprof::Frame;
 ///
 /// # Errors
 /// Fails if `/proc` is unavailable.
-pub fn resident() -> io::Result<Vec<(Vec<Frame>, u64)>> {
+pub fn resident_memory() -> io::Result<Vec<(Vec<Frame>, u64)>> {
     Ok(parse_smaps(&fs::read_to_string("/proc/self/smaps")?))
 }
 
@@ -26,7 +26,9 @@ fn parse_smaps(maps: &str) -> Vec<(Vec<Frame>, u64)> {
     }
     let non_empty = bytes.into_iter().filter(|(_, bytes)| *bytes > 0);
     let stack = |kind: &str, name: String| [name, kind.to_owned(), "resident memory".to_owned()];
-    non_empty.map(|((kind, name), it)| (stack(kind, name).map(Frame::named).to_vec(), it)).collect()
+    non_empty
+        .map(|((kind, name), it)| (stack(kind, name).map(Frame::synthetic).to_vec(), it))
+        .collect()
 }
 
 /// Returns the category and label for a mapping's path or name.
@@ -61,6 +63,6 @@ mod tests {
 
     #[test]
     fn reports_resident_memory_of_this_process() {
-        assert!(resident().unwrap().iter().map(|(_, bytes)| bytes).sum::<u64>() > 100_000);
+        assert!(resident_memory().unwrap().iter().map(|(_, bytes)| bytes).sum::<u64>() > 100_000);
     }
 }

@@ -16,13 +16,13 @@ use nix::{
 
 use crate::{
     pprof::{Frame, Profile},
-    process::Process,
-    threads::{state, thread_cpu_time, thread_ids, thread_name},
+    process::TracedProcess,
+    threads::{thread_cpu_time, thread_ids, thread_name, thread_state},
 };
 
 /// The `argv[0]` that makes this executable run as an observer of its parent. Not a user-facing
 /// command.
-pub const OBSERVER: &str = "consul: profile";
+pub const OBSERVER_ARGV0: &str = "consul: profile";
 /// Sampling interval, in milliseconds.
 const SAMPLE_INTERVAL_MS: u8 = 10;
 /// Maximum number of distinct stacks. Beyond it, only the innermost frame is recorded.
@@ -32,7 +32,7 @@ const MAX_STACKS: usize = 20_000;
 type StackTotals = (Duration, i64);
 
 /// Runs the observer command given by the arguments and returns the exit code.
-pub fn observe(args: impl Iterator<Item = OsString>) -> i32 {
+pub fn observer_main(args: impl Iterator<Item = OsString>) -> i32 {
     let args: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let agent = std::os::unix::process::parent_id();
@@ -45,9 +45,14 @@ pub fn observe(args: impl Iterator<Item = OsString>) -> i32 {
     let output = match *args {
         ["cpu", seconds] => {
             let duration = seconds.parse().ok().and_then(|it| Duration::try_from_secs_f64(it).ok());
-            cpu_time(agent, duration.unwrap_or_default(), report_attached, wait_for_next_sample)
+            sample_cpu_profile(
+                agent,
+                duration.unwrap_or_default(),
+                report_attached,
+                wait_for_next_sample,
+            )
         }
-        ["stacks", form] => stacks(agent, form == "text"),
+        ["stacks", format] => dump_stacks(agent, format == "text"),
         ["names"] => symbolize(agent),
         _ => Err("unknown observer command".to_owned()),
     };
@@ -59,14 +64,14 @@ pub fn observe(args: impl Iterator<Item = OsString>) -> i32 {
     i32::from(result.is_err())
 }
 
-fn open(agent: u32) -> Result<Process, String> {
-    Process::open(agent).map_err(|error| match error.kind() {
-        io::ErrorKind::PermissionDenied => ptrace_denied(),
+fn open_agent_process(agent: u32) -> Result<TracedProcess, String> {
+    TracedProcess::open(agent).map_err(|error| match error.kind() {
+        io::ErrorKind::PermissionDenied => ptrace_denied_message(),
         _ => format!("cannot read the agent's memory: {error}"),
     })
 }
 
-fn ptrace_denied() -> String {
+fn ptrace_denied_message() -> String {
     "tracing the agent's threads is not permitted: allow ptrace (kernel.yama.ptrace_scope 0 or 1, and no seccomp rule that blocks it), and remove any file capabilities from the executable"
         .to_owned()
 }
@@ -79,49 +84,50 @@ fn report_attached() {
 
 /// Samples a CPU profile.
 ///
-/// Calls `attached` once ptrace permission is confirmed. `next` waits for the next sample and
+/// Calls `on_attached` once ptrace permission is confirmed. `wait_for_sample` waits for the next sample and
 /// returns `false` if the profile was cancelled.
-fn cpu_time(
+fn sample_cpu_profile(
     agent: u32,
     duration: Duration,
-    attached: impl FnOnce(),
-    next: impl Fn() -> bool,
+    on_attached: impl FnOnce(),
+    wait_for_sample: impl Fn() -> bool,
 ) -> Result<Vec<u8>, String> {
-    let mut process = open(agent)?;
+    let mut process = open_agent_process(agent)?;
     let agent_exited = |_| "the agent has exited".to_owned();
     // Probe ptrace permission on a thread that is not in uninterruptible sleep, because such a
     // thread cannot be stopped.
     let mut threads = thread_ids(agent).map_err(agent_exited)?.into_iter();
-    let probe = threads.find(|thread| state(agent, *thread).is_some_and(|state| state != 'D'));
-    if probe.is_some_and(|thread| process.stack(thread) == Err(Errno::EPERM)) {
-        return Err(ptrace_denied());
+    let probe =
+        threads.find(|thread| thread_state(agent, *thread).is_some_and(|state| state != 'D'));
+    if probe.is_some_and(|thread| process.capture_stack(thread) == Err(Errno::EPERM)) {
+        return Err(ptrace_denied_message());
     }
-    attached();
+    on_attached();
     let (from, start) = (SystemTime::now(), Instant::now());
-    let ran = |thread| thread_cpu_time(agent, thread).map(|time| time.on_cpu);
+    let on_cpu_time = |thread| thread_cpu_time(agent, thread).map(|time| time.on_cpu);
     // CPU time already attributed, per thread.
     let mut attributed: HashMap<i32, Duration> = HashMap::new();
     for thread in thread_ids(agent).map_err(agent_exited)? {
-        attributed.insert(thread, ran(thread).unwrap_or_default());
+        attributed.insert(thread, on_cpu_time(thread).unwrap_or_default());
     }
     let mut stacks: HashMap<(String, Vec<u64>), StackTotals> = HashMap::new();
     while start.elapsed() < duration {
-        if !next() {
+        if !wait_for_sample() {
             return Err("the profile request was cancelled".to_owned());
         }
         for thread in thread_ids(agent).map_err(agent_exited)? {
-            if state(agent, thread) != Some('R') {
+            if thread_state(agent, thread) != Some('R') {
                 continue;
             }
             // Skip the sample on error. EPERM at this point means that another observer is tracing
             // the thread, or is the one tracer that Yama currently allows.
-            let Ok(mut stack) = process.stack(thread) else { continue };
+            let Ok(mut stack) = process.capture_stack(thread) else { continue };
             if stacks.len() >= MAX_STACKS {
                 stack.truncate(1);
             }
             // Attribute all CPU time since the previous sample, so the total is right even for
             // short time slices.
-            let now = ran(thread);
+            let now = on_cpu_time(thread);
             let before = now.and_then(|now| attributed.insert(thread, now)).unwrap_or_default();
             let spent = now.map(|now| now.saturating_sub(before));
             let totals = stacks.entry((thread_name(agent, thread), stack)).or_default();
@@ -130,7 +136,7 @@ fn cpu_time(
         }
     }
     for (thread, before) in attributed {
-        let rest = ran(thread).unwrap_or_default().saturating_sub(before);
+        let rest = on_cpu_time(thread).unwrap_or_default().saturating_sub(before);
         stacks.entry((thread_name(agent, thread), Vec::new())).or_default().0 += rest;
     }
     let period = Duration::from_millis(SAMPLE_INTERVAL_MS.into());
@@ -142,11 +148,11 @@ fn cpu_time(
         let mut frames: Vec<Frame> =
             stack.iter().filter_map(|address| functions.get(address).cloned()).collect();
         if frames.is_empty() {
-            frames.push(Frame::named("(between samples)"));
+            frames.push(Frame::synthetic("(between samples)"));
         }
         let nanos = i64::try_from(spent.as_nanos()).unwrap_or(i64::MAX);
         if nanos > 0 || count > 0 {
-            profile.add(&frames, vec![nanos, count], Some(&thread));
+            profile.add_sample(&frames, vec![nanos, count], Some(&thread));
         }
     }
     profile.encode().map_err(|error| error.to_string())
@@ -162,22 +168,22 @@ fn wait_for_next_sample() -> bool {
 
 /// Dumps all thread stacks, plus the task counts that the agent sends on stdin as lines such as
 /// `tasks;HTTP connections 12` (outermost first).
-fn stacks(agent: u32, as_text: bool) -> Result<Vec<u8>, String> {
+fn dump_stacks(agent: u32, as_text: bool) -> Result<Vec<u8>, String> {
     let mut tasks = String::new();
     io::stdin().read_to_string(&mut tasks).map_err(|error| error.to_string())?;
-    let mut process = open(agent)?;
+    let mut process = open_agent_process(agent)?;
     let mut threads = Vec::new();
     for thread in thread_ids(agent).map_err(|error| error.to_string())? {
         let name = thread_name(agent, thread);
-        let stack = match state(agent, thread) {
+        let stack = match thread_state(agent, thread) {
             // A thread in uninterruptible sleep cannot be stopped.
             Some('D') => Ok(Vec::new()),
-            Some(_) => process.stack(thread),
+            Some(_) => process.capture_stack(thread),
             None => continue,
         };
         match stack {
             Ok(stack) => threads.push((name, stack)),
-            Err(Errno::EPERM) => return Err(ptrace_denied()),
+            Err(Errno::EPERM) => return Err(ptrace_denied_message()),
             Err(_) => {}
         }
     }
@@ -187,10 +193,10 @@ fn stacks(agent: u32, as_text: bool) -> Result<Vec<u8>, String> {
         let frames = stack.iter().filter_map(|address| functions.get(address).cloned());
         let frames: Vec<Frame> = frames.collect();
         let is_waiting = frames.is_empty();
-        (name, if is_waiting { vec![Frame::named("(uninterruptible sleep)")] } else { frames })
+        (name, if is_waiting { vec![Frame::synthetic("(uninterruptible sleep)")] } else { frames })
     });
     if as_text {
-        Ok(text(threads.collect(), &tasks).into_bytes())
+        Ok(format_stacks(threads.collect(), &tasks).into_bytes())
     } else {
         encode_stacks(threads, &tasks)
     }
@@ -203,17 +209,17 @@ fn encode_stacks(
     let profile = Profile::new(&[("threads", "count"), ("tasks", "count")]);
     let mut profile = profile.with_timing(SystemTime::now(), Duration::ZERO, None);
     for (name, frames) in threads {
-        profile.add(&frames, vec![1, 0], Some(&name));
+        profile.add_sample(&frames, vec![1, 0], Some(&name));
     }
     for (names, count) in tasks.lines().filter_map(|line| line.rsplit_once(' ')) {
-        let frames: Vec<Frame> = names.split(';').rev().map(Frame::named).collect();
-        profile.add(&frames, vec![0, count.parse().unwrap_or_default()], None);
+        let frames: Vec<Frame> = names.split(';').rev().map(Frame::synthetic).collect();
+        profile.add_sample(&frames, vec![0, count.parse().unwrap_or_default()], None);
     }
     profile.encode().map_err(|error| error.to_string())
 }
 
 /// Formats a stack dump as text, grouping threads with the same name and stack.
-fn text(threads: Vec<(String, Vec<Frame>)>, tasks: &str) -> String {
+fn format_stacks(threads: Vec<(String, Vec<Frame>)>, tasks: &str) -> String {
     let mut text = format!("{} threads\n", threads.len());
     let mut printed = HashSet::new();
     for (name, frames) in &threads {
@@ -235,7 +241,8 @@ fn symbolize(agent: u32) -> Result<Vec<u8>, String> {
     let mut input = String::new();
     io::stdin().read_to_string(&mut input).map_err(|error| error.to_string())?;
     let address = |text: &str| u64::from_str_radix(text.trim().trim_start_matches("0x"), 16).ok();
-    let functions = open(agent)?.symbolize(input.split('+').filter_map(address).collect());
+    let functions =
+        open_agent_process(agent)?.symbolize(input.split('+').filter_map(address).collect());
     let mut lines: Vec<_> = functions.into_values().collect();
     lines.sort();
     let lines = lines.iter().map(|frame| format!("{:#x} {}\n", frame.address, frame.name));

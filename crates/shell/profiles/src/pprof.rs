@@ -20,7 +20,7 @@ pub struct Frame {
 
 impl Frame {
     /// Creates a synthetic frame.
-    pub fn named(name: impl Into<String>) -> Self {
+    pub fn synthetic(name: impl Into<String>) -> Self {
         Self { address: 0, name: name.into() }
     }
 }
@@ -154,16 +154,16 @@ impl Profile {
     #[must_use]
     pub fn with_timing(
         mut self,
-        from: SystemTime,
+        start: SystemTime,
         duration: Duration,
-        every: Option<Duration>,
+        sampling_period: Option<Duration>,
     ) -> Self {
-        let since = from.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        self.proto.time_nanos = nanos(since);
-        self.proto.duration_nanos = nanos(duration);
-        if let Some(period) = every {
+        let since = start.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        self.proto.time_nanos = to_nanos(since);
+        self.proto.duration_nanos = to_nanos(duration);
+        if let Some(period) = sampling_period {
             self.proto.period_type = Some(self.value_type("cpu", "nanoseconds"));
-            self.proto.period = nanos(period);
+            self.proto.period = to_nanos(period);
         }
         self
     }
@@ -176,8 +176,8 @@ impl Profile {
 
     /// Adds a sample: a stack (innermost frame first), one value per sample type, and an optional
     /// thread label.
-    pub fn add(&mut self, stack: &[Frame], value: Vec<i64>, thread: Option<&str>) {
-        let location_id = stack.iter().map(|frame| self.location(frame)).collect();
+    pub fn add_sample(&mut self, stack: &[Frame], value: Vec<i64>, thread: Option<&str>) {
+        let location_id = stack.iter().map(|frame| self.intern_location(frame)).collect();
         let label =
             thread.map(|name| Label { key: self.intern("thread"), text: self.intern(name) });
         let label = label.into_iter().collect();
@@ -207,19 +207,19 @@ impl Profile {
         ValueType { kind: self.intern(kind), unit: self.intern(unit) }
     }
 
-    fn location(&mut self, frame: &Frame) -> u64 {
+    fn intern_location(&mut self, frame: &Frame) -> u64 {
         if let Some(id) = self.locations.get(frame) {
             return *id;
         }
         let id = self.locations.len() as u64 + 1;
-        let line = vec![Line { function_id: self.function(&frame.name) }];
+        let line = vec![Line { function_id: self.intern_function(&frame.name) }];
         let location = Location { id, mapping_id: 1, address: frame.address, line };
         self.proto.location.push(location);
         self.locations.insert(frame.clone(), id);
         id
     }
 
-    fn function(&mut self, name: &str) -> u64 {
+    fn intern_function(&mut self, name: &str) -> u64 {
         if let Some(id) = self.functions.get(name) {
             return *id;
         }
@@ -231,7 +231,7 @@ impl Profile {
     }
 }
 
-fn nanos(duration: Duration) -> i64 {
+fn to_nanos(duration: Duration) -> i64 {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
@@ -246,9 +246,9 @@ mod tests {
     #[test]
     fn profile_round_trips_with_unique_strings() {
         let mut profile = Profile::new(&[("cpu", "nanoseconds"), ("samples", "count")]);
-        let (leaf, root) = (Frame { address: 7, name: "leaf".into() }, Frame::named("main"));
-        profile.add(&[leaf, root.clone()], vec![20, 2], Some("worker"));
-        profile.add(&[root], vec![10, 1], Some("worker"));
+        let (leaf, root) = (Frame { address: 7, name: "leaf".into() }, Frame::synthetic("main"));
+        profile.add_sample(&[leaf, root.clone()], vec![20, 2], Some("worker"));
+        profile.add_sample(&[root], vec![10, 1], Some("worker"));
         profile.add_comment("seen");
         let timed = profile.with_timing(SystemTime::UNIX_EPOCH, Duration::from_secs(1), None);
         let mut bytes = Vec::new();

@@ -12,7 +12,7 @@ use nix::{
     poll::{PollTimeout, poll},
 };
 
-use crate::{pprof::Frame, program::Program, stack::ThreadSnapshot};
+use crate::{pprof::Frame, program::ElfObject, stack::ThreadSnapshot};
 
 /// Maximum number of frames to unwind. Outer frames beyond it are dropped.
 const MAX_FRAMES: usize = 256;
@@ -20,30 +20,30 @@ const MAX_FRAMES: usize = 256;
 const MAX_ATTACH_RETRIES: usize = 100;
 
 /// A target process with the unwind tables and symbols of its modules.
-pub(crate) struct Process {
+pub(crate) struct TracedProcess {
     memory: File,
-    programs: Vec<Program>,
+    objects: Vec<ElfObject>,
     unwinder: UnwinderNative<Vec<u8>, MayAllocateDuringUnwind>,
     cache: CacheNative<MayAllocateDuringUnwind>,
 }
 
-impl Process {
+impl TracedProcess {
     pub(crate) fn open(id: u32) -> io::Result<Self> {
         let memory = File::open(format!("/proc/{id}/mem"))?;
         let mut unwinder = UnwinderNative::new();
-        let mut programs = Vec::new();
-        for (program, tables) in Program::all(id, &memory)? {
+        let mut objects = Vec::new();
+        for (program, tables) in ElfObject::load_all(id, &memory)? {
             unwinder.add_module(tables);
-            programs.push(program);
+            objects.push(program);
         }
-        Ok(Self { memory, programs, unwinder, cache: CacheNative::new() })
+        Ok(Self { memory, objects, unwinder, cache: CacheNative::new() })
     }
 
     /// Captures and unwinds a thread's stack, innermost frame first.
     ///
     /// # Errors
     /// See [`ThreadSnapshot::capture`].
-    pub(crate) fn stack(&mut self, thread: i32) -> Result<Vec<u64>, Errno> {
+    pub(crate) fn capture_stack(&mut self, thread: i32) -> Result<Vec<u64>, Errno> {
         let mut snapshot = ThreadSnapshot::capture(thread, &self.memory);
         // A thread can have only one tracer, and another observer will detach soon.
         for _ in 0..MAX_ATTACH_RETRIES {
@@ -73,7 +73,7 @@ impl Process {
     /// Resolves addresses to frames.
     pub(crate) fn symbolize(&self, addresses: BTreeSet<u64>) -> HashMap<u64, Frame> {
         let to_frame = |address: u64| {
-            let name = self.programs.iter().find_map(|program| program.function(address));
+            let name = self.objects.iter().find_map(|program| program.function_name(address));
             Frame { address, name: name.unwrap_or_else(|| format!("{address:#x}")) }
         };
         addresses.into_iter().map(|address| (address, to_frame(address))).collect()

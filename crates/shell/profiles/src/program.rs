@@ -25,11 +25,11 @@ pub(crate) type UnwindTables = Module<Vec<u8>>;
 struct Mapping {
     range: Range<u64>,
     offset: u64,
-    is_code: bool,
+    is_executable: bool,
 }
 
 /// A loaded executable or shared library.
-pub(crate) struct Program {
+pub(crate) struct ElfObject {
     /// File name, without the directory.
     name: String,
     range: Range<u64>,
@@ -47,17 +47,18 @@ struct SymbolTable {
     names: Vec<u8>,
 }
 
-impl Program {
+impl ElfObject {
     /// Loads the executable objects of a process with their unwind tables, skipping unreadable
     /// ones.
-    pub(crate) fn all(process: u32, memory: &File) -> io::Result<Vec<(Self, UnwindTables)>> {
+    pub(crate) fn load_all(process: u32, memory: &File) -> io::Result<Vec<(Self, UnwindTables)>> {
         let maps = fs::read_to_string(format!("/proc/{process}/maps"))?;
         let mut files: BTreeMap<&str, Vec<Mapping>> = BTreeMap::new();
         for (path, mapped) in maps.lines().filter_map(parse_maps_line) {
             files.entry(path).or_default().push(mapped);
         }
         let exe_path = fs::read_link(format!("/proc/{process}/exe")).unwrap_or_default();
-        let with_code = |(_, mapped): &(_, Vec<Mapping>)| mapped.iter().any(|part| part.is_code);
+        let with_code =
+            |(_, mapped): &(_, Vec<Mapping>)| mapped.iter().any(|part| part.is_executable);
         let programs = files.into_iter().filter(with_code).filter_map(|(path, mapped)| {
             if path == VDSO {
                 let range = &mapped.first()?.range;
@@ -81,9 +82,9 @@ impl Program {
         mapped: &[Mapping],
         file: impl Read + Seek,
     ) -> Result<Option<(Self, UnwindTables)>, ParseError> {
-        let Some(code) = mapped.iter().find(|mapped| mapped.is_code) else { return Ok(None) };
+        let Some(code) = mapped.iter().find(|mapped| mapped.is_executable) else { return Ok(None) };
         let mut elf = ElfStream::<NativeEndian, _>::open_stream(file)?;
-        let Some(bias) = elf.segments().iter().find_map(|segment| bias(segment, code)) else {
+        let Some(bias) = elf.segments().iter().find_map(|segment| load_bias(segment, code)) else {
             return Ok(None);
         };
         let (start, end) =
@@ -109,10 +110,10 @@ impl Program {
 
     /// Returns the function name at `address`, or `file+offset` if there is no symbol. Returns
     /// `None` if the address is outside this object.
-    pub(crate) fn function(&self, address: u64) -> Option<String> {
+    pub(crate) fn function_name(&self, address: u64) -> Option<String> {
         self.range.contains(&address).then_some(())?;
         let file_address = address.wrapping_sub(self.bias);
-        Some(match self.functions.name(file_address) {
+        Some(match self.functions.lookup(file_address) {
             Some(name) => format!("{:#}", rustc_demangle::demangle(name)),
             None => format!("{}+{file_address:#x}", self.name),
         })
@@ -144,7 +145,7 @@ impl SymbolTable {
         Ok(Self { ranges, names: names.map(|(bytes, _)| bytes.to_vec()).unwrap_or_default() })
     }
 
-    fn name(&self, file_address: u64) -> Option<&str> {
+    fn lookup(&self, file_address: u64) -> Option<&str> {
         let next = self.ranges.partition_point(|(start, ..)| *start <= file_address);
         let (_, end, name) = self.ranges.get(next.checked_sub(1)?)?;
         let names = StringTable::new(&self.names);
@@ -160,18 +161,18 @@ fn parse_maps_line(line: &str) -> Option<(&str, Mapping)> {
     let (permissions, offset) = (words.next()?, words.next()?);
     let hex = |text| u64::from_str_radix(text, 16).ok();
     let range = hex(start)?..hex(end)?;
-    let is_code = permissions.contains('x');
+    let is_executable = permissions.contains('x');
     let path = words.nth(2).and_then(|first| line.find(first).map(|range| &line[range..]))?;
-    Some((path, Mapping { range, offset: hex(offset)?, is_code }))
+    Some((path, Mapping { range, offset: hex(offset)?, is_executable }))
 }
 
 /// Computes the load bias, if `segment` is the executable segment behind this mapping.
-fn bias(segment: &ProgramHeader, mapped: &Mapping) -> Option<u64> {
-    let is_code = segment.p_type == abi::PT_LOAD && segment.p_flags & abi::PF_X != 0;
+fn load_bias(segment: &ProgramHeader, mapped: &Mapping) -> Option<u64> {
+    let is_executable = segment.p_type == abi::PT_LOAD && segment.p_flags & abi::PF_X != 0;
     let segment_end = segment.p_offset + segment.p_filesz;
     let is_mapped = mapped.offset <= segment.p_offset && mapped.offset < segment_end;
     let distance = segment.p_offset.wrapping_sub(mapped.offset);
-    (is_code && is_mapped)
+    (is_executable && is_mapped)
         .then(|| mapped.range.start.wrapping_add(distance).wrapping_sub(segment.p_vaddr))
 }
 
@@ -205,7 +206,7 @@ mod tests {
     #[test]
     fn lines_of_maps_are_read() {
         let line = "7f00-7fff r-xp 00002000 fd:01 1234    /a folder/consul (deleted)";
-        let mapped = Mapping { range: 0x7f00..0x7fff, offset: 0x2000, is_code: true };
+        let mapped = Mapping { range: 0x7f00..0x7fff, offset: 0x2000, is_executable: true };
         assert_eq!(parse_maps_line(line), Some(("/a folder/consul (deleted)", mapped)));
         assert_eq!(
             parse_maps_line("7f00-7fff rw-p 00000000 00:00 0 "),
@@ -219,9 +220,9 @@ mod tests {
     fn symbolizes_function_in_this_process() {
         let pid = std::process::id();
         let memory = File::open("/proc/self/mem").unwrap();
-        let programs = Program::all(pid, &memory).unwrap();
+        let programs = ElfObject::load_all(pid, &memory).unwrap();
         let address = lines_of_maps_are_read as fn() as usize as u64;
-        let found = programs.iter().find_map(|(program, _)| program.function(address));
+        let found = programs.iter().find_map(|(program, _)| program.function_name(address));
         let found = found.unwrap();
         assert!(found.ends_with("program::tests::lines_of_maps_are_read"), "{found}");
     }

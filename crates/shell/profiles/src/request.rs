@@ -10,7 +10,7 @@ use tokio::{
     sync::{Semaphore, SemaphorePermit},
 };
 
-use crate::observer::OBSERVER;
+use crate::observer::OBSERVER_ARGV0;
 
 /// Path to this executable, valid even if the file was replaced.
 const SELF_EXE: &str = "/proc/self/exe";
@@ -57,7 +57,7 @@ impl PtracePermission {
         let observer = observer.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         let mut observers = OBSERVERS.lock();
         observers.extend(observer);
-        permit_newest(&observers);
+        allow_newest_tracer(&observers);
         Self(observer)
     }
 }
@@ -66,11 +66,11 @@ impl Drop for PtracePermission {
     fn drop(&mut self) {
         let mut observers = OBSERVERS.lock();
         observers.retain(|observer| Some(*observer) != self.0);
-        permit_newest(&observers);
+        allow_newest_tracer(&observers);
     }
 }
 
-fn permit_newest(observers: &[Pid]) {
+fn allow_newest_tracer(observers: &[Pid]) {
     let newest = observers.last().map_or(PTracer::None, |observer| PTracer::ProcessID(*observer));
     // An error means that the kernel has no Yama restriction.
     let _ = set_ptracer(newest);
@@ -81,18 +81,18 @@ async fn lock_observer() -> Result<SemaphorePermit<'static>, ProfileError> {
 }
 
 /// Captures a CPU profile of this process for the given duration. Dropping the future cancels it.
-pub async fn cpu_time(duration: Duration) -> Result<Vec<u8>, ProfileError> {
+pub async fn capture_cpu_profile(duration: Duration) -> Result<Vec<u8>, ProfileError> {
     let _permit = CPU_PROFILE_LOCK.try_acquire().map_err(|_| ProfileError::Busy)?;
     // Only the newest observer has ptrace permission. Hold the lock until this observer has
     // attached, so that its startup does not overlap with a one-shot observer. One-shot observers
     // that start later only make it skip samples.
-    let starting = lock_observer().await?;
-    run_observer(&["cpu", &duration.as_secs_f64().to_string()], None, Some(starting)).await
+    let startup_permit = lock_observer().await?;
+    run_observer(&["cpu", &duration.as_secs_f64().to_string()], None, Some(startup_permit)).await
 }
 
 /// Dumps the stacks of all threads. `tasks` adds task counts, as lines such as `tasks;HTTP
 /// connections 12`.
-pub async fn stacks(tasks: &str, format: StackFormat) -> Result<Vec<u8>, ProfileError> {
+pub async fn capture_stacks(tasks: &str, format: StackFormat) -> Result<Vec<u8>, ProfileError> {
     let _permit = lock_observer().await?;
     run_observer(
         &["stacks", if format == StackFormat::Text { "text" } else { "packed" }],
@@ -108,15 +108,15 @@ pub async fn symbolize(addresses: &str) -> Result<Vec<u8>, ProfileError> {
     run_observer(&["names"], Some(addresses), None).await
 }
 
-/// Runs an observer. `starting` is released on its first output byte, which signals that it has
+/// Runs an observer. `startup_permit` is released on its first output byte, which signals that it has
 /// attached.
 async fn run_observer(
     args: &[&str],
     input: Option<&str>,
-    starting: Option<SemaphorePermit<'static>>,
+    startup_permit: Option<SemaphorePermit<'static>>,
 ) -> Result<Vec<u8>, ProfileError> {
     let mut observer = Command::new(SELF_EXE)
-        .arg0(OBSERVER)
+        .arg0(OBSERVER_ARGV0)
         .args(args)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -135,7 +135,7 @@ async fn run_observer(
     if input.is_some() {
         stdin = None;
     }
-    if let (Some(_permit), Some(stdout)) = (starting, &mut observer.stdout) {
+    if let (Some(_permit), Some(stdout)) = (startup_permit, &mut observer.stdout) {
         // A failed observer writes nothing here and reports the cause on stderr.
         let _ = stdout.read_u8().await;
     }

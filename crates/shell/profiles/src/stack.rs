@@ -59,7 +59,7 @@ impl ThreadSnapshot {
     /// `ESRCH` if the thread has exited, `EPERM` if tracing is not permitted.
     pub(crate) fn capture(thread: i32, memory: &File) -> Result<Self, Errno> {
         let stopped = StoppedThread::new(Pid::from_raw(thread))?;
-        let (pc, sp, registers) = registers(stopped.thread)?;
+        let (pc, sp, registers) = read_registers(stopped.thread)?;
         let mut stack = vec![0; STACK_COPY_BYTES];
         // The read is short if the stack is smaller than the buffer.
         let length = memory.read_at(&mut stack, sp).unwrap_or_default();
@@ -81,7 +81,7 @@ impl ThreadSnapshot {
 
 /// Returns the instruction pointer, the stack pointer and the registers needed for unwinding.
 #[cfg(target_arch = "x86_64")]
-fn registers(thread: Pid) -> Result<(u64, u64, UnwindRegsNative), Errno> {
+fn read_registers(thread: Pid) -> Result<(u64, u64, UnwindRegsNative), Errno> {
     let regs = ptrace::getregs(thread)?;
     Ok((regs.rip, regs.rsp, UnwindRegsNative::new(regs.rip, regs.rsp, regs.rbp)))
 }

@@ -22,25 +22,26 @@ pub fn thread_ids(process: u32) -> io::Result<Vec<i32>> {
 
 /// Returns a thread's name, or an empty string if it has exited.
 pub fn thread_name(process: u32, thread: i32) -> String {
-    read(process, thread, "comm").map_or_else(String::new, |name| name.trim_end().to_owned())
+    read_thread_file(process, thread, "comm")
+        .map_or_else(String::new, |name| name.trim_end().to_owned())
 }
 
 /// Returns a thread's CPU time, or `None` if it has exited or `schedstat` is unavailable.
 pub fn thread_cpu_time(process: u32, thread: i32) -> Option<CpuTime> {
-    let text = read(process, thread, "schedstat")?;
+    let text = read_thread_file(process, thread, "schedstat")?;
     let mut nanos = text.split_whitespace().map(|number| number.parse().ok());
     let mut next = || nanos.next()?.map(Duration::from_nanos);
     Some(CpuTime { on_cpu: next()?, run_queue_wait: next()? })
 }
 
 /// Returns a thread's state letter, such as `R` for running, or `None` if it has exited.
-pub(crate) fn state(process: u32, thread: i32) -> Option<char> {
-    let text = read(process, thread, "stat")?;
+pub(crate) fn thread_state(process: u32, thread: i32) -> Option<char> {
+    let text = read_thread_file(process, thread, "stat")?;
     // The state follows the parenthesized thread name, which may itself contain parentheses.
     text.rsplit_once(") ")?.1.chars().next()
 }
 
-fn read(process: u32, thread: i32, file: &str) -> Option<String> {
+fn read_thread_file(process: u32, thread: i32, file: &str) -> Option<String> {
     fs::read_to_string(format!("/proc/{process}/task/{thread}/{file}")).ok()
 }
 
@@ -51,7 +52,8 @@ mod tests {
     #[test]
     fn finds_running_thread_of_this_process() {
         let pid = std::process::id();
-        let running = thread_ids(pid).unwrap().into_iter().find(|id| state(pid, *id) == Some('R'));
+        let running =
+            thread_ids(pid).unwrap().into_iter().find(|id| thread_state(pid, *id) == Some('R'));
         assert!(!thread_name(pid, running.unwrap()).is_empty());
     }
 }

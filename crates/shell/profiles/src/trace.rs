@@ -11,7 +11,7 @@ use crate::threads::{CpuTime, thread_cpu_time, thread_ids, thread_name};
 pub struct ThreadSampler {
     cpu_times: HashMap<i32, CpuTime>,
     /// Time of the previous sample, relative to the start of the trace.
-    last: Duration,
+    last_sample_time: Duration,
 }
 
 impl ThreadSampler {
@@ -21,7 +21,7 @@ impl ThreadSampler {
     /// The OS reports only total run time, so each event is placed at the start of the interval.
     pub fn sample(&mut self, now: Duration) -> Vec<Value> {
         let pid = std::process::id();
-        let (from, interval) = (self.last, now.saturating_sub(self.last));
+        let (from, interval) = (self.last_sample_time, now.saturating_sub(self.last_sample_time));
         let is_first = self.cpu_times.is_empty();
         let mut events = Vec::new();
         let mut cpu_times = HashMap::new();
@@ -38,23 +38,23 @@ impl ThreadSampler {
             // Exclude CPU time that existing threads used before the trace started.
             let baseline = if is_first { time } else { CpuTime::default() };
             let before = before.unwrap_or(baseline);
-            let ran = time.on_cpu.saturating_sub(before.on_cpu).min(interval);
-            if !ran.is_zero() {
+            let run_time = time.on_cpu.saturating_sub(before.on_cpu).min(interval);
+            if !run_time.is_zero() {
                 let waited = time.run_queue_wait.saturating_sub(before.run_queue_wait);
                 events.push(json!({
                     "ph": "X", "name": "runs", "pid": 1, "tid": thread,
-                    "ts": micros(from), "dur": micros(ran),
-                    "args": { "run queue wait, µs": micros(waited) },
+                    "ts": to_micros(from), "dur": to_micros(run_time),
+                    "args": { "run queue wait, µs": to_micros(waited) },
                 }));
             }
         }
-        (self.cpu_times, self.last) = (cpu_times, now);
+        (self.cpu_times, self.last_sample_time) = (cpu_times, now);
         events
     }
 }
 
 /// Converts to microseconds, the time unit of trace events.
-fn micros(duration: Duration) -> u64 {
+fn to_micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
@@ -67,14 +67,14 @@ mod tests {
         let mut sampler = ThreadSampler::default();
         let first = sampler.sample(Duration::ZERO);
         assert!(first.iter().all(|event| event["ph"] == "M") && !first.is_empty());
-        let ran = || {
+        let run_time = || {
             let pid = std::process::id();
             let all =
                 thread_ids(pid).unwrap().into_iter().filter_map(|id| thread_cpu_time(pid, id));
             all.map(|time| time.on_cpu).sum::<Duration>()
         };
-        let before = ran();
-        while ran() < before + Duration::from_millis(2) {
+        let before = run_time();
+        while run_time() < before + Duration::from_millis(2) {
             std::hint::spin_loop();
         }
         let second = sampler.sample(Duration::from_secs(1));

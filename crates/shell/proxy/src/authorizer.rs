@@ -15,9 +15,9 @@ pub trait Authority: Send + Sync + 'static {
 
 /// An [`Authority`] that makes no decisions, so that the intentions in the plan always apply.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct PlanAlone;
+pub struct PlanOnly;
 
-impl Authority for PlanAlone {
+impl Authority for PlanOnly {
     async fn authorize(&self, _uri: &str) -> Option<Decision> {
         None
     }

@@ -7,22 +7,22 @@ use std::{
 };
 
 /// Buffer size in bytes: four TLS records.
-pub(crate) const SIZE: usize = 64 * 1024;
+pub(crate) const BUFFER_SIZE: usize = 64 * 1024;
 /// Maximum number of free buffers per thread.
 const MAX_POOLED: usize = 32;
 
 thread_local! {
-    static FREE: RefCell<Vec<Box<[u8]>>> = const { RefCell::new(Vec::new()) };
+    static POOL: RefCell<Vec<Box<[u8]>>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A pooled buffer of [`SIZE`] bytes with unspecified contents.
+/// A pooled buffer of [`BUFFER_SIZE`] bytes with unspecified contents.
 #[derive(Debug)]
 pub(crate) struct Buffer(Box<[u8]>);
 
 impl Buffer {
-    pub(crate) fn take() -> Self {
-        let pooled = FREE.with_borrow_mut(Vec::pop);
-        Self(pooled.unwrap_or_else(|| vec![0; SIZE].into_boxed_slice()))
+    pub(crate) fn acquire() -> Self {
+        let pooled = POOL.with_borrow_mut(Vec::pop);
+        Self(pooled.unwrap_or_else(|| vec![0; BUFFER_SIZE].into_boxed_slice()))
     }
 }
 
@@ -30,7 +30,7 @@ impl Drop for Buffer {
     fn drop(&mut self) {
         let bytes = std::mem::take(&mut self.0);
         // The thread-local pool may already be destroyed during thread exit.
-        let _ = FREE.try_with(|free| {
+        let _ = POOL.try_with(|free| {
             let mut free = free.borrow_mut();
             if free.len() < MAX_POOLED {
                 free.push(bytes);

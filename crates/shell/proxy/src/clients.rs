@@ -13,29 +13,29 @@ use crate::limits::Limits;
 
 /// Connection accounting for all active client addresses.
 #[derive(Debug)]
-pub(crate) struct Clients {
-    half_open: usize,
-    open: usize,
+pub(crate) struct ClientLimiter {
+    max_handshakes: usize,
+    max_connections: usize,
     table: Mutex<ClientTable>,
 }
 
 #[derive(Debug, Default)]
 struct ClientTable {
-    next: u64,
-    clients: HashMap<IpAddr, Client>,
+    next_id: u64,
+    clients: HashMap<IpAddr, ClientState>,
 }
 
 #[derive(Debug, Default)]
-struct Client {
+struct ClientState {
     /// Pending handshakes, oldest first.
-    half_open: BTreeMap<u64, CancellationToken>,
-    open: usize,
+    pending_handshakes: BTreeMap<u64, CancellationToken>,
+    open_connections: usize,
 }
 
 /// A slot for a pending handshake, released on drop.
 #[derive(Debug)]
 pub(crate) struct HandshakePermit {
-    clients: Arc<Clients>,
+    clients: Arc<ClientLimiter>,
     address: IpAddr,
     id: u64,
     /// Cancelled when this handshake is evicted by a newer one.
@@ -45,16 +45,16 @@ pub(crate) struct HandshakePermit {
 /// A slot for an authorized connection, released on drop.
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit {
-    clients: Arc<Clients>,
+    clients: Arc<ClientLimiter>,
     address: IpAddr,
 }
 
-impl Clients {
+impl ClientLimiter {
     pub(crate) fn new(limits: &Limits) -> Arc<Self> {
         let Limits { max_handshakes, max_connections, .. } = *limits;
         Arc::new(Self {
-            half_open: max_handshakes.max(1),
-            open: max_connections,
+            max_handshakes: max_handshakes.max(1),
+            max_connections,
             table: Mutex::default(),
         })
     }
@@ -65,18 +65,18 @@ impl Clients {
         let address = client_key(address);
         let evicted = CancellationToken::new();
         let mut table = self.lock();
-        table.next += 1;
-        let id = table.next;
+        table.next_id += 1;
+        let id = table.next_id;
         let client = table.clients.entry(address).or_default();
-        if client.open >= self.open {
+        if client.open_connections >= self.max_connections {
             return None;
         }
-        if client.half_open.len() >= self.half_open
-            && let Some((_, oldest)) = client.half_open.pop_first()
+        if client.pending_handshakes.len() >= self.max_handshakes
+            && let Some((_, oldest)) = client.pending_handshakes.pop_first()
         {
             oldest.cancel();
         }
-        client.half_open.insert(id, evicted.clone());
+        client.pending_handshakes.insert(id, evicted.clone());
         Some(HandshakePermit { clients: Arc::clone(self), address, id, evicted })
     }
 
@@ -84,11 +84,11 @@ impl Clients {
         self.table.lock()
     }
 
-    fn update(&self, address: IpAddr, change: impl FnOnce(&mut Client)) {
+    fn update(&self, address: IpAddr, change: impl FnOnce(&mut ClientState)) {
         let mut table = self.lock();
         let Some(client) = table.clients.get_mut(&address) else { return };
         change(client);
-        if client.open == 0 && client.half_open.is_empty() {
+        if client.open_connections == 0 && client.pending_handshakes.is_empty() {
             table.clients.remove(&address);
         }
     }
@@ -98,20 +98,23 @@ impl HandshakePermit {
     /// Converts the handshake slot into a connection slot.
     pub(crate) fn admit(self) -> ConnectionPermit {
         let permit = ConnectionPermit { clients: Arc::clone(&self.clients), address: self.address };
-        self.clients.update(self.address, |client| client.open += 1);
+        self.clients.update(self.address, |client| client.open_connections += 1);
         permit
     }
 }
 
 impl Drop for HandshakePermit {
     fn drop(&mut self) {
-        self.clients.update(self.address, |client| drop(client.half_open.remove(&self.id)));
+        self.clients
+            .update(self.address, |client| drop(client.pending_handshakes.remove(&self.id)));
     }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.clients.update(self.address, |client| client.open = client.open.saturating_sub(1));
+        self.clients.update(self.address, |client| {
+            client.open_connections = client.open_connections.saturating_sub(1)
+        });
     }
 }
 
@@ -130,8 +133,8 @@ fn client_key(address: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
 
-    fn clients() -> Arc<Clients> {
-        Clients::new(&Limits { max_handshakes: 2, max_connections: 1, ..Limits::default() })
+    fn clients() -> Arc<ClientLimiter> {
+        ClientLimiter::new(&Limits { max_handshakes: 2, max_connections: 1, ..Limits::default() })
     }
 
     #[test]

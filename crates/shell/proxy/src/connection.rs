@@ -14,7 +14,7 @@ use crate::{
     limits::Limits,
     read_ahead::ReadAhead,
     relay::{ByteCounters, RelayError, relay},
-    socket::{Abort, LocalStream, Transmit},
+    socket::{LocalStream, ResetOnDrop, Transmit},
     suspension::Suspension,
 };
 
@@ -33,7 +33,7 @@ pub(crate) enum CloseReason {
     /// Both sides closed cleanly.
     Clean,
     /// One side failed.
-    Broken(RelayError),
+    Failed(RelayError),
     /// Authorization was revoked.
     Revoked,
     /// The drain timeout expired during shutdown or suspension.
@@ -42,7 +42,7 @@ pub(crate) enum CloseReason {
 
 /// State shared by all connections of a proxy.
 #[derive(Clone, Debug)]
-pub(crate) struct Connections {
+pub(crate) struct ConnectionContext {
     pub(crate) counters: Arc<Counters>,
     pub(crate) limits: Limits,
     /// Tracks all tasks, so that shutdown can wait for them.
@@ -52,7 +52,7 @@ pub(crate) struct Connections {
     pub(crate) suspension: Suspension,
 }
 
-impl Connections {
+impl ConnectionContext {
     /// Relays data until both sides close, one fails, or `revoked` completes. Resets both sides unless
     /// they closed cleanly.
     pub(crate) async fn proxy_connection(
@@ -66,17 +66,17 @@ impl Connections {
         // Set zero linger up front, so that the sockets are also reset if this process is killed.
         // Otherwise the kernel would close both cleanly, and a truncated stream would look
         // complete.
-        plain.abort();
-        tls.get_ref().0.get_ref().abort();
+        plain.enable_reset_on_drop();
+        tls.get_ref().0.get_ref().enable_reset_on_drop();
         let close_reason = tokio::select! {
-            result = relay(&mut plain, &mut tls, byte_counters, self.limits.linger) => result.map_or_else(CloseReason::Broken, |()| CloseReason::Clean),
+            result = relay(&mut plain, &mut tls, byte_counters, self.limits.linger_timeout) => result.map_or_else(CloseReason::Failed, |()| CloseReason::Clean),
             () = revoked => CloseReason::Revoked,
             () = self.force_close.cancelled() => CloseReason::DrainTimeout,
-            () = self.suspension.clone().outlasts(self.limits.drain) => CloseReason::DrainTimeout,
+            () = self.suspension.clone().wait_until_active_for(self.limits.drain_timeout) => CloseReason::DrainTimeout,
         };
         if matches!(close_reason, CloseReason::Clean) {
-            plain.cancel_abort();
-            tls.get_ref().0.get_ref().cancel_abort();
+            plain.disable_reset_on_drop();
+            tls.get_ref().0.get_ref().disable_reset_on_drop();
         }
         close_reason
     }

@@ -15,15 +15,15 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::{
     authorizer::Authority,
-    clients::{Clients, HandshakePermit},
-    connection::{CloseReason, Connections, MeshStream},
+    clients::{ClientLimiter, HandshakePermit},
+    connection::{CloseReason, ConnectionContext, MeshStream},
     counters::increment,
     listener::Listener,
     log_throttle::ThrottledLog,
     read_ahead::ReadAhead,
     relay::ByteCounters,
     settings::Settings,
-    socket::{Abort, LocalStream},
+    socket::{LocalStream, ResetOnDrop},
 };
 
 /// The current inbound TLS configuration and rules. Replaced only when these change, not on every
@@ -51,21 +51,21 @@ enum HandshakeFailure {
 pub(crate) struct InboundProxy<A> {
     shared: Arc<Shared<A>>,
     policy: watch::Sender<Option<Arc<InboundPolicy>>>,
-    listener: Option<(mesh::Listen, Listener)>,
+    listener: Option<(mesh::HostPort, Listener)>,
 }
 
 #[derive(Debug)]
 struct Shared<A> {
     authority: A,
-    connections: Connections,
-    clients: Arc<Clients>,
+    connections: ConnectionContext,
+    clients: Arc<ClientLimiter>,
     denials: ThrottledLog,
     failures: ThrottledLog,
 }
 
 impl<A: Authority> InboundProxy<A> {
-    pub(crate) fn new(authority: A, connections: Connections) -> Self {
-        let clients = Clients::new(&connections.limits);
+    pub(crate) fn new(authority: A, connections: ConnectionContext) -> Self {
+        let clients = ClientLimiter::new(&connections.limits);
         let (denials, failures) = Default::default();
         let shared = Arc::new(Shared { authority, connections, clients, denials, failures });
         Self { shared, policy: watch::Sender::new(None), listener: None }
@@ -177,16 +177,16 @@ impl<A: Authority> Shared<A> {
         };
         let uri = leaf_uri(tls.get_ref().1.peer_certificates().unwrap_or_default());
         let uri = uri.unwrap_or_default();
-        let decision = self.decide(&uri, &policy).await;
+        let decision = self.authorize_client(&uri, &policy).await;
         if !decision.allowed {
             increment(&counters.denials);
-            tls.get_ref().0.get_ref().abort();
+            tls.get_ref().0.get_ref().enable_reset_on_drop();
             let reason = decision.reason;
             return self.denials.warn(format_args!("denied connection from {uri:?}: {reason}"));
         }
         let _permit = permit.admit();
         let Some(application) = self.connect_application(inbound).await else {
-            tls.get_ref().0.get_ref().abort();
+            tls.get_ref().0.get_ref().enable_reset_on_drop();
             return;
         };
         increment(&counters.inbound_connections);
@@ -225,7 +225,7 @@ impl<A: Authority> Shared<A> {
     }
 
     /// Authorizes through the authority, falling back to the plan if it is unavailable.
-    async fn decide(
+    async fn authorize_client(
         &self,
         uri: &str,
         policy: &watch::Receiver<Option<Arc<InboundPolicy>>>,

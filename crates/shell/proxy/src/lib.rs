@@ -12,7 +12,7 @@
 //!   connections that are still authorized stay open. If the sender is dropped, the last settings
 //!   remain in effect.
 //! * an [`Authority`] that authorizes each client, with the plan as the fallback.
-//! * optionally, a flag that suspends the proxy ([`Proxy::suspended_while`]).
+//! * optionally, a flag that suspends the proxy ([`Proxy::with_suspension`]).
 //! * a cancellation token for shutdown.
 //!
 //! ```no_run
@@ -58,7 +58,7 @@ mod outbound;
 // Main loop.
 mod run;
 
-pub use authorizer::{Authority, PlanAlone};
+pub use authorizer::{Authority, PlanOnly};
 pub use counters::{Counters, Figures};
 pub use limits::Limits;
 pub use run::Proxy;

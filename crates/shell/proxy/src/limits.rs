@@ -17,9 +17,9 @@ pub struct Limits {
     /// Maximum number of instances tried per outbound connection.
     pub max_dial_attempts: usize,
     /// Grace period for open connections on shutdown or suspension.
-    pub drain: Duration,
+    pub drain_timeout: Duration,
     /// Maximum time to deliver a failed side's remaining data to the other side.
-    pub linger: Duration,
+    pub linger_timeout: Duration,
 }
 
 impl Default for Limits {
@@ -30,8 +30,8 @@ impl Default for Limits {
             authorize_timeout: Duration::from_secs(2),
             ejection_time: Duration::from_secs(10),
             max_dial_attempts: 5,
-            drain: Duration::from_secs(10),
-            linger: Duration::from_secs(600),
+            drain_timeout: Duration::from_secs(10),
+            linger_timeout: Duration::from_secs(600),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, io, net::SocketAddr, time::Duration};
 
-use mesh::{Bind, Listen};
+use mesh::{BindAddress, HostPort};
 use tokio::{
     net::{TcpListener, TcpSocket, TcpStream, lookup_host},
     task::JoinHandle,
@@ -11,7 +11,7 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
-    connection::Connections,
+    connection::ConnectionContext,
     socket::{LocalStream, configure_tcp},
     unix_listener::SocketFile,
 };
@@ -32,8 +32,8 @@ pub(crate) struct Listener {
 impl Listener {
     /// Spawns a loop that passes each connection to `on_accept`. Binding is retried until it succeeds.
     pub(crate) fn start(
-        connections: &Connections,
-        addr: Listen,
+        connections: &ConnectionContext,
+        addr: HostPort,
         description: String,
         on_accept: impl FnMut(TcpStream, SocketAddr) + Send + 'static,
     ) -> Self {
@@ -42,29 +42,36 @@ impl Listener {
 
     /// Like [`Self::start`], for an upstream listener, which may also be a Unix socket.
     pub(crate) fn start_local(
-        connections: &Connections,
-        addr: Bind,
+        connections: &ConnectionContext,
+        addr: BindAddress,
         description: String,
         mut on_accept: impl FnMut(LocalStream) + Send + 'static,
     ) -> Self {
         match addr {
-            Bind::Tcp(addr) => Self::start(connections, addr, description, move |stream, _| {
-                on_accept(LocalStream::Tcp(stream))
-            }),
-            Bind::Unix { path, mode } => Self::spawn(connections, async move {
-                let file =
-                    bind(&path, &description, || SocketFile::bind(&path, &mode, BACKLOG)).await;
+            BindAddress::Tcp(addr) => {
+                Self::start(connections, addr, description, move |stream, _| {
+                    on_accept(LocalStream::Tcp(stream))
+                })
+            }
+            BindAddress::Unix { path, mode } => Self::spawn(connections, async move {
+                let file = bind_with_retry(&path, &description, || {
+                    SocketFile::bind(&path, &mode, BACKLOG)
+                })
+                .await;
                 loop {
                     match file.listener.accept().await {
                         Ok((stream, _)) => on_accept(LocalStream::Unix(stream)),
-                        Err(error) => pause_after(&error, &path, &description).await,
+                        Err(error) => handle_accept_error(&error, &path, &description).await,
                     }
                 }
             }),
         }
     }
 
-    fn spawn(connections: &Connections, listen: impl Future<Output = ()> + Send + 'static) -> Self {
+    fn spawn(
+        connections: &ConnectionContext,
+        listen: impl Future<Output = ()> + Send + 'static,
+    ) -> Self {
         let stop = CancellationToken::new();
         let stopped = stop.clone().cancelled_owned();
         let task = connections.tasks.spawn(async move {
@@ -85,23 +92,23 @@ impl Listener {
 }
 
 async fn listen(
-    addr: &Listen,
+    addr: &HostPort,
     description: &str,
     mut on_accept: impl FnMut(TcpStream, SocketAddr),
 ) {
-    let listener = bind(addr, description, || bind_tcp(addr)).await;
+    let listener = bind_with_retry(addr, description, || bind_tcp(addr)).await;
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
                 configure_tcp(&stream);
                 on_accept(stream, from);
             }
-            Err(error) => pause_after(&error, addr, description).await,
+            Err(error) => handle_accept_error(&error, addr, description).await,
         }
     }
 }
 
-async fn pause_after(error: &io::Error, addr: &impl Display, description: &str) {
+async fn handle_accept_error(error: &io::Error, addr: &impl Display, description: &str) {
     if !is_connection_error(error) {
         tracing::warn!("cannot accept connections for {description} on {addr}: {error}");
         sleep(RETRY_DELAY).await;
@@ -109,7 +116,7 @@ async fn pause_after(error: &io::Error, addr: &impl Display, description: &str) 
 }
 
 /// Binds the first usable address that the host resolves to.
-async fn bind_tcp(addr: &Listen) -> io::Result<TcpListener> {
+async fn bind_tcp(addr: &HostPort) -> io::Result<TcpListener> {
     let listen = |address: SocketAddr| {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         socket.set_reuseaddr(true)?;
@@ -124,7 +131,7 @@ async fn bind_tcp(addr: &Listen) -> io::Result<TcpListener> {
 }
 
 /// Calls `attempt` until it succeeds, logging each new error once.
-async fn bind<L, F>(addr: &impl Display, description: &str, attempt: impl Fn() -> F) -> L
+async fn bind_with_retry<L, F>(addr: &impl Display, description: &str, attempt: impl Fn() -> F) -> L
 where
     F: Future<Output = io::Result<L>>,
     L: Send,
@@ -164,13 +171,16 @@ mod tests {
     async fn backlog_holds_more_than_128_connections() {
         let maximum = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
         let burst = maximum.trim().parse::<usize>().unwrap().min(300);
-        let listener = bind_tcp(&Listen { address: "127.0.0.1".into(), port: 0 }).await.unwrap();
+        let listener = bind_tcp(&HostPort { address: "127.0.0.1".into(), port: 0 }).await.unwrap();
         let address = listener.local_addr().unwrap();
         for number in 0..burst {
             // Nothing is accepted, so a connection beyond the backlog never completes.
             let connected =
                 tokio::time::timeout(Duration::from_secs(30), TcpStream::connect(address));
-            connected.await.unwrap_or_else(|_| panic!("the backlog held only {number} connections")).unwrap();
+            connected
+                .await
+                .unwrap_or_else(|_| panic!("the backlog held only {number} connections"))
+                .unwrap();
         }
     }
 }

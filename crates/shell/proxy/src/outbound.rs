@@ -5,18 +5,18 @@ mod tls_cache;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use mesh::{Bind, Upstream};
+use mesh::{BindAddress, Upstream};
 use rustls::ClientConfig;
 use tokio::sync::watch;
 
 use self::{dial::Dialer, tls_cache::TlsConfigCache};
 use crate::{
-    connection::{CloseReason, Connections},
+    connection::{CloseReason, ConnectionContext},
     counters::increment,
     listener::Listener,
     relay::{ByteCounters, RelayError},
     settings::Settings,
-    socket::{Abort, LocalStream},
+    socket::{LocalStream, ResetOnDrop},
 };
 
 /// The current targets of one upstream.
@@ -30,14 +30,14 @@ struct Route {
 /// The upstream listeners and their state.
 #[derive(Debug)]
 pub(crate) struct Upstreams {
-    connections: Connections,
+    connections: ConnectionContext,
     dialer: Arc<Dialer>,
     tls_configs: TlsConfigCache,
-    listeners: BTreeMap<Bind, (watch::Sender<Arc<Route>>, Listener)>,
+    listeners: BTreeMap<BindAddress, (watch::Sender<Arc<Route>>, Listener)>,
 }
 
 impl Upstreams {
-    pub(crate) fn new(connections: Connections) -> Self {
+    pub(crate) fn new(connections: ConnectionContext) -> Self {
         let dialer = Arc::new(Dialer::new(connections.clone()));
         Self {
             connections,
@@ -56,7 +56,7 @@ impl Upstreams {
                 tracing::warn!("multiple upstreams listen on {addr}; using the last one");
             }
         }
-        let removed: Vec<Bind> =
+        let removed: Vec<BindAddress> =
             self.listeners.keys().filter(|addr| !desired.contains_key(addr)).cloned().collect();
         for addr in removed {
             if let Some((_, listener)) = self.listeners.remove(&addr) {
@@ -65,10 +65,10 @@ impl Upstreams {
         }
         self.tls_configs.update(settings);
         for (addr, upstream) in desired {
-            let route = self.route(upstream);
+            let route = self.build_route(upstream);
             match self.listeners.get(&addr) {
                 Some((sender, _)) => drop(sender.send_replace(route)),
-                None => self.listen(addr, route),
+                None => self.start_listener(addr, route),
             }
         }
         self.tls_configs.evict_unused();
@@ -81,17 +81,17 @@ impl Upstreams {
         }
     }
 
-    fn route(&mut self, upstream: &Upstream) -> Arc<Route> {
+    fn build_route(&mut self, upstream: &Upstream) -> Arc<Route> {
         let mut route = Route { upstream: upstream.clone(), tls: Vec::new() };
-        route.upstream.callees.retain(|callee| {
-            let tls = self.tls_configs.config(&upstream.spec.peer, &callee.ids);
+        route.upstream.endpoint_groups.retain(|callee| {
+            let tls = self.tls_configs.config(&upstream.spec.peer, &callee.spiffe_ids);
             route.tls.extend(tls.clone());
             tls.is_some()
         });
         Arc::new(route)
     }
 
-    fn listen(&mut self, addr: Bind, route: Arc<Route>) {
+    fn start_listener(&mut self, addr: BindAddress, route: Arc<Route>) {
         let description = format!("connections to upstream {}", route.upstream.spec);
         let (sender, route) = watch::channel(route);
         let dialer = Arc::clone(&self.dialer);
@@ -113,7 +113,7 @@ async fn serve_outbound(dialer: &Dialer, local: LocalStream, route: &Route) {
         increment(&counters.failed_calls);
         // Reset the connection, so that the application does not mistake the close for an empty
         // response.
-        return local.abort();
+        return local.enable_reset_on_drop();
     };
     increment(&counters.outbound_connections);
     let byte_counters = ByteCounters {
@@ -122,7 +122,7 @@ async fn serve_outbound(dialer: &Dialer, local: LocalStream, route: &Route) {
     };
     let close_reason =
         connections.proxy_connection(local, tls, byte_counters, std::future::pending()).await;
-    if let CloseReason::Broken(RelayError { error, received_data: false }) = close_reason {
+    if let CloseReason::Failed(RelayError { error, received_data: false }) = close_reason {
         dialer.log_early_close(route, &error);
     }
 }

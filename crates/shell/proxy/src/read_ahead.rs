@@ -45,7 +45,7 @@ impl AsyncRead for ReadAhead {
         let mut bytes = match this.bytes.take() {
             Some(bytes) => bytes,
             None => {
-                let mut bytes = Buffer::take();
+                let mut bytes = Buffer::acquire();
                 let mut read = ReadBuf::new(&mut bytes);
                 ready!(Pin::new(&mut this.stream).poll_read(cx, &mut read))?;
                 if read.filled().is_empty() && !this.records.is_at_boundary() {

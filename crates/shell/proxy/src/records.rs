@@ -7,31 +7,31 @@ const HEADER_LEN: u8 = 5;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecordTracker {
     /// Number of bytes seen of the current header.
-    header: u8,
+    header_bytes_seen: u8,
     /// The last two header bytes seen. Once the header is complete, they hold the payload length.
     length: u16,
     /// Remaining bytes of the current payload.
-    payload: usize,
+    payload_remaining: usize,
 }
 
 impl RecordTracker {
     /// Advances past these bytes.
     pub(crate) fn advance(&mut self, mut bytes: &[u8]) {
         loop {
-            let skipped = self.payload.min(bytes.len());
-            self.payload -= skipped;
+            let skipped = self.payload_remaining.min(bytes.len());
+            self.payload_remaining -= skipped;
             let Some([byte, rest @ ..]) = bytes.get(skipped..) else { return };
             bytes = rest;
             self.length = (self.length << 8) | u16::from(*byte);
-            self.header += 1;
-            if self.header == HEADER_LEN {
-                *self = Self { payload: self.length.into(), ..Self::default() };
+            self.header_bytes_seen += 1;
+            if self.header_bytes_seen == HEADER_LEN {
+                *self = Self { payload_remaining: self.length.into(), ..Self::default() };
             }
         }
     }
 
     pub(crate) const fn is_at_boundary(&self) -> bool {
-        self.header == 0 && self.payload == 0
+        self.header_bytes_seen == 0 && self.payload_remaining == 0
     }
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct RelayError {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Flow {
+enum DirectionState {
     #[default]
     Copying,
     /// The sender reached EOF; the receiver is being shut down.
@@ -46,7 +46,7 @@ enum Flow {
 
 /// An I/O error in one direction of the relay, tagged with the side that failed.
 #[derive(Debug)]
-enum Fault {
+enum CopyError {
     Sender(io::Error),
     Receiver(io::Error),
 }
@@ -54,7 +54,7 @@ enum Fault {
 /// State of one direction of the relay.
 #[derive(Debug, Default)]
 struct Direction {
-    flow: Flow,
+    state: DirectionState,
     has_read: bool,
     /// Set when a write to the sender has failed. The failed write consumes the socket's pending
     /// error, so the sender's EOF would otherwise look like a clean close.
@@ -83,19 +83,19 @@ where
 {
     let (mut to_tls, mut to_plain) = (Direction::default(), Direction::default());
     let failure = poll_fn(|cx| match to_tls.poll(cx, plain, tls, byte_counters.encrypted) {
-        Poll::Ready(Err(Fault::Sender(error))) => Poll::Ready(Some((error, true))),
-        Poll::Ready(Err(Fault::Receiver(error))) => Poll::Ready(Some((error, false))),
+        Poll::Ready(Err(CopyError::Sender(error))) => Poll::Ready(Some((error, true))),
+        Poll::Ready(Err(CopyError::Receiver(error))) => Poll::Ready(Some((error, false))),
         first => match ready!(to_plain.poll(cx, tls, plain, byte_counters.decrypted)) {
-            Err(Fault::Sender(error)) => Poll::Ready(Some((error, false))),
-            Err(Fault::Receiver(error)) => Poll::Ready(Some((error, true))),
+            Err(CopyError::Sender(error)) => Poll::Ready(Some((error, false))),
+            Err(CopyError::Receiver(error)) => Poll::Ready(Some((error, true))),
             Ok(()) => first.map(|_| None),
         },
     });
     let Some((error, plain_failed)) = failure.await else { return Ok(()) };
     let rest = async {
         match plain_failed {
-            true => to_tls.deliver_rest(plain, tls, byte_counters.encrypted).await,
-            false => to_plain.deliver_rest(tls, plain, byte_counters.decrypted).await,
+            true => to_tls.deliver_remaining(plain, tls, byte_counters.encrypted).await,
+            false => to_plain.deliver_remaining(tls, plain, byte_counters.decrypted).await,
         }
     };
     let _ = timeout(linger, rest).await;
@@ -105,7 +105,7 @@ where
 impl Direction {
     /// Delivers a failed sender's remaining data. Meanwhile discards the receiver's output, because
     /// it may not read until it has finished writing.
-    async fn deliver_rest<R, W>(&mut self, from: &mut R, to: &mut W, counter: &AtomicU64)
+    async fn deliver_remaining<R, W>(&mut self, from: &mut R, to: &mut W, counter: &AtomicU64)
     where
         R: AsyncRead + Unpin,
         W: AsyncRead + AsyncWrite + Transmit + Unpin,
@@ -115,13 +115,13 @@ impl Direction {
         poll_fn(|cx| {
             loop {
                 match self.poll(cx, from, to, counter) {
-                    Poll::Ready(Err(Fault::Sender(_))) => {}
+                    Poll::Ready(Err(CopyError::Sender(_))) => {}
                     Poll::Ready(_) => return Poll::Ready(()),
                     Poll::Pending => break,
                 }
             }
             while is_discarding {
-                let mut bytes = Buffer::take();
+                let mut bytes = Buffer::acquire();
                 let mut read = ReadBuf::new(&mut bytes);
                 let result = ready!(Pin::new(&mut *to).poll_read(cx, &mut read));
                 is_discarding = result.is_ok() && !read.filled().is_empty();
@@ -137,23 +137,23 @@ impl Direction {
         from: &mut R,
         to: &mut W,
         counter: &AtomicU64,
-    ) -> Poll<Result<(), Fault>>
+    ) -> Poll<Result<(), CopyError>>
     where
         R: AsyncRead + Unpin,
         W: AsyncWrite + Transmit + Unpin,
     {
         let (mut from, mut to) = (Pin::new(from), Pin::new(to));
         loop {
-            match self.flow {
-                Flow::Copying => {
-                    let bytes = self.bytes.get_or_insert_with(Buffer::take);
+            match self.state {
+                DirectionState::Copying => {
+                    let bytes = self.bytes.get_or_insert_with(Buffer::acquire);
                     if self.pos < self.end {
                         let rest = &bytes[self.pos..self.end];
-                        let written =
-                            ready!(to.as_mut().poll_write(cx, rest)).map_err(Fault::Receiver)?;
+                        let written = ready!(to.as_mut().poll_write(cx, rest))
+                            .map_err(CopyError::Receiver)?;
                         if written == 0 {
                             let error = io::ErrorKind::WriteZero.into();
-                            return Poll::Ready(Err(Fault::Receiver(error)));
+                            return Poll::Ready(Err(CopyError::Receiver(error)));
                         }
                         add(counter, written);
                         self.pos += written;
@@ -165,36 +165,39 @@ impl Direction {
                     match from.as_mut().poll_read(cx, &mut read) {
                         Poll::Pending => {
                             self.bytes = None;
-                            ready!(to.as_mut().poll_flush(cx)).map_err(Fault::Receiver)?;
+                            ready!(to.as_mut().poll_flush(cx)).map_err(CopyError::Receiver)?;
                             return Poll::Pending;
                         }
                         // As in Go, EOF at a record boundary without close_notify is a clean close,
                         // because many clients close that way.
                         Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
-                            (self.bytes, self.flow) = (None, Flow::Flushing);
-                            return Poll::Ready(Err(Fault::Sender(error)));
+                            (self.bytes, self.state) = (None, DirectionState::Flushing);
+                            return Poll::Ready(Err(CopyError::Sender(error)));
                         }
                         Poll::Ready(_) => {}
                     }
                     (self.pos, self.end) = (0, read.filled().len());
                     if self.end == 0 {
                         self.bytes = None;
-                        self.flow =
-                            if self.sender_failed { Flow::Flushing } else { Flow::ShuttingDown };
+                        self.state = if self.sender_failed {
+                            DirectionState::Flushing
+                        } else {
+                            DirectionState::ShuttingDown
+                        };
                     } else {
                         self.has_read = true;
                     }
                 }
-                Flow::ShuttingDown => {
-                    ready!(to.as_mut().poll_shutdown(cx)).map_err(Fault::Receiver)?;
-                    self.flow = Flow::Ended;
+                DirectionState::ShuttingDown => {
+                    ready!(to.as_mut().poll_shutdown(cx)).map_err(CopyError::Receiver)?;
+                    self.state = DirectionState::Ended;
                 }
-                Flow::Flushing => {
-                    ready!(to.as_mut().poll_flush(cx)).map_err(Fault::Receiver)?;
+                DirectionState::Flushing => {
+                    ready!(to.as_mut().poll_flush(cx)).map_err(CopyError::Receiver)?;
                     ready!(to.poll_transmitted(cx));
-                    self.flow = Flow::Ended;
+                    self.state = DirectionState::Ended;
                 }
-                Flow::Ended => return Poll::Ready(Ok(())),
+                DirectionState::Ended => return Poll::Ready(Ok(())),
             }
         }
     }

@@ -6,8 +6,9 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    authorizer::Authority, connection::Connections, counters::Counters, inbound::InboundProxy,
-    limits::Limits, outbound::Upstreams, settings::Settings, suspension::Suspension,
+    authorizer::Authority, connection::ConnectionContext, counters::Counters,
+    inbound::InboundProxy, limits::Limits, outbound::Upstreams, settings::Settings,
+    suspension::Suspension,
 };
 
 /// A configured proxy, started with [`Proxy::run`].
@@ -34,10 +35,10 @@ impl<A: Authority> Proxy<A> {
     }
 
     /// Sets the suspension flag. While `suspended` is true, all listeners are closed, so that TCP
-    /// checks of the proxy fail. Open connections are reset after [`Limits::drain`], because a
+    /// checks of the proxy fail. Open connections are reset after [`Limits::drain_timeout`], because a
     /// suspended proxy receives no intention updates.
     #[must_use]
-    pub fn suspended_while(self, suspended: watch::Receiver<bool>) -> Self {
+    pub fn with_suspension(self, suspended: watch::Receiver<bool>) -> Self {
         Self { suspension: Suspension(suspended), ..self }
     }
 
@@ -47,13 +48,13 @@ impl<A: Authority> Proxy<A> {
     }
 
     /// Runs until `stop` is cancelled, then stops accepting and gives open connections
-    /// [`Limits::drain`] to finish. All sockets are closed on return.
+    /// [`Limits::drain_timeout`] to finish. All sockets are closed on return.
     pub async fn run(self, stop: CancellationToken) {
         let Self { mut settings, authority, limits, counters, mut suspension } = self;
         let (tasks, force_close) = (TaskTracker::new(), CancellationToken::new());
         // Also terminates connections if this future is dropped.
         let _force_close_guard = force_close.clone().drop_guard();
-        let connections = Connections {
+        let connections = ConnectionContext {
             counters,
             limits,
             tasks: tasks.clone(),
@@ -74,7 +75,7 @@ impl<A: Authority> Proxy<A> {
             }
             tokio::select! {
                 () = stop.cancelled() => break,
-                () = suspension.becomes(!is_suspended) => {}
+                () = suspension.wait_for_state(!is_suspended) => {}
                 // If the sender is dropped, this branch is disabled and the last settings stay in
                 // effect.
                 Ok(()) = settings.changed() => {}
@@ -83,7 +84,7 @@ impl<A: Authority> Proxy<A> {
         inbound.close().await;
         upstreams.close().await;
         tasks.close();
-        if timeout(limits.drain, tasks.wait()).await.is_err() {
+        if timeout(limits.drain_timeout, tasks.wait()).await.is_err() {
             force_close.cancel();
             tasks.wait().await;
         }

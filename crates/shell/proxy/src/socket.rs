@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use mesh::Application;
+use mesh::ApplicationAddress;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -24,12 +24,12 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 
 /// A stream that can be closed with a reset, so that the peer does not mistake truncated data for a
 /// complete stream.
-pub(crate) trait Abort {
+pub(crate) trait ResetOnDrop {
     /// Makes dropping the stream reset the connection.
-    fn abort(&self);
+    fn enable_reset_on_drop(&self);
 
-    /// Undoes [`Self::abort`], restoring a graceful close.
-    fn cancel_abort(&self);
+    /// Undoes [`Self::enable_reset_on_drop`], restoring a graceful close.
+    fn disable_reset_on_drop(&self);
 }
 
 /// A stream whose written data may still be queued in the kernel. A reset discards that data
@@ -48,14 +48,14 @@ pub(crate) enum LocalStream {
 }
 
 impl LocalStream {
-    pub(crate) async fn connect(application: &Application) -> io::Result<Self> {
+    pub(crate) async fn connect(application: &ApplicationAddress) -> io::Result<Self> {
         match application {
-            Application::Tcp(addr) => {
+            ApplicationAddress::Tcp(addr) => {
                 let stream = TcpStream::connect((&*addr.address, addr.port)).await?;
                 configure_tcp(&stream);
                 Ok(Self::Tcp(stream))
             }
-            Application::Unix(path) => UnixStream::connect(&**path).await.map(Self::Unix),
+            ApplicationAddress::Unix(path) => UnixStream::connect(&**path).await.map(Self::Unix),
         }
     }
 }
@@ -112,26 +112,26 @@ impl Transmit for LocalStream {
     }
 }
 
-impl Abort for TcpStream {
-    fn abort(&self) {
+impl ResetOnDrop for TcpStream {
+    fn enable_reset_on_drop(&self) {
         let _ = self.set_zero_linger();
     }
 
-    fn cancel_abort(&self) {
+    fn disable_reset_on_drop(&self) {
         let _ = SockRef::from(self).set_linger(None);
     }
 }
 
-impl Abort for LocalStream {
-    fn abort(&self) {
+impl ResetOnDrop for LocalStream {
+    fn enable_reset_on_drop(&self) {
         if let Self::Tcp(stream) = self {
-            stream.abort();
+            stream.enable_reset_on_drop();
         }
     }
 
-    fn cancel_abort(&self) {
+    fn disable_reset_on_drop(&self) {
         if let Self::Tcp(stream) = self {
-            stream.cancel_abort();
+            stream.disable_reset_on_drop();
         }
     }
 }

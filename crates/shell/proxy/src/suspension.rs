@@ -19,7 +19,7 @@ impl Suspension {
     }
 
     /// Waits until [`Self::is_active`] equals `active`.
-    pub(crate) async fn becomes(&mut self, active: bool) {
+    pub(crate) async fn wait_for_state(&mut self, active: bool) {
         let is_closed = self.0.wait_for(|current| *current == active).await.is_err();
         if is_closed {
             pending::<()>().await;
@@ -27,10 +27,10 @@ impl Suspension {
     }
 
     /// Waits until a suspension has lasted for `grace` without interruption.
-    pub(crate) async fn outlasts(mut self, grace: Duration) {
+    pub(crate) async fn wait_until_active_for(mut self, grace: Duration) {
         loop {
-            self.becomes(true).await;
-            if timeout(grace, self.becomes(false)).await.is_err() {
+            self.wait_for_state(true).await;
+            if timeout(grace, self.wait_for_state(false)).await.is_err() {
                 return;
             }
         }

@@ -20,7 +20,7 @@ impl SocketFile {
     /// Listens at `path`. `mode` is octal, or empty to use the umask. A stale socket from a killed
     /// process is replaced; any other existing file is an error.
     pub(crate) async fn bind(path: &str, mode: &str, backlog: u32) -> io::Result<Self> {
-        let mode = (!mode.is_empty()).then(|| permissions(mode)).transpose()?;
+        let mode = (!mode.is_empty()).then(|| parse_mode(mode)).transpose()?;
         let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
         let is_refused = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
         if is_socket && UnixStream::connect(path).await.is_err_and(is_refused) {
@@ -44,7 +44,7 @@ impl Drop for SocketFile {
     }
 }
 
-fn permissions(mode: &str) -> io::Result<Permissions> {
+fn parse_mode(mode: &str) -> io::Result<Permissions> {
     let bits = u32::from_str_radix(mode, 8).ok().filter(|bits| *bits <= 0o777);
     bits.map(Permissions::from_mode).ok_or_else(|| {
         io::Error::other(format!(

@@ -12,19 +12,19 @@ use model::Timestamp;
 use crate::rt::{self, Instant};
 
 /// Maximum difference that is treated as rounding error rather than a clock step, in milliseconds.
-const TOLERANCE: i64 = 10;
+const STEP_TOLERANCE_MS: i64 = 10;
 /// Minimum clock step that is logged, in milliseconds.
-const LOGGED_STEP: u64 = 2_000;
+const MIN_LOGGED_STEP_MS: u64 = 2_000;
 /// Interval at which a waiting task polls the wall clock.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A monotonic clock in milliseconds since the Unix epoch, anchored to the wall clock at creation.
 #[derive(Debug)]
 pub struct Clock {
-    set_at: Instant,
+    created_at: Instant,
     wall: Duration,
     /// Total time that the system had spent suspended when this clock was created.
-    asleep: Duration,
+    initial_suspend_time: Duration,
     /// Wall clock minus system uptime at creation, in milliseconds.
     boot_time: i64,
     /// Sum of the wall clock's steps since creation, in milliseconds.
@@ -33,14 +33,14 @@ pub struct Clock {
 
 impl Clock {
     /// Creates a clock anchored to the current wall clock.
-    pub fn set() -> Self {
+    pub fn anchored_now() -> Self {
         // The thread may be preempted between readings, so use the faster of two attempts.
         let attempt = || {
             let (before, wall) = (rt::uptime(), rt::unix_millis());
             let clock = Self {
-                set_at: rt::now(),
+                created_at: rt::now(),
                 wall: Duration::from_millis(wall),
-                asleep: rt::suspended_time(),
+                initial_suspend_time: rt::suspended_time(),
                 boot_time: boot_time(wall, before),
                 offset: AtomicI64::new(0),
             };
@@ -51,14 +51,14 @@ impl Clock {
 
     /// Returns steady time, in milliseconds since the Unix epoch.
     pub fn millis(&self) -> u64 {
-        let now = self.wall + rt::now().duration_since(self.set_at) + self.suspended_time();
+        let now = self.wall + rt::now().duration_since(self.created_at) + self.suspended_time();
         u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Returns the instant at which [`Self::millis`] reaches `at`.
     pub fn to_instant(&self, at: u64) -> Instant {
-        let since_set = Duration::from_millis(at).saturating_sub(self.wall);
-        self.set_at + since_set.saturating_sub(self.suspended_time())
+        let since_creation = Duration::from_millis(at).saturating_sub(self.wall);
+        self.created_at + since_creation.saturating_sub(self.suspended_time())
     }
 
     /// Returns the current wall time.
@@ -74,13 +74,14 @@ impl Clock {
         // The wall clock was read at some moment between the two uptimes.
         let [min_offset, max_offset] =
             [after, before].map(|uptime| boot_time(wall, uptime).saturating_sub(self.boot_time));
-        if (min_offset.saturating_sub(TOLERANCE)..=max_offset.saturating_add(TOLERANCE))
+        if (min_offset.saturating_sub(STEP_TOLERANCE_MS)
+            ..=max_offset.saturating_add(STEP_TOLERANCE_MS))
             .contains(&cached_offset)
         {
             return cached_offset;
         }
         let step = max_offset.saturating_sub(self.offset.swap(max_offset, Ordering::Relaxed));
-        if step.unsigned_abs() >= LOGGED_STEP {
+        if step.unsigned_abs() >= MIN_LOGGED_STEP_MS {
             tracing::warn!(
                 seconds = step.saturating_add(500 * step.signum()) / 1_000,
                 "the system clock was stepped; token expiration and timestamps follow it, TTLs and lock delays do not"
@@ -99,7 +100,7 @@ impl Clock {
     /// Returns the time spent in system suspend since creation. The runtime's instants do not
     /// advance during suspend.
     fn suspended_time(&self) -> Duration {
-        rt::suspended_time().saturating_sub(self.asleep)
+        rt::suspended_time().saturating_sub(self.initial_suspend_time)
     }
 }
 

@@ -3,23 +3,23 @@
 
 use std::time::Duration;
 
-use crate::{log::LogStore, machine::Machine, rt, types::TypeConfig};
+use crate::{log::LogStore, machine::StateMachine, rt, types::TypeConfig};
 
 /// Time to wait for a requested snapshot before requesting it again.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs until Raft stops. A snapshot that fails to be written is retried after `retry_after`.
 pub(crate) async fn run(
-    raft: openraft::Raft<TypeConfig, Machine>,
+    raft: openraft::Raft<TypeConfig, StateMachine>,
     log: LogStore,
-    machine: Machine,
+    machine: StateMachine,
     snapshot_after: u64,
     retry_after: Duration,
 ) {
-    let mut finished = machine.finished_snapshots();
+    let mut finished = machine.subscribe_snapshot_attempts();
     loop {
         // Also needed at startup: a crash may have occurred between a snapshot and its purge.
-        if let Some(upto) = machine.purgeable()
+        if let Some(upto) = machine.purgeable_index()
             && raft.trigger().purge_log(upto).await.is_err()
         {
             return;
@@ -27,8 +27,8 @@ pub(crate) async fn run(
         // Let the log grow to the snapshot's size, so that small changes do not rewrite a large
         // store.
         log.wait_for_growth(snapshot_after.max(machine.snapshot_bytes())).await;
-        let before = machine.built_snapshots();
-        while machine.built_snapshots() == before {
+        let before = machine.snapshot_count();
+        while machine.snapshot_count() == before {
             finished.mark_unchanged();
             if raft.trigger().snapshot().await.is_err() {
                 return;
@@ -36,7 +36,7 @@ pub(crate) async fn run(
             // Raft drops a request that arrives while another snapshot is finishing, so retry on
             // timeout.
             match rt::timeout_at(rt::now() + SNAPSHOT_TIMEOUT, finished.changed()).await {
-                Ok(Ok(())) if machine.built_snapshots() == before => rt::sleep(retry_after).await,
+                Ok(Ok(())) if machine.snapshot_count() == before => rt::sleep(retry_after).await,
                 Ok(Ok(())) | Err(_) => {}
                 Ok(Err(_)) => return,
             }

@@ -19,7 +19,7 @@ use crate::{
     Health, Leadership, NotReady, OpenError, Options, ProposeError, Subscription,
     clock::Clock,
     rt::{self, AbortHandle, Instant, channel::watch},
-    start::{self, Running},
+    start::{self, RaftNode},
     watch::Watchers,
 };
 
@@ -38,7 +38,7 @@ pub struct Counters {
 /// them.
 #[derive(Clone)]
 pub struct Consensus {
-    pub(crate) inner: Arc<Running>,
+    pub(crate) inner: Arc<RaftNode>,
 }
 
 impl Consensus {
@@ -97,12 +97,12 @@ impl Consensus {
         let leads = tokio::select! {
             biased;
             leads = rt::timeout_at(deadline, leadership.wait_for(|now| now.is_leader)) => leads.map(|led| led.is_ok()),
-            reason = self.inner.failure.wait_for_rejection() => return Err(NotReady::Failed { reason }),
+            reason = self.inner.health.wait_for_rejection() => return Err(NotReady::Failed { reason }),
         };
         if leads == Ok(true) {
             return Ok(());
         }
-        if let Some(reason) = self.inner.failure.get() {
+        if let Some(reason) = self.inner.health.fatal_reason() {
             return Err(NotReady::Failed { reason });
         }
         if leads.is_ok() {
@@ -163,7 +163,7 @@ impl Consensus {
 
     /// Subscribes to changes in write availability.
     pub fn health(&self) -> watch::Receiver<Health> {
-        self.inner.failure.subscribe()
+        self.inner.health.subscribe()
     }
 
     pub fn counters(&self) -> Counters {
@@ -172,7 +172,7 @@ impl Consensus {
         Counters {
             log_commits: log.commits.load(Relaxed),
             log_entries: log.entries.load(Relaxed),
-            snapshots: self.inner.machine.built_snapshots(),
+            snapshots: self.inner.machine.snapshot_count(),
         }
     }
 
@@ -185,7 +185,7 @@ impl Consensus {
         let _ = self.inner.raft.shutdown().await;
         self.inner.tasks.iter().for_each(AbortHandle::abort);
         self.inner.machine.close().await;
-        if self.inner.failure.rejection_reason().is_none() {
+        if self.inner.health.rejection_reason().is_none() {
             self.inner.machine.write_final_snapshot().await;
         }
         self.inner.log.close().await;

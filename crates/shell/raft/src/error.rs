@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, sync::Arc};
 
-use state::StoredBytesError;
+use state::EnvelopeError;
 
 /// Failure to open the Raft data. Messages name the file and the fix.
 #[derive(Debug, thiserror::Error)]
@@ -15,7 +15,7 @@ pub enum OpenError {
     InUse { directory: PathBuf },
     /// A file is corrupt, has an unknown format, or is inconsistent with the others.
     #[error("\"{}\" cannot be used: {reason}", .path.display())]
-    Damaged {
+    Corrupt {
         path: PathBuf,
         /// Cause and suggested fix.
         reason: String,
@@ -48,7 +48,7 @@ pub enum ProposeError {
         limit: usize,
     },
     #[error(transparent)]
-    Encode(#[from] StoredBytesError),
+    Encode(#[from] EnvelopeError),
     /// Another server is the leader. Nothing was written.
     #[error("this server is not the leader; the leader is {leader}")]
     NotLeader { leader: String },
@@ -72,14 +72,14 @@ pub enum ProposeError {
     },
     /// Not all servers support this command yet. Nothing was written.
     #[error(
-        "{command} requires command version {needs}, but the cluster is at version {agreed}; upgrade all servers"
+        "{command} requires command version {required}, but the cluster is at version {current}; upgrade all servers"
     )]
     TooNew {
         command: &'static str,
         /// First apply version that includes the command.
-        needs: u32,
+        required: u32,
         /// The cluster's current apply version.
-        agreed: u32,
+        current: u32,
     },
     /// This server is shutting down. An in-flight write may still be applied.
     #[error("this server is shutting down")]

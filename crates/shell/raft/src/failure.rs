@@ -29,21 +29,24 @@ impl Health {
 
 /// Shared handle to the current [`Health`]. [`Health::Failed`] is terminal.
 #[derive(Clone, Debug)]
-pub(crate) struct Failure(Arc<watch::Sender<Health>>);
+pub(crate) struct HealthTracker(Arc<watch::Sender<Health>>);
 
-impl Default for Failure {
+impl Default for HealthTracker {
     fn default() -> Self {
         Self(Arc::new(watch::channel(Health::Healthy).0))
     }
 }
 
-impl Failure {
+impl HealthTracker {
     /// Records and logs a permanent failure. Only the first reason is retained.
-    pub(crate) fn set(&self, reason: &str) {
+    pub(crate) fn set_failed(&self, reason: &str) {
         self.0.send_if_modified(|health| {
             let is_first = !matches!(health, Health::Failed { .. });
             if is_first {
-                tracing::error!(reason, "Raft failed; writes are disabled until the agent restarts");
+                tracing::error!(
+                    reason,
+                    "Raft failed; writes are disabled until the agent restarts"
+                );
                 *health = Health::Failed { reason: reason.into() };
             }
             is_first
@@ -52,7 +55,7 @@ impl Failure {
 
     /// Records `error` as a permanent failure and returns it.
     pub(crate) fn record_fatal(&self, error: io::Error) -> io::Error {
-        self.set(&error.to_string());
+        self.set_failed(&error.to_string());
         error
     }
 
@@ -85,7 +88,7 @@ impl Failure {
     }
 
     /// Returns the reason for a permanent failure, if any.
-    pub(crate) fn get(&self) -> Option<Arc<str>> {
+    pub(crate) fn fatal_reason(&self) -> Option<Arc<str>> {
         match &*self.0.borrow() {
             Health::Failed { reason } => Some(reason.clone()),
             Health::Healthy | Health::Degraded { .. } => None,
@@ -126,16 +129,19 @@ mod tests {
 
     #[test]
     fn degraded_state_recovers_but_failure_is_permanent() {
-        let failure = Failure::default();
+        let failure = HealthTracker::default();
         failure.set_degraded("full");
-        assert_eq!((failure.rejection_reason().as_deref(), failure.get()), (Some("full"), None));
+        assert_eq!(
+            (failure.rejection_reason().as_deref(), failure.fatal_reason()),
+            (Some("full"), None)
+        );
         failure.clear_degraded();
         assert_eq!(failure.rejection_reason(), None);
-        failure.set("damaged");
+        failure.set_failed("damaged");
         failure.set_degraded("full");
         failure.clear_degraded();
-        failure.set("later");
-        assert_eq!(failure.get().as_deref(), Some("damaged"));
+        failure.set_failed("later");
+        assert_eq!(failure.fatal_reason().as_deref(), Some("damaged"));
         assert_eq!(failure.rejection_reason().as_deref(), Some("damaged"));
     }
 }

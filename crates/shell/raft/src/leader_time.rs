@@ -6,23 +6,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::clock::Clock;
 
 #[derive(Debug)]
-pub(crate) struct LeaderTime {
+pub(crate) struct LogClock {
     pub(crate) clock: Clock,
     /// Offset of log time from steady time, in milliseconds. Never decreases.
-    ahead: AtomicU64,
+    offset: AtomicU64,
 }
 
-impl LeaderTime {
+impl LogClock {
     pub(crate) fn start() -> Self {
-        Self { clock: Clock::set(), ahead: AtomicU64::new(0) }
+        Self { clock: Clock::anchored_now(), offset: AtomicU64::new(0) }
     }
 
     /// Returns log time and wall time in Unix milliseconds. `stored` is the log time of the latest
     /// command.
     pub(crate) fn now(&self, stored: u64) -> (u64, u64) {
         let steady = self.clock.millis();
-        let ahead = stored.saturating_sub(steady);
-        let log_time = steady + ahead.max(self.ahead.fetch_max(ahead, Ordering::Relaxed));
+        let offset = stored.saturating_sub(steady);
+        let log_time = steady + offset.max(self.offset.fetch_max(offset, Ordering::Relaxed));
         (log_time, steady.saturating_add_signed(self.clock.wall_offset()))
     }
 }
@@ -37,7 +37,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn log_time_advances_after_wall_clock_steps_back() {
         const HOURS: u64 = 3 * 3_600_000;
-        let time = LeaderTime::start();
+        let time = LogClock::start();
         let stored = rt::unix_millis() + HOURS;
         assert_eq!(time.now(stored).0, stored);
         tokio::time::advance(Duration::from_secs(15)).await;

@@ -6,7 +6,7 @@ use openraft::{
     metrics::RaftServerMetrics,
 };
 
-use crate::{failure::Failure, machine::Machine, rt::channel::watch, types::TypeConfig};
+use crate::{failure::HealthTracker, machine::StateMachine, rt::channel::watch, types::TypeConfig};
 
 /// This server's role in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,10 +20,10 @@ pub struct Leadership {
 
 /// Updates `leadership` until Raft stops, then clears `is_leader` and records any fatal error.
 pub(crate) async fn track(
-    raft: Raft<TypeConfig, Machine>,
+    raft: Raft<TypeConfig, StateMachine>,
     mut applied_term: watch::Receiver<u64>,
     leadership: watch::Sender<Leadership>,
-    failure: Failure,
+    health: HealthTracker,
 ) {
     let mut metrics = raft.server_metrics();
     loop {
@@ -45,7 +45,7 @@ pub(crate) async fn track(
     match &raft.metrics().borrow_watched().running_state {
         Ok(()) | Err(Fatal::Stopped) => {}
         // No-op if the log or the state machine already recorded a failure.
-        Err(fatal) => failure.set(&format!("Raft failed: {fatal}; restart the agent")),
+        Err(fatal) => health.set_failed(&format!("Raft failed: {fatal}; restart the agent")),
     }
     leadership.send_modify(|leadership| leadership.is_leader = false);
 }

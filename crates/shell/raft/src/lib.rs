@@ -60,7 +60,7 @@ pub use failure::Health;
 pub use leadership::Leadership;
 pub use options::{Options, Storage};
 pub use propose::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES};
-pub use published::{Change, Published, Subscription};
+pub use published::{Change, CommittedBatch, Subscription};
 
 #[cfg(test)]
 mod tests;

@@ -26,9 +26,9 @@ use openraft::{
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
-    failure::Failure,
+    failure::HealthTracker,
     rt::{
-        self, Closed, Pause, Worker,
+        self, CancellableSleep, Closed, Worker,
         channel::{Notify, oneshot},
     },
     stored::{StoredLogId, StoredVote},
@@ -36,15 +36,15 @@ use crate::{
 };
 use disk::Change;
 use tail::Tail;
-use writer::{Done, FlushCallback, Job, Writer};
+use writer::{CompletionSender, FlushCallback, Job, Writer};
 
-pub(crate) use disk::{Disk, MetadataKey};
+pub(crate) use disk::{DiskLog, MetadataKey};
 
 /// Maximum size of a batched read, in bytes.
-const READ_BYTES: usize = 1 << 20;
+const MAX_READ_BYTES: usize = 1 << 20;
 
 /// Maximum number of retries of a failed read while writes are healthy.
-const READ_ATTEMPTS: u32 = 5;
+const MAX_READ_RETRIES: u32 = 5;
 const READ_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Shared handle to this server's Raft log.
@@ -62,13 +62,13 @@ pub(crate) struct LogReader {
 
 #[derive(Debug)]
 struct Shared {
-    disk: Disk,
+    disk: DiskLog,
     tail: Mutex<Tail>,
     counters: LogCounters,
-    growth: Growth,
-    failure: Failure,
+    growth: UnsnapshottedSize,
+    health: HealthTracker,
     /// Delay between write retries, interrupted by shutdown.
-    retries: Pause,
+    retry_delay: CancellableSleep,
     metrics: OnceLock<Arc<Metrics>>,
 }
 
@@ -83,13 +83,13 @@ pub(crate) struct LogCounters {
 
 /// Size of the entries not yet covered by a snapshot, in bytes.
 #[derive(Debug)]
-struct Growth {
+struct UnsnapshottedSize {
     bytes: AtomicU64,
     limit: AtomicU64,
     reached: Notify,
 }
 
-impl Growth {
+impl UnsnapshottedSize {
     fn add(&self, bytes: u64) {
         let total = self.bytes.fetch_add(bytes, Ordering::SeqCst) + bytes;
         if total >= self.limit.load(Ordering::SeqCst) {
@@ -101,16 +101,21 @@ impl Growth {
 impl LogStore {
     /// Starts the writer thread. `unsnapshotted` is the size in bytes of the entries after the
     /// latest snapshot.
-    pub(crate) fn start(disk: Disk, unsnapshotted: u64, failure: Failure) -> io::Result<Self> {
-        let growth = Growth {
+    pub(crate) fn start(
+        disk: DiskLog,
+        unsnapshotted: u64,
+        health: HealthTracker,
+    ) -> io::Result<Self> {
+        let growth = UnsnapshottedSize {
             bytes: AtomicU64::new(unsnapshotted),
             limit: AtomicU64::new(u64::MAX),
             reached: Notify::new(),
         };
-        let tail = Mutex::new(Tail::after(disk.end()?));
+        let tail = Mutex::new(Tail::starting_at(disk.next_index()?));
         let counters = LogCounters::default();
-        let (retries, metrics) = (Pause::default(), OnceLock::new());
-        let shared = Arc::new(Shared { disk, tail, counters, growth, failure, retries, metrics });
+        let (retry_delay, metrics) = (CancellableSleep::default(), OnceLock::new());
+        let shared =
+            Arc::new(Shared { disk, tail, counters, growth, health, retry_delay, metrics });
         let mut writer = Writer::new(shared.clone());
         let writer = Arc::new(Worker::start("raft-log", move |jobs| writer.write(jobs))?);
         Ok(Self { shared, writer })
@@ -138,7 +143,7 @@ impl LogStore {
 
     /// Disables retries of failed commits, for shutdown.
     pub(crate) fn stop_retrying(&self) {
-        self.shared.retries.end();
+        self.shared.retry_delay.cancel();
     }
 
     /// Flushes queued writes and closes the file.
@@ -152,24 +157,27 @@ impl LogStore {
     }
 
     /// Submits a job and waits until it is durable.
-    async fn send_and_wait(&self, job: impl FnOnce(Done) -> Job + Send) -> io::Result<()> {
+    async fn send_and_wait(
+        &self,
+        job: impl FnOnce(CompletionSender) -> Job + Send,
+    ) -> io::Result<()> {
         let (done, receiver) = oneshot::channel();
         self.send(job(done))?;
         receiver.await.unwrap_or_else(|_| Err(self.closed_error()))
     }
 
     fn closed_error(&self) -> io::Error {
-        let reason = self.shared.failure.get();
+        let reason = self.shared.health.fatal_reason();
         io::Error::other(reason.as_deref().unwrap_or("the raft log is closed").to_owned())
     }
 }
 
 impl Shared {
-    fn count(&self, changes: &[Change]) {
+    fn record_commit(&self, changes: &[Change]) {
         let appended = || {
             changes.iter().filter_map(|change| match change {
                 Change::Append(_, bytes) => Some(bytes.len() as u64),
-                Change::Set(..) | Change::RemoveFrom(_) | Change::RemoveTo(_) => None,
+                Change::Set(..) | Change::RemoveFrom(_) | Change::RemoveThrough(_) => None,
             })
         };
         self.counters.commits.fetch_add(1, Ordering::Relaxed);
@@ -184,24 +192,24 @@ impl Shared {
     /// Reads like [`Self::read`], but retries while the disk is failing, because an error here
     /// stops Raft.
     async fn read_with_retry(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
-        let mut attempts = READ_ATTEMPTS;
+        let mut attempts = MAX_READ_RETRIES;
         loop {
             let error = match self.read(start, end, limit) {
                 Err(error) if error.kind() != io::ErrorKind::InvalidData && attempts > 0 => error,
                 result => return result,
             };
             // The failure is permanent, so the file will not be reopened.
-            if self.failure.get().is_some() {
+            if self.health.fatal_reason().is_some() {
                 return Err(error);
             }
             // Attempts do not count during a known disk failure. Otherwise retry a few times, as
             // the writer may be about to report one.
-            if self.failure.rejection_reason().is_none() {
+            if self.health.rejection_reason().is_none() {
                 attempts -= 1;
             }
             tracing::debug!(%error, "retrying raft log read");
             rt::sleep(READ_RETRY_INTERVAL).await;
-            self.failure.wait_while_degraded().await;
+            self.health.wait_while_degraded().await;
         }
     }
 
@@ -218,11 +226,11 @@ impl Shared {
         };
         let Some(view) = view else { return Ok(newer) };
         let mut entries = view.entries(start, end.min(boundary), limit)?;
-        let mut remaining = limit.saturating_sub(entries.iter().map(tail::size).sum());
+        let mut remaining = limit.saturating_sub(entries.iter().map(tail::entry_size).sum());
         if entries.last().is_some_and(|last| last.log_id.index + 1 == boundary) {
             newer.retain(|entry| {
-                let fits = tail::size(entry) <= remaining;
-                remaining = if fits { remaining - tail::size(entry) } else { 0 };
+                let fits = tail::entry_size(entry) <= remaining;
+                remaining = if fits { remaining - tail::entry_size(entry) } else { 0 };
                 fits
             });
             entries.append(&mut newer);
@@ -243,7 +251,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.shared.read_with_retry(start, end, READ_BYTES).await
+        self.shared.read_with_retry(start, end, MAX_READ_BYTES).await
     }
 
     /// Streams entries in chunks to bound memory use during replay. Stops at the end of the log.
@@ -260,7 +268,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
             if start >= end {
                 return Ok(None);
             }
-            let entries = shared.read_with_retry(start, end, READ_BYTES).await?;
+            let entries = shared.read_with_retry(start, end, MAX_READ_BYTES).await?;
             let next = entries.last().map(|last| last.log_id.index + 1);
             Ok::<_, io::Error>(
                 next.map(|next| (stream::iter(entries.into_iter().map(Ok)), (shared, next))),

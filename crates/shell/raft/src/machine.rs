@@ -19,7 +19,7 @@ use openraft::{
 };
 
 use crate::{
-    failure::Failure,
+    failure::HealthTracker,
     published::Publisher,
     rt::{
         self, Worker,
@@ -27,38 +27,38 @@ use crate::{
     },
     snapshot::{self, SnapshotData, Snapshots},
     types::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
-    version::Version,
+    version::StoreVersion,
 };
-use applier::{Applier, Done, Job};
-use builder::Builder;
+use applier::{Applier, CompletionSender, Job};
+use builder::SnapshotWriter;
 
 pub(crate) use applier::check_apply_version;
 
 /// Approximate maximum size of an apply batch, in bytes.
-const BATCH_BYTES: usize = 1 << 20;
+const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// Shared handle to the state machine.
 #[derive(Clone)]
-pub(crate) struct Machine {
+pub(crate) struct StateMachine {
     worker: Arc<Worker<Job>>,
     /// The applier. The lock is uncontended, since Raft serializes its calls. It is a `std` mutex,
     /// because poisoning stops the state machine after a panic in a command.
     applier: Arc<Mutex<Applier>>,
     publisher: Arc<Publisher>,
-    builder: Builder,
-    failure: Failure,
+    builder: SnapshotWriter,
+    health: HealthTracker,
 }
 
-impl Machine {
+impl StateMachine {
     /// Starts the apply thread from the version restored from the latest snapshot.
     pub(crate) fn start(
-        version: Version,
+        version: StoreVersion,
         snapshots: Snapshots,
-        failure: Failure,
+        health: HealthTracker,
         apply_version: u32,
     ) -> io::Result<Self> {
         let publisher = Arc::new(Publisher::new(version.clone()));
-        let applier = Applier::new(version, publisher.clone(), failure.clone(), apply_version);
+        let applier = Applier::new(version, publisher.clone(), health.clone(), apply_version);
         let applier = Arc::new(Mutex::new(applier));
         let thread_applier = applier.clone();
         let worker = Worker::start("raft-apply", move |jobs| {
@@ -68,8 +68,8 @@ impl Machine {
                 applier.run_jobs(jobs);
             }
         })?;
-        let builder = Builder::new(snapshots);
-        Ok(Self { worker: Arc::new(worker), applier, publisher, builder, failure })
+        let builder = SnapshotWriter::new(snapshots);
+        Ok(Self { worker: Arc::new(worker), applier, publisher, builder, health })
     }
 
     /// Enables per-command apply latency metrics.
@@ -84,13 +84,13 @@ impl Machine {
     }
 
     /// Subscribes to the count of finished snapshot attempts, including failures.
-    pub(crate) fn finished_snapshots(&self) -> watch::Receiver<u64> {
-        self.builder.finished()
+    pub(crate) fn subscribe_snapshot_attempts(&self) -> watch::Receiver<u64> {
+        self.builder.attempts()
     }
 
     /// Returns the number of snapshots written since startup.
-    pub(crate) fn built_snapshots(&self) -> u64 {
-        self.builder.built()
+    pub(crate) fn snapshot_count(&self) -> u64 {
+        self.builder.written_count()
     }
 
     /// Returns the size of the latest snapshot file, in bytes.
@@ -105,7 +105,7 @@ impl Machine {
         if snapshots.is_current(&version) {
             return;
         }
-        match rt::blocking(move || snapshots.save(&version)).await {
+        match rt::run_blocking(move || snapshots.save(&version)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 tracing::warn!(%error, "failed to write a snapshot at shutdown; no data is lost");
@@ -115,34 +115,34 @@ impl Machine {
     }
 
     /// Returns the index up to which the log can be purged.
-    pub(crate) fn purgeable(&self) -> Option<u64> {
-        self.builder.snapshots().purgeable()
+    pub(crate) fn purgeable_index(&self) -> Option<u64> {
+        self.builder.snapshots().purgeable_index()
     }
 
     /// Stops the apply thread and waits for any snapshot in progress.
     pub(crate) async fn close(&self) {
         self.worker.close().await;
-        self.builder.idle().await;
+        self.builder.wait_until_idle().await;
     }
 
-    async fn submit(&self, job: impl FnOnce(Done) -> Job + Send) -> io::Result<()> {
+    async fn submit(&self, job: impl FnOnce(CompletionSender) -> Job + Send) -> io::Result<()> {
         let (done, receiver) = oneshot::channel();
         self.worker.send(job(done)).map_err(|_| self.stopped_error())?;
         receiver.await.unwrap_or_else(|_| Err(self.stopped_error()))
     }
 
     fn stopped_error(&self) -> io::Error {
-        self.failure.record_fatal(io::Error::other("the state machine has stopped"))
+        self.health.record_fatal(io::Error::other("the state machine has stopped"))
     }
 }
 
-impl RaftStateMachine<TypeConfig> for Machine {
+impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotData;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotWriter;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let version = self.publisher.version();
-        Ok((version.applied, version.servers.clone()))
+        Ok((version.applied, version.membership.clone()))
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
@@ -156,7 +156,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 bytes += write.0.len();
             }
             batch.push((entry, responder));
-            if bytes >= BATCH_BYTES {
+            if bytes >= MAX_BATCH_BYTES {
                 let entries = std::mem::take(&mut batch);
                 self.submit(|done| Job::Apply { entries, done }).await?;
                 bytes = 0;
@@ -172,7 +172,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         self.submit(|done| Job::Apply { entries: batch, done }).await
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotWriter {
         self.builder.for_version(self.publisher.version())
     }
 
@@ -182,7 +182,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         data: SnapshotData,
     ) -> io::Result<()> {
         let (meta, snapshots) = (meta.clone(), self.builder.snapshots().clone());
-        let loaded = rt::blocking(move || {
+        let loaded = rt::run_blocking(move || {
             let version = snapshot::load(&meta, data)?;
             snapshots.save(&version)?;
             Ok(version)
@@ -190,7 +190,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         let version = loaded
             .await
             .map_err(io::Error::other)?
-            .map_err(|error| self.failure.record_fatal(error))?;
+            .map_err(|error| self.health.record_fatal(error))?;
         self.submit(|done| Job::Install { version, done }).await
     }
 
@@ -202,7 +202,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-impl fmt::Debug for Machine {
+impl fmt::Debug for StateMachine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StateMachine").finish_non_exhaustive()
     }

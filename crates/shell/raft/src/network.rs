@@ -17,13 +17,13 @@ use crate::{snapshot::SnapshotData, types::TypeConfig};
 
 /// A network without other servers.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct NoOtherServers;
+pub(crate) struct StubNetwork;
 
-fn unreachable() -> Unreachable<TypeConfig> {
+fn unreachable_error() -> Unreachable<TypeConfig> {
     Unreachable::from_string("multi-server Raft transport is not implemented")
 }
 
-impl RaftNetworkFactory<TypeConfig> for NoOtherServers {
+impl RaftNetworkFactory<TypeConfig> for StubNetwork {
     type Network = Self;
 
     async fn new_client(&mut self, _target: u64, _node: &BasicNode) -> Self {
@@ -31,7 +31,7 @@ impl RaftNetworkFactory<TypeConfig> for NoOtherServers {
     }
 }
 
-impl RaftNetworkV2<TypeConfig> for NoOtherServers {
+impl RaftNetworkV2<TypeConfig> for StubNetwork {
     type SnapshotData = SnapshotData;
 
     async fn append_entries(
@@ -39,7 +39,7 @@ impl RaftNetworkV2<TypeConfig> for NoOtherServers {
         _request: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Err(unreachable().into())
+        Err(unreachable_error().into())
     }
 
     async fn vote(
@@ -47,7 +47,7 @@ impl RaftNetworkV2<TypeConfig> for NoOtherServers {
         _request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Err(unreachable().into())
+        Err(unreachable_error().into())
     }
 
     async fn pre_vote(
@@ -55,7 +55,7 @@ impl RaftNetworkV2<TypeConfig> for NoOtherServers {
         _request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Err(unreachable().into())
+        Err(unreachable_error().into())
     }
 
     async fn full_snapshot(
@@ -65,6 +65,6 @@ impl RaftNetworkV2<TypeConfig> for NoOtherServers {
         _cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        Err(StreamingError::Unreachable(unreachable()))
+        Err(StreamingError::Unreachable(unreachable_error()))
     }
 }

@@ -31,10 +31,10 @@ pub struct Options {
     /// Maximum size of an encoded command, in bytes.
     pub max_command_bytes: usize,
     /// Maximum total size of in-flight commands, in bytes. Further proposals are queued.
-    pub in_flight_bytes: u32,
+    pub max_in_flight_bytes: u32,
     /// Maximum total size of queued commands, in bytes; each counts as at least 1 KiB. Further
     /// proposals are rejected.
-    pub waiting_bytes: u32,
+    pub max_queued_bytes: u32,
     /// Highest apply version that this server supports ([`state::Command::since`]).
     pub apply_version: u32,
     /// Registry for log write and apply latencies.
@@ -52,8 +52,8 @@ impl Options {
             snapshot_after_bytes: 16 << 20,
             snapshot_retry_after: Duration::from_secs(30),
             max_command_bytes: MAX_COMMAND_BYTES,
-            in_flight_bytes: 64 << 20,
-            waiting_bytes: 64 << 20,
+            max_in_flight_bytes: 64 << 20,
+            max_queued_bytes: 64 << 20,
             apply_version: state::APPLY_VERSION,
             metrics: Arc::default(),
         }

@@ -7,19 +7,19 @@ use openraft::{
     Raft,
     errors::{ClientWriteError, Fatal, ForwardToLeader, RaftError},
 };
-use state::{Command, Envelope, FORMAT, Reply, RequestId, WALL_CLOCK};
+use state::{Command, Envelope, FORMAT, Reply, RequestId, WALL_CLOCK_VERSION};
 
 use crate::{
     error::ProposeError,
-    failure::Failure,
-    leader_time::LeaderTime,
-    machine::Machine,
+    failure::HealthTracker,
+    leader_time::LogClock,
+    machine::StateMachine,
     options::Options,
     rt::{
         self, Instant,
         channel::{OwnedSemaphorePermit, Semaphore},
     },
-    types::{Outcome, TypeConfig, Write},
+    types::{EncodedCommand, Outcome, TypeConfig},
 };
 
 /// Default maximum size of an encoded command, in bytes: the maximum KV value (512 KiB) plus
@@ -40,12 +40,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// State shared by all proposals.
 #[derive(Clone)]
 pub(crate) struct Proposer {
-    raft: Raft<TypeConfig, Machine>,
-    machine: Machine,
-    failure: Failure,
+    raft: Raft<TypeConfig, StateMachine>,
+    machine: StateMachine,
+    health: HealthTracker,
     /// Capacity for in-flight commands, one permit per byte.
     in_flight: Arc<Semaphore>,
-    capacity: u32,
+    in_flight_capacity: u32,
     /// Maximum command size, in bytes.
     max_command_bytes: usize,
     /// Capacity for queued commands, one permit per byte.
@@ -53,28 +53,28 @@ pub(crate) struct Proposer {
     queue_capacity: u32,
     /// Highest apply version that this server supports.
     apply_version: u32,
-    pub(crate) time: Arc<LeaderTime>,
+    pub(crate) time: Arc<LogClock>,
 }
 
 impl Proposer {
     pub(crate) fn new(
-        raft: Raft<TypeConfig, Machine>,
-        machine: Machine,
-        failure: Failure,
+        raft: Raft<TypeConfig, StateMachine>,
+        machine: StateMachine,
+        health: HealthTracker,
         options: &Options,
     ) -> Self {
-        let Options { in_flight_bytes, waiting_bytes, .. } = *options;
+        let Options { max_in_flight_bytes, max_queued_bytes, .. } = *options;
         Self {
             raft,
             machine,
-            failure,
-            in_flight: Arc::new(Semaphore::new(in_flight_bytes as usize)),
-            capacity: in_flight_bytes,
+            health,
+            in_flight: Arc::new(Semaphore::new(max_in_flight_bytes as usize)),
+            in_flight_capacity: max_in_flight_bytes,
             max_command_bytes: options.max_command_bytes,
-            queue: Arc::new(Semaphore::new(waiting_bytes as usize)),
-            queue_capacity: waiting_bytes,
+            queue: Arc::new(Semaphore::new(max_queued_bytes as usize)),
+            queue_capacity: max_queued_bytes,
             apply_version: options.apply_version,
-            time: Arc::new(LeaderTime::start()),
+            time: Arc::new(LogClock::start()),
         }
     }
 
@@ -83,13 +83,13 @@ impl Proposer {
         request_id: RequestId,
         command: Command,
     ) -> Result<Reply, ProposeError> {
-        let agreed = self.machine.publisher().version().store.apply_version();
+        let current = self.machine.publisher().version().store.apply_version();
         // Raising the version beyond what this server supports would halt it.
-        let (needs, agreed) = match command {
+        let (required, current) = match command {
             Command::RaiseApplyVersion { version } => (version, self.apply_version),
-            _ => (command.since(), agreed),
+            _ => (command.since(), current),
         };
-        check_version(needs, command.name(), agreed)?;
+        check_version(required, command.name(), current)?;
         let (now, wall_clock) = self.now();
         let envelope = Envelope { format: FORMAT, now, request_id, command };
         let bytes = envelope.encode_with_wall_clock(wall_clock)?;
@@ -97,23 +97,25 @@ impl Proposer {
         if size > self.max_command_bytes {
             return Err(ProposeError::TooLarge { size, limit: self.max_command_bytes });
         }
-        if let Some(reason) = self.failure.rejection_reason() {
+        if let Some(reason) = self.health.rejection_reason() {
             return Err(ProposeError::Failed { reason });
         }
         let permit = self.acquire(size).await?;
         // The command holds its permit until it is resolved, even if the caller is cancelled.
-        let attempt = rt::Uncancelled::new(self.clone().write(Write(bytes.into()), permit));
+        let attempt = rt::SpawnOnDrop::new(
+            self.clone().write_with_retry(EncodedCommand(bytes.into()), permit),
+        );
         tokio::select! {
             biased;
             result = attempt => result,
-            reason = self.failure.wait_for_rejection() => Err(ProposeError::Unconfirmed { reason }),
+            reason = self.health.wait_for_rejection() => Err(ProposeError::Unconfirmed { reason }),
         }
     }
 
     /// Acquires in-flight capacity for `size` bytes, queueing for it unless the queue is also full.
     async fn acquire(&self, size: usize) -> Result<OwnedSemaphorePermit, ProposeError> {
         let size = u32::try_from(size).unwrap_or(u32::MAX);
-        let permits = size.min(self.capacity);
+        let permits = size.min(self.in_flight_capacity);
         if let Ok(permit) = self.in_flight.clone().try_acquire_many_owned(permits) {
             return Ok(permit);
         }
@@ -123,7 +125,7 @@ impl Proposer {
         let permit = tokio::select! {
             biased;
             permit = self.in_flight.clone().acquire_many_owned(permits) => permit,
-            reason = self.failure.wait_for_rejection() => return Err(ProposeError::Failed { reason }),
+            reason = self.health.wait_for_rejection() => return Err(ProposeError::Failed { reason }),
         };
         drop(queue_permit);
         permit.map_err(|_| ProposeError::Stopped)
@@ -133,14 +135,14 @@ impl Proposer {
     pub(crate) fn now(&self) -> (u64, Option<u64>) {
         let store = self.machine.publisher().version().store.clone();
         let (now, wall) = self.time.now(store.now());
-        (now, (wall != now && store.apply_version() >= WALL_CLOCK).then_some(wall))
+        (now, (wall != now && store.apply_version() >= WALL_CLOCK_VERSION).then_some(wall))
     }
 
     /// Retries until the command is applied or rejected. Retries are safe because the store
     /// deduplicates by request ID.
-    async fn write(
+    async fn write_with_retry(
         self,
-        write: Write,
+        write: EncodedCommand,
         permit: OwnedSemaphorePermit,
     ) -> Result<Reply, ProposeError> {
         let deadline = rt::now() + LEADER_TIMEOUT;
@@ -149,11 +151,11 @@ impl Proposer {
                 Ok(written) => match written.data {
                     Outcome::Reply(reply) => break Ok(reply),
                     // Unreachable: applying a command always produces a reply.
-                    Outcome::Nothing => break Err(ProposeError::Stopped),
+                    Outcome::NoReply => break Err(ProposeError::Stopped),
                 },
                 Err(error) => error,
             };
-            if let Err(refused) = self.may_retry(error, deadline) {
+            if let Err(refused) = self.check_retryable(error, deadline) {
                 break Err(refused);
             }
             rt::sleep_until(rt::now() + RETRY_INTERVAL).await;
@@ -162,7 +164,7 @@ impl Proposer {
         result
     }
 
-    fn may_retry(
+    fn check_retryable(
         &self,
         error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
         deadline: Instant,
@@ -196,12 +198,12 @@ impl Proposer {
     }
 
     fn fatal_error(&self, fatal: &Fatal<TypeConfig>) -> ProposeError {
-        match (self.failure.get(), fatal) {
+        match (self.health.fatal_reason(), fatal) {
             (Some(reason), _) => ProposeError::Unconfirmed { reason },
             (None, Fatal::Stopped) => ProposeError::Stopped,
             (None, fatal) => {
                 let reason = format!("Raft failed: {fatal}; restart the agent");
-                self.failure.set(&reason);
+                self.health.set_failed(&reason);
                 ProposeError::Unconfirmed { reason: reason.into() }
             }
         }
@@ -209,9 +211,13 @@ impl Proposer {
 }
 
 /// Rejects a command that not all servers support yet.
-const fn check_version(needs: u32, command: &'static str, agreed: u32) -> Result<(), ProposeError> {
-    if needs > agreed {
-        return Err(ProposeError::TooNew { command, needs, agreed });
+const fn check_version(
+    required: u32,
+    command: &'static str,
+    current: u32,
+) -> Result<(), ProposeError> {
+    if required > current {
+        return Err(ProposeError::TooNew { command, required, current });
     }
     Ok(())
 }

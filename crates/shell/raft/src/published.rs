@@ -8,16 +8,16 @@ use state::{Store, TableId, Touched};
 
 use crate::{
     rt::channel::{broadcast, watch},
-    version::Version,
+    version::StoreVersion,
     watch::Watchers,
 };
 
 /// Maximum number of batches that a subscriber may lag before it must rescan.
-const BACKLOG: usize = 256;
+const MAX_LAG_BATCHES: usize = 256;
 
 /// A committed batch of commands.
 #[derive(Debug)]
-pub struct Published {
+pub struct CommittedBatch {
     /// The store after the batch.
     pub store: Arc<Store>,
     /// Rows that the batch wrote or deleted, in order and possibly repeated.
@@ -28,7 +28,7 @@ pub struct Published {
 #[derive(Clone, Debug)]
 pub enum Change {
     /// The next batch.
-    Batch(Arc<Published>),
+    Batch(Arc<CommittedBatch>),
     /// Batches were missed or the store was replaced; reload everything from `Consensus::store`.
     Rescan,
 }
@@ -71,14 +71,14 @@ impl SubscriberGroup {
 
 /// The publishing side, written only by the applier.
 pub(crate) struct Publisher {
-    version: ArcSwap<Version>,
+    version: ArcSwap<StoreVersion>,
     watchers: Watchers,
     groups: Mutex<Vec<SubscriberGroup>>,
     applied_term: watch::Sender<u64>,
 }
 
 impl Publisher {
-    pub(crate) fn new(version: Version) -> Self {
+    pub(crate) fn new(version: StoreVersion) -> Self {
         Self {
             version: ArcSwap::from_pointee(version),
             watchers: Watchers::default(),
@@ -87,7 +87,7 @@ impl Publisher {
         }
     }
 
-    pub(crate) fn version(&self) -> Arc<Version> {
+    pub(crate) fn version(&self) -> Arc<StoreVersion> {
         self.version.load_full()
     }
 
@@ -101,7 +101,7 @@ impl Publisher {
         if let Some(group) = groups.iter().find(|group| group.tables == tables) {
             return Subscription(group.changes.subscribe());
         }
-        let (changes, subscription) = broadcast::channel(BACKLOG);
+        let (changes, subscription) = broadcast::channel(MAX_LAG_BATCHES);
         groups.push(SubscriberGroup { tables, changes });
         Subscription(subscription)
     }
@@ -113,7 +113,7 @@ impl Publisher {
 
     /// Makes a version visible, then wakes blocking queries, then notifies subscribers. This order
     /// prevents lost wakeups (see [`crate::watch`]).
-    pub(crate) fn publish(&self, version: Version, touched: Vec<Touched>) {
+    pub(crate) fn publish(&self, version: StoreVersion, touched: Vec<Touched>) {
         let store = version.store.clone();
         let is_new = !Arc::ptr_eq(&store, &self.version.load().store);
         self.swap(version);
@@ -123,14 +123,14 @@ impl Publisher {
             let interested: Vec<&SubscriberGroup> =
                 groups.iter().filter(|group| group.matches(&touched)).collect();
             if !interested.is_empty() {
-                let batch = Change::Batch(Arc::new(Published { store, touched }));
+                let batch = Change::Batch(Arc::new(CommittedBatch { store, touched }));
                 interested.iter().for_each(|group| group.notify(&batch));
             }
         }
     }
 
     /// Publishes a version that does not follow from the previous one, such as one from a snapshot.
-    pub(crate) fn replace(&self, version: Version) {
+    pub(crate) fn replace(&self, version: StoreVersion) {
         self.swap(version);
         self.watchers.fire_all();
         self.groups().iter().for_each(|group| group.notify(&Change::Rescan));
@@ -140,7 +140,7 @@ impl Publisher {
         self.groups.lock()
     }
 
-    fn swap(&self, version: Version) {
+    fn swap(&self, version: StoreVersion) {
         let term = version.applied.map_or(0, |id| id.leader_id.term);
         self.version.store(Arc::new(version));
         self.applied_term.send_if_modified(|applied| {

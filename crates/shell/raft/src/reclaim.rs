@@ -13,18 +13,18 @@ use std::{
     time::Duration,
 };
 
-use crate::rt::{Pause, Worker};
+use crate::rt::{CancellableSleep, Worker};
 
 /// Bytes truncated from a deleted file per step; the size of a log segment.
 const CHUNK_BYTES: u64 = 8 << 20;
 /// Delay after each step.
-const PAUSE: Duration = Duration::from_millis(10);
+const STEP_DELAY: Duration = Duration::from_millis(10);
 /// Maximum number of files per batch that are freed gradually. The rest are closed immediately, so
 /// deleted files cannot fill the disk.
-const MAX_WAITING: usize = 256;
+const MAX_THROTTLED_FILES: usize = 256;
 
 /// An open handle to a deleted file.
-pub(crate) trait Removed: Sized + Send + 'static {
+pub(crate) trait Reclaimable: Sized + Send + 'static {
     /// Frees part of the file and returns the remainder, if any.
     fn free_chunk(self) -> Option<Self>;
 }
@@ -35,7 +35,7 @@ pub(crate) trait Removed: Sized + Send + 'static {
 pub(crate) struct Reclaimer<T> {
     /// `None` if the thread could not be spawned.
     worker: OnceLock<Option<Worker<T>>>,
-    pause: Arc<Pause>,
+    pause: Arc<CancellableSleep>,
 }
 
 impl<T> Default for Reclaimer<T> {
@@ -44,12 +44,13 @@ impl<T> Default for Reclaimer<T> {
     }
 }
 
-impl<T: Removed> Reclaimer<T> {
+impl<T: Reclaimable> Reclaimer<T> {
     /// Queues a file for release, or frees it immediately if the thread could not be spawned.
     pub(crate) fn free(&self, removed: T) {
         let start = || {
             let pause = self.pause.clone();
-            Worker::start("raft-purge", move |all| free_all(all, || _ = pause.wait(PAUSE))).ok()
+            Worker::start("raft-purge", move |files| free_all(files, || _ = pause.wait(STEP_DELAY)))
+                .ok()
         };
         if let Some(worker) = self.worker.get_or_init(start) {
             let _ = worker.send(removed);
@@ -65,13 +66,13 @@ impl<T: Removed> Reclaimer<T> {
 
 impl<T> Drop for Reclaimer<T> {
     fn drop(&mut self) {
-        self.pause.end();
+        self.pause.cancel();
     }
 }
 
-fn free_all<T: Removed>(mut all: Vec<T>, mut pause: impl FnMut()) {
-    all.truncate(MAX_WAITING);
-    for removed in all {
+fn free_all<T: Reclaimable>(mut files: Vec<T>, mut pause: impl FnMut()) {
+    files.truncate(MAX_THROTTLED_FILES);
+    for removed in files {
         let mut left = Some(removed);
         while let Some(removed) = left {
             left = removed.free_chunk();
@@ -82,9 +83,9 @@ fn free_all<T: Removed>(mut all: Vec<T>, mut pause: impl FnMut()) {
 
 /// An unlinked file that is freed by repeated truncation.
 #[derive(Debug)]
-pub(crate) struct Unlinked(File);
+pub(crate) struct UnlinkedFile(File);
 
-impl Unlinked {
+impl UnlinkedFile {
     /// Unlinks a file. Returns `None` if there is nothing to free: it could not be opened, or has
     /// another link, as in a hard-linked backup.
     pub(crate) fn remove(path: &Path) -> io::Result<Option<Self>> {
@@ -97,7 +98,7 @@ impl Unlinked {
     }
 }
 
-impl Removed for Unlinked {
+impl Reclaimable for UnlinkedFile {
     fn free_chunk(self) -> Option<Self> {
         let left = self.0.metadata().ok()?.len().checked_sub(CHUNK_BYTES)?;
         self.0.set_len(left).ok().map(|()| self)
@@ -121,7 +122,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("snapshot");
         let file = create_file(&path, 2 * CHUNK_BYTES + 5);
-        let removed = Unlinked::remove(&path).unwrap().unwrap();
+        let removed = UnlinkedFile::remove(&path).unwrap().unwrap();
         assert!(!path.exists());
         let mut lengths = Vec::new();
         free_all(vec![removed], || lengths.push(file.metadata().unwrap().len()));
@@ -136,7 +137,7 @@ mod tests {
         fs::hard_link(&backup, &hard).unwrap();
         std::os::unix::fs::symlink(&backup, &soft).unwrap();
         for path in [hard, soft] {
-            assert!(Unlinked::remove(&path).unwrap().is_none());
+            assert!(UnlinkedFile::remove(&path).unwrap().is_none());
             assert!(!path.exists());
         }
         assert_eq!(fs::metadata(&backup).unwrap().len(), 2 * CHUNK_BYTES);
@@ -145,7 +146,7 @@ mod tests {
     /// Reports the name of the thread that frees it.
     struct ThreadReporter(mpsc::SyncSender<Option<String>>);
 
-    impl Removed for ThreadReporter {
+    impl Reclaimable for ThreadReporter {
         fn free_chunk(self) -> Option<Self> {
             self.0.send(std::thread::current().name().map(str::to_owned)).unwrap();
             None
@@ -165,11 +166,12 @@ mod tests {
 
     #[test]
     fn throttled_backlog_is_bounded() {
-        let (sender, _receiver) = mpsc::sync_channel(2 * MAX_WAITING);
+        let (sender, _receiver) = mpsc::sync_channel(2 * MAX_THROTTLED_FILES);
         let mut pauses = 0;
-        free_all((0..2 * MAX_WAITING).map(|_| ThreadReporter(sender.clone())).collect(), || {
-            pauses += 1
-        });
-        assert_eq!(pauses, MAX_WAITING);
+        free_all(
+            (0..2 * MAX_THROTTLED_FILES).map(|_| ThreadReporter(sender.clone())).collect(),
+            || pauses += 1,
+        );
+        assert_eq!(pauses, MAX_THROTTLED_FILES);
     }
 }

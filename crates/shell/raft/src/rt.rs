@@ -11,13 +11,13 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-pub use pause::Pause;
+pub use pause::CancellableSleep;
 use state::RequestId;
 pub use tokio::{
     task::{AbortHandle, JoinHandle as Task},
     time::{Instant, error::Elapsed},
 };
-pub use uncancelled::Uncancelled;
+pub use uncancelled::SpawnOnDrop;
 pub use worker::{Closed, Worker};
 
 /// Channels between tasks, and between tasks and [`Worker`]s.
@@ -46,7 +46,7 @@ pub async fn yield_now() {
 ///
 /// # Errors
 /// Returns [`Closed`] if the work panicked or the runtime is shutting down.
-pub async fn blocking<T, F>(work: F) -> Result<T, Closed>
+pub async fn run_blocking<T, F>(work: F) -> Result<T, Closed>
 where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
@@ -88,8 +88,8 @@ pub async fn sleep_until(deadline: Instant) {
     tokio::time::sleep_until(deadline).await;
 }
 
-pub async fn sleep(span: Duration) {
-    tokio::time::sleep(span).await;
+pub async fn sleep(duration: Duration) {
+    tokio::time::sleep(duration).await;
 }
 
 /// Awaits `future` until `deadline`.
@@ -103,14 +103,14 @@ pub fn unix_millis() -> u64 {
         .duration_since(SystemTime::UNIX_EPOCH)
         .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
     #[cfg(any(test, feature = "test-util"))]
-    let millis = millis.saturating_add_signed(CLOCK_ERROR.get());
+    let millis = millis.saturating_add_signed(CLOCK_SKEW_MS.get());
     millis
 }
 
 #[cfg(any(test, feature = "test-util"))]
 thread_local! {
     /// Per-thread offset that tests add to the system clock, in milliseconds.
-    pub static CLOCK_ERROR: std::cell::Cell<i64> = const { std::cell::Cell::new(0) };
+    pub static CLOCK_SKEW_MS: std::cell::Cell<i64> = const { std::cell::Cell::new(0) };
 }
 
 /// Returns 64 random bits.

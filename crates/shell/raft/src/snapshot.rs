@@ -16,10 +16,10 @@ use state::Store;
 
 use crate::{
     error::OpenError,
-    reclaim::{Reclaimer, Unlinked},
+    reclaim::{Reclaimer, UnlinkedFile},
     snapshot_file::{self, TMP_SUFFIX},
     types::{LogId, SnapshotMeta},
-    version::Version,
+    version::StoreVersion,
 };
 
 /// The content of a snapshot.
@@ -36,12 +36,12 @@ pub(crate) enum SnapshotData {
 pub(crate) struct Snapshots {
     /// `None` if everything is in memory.
     directory: Option<Arc<Path>>,
-    retained: Arc<Mutex<Retained>>,
-    reclaimer: Arc<Reclaimer<Unlinked>>,
+    retained: Arc<Mutex<RetainedSnapshots>>,
+    reclaimer: Arc<Reclaimer<UnlinkedFile>>,
 }
 
 #[derive(Debug, Default)]
-struct Retained {
+struct RetainedSnapshots {
     newest: Option<(SnapshotMeta, SnapshotData)>,
     /// The index of the snapshot before the newest.
     older: Option<u64>,
@@ -54,21 +54,21 @@ impl Snapshots {
     }
 
     /// Opens the snapshots in a directory, and reads the newest one. Removes unfinished files.
-    pub(crate) fn open(directory: &Path) -> Result<(Self, Version), OpenError> {
+    pub(crate) fn open(directory: &Path) -> Result<(Self, StoreVersion), OpenError> {
         let io_error =
             |action, path: &Path, source| OpenError::Io { action, path: path.into(), source };
         let listing = list(directory).map_err(|error| io_error("list", directory, error))?;
         for path in listing.unfinished {
             fs::remove_file(&path).map_err(|error| io_error("remove", &path, error))?;
         }
-        let mut retained = Retained::default();
-        let mut version = Version::default();
+        let mut retained = RetainedSnapshots::default();
+        let mut version = StoreVersion::default();
         let mut indexes = listing.indexes.into_iter();
         if let Some(newest) = indexes.next() {
             let path = snapshot_path(directory, newest);
             version = snapshot_file::read(&path).map_err(|error| open_error(&path, error))?;
             if version.applied.map(|id| id.index) != Some(newest) {
-                return Err(open_error(&path, snapshot_file::ReadError::Misnamed));
+                return Err(open_error(&path, snapshot_file::ReadError::IndexMismatch));
             }
             retained.newest = Some((version.meta(), SnapshotData::File(path)));
             retained.older = indexes.next();
@@ -81,7 +81,7 @@ impl Snapshots {
     }
 
     /// Saves `version` as the latest snapshot and removes all but the latest two. Blocking.
-    pub(crate) fn save(&self, version: &Version) -> io::Result<()> {
+    pub(crate) fn save(&self, version: &StoreVersion) -> io::Result<()> {
         let Some(LogId { index, .. }) = version.applied else { return Ok(()) };
         let data = match &self.directory {
             None => SnapshotData::Memory(version.store.clone()),
@@ -100,7 +100,7 @@ impl Snapshots {
         let older = retained.older;
         drop(retained);
         if let Some(directory) = &self.directory {
-            remove_others(directory, index, older, &self.reclaimer);
+            remove_obsolete_snapshots(directory, index, older, &self.reclaimer);
         }
         Ok(())
     }
@@ -118,13 +118,13 @@ impl Snapshots {
     }
 
     /// Returns `true` if the latest snapshot is at the index of `version`.
-    pub(crate) fn is_current(&self, version: &Version) -> bool {
+    pub(crate) fn is_current(&self, version: &StoreVersion) -> bool {
         let newest = self.newest().and_then(|(meta, _)| meta.last_log_id);
         newest.map(|id| id.index) == version.applied.map(|id| id.index)
     }
 
     /// Returns the index up to which the log can be purged.
-    pub(crate) fn purgeable(&self) -> Option<u64> {
+    pub(crate) fn purgeable_index(&self) -> Option<u64> {
         let retained = self.lock();
         match &self.directory {
             Some(_) => retained.older,
@@ -134,13 +134,13 @@ impl Snapshots {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Retained> {
+    fn lock(&self) -> MutexGuard<'_, RetainedSnapshots> {
         self.retained.lock()
     }
 }
 
 /// Loads the version from a local or received snapshot. Blocking.
-pub(crate) fn load(meta: &SnapshotMeta, data: SnapshotData) -> io::Result<Version> {
+pub(crate) fn load(meta: &SnapshotMeta, data: SnapshotData) -> io::Result<StoreVersion> {
     let store = match data {
         SnapshotData::Memory(store) => store,
         SnapshotData::File(path) => {
@@ -148,22 +148,22 @@ pub(crate) fn load(meta: &SnapshotMeta, data: SnapshotData) -> io::Result<Versio
             read.map_err(|error| io::Error::other(open_error(&path, error).to_string()))?.store
         }
     };
-    Ok(Version { store, applied: meta.last_log_id, servers: meta.last_membership.clone() })
+    Ok(StoreVersion { store, applied: meta.last_log_id, membership: meta.last_membership.clone() })
 }
 
 /// Removes all snapshots except `newest` and `older`. Failures only waste disk space and do not
 /// fail the new snapshot.
-fn remove_others(
+fn remove_obsolete_snapshots(
     directory: &Path,
     newest: u64,
     older: Option<u64>,
-    reclaimer: &Reclaimer<Unlinked>,
+    reclaimer: &Reclaimer<UnlinkedFile>,
 ) {
     let retained = |index: &u64| *index == newest || Some(*index) == older;
     let listing = list(directory).map(|listing| listing.indexes).unwrap_or_default();
     for old in listing.into_iter().filter(|index| !retained(index)) {
         let path = snapshot_path(directory, old);
-        match Unlinked::remove(&path) {
+        match UnlinkedFile::remove(&path) {
             Ok(Some(file)) => reclaimer.free(file),
             Ok(None) => {}
             Err(error) => {
@@ -173,10 +173,10 @@ fn remove_others(
     }
 }
 
-const PREFIX: &str = "snapshot-";
+const FILE_PREFIX: &str = "snapshot-";
 
 fn snapshot_path(directory: &Path, index: u64) -> PathBuf {
-    directory.join(format!("{PREFIX}{index}"))
+    directory.join(format!("{FILE_PREFIX}{index}"))
 }
 
 struct Listing {
@@ -191,7 +191,9 @@ fn list(directory: &Path) -> io::Result<Listing> {
     for file in fs::read_dir(directory)? {
         let file = file?;
         let name = file.file_name();
-        let Some(rest) = name.to_str().and_then(|name| name.strip_prefix(PREFIX)) else { continue };
+        let Some(rest) = name.to_str().and_then(|name| name.strip_prefix(FILE_PREFIX)) else {
+            continue;
+        };
         if rest.ends_with(TMP_SUFFIX) {
             listing.unfinished.push(file.path());
         } else if let Ok(index) = rest.parse() {
@@ -207,7 +209,7 @@ fn open_error(path: &Path, error: snapshot_file::ReadError) -> OpenError {
         snapshot_file::ReadError::Io(source) => {
             OpenError::Io { action: "read", path: path.into(), source }
         }
-        error => OpenError::Damaged {
+        error => OpenError::Corrupt {
             path: path.into(),
             reason: format!(
                 "{error}; move it elsewhere to recover from the previous snapshot and the log"

@@ -15,14 +15,14 @@ use crc32fast::Hasher;
 use state::{SnapshotError, Store};
 
 use crate::{
-    stored::{self, StoredError, StoredMeta},
+    stored::{self, RecordDecodeError, StoredMeta},
     types::SnapshotMeta,
-    version::Version,
+    version::StoreVersion,
 };
 
 const MAGIC: [u8; 8] = *b"PCNSNAP\n";
 /// Format version. Incremented when older releases cannot read the file.
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 /// Header size in bytes: magic, format version, body length, metadata length, and a CRC-32 of those
 /// fields and the body.
 const HEADER_LEN: usize = 8 + 4 + 8 + 4 + CHECKSUM_LEN;
@@ -38,25 +38,25 @@ pub(crate) enum ReadError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("it is not a snapshot written by this program")]
-    Foreign,
+    NotASnapshot,
     #[error(
-        "it uses snapshot format {0}, but this release supports up to {FORMAT}; run the newer release"
+        "it uses snapshot format {0}, but this release supports up to {FORMAT_VERSION}; run the newer release"
     )]
-    Newer(u32),
+    UnsupportedFormat(u32),
     #[error("it should be {expected} bytes long but is {found}")]
-    Length { expected: u64, found: u64 },
+    LengthMismatch { expected: u64, found: u64 },
     #[error("it is corrupt (checksum mismatch)")]
-    Checksum,
+    ChecksumMismatch,
     #[error("invalid Raft metadata: {0}")]
-    Meta(#[from] StoredError),
+    Meta(#[from] RecordDecodeError),
     #[error("{0}")]
     Store(#[from] SnapshotError),
     #[error("its name does not match its log index")]
-    Misnamed,
+    IndexMismatch,
 }
 
 /// Atomically and durably writes a version to `path`.
-pub(crate) fn write(path: &Path, version: &Version) -> io::Result<()> {
+pub(crate) fn write(path: &Path, version: &StoreVersion) -> io::Result<()> {
     let mut name = OsString::from(path);
     name.push(TMP_SUFFIX);
     let unfinished = PathBuf::from(name);
@@ -72,7 +72,7 @@ pub(crate) fn write(path: &Path, version: &Version) -> io::Result<()> {
     })
 }
 
-fn write_file(path: &Path, version: &Version) -> io::Result<()> {
+fn write_file(path: &Path, version: &StoreVersion) -> io::Result<()> {
     // Owner-only permissions, because the file contains secrets.
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
     let mut writer = IncrementalSyncFile { file, unsynced: 0 };
@@ -81,22 +81,22 @@ fn write_file(path: &Path, version: &Version) -> io::Result<()> {
 }
 
 /// Encodes a version in the format that [`parse`] reads.
-pub(crate) fn to_bytes(version: &Version) -> io::Result<Vec<u8>> {
+pub(crate) fn to_bytes(version: &StoreVersion) -> io::Result<Vec<u8>> {
     let mut bytes = io::Cursor::new(Vec::new());
     write_to(&mut bytes, version)?;
     Ok(bytes.into_inner())
 }
 
 /// Writes the body and then the header, which holds its length and checksum.
-fn write_to(to: &mut (impl Write + Seek), version: &Version) -> io::Result<()> {
+fn write_to(to: &mut (impl Write + Seek), version: &StoreVersion) -> io::Result<()> {
     to.seek(SeekFrom::Start(HEADER_LEN as u64))?;
     let meta = stored::encode(&StoredMeta::from(&version.meta()));
     let mut body = ChecksumWriter::new(&mut *to);
     body.write_all(&meta)?;
     version.store.write_snapshot_to(&mut body)?;
-    let ChecksumWriter { sum, length, .. } = body;
+    let ChecksumWriter { hasher, length, .. } = body;
     to.rewind()?;
-    to.write_all(&header(meta.len(), length, &sum))
+    to.write_all(&header(meta.len(), length, &hasher))
 }
 
 fn sync_directory(path: &Path) -> io::Result<()> {
@@ -106,7 +106,7 @@ fn sync_directory(path: &Path) -> io::Result<()> {
 fn header(meta: usize, length: u64, body: &Hasher) -> Vec<u8> {
     let mut header = Vec::with_capacity(HEADER_LEN);
     header.extend(MAGIC);
-    header.extend(FORMAT.to_be_bytes());
+    header.extend(FORMAT_VERSION.to_be_bytes());
     header.extend(length.to_be_bytes());
     header.extend(u32::try_from(meta).unwrap_or(u32::MAX).to_be_bytes());
     let checksum = checksum(&header, body);
@@ -122,43 +122,43 @@ fn checksum(header: &[u8], body: &Hasher) -> u32 {
 }
 
 /// Reads a file that [`write`] wrote.
-pub(crate) fn read(path: &Path) -> Result<Version, ReadError> {
+pub(crate) fn read(path: &Path) -> Result<StoreVersion, ReadError> {
     parse(&mut File::open(path)?)
 }
 
 /// Reads a version from the content of a file.
-pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<Version, ReadError> {
+pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<StoreVersion, ReadError> {
     let length = from.seek(SeekFrom::End(0))?;
-    let found = length.checked_sub(HEADER_LEN as u64).ok_or(ReadError::Foreign)?;
+    let found = length.checked_sub(HEADER_LEN as u64).ok_or(ReadError::NotASnapshot)?;
     from.rewind()?;
     let mut header = [0; HEADER_LEN];
     from.read_exact(&mut header)?;
     let (summed, stored_checksum) = header.split_at(HEADER_LEN - CHECKSUM_LEN);
     let (magic, mut numbers) = summed.split_at(MAGIC.len());
     if magic != MAGIC {
-        return Err(ReadError::Foreign);
+        return Err(ReadError::NotASnapshot);
     }
     let format = take_u32(&mut numbers);
-    if format > FORMAT {
-        return Err(ReadError::Newer(format));
+    if format > FORMAT_VERSION {
+        return Err(ReadError::UnsupportedFormat(format));
     }
     let expected = u64::from(take_u32(&mut numbers)) << 32 | u64::from(take_u32(&mut numbers));
     if expected != found {
-        return Err(ReadError::Length { expected, found });
+        return Err(ReadError::LengthMismatch { expected, found });
     }
     let mut body = ChecksumWriter::new(io::sink());
     io::copy(from, &mut body)?;
-    if checksum(summed, &body.sum).to_be_bytes() != stored_checksum {
-        return Err(ReadError::Checksum);
+    if checksum(summed, &body.hasher).to_be_bytes() != stored_checksum {
+        return Err(ReadError::ChecksumMismatch);
     }
     from.seek(SeekFrom::Start(HEADER_LEN as u64))?;
     let (meta_length, mut meta) = (take_u32(&mut numbers), Vec::new());
     if from.by_ref().take(meta_length.into()).read_to_end(&mut meta)? != meta_length as usize {
-        return Err(ReadError::Foreign);
+        return Err(ReadError::NotASnapshot);
     }
     let meta = SnapshotMeta::try_from(stored::decode::<StoredMeta>(&meta)?)?;
     let store = Arc::new(Store::read_snapshot_from(from)?);
-    Ok(Version { store, applied: meta.last_log_id, servers: meta.last_membership })
+    Ok(StoreVersion { store, applied: meta.last_log_id, membership: meta.last_membership })
 }
 
 /// Consumes four bytes of a header whose length was already checked.
@@ -170,27 +170,27 @@ fn take_u32(numbers: &mut &[u8]) -> u32 {
 
 /// A writer that tracks the length and checksum of its output.
 struct ChecksumWriter<W> {
-    to: W,
-    sum: Hasher,
+    inner: W,
+    hasher: Hasher,
     length: u64,
 }
 
 impl<W> ChecksumWriter<W> {
-    fn new(to: W) -> Self {
-        Self { to, sum: Hasher::new(), length: 0 }
+    fn new(inner: W) -> Self {
+        Self { inner, hasher: Hasher::new(), length: 0 }
     }
 }
 
 impl<W: Write> Write for ChecksumWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.to.write(bytes)?;
-        self.sum.update(bytes.get(..written).unwrap_or_default());
+        let written = self.inner.write(bytes)?;
+        self.hasher.update(bytes.get(..written).unwrap_or_default());
         self.length += written as u64;
         Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
+        self.inner.flush()
     }
 }
 

@@ -14,33 +14,33 @@ use openraft::{BasicNode, Config, Raft, SnapshotPolicy};
 use crate::{
     agreement, compaction,
     error::OpenError,
-    failure::Failure,
+    failure::HealthTracker,
     leadership::{self, Leadership},
-    log::{Disk, LogStore},
-    machine::{Machine, check_apply_version},
-    network::NoOtherServers,
+    log::{DiskLog, LogStore},
+    machine::{StateMachine, check_apply_version},
+    network::StubNetwork,
     options::{Options, Storage},
     propose::Proposer,
     rt::{self, AbortHandle, channel::watch},
     snapshot::Snapshots,
     types::TypeConfig,
-    version::Version,
+    version::StoreVersion,
 };
 
 /// The components of a running Raft node.
-pub(crate) struct Running {
-    pub(crate) raft: Raft<TypeConfig, Machine>,
+pub(crate) struct RaftNode {
+    pub(crate) raft: Raft<TypeConfig, StateMachine>,
     pub(crate) log: LogStore,
-    pub(crate) machine: Machine,
+    pub(crate) machine: StateMachine,
     pub(crate) proposer: Proposer,
     pub(crate) leadership: watch::Receiver<Leadership>,
-    pub(crate) failure: Failure,
+    pub(crate) health: HealthTracker,
     pub(crate) server_address: String,
     pub(crate) tasks: Vec<AbortHandle>,
     pub(crate) has_new_log: bool,
 }
 
-impl Drop for Running {
+impl Drop for RaftNode {
     /// Stops the tasks and the writer even without [`super::Consensus::shutdown`].
     fn drop(&mut self) {
         self.tasks.iter().for_each(AbortHandle::abort);
@@ -49,35 +49,42 @@ impl Drop for Running {
 }
 
 /// Opens the storage and starts Raft.
-pub(crate) async fn start(options: Options) -> Result<Running, OpenError> {
+pub(crate) async fn start(options: Options) -> Result<RaftNode, OpenError> {
     let storage = options.storage.clone();
-    let opened = rt::blocking(move || open(&storage)).await;
+    let opened = rt::run_blocking(move || open(&storage)).await;
     let opened = opened.map_err(|closed| OpenError::Start(closed.to_string()))??;
-    run(opened, options).await
+    start_with_storage(opened, options).await
 }
 
 /// Starts Raft on already opened storage.
-pub(crate) async fn run(opened: OpenedStorage, options: Options) -> Result<Running, OpenError> {
+pub(crate) async fn start_with_storage(
+    opened: OpenedStorage,
+    options: Options,
+) -> Result<RaftNode, OpenError> {
     check_apply_version(&opened.version.store, options.apply_version).map_err(OpenError::Start)?;
-    let (failure, has_new_log) = (Failure::default(), opened.disk.is_new());
+    let (health, has_new_log) = (HealthTracker::default(), opened.disk.is_new());
     let start_error = |error: io::Error| OpenError::Start(error.to_string());
-    let log =
-        LogStore::start(opened.disk, opened.unsnapshotted, failure.clone()).map_err(start_error)?;
-    let machine =
-        Machine::start(opened.version, opened.snapshots, failure.clone(), options.apply_version)
-            .map_err(start_error)?;
+    let log = LogStore::start(opened.disk, opened.unsnapshotted_bytes, health.clone())
+        .map_err(start_error)?;
+    let machine = StateMachine::start(
+        opened.version,
+        opened.snapshots,
+        health.clone(),
+        options.apply_version,
+    )
+    .map_err(start_error)?;
     log.set_metrics(&options.metrics);
     machine.set_metrics(&options.metrics);
     let raft =
-        Raft::new(opened.server, config()?, NoOtherServers, log.clone(), machine.clone()).await;
+        Raft::new(opened.server_id, config()?, StubNetwork, log.clone(), machine.clone()).await;
     let raft = raft.map_err(|fatal| {
-        let reason = failure.get();
+        let reason = health.fatal_reason();
         OpenError::Start(reason.map_or_else(|| fatal.to_string(), |reason| reason.to_string()))
     })?;
 
     let (sender, leadership) = watch::channel(Leadership::default());
     let applied_term = machine.publisher().applied_term();
-    let leadership_task = leadership::track(raft.clone(), applied_term, sender, failure.clone());
+    let leadership_task = leadership::track(raft.clone(), applied_term, sender, health.clone());
     let compaction_task = compaction::run(
         raft.clone(),
         log.clone(),
@@ -88,26 +95,26 @@ pub(crate) async fn run(opened: OpenedStorage, options: Options) -> Result<Runni
     let tasks =
         vec![rt::spawn(leadership_task).abort_handle(), rt::spawn(compaction_task).abort_handle()];
 
-    let proposer = Proposer::new(raft.clone(), machine.clone(), failure.clone(), &options);
+    let proposer = Proposer::new(raft.clone(), machine.clone(), health.clone(), &options);
     let server_address = options.server_address.clone();
-    let mut running = Running {
+    let mut running = RaftNode {
         raft,
         log,
         machine,
         proposer,
         leadership,
-        failure,
+        health,
         server_address,
         tasks,
         has_new_log,
     };
-    if lead_if_alone(&running, &options).await? {
+    if elect_if_sole_voter(&running, &options).await? {
         let version_task = agreement::raise_apply_version(
             running.proposer.clone(),
             running.machine.clone(),
             running.leadership.clone(),
             options.apply_version,
-            running.failure.clone(),
+            running.health.clone(),
         );
         running.tasks.push(rt::spawn(version_task).abort_handle());
     }
@@ -116,40 +123,46 @@ pub(crate) async fn run(opened: OpenedStorage, options: Options) -> Result<Runni
 
 /// An opened log and snapshots that are consistent with each other.
 pub(crate) struct OpenedStorage {
-    disk: Disk,
+    disk: DiskLog,
     snapshots: Snapshots,
-    version: Version,
-    server: u64,
-    unsnapshotted: u64,
+    version: StoreVersion,
+    server_id: u64,
+    unsnapshotted_bytes: u64,
 }
 
 impl OpenedStorage {
     /// Checks that the log and snapshots are consistent. Blocking.
     pub(crate) fn new(
-        disk: Disk,
+        disk: DiskLog,
         snapshots: Snapshots,
-        version: Version,
+        version: StoreVersion,
     ) -> Result<Self, OpenError> {
         let applied = version.applied.map(|id| id.index);
         let log = disk.recover(applied)?;
         // A snapshot received from another server may briefly be ahead of the log.
-        if version.servers.membership().voter_ids().eq([log.server]) {
+        if version.membership.membership().voter_ids().eq([log.server_id]) {
             disk.check_covers_snapshot(applied)?;
         }
-        Ok(Self { disk, snapshots, version, server: log.server, unsnapshotted: log.unsnapshotted })
+        Ok(Self {
+            disk,
+            snapshots,
+            version,
+            server_id: log.server_id,
+            unsnapshotted_bytes: log.unsnapshotted_bytes,
+        })
     }
 }
 
 /// Opens or creates the files and checks their consistency. Blocking.
 fn open(storage: &Storage) -> Result<OpenedStorage, OpenError> {
     let (disk, snapshots, version) = match storage {
-        Storage::Memory => (Disk::in_memory()?, Snapshots::in_memory(), Version::default()),
+        Storage::Memory => (DiskLog::in_memory()?, Snapshots::in_memory(), StoreVersion::default()),
         Storage::Directory(data) => {
             let directory = data.join("raft");
             create_directory(&directory)?;
             reject_foreign_data(&directory)?;
             // Opened first, because this locks the directory.
-            let disk = Disk::open(&directory.join("raft.db"))?;
+            let disk = DiskLog::open(&directory.join("raft.db"))?;
             let (snapshots, version) = Snapshots::open(&directory)?;
             for changed in [&directory, data] {
                 let synced = File::open(changed).and_then(|directory| directory.sync_all());
@@ -179,7 +192,7 @@ fn reject_foreign_data(directory: &Path) -> Result<(), OpenError> {
     // `raft.db`.
     if directory.join("peers.info").try_exists().map_err(failed)? {
         let reason = "it contains the data of a HashiCorp Consul server; move it elsewhere or use another data directory, and restore that server's state from a snapshot: see docs/start/migrating.md";
-        return Err(OpenError::Damaged { path: directory.into(), reason: reason.to_owned() });
+        return Err(OpenError::Corrupt { path: directory.into(), reason: reason.to_owned() });
     }
     if directory.join("raft.db").try_exists().map_err(failed)? {
         return Ok(());
@@ -191,7 +204,7 @@ fn reject_foreign_data(directory: &Path) -> Result<(), OpenError> {
             let reason = format!(
                 "it contains {name:?}, which belongs to another program; use a different data directory"
             );
-            return Err(OpenError::Damaged { path: directory.into(), reason });
+            return Err(OpenError::Corrupt { path: directory.into(), reason });
         }
     }
     Ok(())
@@ -219,8 +232,8 @@ fn config() -> Result<Arc<Config>, OpenError> {
 
 /// Bootstraps a cluster if configured. If this server is the only voter, triggers its election and
 /// returns `true`.
-async fn lead_if_alone(
-    Running { raft, failure, .. }: &Running,
+async fn elect_if_sole_voter(
+    RaftNode { raft, health, .. }: &RaftNode,
     options: &Options,
 ) -> Result<bool, OpenError> {
     let start_error = |error: &dyn std::fmt::Display| OpenError::Start(error.to_string());
@@ -235,12 +248,12 @@ async fn lead_if_alone(
         let node = BasicNode::new(&options.server_address);
         tokio::select! {
             created = raft.initialize(BTreeMap::from([(server, node)])) => created.map_err(|error| start_error(&error))?,
-            reason = failure.wait_for_rejection() => return Err(OpenError::Start(reason.to_string())),
+            reason = health.wait_for_rejection() => return Err(OpenError::Start(reason.to_string())),
         }
     }
-    let is_alone = is_new || voters == [server];
-    if is_alone {
+    let is_sole_voter = is_new || voters == [server];
+    if is_sole_voter {
         raft.trigger().elect(false).await.map_err(|fatal| start_error(&fatal))?;
     }
-    Ok(is_alone)
+    Ok(is_sole_voter)
 }

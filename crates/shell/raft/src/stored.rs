@@ -8,10 +8,10 @@ use openraft::{BasicNode, EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 
-use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, Vote, Write, log_id};
+use crate::types::{EncodedCommand, Entry, LogId, SnapshotMeta, StoredMembership, Vote, log_id};
 
 /// Format version, the first byte that [`encode`] writes.
-const FORMAT: u8 = 1;
+const FORMAT_VERSION: u8 = 1;
 
 /// Maximum nesting depth, so that corrupt data cannot overflow the stack. Valid records nest five
 /// deep.
@@ -19,17 +19,19 @@ const MAX_DEPTH: usize = 100;
 
 /// A decoding failure. It never quotes the input, which may contain secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum StoredError {
+pub(crate) enum RecordDecodeError {
     /// The bytes are corrupt or were written by another program.
     #[error("it is corrupt or was not written by this program")]
-    Damaged,
+    Corrupt,
     /// Written by a newer release, in this format version.
-    #[error("it uses format {0}, but this release supports up to {FORMAT}; run the newer release")]
-    Newer(u8),
+    #[error(
+        "it uses format {0}, but this release supports up to {FORMAT_VERSION}; run the newer release"
+    )]
+    UnsupportedFormat(u8),
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    let mut bytes = vec![FORMAT];
+    let mut bytes = vec![FORMAT_VERSION];
     // Serializing plain structs to memory cannot fail.
     let written = rmp_serde::encode::write_named(&mut bytes, value);
     debug_assert!(written.is_ok(), "plain structs serialise");
@@ -37,15 +39,17 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 /// Decodes a value that [`encode`] wrote.
-pub(crate) fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, StoredError> {
+pub(crate) fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, RecordDecodeError> {
     match bytes.split_first() {
-        Some((&FORMAT, rest)) => {
+        Some((&FORMAT_VERSION, rest)) => {
             let mut reader = rmp_serde::Deserializer::from_read_ref(rest);
             reader.set_max_depth(MAX_DEPTH);
-            T::deserialize(&mut reader).map_err(|_| StoredError::Damaged)
+            T::deserialize(&mut reader).map_err(|_| RecordDecodeError::Corrupt)
         }
-        Some((&newer, _)) if newer > FORMAT => Err(StoredError::Newer(newer)),
-        _ => Err(StoredError::Damaged),
+        Some((&newer, _)) if newer > FORMAT_VERSION => {
+            Err(RecordDecodeError::UnsupportedFormat(newer))
+        }
+        _ => Err(RecordDecodeError::Corrupt),
     }
 }
 
@@ -112,13 +116,13 @@ impl From<&Membership<u64, BasicNode>> for StoredServers {
 }
 
 impl StoredServers {
-    fn into_membership(self) -> Result<Membership<u64, BasicNode>, StoredError> {
+    fn into_membership(self) -> Result<Membership<u64, BasicNode>, RecordDecodeError> {
         let servers: BTreeMap<u64, BasicNode> =
             self.servers.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
         if self.voters.is_empty() && servers.is_empty() {
             return Ok(Membership::default());
         }
-        Membership::new(self.voters, servers).map_err(|_| StoredError::Damaged)
+        Membership::new(self.voters, servers).map_err(|_| RecordDecodeError::Corrupt)
     }
 }
 
@@ -149,11 +153,13 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
 }
 
 /// Decodes an entry that [`encode_entry`] wrote.
-pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, StoredError> {
+pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, RecordDecodeError> {
     let StoredEntry { id, payload } = decode(bytes)?;
     let payload = match payload {
         StoredPayload::Blank => EntryPayload::Blank,
-        StoredPayload::Command(envelope) => EntryPayload::Normal(Write(envelope[..].into())),
+        StoredPayload::Command(envelope) => {
+            EntryPayload::Normal(EncodedCommand(envelope[..].into()))
+        }
         StoredPayload::Servers(servers) => EntryPayload::Membership(servers.into_membership()?),
     };
     Ok(Entry { log_id: id.into(), payload })
@@ -179,9 +185,9 @@ impl From<&SnapshotMeta> for StoredMeta {
 }
 
 impl TryFrom<StoredMeta> for SnapshotMeta {
-    type Error = StoredError;
+    type Error = RecordDecodeError;
 
-    fn try_from(stored: StoredMeta) -> Result<Self, StoredError> {
+    fn try_from(stored: StoredMeta) -> Result<Self, RecordDecodeError> {
         let servers = stored.servers.into_membership()?;
         let since = stored.servers_since.map(Into::into);
         Ok(Self {
@@ -202,7 +208,7 @@ mod tests {
         let payload = prop_oneof![
             Just(EntryPayload::Blank),
             prop::collection::vec(any::<u8>(), 0..300)
-                .prop_map(|bytes| EntryPayload::Normal(Write(bytes.into()))),
+                .prop_map(|bytes| EntryPayload::Normal(EncodedCommand(bytes.into()))),
             servers.prop_map(|servers| {
                 let nodes: BTreeMap<u64, BasicNode> = servers
                     .into_iter()
@@ -265,16 +271,21 @@ mod tests {
     fn decodes_first_release_encoding() {
         let recorded =
             b"\x01\x82\xa2id\x82\xa4term\x03\xa5index\x2a\xa7payload\x81\xa7Command\xc4\x02hi";
-        let entry =
-            Entry { log_id: log_id(3, 42), payload: EntryPayload::Normal(Write(b"hi"[..].into())) };
+        let entry = Entry {
+            log_id: log_id(3, 42),
+            payload: EntryPayload::Normal(EncodedCommand(b"hi"[..].into())),
+        };
         assert_eq!(encode_entry(&entry), recorded);
         assert_eq!(decode_entry(recorded), Ok(entry));
     }
 
     #[test]
     fn distinguishes_newer_format_from_corruption() {
-        assert_eq!(decode_entry(&[FORMAT + 1, 0]), Err(StoredError::Newer(FORMAT + 1)));
-        assert_eq!(decode_entry(&[]), Err(StoredError::Damaged));
-        assert_eq!(decode_entry(&[0, 0]), Err(StoredError::Damaged));
+        assert_eq!(
+            decode_entry(&[FORMAT_VERSION + 1, 0]),
+            Err(RecordDecodeError::UnsupportedFormat(FORMAT_VERSION + 1))
+        );
+        assert_eq!(decode_entry(&[]), Err(RecordDecodeError::Corrupt));
+        assert_eq!(decode_entry(&[0, 0]), Err(RecordDecodeError::Corrupt));
     }
 }

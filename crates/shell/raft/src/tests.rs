@@ -9,51 +9,55 @@ use openraft::{
 use tempfile::TempDir;
 
 use crate::{
-    failure::Failure,
-    log::{Disk, LogStore},
-    machine::Machine,
+    failure::HealthTracker,
+    log::{DiskLog, LogStore},
+    machine::StateMachine,
     snapshot::Snapshots,
     types::TypeConfig,
-    version::Version,
+    version::StoreVersion,
 };
 
 struct InMemory;
 struct OnDisk;
 
-fn stores(disk: Disk, snapshots: Snapshots) -> (LogStore, Machine) {
-    let failure = Failure::default();
-    let log = LogStore::start(disk, 0, failure.clone()).unwrap();
-    (log, Machine::start(Version::default(), snapshots, failure, state::APPLY_VERSION).unwrap())
+fn start_stores(disk: DiskLog, snapshots: Snapshots) -> (LogStore, StateMachine) {
+    let health = HealthTracker::default();
+    let log = LogStore::start(disk, 0, health.clone()).unwrap();
+    (
+        log,
+        StateMachine::start(StoreVersion::default(), snapshots, health, state::APPLY_VERSION)
+            .unwrap(),
+    )
 }
 
-impl StoreBuilder<TypeConfig, LogStore, Machine> for InMemory {
-    async fn build(&self) -> Result<((), LogStore, Machine), StorageError<TypeConfig>> {
-        let (log, machine) = stores(Disk::in_memory().unwrap(), Snapshots::in_memory());
+impl StoreBuilder<TypeConfig, LogStore, StateMachine> for InMemory {
+    async fn build(&self) -> Result<((), LogStore, StateMachine), StorageError<TypeConfig>> {
+        let (log, machine) = start_stores(DiskLog::in_memory().unwrap(), Snapshots::in_memory());
         Ok(((), log, machine))
     }
 }
 
-impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for OnDisk {
-    async fn build(&self) -> Result<(TempDir, LogStore, Machine), StorageError<TypeConfig>> {
+impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for OnDisk {
+    async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let directory = tempfile::tempdir().unwrap();
-        let disk = Disk::open(&directory.path().join("raft.db")).unwrap();
+        let disk = DiskLog::open(&directory.path().join("raft.db")).unwrap();
         let (snapshots, _) = Snapshots::open(directory.path()).unwrap();
-        let (log, machine) = stores(disk, snapshots);
+        let (log, machine) = start_stores(disk, snapshots);
         Ok((directory, log, machine))
     }
 }
 
 /// Runs the suite except `last_applied_state`, which skips from entry 3 to 5. Our state machine
 /// rejects gaps.
-async fn suite<B, G>(builder: &B)
+async fn run_suite<B, G>(builder: &B)
 where
-    B: StoreBuilder<TypeConfig, LogStore, Machine, G>,
+    B: StoreBuilder<TypeConfig, LogStore, StateMachine, G>,
     G: Send + Sync,
 {
     macro_rules! run {
         ($($test:ident)*) => {$(
             let (_guard, log, machine) = builder.build().await.unwrap();
-            let result = Suite::<TypeConfig, LogStore, Machine, B, G>::$test(log, machine).await;
+            let result = Suite::<TypeConfig, LogStore, StateMachine, B, G>::$test(log, machine).await;
             assert!(result.is_ok(), concat!(stringify!($test), ": {:?}"), result);
         )*};
     }
@@ -77,10 +81,10 @@ where
 
 #[tokio::test]
 async fn openraft_suite_passes_in_memory() {
-    suite(&InMemory).await;
+    run_suite(&InMemory).await;
 }
 
 #[tokio::test]
 async fn openraft_suite_passes_on_disk() {
-    suite(&OnDisk).await;
+    run_suite(&OnDisk).await;
 }

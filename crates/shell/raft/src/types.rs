@@ -9,7 +9,7 @@ use state::Reply;
 openraft::declare_raft_types!(
     /// One leader per term, numeric node IDs with an address, and commands as bytes.
     pub(crate) TypeConfig:
-        D = Write,
+        D = EncodedCommand,
         R = Outcome,
         NodeId = u64,
         Node = BasicNode,
@@ -31,15 +31,15 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
 /// An encoded [`state::Envelope`], shared by the log, the state machine and readers. `Debug` shows
 /// only its length, because commands contain secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Write(pub(super) Arc<[u8]>);
+pub(crate) struct EncodedCommand(pub(super) Arc<[u8]>);
 
-impl fmt::Debug for Write {
+impl fmt::Debug for EncodedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "command of {} bytes", self.0.len())
     }
 }
 
-impl fmt::Display for Write {
+impl fmt::Display for EncodedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
     }
@@ -51,5 +51,6 @@ pub(crate) enum Outcome {
     /// The reply to a command.
     Reply(Reply),
     /// No reply, for blank and membership entries.
-    Nothing,
+    #[serde(rename = "Nothing")]
+    NoReply,
 }

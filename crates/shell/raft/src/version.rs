@@ -8,17 +8,17 @@ use crate::types::{LogId, SnapshotMeta, StoredMembership};
 
 /// An immutable store with its log position and membership.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Version {
+pub(crate) struct StoreVersion {
     pub(crate) store: Arc<Store>,
     /// The last entry that was applied to it.
     pub(crate) applied: Option<LogId>,
     /// Cluster membership as of that entry.
-    pub(crate) servers: StoredMembership,
+    pub(crate) membership: StoredMembership,
 }
 
-impl Version {
+impl StoreVersion {
     /// Returns the Raft metadata for a snapshot of this version.
     pub(crate) fn meta(&self) -> SnapshotMeta {
-        SnapshotMeta { last_log_id: self.applied, last_membership: self.servers.clone() }
+        SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }
     }
 }

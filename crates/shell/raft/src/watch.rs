@@ -63,12 +63,12 @@ impl Watchers {
         let signal = Arc::new(Signal::default());
         let mut tables = self.lock();
         for dependency in dependencies {
-            let watched = tables.entry(dependency.table).or_default();
+            let watches = tables.entry(dependency.table).or_default();
             let key = dependency.key.bytes();
             let keys = if dependency.exact {
-                &mut watched.rows
+                &mut watches.rows
             } else {
-                watched.prefixes.entry(key.len()).or_default()
+                watches.prefixes.entry(key.len()).or_default()
             };
             keys.entry(key.into()).or_default().insert(id, signal.clone());
         }
@@ -82,8 +82,8 @@ impl Watchers {
         let mut tables = self.lock();
         let mut woken: Vec<Waiters> = Vec::new();
         for Touched { table, key } in touched {
-            if let Some(watched) = tables.get_mut(table) {
-                watched.take(key.bytes(), &mut woken);
+            if let Some(watches) = tables.get_mut(table) {
+                watches.take_triggered(key.bytes(), &mut woken);
             }
         }
         drop(tables);
@@ -93,17 +93,17 @@ impl Watchers {
     /// Wakes all registrations, after the store was replaced.
     pub fn fire_all(&self) {
         let tables = mem::take(&mut *self.lock());
-        let woken = tables.into_values().flat_map(|watched| {
-            let ranges = watched.prefixes.into_values().flat_map(HashMap::into_values);
-            watched.rows.into_values().chain(ranges)
+        let woken = tables.into_values().flat_map(|watches| {
+            let ranges = watches.prefixes.into_values().flat_map(HashMap::into_values);
+            watches.rows.into_values().chain(ranges)
         });
         wake(woken);
     }
 
     /// Returns the number of distinct watched rows and ranges.
     pub fn watched_keys(&self) -> usize {
-        let count = |watched: &TableWatches| {
-            watched.rows.len() + watched.prefixes.values().map(HashMap::len).sum::<usize>()
+        let count = |watches: &TableWatches| {
+            watches.rows.len() + watches.prefixes.values().map(HashMap::len).sum::<usize>()
         };
         self.lock().values().map(count).sum()
     }
@@ -115,8 +115,8 @@ impl Watchers {
     fn unregister(&self, id: u64, dependencies: &[Dependency]) {
         let mut tables = self.lock();
         for dependency in dependencies {
-            if let Some(watched) = tables.get_mut(&dependency.table) {
-                watched.unregister(id, dependency);
+            if let Some(watches) = tables.get_mut(&dependency.table) {
+                watches.unregister(id, dependency);
             }
         }
     }
@@ -124,7 +124,7 @@ impl Watchers {
 
 impl TableWatches {
     /// Removes the registrations that a change of `key` fires, since each fires only once.
-    fn take(&mut self, key: &[u8], woken: &mut Vec<Waiters>) {
+    fn take_triggered(&mut self, key: &[u8], woken: &mut Vec<Waiters>) {
         woken.extend(self.rows.remove(key));
         let mut emptied = false;
         for (length, ranges) in self.prefixes.range_mut(..=key.len()) {
@@ -190,7 +190,7 @@ impl Registration {
     }
 
     /// Returns the number of watched rows and ranges.
-    pub fn watched(&self) -> usize {
+    pub fn watch_count(&self) -> usize {
         self.dependencies.len()
     }
 

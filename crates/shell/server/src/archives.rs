@@ -11,7 +11,7 @@ mod restore;
 mod save;
 mod upload;
 
-pub use restore::RestoreArchive;
+pub use restore::RestoreOptions;
 pub(crate) use restore::SnapshotRestorer;
 pub(crate) use save::SnapshotSaver;
 pub use save::{SaveArchive, SavedArchive};

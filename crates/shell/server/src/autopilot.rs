@@ -8,20 +8,20 @@ use crate::{replica::Replica, tasks::Term};
 pub(crate) async fn maintain_autopilot_config(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&[TableId::Autopilot]);
     loop {
-        let has_failed = !write_autopilot(replica).await;
+        let has_failed = !seed_autopilot_config(replica).await;
         if !term.next_change(&mut changes, has_failed).await {
             return;
         }
     }
 }
 
-pub(crate) fn has_autopilot(replica: &Replica) -> bool {
+pub(crate) fn has_autopilot_config(replica: &Replica) -> bool {
     replica.store().query(&query::AutopilotGet).is_some()
 }
 
 /// Writes the configured settings unless some are stored. Returns `false` on failure.
-pub(crate) async fn write_autopilot(replica: &Replica) -> bool {
-    if has_autopilot(replica) {
+pub(crate) async fn seed_autopilot_config(replica: &Replica) -> bool {
+    if has_autopilot_config(replica) {
         return true;
     }
     let config = replica.options().autopilot.clone();

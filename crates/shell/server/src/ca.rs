@@ -17,13 +17,13 @@ mod signing_limiter;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use model::{Timestamp, connect::CaState};
-use pki::{PeeringCertificate, ServiceRequest};
+use pki::{PeeringCertificate, ServiceCsr};
 use raft::rt;
 use state::{Command, RequestId, TableId};
 use uuid::Uuid;
 
 use crate::{RpcError, replica::Replica, tasks::Term};
-use rotation::{updated_ca, with_advice};
+use rotation::{explain_too_large, updated_ca};
 use signing_limiter::SigningLimiter;
 
 pub use leaf::{SignLeaf, SignedLeaf};
@@ -40,14 +40,14 @@ const ROOT_EXPIRY_WARNING_NANOS: i64 = 30 * 86_400 * 1_000_000_000;
 pub(crate) struct CaManager {
     replica: Replica,
     certificate: Arc<PeeringCertificate>,
-    signing: SigningLimiter,
+    signing_limiter: SigningLimiter,
 }
 
 impl CaManager {
     pub(crate) fn new(replica: Replica) -> Self {
         Self {
             certificate: Arc::new(PeeringCertificate::new()),
-            signing: SigningLimiter::default(),
+            signing_limiter: SigningLimiter::default(),
             replica,
         }
     }
@@ -58,7 +58,7 @@ impl CaManager {
             Some(ca) => self.warn_on_key_mismatch(&ca),
             None => {
                 let ca = self.generate_ca().await?;
-                let root = ca.active().map(|root| root.id.clone()).unwrap_or_default();
+                let root = ca.active_root().map(|root| root.id.clone()).unwrap_or_default();
                 self.replica.command(Command::CaInitialise(ca)).await?;
                 tracing::info!("initialized the CA with root {root}");
             }
@@ -73,7 +73,7 @@ impl CaManager {
         let now = rt::unix_millis() / 1_000;
         let config = settings.config.clone();
         // Key generation can take seconds, so it runs on a blocking thread.
-        let root = rt::blocking(move || pki::new_root(&id, &settings, now)).await;
+        let root = rt::run_blocking(move || pki::new_root(&id, &settings, now)).await;
         let root = root.map_err(|error| RpcError::internal(&error))?;
         let root = root.map_err(|error| RpcError::internal(&error))?;
         Ok(CaState {
@@ -88,7 +88,7 @@ impl CaManager {
 
     fn warn_on_key_mismatch(&self, ca: &CaState) {
         let configured = self.replica.options().ca.private_key.as_ref();
-        let is_other = |key| ca.active().is_some_and(|root| !pki::is_key_of(key, root));
+        let is_other = |key| ca.active_root().is_some_and(|root| !pki::is_key_of(key, root));
         if configured.is_some_and(is_other) {
             tracing::warn!(
                 "connect.ca_config.private_key does not match the CA's key and is ignored: it \
@@ -104,7 +104,7 @@ impl CaManager {
         let ca =
             ca.ok_or_else(|| RpcError::Unavailable("CA has not finished initializing".into()))?;
         let active =
-            ca.active().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
+            ca.active_root().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
         let now = rt::unix_millis();
         if active.not_after.0.saturating_sub(Timestamp::from_millis(now).0)
             < ROOT_EXPIRY_WARNING_NANOS
@@ -115,7 +115,7 @@ impl CaManager {
                  the root"
             );
         }
-        let leaf = pki::issue_server(
+        let leaf = pki::issue_server_leaf(
             active,
             &ca.private_key,
             &self.replica.options().datacenter,
@@ -153,9 +153,11 @@ impl CaManager {
 
     async fn maintain_ca(&self, ca: &CaState, now: u64) -> Result<(), RpcError> {
         let is_due = |root| self.certificate().needs_renewal(root, now / 1_000);
-        if ca.active().is_some_and(is_due) {
+        if ca.active_root().is_some_and(is_due) {
             if self.certificate().is_not_yet_valid(now / 1_000) {
-                tracing::warn!("the clock was set back; reissuing the server certificate for peers");
+                tracing::warn!(
+                    "the clock was set back; reissuing the server certificate for peers"
+                );
             }
             self.renew_certificate()?;
         }
@@ -208,7 +210,7 @@ impl CaManager {
         let is_stale = params.index.is_some_and(|expected| expected != index);
         let now = rt::unix_millis();
         // Key generation can take seconds, so it runs on a blocking thread.
-        let changed = rt::blocking(move || updated_ca(&ca, params, now)).await;
+        let changed = rt::run_blocking(move || updated_ca(&ca, params, now)).await;
         let Some(ca) = changed.map_err(|error| RpcError::internal(&error))?? else { return Ok(()) };
         // The index is checked last, so that repeating a request that was already applied succeeds
         // despite its outdated index.
@@ -217,11 +219,11 @@ impl CaManager {
                 "ModifyIndex did not match existing: read the current configuration and retry";
             return Err(RpcError::Conflict(text.into()));
         }
-        let root = ca.active().map(|root| root.id.clone());
-        let before = store.ca_state().and_then(|ca| ca.active().map(|root| root.id.clone()));
+        let root = ca.active_root().map(|root| root.id.clone());
+        let before = store.ca_state().and_then(|ca| ca.active_root().map(|root| root.id.clone()));
         let roots = ca.roots.len();
         let written = self.replica.commit(request, Command::CaReplace { ca, index }).await;
-        match written.map_err(|error| with_advice(error, roots))?.is_done() {
+        match written.map_err(|error| explain_too_large(error, roots))?.is_success() {
             true => {
                 if let Some(root) = root.filter(|root| before.as_ref() != Some(root)) {
                     tracing::info!(target: "server", "rotated the CA root to {root}; notifying peers");
@@ -239,18 +241,18 @@ impl CaManager {
     /// exceeded.
     pub(crate) async fn sign_leaf(&self, params: SignLeaf) -> Result<SignedLeaf, RpcError> {
         let invalid = |error: &dyn std::fmt::Display| RpcError::InvalidRequest(error.to_string());
-        let request = ServiceRequest::read(&params.csr_pem).map_err(|error| invalid(&error))?;
+        let request = ServiceCsr::from_pem(&params.csr_pem).map_err(|error| invalid(&error))?;
         self.replica.wait_ready().await?;
         let ca = self.wait_for_ca().await?;
         let index = self.replica.store().index();
-        let _permit = self.signing.acquire(ca.settings().signing_limit()).await?;
+        let _permit = self.signing_limiter.acquire(ca.settings().signing_limit()).await?;
         let (datacenter, now) =
             (self.replica.options().datacenter.clone(), rt::unix_millis() / 1_000);
         // RSA signing is slow, so it runs on a blocking thread.
-        let signed = rt::blocking(move || {
-            let root = ca.active().ok_or_else(|| "no CA root is active".to_owned())?;
+        let signed = rt::run_blocking(move || {
+            let root = ca.active_root().ok_or_else(|| "no CA root is active".to_owned())?;
             let ttl = ca.settings().leaf_cert_ttl.to_std().unwrap_or_default();
-            pki::issue_service(root, &ca.private_key, &request, &datacenter, now, ttl)
+            pki::issue_service_leaf(root, &ca.private_key, &request, &datacenter, now, ttl)
                 .map_err(|error| error.to_string())
         });
         let leaf = signed.await.map_err(|error| RpcError::internal(&error))?;
@@ -280,7 +282,7 @@ fn leaf_ttl(ca: &CaState) -> Duration {
 /// Returns the CA without the roots that were retired more than two leaf lifetimes ago.
 fn without_old_roots(ca: &CaState, now: Timestamp) -> CaState {
     let mut pruned = ca.clone();
-    let overlap = ca.settings().overlap();
+    let overlap = ca.settings().root_overlap();
     pruned.retired.retain(|_, since| now.0.saturating_sub(since.0) <= overlap.0);
     pruned.roots.retain(|root| root.active || pruned.retired.contains_key(&root.id));
     pruned
@@ -293,7 +295,7 @@ mod tests {
     use super::*;
 
     /// Returns a CA whose first root was retired at the Unix epoch.
-    fn rotated() -> CaState {
+    fn rotated_ca() -> CaState {
         let root = || pki::new_root("5090d317", &CaSettings::default(), 1_000).unwrap().root;
         let (mut old, new) = (root(), root());
         old.active = false;
@@ -309,7 +311,7 @@ mod tests {
 
     #[test]
     fn prunes_root_two_leaf_lifetimes_after_rotation() {
-        let ca = rotated();
+        let ca = rotated_ca();
         let after = |hours: u64| without_old_roots(&ca, Timestamp::from_millis(hours * 3_600_000));
         assert_eq!(after(144), ca);
         let pruned = after(145);

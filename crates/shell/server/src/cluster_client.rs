@@ -20,24 +20,24 @@ use model::{
 };
 use raft::rt;
 use state::{
-    Accepted, ApplyError, Command, Executed, Execution, Store, Usage,
+    Accepted, ApplyError, Command, ExecuteRequest, Executed, Store, Usage,
     query::{KeyListPolicy, Query, QueryLookupError, StoreQuery},
 };
 
 use crate::{
     ArchiveUpload, ClusterStatus, Consistency, Identity, Operate, QueryResult, ReadOptions,
-    RestoreArchive, RpcError, RpcQuery, SaveArchive, SavedArchive, ServerHealth,
+    RestoreOptions, RpcError, RpcQuery, SaveArchive, SavedArchive, ServerHealth,
     acl::AclResolver,
     archives::{SnapshotRestorer, SnapshotSaver},
     gateway_certificate,
     operation::OperationRouter,
     peers::PeeringManager,
-    query_engine::{Poll, QueryEngine},
+    query_engine::{PollResult, QueryEngine},
     replica::Replica,
     status::StatusReporter,
 };
 
-pub use transact::Transacted;
+pub use transact::TxnOutcome;
 
 static EMPTY_STORE: LazyLock<Store> = LazyLock::new(Store::default);
 
@@ -72,7 +72,7 @@ impl ClusterClient {
 
     /// Returns `true` if ACLs are enabled. Otherwise all clients have the same permissions, and
     /// tokens need not be resolved.
-    pub fn has_access_control(&self) -> bool {
+    pub fn acls_enabled(&self) -> bool {
         self.local.replica.options().acl.enabled
     }
 
@@ -134,12 +134,12 @@ impl ClusterClient {
         query: &Q,
     ) -> Result<Q::Rows, RpcError> {
         let required = query.required_permissions(KeyListPolicy::Disabled);
-        if !self.has_access_control() {
+        if !self.acls_enabled() {
             check_caller_kind(caller, &required)?;
             return Ok(self.local.queries.read_stale(query, None));
         }
         let identity = self.identify(caller)?;
-        identity.permit(caller, &required)?;
+        identity.authorize(caller, &required)?;
         Ok(self.local.queries.read_stale(query, identity.authorizer()))
     }
 
@@ -150,7 +150,7 @@ impl ClusterClient {
     pub fn execute_stale(
         &self,
         caller: &Caller,
-        execution: &Execution,
+        execution: &ExecuteRequest,
     ) -> Result<Result<Executed, QueryLookupError>, RpcError> {
         let stored_token = self.token_override(execution);
         let identity = self.identify(stored_token.as_ref().unwrap_or(caller))?;
@@ -165,13 +165,13 @@ impl ClusterClient {
     pub async fn command(&self, caller: &Caller, command: Command) -> Result<Accepted, RpcError> {
         // Required permissions depend on stored rows, which may be stale until the leader is ready.
         self.local.replica.wait_ready().await?;
-        if self.has_access_control() {
-            self.require(caller, &command.requires(&self.local.replica.store()))?;
+        if self.acls_enabled() {
+            self.require(caller, &command.required_permissions(&self.local.replica.store()))?;
         } else {
             // Agent-only and server-only restrictions do not depend on rows.
-            check_caller_kind(caller, &command.requires(&EMPTY_STORE))?;
+            check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;
         }
-        gateway_certificate::check(&command)?;
+        gateway_certificate::validate_inline_certificate(&command)?;
         self.local.replica.commit(rt::request_id(), command).await
     }
 
@@ -187,7 +187,7 @@ impl ClusterClient {
         let operation = operation.into();
         // Required permissions depend on stored rows, which may be stale until the leader is ready.
         self.local.replica.wait_ready().await?;
-        self.require(caller, &operation.requires(&self.local.replica.store()))?;
+        self.require(caller, &operation.required_permissions(&self.local.replica.store()))?;
         let outcome = self.local.operations.operate(rt::request_id(), operation).await?;
         let mismatch = || {
             RpcError::Internal(
@@ -203,7 +203,7 @@ impl ClusterClient {
     /// # Errors
     /// [`RpcError::PermissionDenied`] if the caller lacks a permission.
     pub fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
-        self.local.acl.resolve(caller)?.permit(caller, required)
+        self.local.acl.resolve(caller)?.authorize(caller, required)
     }
 
     /// Returns the current time on the clock used for [`crate::QueryResult::now`].
@@ -225,7 +225,7 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`RpcError::PermissionDenied`] without `operator:read`.
-    pub fn configuration(&self, caller: &Caller) -> Result<ClusterStatus, RpcError> {
+    pub fn raft_configuration(&self, caller: &Caller) -> Result<ClusterStatus, RpcError> {
         let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
         self.require(caller, &permission)?;
         Ok(self.status())
@@ -235,7 +235,7 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`RpcError::PermissionDenied`] without `operator:read`, or [`RpcError::NoLeader`].
-    pub async fn health(&self, caller: &Caller) -> Result<Vec<ServerHealth>, RpcError> {
+    pub async fn server_health(&self, caller: &Caller) -> Result<Vec<ServerHealth>, RpcError> {
         let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
         self.require(caller, &permission)?;
         self.local.replica.wait_ready().await?;
@@ -273,7 +273,7 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`RpcError::NoLeader`] after [`crate::ServerOptions::rpc_hold_timeout`].
-    pub async fn ready(&self) -> Result<(), RpcError> {
+    pub async fn wait_ready(&self) -> Result<(), RpcError> {
         self.local.replica.wait_ready().await
     }
 
@@ -286,7 +286,7 @@ impl ClusterClient {
         caller: &Caller,
         operations: Vec<TxnOperation>,
         consistency: Consistency,
-    ) -> Result<Result<Transacted, Vec<TxnError>>, RpcError> {
+    ) -> Result<Result<TxnOutcome, Vec<TxnError>>, RpcError> {
         transact::execute(&self.local.replica, &self.local.acl, caller, operations, consistency)
             .await
     }
@@ -328,13 +328,13 @@ impl ClusterClient {
         &self,
         caller: &Caller,
         upload: ArchiveUpload,
-        params: RestoreArchive,
+        params: RestoreOptions,
     ) -> Result<Vec<String>, RpcError> {
         self.local.replica.wait_ready().await?;
         // Authorize again: the upload may have taken a long time, and an earlier restore may have
         // replaced all tokens.
         self.authorize_snapshot(caller)?;
-        rt::Uncancelled::new(Arc::clone(&self.local.restorer).restore_archive(upload, params)).await
+        rt::SpawnOnDrop::new(Arc::clone(&self.local.restorer).restore_archive(upload, params)).await
     }
 
     /// Requires `acl:write`, because an archive contains every secret and a restore can inject any
@@ -347,7 +347,7 @@ impl ClusterClient {
     }
 
     fn token_override(&self, query: &impl Query) -> Option<Caller> {
-        if !self.has_access_control() {
+        if !self.acls_enabled() {
             return None;
         }
         let secret = query.token_override(&self.local.replica.store())?;
@@ -361,9 +361,9 @@ impl ClusterClient {
         caller: &Caller,
         query: &dyn AccessRules,
         options: ReadOptions,
-        poll: &mut Poll<'_>,
+        poll: &mut PollResult<'_>,
     ) -> Result<Option<Arc<Identity>>, RpcError> {
-        match self.restriction(caller, query)? {
+        match self.restricted_identity(caller, query)? {
             None => self.local.queries.wait(options, poll).await.map(|()| None),
             // Boxed to keep the unrestricted path's future small.
             Some(identity) => {
@@ -375,17 +375,19 @@ impl ClusterClient {
     }
 
     /// Authorizes the query, and returns the caller's identity if ACL rules restrict it.
-    fn restriction(
+    fn restricted_identity(
         &self,
         caller: &Caller,
         query: &dyn AccessRules,
     ) -> Result<Option<Arc<Identity>>, RpcError> {
-        if !self.has_access_control() {
+        if !self.acls_enabled() {
             return check_caller_kind(caller, &query.permissions(KeyListPolicy::Disabled))
                 .map(|()| None);
         }
         // Public data, such as the CA roots, is returned even for an unknown token.
-        if !query.needs_filtering() && query.permissions(self.key_list()) == Required::Nothing {
+        if !query.needs_filtering()
+            && query.permissions(self.key_list_policy()) == Required::Nothing
+        {
             return Ok(None);
         }
         Ok(Some(self.authorize(caller, query)?).filter(|identity| identity.authorizer().is_some()))
@@ -398,7 +400,7 @@ impl ClusterClient {
         query: &dyn AccessRules,
         mut identity: Arc<Identity>,
         options: ReadOptions,
-        poll: &mut Poll<'_>,
+        poll: &mut PollResult<'_>,
     ) -> Result<Arc<Identity>, RpcError> {
         let deadline = rt::now() + options.wait;
         loop {
@@ -423,7 +425,7 @@ impl ClusterClient {
         query: &dyn AccessRules,
     ) -> Result<Arc<Identity>, RpcError> {
         let identity = self.identify(caller)?;
-        identity.permit(caller, &query.permissions(self.key_list()))?;
+        identity.authorize(caller, &query.permissions(self.key_list_policy()))?;
         Ok(identity)
     }
 
@@ -437,7 +439,7 @@ impl ClusterClient {
         if identity.is_current() { Ok(identity) } else { self.authorize(caller, query) }
     }
 
-    fn key_list(&self) -> KeyListPolicy {
+    fn key_list_policy(&self) -> KeyListPolicy {
         match self.local.replica.options().acl.key_list_policy {
             true => KeyListPolicy::Enabled,
             false => KeyListPolicy::Disabled,
@@ -447,13 +449,13 @@ impl ClusterClient {
 
 /// The part of [`Query`] that authorization needs, so that it is compiled once for all queries.
 trait AccessRules: Sync {
-    fn permissions(&self, key_list: KeyListPolicy) -> Required;
+    fn permissions(&self, key_list_policy: KeyListPolicy) -> Required;
     fn needs_filtering(&self) -> bool;
 }
 
 impl<Q: Query> AccessRules for Q {
-    fn permissions(&self, key_list: KeyListPolicy) -> Required {
-        self.required_permissions(key_list)
+    fn permissions(&self, key_list_policy: KeyListPolicy) -> Required {
+        self.required_permissions(key_list_policy)
     }
 
     fn needs_filtering(&self) -> bool {

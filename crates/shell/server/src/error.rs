@@ -23,7 +23,7 @@ pub enum RpcError {
         leader: String,
     },
     /// The token is unknown or has expired. Use another one.
-    #[error("{}ACL not found", if *.is_bootstrapped { "" } else { NOT_BOOTSTRAPPED })]
+    #[error("{}ACL not found", if *.is_bootstrapped { "" } else { NOT_BOOTSTRAPPED_PREFIX })]
     TokenNotFound {
         /// False until the first management token exists.
         is_bootstrapped: bool,
@@ -63,7 +63,7 @@ pub enum RpcError {
     Internal(String),
 }
 
-const NOT_BOOTSTRAPPED: &str =
+const NOT_BOOTSTRAPPED_PREFIX: &str =
     "ACL system must be bootstrapped before making any requests that require authorization: ";
 
 impl RpcError {
@@ -93,7 +93,7 @@ impl RpcError {
 }
 
 /// Wraps a validation error in [`RpcError::InvalidRequest`].
-pub(crate) fn invalid(error: impl Display) -> RpcError {
+pub(crate) fn invalid_request(error: impl Display) -> RpcError {
     RpcError::InvalidRequest(error.to_string())
 }
 
@@ -171,7 +171,7 @@ mod tests {
             (ProposeError::NotLeader { leader: "10.0.0.1:8300".into() }, true),
             (ProposeError::Busy { limit: 1 }, true),
             (ProposeError::Failed { reason: reason() }, true),
-            (ProposeError::TooNew { command: "Txn", needs: 2, agreed: 1 }, true),
+            (ProposeError::TooNew { command: "Txn", required: 2, current: 1 }, true),
             (ProposeError::TooLarge { size: 2, limit: 1 }, false),
             (ProposeError::NoLeader, false),
             (ProposeError::Unconfirmed { reason: reason() }, false),

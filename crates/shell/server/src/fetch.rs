@@ -21,9 +21,9 @@ use hyper_util::{client::proxy::matcher::Intercept, rt::TokioIo};
 use raft::rt;
 use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 
-use self::proxy::ChooseProxy;
+use self::proxy::ProxySelector;
 
-pub(crate) use self::retry::Retry;
+pub(crate) use self::retry::RetryPolicy;
 
 /// Timeout of one attempt, including redirects.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -32,7 +32,7 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 /// Maximum number of redirects that one request follows.
 const MAX_REDIRECTS: usize = 10;
 
-const PRODUCT: &str = concat!("proconsul/", env!("CARGO_PKG_VERSION"));
+const USER_AGENT_VALUE: &str = concat!("proconsul/", env!("CARGO_PKG_VERSION"));
 
 /// Connection-level headers, which are never copied from a client's signed request.
 const CONNECTION_HEADERS: [&str; 9] = [
@@ -48,7 +48,7 @@ const CONNECTION_HEADERS: [&str; 9] = [
 ];
 
 /// A request to another server. It has no `Debug` because headers and body hold credentials.
-pub(crate) struct Fetch<'f> {
+pub(crate) struct FetchRequest<'f> {
     pub(crate) method: Method,
     pub(crate) url: &'f str,
     /// Trusted CA certificates in PEM; the system roots if empty.
@@ -66,7 +66,7 @@ pub(crate) struct FetchResponse {
 
 impl FetchResponse {
     /// Returns `true` if `Content-Type` is this media type, ignoring parameters.
-    pub(crate) fn is_of_type(&self, media_type: &str) -> bool {
+    pub(crate) fn has_content_type(&self, media_type: &str) -> bool {
         let value = self.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let found = value.and_then(|value| value.split(';').next());
         found.is_some_and(|found| found.trim().eq_ignore_ascii_case(media_type))
@@ -82,7 +82,7 @@ pub(crate) fn redacted_url(url: &str) -> String {
     model::escaped(&format!("{scheme}://{host}{path}"))
 }
 
-impl<'f> Fetch<'f> {
+impl<'f> FetchRequest<'f> {
     pub(crate) fn get(url: &'f str, ca: &'f str) -> Self {
         Self { method: Method::GET, url, ca, headers: Vec::new(), body: String::new() }
     }
@@ -91,10 +91,10 @@ impl<'f> Fetch<'f> {
     ///
     /// # Errors
     /// The reason why the last attempt got no response.
-    pub(crate) async fn send(&self, retry: Retry) -> Result<FetchResponse, String> {
+    pub(crate) async fn send(&self, retry: RetryPolicy) -> Result<FetchResponse, String> {
         let (start, mut retries) = (rt::now(), 0);
         loop {
-            let attempt = Box::pin(self.follow(&proxy::from_environment));
+            let attempt = Box::pin(self.send_with_redirects(&proxy::from_environment));
             let outcome = rt::timeout_at(rt::now() + REQUEST_TIMEOUT, attempt).await;
             let timed_out = |_| Err(format!("timed out after {} s", REQUEST_TIMEOUT.as_secs()));
             let outcome = outcome.unwrap_or_else(timed_out);
@@ -108,10 +108,13 @@ impl<'f> Fetch<'f> {
 
     /// Makes one attempt. Only GET follows redirects, so that signed requests and tokens in a body
     /// are never sent to another URL.
-    async fn follow(&self, proxy_for: ChooseProxy<'_>) -> Result<FetchResponse, String> {
+    async fn send_with_redirects(
+        &self,
+        proxy_for: ProxySelector<'_>,
+    ) -> Result<FetchResponse, String> {
         let (mut url, mut headers) = (self.url.to_owned(), self.headers.clone());
         for _ in 0..=MAX_REDIRECTS {
-            let response = self.exchange(&url, &headers, proxy_for).await?;
+            let response = self.send_once(&url, &headers, proxy_for).await?;
             let location = redirect::location(&response).filter(|_| self.method == Method::GET);
             let Some(location) = location else { return Ok(response) };
             let next = redirect::resolve(&url, location)?;
@@ -123,11 +126,11 @@ impl<'f> Fetch<'f> {
         Err(format!("stopped after {MAX_REDIRECTS} redirects"))
     }
 
-    async fn exchange(
+    async fn send_once(
         &self,
         url: &str,
         headers: &[(String, String)],
-        proxy_for: ChooseProxy<'_>,
+        proxy_for: ProxySelector<'_>,
     ) -> Result<FetchResponse, String> {
         let uri: Uri = url.parse().map_err(|_| "invalid URL".to_owned())?;
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
@@ -138,7 +141,7 @@ impl<'f> Fetch<'f> {
         };
         let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
         let proxy = proxy_for(&uri);
-        let request = self.request(&uri, headers, proxy.as_ref().filter(|_| !is_tls))?;
+        let request = self.build_request(&uri, headers, proxy.as_ref().filter(|_| !is_tls))?;
         let stream = match &proxy {
             None => connector::connect((host, port)).await.map_err(|error| error.to_string())?,
             Some(proxy) if is_tls => proxy::tunnel(proxy, &uri).await?,
@@ -148,7 +151,8 @@ impl<'f> Fetch<'f> {
             return round_trip(TokioIo::new(stream), request).await;
         }
         let system_roots = || rustls_native_certs::load_native_certs().certs;
-        let config = pki::https_client(self.ca, system_roots).map_err(|error| error.to_string())?;
+        let config =
+            pki::https_client_config(self.ca, system_roots).map_err(|error| error.to_string())?;
         let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
         let stream = TlsConnector::from(config).connect(name, stream).await;
         round_trip(TokioIo::new(stream.map_err(|error| error.to_string())?), request).await
@@ -156,7 +160,7 @@ impl<'f> Fetch<'f> {
 
     /// Builds the HTTP request. `proxy` is set if the request is sent to a forward proxy rather
     /// than through a tunnel.
-    fn request(
+    fn build_request(
         &self,
         uri: &Uri,
         headers: &[(String, String)],
@@ -173,7 +177,7 @@ impl<'f> Fetch<'f> {
         let host = find_header("host").map_or(host, |(_, host)| host);
         let mut request = Request::builder().method(&self.method).uri(target).header(HOST, host);
         if find_header("user-agent").is_none() {
-            request = request.header(USER_AGENT, PRODUCT);
+            request = request.header(USER_AGENT, USER_AGENT_VALUE);
         }
         if let Some(credentials) = proxy.and_then(Intercept::basic_auth) {
             request = request.header(PROXY_AUTHORIZATION, credentials);

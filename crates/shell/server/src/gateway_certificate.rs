@@ -9,7 +9,7 @@ use state::{ApplyError, Command};
 ///
 /// # Errors
 /// The reason, in Consul's wording where there is one.
-pub(crate) fn check(command: &Command) -> Result<(), ApplyError> {
+pub(crate) fn validate_inline_certificate(command: &Command) -> Result<(), ApplyError> {
     let Command::ConfigPut { entry: ConfigEntry::InlineCertificate(entry), .. } = command else {
         return Ok(());
     };
@@ -18,7 +18,7 @@ pub(crate) fn check(command: &Command) -> Result<(), ApplyError> {
     pair.map(drop).map_err(|error| {
         ApplyError::ConfigEntry(match error {
             OperatorError::Certificate(reason) => format!("failed to parse certificate: {reason}"),
-            OperatorError::Mismatch => "tls: private key does not match public key".to_owned(),
+            OperatorError::KeyMismatch => "tls: private key does not match public key".to_owned(),
             other => other.to_string(),
         })
     })

@@ -13,5 +13,5 @@ pub(crate) fn routes(peerings: &PeeringManager) -> Routes {
     let peer_stream = PeerStreamServiceServer::new(PeerStreamHandler::new(peerings.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);
-    Routes::new(MapRequestLayer::new(first_message::limit).named_layer(peer_stream))
+    Routes::new(MapRequestLayer::new(first_message::apply_limit).named_layer(peer_stream))
 }

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     acl::maintenance::write_builtin_acl,
-    autopilot::{has_autopilot, write_autopilot},
+    autopilot::{has_autopilot_config, seed_autopilot_config},
     ca::CaManager,
     membership::Membership,
     replica::Replica,
@@ -50,7 +50,7 @@ impl InitialState {
         {
             tracing::warn!(%error, "failed to write the built-in ACL policies and tokens; retrying");
         }
-        write_autopilot(&self.replica).await;
+        seed_autopilot_config(&self.replica).await;
         let succeeded = self.register_and_init_ca().await;
         self.initialised.cancel();
         succeeded
@@ -66,7 +66,7 @@ impl InitialState {
         };
         (!options.acl.enabled || has_tokens())
             && (!options.connect || store.ca_state().is_some())
-            && has_autopilot(&self.replica)
+            && has_autopilot_config(&self.replica)
             && self.membership.is_registered()
     }
 

@@ -34,7 +34,7 @@ use crate::{
 use acl_warnings::log_acl_warnings;
 use awaited_nodes::expire_awaited_nodes;
 use chain_warnings::log_chain_warnings;
-use tenancy::empty_deleted_tenancies;
+use tenancy::purge_deleted_tenancies;
 use tombstones::reap_tombstones;
 
 /// Starts the background work of the leader at the beginning of each term.
@@ -64,7 +64,7 @@ impl LeaderTasks {
             if is_leader && self.replica.wait_ready().await.is_ok() {
                 tracing::info!("cluster leadership acquired");
                 self.replica.record_election();
-                self.lead(&term).await;
+                self.start_term(&term).await;
             }
             tokio::select! {
                 changed = leadership.changed() => if changed.is_err() { return },
@@ -73,7 +73,7 @@ impl LeaderTasks {
         }
     }
 
-    async fn lead(self: &Arc<Self>, term: &Term) {
+    async fn start_term(self: &Arc<Self>, term: &Term) {
         if !self.initial_state.write_initial_state().await {
             let (initial_state, term) = (Arc::clone(&self.initial_state), term.clone());
             self.tasks.spawn(async move {
@@ -83,49 +83,63 @@ impl LeaderTasks {
             });
         }
         self.peerings.warn_if_implicitly_enabled();
-        self.run(term, |this, _| async move { this.restorer.clean_up_interrupted_restore().await });
-        self.run(term, |this, term| async move {
+        self.spawn_for_term(term, |this, _| async move {
+            this.restorer.clean_up_interrupted_restore().await
+        });
+        self.spawn_for_term(term, |this, term| async move {
             maintain_autopilot_config(&this.replica, &term).await
         });
-        self.run(
-            term,
-            |this, term| async move { this.membership.maintain_registration(&term).await },
-        );
-        self.run(term, |this, term| async move { this.sessions.expire_sessions(&term).await });
-        self.run(
-            term,
-            |this, term| async move { expire_awaited_nodes(&this.replica, &term).await },
-        );
-        self.run(term, |this, term| async move { this.peerings.reconcile(&term).await });
+        self.spawn_for_term(term, |this, term| async move {
+            this.membership.maintain_registration(&term).await
+        });
+        self.spawn_for_term(term, |this, term| async move {
+            this.sessions.expire_sessions(&term).await
+        });
+        self.spawn_for_term(term, |this, term| async move {
+            expire_awaited_nodes(&this.replica, &term).await
+        });
+        self.spawn_for_term(term, |this, term| async move { this.peerings.reconcile(&term).await });
         if self.replica.options().connect {
-            self.run(term, |this, term| async move { this.ca.maintain_certificate(&term).await });
+            self.spawn_for_term(term, |this, term| async move {
+                this.ca.maintain_certificate(&term).await
+            });
         }
         if self.replica.options().acl.enabled {
-            self.run(term, |this, term| async move { maintain_acls(&this.replica, &term).await });
-            self.run(term, |this, _| async move { log_acl_warnings(&this.replica).await });
+            self.spawn_for_term(term, |this, term| async move {
+                maintain_acls(&this.replica, &term).await
+            });
+            self.spawn_for_term(
+                term,
+                |this, _| async move { log_acl_warnings(&this.replica).await },
+            );
         }
-        self.run(term, |this, _| async move { log_chain_warnings(&this.replica).await });
-        self.run(term, |this, term| async move { reap_tombstones(&this.replica, &term).await });
-        self.run(
-            term,
-            |this, term| async move { empty_deleted_tenancies(&this.replica, &term).await },
-        );
-        self.run(
-            term,
-            |this, term| async move { this.membership.maintain_partition_node(&term).await },
-        );
+        self.spawn_for_term(term, |this, _| async move { log_chain_warnings(&this.replica).await });
+        self.spawn_for_term(term, |this, term| async move {
+            reap_tombstones(&this.replica, &term).await
+        });
+        self.spawn_for_term(term, |this, term| async move {
+            purge_deleted_tenancies(&this.replica, &term).await
+        });
+        self.spawn_for_term(term, |this, term| async move {
+            this.membership.maintain_partition_node(&term).await
+        });
     }
 
     /// Runs a task for one term. A task that panics is restarted, because its absence would go
     /// unnoticed until, say, a certificate expires.
-    fn run<F>(self: &Arc<Self>, term: &Term, task: impl Fn(Arc<Self>, Term) -> F + Send + 'static)
-    where
+    fn spawn_for_term<F>(
+        self: &Arc<Self>,
+        term: &Term,
+        task: impl Fn(Arc<Self>, Term) -> F + Send + 'static,
+    ) where
         F: Future<Output = ()> + Send + 'static,
     {
         let (this, term) = (Arc::clone(self), term.clone());
         self.tasks.spawn(async move {
             while rt::spawn(task(Arc::clone(&this), term.clone())).await.is_err() {
-                tracing::error!("a leader task panicked and will be restarted; please report this bug");
+                tracing::error!(
+                    "a leader task panicked and will be restarted; please report this bug"
+                );
                 if !term.sleep(RETRY_INTERVAL).await {
                     return;
                 }

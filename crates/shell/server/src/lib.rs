@@ -53,9 +53,9 @@ mod replica;
 mod tasks;
 
 pub use acl::{AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, Proof, SetAclObject, SetToken};
-pub use archives::{ArchiveUpload, RestoreArchive, SaveArchive, SavedArchive};
+pub use archives::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SignLeaf, SignedLeaf};
-pub use cluster_client::{ClusterClient, Transacted};
+pub use cluster_client::{ClusterClient, TxnOutcome};
 pub use error::RpcError;
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use model::{
     CheckStatus, HealthCheck, Node, NodeService, Scope, Str,
-    catalog::{CONSUL, Deregistration, Registration, SERF_HEALTH},
+    catalog::{CONSUL_SERVICE_NAME, Deregistration, Registration, SERF_HEALTH},
     tenancy::DEFAULT,
 };
 use state::{Command, TableId, query};
@@ -95,7 +95,7 @@ impl Membership {
         let store = self.replica.store();
         let Some((_, services)) = store.query(&rows) else { return false };
         let checks = store.query(&checks);
-        services.iter().any(|service| &*service.id == CONSUL)
+        services.iter().any(|service| &*service.id == CONSUL_SERVICE_NAME)
             && checks.iter().any(|check| &*check.check_id == SERF_HEALTH)
     }
 
@@ -179,7 +179,7 @@ impl Membership {
         NodeService {
             port: options.server_port,
             meta: meta.into(),
-            ..NodeService::new(CONSUL.into(), CONSUL.into())
+            ..NodeService::new(CONSUL_SERVICE_NAME.into(), CONSUL_SERVICE_NAME.into())
         }
     }
 

@@ -34,8 +34,8 @@ use crate::{
         PeeringManager,
         operations::{
             AskForProof, DeletePeering, Establish, ExaminePeerings, GenerateToken, GeneratedToken,
-            RetryPeering, ask_for_proof, delete_peering, diagnose_peerings, establish,
-            generate_token, retry_peering,
+            RetryPeering, delete_peering, diagnose_peerings, establish, generate_token,
+            request_proof, retry_peering,
         },
     },
     replica::Replica,
@@ -137,7 +137,7 @@ operations! {
 
 impl Operation {
     /// Returns the permissions that the operation requires, given the state in `store`.
-    pub fn requires(&self, store: &Store) -> Required {
+    pub fn required_permissions(&self, store: &Store) -> Required {
         let peering_permission = |access, partition: &Str| {
             Permission::unnamed(Resource::Peering, access, &Tenancy::of_partition(partition))
         };
@@ -146,16 +146,16 @@ impl Operation {
             Self::Establish(request) => peering_permission(Write, &request.partition),
             // Read access to a peering includes the freshness of its data.
             Self::AskForProof(request) => peering_permission(Read, &request.partition),
-            Self::ExaminePeerings(request) => request.requires(),
+            Self::ExaminePeerings(request) => request.required_permissions(),
             Self::RetryPeering(request) => peering_permission(Write, &request.partition),
             Self::DeletePeering(request) => peering_permission(Write, &request.partition),
-            Self::ChangeIntention(request) => request.requires(store),
-            Self::CreateSession(request) => request.requires(),
-            Self::RenewSession(request) => request.requires(store),
-            Self::SetPreparedQuery(request) => request.requires(store),
-            Self::SignLeaf(request) => request.requires(),
-            Self::SetAclObject(request) => request.requires(),
-            Self::SetToken(request) => request.requires(),
+            Self::ChangeIntention(request) => request.required_permissions(store),
+            Self::CreateSession(request) => request.required_permissions(),
+            Self::RenewSession(request) => request.required_permissions(store),
+            Self::SetPreparedQuery(request) => request.required_permissions(store),
+            Self::SignLeaf(request) => request.required_permissions(),
+            Self::SetAclObject(request) => request.required_permissions(),
+            Self::SetToken(request) => request.required_permissions(),
             // Bootstrap succeeds only once, and a login carries its own credential.
             Self::BootstrapAcl(_) | Self::LogIn(_) | Self::BeginOidc(_) => Required::Nothing,
             Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
@@ -203,7 +203,7 @@ impl OperationRouter {
                 Outcome::Establish(establish(&self.peerings, request, params).await?)
             }
             Operation::AskForProof(params) => {
-                Outcome::AskForProof(ask_for_proof(&self.peerings, &params))
+                Outcome::AskForProof(request_proof(&self.peerings, &params))
             }
             Operation::ExaminePeerings(params) => {
                 Outcome::ExaminePeerings(diagnose_peerings(&self.peerings, params).await?)

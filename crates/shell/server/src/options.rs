@@ -9,7 +9,7 @@ use std::{
 };
 
 use metrics::Metrics;
-use model::{AutopilotConfig, Str, acl::AclSettings, connect::CaSettings, peering::PeeringSwitch};
+use model::{AutopilotConfig, Str, acl::AclSettings, connect::CaSettings, peering::PeeringEnabled};
 
 /// Options of one server, derived from the agent's configuration.
 #[derive(Clone, Debug)]
@@ -49,7 +49,7 @@ pub struct ServerOptions {
     pub acl: AclSettings,
     /// Initial autopilot configuration of a new cluster.
     pub autopilot: AutopilotConfig,
-    pub peering: PeeringSwitch,
+    pub peering: PeeringEnabled,
     /// Enables the service mesh CA, which peering requires.
     pub connect: bool,
     /// `performance.rpc_hold_timeout`: how long a read, an operation or a command waits for a

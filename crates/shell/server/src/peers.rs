@@ -35,7 +35,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use model::{
     Str,
     catalog::validate_meta,
-    peering::{PeeringSwitch, validate_name},
+    peering::{PeeringEnabled, validate_name},
 };
 use peering::StoreExports;
 use state::{Accepted, Command};
@@ -46,8 +46,8 @@ use crate::{
     replica::Replica,
     tasks::{Tasks, Term},
 };
-use addresses::peering_addresses;
-use streams::{Control, Registry};
+use addresses::peering_address_lister;
+use streams::{Control, StreamRegistry};
 
 pub(crate) use acceptor::PeerStreamHandler;
 pub(crate) use overlay::StreamOverlay;
@@ -59,7 +59,7 @@ pub(crate) struct PeeringManager {
     replica: Replica,
     ca: Arc<CaManager>,
     tasks: Tasks,
-    streams: Arc<Registry>,
+    streams: Arc<StreamRegistry>,
 }
 
 impl PeeringManager {
@@ -79,14 +79,14 @@ impl PeeringManager {
 
     /// Closes all streams and discards their freshness proofs. Dialers reconnect.
     pub(crate) fn reset_streams(&self) {
-        for id in self.streams.running() {
+        for id in self.streams.running_ids() {
             self.streams.reset_proof(&id);
             self.streams.send_control(&id, Control::Replaced);
         }
     }
 
     pub(crate) fn warn_if_implicitly_enabled(&self) {
-        if self.replica.options().peering == PeeringSwitch::Unset && self.peering_enabled() {
+        if self.replica.options().peering == PeeringEnabled::Unset && self.peering_enabled() {
             tracing::warn!(
                 target: "server::leader_tasks",
                 "peering.enabled is not set, but peering is enabled because the store contains peerings; set peering {{ enabled = true }} to silence this warning"
@@ -98,9 +98,9 @@ impl PeeringManager {
     /// peerings.
     pub(crate) fn peering_enabled(&self) -> bool {
         match self.replica.options().peering {
-            PeeringSwitch::On => true,
-            PeeringSwitch::Off => false,
-            PeeringSwitch::Unset => self.replica.store().has_peerings(),
+            PeeringEnabled::On => true,
+            PeeringEnabled::Off => false,
+            PeeringEnabled::Unset => self.replica.store().has_peerings(),
         }
     }
 
@@ -119,7 +119,7 @@ impl PeeringManager {
     }
 
     /// Validates the partition, name and metadata of a peering request.
-    fn check_peering_request(
+    fn validate_peering_request(
         &self,
         partition: &str,
         name: &str,
@@ -136,7 +136,7 @@ impl PeeringManager {
     }
 
     fn is_live(&self, id: &str) -> bool {
-        self.replica.store().peering_with_id(id).is_some_and(|row| row.peering.state.is_live())
+        self.replica.store().peering_by_id(id).is_some_and(|row| row.peering.state.is_live())
     }
 
     /// Removes the data imported by a deleted or terminated peering.
@@ -157,7 +157,7 @@ impl PeeringManager {
             peer_name,
             connect: options.connect,
             suspended: is_export_paused(),
-            server_addresses: peering_addresses(options),
+            server_addresses: peering_address_lister(options),
         }
     }
 

@@ -74,20 +74,20 @@ pub struct QueryResult<T> {
 }
 
 /// Looks up the current result of the query that a reader blocks on.
-pub(crate) type Poll<'q> = dyn FnMut() -> Option<Arc<ResultWatch>> + Send + 'q;
+pub(crate) type PollResult<'q> = dyn FnMut() -> Option<Arc<ResultWatch>> + Send + 'q;
 
 /// The read side of a server.
 #[derive(Debug)]
 pub(crate) struct QueryEngine {
     replica: Replica,
-    leader: StreamOverlay,
+    overlay: StreamOverlay,
     cache: ResultCache,
     blocked_readers: AtomicU64,
 }
 
 impl QueryEngine {
-    pub(crate) fn new(replica: Replica, leader: StreamOverlay) -> Self {
-        Self { replica, leader, cache: ResultCache::default(), blocked_readers: AtomicU64::new(0) }
+    pub(crate) fn new(replica: Replica, overlay: StreamOverlay) -> Self {
+        Self { replica, overlay, cache: ResultCache::default(), blocked_readers: AtomicU64::new(0) }
     }
 
     /// Returns the number of blocking queries that are waiting.
@@ -104,9 +104,9 @@ impl QueryEngine {
     /// Returns the current, unfiltered result, shared with all readers of an equal query.
     pub(crate) fn cached<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
         self.cache.get(query, || {
-            let streams = Q::READS_STREAMS.then(|| self.leader.watch());
+            let streams = Q::READS_STREAMS.then(|| self.overlay.watch());
             let (value, index, registration) =
-                self.replica.read_and_watch(|reader| query.run(reader, &self.leader));
+                self.replica.read_and_watch(|reader| query.run(reader, &self.overlay));
             (value, ResultWatch::new(index, registration, streams))
         })
     }
@@ -116,7 +116,7 @@ impl QueryEngine {
     pub(crate) async fn wait(
         &self,
         options: ReadOptions,
-        poll: &mut Poll<'_>,
+        poll: &mut PollResult<'_>,
     ) -> Result<(), RpcError> {
         self.replica.metrics().count("rpc.query");
         if options.consistency != Consistency::Stale {
@@ -127,7 +127,7 @@ impl QueryEngine {
         }
         let deadline = rt::now() + options.wait;
         while let Some(watch) = poll().filter(|watch| watch.index() <= options.min_index) {
-            let _blocked = Blocked::new(&self.blocked_readers);
+            let _blocked = BlockedReaderGuard::new(&self.blocked_readers);
             // The timeout alone would never fire if every result were outdated immediately.
             if rt::timeout_at(deadline, watch.changed()).await.is_err() || rt::now() >= deadline {
                 break;
@@ -143,19 +143,19 @@ impl QueryEngine {
         query: &Q,
         polled: Option<Arc<CachedResult<Q::Output>>>,
     ) -> QueryResult<Q::Output> {
-        let at = self.leader.now();
+        let at = self.overlay.now();
         let mut result = match polled {
             Some(polled) if polled.is_current() => polled,
             None if !query.is_cacheable() => {
                 let store = self.replica.store();
                 let reader = Reader::new(&store);
-                let value = query.run(&reader, &self.leader);
+                let value = query.run(&reader, &self.overlay);
                 CachedResult::unshared(value, reader.finish().0)
             }
             _ => self.cached(query),
         };
         let index = result.index();
-        if let Some(live) = Q::with_stream_status(result.value(), &self.leader) {
+        if let Some(live) = Q::with_stream_status(result.value(), &self.overlay) {
             result = CachedResult::unshared(live, index);
         }
         QueryResult {
@@ -164,7 +164,7 @@ impl QueryEngine {
             known_leader: self.replica.consensus().has_leader(),
             last_contact: Duration::ZERO,
             at,
-            now: self.leader.now(),
+            now: self.overlay.now(),
             filtered_by_acls: false,
         }
     }
@@ -179,7 +179,7 @@ impl QueryEngine {
         match authorizer {
             Some(authorizer) => self.run_restricted(query, authorizer).0,
             None if query.is_cacheable() => self.cached(query).into_value(),
-            None => query.run(&Reader::new(&self.replica.store()), &self.leader),
+            None => query.run(&Reader::new(&self.replica.store()), &self.overlay),
         }
     }
 
@@ -190,14 +190,14 @@ impl QueryEngine {
         read: QueryResult<Q::Output>,
         identity: &Identity,
     ) -> QueryResult<Q::Output> {
-        let (result, is_filtered) = self.visible_part(query, read.result, identity);
+        let (result, is_filtered) = self.filter_for_identity(query, read.result, identity);
         let filtered_by_acls = is_filtered && identity.token().is_some();
         QueryResult { result, index: read.index.max(identity.index()), filtered_by_acls, ..read }
     }
 
     /// Returns the part of `all` that `identity` may read, and whether anything was removed.
     /// Callers that may read everything keep sharing the unfiltered result and its encodings.
-    fn visible_part<Q: Query>(
+    fn filter_for_identity<Q: Query>(
         &self,
         query: &Q,
         all: Arc<CachedResult<Q::Output>>,
@@ -207,7 +207,7 @@ impl QueryEngine {
             return (all, false);
         };
         if Q::SHARES_FILTERED_RESULTS {
-            return all.filtered_results().get(authorizer, || {
+            return all.filtered_results().get_or_compute(authorizer, || {
                 let (value, is_filtered) = self.run_restricted(query, authorizer);
                 (all.filtered(value), is_filtered)
             });
@@ -217,7 +217,7 @@ impl QueryEngine {
         }
         if !query.is_fully_visible(all.value(), authorizer) {
             let (value, is_filtered) = self.run_restricted(query, authorizer);
-            let value = Q::with_stream_status(&value, &self.leader).unwrap_or(value);
+            let value = Q::with_stream_status(&value, &self.overlay).unwrap_or(value);
             // This run may have read a newer store, from which a hidden row of `all` is gone. An
             // unfiltered run therefore does not prove that `all` is safe to return.
             if is_filtered || value != *all.value() {
@@ -234,21 +234,21 @@ impl QueryEngine {
     fn run_restricted<Q: Query>(&self, query: &Q, authorizer: &Authorizer) -> (Q::Output, bool) {
         let store = self.replica.store();
         let reader = Reader::with_authorizer(&store, authorizer);
-        (query.run(&reader, &self.leader), reader.filtered_by_acls())
+        (query.run(&reader, &self.overlay), reader.filtered_by_acls())
     }
 }
 
 /// Counts one blocked reader until dropped, which includes cancellation.
-struct Blocked<'e>(&'e AtomicU64);
+struct BlockedReaderGuard<'e>(&'e AtomicU64);
 
-impl<'e> Blocked<'e> {
+impl<'e> BlockedReaderGuard<'e> {
     fn new(count: &'e AtomicU64) -> Self {
         count.fetch_add(1, Ordering::Relaxed);
         Self(count)
     }
 }
 
-impl Drop for Blocked<'_> {
+impl Drop for BlockedReaderGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }

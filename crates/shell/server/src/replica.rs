@@ -92,7 +92,7 @@ impl Replica {
         if let Some(name) = name {
             self.metrics().measure(name, elapsed);
         }
-        Ok(reply?.accepted()?)
+        Ok(reply?.into_result()?)
     }
 
     /// Waits up to `rpc_hold_timeout` for the cluster to agree on this apply version, which a new
@@ -107,7 +107,7 @@ impl Replica {
     }
 
     /// Waits until this server is the leader and has applied every acknowledged write.
-    async fn ready(&self, deadline: Instant) -> Result<(), RpcError> {
+    async fn wait_ready_until(&self, deadline: Instant) -> Result<(), RpcError> {
         Ok(self.consensus().ready(deadline).await?)
     }
 
@@ -120,7 +120,7 @@ impl Replica {
             return Ok(());
         }
         // Boxed so that this future's memory is freed before a blocking query starts its long wait.
-        Box::pin(self.ready(rt::now() + self.options().rpc_hold_timeout)).await
+        Box::pin(self.wait_ready_until(rt::now() + self.options().rpc_hold_timeout)).await
     }
 
     /// Returns the latest published version of the store.
@@ -175,9 +175,9 @@ impl Replica {
     /// # Errors
     /// The store's error, if it rejected the command.
     pub(crate) fn is_applied(&self, request: RequestId) -> Result<bool, RpcError> {
-        match self.store().reply_to(request).cloned().map(Reply::accepted) {
+        match self.store().cached_reply(request).cloned().map(Reply::into_result) {
             None => Ok(false),
-            Some(accepted) => Ok(accepted?.is_done()),
+            Some(accepted) => Ok(accepted?.is_success()),
         }
     }
 

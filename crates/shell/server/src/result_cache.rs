@@ -125,7 +125,11 @@ impl ResultCache {
         let outdated = cached.replace(Arc::clone(&result));
         drop(cached);
         drop(outdated);
-        self.charge(query, &erased, result.watched_keys() + Q::row_count(result.value()));
+        self.record_cost_and_evict(
+            query,
+            &erased,
+            result.watched_keys() + Q::row_count(result.value()),
+        );
         result
     }
 
@@ -142,7 +146,7 @@ impl ResultCache {
 
     /// Records the cost of a new result, then evicts expired entries, and the oldest ones while the
     /// cache is over budget. Blocked readers keep their own reference to an evicted result.
-    fn charge(&self, query: &dyn Key, slot: &Arc<AnySlot>, rows: usize) {
+    fn record_cost_and_evict(&self, query: &dyn Key, slot: &Arc<AnySlot>, rows: usize) {
         let mut entries = self.entries.lock();
         let entry = entries.by_query.get_mut(query).filter(|entry| Arc::ptr_eq(&entry.slot, slot));
         let Some(entry) = entry else { return };

@@ -127,7 +127,7 @@ rpc_queries! {
     PartitionList: query::PartitionList,
     NamespaceGet: query::NamespaceGet,
     NamespaceList: query::NamespaceList,
-    PreparedQueryExecute: state::Execution,
+    PreparedQueryExecute: state::ExecuteRequest,
     ProxyPlan: mesh::PlanQuery,
     ServiceCallers: mesh::CallersQuery,
     MergedServiceInstances: query::MergeCentralConfig<state::ServiceQuery>,

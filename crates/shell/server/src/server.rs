@@ -172,7 +172,7 @@ impl Server {
     }
 
     /// Returns the number of blocking queries that are waiting for a change.
-    pub fn waiting_readers(&self) -> u64 {
+    pub fn blocked_readers(&self) -> u64 {
         self.queries.blocked_readers()
     }
 

@@ -41,7 +41,7 @@ pub struct RenewSession {
 }
 
 impl CreateSession {
-    pub(crate) fn requires(&self) -> Required {
+    pub(crate) fn required_permissions(&self) -> Required {
         let Self(session) = self;
         Permission::named(Resource::Session, Write, &session.tenancy(), &session.node)
     }
@@ -49,7 +49,7 @@ impl CreateSession {
 
 impl RenewSession {
     /// Requires `session:write` on the session's node, or nothing if the session does not exist.
-    pub(crate) fn requires(&self, store: &Store) -> Required {
+    pub(crate) fn required_permissions(&self, store: &Store) -> Required {
         store.session(&self.tenancy, &self.id).map_or(Required::Nothing, |session| {
             Permission::named(Resource::Session, Write, &self.tenancy, &session.node)
         })

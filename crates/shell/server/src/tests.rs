@@ -1,5 +1,5 @@
 //! Tests of a whole server: its first startup, and its behaviour when the wall clock is stepped.
-//! Each test runs on one thread, whose wall clock is offset by [`rt::CLOCK_ERROR`].
+//! Each test runs on one thread, whose wall clock is offset by [`rt::CLOCK_SKEW_MS`].
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
@@ -7,18 +7,18 @@ use model::{
     Caller, Secret, Tenancy, Timestamp,
     acl::{AclSettings, DefaultPolicy, Token},
     connect::CaSettings,
-    peering::PeeringSwitch,
+    peering::PeeringEnabled,
     tenancy::default_name,
 };
 use raft::rt;
 use serde_json::{Value, json};
 use state::{Accepted, Command, query};
 
-use crate::{CreateSession, RestoreArchive, SaveArchive, Server, ServerOptions, SetToken};
+use crate::{CreateSession, RestoreOptions, SaveArchive, Server, ServerOptions, SetToken};
 
-const ROOT: &str = "7a1c0de0-0000-4000-8000-000000000001";
+const ROOT_TOKEN: &str = "7a1c0de0-0000-4000-8000-000000000001";
 /// One hour, in milliseconds.
-const HOUR: i64 = 3_600_000;
+const HOUR_MS: i64 = 3_600_000;
 /// Nanoseconds in a millisecond.
 const NANOS_PER_MILLI: i64 = 1_000_000;
 
@@ -45,17 +45,17 @@ fn options(data_dir: Option<&Path>) -> ServerOptions {
         acl: AclSettings {
             enabled: true,
             default_policy: DefaultPolicy::Deny,
-            initial_management: Some(Secret::new(ROOT.to_owned())),
+            initial_management: Some(Secret::new(ROOT_TOKEN.to_owned())),
             ..AclSettings::default()
         },
-        peering: PeeringSwitch::On,
+        peering: PeeringEnabled::On,
         connect: true,
         version: "1.22.0",
         metrics: Default::default(),
     }
 }
 
-async fn started(data_dir: Option<&Path>) -> Server {
+async fn start_server(data_dir: Option<&Path>) -> Server {
     let server = Server::open(options(data_dir)).await.unwrap();
     server.initialised().await;
     server
@@ -75,7 +75,7 @@ async fn advance_time(duration: Duration) {
     tokio::time::resume();
 }
 
-async fn run(server: &Server, command: Value) -> Accepted {
+async fn apply_command(server: &Server, command: Value) -> Accepted {
     server
         .cluster()
         .backend()
@@ -90,8 +90,8 @@ fn from_now(millis: i64) -> Timestamp {
     Timestamp::from_millis(rt::unix_millis().saturating_add_signed(millis))
 }
 
-fn is_now(time: Timestamp) -> bool {
-    (from_now(-HOUR / 6)..from_now(HOUR / 6)).contains(&time)
+fn is_near_now(time: Timestamp) -> bool {
+    (from_now(-HOUR_MS / 6)..from_now(HOUR_MS / 6)).contains(&time)
 }
 
 /// Creates a token whose `ExpirationTime` is `millis` from now.
@@ -111,7 +111,7 @@ fn is_stored(server: &Server, token: &Token) -> bool {
 }
 
 fn assert_usable(server: &Server) {
-    let root = Caller::Client(Some(Secret::new(ROOT.to_owned())));
+    let root = Caller::Client(Some(Secret::new(ROOT_TOKEN.to_owned())));
     server.cluster().identify(&root).unwrap();
     assert!(server.store().query(&query::AutopilotGet).is_some());
     assert!(server.store().ca_state().is_some());
@@ -127,7 +127,7 @@ async fn reports_leader_only_after_initial_state() {
 
 #[tokio::test]
 async fn reports_readiness_only_after_initial_state() {
-    let server = started(None).await;
+    let server = start_server(None).await;
     assert_usable(&server);
     server.shutdown().await;
 }
@@ -143,13 +143,16 @@ async fn reports_leader_despite_ca_failure() {
 
 #[tokio::test]
 async fn token_expiry_follows_forward_clock_step() {
-    let server = started(None).await;
-    let old = token(&server, HOUR).await;
+    let server = start_server(None).await;
+    let old = token(&server, HOUR_MS).await;
     assert!(is_valid(&server, &old));
-    rt::CLOCK_ERROR.set(48 * HOUR);
+    rt::CLOCK_SKEW_MS.set(48 * HOUR_MS);
     assert!(!is_valid(&server, &old));
-    let new = token(&server, HOUR).await;
-    assert!(is_now(new.create_time) && is_now(server.cluster().backend().replica.leader_since()));
+    let new = token(&server, HOUR_MS).await;
+    assert!(
+        is_near_now(new.create_time)
+            && is_near_now(server.cluster().backend().replica.leader_since())
+    );
     wait_until("the expired token is removed", || !is_stored(&server, &old)).await;
     assert!(is_valid(&server, &new));
     server.shutdown().await;
@@ -158,12 +161,12 @@ async fn token_expiry_follows_forward_clock_step() {
 #[tokio::test]
 async fn future_log_time_does_not_expire_valid_tokens() {
     let directory = tempfile::tempdir().unwrap();
-    rt::CLOCK_ERROR.set(48 * HOUR);
-    started(Some(directory.path())).await.shutdown().await;
-    rt::CLOCK_ERROR.set(0);
-    let server = started(Some(directory.path())).await;
-    let (long, short) = (token(&server, 8 * HOUR).await, token(&server, HOUR).await);
-    rt::CLOCK_ERROR.set(2 * HOUR);
+    rt::CLOCK_SKEW_MS.set(48 * HOUR_MS);
+    start_server(Some(directory.path())).await.shutdown().await;
+    rt::CLOCK_SKEW_MS.set(0);
+    let server = start_server(Some(directory.path())).await;
+    let (long, short) = (token(&server, 8 * HOUR_MS).await, token(&server, HOUR_MS).await);
+    rt::CLOCK_SKEW_MS.set(2 * HOUR_MS);
     server
         .cluster()
         .backend()
@@ -182,25 +185,25 @@ async fn future_log_time_does_not_expire_valid_tokens() {
             std::fs::remove_file(file.path()).unwrap();
         }
     }
-    rt::CLOCK_ERROR.set(0);
-    let server = started(Some(directory.path())).await;
+    rt::CLOCK_SKEW_MS.set(0);
+    let server = start_server(Some(directory.path())).await;
     assert!(!is_stored(&server, &short) && is_valid(&server, &long));
     server.shutdown().await;
 }
 
 #[tokio::test]
 async fn accepts_expiration_time_after_backward_clock_step() {
-    rt::CLOCK_ERROR.set(2 * HOUR);
-    let server = started(None).await;
-    rt::CLOCK_ERROR.set(0);
-    let token = token(&server, HOUR).await;
-    assert!(is_now(token.create_time) && is_valid(&server, &token));
+    rt::CLOCK_SKEW_MS.set(2 * HOUR_MS);
+    let server = start_server(None).await;
+    rt::CLOCK_SKEW_MS.set(0);
+    let token = token(&server, HOUR_MS).await;
+    assert!(is_near_now(token.create_time) && is_valid(&server, &token));
     server.shutdown().await;
 }
 
 /// Ends a session that holds the key `lock` and has a `LockDelay` of one minute.
-async fn lose_lock(server: &Server) {
-    let (id, is_acquired) = acquire(server).await;
+async fn destroy_lock_holder(server: &Server) {
+    let (id, is_acquired) = try_acquire_lock(server).await;
     assert!(is_acquired);
     let tenancy = Tenancy::default();
     server
@@ -212,44 +215,46 @@ async fn lose_lock(server: &Server) {
         .unwrap();
 }
 
-async fn acquire(server: &Server) -> (model::Str, bool) {
+async fn try_acquire_lock(server: &Server) -> (model::Str, bool) {
     let session = json!({"ID": "", "Node": "n", "LockDelay": 60_000 * NANOS_PER_MILLI});
     let session = CreateSession(serde_json::from_value(session).unwrap());
     let id = server.cluster().operate(&Caller::Server, session).await.unwrap();
-    let reply = run(server, json!({"KvAcquire": {"entry": {"Key": "lock", "Session": id}}})).await;
+    let reply =
+        apply_command(server, json!({"KvAcquire": {"entry": {"Key": "lock", "Session": id}}}))
+            .await;
     (id, reply == Accepted::Bool(true))
 }
 
 #[tokio::test]
 async fn lock_delay_ignores_wall_clock_steps() {
-    let server = started(None).await;
-    lose_lock(&server).await;
-    rt::CLOCK_ERROR.set(48 * HOUR);
-    assert!(!acquire(&server).await.1);
-    rt::CLOCK_ERROR.set(-48 * HOUR);
+    let server = start_server(None).await;
+    destroy_lock_holder(&server).await;
+    rt::CLOCK_SKEW_MS.set(48 * HOUR_MS);
+    assert!(!try_acquire_lock(&server).await.1);
+    rt::CLOCK_SKEW_MS.set(-48 * HOUR_MS);
     advance_time(Duration::from_secs(61)).await;
-    assert!(acquire(&server).await.1);
+    assert!(try_acquire_lock(&server).await.1);
     server.shutdown().await;
 }
 
 #[tokio::test]
 async fn lock_delay_from_future_snapshot_ends_within_a_minute() {
-    rt::CLOCK_ERROR.set(48 * HOUR);
-    let source = started(None).await;
-    lose_lock(&source).await;
+    rt::CLOCK_SKEW_MS.set(48 * HOUR_MS);
+    let source = start_server(None).await;
+    destroy_lock_holder(&source).await;
     let saved =
         source.cluster().save_archive(&Caller::Server, SaveArchive { is_stale: false }).await;
     let chunks: Vec<_> =
         futures_util::TryStreamExt::try_collect(saved.unwrap().chunks).await.unwrap();
     source.shutdown().await;
-    rt::CLOCK_ERROR.set(0);
-    let server = started(None).await;
+    rt::CLOCK_SKEW_MS.set(0);
+    let server = start_server(None).await;
     let client = server.cluster();
     let upload = client.begin_restore(&Caller::Server).await.unwrap();
     let upload = upload.append(&chunks.concat()).await.unwrap();
-    client.finish_restore(&Caller::Server, upload, RestoreArchive::default()).await.unwrap();
-    assert!(!acquire(&server).await.1);
+    client.finish_restore(&Caller::Server, upload, RestoreOptions::default()).await.unwrap();
+    assert!(!try_acquire_lock(&server).await.1);
     advance_time(Duration::from_secs(61)).await;
-    assert!(acquire(&server).await.1);
+    assert!(try_acquire_lock(&server).await.1);
     server.shutdown().await;
 }

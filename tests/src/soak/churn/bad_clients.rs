@@ -89,7 +89,7 @@ impl Workload for BadClient {
         } else {
             self.abandon_connection(context)
                 .map_err(|e| format!("abandoning a connection: {e}"))?;
-            context.count(Counter::Cut);
+            context.count(Counter::AbortedConnection);
         }
         Ok(())
     }

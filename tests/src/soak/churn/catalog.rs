@@ -9,16 +9,16 @@ use crate::random::Random;
 use crate::soak::side::Side;
 
 /// Number of services. Each node has at most one instance of each.
-pub(super) const SERVICES: u64 = 40;
-const NODES: u64 = 6;
+pub(super) const SERVICE_COUNT: u64 = 40;
+const NODE_COUNT: u64 = 6;
 
 #[derive(Debug)]
-pub(in crate::soak) struct Catalog {
+pub(in crate::soak) struct CatalogWorkload {
     side: Side,
     random: Random,
 }
 
-impl Catalog {
+impl CatalogWorkload {
     pub(in crate::soak) fn new(side: &Side, seed: u64) -> Self {
         Self { side: side.clone(), random: Random::seeded(seed) }
     }
@@ -40,7 +40,7 @@ impl Catalog {
     }
 }
 
-impl Workload for Catalog {
+impl Workload for CatalogWorkload {
     fn name(&self) -> &'static str {
         "catalog"
     }
@@ -50,7 +50,7 @@ impl Workload for Catalog {
     }
 
     fn step(&mut self, context: StepContext<'_>) -> Result<(), String> {
-        let (service, node) = (self.random.below(SERVICES), self.random.below(NODES));
+        let (service, node) = (self.random.below(SERVICE_COUNT), self.random.below(NODE_COUNT));
         let name = format!("flap-node-{node}");
         let deregistration = match self.random.below(200) {
             0 => json!({ "Node": name }),
@@ -61,7 +61,7 @@ impl Workload for Catalog {
     }
 
     fn clean_up(&mut self) -> Result<(), String> {
-        (0..NODES).try_for_each(|node| {
+        (0..NODE_COUNT).try_for_each(|node| {
             self.side.put("/v1/catalog/deregister", &json!({ "Node": format!("flap-node-{node}") }))
         })
     }

@@ -7,28 +7,28 @@ use serde_json::json;
 use super::{StepContext, Workload, catalog};
 use crate::http;
 use crate::random::Random;
-use crate::soak::side::{BASE, Side};
+use crate::soak::side::{BASE_SIZE, Side};
 
-const INTENTIONS: u64 = 20;
+const INTENTION_COUNT: u64 = 20;
 
 #[derive(Debug)]
-pub(in crate::soak) struct ConfigEntries {
+pub(in crate::soak) struct ConfigEntryWorkload {
     side: Side,
     random: Random,
 }
 
-impl ConfigEntries {
+impl ConfigEntryWorkload {
     pub(in crate::soak) fn new(side: &Side, seed: u64) -> Self {
         Self { side: side.clone(), random: Random::seeded(seed) }
     }
 
     /// Exports either `*`, or all base services plus a random subset of the flapping ones.
-    fn export(&mut self) -> Result<(), String> {
+    fn change_exports(&mut self) -> Result<(), String> {
         if self.random.below(3) == 0 {
             return self.side.export(&[("*".to_owned(), self.random.below(2) == 0)]);
         }
-        let base = (0..BASE.0).map(|number| format!("base-{number}"));
-        let flapping = (0..catalog::SERVICES).map(|number| format!("flap-{number}"));
+        let base = (0..BASE_SIZE.0).map(|number| format!("base-{number}"));
+        let flapping = (0..catalog::SERVICE_COUNT).map(|number| format!("flap-{number}"));
         let mut services = Vec::new();
         for name in base.chain(flapping) {
             if name.starts_with("base") || self.random.below(3) > 0 {
@@ -39,10 +39,10 @@ impl ConfigEntries {
     }
 
     fn change_intention(&mut self) -> Result<(), String> {
-        let name = format!("base-{}", self.random.below(INTENTIONS));
-        let source = format!("flap-{}", self.random.below(catalog::SERVICES));
+        let name = format!("base-{}", self.random.below(INTENTION_COUNT));
+        let source = format!("flap-{}", self.random.below(catalog::SERVICE_COUNT));
         let action = ["allow", "deny"][self.random.below(2) as usize];
-        let exact = format!("/v1/connect/intentions/exact?source={source}&destination={name}");
+        let exact_path = format!("/v1/connect/intentions/exact?source={source}&destination={name}");
         match self.random.below(4) {
             0 => {
                 let sources = json!([
@@ -53,13 +53,15 @@ impl ConfigEntries {
                     json!({ "Kind": "service-intentions", "Name": name, "Sources": sources });
                 self.side.put("/v1/config", &entry)
             }
-            1 => self.side.put(&exact, &json!({ "SourceType": "consul", "Action": action })),
+            1 => self.side.put(&exact_path, &json!({ "SourceType": "consul", "Action": action })),
             2 => {
                 // The intention may not exist, so 404 is acceptable.
-                let response = http::request(self.side.http, "DELETE", &exact, "")?;
+                let response = http::request(self.side.http, "DELETE", &exact_path, "")?;
                 match response.status {
                     200 | 404 => Ok(()),
-                    status => Err(format!("DELETE {exact}: {status} {}", response.body.trim())),
+                    status => {
+                        Err(format!("DELETE {exact_path}: {status} {}", response.body.trim()))
+                    }
                 }
             }
             _ => self.delete_intentions(&name),
@@ -73,7 +75,7 @@ impl ConfigEntries {
     }
 }
 
-impl Workload for ConfigEntries {
+impl Workload for ConfigEntryWorkload {
     fn name(&self) -> &'static str {
         "entries"
     }
@@ -84,12 +86,13 @@ impl Workload for ConfigEntries {
 
     fn step(&mut self, context: StepContext<'_>) -> Result<(), String> {
         let outcome =
-            if self.random.below(3) == 0 { self.export() } else { self.change_intention() };
+            if self.random.below(3) == 0 { self.change_exports() } else { self.change_intention() };
         context.count_write(outcome)
     }
 
     fn clean_up(&mut self) -> Result<(), String> {
-        (0..INTENTIONS).try_for_each(|number| self.delete_intentions(&format!("base-{number}")))?;
+        (0..INTENTION_COUNT)
+            .try_for_each(|number| self.delete_intentions(&format!("base-{number}")))?;
         self.side.export(&[("*".to_owned(), false)])
     }
 }

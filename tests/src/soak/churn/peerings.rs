@@ -15,12 +15,12 @@ use crate::soak::tally::Counter;
 const MAX_LIFETIME: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
-pub(in crate::soak) struct Peerings {
+pub(in crate::soak) struct PeeringWorkload {
     sides: [Side; 2],
     random: Random,
 }
 
-impl Peerings {
+impl PeeringWorkload {
     pub(in crate::soak) fn new(sides: &[Side; 2], seed: u64) -> Self {
         Self { sides: sides.clone(), random: Random::seeded(seed) }
     }
@@ -30,10 +30,14 @@ impl Peerings {
     }
 
     /// Deletes the peering on both sides, either back to back or waiting for each removal.
-    fn delete(&mut self, context: StepContext<'_>, first: usize) -> Result<(), String> {
+    fn delete_on_both_sides(
+        &mut self,
+        context: StepContext<'_>,
+        first: usize,
+    ) -> Result<(), String> {
         let both_at_once = self.random.below(2) == 0;
         for side in [&self.sides[first], &self.sides[1 - first]] {
-            delete(side)?;
+            delete_second_peering(side)?;
             if !both_at_once {
                 side.wait_for_deleted(side.second_peer)?;
             }
@@ -45,7 +49,7 @@ impl Peerings {
 
 /// Deletes the second peering if it exists. Its removal may already have started if the peer
 /// terminated it.
-fn delete(side: &Side) -> Result<(), String> {
+fn delete_second_peering(side: &Side) -> Result<(), String> {
     let path = format!("/v1/peering/{}", side.second_peer);
     let response = http::request(side.http, "DELETE", &path, "")?;
     match response.status {
@@ -54,7 +58,7 @@ fn delete(side: &Side) -> Result<(), String> {
     }
 }
 
-impl Workload for Peerings {
+impl Workload for PeeringWorkload {
     fn name(&self) -> &'static str {
         "peerings"
     }
@@ -68,10 +72,10 @@ impl Workload for Peerings {
         let first = self.random.below(2) as usize;
         let (acceptor, dialer) =
             (self.sides[acceptor_index].clone(), self.sides[1 - acceptor_index].clone());
-        let mut token = acceptor.token(acceptor.second_peer)?;
+        let mut token = acceptor.generate_token(acceptor.second_peer)?;
         if self.random.below(3) == 0 {
             // A second token for the same name invalidates the first.
-            token = acceptor.token(acceptor.second_peer)?;
+            token = acceptor.generate_token(acceptor.second_peer)?;
         }
         if self.random.below(8) > 0 {
             dialer.establish(dialer.second_peer, &token)?;
@@ -86,7 +90,7 @@ impl Workload for Peerings {
                 context.stop.pause(lifetime);
             }
         }
-        self.delete(context, first)?;
+        self.delete_on_both_sides(context, first)?;
         context.count(Counter::Peering);
         Ok(())
     }
@@ -97,7 +101,7 @@ impl Workload for Peerings {
             let rows = rows.as_array().map(Vec::as_slice).unwrap_or_default();
             let is_second = |row: &Value| row["Name"] == side.second_peer;
             if rows.iter().any(is_second) {
-                delete(side)?;
+                delete_second_peering(side)?;
             }
         }
         self.sides.iter().try_for_each(|side| side.wait_for_deleted(side.second_peer))

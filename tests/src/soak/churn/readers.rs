@@ -12,19 +12,19 @@ use crate::soak::side::Side;
 use crate::soak::tally::Counter;
 
 #[derive(Debug)]
-pub(in crate::soak) struct Reader {
+pub(in crate::soak) struct BlockingQueryWorkload {
     side: Side,
     random: Random,
 }
 
-impl Reader {
+impl BlockingQueryWorkload {
     pub(in crate::soak) fn new(side: &Side, seed: u64) -> Self {
         Self { side: side.clone(), random: Random::seeded(seed) }
     }
 
     /// Picks a random path with a query string, so that `&index=` can be appended.
-    fn path(&mut self) -> String {
-        let (number, peer) = (self.random.below(catalog::SERVICES), self.side.peer);
+    fn random_path(&mut self) -> String {
+        let (number, peer) = (self.random.below(catalog::SERVICE_COUNT), self.side.peer);
         match self.random.below(9) {
             0 => format!("/v1/health/service/flap-{number}?passing"),
             1 | 2 => format!("/v1/health/service/flap-{number}?peer={peer}"),
@@ -71,7 +71,7 @@ impl Reader {
     }
 }
 
-impl Workload for Reader {
+impl Workload for BlockingQueryWorkload {
     fn name(&self) -> &'static str {
         "readers"
     }
@@ -81,14 +81,14 @@ impl Workload for Reader {
     }
 
     fn step(&mut self, context: StepContext<'_>) -> Result<(), String> {
-        let path = self.path();
+        let path = self.random_path();
         if self.random.below(2) == 0 {
             self.wait_for_change(&path)?;
             context.count(Counter::Read);
         } else {
             self.abandon_query(context, &path)
                 .map_err(|e| format!("abandoning query on {path}: {e}"))?;
-            context.count(Counter::Cut);
+            context.count(Counter::AbortedConnection);
         }
         Ok(())
     }

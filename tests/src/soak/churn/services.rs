@@ -9,20 +9,20 @@ use super::{StepContext, Workload};
 use crate::random::Random;
 use crate::soak::side::Side;
 
-const IDS: u64 = 24;
+const INSTANCE_COUNT: u64 = 24;
 /// Number of distinct service names among the instances.
-const NAMES: u64 = 8;
+const SERVICE_NAME_COUNT: u64 = 8;
 
 #[derive(Debug)]
-pub(in crate::soak) struct Services {
+pub(in crate::soak) struct ServiceWorkload {
     side: Side,
     random: Random,
-    present: BTreeSet<u64>,
+    registered: BTreeSet<u64>,
 }
 
-impl Services {
+impl ServiceWorkload {
     pub(in crate::soak) fn new(side: &Side, seed: u64) -> Self {
-        Self { side: side.clone(), random: Random::seeded(seed), present: BTreeSet::new() }
+        Self { side: side.clone(), random: Random::seeded(seed), registered: BTreeSet::new() }
     }
 
     fn register(&mut self, id: u64) -> Result<(), String> {
@@ -36,23 +36,23 @@ impl Services {
             _ => json!({ "TTL": "1h", "Status": "passing" }),
         };
         let body = json!({
-            "ID": format!("own-{id}"), "Name": format!("own-{}", id % NAMES), "Port": 7000 + id,
+            "ID": format!("own-{id}"), "Name": format!("own-{}", id % SERVICE_NAME_COUNT), "Port": 7000 + id,
             "Tags": [format!("v{}", self.random.below(4))],
             "Checks": [{ "CheckID": format!("own-{id}-ttl"), "TTL": "1h", "Status": "passing" }, second_check],
         });
         self.side.put("/v1/agent/service/register", &body)?;
-        self.present.insert(id);
+        self.registered.insert(id);
         Ok(())
     }
 
     fn deregister(&mut self, id: u64) -> Result<(), String> {
         self.side.request_json("PUT", &format!("/v1/agent/service/deregister/own-{id}"), "")?;
-        self.present.remove(&id);
+        self.registered.remove(&id);
         Ok(())
     }
 }
 
-impl Workload for Services {
+impl Workload for ServiceWorkload {
     fn name(&self) -> &'static str {
         "services"
     }
@@ -62,9 +62,9 @@ impl Workload for Services {
     }
 
     fn step(&mut self, context: StepContext<'_>) -> Result<(), String> {
-        let id = self.random.below(IDS);
+        let id = self.random.below(INSTANCE_COUNT);
         let draw = self.random.below(100);
-        let outcome = if !self.present.contains(&id) {
+        let outcome = if !self.registered.contains(&id) {
             self.register(id)
         } else if draw < 30 {
             self.deregister(id)

@@ -14,7 +14,7 @@ const RECORD_TYPES: [(u16, &str); 9] = [
     (255, "ANY"),
 ];
 const OPT: u16 = 41;
-const STATUSES: [&str; 6] = ["NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED"];
+const RCODE_NAMES: [&str; 6] = ["NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED"];
 const FLAGS: [(u16, &str); 7] = [
     (0x8000, "qr"),
     (0x0400, "aa"),
@@ -26,10 +26,10 @@ const FLAGS: [(u16, &str); 7] = [
 ];
 
 /// Encodes a query with dig's header bits and OPT record (1232-byte payload, client cookie).
-pub(super) fn query(name: &str, kind: &str) -> Result<Vec<u8>, String> {
+pub(super) fn encode_query(name: &str, kind: &str) -> Result<Vec<u8>, String> {
     let number = RECORD_TYPES
         .iter()
-        .find(|(_, word)| *word == kind)
+        .find(|(_, mnemonic)| *mnemonic == kind)
         .ok_or_else(|| format!("unknown record type {kind}"))?
         .0;
     let mut bytes = vec![0x50, 0x43, 0x01, 0x20, 0, 1, 0, 0, 0, 0, 0, 1];
@@ -49,7 +49,7 @@ pub(super) fn query(name: &str, kind: &str) -> Result<Vec<u8>, String> {
 /// Decodes a DNS message.
 pub(super) fn decode(bytes: &[u8]) -> Result<Reply, String> {
     let mut cursor = Cursor { bytes, offset: 0 };
-    cursor.reply().ok_or_else(|| format!("malformed DNS response near byte {}", cursor.offset))
+    cursor.read_reply().ok_or_else(|| format!("malformed DNS response near byte {}", cursor.offset))
 }
 
 struct Cursor<'a> {
@@ -58,36 +58,37 @@ struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    fn reply(&mut self) -> Option<Reply> {
+    fn read_reply(&mut self) -> Option<Reply> {
         let [_id, header, questions, answers, authorities, additionals] =
-            [(); 6].map(|()| self.u16());
+            [(); 6].map(|()| self.read_u16());
         let header = header?;
         let mut reply =
-            Reply { status: status(header), size: self.bytes.len(), ..Reply::default() };
+            Reply { status: rcode_name(header), size: self.bytes.len(), ..Reply::default() };
         let flags = FLAGS.iter().filter(|(bit, _)| header & bit != 0);
-        reply.flags = flags.map(|(_, word)| *word).collect::<Vec<_>>().join(" ");
+        reply.flags = flags.map(|(_, mnemonic)| *mnemonic).collect::<Vec<_>>().join(" ");
         for _ in 0..questions? {
-            let (name, kind, class) = (self.name()?, self.u16()?, self.u16()?);
+            let (name, kind, class) = (self.read_name()?, self.read_u16()?, self.read_u16()?);
             reply.question.push(format!("{name} {} {}", class_name(class), type_name(kind)));
         }
-        reply.answer = self.records(answers?, &mut reply.edns)?;
-        reply.authority = self.records(authorities?, &mut reply.edns)?;
-        reply.additional = self.records(additionals?, &mut reply.edns)?;
+        reply.answer = self.read_records(answers?, &mut reply.edns)?;
+        reply.authority = self.read_records(authorities?, &mut reply.edns)?;
+        reply.additional = self.read_records(additionals?, &mut reply.edns)?;
         (self.offset == self.bytes.len()).then_some(reply)
     }
 
-    fn records(&mut self, count: u16, edns: &mut String) -> Option<Vec<String>> {
+    fn read_records(&mut self, count: u16, edns: &mut String) -> Option<Vec<String>> {
         let mut records = Vec::new();
         for _ in 0..count {
-            let (name, kind, class, ttl) = (self.name()?, self.u16()?, self.u16()?, self.u32()?);
-            let length = usize::from(self.u16()?);
+            let (name, kind, class, ttl) =
+                (self.read_name()?, self.read_u16()?, self.read_u16()?, self.read_u32()?);
+            let length = usize::from(self.read_u16()?);
             let end = self.offset.checked_add(length).filter(|end| *end <= self.bytes.len())?;
             if kind == OPT {
                 *edns = format!("version: {}, flags:; udp: {class}", (ttl >> 16) & 0xff);
                 self.offset = end;
                 continue;
             }
-            let data = self.data(kind, end)?;
+            let data = self.read_rdata(kind, end)?;
             let (ttl, data) = (ttl.to_string(), data);
             let mut words = vec![name.as_str(), ttl.as_str(), class_name(class), type_name(kind)];
             words.extend(data.iter().map(String::as_str));
@@ -98,7 +99,7 @@ impl<'a> Cursor<'a> {
         Some(records)
     }
 
-    fn data(&mut self, kind: u16, end: usize) -> Option<Vec<String>> {
+    fn read_rdata(&mut self, kind: u16, end: usize) -> Option<Vec<String>> {
         Some(match type_name(kind) {
             "A" => {
                 vec![std::net::Ipv4Addr::from(<[u8; 4]>::try_from(self.take(4)?).ok()?).to_string()]
@@ -106,16 +107,16 @@ impl<'a> Cursor<'a> {
             "AAAA" => vec![
                 std::net::Ipv6Addr::from(<[u8; 16]>::try_from(self.take(16)?).ok()?).to_string(),
             ],
-            "NS" | "CNAME" | "PTR" => vec![self.name()?],
+            "NS" | "CNAME" | "PTR" => vec![self.read_name()?],
             "SRV" => {
-                let numbers =
-                    [self.u16()?, self.u16()?, self.u16()?].map(|number| number.to_string());
-                numbers.into_iter().chain([self.name()?]).collect()
+                let numbers = [self.read_u16()?, self.read_u16()?, self.read_u16()?]
+                    .map(|number| number.to_string());
+                numbers.into_iter().chain([self.read_name()?]).collect()
             }
             "SOA" => {
-                let mut words = vec![self.name()?, self.name()?];
+                let mut words = vec![self.read_name()?, self.read_name()?];
                 for _ in 0..5 {
-                    words.push(self.u32()?.to_string());
+                    words.push(self.read_u32()?.to_string());
                 }
                 words
             }
@@ -132,7 +133,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads a name, including its trailing dot. Compression pointers must point backwards.
-    fn name(&mut self) -> Option<String> {
+    fn read_name(&mut self) -> Option<String> {
         let mut name = String::new();
         let mut resume = None;
         loop {
@@ -159,22 +160,25 @@ impl<'a> Cursor<'a> {
         Some(taken)
     }
 
-    fn u16(&mut self) -> Option<u16> {
+    fn read_u16(&mut self) -> Option<u16> {
         Some(u16::from_be_bytes(self.take(2)?.try_into().ok()?))
     }
 
-    fn u32(&mut self) -> Option<u32> {
+    fn read_u32(&mut self) -> Option<u32> {
         Some(u32::from_be_bytes(self.take(4)?.try_into().ok()?))
     }
 }
 
-fn status(header: u16) -> String {
+fn rcode_name(header: u16) -> String {
     let code = usize::from(header & 0x0f);
-    STATUSES.get(code).map_or_else(|| format!("RCODE{code}"), |word| (*word).to_owned())
+    RCODE_NAMES.get(code).map_or_else(|| format!("RCODE{code}"), |mnemonic| (*mnemonic).to_owned())
 }
 
 fn type_name(kind: u16) -> &'static str {
-    RECORD_TYPES.iter().find(|(number, _)| *number == kind).map_or("UNKNOWN", |(_, word)| word)
+    RECORD_TYPES
+        .iter()
+        .find(|(number, _)| *number == kind)
+        .map_or("UNKNOWN", |(_, mnemonic)| mnemonic)
 }
 
 fn class_name(class: u16) -> &'static str {
@@ -186,7 +190,7 @@ mod tests {
     use super::*;
 
     /// Returns an SRV response with a compressed target and a TXT record.
-    fn answer() -> Vec<u8> {
+    fn srv_response() -> Vec<u8> {
         let mut bytes = vec![0x50, 0x43, 0x85, 0, 0, 1, 0, 1, 0, 0, 0, 2];
         bytes.extend_from_slice(b"\x01a\x06consul\x00\x00\x21\x00\x01");
         bytes.extend_from_slice(b"\xc0\x0c\x00\x21\x00\x01\x00\x00\x00\x00\x00\x0a\x00\x01\x00\x01\x23\x29\x01b\xc0\x0e");
@@ -197,7 +201,7 @@ mod tests {
 
     #[test]
     fn decodes_response_in_dig_format() {
-        let reply = decode(&answer()).unwrap();
+        let reply = decode(&srv_response()).unwrap();
         assert_eq!(
             (reply.status.as_str(), reply.edns.as_str()),
             ("NOERROR", "version: 0, flags:; udp: 1232")
@@ -210,23 +214,23 @@ mod tests {
 
     #[test]
     fn rejects_malformed_response() {
-        let whole = answer();
-        for length in 0..whole.len() {
-            assert!(decode(&whole[..length]).is_err(), "{length} bytes");
+        let complete = srv_response();
+        for length in 0..complete.len() {
+            assert!(decode(&complete[..length]).is_err(), "{length} bytes");
         }
-        let mut looped = whole;
+        let mut looped = complete;
         looped[27] = 26;
         assert!(decode(&looped).is_err());
     }
 
     #[test]
     fn query_matches_what_dig_sends() {
-        let question = decode(&query("a.consul", "SRV").unwrap()).unwrap();
+        let question = decode(&encode_query("a.consul", "SRV").unwrap()).unwrap();
         assert_eq!(question.question, ["a.consul. IN SRV"]);
         assert_eq!(
             (question.flags, question.edns),
             ("rd ad".to_owned(), "version: 0, flags:; udp: 1232".into())
         );
-        assert!(query("a..b", "A").is_err());
+        assert!(encode_query("a..b", "A").is_err());
     }
 }

@@ -65,12 +65,12 @@ struct Generator<'r> {
 }
 
 /// Generates the text of a random policy.
-pub(super) fn policy(random: &mut Random) -> String {
+pub(super) fn random_policy(random: &mut Random) -> String {
     let mut generator = Generator { random, tokens: Vec::new() };
-    let items = generator.items(true);
+    let items = generator.random_items(true);
     match generator.one_in(2) {
-        true => generator.json_object(&items),
-        false => generator.hcl_items(&items),
+        true => generator.emit_json_object(&items),
+        false => generator.emit_hcl_items(&items),
     }
     if generator.one_in(5) {
         generator.mutate();
@@ -98,17 +98,17 @@ impl Generator<'_> {
         self.pick(choices)
     }
 
-    fn items(&mut self, is_top: bool) -> Vec<Item> {
-        (0..=self.random.below(4)).map(|_| self.item(is_top)).collect()
+    fn random_items(&mut self, is_top_level: bool) -> Vec<Item> {
+        (0..=self.random.below(4)).map(|_| self.random_item(is_top_level)).collect()
     }
 
-    fn item(&mut self, is_top: bool) -> Item {
+    fn random_item(&mut self, is_top_level: bool) -> Item {
         if self.one_in(4) {
-            let word = self.pick(GLOBAL_RESOURCES);
-            let word = if self.one_in(5) { word.to_uppercase() } else { word.to_owned() };
-            return Item(vec![word], self.level());
+            let keyword = self.pick(GLOBAL_RESOURCES);
+            let keyword = if self.one_in(5) { keyword.to_uppercase() } else { keyword.to_owned() };
+            return Item(vec![keyword], self.random_level());
         }
-        let is_block = is_top && self.one_in(25);
+        let is_block = is_top_level && self.one_in(25);
         let resource = match is_block {
             true => self.pick(&["namespace", "partition"]),
             false => self.pick_biased(LABELED_RESOURCES, UNUSUAL_RESOURCES, 15),
@@ -117,28 +117,28 @@ impl Generator<'_> {
         let labels =
             if self.one_in(10) { [0, 0, 0, 2, 3][self.random.below(5) as usize] } else { 1 };
         keys.extend((0..labels).map(|_| self.pick_biased(LABELS, UNUSUAL_LABELS, 8).to_owned()));
-        let body = if is_block { self.items(false) } else { self.settings(resource) };
+        let body = if is_block { self.random_items(false) } else { self.random_settings(resource) };
         Item(keys, Value::Block(body))
     }
 
-    fn settings(&mut self, resource: &str) -> Vec<Item> {
+    fn random_settings(&mut self, resource: &str) -> Vec<Item> {
         let mut settings = Vec::new();
         if !self.one_in(50) {
             let is_list = resource == "key" && self.one_in(5);
-            let level = if is_list { Value::Literal("\"list\"") } else { self.level() };
+            let level = if is_list { Value::Literal("\"list\"") } else { self.random_level() };
             settings.push(Item(vec!["policy".to_owned()], level));
         }
         if resource == "service" && self.one_in(3) {
-            settings.push(Item(vec!["intentions".to_owned()], self.level()));
+            settings.push(Item(vec!["intentions".to_owned()], self.random_level()));
         }
         if self.one_in(12) {
-            let setting = Item(vec![self.pick(UNUSUAL_SETTINGS).to_owned()], self.level());
+            let setting = Item(vec![self.pick(UNUSUAL_SETTINGS).to_owned()], self.random_level());
             settings.insert(self.random.below(settings.len() as u64 + 1) as usize, setting);
         }
         settings
     }
 
-    fn level(&mut self) -> Value {
+    fn random_level(&mut self) -> Value {
         Value::Literal(self.pick_biased(LEVELS, UNUSUAL_LEVELS, 8))
     }
 
@@ -146,23 +146,23 @@ impl Generator<'_> {
         self.tokens.extend(tokens.iter().map(|&token| token.to_owned()));
     }
 
-    fn hcl_items(&mut self, items: &[Item]) {
+    fn emit_hcl_items(&mut self, items: &[Item]) {
         for Item(keys, value) in items {
-            self.hcl_item(keys, value, true);
+            self.emit_hcl_item(keys, value, true);
             let separator = self.pick(&["\n", "\n", ",", ""]);
             self.push(&[separator]);
         }
     }
 
-    fn hcl_item(&mut self, keys: &[String], value: &Value, is_word: bool) {
+    fn emit_hcl_item(&mut self, keys: &[String], value: &Value, is_keyword: bool) {
         let (key, labels) = keys.split_first().unwrap();
         let is_identifier = !key.is_empty() && key.chars().all(|c| c.is_alphabetic() || c == '_');
-        let is_bare = is_identifier && self.one_in(8) != is_word;
+        let is_bare = is_identifier && self.one_in(8) != is_keyword;
         self.tokens.push(if is_bare { key.clone() } else { format!("\"{key}\"") });
         match value {
             Value::Literal(text) => self.push(&["=", text]),
             Value::Block(_) if !labels.is_empty() && !self.one_in(6) => {
-                self.hcl_item(labels, value, false);
+                self.emit_hcl_item(labels, value, false);
             }
             Value::Block(items) => {
                 let (opening, closing) = match self.random.below(40) {
@@ -172,18 +172,18 @@ impl Generator<'_> {
                 };
                 self.push(opening);
                 match labels.is_empty() {
-                    true => self.hcl_items(items),
-                    false => self.hcl_item(labels, value, false),
+                    true => self.emit_hcl_items(items),
+                    false => self.emit_hcl_item(labels, value, false),
                 }
                 self.push(closing);
             }
         }
     }
 
-    fn json_object(&mut self, items: &[Item]) {
+    fn emit_json_object(&mut self, items: &[Item]) {
         self.push(&["{"]);
         for (number, Item(keys, value)) in items.iter().enumerate() {
-            self.json_member(keys, value);
+            self.emit_json_member(keys, value);
             if number + 1 < items.len() || self.one_in(10) {
                 self.push(&[","]);
             }
@@ -191,7 +191,7 @@ impl Generator<'_> {
         self.push(&["}"]);
     }
 
-    fn json_member(&mut self, keys: &[String], value: &Value) {
+    fn emit_json_member(&mut self, keys: &[String], value: &Value) {
         let (key, labels) = keys.split_first().unwrap();
         self.push(&[&format!("\"{key}\""), ":"]);
         let items = match value {
@@ -201,14 +201,14 @@ impl Generator<'_> {
         let is_listed = self.one_in(5);
         self.push(if is_listed { &["["] } else { &[] });
         if labels.is_empty() {
-            self.json_object(items);
+            self.emit_json_object(items);
         } else {
             self.push(&["{"]);
-            self.json_member(labels, value);
+            self.emit_json_member(labels, value);
             if self.one_in(6) {
-                let (label, settings) = (self.pick(LABELS).to_owned(), self.settings(key));
+                let (label, settings) = (self.pick(LABELS).to_owned(), self.random_settings(key));
                 self.push(&[","]);
-                self.json_member(&[label], &Value::Block(settings));
+                self.emit_json_member(&[label], &Value::Block(settings));
             }
             self.push(&["}"]);
         }

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::{MeshFixture, call};
+use super::{MeshFixture, call_upstream};
 
 const IDLE_CONNECTIONS: usize = 10_000;
 /// Maximum resident memory of the proxy with all idle connections open, in kB.
@@ -23,22 +23,22 @@ fn open_idle_connections(port: u16) -> Vec<TcpStream> {
         .collect()
 }
 
-fn resident_kb(process: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+fn resident_kb(pid: u32) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
     line.trim().trim_end_matches(" kB").parse().unwrap()
 }
 
 #[test]
 fn idle_connections_do_not_lock_out_callers() {
-    let calls = MeshFixture::start("crowd");
-    calls.allow();
-    let mut established = calls.first_successful_call();
-    let idle = open_idle_connections(calls.public_port);
+    let mesh = MeshFixture::start("crowd");
+    mesh.allow_intention();
+    let mut established = mesh.wait_for_successful_call();
+    let idle = open_idle_connections(mesh.public_port);
     assert!(idle.len() >= 1_000, "this system allows too few open files for the test");
-    poll::until(WAIT_TIMEOUT, || call(calls.upstream_port))
+    poll::until(WAIT_TIMEOUT, || call_upstream(mesh.upstream_port))
         .unwrap_or_else(|error| panic!("{error}"));
-    super::echo(&mut established, b"still there?").unwrap();
-    let memory = resident_kb(calls.proxies[0].id());
+    super::check_echo(&mut established, b"still there?").unwrap();
+    let memory = resident_kb(mesh.proxies[0].id());
     assert!(memory < MAX_RESIDENT_KB, "{memory} kB for {} connections", idle.len());
 }

@@ -2,19 +2,19 @@
 
 use std::io::{ErrorKind, Read};
 
-use super::{MeshFixture, proxy};
+use super::{MeshFixture, start_sidecar};
 
 #[test]
 fn killed_sidecar_resets_its_connections() {
-    let mut calls = MeshFixture::start("killed-sidecar");
-    calls.allow();
+    let mut mesh = MeshFixture::start("killed-sidecar");
+    mesh.allow_intention();
     for (side, label) in ["the callee's", "the caller's"].into_iter().enumerate() {
-        let mut open = calls.first_successful_call();
-        calls.proxies[side].kill().unwrap();
+        let mut open = mesh.wait_for_successful_call();
+        mesh.proxies[side].kill().unwrap();
         let end = open.read(&mut [0]).map_err(|error| error.kind());
         assert_eq!(end, Err(ErrorKind::ConnectionReset), "{label} sidecar");
         if side == 0 {
-            calls.proxies[0] = proxy(&calls.scratch, &calls.alpha, "db");
+            mesh.proxies[0] = start_sidecar(&mesh.scratch, &mesh.alpha, "db");
         }
     }
 }

@@ -3,45 +3,45 @@
 use product_tests::peers::Cluster;
 use product_tests::poll::{self, WAIT_TIMEOUT};
 
-use super::{Backend, MeshFixture, call, echo, proxy};
+use super::{Backend, MeshFixture, call_upstream, check_echo, start_sidecar};
 
 fn restart(cluster: Cluster, while_down: impl Fn()) -> Cluster {
     let Cluster { agent, peer } = cluster;
-    let mut agent = agent.kill_and_launch().unwrap();
+    let mut agent = agent.kill_and_relaunch().unwrap();
     while_down();
     agent.wait_for_leader().unwrap();
     Cluster { agent, peer }
 }
 
-fn assert_denied(local: u16, backend: &Backend, context: &str) {
-    let before = backend.accepted();
-    assert!(call(local).is_err(), "{context}: the call succeeded");
-    assert_eq!(backend.accepted(), before, "{context}: the backend was called");
+fn assert_denied(upstream_port: u16, backend: &Backend, context: &str) {
+    let before = backend.accepted_connections();
+    assert!(call_upstream(upstream_port).is_err(), "{context}: the call succeeded");
+    assert_eq!(backend.accepted_connections(), before, "{context}: the backend was called");
 }
 
 #[test]
 fn peer_calls_reach_backend_only_while_allowed() {
     // Covers peering/I-15 and peering/I-20.
-    let calls = MeshFixture::start("calls");
-    let local = calls.upstream_port;
-    assert_denied(local, &calls.backend, "exported, without an intention");
-    calls.allow();
-    let mut open = calls.first_successful_call();
-    calls.alpha.request_json("DELETE", "/v1/config/service-intentions/db", "");
-    assert_denied(local, &calls.backend, "after the intention was deleted");
-    let closed = poll::until(WAIT_TIMEOUT, || match echo(&mut open, b"still there?") {
+    let mesh = MeshFixture::start("calls");
+    let upstream_port = mesh.upstream_port;
+    assert_denied(upstream_port, &mesh.backend, "exported, without an intention");
+    mesh.allow_intention();
+    let mut open = mesh.wait_for_successful_call();
+    mesh.alpha.request_json("DELETE", "/v1/config/service-intentions/db", "");
+    assert_denied(upstream_port, &mesh.backend, "after the intention was deleted");
+    let closed = poll::until(WAIT_TIMEOUT, || match check_echo(&mut open, b"still there?") {
         Ok(()) => Err("an open connection survived the revocation"),
         Err(_) => Ok(()),
     });
     closed.unwrap();
 
     // Calls keep working while either agent is down.
-    calls.allow();
-    drop(calls.first_successful_call());
-    let MeshFixture { alpha, beta, backend, mut proxies, scratch, .. } = calls;
+    mesh.allow_intention();
+    drop(mesh.wait_for_successful_call());
+    let MeshFixture { alpha, beta, backend, mut proxies, scratch, .. } = mesh;
     let assert_call_succeeds = || {
         let logs = || format!("{}\n{}", proxies[0].log(), proxies[1].log());
-        call(local).unwrap_or_else(|error| panic!("{error}\n{}", logs()));
+        call_upstream(upstream_port).unwrap_or_else(|error| panic!("{error}\n{}", logs()));
     };
     let beta = restart(beta, assert_call_succeeds);
     let alpha = restart(alpha, assert_call_succeeds);
@@ -50,25 +50,25 @@ fn peer_calls_reach_backend_only_while_allowed() {
 
     // On SIGTERM, a proxy closes its listener and drains open connections. Retry first, because a
     // restarted agent has not yet seen the sidecar as healthy.
-    let mut last = poll::until(WAIT_TIMEOUT, || call(local)).unwrap();
-    proxies[1].signal("TERM").unwrap();
-    poll::until(WAIT_TIMEOUT, || match call(local) {
+    let mut last = poll::until(WAIT_TIMEOUT, || call_upstream(upstream_port)).unwrap();
+    proxies[1].send_signal("TERM").unwrap();
+    poll::until(WAIT_TIMEOUT, || match call_upstream(upstream_port) {
         Ok(_) => Err("still accepting calls"),
         Err(_) => Ok(()),
     })
     .unwrap();
-    echo(&mut last, b"goodbye").unwrap();
+    check_echo(&mut last, b"goodbye").unwrap();
     drop(last);
     assert!(proxies[1].wait(WAIT_TIMEOUT).unwrap().success());
 
-    let restarted = proxy(&scratch, &beta, "web");
-    poll::until(WAIT_TIMEOUT, || call(local))
+    let restarted = start_sidecar(&scratch, &beta, "web");
+    poll::until(WAIT_TIMEOUT, || call_upstream(upstream_port))
         .unwrap_or_else(|error| panic!("{error}\n{}", restarted.log()));
     alpha.delete_peering();
-    let gone = poll::until(WAIT_TIMEOUT, || match call(local) {
+    let unreachable = poll::until(WAIT_TIMEOUT, || match call_upstream(upstream_port) {
         Ok(_) => Err("a deleted peer's service is still reachable"),
         Err(_) => Ok(()),
     });
-    gone.unwrap();
-    assert_denied(local, &backend, "after the peering was deleted");
+    unreachable.unwrap();
+    assert_denied(upstream_port, &backend, "after the peering was deleted");
 }

@@ -4,13 +4,13 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use product_tests::{agent, http, ports};
 
-use crate::consul;
+use crate::consul_binary;
 
 #[test]
 fn proxy_serves_profiles_while_agent_is_down() {
     let (scratch, port) = (Scratch::new("proxy-pprof").unwrap(), ports::free_port());
     let start = |name| {
-        let mut command = agent::consul(&consul());
+        let mut command = agent::consul_command(&consul_binary());
         command.args([
             "connect",
             "proxy",

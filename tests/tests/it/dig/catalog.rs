@@ -66,11 +66,11 @@ impl Catalog {
     }
 
     /// Resolves a table placeholder to this run's address.
-    fn address(&self, word: &str) -> Option<IpAddr> {
+    fn resolve_address(&self, placeholder: &str) -> Option<IpAddr> {
         let ipv4 = |third, last| Ipv4Addr::new(10, self.network, third, last).into();
         let ipv6 =
             |last| Ipv6Addr::new(0x2001, 0xdb8, self.network.into(), 0, 0, 0, 1, last).into();
-        Some(match word {
+        Some(match placeholder {
             "n1" => ipv4(0, 1),
             "n2" => ipv4(0, 2),
             "n3" => ipv4(0, 3),
@@ -91,24 +91,25 @@ impl Catalog {
         let mut expanded = String::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('{') {
-            let (word, after) = after.split_once('}').expect("a closing brace");
+            let (placeholder, after) = after.split_once('}').expect("a closing brace");
             expanded += before;
-            expanded +=
-                &self.value(word).unwrap_or_else(|| panic!("unknown placeholder {{{word}}}"));
+            expanded += &self
+                .resolve_placeholder(placeholder)
+                .unwrap_or_else(|| panic!("unknown placeholder {{{placeholder}}}"));
             rest = after;
         }
         expanded + rest
     }
 
-    fn value(&self, word: &str) -> Option<String> {
-        let Some((form, word)) = word.split_once(' ') else {
-            return self.address(word).map(|ip| ip.to_string());
+    fn resolve_placeholder(&self, placeholder: &str) -> Option<String> {
+        let Some((form, placeholder)) = placeholder.split_once(' ') else {
+            return self.resolve_address(placeholder).map(|ip| ip.to_string());
         };
         match form {
-            "port" => word.parse::<u16>().ok().map(|n| (self.port + n).to_string()),
-            "hex" => self.address(word).map(hexadecimal),
-            "HEX" => self.address(word).map(|ip| hexadecimal(ip).to_uppercase()),
-            "reverse" => self.address(word).map(reverse_name),
+            "port" => placeholder.parse::<u16>().ok().map(|n| (self.port + n).to_string()),
+            "hex" => self.resolve_address(placeholder).map(to_hex),
+            "HEX" => self.resolve_address(placeholder).map(|ip| to_hex(ip).to_uppercase()),
+            "reverse" => self.resolve_address(placeholder).map(reverse_name),
             _ => None,
         }
     }
@@ -116,23 +117,30 @@ impl Catalog {
     /// Registers all instances in the agent's catalog.
     pub(super) fn register(&self, agent: &Agent) {
         for instance in INSTANCES {
-            self.put(agent, self.registration(instance));
+            self.put_registration(agent, self.registration(instance));
         }
         let meta = json!({ "os": "linux", "a=b": "c`d", "rfc1035-raw": "as it = is" });
         let node = json!({ "Node": "n3", "Address": self.address_or_host("n3"), "NodeMeta": meta });
-        self.put(agent, node);
+        self.put_registration(agent, node);
     }
 
-    /// Registers `count` instances on separate nodes. With `own`, each instance has a service
+    /// Registers `count` instances on separate nodes. With `service_address`, each instance has a service
     /// address distinct from its node address.
-    pub(super) fn register_many(&self, agent: &Agent, service: &str, count: u8, own: bool) {
+    pub(super) fn register_many(
+        &self,
+        agent: &Agent,
+        service: &str,
+        count: u8,
+        service_address: bool,
+    ) {
         for n in 1..=count {
             let address = |third: u8| format!("10.{}.{third}.{n}", self.network);
-            let own = if own { address(201) } else { String::new() };
-            let service = json!({ "Service": service, "Port": self.port, "Address": own });
+            let service_address = if service_address { address(201) } else { String::new() };
+            let service =
+                json!({ "Service": service, "Port": self.port, "Address": service_address });
             let node = format!("many-{n}");
             let body = json!({ "Node": node, "Address": address(200), "Service": service });
-            self.put(agent, body);
+            self.put_registration(agent, body);
         }
     }
 
@@ -147,8 +155,9 @@ impl Catalog {
         assert_eq!(result, Ok(Value::Bool(true)), "{path} {body}");
     }
 
-    fn address_or_host(&self, word: &str) -> String {
-        self.address(word).map_or_else(|| word.to_owned(), |ip| ip.to_string())
+    fn address_or_host(&self, placeholder: &str) -> String {
+        self.resolve_address(placeholder)
+            .map_or_else(|| placeholder.to_owned(), |ip| ip.to_string())
     }
 
     fn registration(&self, instance: &Instance) -> Value {
@@ -173,13 +182,13 @@ impl Catalog {
         })
     }
 
-    fn put(&self, agent: &Agent, body: Value) {
+    fn put_registration(&self, agent: &Agent, body: Value) {
         let result = agent.request_json("PUT", "/v1/catalog/register", &body.to_string());
         assert_eq!(result, Ok(Value::Bool(true)), "{body}");
     }
 }
 
-fn hexadecimal(ip: IpAddr) -> String {
+fn to_hex(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => format!("{:08x}", ip.to_bits()),
         IpAddr::V6(ip) => format!("{:032x}", ip.to_bits()),
@@ -195,7 +204,7 @@ fn reverse_name(ip: IpAddr) -> String {
         }
         IpAddr::V6(_) => {
             let digits: Vec<String> =
-                hexadecimal(ip).chars().rev().map(|digit| digit.to_string()).collect();
+                to_hex(ip).chars().rev().map(|digit| digit.to_string()).collect();
             format!("{}.ip6.arpa", digits.join("."))
         }
     }

@@ -6,18 +6,18 @@ use product_tests::scratch::Scratch;
 use serde_json::json;
 
 use super::{Resolver, skip_without_dig};
-use crate::consul;
+use crate::consul_binary;
 
 /// Starts a cluster with `web` on `port`, peers it with the local cluster and exports the service.
-fn exporter(scratch: &Scratch, local: &Resolver, node: &'static str, port: u16) -> Cluster {
-    let remote = Cluster::start(scratch, &consul(), node, "near");
+fn start_exporter(scratch: &Scratch, local: &Resolver, node: &'static str, port: u16) -> Cluster {
+    let remote = Cluster::start(scratch, &consul_binary(), node, "near");
     remote.register("web", port);
-    let body = json!({ "PeerName": node, "PeeringToken": remote.token() }).to_string();
+    let body = json!({ "PeerName": node, "PeeringToken": remote.generate_token() }).to_string();
     local.agent.request_json("POST", "/v1/peering/establish", &body).unwrap();
     remote.export(&["web"]);
     let path = format!("/v1/health/service/web?peer={node}");
     let is_imported = |rows: &serde_json::Value| rows[0]["Service"]["Port"] == port;
-    local.agent.await_json(&path, WAIT_TIMEOUT, "the service is imported", is_imported).unwrap();
+    local.agent.wait_for_json(&path, WAIT_TIMEOUT, "the service is imported", is_imported).unwrap();
     remote
 }
 
@@ -40,8 +40,8 @@ fn query_prefers_local_then_first_live_peer() {
     }
     let scratch = Scratch::new("dig-queries").unwrap();
     let local = Resolver::start(&scratch, "near", "dc1", "");
-    let mut east = exporter(&scratch, &local, "east", 8081);
-    let _west = exporter(&scratch, &local, "west", 8082);
+    let mut east = start_exporter(&scratch, &local, "east", 8081);
+    let _west = start_exporter(&scratch, &local, "west", 8082);
     let targets = json!([{ "Peer": "east" }, { "Peer": "west" }]);
     let service = json!({ "Service": "web", "Failover": { "Targets": targets } });
     let query = json!({ "Name": "web", "Service": service, "DNS": { "TTL": "7s" } }).to_string();
@@ -67,7 +67,7 @@ fn suggests_correct_name_for_peer_service() {
     }
     let scratch = Scratch::new("dig-guess").unwrap();
     let local = Resolver::start(&scratch, "near", "dc1", "");
-    let _remote = exporter(&scratch, &local, "far", 9001);
+    let _remote = start_exporter(&scratch, &local, "far", 9001);
     let reply = local.dig("web.service.far.consul");
     assert!(
         reply.extended_error.contains("did you mean web.service.far.peer.consul?"),

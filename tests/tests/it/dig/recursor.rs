@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-const A: u16 = 1;
-const CNAME: u16 = 5;
-const PTR: u16 = 12;
-const AAAA: u16 = 28;
+const TYPE_A: u16 = 1;
+const TYPE_CNAME: u16 = 5;
+const TYPE_PTR: u16 = 12;
+const TYPE_AAAA: u16 = 28;
 
 /// TTL of the mock recursor's records, in seconds.
 const TTL: u32 = 99;
@@ -63,14 +63,16 @@ fn build_response(packet: &[u8]) -> Option<Vec<u8>> {
     let (code, records): (u8, Vec<(u16, Vec<u8>)>) = match name.as_str() {
         "unknown.example" => (3, Vec::new()),
         "refused.example" => (5, Vec::new()),
-        "alias.example" => (0, vec![(CNAME, encode_name("real.example"))]),
-        "many.example" => (0, (1..=8).map(|n| (A, vec![203, 0, 113, n])).collect()),
-        _ if name.ends_with("in-addr.arpa") && kind == PTR => {
-            (0, vec![(PTR, encode_name("some.example"))])
+        "alias.example" => (0, vec![(TYPE_CNAME, encode_name("real.example"))]),
+        "many.example" => (0, (1..=8).map(|n| (TYPE_A, vec![203, 0, 113, n])).collect()),
+        _ if name.ends_with("in-addr.arpa") && kind == TYPE_PTR => {
+            (0, vec![(TYPE_PTR, encode_name("some.example"))])
         }
-        _ if name.ends_with(".example") && kind == A => (0, vec![(A, vec![203, 0, 113, 5])]),
-        _ if name.ends_with(".example") && kind == AAAA => {
-            (0, vec![(AAAA, [&[0x20, 1, 0xd, 0xb8][..], &[0; 11], &[7]].concat())])
+        _ if name.ends_with(".example") && kind == TYPE_A => {
+            (0, vec![(TYPE_A, vec![203, 0, 113, 5])])
+        }
+        _ if name.ends_with(".example") && kind == TYPE_AAAA => {
+            (0, vec![(TYPE_AAAA, [&[0x20, 1, 0xd, 0xb8][..], &[0; 11], &[7]].concat())])
         }
         _ => (0, Vec::new()),
     };

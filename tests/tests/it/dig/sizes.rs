@@ -12,29 +12,29 @@ struct SizeCase {
     max_bytes: usize,
 }
 
-const fn size(question: &'static str, answers: Option<usize>, max_bytes: usize) -> SizeCase {
+const fn size_case(question: &'static str, answers: Option<usize>, max_bytes: usize) -> SizeCase {
     SizeCase { question, answers, max_bytes }
 }
 
-const ALL: Option<usize> = Some(60);
+const ALL_ANSWERS: Option<usize> = Some(60);
 
 /// Cases for the default `udp_answer_limit`, which gives 3 answers to a 512-byte client.
-const DEFAULT: &[SizeCase] = &[
-    size("+noedns +ignore A", Some(3), 512),
-    size("+noedns +ignore SRV", Some(3), 512),
-    size("+bufsize=512 +ignore A", Some(3), 512),
-    size("+bufsize=600 +ignore A", None, 600),
-    size("+bufsize=600 +ignore SRV", None, 600),
-    size("+bufsize=1232 +ignore A", ALL, 1_232),
-    size("+bufsize=1232 +ignore SRV", None, 1_232),
-    size("+bufsize=4096 +ignore SRV", ALL, 4_096),
-    size("+bufsize=65535 +ignore ANY +notcp", ALL, 65_535),
-    size("+tcp A", ALL, 65_535),
-    size("+tcp SRV", ALL, 65_535),
-    size("+tcp +noedns SRV", ALL, 65_535),
+const DEFAULT_CASES: &[SizeCase] = &[
+    size_case("+noedns +ignore A", Some(3), 512),
+    size_case("+noedns +ignore SRV", Some(3), 512),
+    size_case("+bufsize=512 +ignore A", Some(3), 512),
+    size_case("+bufsize=600 +ignore A", None, 600),
+    size_case("+bufsize=600 +ignore SRV", None, 600),
+    size_case("+bufsize=1232 +ignore A", ALL_ANSWERS, 1_232),
+    size_case("+bufsize=1232 +ignore SRV", None, 1_232),
+    size_case("+bufsize=4096 +ignore SRV", ALL_ANSWERS, 4_096),
+    size_case("+bufsize=65535 +ignore ANY +notcp", ALL_ANSWERS, 65_535),
+    size_case("+tcp A", ALL_ANSWERS, 65_535),
+    size_case("+tcp SRV", ALL_ANSWERS, 65_535),
+    size_case("+tcp +noedns SRV", ALL_ANSWERS, 65_535),
 ];
 
-fn start(scratch: &Scratch, extra_hcl: &str) -> Resolver {
+fn start_with_many_instances(scratch: &Scratch, extra_hcl: &str) -> Resolver {
     let resolver = Resolver::start(scratch, "server-1", "dc1", extra_hcl);
     Catalog::randomized().register_many(&resolver.agent, "many", 60, true);
     resolver
@@ -68,8 +68,8 @@ fn responses_fit_client_buffer_size() {
         return;
     }
     let scratch = Scratch::new("dig-sizes").unwrap();
-    let resolver = start(&scratch, "");
-    assert_sizes(&resolver, DEFAULT, false);
+    let resolver = start_with_many_instances(&scratch, "");
+    assert_sizes(&resolver, DEFAULT_CASES, false);
     // The client's buffer size and subnet are echoed.
     let edns = |options: &str| resolver.dig(&format!("many.service.consul A {options}")).edns;
     assert_eq!(edns("+bufsize=4096"), "version: 0, flags:; udp: 4096");
@@ -85,17 +85,17 @@ fn enable_truncate_sets_tc_flag() {
     }
     let scratch = Scratch::new("dig-truncate").unwrap();
     let settings = "dns_config { enable_truncate = true, udp_answer_limit = 5 }";
-    let resolver = start(&scratch, settings);
+    let resolver = start_with_many_instances(&scratch, settings);
     let limited = [
-        size("+noedns +ignore A", Some(5), 512),
+        size_case("+noedns +ignore A", Some(5), 512),
         // The size is computed without name compression.
-        size("+noedns +ignore SRV", Some(4), 512),
-        size("+bufsize=600 +ignore A", None, 600),
-        size("+bufsize=1232 +ignore SRV", None, 1_232),
-        size("+tcp SRV", ALL, 65_535),
+        size_case("+noedns +ignore SRV", Some(4), 512),
+        size_case("+bufsize=600 +ignore A", None, 600),
+        size_case("+bufsize=1232 +ignore SRV", None, 1_232),
+        size_case("+tcp SRV", ALL_ANSWERS, 65_535),
         // dig retries over TCP when the TC flag is set.
-        size("+noedns A", ALL, 65_535),
-        size("+noedns SRV", ALL, 65_535),
+        size_case("+noedns A", ALL_ANSWERS, 65_535),
+        size_case("+noedns SRV", ALL_ANSWERS, 65_535),
     ];
     assert_sizes(&resolver, &limited, true);
 }
@@ -107,8 +107,8 @@ fn caps_non_edns_answers_at_eight_and_can_disable_compression() {
     }
     let scratch = Scratch::new("dig-compression").unwrap();
     let settings = "dns_config { disable_compression = true, udp_answer_limit = 20 }";
-    let plain = start(&scratch, settings);
-    assert_sizes(&plain, &[size("+noedns +ignore A", Some(8), 512)], false);
+    let plain = start_with_many_instances(&scratch, settings);
+    assert_sizes(&plain, &[size_case("+noedns +ignore A", Some(8), 512)], false);
     let all = plain.dig("many.service.consul A +tcp +noedns");
     // The size is the header, the question, and a 21-byte name plus 14 bytes for each record.
     assert_eq!((all.answer.len(), all.size), (60, 12 + 25 + 60 * (21 + 14)));

@@ -9,14 +9,14 @@
 //! ```
 //!
 //! One or more lines of dig arguments are followed by the status and flags, then by exactly the
-//! records of each section. `{q}` is the query name as typed and `SOA` is the SOA record of
+//! records of each section. `{q}` is the query name as typed and `SOA_RECORD` is the SOA record of
 //! `consul.`. The catalog expands all other placeholders.
 
 use product_tests::dig::Reply;
 
 use super::catalog::Catalog;
 
-const SOA: &str = "consul. 0 IN SOA ns.consul. hostmaster.consul. SERIAL 3600 600 86400 0";
+const SOA_RECORD: &str = "consul. 0 IN SOA ns.consul. hostmaster.consul. SERIAL 3600 600 86400 0";
 
 /// A query and its expected response.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(super) struct Row {
 }
 
 /// Parses a table.
-pub(super) fn rows(table: &str) -> Vec<Row> {
+pub(super) fn parse_rows(table: &str) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     let mut group_start = 0;
     for line in table.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
@@ -90,7 +90,7 @@ impl Row {
             .expected
             .iter()
             .map(|line| {
-                let line = line.replace("authority SOA", &format!("authority {SOA}"));
+                let line = line.replace("authority SOA", &format!("authority {SOA_RECORD}"));
                 catalog.expand(&line.replace("{q}", &name))
             })
             .collect();

@@ -3,8 +3,8 @@
 
 use product_tests::scratch::Scratch;
 
-use super::{Implementation, Pair};
-use crate::consul;
+use super::{Implementation, Pairing};
+use crate::consul_binary;
 use crate::peers::{Cluster, connect_with_retry};
 
 mod after_the_end_was_seen {
@@ -21,17 +21,17 @@ mod with_another_cluster {
 
 /// Points the peer name at another cluster while the first stream is still healthy. Skipped for a
 /// Consul dialer, which would keep the old stream.
-fn other_cluster_scenario(pair: Pair) {
-    if pair.dialer == Implementation::Oracle {
+fn other_cluster_scenario(pair: Pairing) {
+    if pair.dialer == Implementation::Consul {
         return;
     }
     let Some(clusters) = pair.start("other") else { return };
     let (first, dialer) = (&clusters.acceptor, &clusters.dialer);
     clusters.connect();
-    assert_replication(clusters.both_ways(), &[], "first");
+    assert_replication(clusters.both_directions(), &[], "first");
 
     let scratch = Scratch::new("another").unwrap();
-    let another = Cluster::start(&scratch, &consul(), "gamma", "to-beta");
+    let another = Cluster::start(&scratch, &consul_binary(), "gamma", "to-beta");
     connect_with_retry(&another, dialer);
     assert_replication([(&another, dialer), (dialer, &another)], &["first"], "second");
     // Changes in the first cluster no longer replicate.
@@ -43,8 +43,8 @@ fn other_cluster_scenario(pair: Pair) {
 
 /// Uses the second token before the dialer learns of the first peering's deletion. The late
 /// termination must not end the new peering, as it does with a Consul dialer.
-fn immediate_scenario(pair: Pair) {
-    if pair.dialer == Implementation::Oracle {
+fn immediate_scenario(pair: Pairing) {
+    if pair.dialer == Implementation::Consul {
         return;
     }
     let Some(clusters) = pair.start("hasty") else { return };
@@ -52,29 +52,29 @@ fn immediate_scenario(pair: Pair) {
     // Nothing was exported, so the peering is removed before the stream ends.
     clusters.acceptor.delete_peering();
     clusters.connect();
-    assert_replication(clusters.both_ways(), &[], "first");
+    assert_replication(clusters.both_directions(), &[], "first");
     clusters.dialer.wait_for_state("ACTIVE");
     clusters.assert_no_panics();
 }
 
-fn scenario(pair: Pair) {
+fn scenario(pair: Pairing) {
     let Some(clusters) = pair.start("again") else { return };
     let (acceptor, dialer) = (&clusters.acceptor, &clusters.dialer);
     clusters.connect();
-    assert_replication(clusters.both_ways(), &[], "first");
+    assert_replication(clusters.both_directions(), &[], "first");
 
     // A new token can be used over a terminated peering.
     acceptor.delete_peering();
     dialer.wait_for_state("TERMINATED");
     clusters.connect();
-    assert_replication(clusters.both_ways(), &["first"], "second");
+    assert_replication(clusters.both_directions(), &["first"], "second");
 
     // The dialer deletes the peering, then the roles are swapped.
     dialer.delete_peering();
     acceptor.wait_for_state("TERMINATED");
     acceptor.delete_peering();
     connect_with_retry(dialer, acceptor);
-    assert_replication(clusters.both_ways(), &["first", "second"], "third");
+    assert_replication(clusters.both_directions(), &["first", "second"], "third");
     clusters.assert_no_panics();
 }
 

@@ -4,7 +4,7 @@
 use product_tests::http::HttpReply;
 use product_tests::poll::{self, WAIT_TIMEOUT};
 
-use super::{Implementation, Pair};
+use super::{Implementation, Pairing};
 use crate::peers::Cluster;
 
 /// Maximum data age for a healthy peer, in milliseconds. Heartbeats arrive every 15 s.
@@ -13,25 +13,25 @@ const MAX_HEALTHY_AGE_MS: u64 = 20_000;
 for_each_pair!(scenario);
 
 /// Freezes the acceptor. Covers peering/I-9.
-fn scenario(pair: Pair) {
+fn scenario(pair: Pairing) {
     let Some(clusters) = pair.start("freeze") else { return };
     clusters.connect();
     let (frozen, watcher) = (&clusters.acceptor, &clusters.dialer);
-    let watcher_is_ours = pair.dialer == Implementation::Ours;
+    let watcher_is_proconsul = pair.dialer == Implementation::Proconsul;
     frozen.register("web", 9001);
     frozen.export(&["web"]);
     watcher.wait_for_imported("web", "passing");
-    if watcher_is_ours {
-        watcher.expect_synced();
+    if watcher_is_proconsul {
+        watcher.assert_synced();
         let fresh = query_web(watcher);
         assert_eq!(fresh.header("X-Consul-Peer-State"), Some("ACTIVE"));
-        let freshness = if pair == Pair::OURS { "verified" } else { "heard" };
+        let freshness = if pair == Pairing::BOTH_PROCONSUL { "verified" } else { "heard" };
         assert_eq!(fresh.header("X-Consul-Peer-Freshness"), Some(freshness));
-        assert_eq!(fresh.header("X-Consul-Peer-Index").is_some(), pair == Pair::OURS);
+        assert_eq!(fresh.header("X-Consul-Peer-Index").is_some(), pair == Pairing::BOTH_PROCONSUL);
     }
 
-    frozen.agent.process.signal("STOP").unwrap();
-    if pair == Pair::OURS {
+    frozen.agent.process.send_signal("STOP").unwrap();
+    if pair == Pairing::BOTH_PROCONSUL {
         // The data is unchanged, but a frozen peer cannot send a freshness proof. Retry, because an
         // earlier proof may still be in flight.
         let fails = || {
@@ -45,13 +45,13 @@ fn scenario(pair: Pair) {
     let old = query_web(watcher);
     assert_eq!(old.json()[0]["Service"]["Service"], "web");
     assert_eq!(old.json()[0]["Checks"][0]["Status"], "passing");
-    if watcher_is_ours {
+    if watcher_is_proconsul {
         assert_eq!(old.header("X-Consul-Peer-State"), Some("FAILING"));
-        assert!(age(&old) > MAX_HEALTHY_AGE_MS, "{:?}", old.headers);
+        assert!(peer_age_ms(&old) > MAX_HEALTHY_AGE_MS, "{:?}", old.headers);
         let message = watcher.wait_synced("1s").unwrap_err();
         assert!(message.contains("Peering to-alpha is FAILING and not synced"), "{message}");
         let older = query_web(watcher);
-        assert!(age(&older) > age(&old), "{:?} {:?}", old.headers, older.headers);
+        assert!(peer_age_ms(&older) > peer_age_ms(&old), "{:?} {:?}", old.headers, older.headers);
         crate::doctor::wait_for_output(
             watcher,
             &["doctor"],
@@ -62,15 +62,15 @@ fn scenario(pair: Pair) {
     watcher.register("late", 9002);
     watcher.export(&["late"]);
 
-    frozen.agent.process.signal("CONT").unwrap();
+    frozen.agent.process.send_signal("CONT").unwrap();
     watcher.wait_for_state("ACTIVE");
     frozen.wait_for_state("ACTIVE");
     frozen.wait_for_imported("late", "passing");
-    if watcher_is_ours {
-        watcher.expect_synced();
+    if watcher_is_proconsul {
+        watcher.assert_synced();
         let fresh = query_web(watcher);
         assert_eq!(fresh.header("X-Consul-Peer-State"), Some("ACTIVE"));
-        assert!(age(&fresh) < MAX_HEALTHY_AGE_MS, "{:?}", fresh.headers);
+        assert!(peer_age_ms(&fresh) < MAX_HEALTHY_AGE_MS, "{:?}", fresh.headers);
     }
     frozen.set_check("web", "fail");
     watcher.wait_for_imported("web", "critical");
@@ -82,7 +82,7 @@ fn query_web(watcher: &Cluster) -> HttpReply {
     watcher.agent.request("GET", &path, "").unwrap()
 }
 
-fn age(response: &HttpReply) -> u64 {
+fn peer_age_ms(response: &HttpReply) -> u64 {
     let age = response.header("X-Consul-Peer-Age-Ms").and_then(|age| age.parse().ok());
     age.unwrap_or_else(|| panic!("missing X-Consul-Peer-Age-Ms header: {:?}", response.headers))
 }

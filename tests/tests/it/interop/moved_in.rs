@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::Implementation;
-use crate::consul;
+use crate::consul_binary;
 use crate::peers::{self, Cluster};
 
 #[test]
@@ -25,7 +25,7 @@ fn migrates_acceptor_from_consul_snapshot() {
 /// Migrates one of two peered Consul clusters. `roles` maps (acceptor, dialer) to (migrating,
 /// remaining).
 fn scenario(roles: fn(Cluster, Cluster) -> (Cluster, Cluster)) {
-    let Some(oracle) = Implementation::Oracle.binary() else { return };
+    let Some(oracle) = Implementation::Consul.binary() else { return };
     let scratch = Scratch::new("moved-in").unwrap();
     let acceptor = Cluster::start(&scratch, &oracle, "alpha", "to-beta");
     let dialer = Cluster::start(&scratch, &oracle, "beta", "to-alpha");
@@ -38,7 +38,7 @@ fn scenario(roles: fn(Cluster, Cluster) -> (Cluster, Cluster)) {
         exporter.export(&[service]);
         importer.wait_for_imported(service, "passing");
     }
-    let pre_migration_identity = identity(&migrating, "old");
+    let pre_migration_identity = fetch_identity(&migrating, "old");
     let saved = migrating.agent.cli(&["snapshot", "save", "moves.snap"]).unwrap();
     assert!(saved.status.success(), "{saved:?}");
 
@@ -46,14 +46,17 @@ fn scenario(roles: fn(Cluster, Cluster) -> (Cluster, Cluster)) {
     migrating.register("late", 81);
     migrating.export(&["old", "late"]);
     remaining.wait_for_imported("late", "passing");
-    let plan =
-        AgentSpec { binary: consul(), node: "newcomer".to_owned(), ..migrating.agent.plan.clone() };
+    let spec = AgentSpec {
+        binary: consul_binary(),
+        node: "newcomer".to_owned(),
+        ..migrating.agent.spec.clone()
+    };
     let peer = migrating.peer;
     drop(migrating);
     remaining.register("meanwhile", 82);
     remaining.export(&["meanwhile"]);
 
-    let migrated = Cluster { agent: Agent::start(&scratch, plan).unwrap(), peer };
+    let migrated = Cluster { agent: Agent::start(&scratch, spec).unwrap(), peer };
     let restored = migrated.agent.cli(&["snapshot", "restore", "moves.snap"]).unwrap();
     assert_eq!(String::from_utf8_lossy(&restored.stdout), "Restored snapshot\n", "{restored:?}");
     migrated.wait_for_state("ACTIVE");
@@ -62,48 +65,52 @@ fn scenario(roles: fn(Cluster, Cluster) -> (Cluster, Cluster)) {
     remaining.wait_for_imported("old", "passing");
     migrated.wait_for_removed("theirs");
     migrated.wait_for_imported("meanwhile", "passing");
-    for (exporter, importer, known) in
+    for (exporter, importer, existing) in
         [(&migrated, &remaining, "old"), (&remaining, &migrated, "meanwhile")]
     {
         exporter.register("new", 83);
-        exporter.export(&[known, "new"]);
+        exporter.export(&[existing, "new"]);
         importer.wait_for_imported("new", "passing");
         exporter.set_check("new", "fail");
         importer.wait_for_imported("new", "critical");
     }
 
     // Certificates from before the migration stay valid, and the peer trusts new ones.
-    let (ours, theirs) = (identity(&migrated, "new"), identity(&remaining, "new"));
-    let local_roots = roots(&migrated);
-    assert_mtls_handshake((&pre_migration_identity, &local_roots), (&ours, &local_roots));
+    let (migrated_identity, peer_identity) =
+        (fetch_identity(&migrated, "new"), fetch_identity(&remaining, "new"));
+    let local_roots = fetch_local_roots(&migrated);
     assert_mtls_handshake(
-        (&theirs, &peer_roots(&remaining, &migrated)),
-        (&ours, &peer_roots(&migrated, &remaining)),
+        (&pre_migration_identity, &local_roots),
+        (&migrated_identity, &local_roots),
+    );
+    assert_mtls_handshake(
+        (&peer_identity, &fetch_peer_roots(&remaining, &migrated)),
+        (&migrated_identity, &fetch_peer_roots(&migrated, &remaining)),
     );
 }
 
-fn identity(cluster: &Cluster, service: &str) -> ServiceIdentity {
+fn fetch_identity(cluster: &Cluster, service: &str) -> ServiceIdentity {
     let leaf = cluster.request_json("GET", &format!("/v1/agent/connect/ca/leaf/{service}"), "");
     let text = |field: &str| leaf[field].as_str().unwrap().to_owned();
     ServiceIdentity::new(&text("CertPEM"), &Secret::new(text("PrivateKeyPEM"))).unwrap()
 }
 
 /// Returns a cluster's own CA roots.
-fn roots(cluster: &Cluster) -> TrustBundle {
+fn fetch_local_roots(cluster: &Cluster) -> TrustBundle {
     let roots = cluster.request_json("GET", "/v1/connect/ca/roots", "");
     let pems = roots["Roots"].as_array().unwrap().iter().map(|root| &root["RootCert"]);
-    bundle(&roots["TrustDomain"], pems)
+    trust_bundle(&roots["TrustDomain"], pems)
 }
 
 /// Returns one cluster's roots as imported by its peer.
-fn peer_roots(importer: &Cluster, source: &Cluster) -> TrustBundle {
+fn fetch_peer_roots(importer: &Cluster, source: &Cluster) -> TrustBundle {
     let peering = importer.request_json("GET", &format!("/v1/peering/{}", importer.peer), "");
     let pems = peering["PeerCAPems"].as_array().unwrap().iter();
     let domain = &source.request_json("GET", "/v1/connect/ca/roots", "")["TrustDomain"];
-    TrustBundle { peer_name: importer.peer.into(), ..bundle(domain, pems) }
+    TrustBundle { peer_name: importer.peer.into(), ..trust_bundle(domain, pems) }
 }
 
-fn bundle<'v>(trust_domain: &Value, pems: impl Iterator<Item = &'v Value>) -> TrustBundle {
+fn trust_bundle<'v>(trust_domain: &Value, pems: impl Iterator<Item = &'v Value>) -> TrustBundle {
     TrustBundle {
         trust_domain: trust_domain.as_str().unwrap().into(),
         root_pems: pems.map(|pem| pem.as_str().unwrap().to_owned()).collect(),

@@ -1,7 +1,7 @@
 //! The acceptor rotates its CA root while the dialer is down. The dialer reconnects with only the
 //! old root and learns the new one.
 
-use super::{Clusters, Pair};
+use super::{Clusters, Pairing};
 use crate::peers::connect_with_retry;
 
 for_each_pair!(scenario);
@@ -10,14 +10,14 @@ const CA_CONFIG_PATH: &str = "/v1/connect/ca/configuration";
 /// CA configuration with a different key size, which triggers a root rotation.
 const ROTATING_CA_CONFIG: &str = r#"{"Provider": "consul", "Config": {"PrivateKeyBits": 384}}"#;
 
-fn scenario(pair: Pair) {
+fn scenario(pair: Pairing) {
     let Some(Clusters { pair, acceptor, mut dialer }) = pair.start("new-root") else { return };
     acceptor.export(&["web"]);
     acceptor.register("web", 80);
     connect_with_retry(&acceptor, &dialer);
     dialer.wait_for_imported("web", "passing");
 
-    dialer.agent.process.signal("STOP").unwrap();
+    dialer.agent.process.send_signal("STOP").unwrap();
     acceptor.request_json("PUT", CA_CONFIG_PATH, ROTATING_CA_CONFIG);
     let roots = acceptor.request_json("GET", "/v1/connect/ca/roots", "");
     assert_eq!(roots["Roots"].as_array().map(Vec::len), Some(2), "{roots}");

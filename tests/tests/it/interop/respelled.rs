@@ -2,14 +2,14 @@
 
 use serde_json::json;
 
-use super::Pair;
+use super::Pairing;
 
 for_each_pair!(scenario);
 
-fn scenario(pair: Pair) {
+fn scenario(pair: Pairing) {
     let Some(clusters) = pair.start("respelled") else { return };
     clusters.connect();
-    for (exporter, importer) in clusters.our_sides() {
+    for (exporter, importer) in clusters.proconsul_sides() {
         exporter.register("web", 8080);
         let sidecar = json!({"Node": "vm", "Address": "192.0.2.7", "Service": {
             "Kind": "connect-proxy", "Service": "web-sidecar-proxy", "Port": 21_000,
@@ -21,7 +21,7 @@ fn scenario(pair: Pair) {
             exporter.export(&[name]);
             // Wait for the full sync first. An importer that wrongly drops the proxy would still
             // list it briefly before the sync completes.
-            exporter.expect_synced();
+            exporter.assert_synced();
             let id = format!("{name}-sidecar-proxy-instance-0");
             importer.wait_for(&proxies, &id, |rows| rows[0]["Service"]["ID"] == *id);
         }

@@ -6,18 +6,18 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use product_tests::poll::{self, WAIT_TIMEOUT};
 
 use super::mirror::wait_for_convergence;
-use super::writer::Writer;
-use super::{Clusters, Pair};
+use super::writer::CatalogWriter;
+use super::{Clusters, Pairing};
 use crate::peers::Cluster;
 
-const SERVICES: usize = 6;
-const INSTANCES: usize = 3;
+const SERVICE_COUNT: usize = 6;
+const INSTANCES_PER_SERVICE: usize = 3;
 
 for_each_pair!(scenario);
 
-fn scenario(pair: Pair) {
+fn scenario(pair: Pairing) {
     let Some(Clusters { pair, mut acceptor, mut dialer }) = pair.start("restart") else { return };
-    let names: Vec<String> = (0..SERVICES).map(|number| format!("service-{number}")).collect();
+    let names: Vec<String> = (0..SERVICE_COUNT).map(|number| format!("service-{number}")).collect();
     acceptor.export(&names);
     dialer.export(&names);
     crate::peers::connect_with_retry(&acceptor, &dialer);
@@ -25,7 +25,7 @@ fn scenario(pair: Pair) {
     dialer = kill_under_write_load(dialer, &acceptor, &names);
     acceptor = kill_under_write_load(acceptor, &dialer, &names);
     let clusters = Clusters { pair, acceptor, dialer };
-    for (exporter, importer) in clusters.both_ways() {
+    for (exporter, importer) in clusters.both_directions() {
         importer.wait_for_state("ACTIVE");
         wait_for_convergence(exporter, importer, &names);
     }
@@ -37,7 +37,9 @@ fn kill_under_write_load(victim: Cluster, other: &Cluster, names: &[String]) -> 
     let written: [AtomicUsize; 2] = Default::default();
     std::thread::scope(|scope| {
         for (writer, written) in
-            [Writer::for_cluster(&victim), Writer::for_cluster(other)].into_iter().zip(&written)
+            [CatalogWriter::for_cluster(&victim), CatalogWriter::for_cluster(other)]
+                .into_iter()
+                .zip(&written)
         {
             let stop = &stop;
             scope.spawn(move || write_until(stop, &writer, names, written));
@@ -66,12 +68,12 @@ fn kill_under_write_load(victim: Cluster, other: &Cluster, names: &[String]) -> 
 
 /// Changes health and removes and restores instances in a scrambled order. Writes that fail while
 /// the server is down are skipped.
-fn write_until(stop: &AtomicBool, writer: &Writer, names: &[String], written: &AtomicUsize) {
+fn write_until(stop: &AtomicBool, writer: &CatalogWriter, names: &[String], written: &AtomicUsize) {
     let mut step: usize = 0;
     while !stop.load(Ordering::Relaxed) {
         step += 1;
-        let name = &names[step * 5 % SERVICES];
-        let instance = step * 7 / SERVICES % INSTANCES;
+        let name = &names[step * 5 % SERVICE_COUNT];
+        let instance = step * 7 / SERVICE_COUNT % INSTANCES_PER_SERVICE;
         let outcome = match step % 4 {
             0 => writer.deregister(name, instance),
             1 => writer.register(name, instance, "critical"),

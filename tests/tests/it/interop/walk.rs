@@ -1,7 +1,7 @@
 //! Basic peering lifecycle: a service is exported in each direction, changes health, is unexported,
 //! and is removed when either side deletes the peering.
 
-use super::{Clusters, Pair};
+use super::{Clusters, Pairing};
 use crate::peers::Cluster;
 
 mod the_generator_deletes {
@@ -13,28 +13,28 @@ mod the_dialer_deletes {
 }
 
 /// Covers peering/T-43, peering/I-1, peering/I-2, peering/I-10 and peering/I-21.
-fn acceptor_deletes_scenario(pair: Pair) {
+fn acceptor_deletes_scenario(pair: Pairing) {
     let Some(clusters) = run_lifecycle(pair) else { return };
     check_deletion(&clusters, &clusters.acceptor, &clusters.dialer);
 }
 
 /// Covers peering/I-21.
-fn dialer_deletes_scenario(pair: Pair) {
+fn dialer_deletes_scenario(pair: Pairing) {
     let Some(clusters) = run_lifecycle(pair) else { return };
     check_deletion(&clusters, &clusters.dialer, &clusters.acceptor);
 }
 
-fn run_lifecycle(pair: Pair) -> Option<Clusters> {
+fn run_lifecycle(pair: Pairing) -> Option<Clusters> {
     let clusters = pair.start("walk")?;
     clusters.connect();
-    for (exporter, importer) in clusters.both_ways() {
+    for (exporter, importer) in clusters.both_directions() {
         check_export_lifecycle(exporter, importer, &service_name(exporter));
     }
     Some(clusters)
 }
 
 fn service_name(exporter: &Cluster) -> String {
-    format!("of-{}", exporter.agent.plan.node)
+    format!("of-{}", exporter.agent.spec.node)
 }
 
 fn check_export_lifecycle(exporter: &Cluster, importer: &Cluster, service: &str) {
@@ -51,13 +51,13 @@ fn check_export_lifecycle(exporter: &Cluster, importer: &Cluster, service: &str)
 
 fn check_deletion(clusters: &Clusters, first: &Cluster, second: &Cluster) {
     // Export in both directions so that the deletion has imports to remove on each side.
-    for (exporter, importer) in clusters.both_ways() {
+    for (exporter, importer) in clusters.both_directions() {
         exporter.export(&[&service_name(exporter)]);
         importer.wait_for_imported(&service_name(exporter), "passing");
     }
     first.delete_peering();
     second.wait_for_state("TERMINATED");
-    for (exporter, importer) in clusters.both_ways() {
+    for (exporter, importer) in clusters.both_directions() {
         importer.wait_for_removed(&service_name(exporter));
     }
     clusters.assert_no_panics();

@@ -8,15 +8,15 @@ use crate::peers::Cluster;
 
 /// Writes to one cluster by port, so it stays usable across server restarts.
 #[derive(Debug, Clone)]
-pub(super) struct Writer {
+pub(super) struct CatalogWriter {
     node: String,
     port: u16,
 }
 
-impl Writer {
+impl CatalogWriter {
     pub(super) fn for_cluster(cluster: &Cluster) -> Self {
-        let plan = &cluster.agent.plan;
-        Self { node: plan.node.clone(), port: plan.http }
+        let spec = &cluster.agent.spec;
+        Self { node: spec.node.clone(), port: spec.http_port }
     }
 
     /// Registers an instance on the node with the same number, with one passing check and one in
@@ -58,17 +58,17 @@ impl Writer {
     }
 
     fn put(&self, path: &str, body: &Value) -> Result<(), String> {
-        let answer = http::request(self.port, "PUT", path, &body.to_string())?;
-        match answer.status {
+        let response = http::request(self.port, "PUT", path, &body.to_string())?;
+        match response.status {
             200 => Ok(()),
-            status => Err(format!("{} {path}: {status} {}", self.node, answer.body.trim())),
+            status => Err(format!("{} {path}: {status} {}", self.node, response.body.trim())),
         }
     }
 }
 
 /// Runs a closure for each number in `0..count` on several threads, since Consul takes milliseconds
 /// per write.
-pub(super) fn in_parallel(count: usize, task: impl Fn(usize) + Sync) {
+pub(super) fn run_in_parallel(count: usize, task: impl Fn(usize) + Sync) {
     const THREADS: usize = 8;
     std::thread::scope(|scope| {
         for first in 0..THREADS {

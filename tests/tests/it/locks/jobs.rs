@@ -7,21 +7,21 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use super::{agent, lock, start};
-use crate::consul;
+use super::{spawn_cli, spawn_lock, start_agent};
+use crate::consul_binary;
 
 /// `sh worker NAME` writes its PID to the file NAME and runs until the scratch directory is
 /// removed.
-const WORKER: &str = "echo $$ > $1; while [ -e worker ]; do sleep 0.1; done";
+const WORKER_SCRIPT: &str = "echo $$ > $1; while [ -e worker ]; do sleep 0.1; done";
 
 fn setup(purpose: &str) -> (Scratch, Agent) {
     let scratch = Scratch::new(purpose).unwrap();
-    scratch.write("worker", WORKER).unwrap();
-    let agent = agent(&scratch);
+    scratch.write("worker", WORKER_SCRIPT).unwrap();
+    let agent = start_agent(&scratch);
     (scratch, agent)
 }
 
-fn pid_in(scratch: &Scratch, file: &str) -> Pid {
+fn wait_for_pid_file(scratch: &Scratch, file: &str) -> Pid {
     let read = || std::fs::read_to_string(scratch.path(file)).ok()?.trim().parse().ok();
     Pid::from_raw(poll::until(WAIT_TIMEOUT, || read().ok_or(file)).unwrap()).unwrap()
 }
@@ -42,14 +42,15 @@ fn all_job_processes_end_however_lock_exits() {
         let job = format!(
             "echo $PPID > {cause}.0; (setsid sh worker {cause}.1 &); cd . && sh worker {cause}.2 | cat"
         );
-        let mut holder = lock(&scratch, &agent, cause, &[cause, &job]);
-        let processes = [0, 1, 2].map(|number| pid_in(&scratch, &format!("{cause}.{number}")));
+        let mut holder = spawn_lock(&scratch, &agent, cause, &[cause, &job]);
+        let processes =
+            [0, 1, 2].map(|number| wait_for_pid_file(&scratch, &format!("{cause}.{number}")));
         let command = Pid::from_raw(holder.id().cast_signed()).unwrap();
         match cause {
             "lost" => drop(agent.request_json("DELETE", "/v1/kv/lost/.lock", "").unwrap()),
             "group" => kill_process_group(command, Signal::KILL).unwrap(),
             "supervisor" => kill_process(processes[0], Signal::KILL).unwrap(),
-            signal => holder.signal(signal).unwrap(),
+            signal => holder.send_signal(signal).unwrap(),
         }
         let status = holder.wait(WAIT_TIMEOUT).unwrap();
         for pid in processes {
@@ -72,11 +73,11 @@ fn finished_job_leaves_only_daemons_running() {
     let (scratch, agent) = setup("lock-leftovers");
     let job = "sh worker background & setsid sh worker daemon & \
                until [ -s background ] && [ -s daemon ]; do sleep 0.02; done";
-    let mut holder = lock(&scratch, &agent, "holder", &["jobs/x", job]);
+    let mut holder = spawn_lock(&scratch, &agent, "holder", &["jobs/x", job]);
     assert!(holder.wait(WAIT_TIMEOUT).unwrap().success(), "{}", holder.log());
     assert!(holder.log().contains("Terminated background processes"), "{}", holder.log());
-    assert!(!is_running(pid_in(&scratch, "background")));
-    let daemon = pid_in(&scratch, "daemon");
+    assert!(!is_running(wait_for_pid_file(&scratch, "background")));
+    let daemon = wait_for_pid_file(&scratch, "daemon");
     assert!(is_running(daemon));
     kill_process(daemon, Signal::KILL).unwrap();
 }
@@ -85,7 +86,7 @@ fn finished_job_leaves_only_daemons_running() {
 fn lock_lost_as_job_exits_is_a_failure() {
     let (_scratch, agent) = setup("lock-late");
     for holders in ["-n=1", "-n=2"] {
-        let binary = consul();
+        let binary = consul_binary();
         let job = [binary.to_str().unwrap(), "kv", "delete", "-recurse", "jobs"];
         let output = agent.cli(&[&["lock", "-shell=false", holders, "jobs/x"], &job[..]].concat());
         assert_eq!(output.unwrap().status.code(), Some(1), "{holders}");
@@ -98,9 +99,9 @@ fn job_can_read_from_terminal() {
     scratch.write("job", "read one; read two < /dev/tty; echo $one $two > typed").unwrap();
     // `script` of util-linux provides the terminal.
     let line = r#"printf 'a\nb\n' | script -qec '"$CONSUL" lock -pass-stdin x sh job' /dev/null"#;
-    let mut command = agent::consul(Path::new("sh"));
-    command.args(["-c", line]).env("CONSUL", consul()).env("SHELL", "/bin/sh");
-    command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.plan.http));
+    let mut command = agent::consul_command(Path::new("sh"));
+    command.args(["-c", line]).env("CONSUL", consul_binary()).env("SHELL", "/bin/sh");
+    command.env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", agent.spec.http_port));
     command.current_dir(scratch.dir());
     let mut terminal = scratch.spawn("terminal", command).unwrap();
     assert!(terminal.wait(WAIT_TIMEOUT).unwrap().success(), "{}", terminal.log());
@@ -111,9 +112,9 @@ fn job_can_read_from_terminal() {
 fn terminating_watch_kills_all_handler_processes() {
     let (scratch, agent) = setup("watch-handler");
     let args = ["watch", "-type=nodes", "cd . && sh worker handler | cat"];
-    let watch = start(&scratch, agent.plan.http, "watch", &args);
-    let handler = pid_in(&scratch, "handler");
-    watch.signal("TERM").unwrap();
+    let watch = spawn_cli(&scratch, agent.spec.http_port, "watch", &args);
+    let handler = wait_for_pid_file(&scratch, "handler");
+    watch.send_signal("TERM").unwrap();
     wait_for_exit(handler, "the handler's child is still running");
 }
 
@@ -124,7 +125,7 @@ fn interrupted_job_counts_as_failed_child() {
         ("background", "sh worker background &", "Terminated background processes"),
         ("supervisor", "kill -TERM $PPID; sh worker rest", "the supervisor process was terminated"),
     ] {
-        let mut holder = lock(&scratch, &agent, name, &["-child-exit-code", name, job]);
+        let mut holder = spawn_lock(&scratch, &agent, name, &["-child-exit-code", name, job]);
         assert_eq!(holder.wait(WAIT_TIMEOUT).unwrap().code(), Some(2), "{}", holder.log());
         assert!(holder.log().contains(message), "{}", holder.log());
     }

@@ -9,7 +9,7 @@ pub(super) const EXISTING_NAMES: [&str; 4] = ["web", "team-web", "team-", "42"];
 pub(super) const NESTED_POLICY: &str = "team/web";
 
 /// One hour in nanoseconds, the only leeway format that Consul accepts.
-const HOUR: i64 = 3_600_000_000_000;
+const HOUR_NANOS: i64 = 3_600_000_000_000;
 
 /// The inputs of one comparison.
 #[derive(Debug, Default)]
@@ -18,13 +18,13 @@ pub(super) struct Corpus {
     pub(super) selectors: Vec<String>,
     /// Bind type and bind name.
     pub(super) names: Vec<(String, String)>,
-    /// Token cases. `method` indexes [`token_methods`], `claims` has times as offsets from now in
+    /// Token cases. `method` indexes [`token_method_configs`], `claims` has times as offsets from now in
     /// seconds, and `is_odd` marks a claim that we may reject even if Consul accepts it.
     pub(super) tokens: Vec<Value>,
 }
 
 /// Returns the auth method configuration for testing selectors and bind names.
-pub(super) fn mapping_method(key: &str) -> Value {
+pub(super) fn mapping_method_config(key: &str) -> Value {
     json!({
         "JWTValidationPubKeys": [key],
         "ClaimMappings": {"a": "a", "b": "b", "/n/x~1y": "x-y", "/g/0": "first"},
@@ -34,14 +34,14 @@ pub(super) fn mapping_method(key: &str) -> Value {
 
 /// Returns the auth method configurations for testing tokens. `provider` is the issuer and
 /// discovery URL.
-pub(super) fn token_methods(key: &str, provider: &str) -> Vec<Value> {
+pub(super) fn token_method_configs(key: &str, provider: &str) -> Vec<Value> {
     vec![
         json!({"JWTValidationPubKeys": [key]}),
         json!({"JWTValidationPubKeys": [key], "BoundIssuer": provider, "BoundAudiences": ["consul"]}),
         json!({"JWTValidationPubKeys": [key], "ClockSkewLeeway": -1, "ExpirationLeeway": -1}),
-        json!({"JWKSURL": format!("{provider}/keys"), "NotBeforeLeeway": HOUR}),
+        json!({"JWKSURL": format!("{provider}/keys"), "NotBeforeLeeway": HOUR_NANOS}),
         json!({"OIDCDiscoveryURL": provider}),
-        json!({"OIDCDiscoveryURL": provider, "BoundAudiences": ["consul"], "ClockSkewLeeway": HOUR}),
+        json!({"OIDCDiscoveryURL": provider, "BoundAudiences": ["consul"], "ClockSkewLeeway": HOUR_NANOS}),
     ]
 }
 
@@ -61,11 +61,11 @@ pub(super) fn token_claims(case: &Value, provider: &str, now: i64) -> Value {
 impl Corpus {
     /// Generates `size` selectors and half as many tokens.
     pub(super) fn generate(seed: u64, size: usize) -> Self {
-        let mut grammar = Grammar(Random::seeded(seed));
+        let mut generator = Generator(Random::seeded(seed));
         let mut claims = vec![json!({}), json!({"a": null, "b": null, "g": null, "n": null})];
         let names = ["Web", "team/web", "\u{212a}afka", "w\u{130}n", "a b", "web\n"];
         claims.extend(names.map(|name| json!({"a": name})));
-        claims.extend((0..24).map(|_| grammar.claims()));
+        claims.extend((0..24).map(|_| generator.random_claims()));
         let templates = [
             "${value.a}",
             "team-${value.a}",
@@ -81,16 +81,16 @@ impl Corpus {
         let names = kinds.map(|kind| templates.map(|name| (kind.to_owned(), name.to_owned())));
         Self {
             claims,
-            selectors: (0..size).map(|_| grammar.selector()).collect(),
+            selectors: (0..size).map(|_| generator.random_selector()).collect(),
             names: names.concat(),
-            tokens: (0..size / 2).map(|_| grammar.token()).collect(),
+            tokens: (0..size / 2).map(|_| generator.random_token_case()).collect(),
         }
     }
 }
 
-struct Grammar(Random);
+struct Generator(Random);
 
-impl Grammar {
+impl Generator {
     fn one_in(&mut self, count: u64) -> bool {
         self.0.below(count) == 0
     }
@@ -105,29 +105,34 @@ impl Grammar {
         self.pick(choices)
     }
 
-    fn scalar(&mut self) -> Value {
+    fn random_scalar(&mut self) -> Value {
         let usual = json!(["web", "web", "Web", "db", "", "a", "not", "é", 42, 42.9, -0.5, true]);
         let rare = json!([null, null, null, 9_007_199_254_740_993_u64, 1e30, {}, []]);
         self.pick_biased(usual.as_array().unwrap(), rare.as_array().unwrap())
     }
 
-    fn list(&mut self) -> Value {
+    fn random_list(&mut self) -> Value {
         match self.0.below(5) {
-            4 => self.scalar(),
-            length => (0..length).map(|_| self.scalar()).collect(),
+            4 => self.random_scalar(),
+            length => (0..length).map(|_| self.random_scalar()).collect(),
         }
     }
 
-    fn claims(&mut self) -> Value {
-        let nested = json!({"x/y": self.scalar(), "h": self.list()});
-        let all = [("a", self.scalar()), ("b", self.scalar()), ("g", self.list()), ("n", nested)];
+    fn random_claims(&mut self) -> Value {
+        let nested = json!({"x/y": self.random_scalar(), "h": self.random_list()});
+        let all = [
+            ("a", self.random_scalar()),
+            ("b", self.random_scalar()),
+            ("g", self.random_list()),
+            ("n", nested),
+        ];
         let present = all.into_iter().filter(|_| !self.one_in(3));
         present.map(|(name, value)| (name.to_owned(), value)).collect::<Map<_, _>>().into()
     }
 
     /// Generates a selector. One in five has a character deleted or a fragment inserted.
-    fn selector(&mut self) -> String {
-        let mut chars: Vec<char> = self.expression(2).chars().collect();
+    fn random_selector(&mut self) -> String {
+        let mut chars: Vec<char> = self.random_expression(2).chars().collect();
         let index = self.0.below(chars.len() as u64) as usize;
         let fragments = ["(", ")", "\"", "`", "[", "]", ".", " ", " not ", " in ", "\\", "-", "0"];
         match self.0.below(10) {
@@ -143,21 +148,22 @@ impl Grammar {
         chars.into_iter().collect()
     }
 
-    fn expression(&mut self, depth: u32) -> String {
+    fn random_expression(&mut self, depth: u32) -> String {
         let space = self.pick_biased(&[" "], &["  ", "\t", "\n", " ", ""]);
         match if depth == 0 { 7 } else { self.0.below(8) } {
-            0 | 1 => format!("not{space}{}", self.expression(depth - 1)),
-            2 => format!("({})", self.expression(depth - 1)),
+            0 | 1 => format!("not{space}{}", self.random_expression(depth - 1)),
+            2 => format!("({})", self.random_expression(depth - 1)),
             3 | 4 => {
-                let word = self.pick_biased(&["and", "or"], &["and", "or", "AND", "&&"]);
-                let (left, right) = (self.expression(depth - 1), self.expression(depth - 1));
-                format!("{left} {word}{space}{right}")
+                let operator = self.pick_biased(&["and", "or"], &["and", "or", "AND", "&&"]);
+                let (left, right) =
+                    (self.random_expression(depth - 1), self.random_expression(depth - 1));
+                format!("{left} {operator}{space}{right}")
             }
-            _ => self.comparison(),
+            _ => self.random_comparison(),
         }
     }
 
-    fn comparison(&mut self) -> String {
+    fn random_comparison(&mut self) -> String {
         let strings = ["value.a", "value.b", "value[\"x-y\"]", "value[ `a` ]", "value.first"];
         let collections = ["value", "list", "list.g", "list.h", "list[\"g\"]"];
         let unusual =
@@ -165,7 +171,7 @@ impl Grammar {
         let not = self.pick(&["", "not "]);
         let is_string = self.one_in(2) != self.one_in(20);
         let field = self.pick_biased(if is_string { &strings } else { &collections }, &unusual);
-        let value = self.literal();
+        let value = self.random_literal();
         match (self.0.below(4), is_string != self.one_in(20)) {
             (0, _) => format!("{value} {not}in {field}"),
             (1, _) => format!("{field} {not}contains {value}"),
@@ -178,7 +184,7 @@ impl Grammar {
         }
     }
 
-    fn literal(&mut self) -> &'static str {
+    fn random_literal(&mut self) -> &'static str {
         let usual = ["web", "\"web\"", "`db`", "a", "\"b\"", "g", "`h`", "\"\"", "42", "true", "0"];
         let rare = [
             "not",
@@ -210,7 +216,7 @@ impl Grammar {
 
     /// Generates a token case. Offsets stay at least 20 s from every leeway boundary, so a slow
     /// login gets the same result.
-    fn token(&mut self) -> Value {
+    fn random_token_case(&mut self) -> Value {
         let method = self.0.below(6);
         let mut claims = Map::new();
         let mut add = |name: &str, is_present: bool, value: Value| {

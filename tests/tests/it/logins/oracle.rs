@@ -19,10 +19,13 @@ use serde_json::{Value, json};
 
 use super::{
     Decisions,
-    grammar::{Corpus, EXISTING_NAMES, NESTED_POLICY, mapping_method, token_claims, token_methods},
+    grammar::{
+        Corpus, EXISTING_NAMES, NESTED_POLICY, mapping_method_config, token_claims,
+        token_method_configs,
+    },
 };
 
-const SETTINGS: &str = r#"
+const ORACLE_CONFIG: &str = r#"
 disable_update_check = true
 performance { raft_multiplier = 1 }
 acl {
@@ -35,14 +38,14 @@ acl {
 "#;
 
 /// Number of selectors for each auth method. One login evaluates them all.
-const BATCH: usize = 100;
+const SELECTORS_PER_METHOD: usize = 100;
 
 struct Oracle {
     agent: Agent,
     key: KeyPair,
 }
 
-fn now() -> i64 {
+fn unix_now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().try_into().unwrap()
 }
 
@@ -88,8 +91,9 @@ impl Oracle {
 
     /// Logs in and returns the bound names, which are empty on failure.
     fn log_in(&self, method: &str, claims: &Value) -> BTreeSet<String> {
-        let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
-        let signed = format!("{}.{}", part(&json!({"alg": "EdDSA"})), part(claims));
+        let encode_segment = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
+        let signed =
+            format!("{}.{}", encode_segment(&json!({"alg": "EdDSA"})), encode_segment(claims));
         let signature = URL_SAFE_NO_PAD.encode(self.key.sign(signed.as_bytes()).unwrap());
         let body = json!({"AuthMethod": method, "BearerToken": format!("{signed}.{signature}")});
         let token = self.agent.request("POST", "/v1/acl/login", &body.to_string()).unwrap().json();
@@ -109,18 +113,20 @@ impl Oracle {
     fn log_in_each(&self, method: &str, claim_sets: &[Value]) -> Vec<BTreeSet<String>> {
         let log_in = |claims: &Value| {
             let mut claims = claims.clone();
-            claims["iat"] = json!(now());
+            claims["iat"] = json!(unix_now());
             self.log_in(method, &claims)
         };
         claim_sets.iter().map(log_in).collect()
     }
 }
 
-pub(super) fn decide(binary: &Path, corpus: &Corpus) -> Decisions {
+pub(super) fn collect_decisions(binary: &Path, corpus: &Corpus) -> Decisions {
     let scratch = Scratch::new("logins").unwrap();
-    let plan =
-        AgentSpec { extra_hcl: SETTINGS.to_owned(), ..AgentSpec::new(binary, "oracle", "dc1") };
-    let agent = Agent::start(&scratch, plan).unwrap();
+    let spec = AgentSpec {
+        extra_hcl: ORACLE_CONFIG.to_owned(),
+        ..AgentSpec::new(binary, "oracle", "dc1")
+    };
+    let agent = Agent::start(&scratch, spec).unwrap();
     let oracle = Oracle { agent, key: KeyPair::generate_for(&PKCS_ED25519).unwrap() };
     poll::until(poll::WAIT_TIMEOUT, || oracle.put("policy", &json!({"Name": NESTED_POLICY})))
         .unwrap();
@@ -130,9 +136,9 @@ pub(super) fn decide(binary: &Path, corpus: &Corpus) -> Decisions {
     }
     let key = oracle.key.public_key_pem();
     let mut decisions = Decisions::default();
-    for (batch, selectors) in corpus.selectors.chunks(BATCH).enumerate() {
+    for (batch, selectors) in corpus.selectors.chunks(SELECTORS_PER_METHOD).enumerate() {
         let method = format!("selectors-{batch}");
-        oracle.create_method(&method, &mapping_method(&key));
+        oracle.create_method(&method, &mapping_method_config(&key));
         let store = |(index, selector): (usize, &String)| {
             let service = format!("s{index}");
             oracle.try_create_rule(&method, "service", &service, selector).then_some(service)
@@ -151,7 +157,7 @@ pub(super) fn decide(binary: &Path, corpus: &Corpus) -> Decisions {
     }
     for (index, (kind, name)) in corpus.names.iter().enumerate() {
         let method = format!("names-{index}");
-        oracle.create_method(&method, &mapping_method(&key));
+        oracle.create_method(&method, &mapping_method_config(&key));
         oracle.try_create_rule(&method, kind, name, "");
         let logins = oracle.log_in_each(&method, &corpus.claims).into_iter();
         decisions
@@ -159,12 +165,12 @@ pub(super) fn decide(binary: &Path, corpus: &Corpus) -> Decisions {
             .push(logins.map(|mut names| names.pop_first().unwrap_or_default()).collect());
     }
     let provider = start_provider(&oracle.key);
-    for (index, config) in token_methods(&key, &provider).iter().enumerate() {
+    for (index, config) in token_method_configs(&key, &provider).iter().enumerate() {
         oracle.create_method(&format!("tokens-{index}"), config);
         assert!(oracle.try_create_rule(&format!("tokens-{index}"), "service", "web", ""));
     }
     for case in &corpus.tokens {
-        let claims = token_claims(case, &provider, now());
+        let claims = token_claims(case, &provider, unix_now());
         let names = oracle.log_in(&format!("tokens-{}", case["method"]), &claims);
         decisions.tokens.push(!names.is_empty());
     }

@@ -7,12 +7,14 @@ const VOLATILE_FIELDS: [&str; 7] =
     ["Index", "CreateIndex", "ModifyIndex", "LockIndex", "Output", "State", "StreamStatus"];
 
 /// Describes the first difference with its path, such as `[0].Node was "a" and is "b"`.
-pub(super) fn difference(recorded: &Value, actual: &Value) -> Option<String> {
+pub(super) fn first_difference(recorded: &Value, actual: &Value) -> Option<String> {
     match (recorded, actual) {
-        (Value::Object(recorded), Value::Object(actual)) => object_difference(recorded, actual),
+        (Value::Object(recorded), Value::Object(actual)) => {
+            first_object_difference(recorded, actual)
+        }
         (Value::Array(recorded), Value::Array(actual)) if recorded.len() == actual.len() => {
             recorded.iter().zip(actual).enumerate().find_map(|(index, (recorded, actual))| {
-                difference(recorded, actual).map(|rest| format!("[{index}]{rest}"))
+                first_difference(recorded, actual).map(|rest| format!("[{index}]{rest}"))
             })
         }
         _ if recorded == actual => None,
@@ -32,10 +34,13 @@ pub(super) fn remove_indexes(value: &mut Value) {
     }
 }
 
-fn object_difference(recorded: &Map<String, Value>, actual: &Map<String, Value>) -> Option<String> {
+fn first_object_difference(
+    recorded: &Map<String, Value>,
+    actual: &Map<String, Value>,
+) -> Option<String> {
     let changed = recorded.iter().find_map(|(key, value)| {
         let rest = match actual.get(key) {
-            Some(actual) => difference(value, actual)?,
+            Some(actual) => first_difference(value, actual)?,
             None => " is missing".to_owned(),
         };
         Some(format!(".{key}{rest}"))
@@ -49,7 +54,7 @@ fn object_difference(recorded: &Map<String, Value>, actual: &Map<String, Value>)
 
 #[test]
 fn reports_first_difference_and_ignores_volatile_fields() {
-    let recorded = json(r#"[{ "Node": "a", "Meta": null, "Tags": ["x"] }]"#);
+    let recorded = parse_json(r#"[{ "Node": "a", "Meta": null, "Tags": ["x"] }]"#);
     for (actual, expected) in [
         (r#"[{ "Node": "a", "Meta": null, "Tags": ["x"], "ModifyIndex": 7 }]"#, None),
         (
@@ -64,11 +69,15 @@ fn reports_first_difference_and_ignores_volatile_fields() {
         ),
         ("null", Some(r#" was [{"Node":"a","Meta":null,"Tags":["x"]}] and is null"#)),
     ] {
-        assert_eq!(difference(&recorded, &json(actual)).as_deref(), expected, "{actual}");
+        assert_eq!(
+            first_difference(&recorded, &parse_json(actual)).as_deref(),
+            expected,
+            "{actual}"
+        );
     }
 }
 
 #[cfg(test)]
-fn json(text: &str) -> Value {
+fn parse_json(text: &str) -> Value {
     serde_json::from_str(text).unwrap()
 }

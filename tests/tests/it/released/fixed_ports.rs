@@ -26,12 +26,12 @@ impl Side {
     }
 
     /// Returns this cluster's name for its peer.
-    pub(super) fn peer(self) -> &'static str {
+    pub(super) fn peer_name(self) -> &'static str {
         if self == Self::A { "cluster-02" } else { "cluster-01" }
     }
 
     /// Returns the HTTP port. The other ports are offsets from it.
-    fn http(self) -> u16 {
+    fn http_port(self) -> u16 {
         let Range { start, .. } = RELEASE_DATA_PORTS;
         if self == Self::A { start } else { start + 100 }
     }
@@ -54,18 +54,18 @@ impl PortLock {
     }
 
     /// Returns the agent spec for one cluster.
-    pub(super) fn plan(&self, binary: &Path, side: Side) -> AgentSpec {
-        let http = side.http();
+    pub(super) fn agent_spec(&self, binary: &Path, side: Side) -> AgentSpec {
+        let http_port = side.http_port();
         AgentSpec {
             binary: binary.to_path_buf(),
             node: format!("{}-node", side.name()),
             datacenter: if side == Side::A { "dc1" } else { "dc2" }.to_owned(),
-            http,
-            grpc_tls: http + 3,
-            serf_lan: http + 5,
-            server: http + 7,
-            dns: Some(http + 4),
-            extra_hcl: format!("ports {{ grpc = {} serf_wan = {} }}", http + 2, http + 6),
+            http_port,
+            grpc_tls_port: http_port + 3,
+            serf_lan_port: http_port + 5,
+            server_port: http_port + 7,
+            dns_port: Some(http_port + 4),
+            extra_hcl: format!("ports {{ grpc = {} serf_wan = {} }}", http_port + 2, http_port + 6),
             env: Vec::new(),
         }
     }
@@ -79,10 +79,10 @@ impl PortLock {
         let data = scratch.path(&format!("{}-node-data", side.name()));
         std::fs::rename(scratch.path(side.name()), &data).unwrap();
         for file in json_files(&data.join("checks")) {
-            edit(&file, |check| redirect_tcp_check(check, side.http()));
+            edit_json_file(&file, |check| redirect_tcp_check(check, side.http_port()));
         }
         for file in json_files(&data.join("checks/state")) {
-            edit(&file, extend_ttl);
+            edit_json_file(&file, extend_ttl);
         }
     }
 }
@@ -110,7 +110,7 @@ fn json_files(dir: &Path) -> Vec<PathBuf> {
     files.filter(|path| path.extension().is_some_and(|extension| extension == "json")).collect()
 }
 
-fn edit(path: &Path, change: impl FnOnce(&mut Value)) {
+fn edit_json_file(path: &Path, change: impl FnOnce(&mut Value)) {
     let mut value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     change(&mut value);
     std::fs::write(path, value.to_string()).unwrap();

@@ -17,7 +17,7 @@ use super::facts::{self, Surface};
 /// Total time for which reads are repeated while they lack an expected fact.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-const TOKEN: &str = "5a3b1e00-0000-4000-8000-0000000000aa";
+const MANAGEMENT_TOKEN: &str = "5a3b1e00-0000-4000-8000-0000000000aa";
 
 pub(super) fn run(binary: &Path, routes: &[String], expected: &Surface, surface: &mut Surface) {
     let scratch = Scratch::new("surface").unwrap();
@@ -25,13 +25,20 @@ pub(super) fn run(binary: &Path, routes: &[String], expected: &Surface, surface:
         std::fs::copy(file.path(), scratch.dir().join(file.file_name())).unwrap();
     }
     let start = |node: &str, extra_hcl: &str| {
-        let plan = AgentSpec {
+        let spec = AgentSpec {
             extra_hcl: extra_hcl.to_owned(),
             ..AgentSpec::new(binary, node, &format!("dc-{node}"))
         };
-        let agent = Agent::start(&scratch, plan)?;
+        let agent = Agent::start(&scratch, spec)?;
         let has_root = |roots: &Value| roots["Roots"][0]["Active"] == true;
-        agent.await_json("/v1/connect/ca/roots", WAIT_TIMEOUT, "an active CA root exists", has_root).map(|_| agent)
+        agent
+            .wait_for_json(
+                "/v1/connect/ca/roots",
+                WAIT_TIMEOUT,
+                "an active CA root exists",
+                has_root,
+            )
+            .map(|_| agent)
     };
     let telemetry = r#"telemetry { prometheus_retention_time = "1h" }"#;
     let local = Cluster { agent: start("local", telemetry).unwrap(), peer: "east" };
@@ -46,17 +53,19 @@ pub(super) fn run(binary: &Path, routes: &[String], expected: &Surface, surface:
         let methods = response.header("Allow").into_iter().flat_map(|allowed| allowed.split(','));
         surface.add(&format!("route {path}"), methods.map(|method| method.trim().to_owned()));
     }
-    Script::new(&local.agent, expected).run("corpus.txt", surface);
+    CorpusRunner::new(&local.agent, expected).run("corpus.txt", surface);
 
     // The first release does not support ACLs and fails to start if they are enabled.
-    let acl = format!(r#"acl {{ enabled = true tokens {{ initial_management = "{TOKEN}" }} }}"#);
+    let acl = format!(
+        r#"acl {{ enabled = true tokens {{ initial_management = "{MANAGEMENT_TOKEN}" }} }}"#
+    );
     if let Ok(mut agent) = start("guarded", &format!("{acl}\n{telemetry}")) {
-        agent.token = Some(TOKEN.to_owned());
-        Script::new(&agent, expected).run("corpus-acl.txt", surface);
+        agent.token = Some(MANAGEMENT_TOKEN.to_owned());
+        CorpusRunner::new(&agent, expected).run("corpus-acl.txt", surface);
     }
 }
 
-struct Script<'a> {
+struct CorpusRunner<'a> {
     agent: &'a Agent,
     expected: &'a Surface,
     deadline: Instant,
@@ -64,7 +73,7 @@ struct Script<'a> {
     variables: BTreeMap<String, String>,
 }
 
-impl<'a> Script<'a> {
+impl<'a> CorpusRunner<'a> {
     fn new(agent: &'a Agent, expected: &'a Surface) -> Self {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         Self { agent, expected, deadline, variables: BTreeMap::new() }
@@ -75,7 +84,7 @@ impl<'a> Script<'a> {
         for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let retry = self.deadline.saturating_duration_since(Instant::now());
             let retry = if line.starts_with("GET ") { retry } else { Duration::ZERO };
-            let facts = poll::until(retry, || match self.step(line) {
+            let facts = poll::until(retry, || match self.run_line(line) {
                 facts if self.expected.is_covered(line, &facts) => Ok(facts),
                 facts => Err(facts),
             });
@@ -84,7 +93,7 @@ impl<'a> Script<'a> {
     }
 
     /// Runs one line and returns its facts, which are empty if the build rejects it.
-    fn step(&mut self, line: &str) -> BTreeSet<String> {
+    fn run_line(&mut self, line: &str) -> BTreeSet<String> {
         let line = self.variables.iter().fold(line.to_owned(), |line, (name, value)| {
             line.replace(&format!("{{{{{name}}}}}"), value)
         });
@@ -94,7 +103,7 @@ impl<'a> Script<'a> {
         let output = match verb {
             "await" => {
                 let contains = |value: &Value| value.to_string().contains(body);
-                self.agent.await_json(path, WAIT_TIMEOUT, body, contains).unwrap();
+                self.agent.wait_for_json(path, WAIT_TIMEOUT, body, contains).unwrap();
                 None
             }
             "consul" => {
@@ -115,7 +124,7 @@ impl<'a> Script<'a> {
         };
         let Some(output) = output else { return BTreeSet::new() };
         let value = serde_json::from_str::<Value>(&output).unwrap_or_default();
-        facts::fields("", &value, &mut found);
+        facts::collect_field_paths("", &value, &mut found);
         if path.starts_with("/v1/agent/metrics") {
             // Counters and samples cover only the last ten seconds, so their names are checked in
             // the Prometheus output instead.

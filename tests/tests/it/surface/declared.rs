@@ -8,8 +8,8 @@ use product_tests::agent;
 use super::facts::Surface;
 
 /// Adds the flags and subcommands of the command at `path`, recursively.
-pub(super) fn commands(binary: &Path, path: &[&str], surface: &mut Surface) {
-    let output = agent::consul(binary).args(path).arg("-h").output().unwrap();
+pub(super) fn collect_commands(binary: &Path, path: &[&str], surface: &mut Surface) {
+    let output = agent::consul_command(binary).args(path).arg("-h").output().unwrap();
     let help = [output.stdout, output.stderr].concat();
     let help = String::from_utf8_lossy(&help);
     let subject = [&["help", "consul"], path].concat().join(" ");
@@ -21,13 +21,13 @@ pub(super) fn commands(binary: &Path, path: &[&str], surface: &mut Surface) {
     let names = rows.map_while(|row| row.strip_prefix("    ")?.split(' ').next());
     for name in names.filter(|name| !name.is_empty()) {
         surface.add(&subject, [name.to_owned()]);
-        commands(binary, &[path, &[name]].concat(), surface);
+        collect_commands(binary, &[path, &[name]].concat(), surface);
     }
 }
 
 /// Adds the settings in `docs/reference/configuration.md`, which a test in `config` keeps in sync
 /// with the key table.
-pub(super) fn settings(sources: &Path, surface: &mut Surface) {
+pub(super) fn collect_settings(sources: &Path, surface: &mut Surface) {
     let page = std::fs::read_to_string(sources.join("docs/reference/configuration.md")).unwrap();
     for row in page.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<_> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
@@ -46,7 +46,7 @@ pub(super) fn settings(sources: &Path, surface: &mut Surface) {
 }
 
 /// Returns the paths in the route table. The caller queries a running agent for their methods.
-pub(super) fn routes(sources: &Path) -> Vec<String> {
+pub(super) fn read_routes(sources: &Path) -> Vec<String> {
     let table = std::fs::read_to_string(sources.join("crates/shell/http/src/routes.rs")).unwrap();
     let literals = table.split('"').skip(1).step_by(2);
     literals.filter(|path| path.starts_with('/')).map(str::to_owned).collect()

@@ -38,7 +38,7 @@ impl Surface {
 
     /// Returns `true` if `facts` includes every fact recorded for `subject`.
     pub(super) fn is_covered(&self, subject: &str, facts: &BTreeSet<String>) -> bool {
-        self.0.get(subject).is_none_or(|known| known.is_subset(facts))
+        self.0.get(subject).is_none_or(|recorded| recorded.is_subset(facts))
     }
 
     pub(super) fn without(&self, other: &Self) -> Self {
@@ -66,7 +66,7 @@ impl fmt::Display for Surface {
 
 /// Collects the paths in a JSON value with their types, such as `.Checks[].Status:string`. A `null`
 /// only records that the field exists.
-pub(super) fn fields(path: &str, value: &Value, found: &mut BTreeSet<String>) {
+pub(super) fn collect_field_paths(path: &str, value: &Value, found: &mut BTreeSet<String>) {
     if !path.is_empty() {
         found.insert(path.to_owned());
     }
@@ -76,13 +76,17 @@ pub(super) fn fields(path: &str, value: &Value, found: &mut BTreeSet<String>) {
         Value::Number(_) => "number",
         Value::String(_) => "string",
         Value::Array(items) => {
-            items.iter().for_each(|item| fields(&format!("{path}[]"), item, found));
+            items.iter().for_each(|item| collect_field_paths(&format!("{path}[]"), item, found));
             "array"
         }
         Value::Object(members) => {
             for (key, member) in members {
                 let is_id = key.len() == 36 && key.matches('-').count() == 4;
-                fields(&format!("{path}.{}", if is_id { "*" } else { key }), member, found);
+                collect_field_paths(
+                    &format!("{path}.{}", if is_id { "*" } else { key }),
+                    member,
+                    found,
+                );
             }
             "object"
         }
@@ -92,14 +96,14 @@ pub(super) fn fields(path: &str, value: &Value, found: &mut BTreeSet<String>) {
 
 #[test]
 fn detects_removed_and_retyped_fields_but_not_added_ones() {
-    let surface_of = |value: Value| {
+    let surface_from_json = |value: Value| {
         let (mut surface, mut found) = (Surface::default(), BTreeSet::new());
-        fields("", &value, &mut found);
+        collect_field_paths("", &value, &mut found);
         surface.add("GET /", found);
         surface
     };
-    let old = surface_of(serde_json::json!([{"Gone": null, "Kept": null, "Port": 1}]));
-    let new = surface_of(serde_json::json!([{"Kept": [], "Port": "1", "New": 2}]));
+    let old = surface_from_json(serde_json::json!([{"Gone": null, "Kept": null, "Port": 1}]));
+    let new = surface_from_json(serde_json::json!([{"Kept": [], "Port": "1", "New": 2}]));
     assert_eq!(old.without(&new).to_string(), "GET /\t[].Gone\t[].Port:number\n");
     assert_eq!(Surface::parse(&old.to_string()), old);
 }

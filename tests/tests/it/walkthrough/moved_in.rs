@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::project;
 
-use super::{assert_page_passes, page};
+use super::{assert_page_passes, read_page};
 
 /// A sample snapshot archive from the state store's tests.
 struct Archive {
@@ -18,34 +18,42 @@ struct Archive {
     dial_port: Option<u16>,
 }
 
-const ACCEPTOR: Archive = Archive {
+const ACCEPTOR_ARCHIVE: Archive = Archive {
     name: "",
     datacenter: "amber",
     server: "one",
     peers: &["basalt", "unused"],
     dial_port: None,
 };
-const DIALER: Archive =
+const DIALER_ARCHIVE: Archive =
     Archive { name: "", datacenter: "basalt", server: "two", peers: &["amber"], dial_port: None };
 
 #[test]
 fn passes_after_restoring_1_16_acceptor() {
-    assert_passes_after_restore(&Archive { name: "1.16-accepts", ..ACCEPTOR });
+    assert_passes_after_restore(&Archive { name: "1.16-accepts", ..ACCEPTOR_ARCHIVE });
 }
 
 #[test]
 fn passes_after_restoring_1_16_dialer() {
-    assert_passes_after_restore(&Archive { name: "1.16-dials", dial_port: Some(30_405), ..DIALER });
+    assert_passes_after_restore(&Archive {
+        name: "1.16-dials",
+        dial_port: Some(30_405),
+        ..DIALER_ARCHIVE
+    });
 }
 
 #[test]
 fn passes_after_restoring_1_22_acceptor() {
-    assert_passes_after_restore(&Archive { name: "1.22-accepts", ..ACCEPTOR });
+    assert_passes_after_restore(&Archive { name: "1.22-accepts", ..ACCEPTOR_ARCHIVE });
 }
 
 #[test]
 fn passes_after_restoring_1_22_dialer() {
-    assert_passes_after_restore(&Archive { name: "1.22-dials", dial_port: Some(24_505), ..DIALER });
+    assert_passes_after_restore(&Archive {
+        name: "1.22-dials",
+        dial_port: Some(24_505),
+        ..DIALER_ARCHIVE
+    });
 }
 
 fn assert_passes_after_restore(archive: &Archive) {
@@ -55,7 +63,7 @@ fn assert_passes_after_restore(archive: &Archive) {
         listener.unwrap_or_else(|error| panic!("port {port}: {error}"))
     });
     let migration_section = migration_section(archive);
-    let mut page = page();
+    let mut page = read_page();
     for (from, to) in [
         // The cluster keeps the name of its datacenter.
         (" dc1 dc2 ", " dc2 "),
@@ -67,7 +75,11 @@ fn assert_passes_after_restore(archive: &Archive) {
             "```text\n…\nbackend-service\nbackend-service-sidecar-proxy\nconsul\n…\n```",
         ),
     ] {
-        assert_eq!(page.matches(from).count(), 1, "{from:?} should occur exactly once in the walkthrough");
+        assert_eq!(
+            page.matches(from).count(),
+            1,
+            "{from:?} should occur exactly once in the walkthrough"
+        );
         page = page.replace(from, to);
     }
     assert_page_passes(page);

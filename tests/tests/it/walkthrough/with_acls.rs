@@ -45,7 +45,7 @@ const REQUIRED_RULES: [RequiredRule; 8] = [
 
 impl RequiredRule {
     /// Returns a section in the guide's format that creates the weaker token and expects a denial.
-    fn section(&self, number: usize) -> String {
+    fn render_section(&self, number: usize) -> String {
         let Self { cluster, policy, line, command, arguments } = self;
         let terminal = if *cluster == "east" { "**Terminal 1**" } else { "**Terminal 2**" };
         let admin = format!("-token-file {cluster}-admin.token");
@@ -66,8 +66,10 @@ impl RequiredRule {
 fn the_guide_runs_and_each_of_its_write_permissions_is_required() {
     let path = project::root().join("docs/guides/peering-with-acls.md");
     let mut page = std::fs::read_to_string(path).unwrap();
-    page.extend(REQUIRED_RULES.iter().enumerate().map(|(number, rule)| rule.section(number)));
+    page.extend(
+        REQUIRED_RULES.iter().enumerate().map(|(number, rule)| rule.render_section(number)),
+    );
     let (outcome, transcript) = run_page(page, Build::Plain, &[]);
-    let outcome = outcome.unwrap_or_else(|stop| panic!("{transcript}\nThe guide {stop}"));
+    let outcome = outcome.unwrap_or_else(|failure| panic!("{transcript}\nThe guide {failure}"));
     assert!(outcome.commands > 40, "only {} commands were run", outcome.commands);
 }

@@ -24,7 +24,7 @@ pub(super) fn build(settings: &Settings) -> Result<AclSettings, ConfigError> {
     };
     let down_policy = match settings.text("acl.down_policy") {
         None | Some("") => "extend-cache",
-        Some(known @ ("allow" | "deny" | "extend-cache" | "async-cache")) => known,
+        Some(policy @ ("allow" | "deny" | "extend-cache" | "async-cache")) => policy,
         Some(other) => {
             return Err(ConfigError::InvalidChoice {
                 key: "acl.down_policy",

@@ -33,7 +33,7 @@ struct RawSink {
     path: String,
     mode: String,
     max_bytes: u64,
-    age: Option<Duration>,
+    max_age: Option<Duration>,
     max_files: i64,
 }
 
@@ -50,7 +50,7 @@ pub(super) fn build(
     for block in as_list(raw) {
         let named = as_object(block).unwrap_or_default().into_owned();
         for (name, value) in named {
-            let file = sink(&value)
+            let file = parse_sink(&value)
                 .map_err(|cause| ConfigError::AuditSink { name: name.clone(), cause })?;
             sinks.push(AuditSink { name, file });
         }
@@ -59,7 +59,7 @@ pub(super) fn build(
     Ok(sinks)
 }
 
-fn sink(value: &Value) -> Result<LogFile, String> {
+fn parse_sink(value: &Value) -> Result<LogFile, String> {
     let Some(value) = as_object(value) else {
         return Err("a sink needs a name, as in sink \"NAME\" { path = \"…\" }".to_owned());
     };
@@ -83,7 +83,7 @@ fn sink(value: &Value) -> Result<LogFile, String> {
         return Err("path is required".to_owned());
     }
     // A unitless number would be read as nanoseconds and rotate the file on every line.
-    if raw.age.is_some_and(|age| age < Duration::from_secs(1)) {
+    if raw.max_age.is_some_and(|age| age < Duration::from_secs(1)) {
         return Err("rotate_duration must be at least one second, such as \"24h\"".to_owned());
     }
     let mode = match raw.mode.as_str() {
@@ -95,7 +95,7 @@ fn sink(value: &Value) -> Result<LogFile, String> {
     };
     Ok(LogFile {
         path: raw.path.into(),
-        max_age: raw.age.unwrap_or(Duration::MAX),
+        max_age: raw.max_age.unwrap_or(Duration::MAX),
         max_bytes: Some(raw.max_bytes).filter(|bytes| *bytes > 0),
         // Zero keeps all rotated files; a negative number keeps none.
         max_files: (raw.max_files != 0).then(|| usize::try_from(raw.max_files).unwrap_or_default()),
@@ -115,7 +115,7 @@ fn read_raw_sink(fields: &mut Fields<'_, '_>) -> RawSink {
         path,
         mode,
         max_bytes: fields.number("RotateBytes"),
-        age: age.filter(|age| !age.is_zero()),
+        max_age: age.filter(|age| !age.is_zero()),
         max_files: fields.number("RotateMaxFiles"),
     }
 }
@@ -128,7 +128,7 @@ mod tests {
     use crate::flags::parse_args;
     use crate::merge::assemble;
 
-    fn sinks(hcl: &str) -> Result<Vec<AuditSink>, String> {
+    fn build_sinks(hcl: &str) -> Result<Vec<AuditSink>, String> {
         let args = parse_args(&["-dev", "-node", "n", "-hcl", hcl]).unwrap();
         let (settings, _) = assemble(&args, &[]).unwrap();
         let built = AgentConfig::build(settings, &Environment::default());
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn parses_documented_example() {
-        let found = sinks(
+        let found = build_sinks(
             r#"audit { enabled = true sink "My sink" {
                 type = "file" format = "json" path = "/tmp/audit.json" delivery_guarantee = "best-effort"
                 rotate_duration = "24h" rotate_max_files = 15 rotate_bytes = 25165824 mode = "644"
@@ -153,22 +153,22 @@ mod tests {
         assert_eq!(found, Ok(vec![AuditSink { name: "My sink".to_owned(), file }]));
         let json =
             r#"{"audit": {"enabled": true, "sink": {"a": {"path": "/a"}, "b": {"path": "/b"}}}}"#;
-        let found = sinks(json).unwrap();
+        let found = build_sinks(json).unwrap();
         assert_eq!((found.len(), &*found[1].name, found[1].file.mode), (2, "b", 0o600));
-        assert_eq!(sinks("audit { enabled = false sink \"x\" {} }"), Ok(Vec::new()));
+        assert_eq!(build_sinks("audit { enabled = false sink \"x\" {} }"), Ok(Vec::new()));
     }
 
     #[test]
     fn rejects_invalid_sinks() {
         let error_for = |sink: &str| {
-            sinks(&format!("audit {{ enabled = true sink \"s\" {{ {sink} }} }}")).unwrap_err()
+            build_sinks(&format!("audit {{ enabled = true sink \"s\" {{ {sink} }} }}")).unwrap_err()
         };
         assert_eq!(error_for(""), "audit.sink \"s\": path is required");
         assert!(error_for("path = \"/a\" type = \"syslog\"").ends_with("type must be \"file\""));
         assert!(error_for("path = \"/a\" mode = \"rw\"").contains("mode must be an octal number"));
         assert!(error_for("pth = \"/a\"").contains("did you mean Path?"));
         assert!(error_for("path = \"/a\" rotate_duration = 24").contains("such as \"24h\""));
-        let nameless = sinks("audit { enabled = true sink { path = \"/a\" } }").unwrap_err();
+        let nameless = build_sinks("audit { enabled = true sink { path = \"/a\" } }").unwrap_err();
         assert!(nameless.contains("a sink needs a name"), "{nameless}");
     }
 }

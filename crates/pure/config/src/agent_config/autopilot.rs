@@ -5,7 +5,7 @@ use model::AutopilotConfig;
 use syntax::duration::GoDuration;
 
 use crate::error::ConfigError;
-use crate::read::{count, duration, is_enabled};
+use crate::read::{duration, is_enabled, non_negative_int};
 use crate::settings::Settings;
 
 pub(super) fn build(settings: &Settings) -> Result<AutopilotConfig, ConfigError> {
@@ -14,8 +14,8 @@ pub(super) fn build(settings: &Settings) -> Result<AutopilotConfig, ConfigError>
     Ok(AutopilotConfig {
         cleanup_dead_servers: is_enabled(settings, "autopilot.cleanup_dead_servers"),
         last_contact_threshold: go_duration("autopilot.last_contact_threshold")?,
-        max_trailing_logs: count(settings, "autopilot.max_trailing_logs")?,
-        min_quorum: count(settings, "autopilot.min_quorum")?,
+        max_trailing_logs: non_negative_int(settings, "autopilot.max_trailing_logs")?,
+        min_quorum: non_negative_int(settings, "autopilot.min_quorum")?,
         server_stabilization_time: go_duration("autopilot.server_stabilization_time")?,
         redundancy_zone_tag: text("autopilot.redundancy_zone_tag"),
         disable_upgrade_migration: is_enabled(settings, "autopilot.disable_upgrade_migration"),

@@ -39,9 +39,9 @@ impl ClusterAddresses {
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, ConfigError> {
         let bind = bind_address(settings)?;
-        let configured = ip(settings, "advertise_addr")?;
+        let configured = read_ip(settings, "advertise_addr")?;
         reject_wildcard("Advertise", configured)?;
-        let configured_wan = ip(settings, "advertise_addr_wan")?;
+        let configured_wan = read_ip(settings, "advertise_addr_wan")?;
         reject_wildcard("Advertise WAN", configured_wan)?;
         let advertise_lan = match configured {
             Some(address) => address,
@@ -49,8 +49,8 @@ impl ClusterAddresses {
             None => bind,
         };
         let advertise_wan = configured_wan.unwrap_or(advertise_lan);
-        let serf_lan = ip(settings, "serf_lan")?.unwrap_or(bind);
-        let serf_wan = ip(settings, "serf_wan")?.unwrap_or(bind);
+        let serf_lan = read_ip(settings, "serf_lan")?.unwrap_or(bind);
+        let serf_wan = read_ip(settings, "serf_wan")?.unwrap_or(bind);
         Ok(Self {
             bind,
             advertise_lan,
@@ -66,7 +66,7 @@ impl ClusterAddresses {
 
     /// Returns the node's tagged addresses: the advertised addresses, keyed by network and IP
     /// family.
-    pub(super) fn tagged(
+    pub(super) fn tagged_addresses(
         &self,
         settings: &Settings,
     ) -> Result<BTreeMap<String, String>, ConfigError> {
@@ -81,7 +81,7 @@ impl ClusterAddresses {
                 ("ipv4", v4_key, IpAddr::is_ipv4 as fn(&IpAddr) -> bool),
                 ("ipv6", v6_key, IpAddr::is_ipv6),
             ] {
-                let configured = ip(settings, key)?;
+                let configured = read_ip(settings, key)?;
                 if configured.is_some_and(|address| !is_family(&address)) {
                     return Err(AddressError::Family { key, family }.into());
                 }
@@ -94,7 +94,7 @@ impl ClusterAddresses {
     }
 }
 
-fn ip(settings: &Settings, key: &'static str) -> Result<Option<IpAddr>, AddressError> {
+fn read_ip(settings: &Settings, key: &'static str) -> Result<Option<IpAddr>, AddressError> {
     address::parse_single_ip(key, settings.text_or_empty(key))
 }
 

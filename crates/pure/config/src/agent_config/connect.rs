@@ -1,6 +1,6 @@
 //! Service mesh and peering settings.
 
-use model::{connect::CaSettings, peering::PeeringSwitch};
+use model::{connect::CaSettings, peering::PeeringEnabled};
 use serde_json::{Map, Value};
 
 use crate::error::ConfigError;
@@ -27,17 +27,17 @@ pub struct ConnectConfig {
 }
 
 /// Reads `peering.enabled`.
-pub(super) fn peering_switch(settings: &Settings) -> PeeringSwitch {
+pub(super) fn peering_switch(settings: &Settings) -> PeeringEnabled {
     match settings.bool("peering.enabled") {
-        None => PeeringSwitch::Unset,
-        Some(true) => PeeringSwitch::On,
-        Some(false) => PeeringSwitch::Off,
+        None => PeeringEnabled::Unset,
+        Some(true) => PeeringEnabled::On,
+        Some(false) => PeeringEnabled::Off,
     }
 }
 
 impl IntentionPolicy {
     /// Returns `true` if connections that match no intention are allowed.
-    pub const fn allows(self) -> bool {
+    pub const fn is_allow(self) -> bool {
         matches!(self, Self::Allow)
     }
 
@@ -60,8 +60,8 @@ impl ConnectConfig {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
         match settings.text("connect.ca_provider") {
             None | Some("consul") => {}
-            Some(known @ ("vault" | "aws-pca")) => {
-                return Err(ConfigError::UnsupportedCaProvider(known.to_owned()));
+            Some(provider @ ("vault" | "aws-pca")) => {
+                return Err(ConfigError::UnsupportedCaProvider(provider.to_owned()));
             }
             Some(other) => return Err(ConfigError::CaProvider(other.to_owned())),
         }

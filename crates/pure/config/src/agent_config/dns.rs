@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use crate::error::{AddressError, ConfigError};
-use crate::read::{count, duration, is_enabled, parse_duration};
+use crate::read::{duration, is_enabled, non_negative_int, parse_duration};
 use crate::setting::Origin;
 use crate::settings::Settings;
 
@@ -80,16 +80,16 @@ impl DnsConfig {
             node_ttl: duration(settings, "dns_config.node_ttl")?,
             service_ttl: service_ttl(settings)?,
             only_passing: is_enabled(settings, "dns_config.only_passing"),
-            a_record_limit: count(settings, "dns_config.a_record_limit")?,
-            udp_answer_limit: count(settings, "dns_config.udp_answer_limit")?,
+            a_record_limit: non_negative_int(settings, "dns_config.a_record_limit")?,
+            udp_answer_limit: non_negative_int(settings, "dns_config.udp_answer_limit")?,
             enable_truncate: is_enabled(settings, "dns_config.enable_truncate"),
             disable_compression: is_enabled(settings, "dns_config.disable_compression"),
             node_meta_txt: is_enabled(settings, "dns_config.enable_additional_node_meta_txt"),
             soa: Soa {
-                refresh: count(settings, "dns_config.soa.refresh")?,
-                retry: count(settings, "dns_config.soa.retry")?,
-                expire: count(settings, "dns_config.soa.expire")?,
-                min_ttl: count(settings, "dns_config.soa.min_ttl")?,
+                refresh: non_negative_int(settings, "dns_config.soa.refresh")?,
+                retry: non_negative_int(settings, "dns_config.soa.retry")?,
+                expire: non_negative_int(settings, "dns_config.soa.expire")?,
+                min_ttl: non_negative_int(settings, "dns_config.soa.min_ttl")?,
             },
         })
     }

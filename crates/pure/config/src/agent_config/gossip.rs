@@ -23,7 +23,7 @@ impl GossipKeys {
     ) -> Result<Self, ConfigError> {
         let initial_key = settings.text("encrypt").map(GossipKey::parse).transpose();
         let initial_key = initial_key.map_err(ConfigError::Encrypt)?;
-        warnings.extend(initial_key.is_some().then_some(Warning::NoGossip));
+        warnings.extend(initial_key.is_some().then_some(Warning::GossipKeyUnused));
         Ok(Self { initial_key, in_memory: is_enabled(settings, "disable_keyring_file") })
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::request_limits::RequestLimits;
 use crate::error::ConfigError;
-use crate::read::{count, duration, duration_at_least};
+use crate::read::{duration, duration_at_least, non_negative_int};
 use crate::settings::Settings;
 
 /// Upper bound for the configurable value size, in bytes. A value must fit in one Raft log entry.
@@ -55,7 +55,7 @@ pub struct LeaveConfig {
 
 impl Limits {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
-        let size = |key| count(settings, key).map(|size| MAX_VALUE_SIZE.min(size));
+        let size = |key| non_negative_int(settings, key).map(|size| MAX_VALUE_SIZE.min(size));
         let kv_max_value_size = size("limits.kv_max_value_size")?;
         Ok(Self {
             kv_max_value_size,

@@ -123,7 +123,7 @@ impl Listeners {
     }
 
     /// Returns every listen address with its listener's display name.
-    pub fn named(&self) -> impl Iterator<Item = (&'static str, ListenAddr)> {
+    pub fn named_addrs(&self) -> impl Iterator<Item = (&'static str, ListenAddr)> {
         let dns = self.dns.iter().map(|address| ("DNS", ListenAddr::Tcp(*address)));
         let labeled = |name, list: &[ListenAddr]| {
             list.iter().cloned().map(move |a| (name, a)).collect::<Vec<_>>()
@@ -147,17 +147,17 @@ fn listen_addrs(
     let Some(port) = port else { return Ok(Vec::new()) };
     if configured.is_empty() {
         let listen = common.iter().map(|ip| ListenAddr::Tcp(SocketAddr::new(*ip, port)));
-        return Ok(without_covered(listen.collect()));
+        return Ok(drop_covered_by_wildcard(listen.collect()));
     }
     let listen = configured.into_iter().map(|address| match address {
         Address::Ip(ip) => ListenAddr::Tcp(SocketAddr::new(ip, port)),
         Address::Unix(path) => ListenAddr::Unix(path),
     });
-    Ok(without_covered(listen.collect()))
+    Ok(drop_covered_by_wildcard(listen.collect()))
 }
 
 /// Removes TCP addresses that a wildcard address (`0.0.0.0` or `::`) in the list already covers.
-fn without_covered(mut listen: Vec<ListenAddr>) -> Vec<ListenAddr> {
+fn drop_covered_by_wildcard(mut listen: Vec<ListenAddr>) -> Vec<ListenAddr> {
     let is_wildcard = |listen: &ListenAddr| match listen {
         ListenAddr::Tcp(address) => address.ip().is_unspecified(),
         ListenAddr::Unix(_) => false,

@@ -37,7 +37,7 @@ impl MetricsProxy {
             (text("name"), text("value"))
         });
         let mut paths = settings.strings("ui_config.metrics_proxy.path_allowlist");
-        if let Some(path) = paths.iter().find(|path| !is_path(path)) {
+        if let Some(path) = paths.iter().find(|path| !is_absolute_path(path)) {
             return Err(ConfigError::MetricsProxyPath((*path).to_owned()));
         }
         if paths.is_empty() && settings.text("ui_config.metrics_provider") == Some("prometheus") {
@@ -62,7 +62,7 @@ fn is_http_url(url: &str) -> bool {
     !host.is_empty() && port.is_none_or(|port| port.parse::<u16>().is_ok())
 }
 
-fn is_path(path: &str) -> bool {
+fn is_absolute_path(path: &str) -> bool {
     path.starts_with('/') && !path.contains(['?', '#', '%'])
 }
 
@@ -85,6 +85,10 @@ mod tests {
         ] {
             assert!(!is_http_url(bad), "{bad}");
         }
-        assert!(is_path("/api/v1/query") && !is_path("api") && !is_path("/a?b"));
+        assert!(
+            is_absolute_path("/api/v1/query")
+                && !is_absolute_path("api")
+                && !is_absolute_path("/a?b")
+        );
     }
 }

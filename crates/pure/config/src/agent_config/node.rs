@@ -52,7 +52,7 @@ impl NodeConfig {
         let meta = settings.map("node_meta");
         check_meta(&meta)?;
         let id = match settings.text("node_id") {
-            None => NodeId::Proposed(environment.node_id_candidate.to_lowercase()),
+            None => NodeId::Generated(environment.node_id_candidate.to_lowercase()),
             Some(id) if is_uuid(id) => NodeId::Configured(id.to_lowercase()),
             Some(id) => return Err(ConfigError::NodeId { value: id.to_owned() }),
         };
@@ -111,14 +111,14 @@ pub enum NodeId {
     /// Set through `node_id`; used as is.
     Configured(String),
     /// A random candidate. An ID already stored in `data_dir` takes precedence.
-    Proposed(String),
+    Generated(String),
 }
 
 impl NodeId {
     /// Returns the lowercase UUID.
     pub fn as_str(&self) -> &str {
         match self {
-            Self::Configured(id) | Self::Proposed(id) => id,
+            Self::Configured(id) | Self::Generated(id) => id,
         }
     }
 }

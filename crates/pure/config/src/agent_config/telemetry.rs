@@ -91,7 +91,7 @@ mod tests {
     use crate::flags::parse_args;
     use crate::merge::assemble;
 
-    fn telemetry(hcl: &str) -> (TelemetryConfig, Vec<String>) {
+    fn build_telemetry(hcl: &str) -> (TelemetryConfig, Vec<String>) {
         let hcl = format!("telemetry {{ {hcl} }}");
         let args = parse_args(&["-dev", "-node", "n", "-hcl", &hcl]).unwrap();
         let (settings, _) = assemble(&args, &[]).unwrap();
@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn defaults_allow_all_metrics_and_have_no_sinks() {
-        let (config, _) = telemetry("");
+        let (config, _) = build_telemetry("");
         assert_eq!((&*config.prefix, config.disable_hostname), ("consul", false));
         assert_eq!((&config.statsd, &config.statsite, &config.dogstatsd), (&None, &None, &None));
         assert!(config.filter.allows("consul.raft.apply"));
@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn longest_prefix_wins() {
         let rules = "filter_default = false prefix_filter = [\"+consul.raft\", \"-consul.raft.apply\", \"raft\"]";
-        let (config, warnings) = telemetry(rules);
+        let (config, warnings) = build_telemetry(rules);
         let allows = |name| config.filter.allows(name);
         assert!(allows("consul.raft.commitTime") && !allows("consul.raft.apply"));
         assert!(!allows("consul.kvs.apply"));

@@ -6,12 +6,12 @@ mod services;
 mod tls;
 mod warnings;
 
-use model::peering::PeeringSwitch;
+use model::peering::PeeringEnabled;
 
 use super::*;
 use crate::flags::parse_args;
 use crate::format::Format;
-use crate::interface::tests::machine as interfaces;
+use crate::interface::tests::parse_interfaces as interfaces;
 use crate::merge::{SourceText, assemble};
 
 /// Returns a host environment with one private address.
@@ -36,7 +36,7 @@ fn build(flags: &[&str], hcl: &str) -> Result<(AgentConfig, Vec<String>), Config
 }
 
 /// Builds the configuration of a client agent with a data directory.
-fn client(hcl: &str) -> AgentConfig {
+fn client_config(hcl: &str) -> AgentConfig {
     build(&["-data-dir", "/d"], hcl).unwrap().0
 }
 
@@ -46,10 +46,10 @@ fn addr_strings(addresses: &[ListenAddr]) -> Vec<String> {
 
 #[test]
 fn defaults_to_client() {
-    let config = client("");
-    assert!(!config.server && !config.dev && !config.elects_itself());
+    let config = client_config("");
+    assert!(!config.server && !config.dev && !config.can_self_elect());
     assert_eq!(config.node.name, "host-1");
-    assert_eq!(config.node.id, NodeId::Proposed("abcdef01-2222-3333-4444-555555555555".into()));
+    assert_eq!(config.node.id, NodeId::Generated("abcdef01-2222-3333-4444-555555555555".into()));
     assert_eq!(
         (config.node.datacenter.as_str(), config.node.primary_datacenter.as_str()),
         ("dc1", "dc1")
@@ -61,7 +61,7 @@ fn defaults_to_client() {
     assert_eq!(config.cluster.bind.to_string(), "0.0.0.0");
     assert_eq!(config.cluster.advertise_lan.to_string(), "10.0.0.9");
     assert_eq!(config.leave, LeaveConfig { on_terminate: true, skip_on_interrupt: false });
-    assert_eq!(config.peering, PeeringSwitch::Unset);
+    assert_eq!(config.peering, PeeringEnabled::Unset);
     assert_eq!(config.default_intention_policy, None);
     assert_eq!(config.logging.level, LogLevel::Info);
     assert_eq!(config.default_query_time, Duration::from_secs(300));
@@ -70,17 +70,17 @@ fn defaults_to_client() {
 
 #[test]
 fn server_has_different_defaults() {
-    let config = client("server = true");
+    let config = client_config("server = true");
     assert_eq!(addr_strings(&config.listeners.grpc_tls), ["127.0.0.1:8503"]);
     assert_eq!(config.leave, LeaveConfig { on_terminate: false, skip_on_interrupt: true });
-    assert_eq!(client("server = true ports { grpc_tls = -1 }").ports.grpc_tls, None);
+    assert_eq!(client_config("server = true ports { grpc_tls = -1 }").ports.grpc_tls, None);
 }
 
 #[test]
 fn dev_mode_is_in_memory_server_with_peering() {
     let (config, warnings) = build(&["-dev"], "").unwrap();
-    assert!(config.dev && config.server && config.elects_itself() && config.ui.enabled);
-    assert_eq!(config.peering, PeeringSwitch::On);
+    assert!(config.dev && config.server && config.can_self_elect() && config.ui.enabled);
+    assert_eq!(config.peering, PeeringEnabled::On);
     assert_eq!(config.data_dir, None);
     assert_eq!(config.ports.grpc, Some(8502));
     assert_eq!(config.ports.grpc_tls, Some(8503));
@@ -92,7 +92,7 @@ fn dev_mode_is_in_memory_server_with_peering() {
 #[test]
 fn normalizes_and_validates_ui_content_path() {
     let path = |configured: &str| {
-        client(&format!("ui_config {{ content_path = \"{configured}\" }}")).ui.content_path
+        client_config(&format!("ui_config {{ content_path = \"{configured}\" }}")).ui.content_path
     };
     assert_eq!((path(""), path("/ui/")), ("/ui/".into(), "/ui/".into()));
     assert_eq!((path("own"), path("//own//place")), ("/own/".into(), "/own/place/".into()));
@@ -113,17 +113,17 @@ fn dev_mode_uses_data_dir_only_for_agent_state() {
 
 #[test]
 fn peering_is_on_off_or_unset() {
-    assert_eq!(client("peering { enabled = true }").peering, PeeringSwitch::On);
-    assert_eq!(client("peering { enabled = false }").peering, PeeringSwitch::Off);
-    assert_eq!(client("peering {}").peering, PeeringSwitch::Unset);
+    assert_eq!(client_config("peering { enabled = true }").peering, PeeringEnabled::On);
+    assert_eq!(client_config("peering { enabled = false }").peering, PeeringEnabled::Off);
+    assert_eq!(client_config("peering {}").peering, PeeringEnabled::Unset);
     assert_eq!(
         build(&["-dev"], "peering { enabled = false }").unwrap().0.peering,
-        PeeringSwitch::Off
+        PeeringEnabled::Off
     );
 }
 
 /// The configuration that Consul's Go test harness writes.
-const HARNESS_CONFIG: &str = r#"{
+const CONSUL_HARNESS_CONFIG: &str = r#"{
     "node_name": "node-1b4e28ba-2fa1-11d2-883f-b9a761bde3fb", "node_id": "1b4e28ba-2fa1-11d2-883f-b9a761bde3fb",
     "data_dir": "/tmp/consul/data", "segments": null, "disable_update_check": true, "log_level": "debug",
     "bind_addr": "127.0.0.1", "addresses": {},
@@ -136,15 +136,15 @@ const HARNESS_CONFIG: &str = r#"{
 
 #[test]
 fn loads_consul_test_harness_config() {
-    let settings = settings(&[], Format::Json, HARNESS_CONFIG);
+    let settings = settings(&[], Format::Json, CONSUL_HARNESS_CONFIG);
     let (config, warnings) = AgentConfig::build(settings, &test_environment()).unwrap();
-    assert!(config.server && config.bootstrap && config.elects_itself());
+    assert!(config.server && config.bootstrap && config.can_self_elect());
     assert_eq!(config.node.id, NodeId::Configured("1b4e28ba-2fa1-11d2-883f-b9a761bde3fb".into()));
     assert_eq!(config.connect.cluster_id.as_deref(), Some("11111111-2222-3333-4444-555555555555"));
     assert_eq!(addr_strings(&config.listeners.https), ["127.0.0.1:20003"]);
     assert_eq!(addr_strings(&config.listeners.grpc_tls), ["127.0.0.1:20008"]);
     assert_eq!(config.cluster.rpc_advertise.to_string(), "127.0.0.1:20006");
-    assert_eq!(config.peering, PeeringSwitch::On);
+    assert_eq!(config.peering, PeeringEnabled::On);
     // Consul does not emit this warning.
     assert_eq!(warnings, [Warning::HttpsWithoutCertificate]);
 }
@@ -160,7 +160,7 @@ fn loads_settings_added_by_harness_tests() {
         autopilot { server_stabilization_time = "10s" } ports { proxy_min_port = 20000 }
         addresses { http = "unix:///tmp/x.sock 127.0.0.1" } partition = "ap1"
     "#;
-    let config = client(hcl);
+    let config = client_config(hcl);
     assert_eq!(config.node.datacenter, "dc2");
     assert_eq!(config.node.partition, "ap1");
     assert_eq!(addr_strings(&config.listeners.http), ["unix:///tmp/x.sock", "127.0.0.1:8500"]);
@@ -168,7 +168,7 @@ fn loads_settings_added_by_harness_tests() {
 
 #[test]
 fn addresses_are_resolved() {
-    let config = client(
+    let config = client_config(
         "bind_addr = \"192.168.1.2\" advertise_addr_wan = \"5.6.7.8\" client_addr = \"1.1.1.1 ::1\" serf_wan = \"9.9.9.9\"
          advertise_addr_ipv6 = \"2001:db8::1\" addresses { dns = \"2.2.2.2\" } ports { https = 8501 serf_wan = -1 }",
     );
@@ -193,25 +193,25 @@ fn addresses_are_resolved() {
 
 #[test]
 fn wildcard_address_covers_other_tcp_addresses() {
-    let config = client(
+    let config = client_config(
         "client_addr = \"0.0.0.0 ::1 ::\" addresses { dns = \"127.0.0.1 ::\" http = \"unix:///x 0.0.0.0 127.0.0.1\" }",
     );
     assert_eq!(config.listeners.dns, ["[::]:8600".parse().unwrap()]);
     assert_eq!(addr_strings(&config.listeners.http), ["unix:///x", "0.0.0.0:8500"]);
-    let server = client("server = true client_addr = \"0.0.0.0 ::1\"");
+    let server = client_config("server = true client_addr = \"0.0.0.0 ::1\"");
     assert_eq!(addr_strings(&server.listeners.grpc_tls), ["0.0.0.0:8503"]);
 }
 
 #[test]
 fn empty_client_addr_disables_all_listeners() {
     let (config, warnings) = build(&["-data-dir", "/d", "-client", ""], "").unwrap();
-    assert_eq!(config.listeners.named().count(), 0);
+    assert_eq!(config.listeners.named_addrs().count(), 0);
     assert!(warnings[0].starts_with("client_addr is empty"));
 }
 
 #[test]
 fn dns_settings_are_normalised() {
-    let config = client(
+    let config = client_config(
         "domain = \"Example.COM\" alt_domain = \"alt.\" recursors = [\"8.8.8.8\", \"8.8.8.8:53\", \"[2001:db8::1]:5353\"]
          dns_config { service_ttl { \"*\" = \"5s\" web = \"1m\" } node_ttl = \"10s\" soa { refresh = 1 } }",
     );
@@ -245,7 +245,7 @@ fn partition_from_file_or_flag_must_be_dns_label() {
 
 #[test]
 fn definitions_are_kept_in_source_order() {
-    let config = client(
+    let config = client_config(
         "service { name = \"a\" token = \"secret\" } services = [ { name = \"b\" } ] check { id = \"c\" ttl = \"1s\" }
          config_entries { bootstrap { kind = \"proxy-defaults\" name = \"global\" } }",
     );
@@ -255,7 +255,10 @@ fn definitions_are_kept_in_source_order() {
     assert_eq!(config.definitions.checks[0].object["ttl"], "1s");
     assert_eq!(config.definitions.checks[0].origin.to_string(), "a.hcl line 1");
     assert_eq!(config.definitions.config_entries[0].object["kind"], "proxy-defaults");
-    assert!(!format!("{config:?}").contains("\"secret\""), "Debug output must not contain the token");
+    assert!(
+        !format!("{config:?}").contains("\"secret\""),
+        "Debug output must not contain the token"
+    );
 }
 
 #[test]

@@ -105,9 +105,9 @@ macro_rules! names {
     };
 }
 
-const HTTPS: SectionKeys = names!("tls.https");
-const GRPC: SectionKeys = names!("tls.grpc");
-const INTERNAL_RPC: SectionKeys = names!("tls.internal_rpc");
+const HTTPS_KEYS: SectionKeys = names!("tls.https");
+const GRPC_KEYS: SectionKeys = names!("tls.grpc");
+const INTERNAL_RPC_KEYS: SectionKeys = names!("tls.internal_rpc");
 
 /// The subset of Consul's cipher suites that is supported.
 const SUPPORTED_SUITES: &[&str] = &[
@@ -130,14 +130,14 @@ const CBC_SUITES: &[&str] = &[
 pub(super) fn check_key_placement(settings: &Settings) -> Result<(), ConfigError> {
     let is_set = |section: &str, key: &str| settings.is_explicit(&format!("tls.{section}.{key}"));
     if is_set("grpc", "verify_outgoing") {
-        return Err(TlsSettingError::OutgoingGrpc.into());
+        return Err(TlsSettingError::VerifyOutgoingInGrpc.into());
     }
     if ["grpc", "https"].iter().any(|section| is_set(section, "verify_server_hostname")) {
-        return Err(TlsSettingError::ServerHostname.into());
+        return Err(TlsSettingError::MisplacedVerifyServerHostname.into());
     }
     if ["defaults", "https", "internal_rpc"].iter().any(|section| is_set(section, "use_auto_cert"))
     {
-        return Err(TlsSettingError::AutoCert.into());
+        return Err(TlsSettingError::MisplacedUseAutoCert.into());
     }
     Ok(())
 }
@@ -161,12 +161,12 @@ impl TlsConfig {
             settings.bool(effective_key(settings, names.verify_outgoing)).unwrap_or(false)
         };
         let config = Self {
-            https: TlsSection::build(settings, &HTTPS, outgoing(&HTTPS), warnings)?,
-            grpc: TlsSection::build(settings, &GRPC, false, warnings)?,
+            https: TlsSection::build(settings, &HTTPS_KEYS, outgoing(&HTTPS_KEYS), warnings)?,
+            grpc: TlsSection::build(settings, &GRPC_KEYS, false, warnings)?,
             internal_rpc: TlsSection::build(
                 settings,
-                &INTERNAL_RPC,
-                hostname || outgoing(&INTERNAL_RPC),
+                &INTERNAL_RPC_KEYS,
+                hostname || outgoing(&INTERNAL_RPC_KEYS),
                 warnings,
             )?,
         };
@@ -195,8 +195,8 @@ impl TlsSection {
     ) -> Result<Self, TlsSettingError> {
         let section = names.section;
         let identity = identity(settings, names)?;
-        let authority = (file(settings, names.ca_file).map(TlsAuthority::File))
-            .or_else(|| file(settings, names.ca_path).map(TlsAuthority::Directory));
+        let authority = (read_tls_file(settings, names.ca_file).map(TlsAuthority::File))
+            .or_else(|| read_tls_file(settings, names.ca_path).map(TlsAuthority::Directory));
         let verify_incoming =
             settings.bool(effective_key(settings, names.verify_incoming)).unwrap_or(false);
         if verify_incoming && authority.is_none() {
@@ -220,7 +220,7 @@ fn effective_key(settings: &Settings, paths: KeyPaths) -> &'static str {
     if settings.get(paths.own).is_some() { paths.own } else { paths.default }
 }
 
-fn file(settings: &Settings, paths: KeyPaths) -> Option<TlsFile> {
+fn read_tls_file(settings: &Settings, paths: KeyPaths) -> Option<TlsFile> {
     let key = effective_key(settings, paths);
     settings.text(key).map(|path| TlsFile { key, path: PathBuf::from(path) })
 }
@@ -233,7 +233,7 @@ fn identity(
     let incomplete = |present: TlsFile, missing| {
         Err(TlsSettingError::IncompleteKeyPair { section, present: present.key, missing })
     };
-    match (file(settings, names.cert_file), file(settings, names.key_file)) {
+    match (read_tls_file(settings, names.cert_file), read_tls_file(settings, names.key_file)) {
         (Some(certificate), Some(key)) => Ok(Some(TlsIdentity { certificate, key })),
         (None, None) => Ok(None),
         (Some(certificate), None) => incomplete(certificate, "key_file"),
@@ -249,7 +249,7 @@ fn min_version(
     let key = effective_key(settings, names.tls_min_version);
     let Some(text) = settings.text(key) else { return Ok(TlsVersion::V1_2) };
     let mut warn_deprecated = |new| {
-        let warning = Warning::OldTlsVersion { old: text.to_owned(), new };
+        let warning = Warning::DeprecatedTlsVersion { old: text.to_owned(), new };
         if !warnings.contains(&warning) {
             warnings.push(warning);
         }
@@ -266,9 +266,9 @@ fn min_version(
             Ok(TlsVersion::V1_3)
         }
         "TLSv1_0" | "TLSv1_1" | "tls10" | "tls11" => {
-            Err(TlsSettingError::OldVersion { key, text: text.to_owned() })
+            Err(TlsSettingError::UnsupportedVersion { key, text: text.to_owned() })
         }
-        _ => Err(TlsSettingError::Version { key, text: text.to_owned() }),
+        _ => Err(TlsSettingError::UnknownVersion { key, text: text.to_owned() }),
     }
 }
 
@@ -304,11 +304,11 @@ fn cipher_suites(
         }
     }
     if !unknown.is_empty() {
-        return Err(TlsSettingError::Suites { key, unknown: unknown.join(",") });
+        return Err(TlsSettingError::UnknownCipherSuites { key, unknown: unknown.join(",") });
     }
     if !unsupported.is_empty() {
         if suites.is_empty() {
-            return Err(TlsSettingError::OnlyCbc { key });
+            return Err(TlsSettingError::OnlyCbcSuites { key });
         }
         let warning = Warning::CipherSuitesIgnored { key, suites: unsupported.join(",") };
         if !warnings.contains(&warning) {

@@ -5,7 +5,7 @@ use crate::error::ConfigError;
 use crate::read::is_enabled;
 use crate::settings::Settings;
 
-const CONTENT_PATH: &str = "ui_config.content_path";
+const CONTENT_PATH_KEY: &str = "ui_config.content_path";
 
 /// Web UI settings from `ui_config`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct UiConfig {
 
 impl UiConfig {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
-        let configured = settings.text_or_empty(CONTENT_PATH);
+        let configured = settings.text_or_empty(CONTENT_PATH_KEY);
         let is_valid_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '/');
         if !configured.chars().all(is_valid_char) {
             return Err(ConfigError::ContentPath(configured.to_owned()));

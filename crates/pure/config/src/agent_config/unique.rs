@@ -17,7 +17,7 @@ pub(super) fn check(listeners: &Listeners, cluster: &ClusterAddresses) -> Result
         .into_iter()
         .filter_map(|(name, address)| Some((name, ListenAddr::Tcp(address?))));
     let mut in_use: BTreeMap<ListenAddr, &'static str> = BTreeMap::new();
-    for (name, address) in listeners.named().chain(advertised) {
+    for (name, address) in listeners.named_addrs().chain(advertised) {
         if let Some(other) = in_use.get(&address) {
             return Err(AddressError::InUse { name, address: address.to_string(), other });
         }

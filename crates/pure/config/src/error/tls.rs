@@ -5,25 +5,25 @@
 pub enum TlsSettingError {
     /// `verify_outgoing` is set in `tls.grpc`.
     #[error("verify_outgoing is not valid in the tls.grpc stanza")]
-    OutgoingGrpc,
+    VerifyOutgoingInGrpc,
     /// `verify_server_hostname` in `tls.https` or `tls.grpc`.
     #[error(
         "verify_server_hostname is only valid in the tls.defaults and tls.internal_rpc stanzas"
     )]
-    ServerHostname,
+    MisplacedVerifyServerHostname,
     /// `use_auto_cert` outside of `tls.grpc`.
     #[error("use_auto_cert is only valid in the tls.grpc stanza")]
-    AutoCert,
+    MisplacedUseAutoCert,
     /// An unknown TLS version.
     #[error(
         "{key}: invalid TLS version: no matching TLS version found for {text}, please specify one of [TLS_AUTO, TLSv1_2, TLSv1_3]"
     )]
-    Version { key: &'static str, text: String },
+    UnknownVersion { key: &'static str, text: String },
     /// The minimum version is TLS 1.0 or 1.1, which are not supported.
     #[error(
         "{key}: {text} is not supported: the minimum version is TLSv1_2; use TLSv1_2 or TLSv1_3"
     )]
-    OldVersion { key: &'static str, text: String },
+    UnsupportedVersion { key: &'static str, text: String },
     /// Cipher suites are configured although the minimum version is TLS 1.3.
     #[error("{key}: TLS 1.3 cipher suites are not configurable")]
     SuitesWithTls13 { key: &'static str },
@@ -31,7 +31,7 @@ pub enum TlsSettingError {
     #[error(
         "{key}: invalid TLS cipher suites: no matching Consul Agent TLS cipher suite found for {unknown}"
     )]
-    Suites {
+    UnknownCipherSuites {
         key: &'static str,
         /// The unknown names, comma-separated.
         unknown: String,
@@ -40,7 +40,7 @@ pub enum TlsSettingError {
     #[error(
         "{key}: none of these cipher suites is supported, because this version has no CBC suites; add a GCM or CHACHA20_POLY1305 suite"
     )]
-    OnlyCbc { key: &'static str },
+    OnlyCbcSuites { key: &'static str },
     /// A certificate without a key, or a key without a certificate.
     #[error("{section}: {present} is set and {missing} is not: a certificate needs both")]
     IncompleteKeyPair {

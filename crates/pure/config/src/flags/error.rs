@@ -29,16 +29,16 @@ impl ArgsError {
 }
 
 /// Builds the error for an integer flag whose value is malformed or out of range.
-pub(super) fn not_integer(flag: &str, raw: &str, error: &ParseIntError) -> FlagError {
+pub(super) fn invalid_integer_error(flag: &str, raw: &str, error: &ParseIntError) -> FlagError {
     let cause = match error.kind() {
         IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => "value out of range",
         _ => "invalid syntax",
     };
-    let reason = reason("Atoi", raw, cause);
+    let reason = strconv_error("Atoi", raw, cause);
     FlagError::Value { name: flag.to_owned(), value: raw.to_owned(), reason }
 }
 
 /// Formats a parse error like Go's `strconv` package.
-pub(super) fn reason(function: &str, raw: &str, cause: &str) -> String {
+pub(super) fn strconv_error(function: &str, raw: &str, cause: &str) -> String {
     format!("strconv.{function}: parsing {}: {cause}", quote(raw))
 }

@@ -1,6 +1,6 @@
 //! Help text of `consul agent`, generated from the key table.
 
-use syntax::flags::entry;
+use syntax::flags::format_flag;
 
 use crate::key::{Key, Kind, Support};
 use crate::keys;
@@ -56,8 +56,11 @@ pub fn flags() -> Vec<AgentFlag> {
         text: (*text).into(),
     });
     let key_flags = |key: &'static Key| {
-        let flag =
-            |name: &&'static str| AgentFlag { name, hint: placeholder(key.kind), text: text(key) };
+        let flag = |name: &&'static str| AgentFlag {
+            name,
+            hint: placeholder(key.kind),
+            text: help_text(key),
+        };
         key.flags.iter().map(flag)
     };
     let mut flags: Vec<AgentFlag> = non_key.chain(keys::all().flat_map(key_flags)).collect();
@@ -71,7 +74,7 @@ pub fn usage() -> String {
         "Usage: consul agent [options]\n\n  Start the Consul agent and run until \
          interrupted.\n\nCommand Options\n",
     );
-    page.extend(flags().iter().map(|flag| entry(flag.name, flag.hint, &flag.text)));
+    page.extend(flags().iter().map(|flag| format_flag(flag.name, flag.hint, &flag.text)));
     page
 }
 
@@ -88,8 +91,8 @@ fn placeholder(kind: Kind) -> &'static str {
 }
 
 /// Returns the key's description, followed by its support status and default.
-fn text(key: &Key) -> String {
-    let mut text = match keys::find(key.into) {
+fn help_text(key: &Key) -> String {
+    let mut text = match keys::find(key.forwards_to) {
         Some(new) => {
             format!("Deprecated: use -{}.", new.flags.first().copied().unwrap_or(new.path))
         }

@@ -4,7 +4,7 @@ use crate::key::Kind::{Blocks, Bool, Duration, Secret, String};
 use crate::key::{Key, key};
 
 /// Reason why ACL cache settings, which apply only to client agents, have no effect.
-const IS_SERVER: &str = "this agent is a server and resolves tokens locally";
+const RESOLVES_LOCALLY_REASON: &str = "this agent is a server and resolves tokens locally";
 
 pub(super) const KEYS: &[Key] = &[
     key("acl.enabled", Bool, "Enables ACLs.").default("false"),
@@ -17,7 +17,7 @@ pub(super) const KEYS: &[Key] = &[
          `async-cache`.",
     )
     .default("extend-cache")
-    .no_op(IS_SERVER),
+    .no_op(RESOLVES_LOCALLY_REASON),
     key("acl.enable_key_list_policy", Bool, "Requires the `list` permission to list KV keys."),
     key(
         "acl.enable_token_persistence",
@@ -26,9 +26,13 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key("acl.enable_token_replication", Bool, "Replicates tokens from the primary datacenter.")
         .unimplemented("multiple datacenters"),
-    key("acl.policy_ttl", Duration, "Time to cache ACL policies.").default("30s").no_op(IS_SERVER),
-    key("acl.role_ttl", Duration, "Time to cache ACL roles.").no_op(IS_SERVER),
-    key("acl.token_ttl", Duration, "Time to cache ACL tokens.").default("30s").no_op(IS_SERVER),
+    key("acl.policy_ttl", Duration, "Time to cache ACL policies.")
+        .default("30s")
+        .no_op(RESOLVES_LOCALLY_REASON),
+    key("acl.role_ttl", Duration, "Time to cache ACL roles.").no_op(RESOLVES_LOCALLY_REASON),
+    key("acl.token_ttl", Duration, "Time to cache ACL tokens.")
+        .default("30s")
+        .no_op(RESOLVES_LOCALLY_REASON),
     key(
         "acl.disabled_ttl",
         Duration,

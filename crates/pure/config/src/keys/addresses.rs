@@ -4,61 +4,68 @@ use crate::key::Kind::{Port, String};
 use crate::key::{Key, key};
 
 /// Reason why `unix_sockets` is rejected.
-const SOCKET: &str = "the socket file would keep the process's default owner and mode";
+const SOCKET_PERMISSIONS_REASON: &str =
+    "the socket file would keep the process's default owner and mode";
 
 /// Creates a key whose value is one or more addresses, optionally as templates.
-const fn address(path: &'static str, doc: &'static str) -> Key {
+const fn address_key(path: &'static str, doc: &'static str) -> Key {
     key(path, String, doc).templated()
 }
 
 /// Reason why gossip addresses have no effect.
-const NO_GOSSIP: &str = "a cluster is a single server, so there is no gossip";
+const NO_GOSSIP_REASON: &str = "a cluster is a single server, so there is no gossip";
 
 pub(super) const KEYS: &[Key] = &[
-    address("bind_addr", "Local address to bind for traffic between agents.")
+    address_key("bind_addr", "Local address to bind for traffic between agents.")
         .default("0.0.0.0")
         .dev("127.0.0.1")
         .flags(&["bind"]),
-    address(
+    address_key(
         "advertise_addr",
         "Address advertised to other agents. Defaults to `bind_addr`, or to a private address \
          of this host if that is a wildcard.",
     )
     .flags(&["advertise"]),
-    address(
+    address_key(
         "advertise_addr_wan",
         "Address advertised to other datacenters. Defaults to `advertise_addr`.",
     )
     .flags(&["advertise-wan"]),
-    address("advertise_addr_ipv4", "IPv4 address for the node's `lan_ipv4` tagged address."),
-    address("advertise_addr_ipv6", "IPv6 address for the node's `lan_ipv6` tagged address."),
-    address("advertise_addr_wan_ipv4", "IPv4 address for the node's `wan_ipv4` tagged address."),
-    address("advertise_addr_wan_ipv6", "IPv6 address for the node's `wan_ipv6` tagged address."),
-    address("serf_lan", "Address to bind for LAN gossip. Defaults to `bind_addr`.")
+    address_key("advertise_addr_ipv4", "IPv4 address for the node's `lan_ipv4` tagged address."),
+    address_key("advertise_addr_ipv6", "IPv6 address for the node's `lan_ipv6` tagged address."),
+    address_key(
+        "advertise_addr_wan_ipv4",
+        "IPv4 address for the node's `wan_ipv4` tagged address.",
+    ),
+    address_key(
+        "advertise_addr_wan_ipv6",
+        "IPv6 address for the node's `wan_ipv6` tagged address.",
+    ),
+    address_key("serf_lan", "Address to bind for LAN gossip. Defaults to `bind_addr`.")
         .flags(&["serf-lan-bind"])
-        .no_op(NO_GOSSIP),
-    address("serf_wan", "Address to bind for WAN gossip. Defaults to `bind_addr`.")
+        .no_op(NO_GOSSIP_REASON),
+    address_key("serf_wan", "Address to bind for WAN gossip. Defaults to `bind_addr`.")
         .flags(&["serf-wan-bind"])
-        .no_op(NO_GOSSIP),
-    address("client_addr", "Space-separated addresses to bind for HTTP, HTTPS, DNS and gRPC.")
+        .no_op(NO_GOSSIP_REASON),
+    address_key("client_addr", "Space-separated addresses to bind for HTTP, HTTPS, DNS and gRPC.")
         .default("127.0.0.1")
         .flags(&["client"]),
-    address(
+    address_key(
         "addresses.http",
         "Bind addresses for the HTTP API, overriding `client_addr`. Also accepts \
          `unix:///path`.",
     ),
-    address(
+    address_key(
         "addresses.https",
         "Bind addresses for the HTTPS API, overriding `client_addr`. Also accepts \
          `unix:///path`.",
     ),
-    address("addresses.dns", "Bind addresses for DNS, overriding `client_addr`."),
-    address(
+    address_key("addresses.dns", "Bind addresses for DNS, overriding `client_addr`."),
+    address_key(
         "addresses.grpc",
         "Bind addresses for gRPC, overriding `client_addr`. Also accepts `unix:///path`.",
     ),
-    address(
+    address_key(
         "addresses.grpc_tls",
         "Bind addresses for gRPC over TLS, overriding `client_addr`. Also accepts \
          `unix:///path`.",
@@ -117,7 +124,10 @@ pub(super) const KEYS: &[Key] = &[
     key("ports.expose_max_port", Port, "Highest port assigned to exposed check paths.")
         .default("21755")
         .unimplemented("exposed check paths"),
-    key("unix_sockets.user", String, "User that owns Unix socket files.").rejected(SOCKET),
-    key("unix_sockets.group", String, "Group that owns Unix socket files.").rejected(SOCKET),
-    key("unix_sockets.mode", String, "Permission bits of Unix socket files.").rejected(SOCKET),
+    key("unix_sockets.user", String, "User that owns Unix socket files.")
+        .rejected(SOCKET_PERMISSIONS_REASON),
+    key("unix_sockets.group", String, "Group that owns Unix socket files.")
+        .rejected(SOCKET_PERMISSIONS_REASON),
+    key("unix_sockets.mode", String, "Permission bits of Unix socket files.")
+        .rejected(SOCKET_PERMISSIONS_REASON),
 ];

@@ -4,7 +4,7 @@ use crate::key::Kind::{Any, Bool, Duration, Float, Int, String, StringList, Stri
 use crate::key::{Key, key};
 
 /// Reason why update check keys have no effect.
-const NO_UPDATES: &str = "the agent never checks for updates";
+const NO_UPDATE_CHECK_REASON: &str = "the agent never checks for updates";
 
 pub(super) const KEYS: &[Key] = &[
     key("server", Bool, "Runs the agent as a server, which stores cluster state and takes part in leader \
@@ -86,11 +86,11 @@ pub(super) const KEYS: &[Key] = &[
         .default("false"),
     key("disable_update_check", Bool, "Disables checking for updates.")
         .default("false")
-        .no_op(NO_UPDATES),
+        .no_op(NO_UPDATE_CHECK_REASON),
     key("disable_anonymous_signature", Bool, "Omits the anonymous signature from update checks.")
         .default("false")
         .dev("true")
-        .no_op(NO_UPDATES),
+        .no_op(NO_UPDATE_CHECK_REASON),
     key("version", String, "Version for which the file was written.")
         .no_op("it is accepted only because Consul's test harness sets it"),
     key("tagged_addresses", StringMap, "Additional tagged addresses to register for this node.")

@@ -4,7 +4,7 @@ use crate::key::Kind::{Any, Bool, Duration, Float, Int, Secret, String, StringLi
 use crate::key::{Key, key};
 
 /// Reason why auto-encrypt and auto-config are rejected.
-const UNENCRYPTED: &str = "traffic between agents would not be encrypted";
+const UNENCRYPTED_REASON: &str = "traffic between agents would not be encrypted";
 
 pub(super) const KEYS: &[Key] = &[
     key(
@@ -120,15 +120,15 @@ pub(super) const KEYS: &[Key] = &[
     .default("30s")
     .unimplemented("WAN federation"),
     key("auto_encrypt.tls", Bool, "Requests a client TLS certificate from the servers.")
-        .rejected(UNENCRYPTED),
+        .rejected(UNENCRYPTED_REASON),
     key("auto_encrypt.allow_tls", Bool, "Allows this server to issue TLS certificates to clients.")
-        .rejected(UNENCRYPTED),
+        .rejected(UNENCRYPTED_REASON),
     key("auto_encrypt.dns_san", StringList, "Additional DNS SANs for auto-encrypt certificates.")
         .unimplemented("automatic TLS"),
     key("auto_encrypt.ip_san", StringList, "Additional IP SANs for auto-encrypt certificates.")
         .unimplemented("automatic TLS"),
     key("auto_config.enabled", Bool, "Fetches this client's configuration from the servers.")
-        .rejected(UNENCRYPTED),
+        .rejected(UNENCRYPTED_REASON),
     key("auto_config.intro_token", Secret, "JWT that authorizes the auto-config request.")
         .unimplemented("automatic configuration"),
     key("auto_config.intro_token_file", String, "Path to a file that contains the intro token.")
@@ -148,7 +148,7 @@ pub(super) const KEYS: &[Key] = &[
         Bool,
         "Allows this server to serve auto-config requests.",
     )
-    .rejected(UNENCRYPTED),
+    .rejected(UNENCRYPTED_REASON),
     key(
         "auto_config.authorization.static.claim_mappings",
         StringMap,

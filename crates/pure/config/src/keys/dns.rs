@@ -4,7 +4,7 @@ use crate::key::Kind::{Bool, Duration, Int, String, StringList, StringMap};
 use crate::key::{Key, key};
 
 /// Reason why the staleness and cache keys have no effect.
-const LOCAL_STORE: &str =
+const LOCAL_STORE_REASON: &str =
     "DNS queries are served directly from this server's up-to-date state store";
 
 pub(super) const KEYS: &[Key] = &[
@@ -34,7 +34,7 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("true")
     .reloadable()
-    .no_op(LOCAL_STORE),
+    .no_op(LOCAL_STORE_REASON),
     key(
         "dns_config.max_stale",
         Duration,
@@ -42,7 +42,7 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("87600h")
     .reloadable()
-    .no_op(LOCAL_STORE),
+    .no_op(LOCAL_STORE_REASON),
     key("dns_config.node_ttl", Duration, "TTL for node lookups.").default("0s").reloadable(),
     key(
         "dns_config.service_ttl",
@@ -87,11 +87,11 @@ pub(super) const KEYS: &[Key] = &[
     key("dns_config.use_cache", Bool, "Serves DNS queries from the agent cache.")
         .default("false")
         .reloadable()
-        .no_op(LOCAL_STORE),
+        .no_op(LOCAL_STORE_REASON),
     key("dns_config.cache_max_age", Duration, "Maximum age of cached results; 0s means unlimited.")
         .default("0s")
         .reloadable()
-        .no_op(LOCAL_STORE),
+        .no_op(LOCAL_STORE_REASON),
     key("dns_config.soa.refresh", Int, "SOA refresh interval, in seconds.")
         .default("3600")
         .reloadable(),

@@ -4,9 +4,9 @@ use crate::key::Kind::{Bool, Duration, Int, Secret, StringList};
 use crate::key::{Key, key};
 
 /// The missing feature that these keys depend on.
-const CAPABILITY: &str = "membership";
+const MISSING_FEATURE: &str = "membership";
 /// Reason why the CIDR allowlists are rejected.
-const UNFILTERED: &str = "gossip would be accepted from every network";
+const UNFILTERED_GOSSIP_REASON: &str = "gossip would be accepted from every network";
 
 pub(super) const KEYS: &[Key] = &[
     key(
@@ -18,39 +18,39 @@ pub(super) const KEYS: &[Key] = &[
     .flags(&["encrypt"]),
     key("encrypt_verify_incoming", Bool, "Rejects unencrypted incoming gossip.")
         .default("true")
-        .unimplemented(CAPABILITY),
+        .unimplemented(MISSING_FEATURE),
     key("encrypt_verify_outgoing", Bool, "Encrypts outgoing gossip.")
         .default("true")
-        .unimplemented(CAPABILITY),
+        .unimplemented(MISSING_FEATURE),
     key("disable_keyring_file", Bool, "Disables persisting the gossip keyring to a file.")
         .default("false")
         .dev("true")
         .flags(&["disable-keyring-file"]),
     key("serf_lan_allowed_cidrs", StringList, "Networks (CIDR) from which LAN gossip is accepted.")
         .flags(&["serf-lan-allowed-cidrs"])
-        .rejected(UNFILTERED),
+        .rejected(UNFILTERED_GOSSIP_REASON),
     key("serf_wan_allowed_cidrs", StringList, "Networks (CIDR) from which WAN gossip is accepted.")
         .flags(&["serf-wan-allowed-cidrs"])
-        .rejected(UNFILTERED),
+        .rejected(UNFILTERED_GOSSIP_REASON),
     key("gossip_lan.gossip_interval", Duration, "Interval between LAN gossip messages.")
         .default("200ms")
         .dev("100ms")
-        .unimplemented(CAPABILITY),
+        .unimplemented(MISSING_FEATURE),
     key(
         "gossip_lan.gossip_nodes",
         Int,
         "Number of LAN members that each gossip message is sent to.",
     )
     .default("3")
-    .unimplemented(CAPABILITY),
+    .unimplemented(MISSING_FEATURE),
     key("gossip_lan.probe_interval", Duration, "Interval between LAN failure detection probes.")
         .default("1s")
         .dev("100ms")
-        .unimplemented(CAPABILITY),
+        .unimplemented(MISSING_FEATURE),
     key("gossip_lan.probe_timeout", Duration, "Timeout of a LAN probe.")
         .default("500ms")
         .dev("100ms")
-        .unimplemented(CAPABILITY),
+        .unimplemented(MISSING_FEATURE),
     key(
         "gossip_lan.suspicion_mult",
         Int,
@@ -58,33 +58,33 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("4")
     .dev("3")
-    .unimplemented(CAPABILITY),
+    .unimplemented(MISSING_FEATURE),
     key(
         "gossip_lan.retransmit_mult",
         Int,
         "Multiplier for the number of LAN gossip retransmissions.",
     )
     .default("4")
-    .unimplemented(CAPABILITY),
+    .unimplemented(MISSING_FEATURE),
     key("gossip_wan.gossip_interval", Duration, "Interval between WAN gossip messages.")
         .default("500ms")
         .dev("100ms")
-        .unimplemented(CAPABILITY),
+        .unimplemented(MISSING_FEATURE),
     key(
         "gossip_wan.gossip_nodes",
         Int,
         "Number of WAN members that each gossip message is sent to.",
     )
     .default("3")
-    .unimplemented(CAPABILITY),
+    .unimplemented(MISSING_FEATURE),
     key("gossip_wan.probe_interval", Duration, "Interval between WAN failure detection probes.")
         .default("5s")
         .dev("100ms")
-        .unimplemented(CAPABILITY),
+        .unimplemented(MISSING_FEATURE),
     key("gossip_wan.probe_timeout", Duration, "Timeout of a WAN probe.")
         .default("3s")
         .dev("100ms")
-        .unimplemented(CAPABILITY),
+        .unimplemented(MISSING_FEATURE),
     key(
         "gossip_wan.suspicion_mult",
         Int,
@@ -92,12 +92,12 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("6")
     .dev("3")
-    .unimplemented(CAPABILITY),
+    .unimplemented(MISSING_FEATURE),
     key(
         "gossip_wan.retransmit_mult",
         Int,
         "Multiplier for the number of WAN gossip retransmissions.",
     )
     .default("4")
-    .unimplemented(CAPABILITY),
+    .unimplemented(MISSING_FEATURE),
 ];

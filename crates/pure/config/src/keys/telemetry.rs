@@ -4,7 +4,7 @@ use crate::key::Kind::{Bool, Duration, Secret, String, StringList};
 use crate::key::{Key, key};
 
 /// The missing feature that the unimplemented keys depend on.
-const EXPORT: &str = "this telemetry option";
+const MISSING_FEATURE: &str = "this telemetry option";
 
 pub(super) const KEYS: &[Key] = &[
     key(
@@ -29,9 +29,9 @@ pub(super) const KEYS: &[Key] = &[
         Bool,
         "Disables per-partition and per-namespace usage metrics.",
     )
-    .unimplemented(EXPORT),
+    .unimplemented(MISSING_FEATURE),
     key("telemetry.enable_host_metrics", Bool, "Enables host resource metrics.")
-        .unimplemented(EXPORT),
+        .unimplemented(MISSING_FEATURE),
     key("telemetry.retry_failed_connection", Bool, "Retries failed connections to metrics sinks.")
         .default("true")
         .no_op("failed connections are always retried"),
@@ -48,33 +48,35 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key("telemetry.dogstatsd_tags", StringList, "Tags added to every DogStatsD metric."),
     key("telemetry.circonus_api_app", String, "Application name for the Circonus API token.")
-        .unimplemented(EXPORT),
-    key("telemetry.circonus_api_token", Secret, "Circonus API token.").unimplemented(EXPORT),
-    key("telemetry.circonus_api_url", String, "Circonus API URL.").unimplemented(EXPORT),
-    key("telemetry.circonus_broker_id", String, "Circonus broker ID.").unimplemented(EXPORT),
+        .unimplemented(MISSING_FEATURE),
+    key("telemetry.circonus_api_token", Secret, "Circonus API token.")
+        .unimplemented(MISSING_FEATURE),
+    key("telemetry.circonus_api_url", String, "Circonus API URL.").unimplemented(MISSING_FEATURE),
+    key("telemetry.circonus_broker_id", String, "Circonus broker ID.")
+        .unimplemented(MISSING_FEATURE),
     key("telemetry.circonus_broker_select_tag", String, "Tag used to select a Circonus broker.")
-        .unimplemented(EXPORT),
+        .unimplemented(MISSING_FEATURE),
     key("telemetry.circonus_check_display_name", String, "Display name of the Circonus check.")
-        .unimplemented(EXPORT),
+        .unimplemented(MISSING_FEATURE),
     key(
         "telemetry.circonus_check_force_metric_activation",
         String,
         "Reactivates disabled metrics of the Circonus check.",
     )
-    .unimplemented(EXPORT),
-    key("telemetry.circonus_check_id", String, "Circonus check ID.").unimplemented(EXPORT),
+    .unimplemented(MISSING_FEATURE),
+    key("telemetry.circonus_check_id", String, "Circonus check ID.").unimplemented(MISSING_FEATURE),
     key("telemetry.circonus_check_instance_id", String, "Instance ID of the Circonus check.")
-        .unimplemented(EXPORT),
+        .unimplemented(MISSING_FEATURE),
     key("telemetry.circonus_check_search_tag", String, "Tag used to find the Circonus check.")
-        .unimplemented(EXPORT),
+        .unimplemented(MISSING_FEATURE),
     key("telemetry.circonus_check_tags", String, "Tags added to the Circonus check.")
-        .unimplemented(EXPORT),
+        .unimplemented(MISSING_FEATURE),
     key(
         "telemetry.circonus_submission_interval",
         String,
         "Interval between submissions to Circonus.",
     )
-    .unimplemented(EXPORT),
+    .unimplemented(MISSING_FEATURE),
     key("telemetry.circonus_submission_url", String, "Circonus submission URL.")
-        .unimplemented(EXPORT),
+        .unimplemented(MISSING_FEATURE),
 ];

@@ -1,6 +1,6 @@
 //! Invariants of the key table.
 
-use super::{Child, all, child, find};
+use super::{Child, all, find, lookup_child};
 use crate::key::Support;
 use std::collections::BTreeSet;
 
@@ -34,14 +34,14 @@ fn no_key_is_also_a_section() {
 #[test]
 fn forwarded_key_has_target_of_same_kind() {
     for key in all() {
-        if key.into.is_empty() {
+        if key.forwards_to.is_empty() {
             assert_ne!(key.support, Support::Deprecated, "{} has no replacement", key.path);
             continue;
         }
-        let target =
-            find(key.into).unwrap_or_else(|| panic!("{} forwards to an unknown key", key.path));
+        let target = find(key.forwards_to)
+            .unwrap_or_else(|| panic!("{} forwards to an unknown key", key.path));
         assert_eq!(key.kind, target.kind, "{} and {}", key.path, target.path);
-        assert!(target.into.is_empty(), "{} forwards to another alias", key.path);
+        assert!(target.forwards_to.is_empty(), "{} forwards to another alias", key.path);
     }
 }
 
@@ -55,20 +55,20 @@ fn descriptions_are_sentences_without_pipes() {
 
 #[test]
 fn lookup_is_case_insensitive() {
-    assert!(matches!(child("", "Data_Dir"), Child::Leaf(key) if key.path == "data_dir"));
-    assert!(matches!(child("", "Ports"), Child::Section("ports")));
-    assert!(matches!(child("ports", "HTTP"), Child::Leaf(key) if key.path == "ports.http"));
-    assert!(matches!(child("acl", "tokens"), Child::Section("acl.tokens")));
-    assert!(matches!(child("ports", "htp"), Child::Unknown));
-    assert!(matches!(child("port", "http"), Child::Unknown));
+    assert!(matches!(lookup_child("", "Data_Dir"), Child::Leaf(key) if key.path == "data_dir"));
+    assert!(matches!(lookup_child("", "Ports"), Child::Section("ports")));
+    assert!(matches!(lookup_child("ports", "HTTP"), Child::Leaf(key) if key.path == "ports.http"));
+    assert!(matches!(lookup_child("acl", "tokens"), Child::Section("acl.tokens")));
+    assert!(matches!(lookup_child("ports", "htp"), Child::Unknown));
+    assert!(matches!(lookup_child("port", "http"), Child::Unknown));
 }
 
 #[test]
 fn wildcard_section_accepts_any_name() {
     assert!(
-        matches!(child("connect.ca_config", "LeafCertTTL"), Child::Leaf(key) if key.path == "connect.ca_config.*")
+        matches!(lookup_child("connect.ca_config", "LeafCertTTL"), Child::Leaf(key) if key.path == "connect.ca_config.*")
     );
     assert!(
-        matches!(child("connect.ca_config", "cluster_id"), Child::Leaf(key) if key.path != "connect.ca_config.*")
+        matches!(lookup_child("connect.ca_config", "cluster_id"), Child::Leaf(key) if key.path != "connect.ca_config.*")
     );
 }

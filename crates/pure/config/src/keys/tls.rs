@@ -4,15 +4,15 @@ use crate::key::Kind::{Bool, String};
 use crate::key::{Key, key};
 
 /// The missing feature that the internal RPC keys depend on.
-const NO_TRAFFIC: &str = "traffic between agents (a cluster is a single server)";
+const AGENT_TRAFFIC_FEATURE: &str = "traffic between agents (a cluster is a single server)";
 /// The missing feature that `tls.https.verify_outgoing` depends on.
-const CHECKS: &str = "TLS for checks";
+const CHECK_TLS_FEATURE: &str = "TLS for checks";
 /// Reason why `use_auto_cert` is rejected in other sections.
-const GRPC_ONLY: &str = "valid only in `tls.grpc`";
+const GRPC_ONLY_REASON: &str = "valid only in `tls.grpc`";
 /// Reason why `verify_server_hostname` is rejected in other sections.
-const AGENTS_ONLY: &str = "valid only in `tls.defaults` and `tls.internal_rpc`";
+const INTERNAL_RPC_ONLY_REASON: &str = "valid only in `tls.defaults` and `tls.internal_rpc`";
 /// Reason why `verify_outgoing` is rejected in `tls.grpc`.
-const NOT_OUTGOING: &str = "the gRPC listener makes no outgoing connections";
+const NO_OUTGOING_REASON: &str = "the gRPC listener makes no outgoing connections";
 
 /// Defines the ten keys of a `tls` section.
 ///
@@ -80,69 +80,75 @@ macro_rules! section {
     };
 }
 
-const DEFAULTS: [Key; 10] = section!(
+const DEFAULTS_KEYS: [Key; 10] = section!(
     "defaults",
     "for all sections that do not override it",
-    works,
-    between_agents,
-    between_agents,
-    grpc_only
+    supported,
+    unimplemented_agent_traffic,
+    unimplemented_agent_traffic,
+    reject_outside_grpc
 );
-const HTTPS: [Key; 10] =
-    section!("https", "for the HTTPS API", works, of_checks, agents_only, grpc_only);
-const GRPC: [Key; 10] = section!(
+const HTTPS_KEYS: [Key; 10] = section!(
+    "https",
+    "for the HTTPS API",
+    supported,
+    unimplemented_check_tls,
+    reject_outside_internal_rpc,
+    reject_outside_grpc
+);
+const GRPC_KEYS: [Key; 10] = section!(
     "grpc",
     "for gRPC (except peering, which uses the cluster's certificate)",
-    works,
-    not_outgoing,
-    agents_only,
-    always
+    supported,
+    reject_outgoing,
+    reject_outside_internal_rpc,
+    auto_cert_no_op
 );
-const INTERNAL: [Key; 10] = section!(
+const INTERNAL_RPC_KEYS: [Key; 10] = section!(
     "internal_rpc",
     "for traffic between agents",
-    between_agents,
-    between_agents,
-    between_agents,
-    grpc_only
+    unimplemented_agent_traffic,
+    unimplemented_agent_traffic,
+    unimplemented_agent_traffic,
+    reject_outside_grpc
 );
 
-const fn works(key: Key) -> Key {
+const fn supported(key: Key) -> Key {
     key.reloadable()
 }
 
-const fn always(key: Key) -> Key {
+const fn auto_cert_no_op(key: Key) -> Key {
     key.reloadable().no_op("the automatic certificate is always used if no other is configured")
 }
 
-const fn between_agents(key: Key) -> Key {
-    key.reloadable().unimplemented(NO_TRAFFIC)
+const fn unimplemented_agent_traffic(key: Key) -> Key {
+    key.reloadable().unimplemented(AGENT_TRAFFIC_FEATURE)
 }
 
-const fn of_checks(key: Key) -> Key {
-    key.reloadable().unimplemented(CHECKS)
+const fn unimplemented_check_tls(key: Key) -> Key {
+    key.reloadable().unimplemented(CHECK_TLS_FEATURE)
 }
 
-const fn not_outgoing(key: Key) -> Key {
-    key.reloadable().rejected(NOT_OUTGOING)
+const fn reject_outgoing(key: Key) -> Key {
+    key.reloadable().rejected(NO_OUTGOING_REASON)
 }
 
-const fn agents_only(key: Key) -> Key {
-    key.reloadable().rejected(AGENTS_ONLY)
+const fn reject_outside_internal_rpc(key: Key) -> Key {
+    key.reloadable().rejected(INTERNAL_RPC_ONLY_REASON)
 }
 
-const fn grpc_only(key: Key) -> Key {
-    key.reloadable().rejected(GRPC_ONLY)
+const fn reject_outside_grpc(key: Key) -> Key {
+    key.reloadable().rejected(GRPC_ONLY_REASON)
 }
 
-pub(super) const KEYS: &[Key] = &joined();
+pub(super) const KEYS: &[Key] = &concat_sections();
 
 /// Concatenates the four sections.
-const fn joined() -> [Key; 40] {
-    let [a0, a1, a2, a3, a4, a5, a6, a7, a8, a9] = DEFAULTS;
-    let [b0, b1, b2, b3, b4, b5, b6, b7, b8, b9] = HTTPS;
-    let [c0, c1, c2, c3, c4, c5, c6, c7, c8, c9] = GRPC;
-    let [d0, d1, d2, d3, d4, d5, d6, d7, d8, d9] = INTERNAL;
+const fn concat_sections() -> [Key; 40] {
+    let [a0, a1, a2, a3, a4, a5, a6, a7, a8, a9] = DEFAULTS_KEYS;
+    let [b0, b1, b2, b3, b4, b5, b6, b7, b8, b9] = HTTPS_KEYS;
+    let [c0, c1, c2, c3, c4, c5, c6, c7, c8, c9] = GRPC_KEYS;
+    let [d0, d1, d2, d3, d4, d5, d6, d7, d8, d9] = INTERNAL_RPC_KEYS;
     [
         a0, a1, a2, a3, a4, a5, a6, a7, a8, a9, b0, b1, b2, b3, b4, b5, b6, b7, b8, b9, c0, c1, c2,
         c3, c4, c5, c6, c7, c8, c9, d0, d1, d2, d3, d4, d5, d6, d7, d8, d9,

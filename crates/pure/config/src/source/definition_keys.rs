@@ -8,33 +8,36 @@ use syntax::{
     hcl::{KeyPositions, Position},
 };
 
-use super::{KeyProblem, join};
+use super::{KeyProblem, join_path};
 use crate::key::Key;
 
 /// Returns the unknown keys in the definitions under `key`, which the source spells as `name`.
-pub(super) fn unknown(
+pub(super) fn find_unknown_keys(
     key: &Key,
     name: &str,
     value: &Value,
     positions: &KeyPositions,
 ) -> Vec<KeyProblem> {
-    let read: fn(&Value) -> Vec<Problem> = match (key.path, key.into) {
+    let read: fn(&Value) -> Vec<Problem> = match (key.path, key.forwards_to) {
         ("services", _) | (_, "services") => |raw| problems(raw, ServiceDefinition::read),
         ("checks", _) | (_, "checks") => |raw| problems(raw, CheckDefinition::read),
         _ => return Vec::new(),
     };
     let raw = value.as_array().into_iter().flatten();
     let unknown = raw.flat_map(read).filter_map(|problem| {
-        let Problem::Unknown { path, meant: suggestion } = problem else { return None };
+        let Problem::UnknownKey { path, suggestion } = problem else { return None };
         let section = path.rsplit_once('.').map_or("", |(section, _)| section);
         let suggestion = suggestion.map(|suggestion| {
             let is_snake = !path.contains(char::is_uppercase);
-            join(section, &if is_snake { snake_case(suggestion) } else { suggestion.to_owned() })
+            join_path(
+                section,
+                &if is_snake { snake_case(suggestion) } else { suggestion.to_owned() },
+            )
         });
         Some(KeyProblem::Unknown {
             position: position(positions, &path),
-            path: join(name, &path),
-            suggestion: suggestion.map(|suggestion| join(name, &suggestion)),
+            path: join_path(name, &path),
+            suggestion: suggestion.map(|suggestion| join_path(name, &suggestion)),
         })
     });
     unknown.collect()

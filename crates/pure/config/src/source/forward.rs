@@ -13,15 +13,15 @@ use crate::warning::Warning;
 /// If a source sets both the old and the new key, the new one wins; lists are concatenated.
 pub(super) fn canonicalize(settings: Vec<Setting>) -> Source {
     let (old, mut current): (Vec<Setting>, Vec<Setting>) =
-        settings.into_iter().partition(|setting| !setting.key.into.is_empty());
+        settings.into_iter().partition(|setting| !setting.key.forwards_to.is_empty());
     let mut warnings: Vec<Warning> = current
         .iter()
         .filter(|setting| setting.key.support == Support::Ignored)
         .map(|setting| Warning::ObsoleteKey { key: setting.key.path })
         .collect();
-    exempt_grpc(&old, &mut current);
+    exempt_grpc_from_verify_incoming(&old, &mut current);
     for setting in old {
-        let Some(key) = keys::find(setting.key.into) else { continue };
+        let Some(key) = keys::find(setting.key.forwards_to) else { continue };
         if setting.key.support == Support::Deprecated {
             warnings.push(Warning::DeprecatedKey { old: setting.key.path, new: key.path });
         }
@@ -37,7 +37,7 @@ pub(super) fn canonicalize(settings: Vec<Setting>) -> Source {
 
 /// Keeps the deprecated `verify_incoming` from reaching `tls.grpc` through `tls.defaults`. It
 /// predates client certificate verification on gRPC.
-fn exempt_grpc(old: &[Setting], current: &mut Vec<Setting>) {
+fn exempt_grpc_from_verify_incoming(old: &[Setting], current: &mut Vec<Setting>) {
     let Some(key) = keys::find("tls.grpc.verify_incoming") else { return };
     let Some(legacy) = old.iter().find(|setting| setting.key.path == "verify_incoming") else {
         return;

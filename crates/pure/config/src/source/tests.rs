@@ -38,7 +38,11 @@ fn json_and_hcl_are_equivalent() {
     let hcl = r#"ports { http = 1 } services { name = "a" check { ttl = "1s" } }"#;
     let from_json = Source::parse("t.json", json, Format::Json).unwrap();
     assert_eq!(values(&from_json), values(&parse(hcl)));
-    assert_eq!(values(&parse(json)), values(&from_json), "input that starts with a brace should be parsed as JSON");
+    assert_eq!(
+        values(&parse(json)),
+        values(&from_json),
+        "input that starts with a brace should be parsed as JSON"
+    );
 }
 
 #[test]

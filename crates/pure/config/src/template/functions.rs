@@ -8,7 +8,7 @@ use syntax::spelling::closest;
 
 use super::TemplateError;
 use crate::interface::Interface;
-use crate::network::{self, Network, bits, width};
+use crate::network::{self, Network, address_bits, ip_to_u128};
 
 /// An argument or result of a template function.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,8 +51,8 @@ pub(super) fn call(
     let first = |found: Vec<Interface>| Ok(Text(ip_string(found.first())));
     let join_all = |found: Vec<Interface>| join(&found, "address", " ").map(Text);
     match (function, arguments.as_slice()) {
-        ("GetPrivateIP", []) => first(routed(interfaces, true)),
-        ("GetPublicIP", []) => first(routed(interfaces, false)),
+        ("GetPrivateIP", []) => first(routable_interfaces(interfaces, true)),
+        ("GetPublicIP", []) => first(routable_interfaces(interfaces, false)),
         ("GetPrivateIPs", []) => {
             join_all(sort_by_size(retain(all(), |iface| is_reachable(iface, true))))
         }
@@ -60,23 +60,28 @@ pub(super) fn call(
             join_all(sort_by_size(retain(all(), |iface| is_reachable(iface, false))))
         }
         ("GetInterfaceIP", [Text(name)]) => {
-            let named = filtered(all(), "name", name, true)?;
+            let named = filter_by_criterion(all(), "name", name, true)?;
             first(sort_by_size(retain(named, |iface| iface.network().is_forwardable())))
         }
         ("GetInterfaceIPs", [Text(name)]) => {
-            join_all(sort_by_size(filtered(all(), "name", name, true)?))
+            join_all(sort_by_size(filter_by_criterion(all(), "name", name, true)?))
         }
         ("GetAllInterfaces", []) => Ok(Interfaces(all())),
         ("GetDefaultInterfaces", []) => {
             Ok(Interfaces(retain(all(), |iface| iface.has_default_route)))
         }
-        ("GetPrivateInterfaces", []) => Ok(Interfaces(routed(interfaces, true))),
-        ("GetPublicInterfaces", []) => Ok(Interfaces(routed(interfaces, false))),
+        ("GetPrivateInterfaces", []) => Ok(Interfaces(routable_interfaces(interfaces, true))),
+        ("GetPublicInterfaces", []) => Ok(Interfaces(routable_interfaces(interfaces, false))),
         ("include" | "exclude", [Text(criterion), Text(operand), Interfaces(list)]) => {
-            Ok(Interfaces(filtered(list.clone(), criterion, operand, function == "include")?))
+            Ok(Interfaces(filter_by_criterion(
+                list.clone(),
+                criterion,
+                operand,
+                function == "include",
+            )?))
         }
         ("sort", [Text(criterion), Interfaces(list)]) => {
-            Ok(Interfaces(sorted(list.clone(), criterion)?))
+            Ok(Interfaces(sort_by_criteria(list.clone(), criterion)?))
         }
         ("unique", [Text(criterion), Interfaces(list)]) => {
             let mut list = list.clone();
@@ -118,8 +123,8 @@ fn usage_error(function: &str) -> TemplateError {
     })
 }
 
-fn invalid_choice(word: &str, known: &[&str]) -> TemplateError {
-    TemplateError::new(format!("{word:?} is not one of {}", known.join(", ")))
+fn invalid_choice(word: &str, choices: &[&str]) -> TemplateError {
+    TemplateError::new(format!("{word:?} is not one of {}", choices.join(", ")))
 }
 
 fn ip_string(found: Option<&Interface>) -> String {
@@ -136,7 +141,7 @@ fn is_reachable(iface: &Interface, private: bool) -> bool {
 }
 
 /// Returns the routable private or public addresses, best candidate first.
-fn routed(interfaces: &[Interface], private: bool) -> Vec<Interface> {
+fn routable_interfaces(interfaces: &[Interface], private: bool) -> Vec<Interface> {
     let mut found =
         retain(interfaces.to_vec(), |iface| iface.flags.up && is_reachable(iface, private));
     found.sort_by_key(|iface| (!iface.has_default_route, iface.ip.is_ipv6(), iface.prefix));
@@ -149,16 +154,19 @@ fn sort_by_size(mut list: Vec<Interface>) -> Vec<Interface> {
 }
 
 /// Sorts by comma-separated criteria, most significant first. A `-` prefix reverses a criterion.
-fn sorted(mut list: Vec<Interface>, criteria: &str) -> Result<Vec<Interface>, TemplateError> {
-    const KNOWN: &[&str] = &["address", "default", "name", "port", "private", "size", "type"];
+fn sort_by_criteria(
+    mut list: Vec<Interface>,
+    criteria: &str,
+) -> Result<Vec<Interface>, TemplateError> {
+    const CHOICES: &[&str] = &["address", "default", "name", "port", "private", "size", "type"];
     let mut orders = Vec::new();
     for criterion in criteria.split(',').map(|word| word.trim().to_lowercase()) {
         let (word, reversed) = match criterion.strip_prefix('-') {
             Some(word) => (word, true),
             None => (criterion.strip_prefix('+').unwrap_or(&criterion), false),
         };
-        let known = KNOWN.iter().find(|known| **known == word);
-        orders.push((*known.ok_or_else(|| invalid_choice(word, KNOWN))?, reversed));
+        let matched = CHOICES.iter().find(|matched| **matched == word);
+        orders.push((*matched.ok_or_else(|| invalid_choice(word, CHOICES))?, reversed));
     }
     list.sort_by(|left, right| {
         orders.iter().fold(Ordering::Equal, |order, (criterion, reversed)| {
@@ -173,7 +181,7 @@ fn compare(left: &Interface, right: &Interface, criterion: &str) -> Ordering {
     let by = |sort_key: &dyn Fn(&Interface) -> u128| sort_key(left).cmp(&sort_key(right));
     let family = by(&|iface| iface.ip.is_ipv6().into());
     match criterion {
-        "address" => family.then(by(&|iface| bits(iface.ip))),
+        "address" => family.then(by(&|iface| ip_to_u128(iface.ip))),
         "default" => by(&|iface| (!iface.has_default_route).into()),
         "name" => left.name.cmp(&right.name),
         "private" => by(&|iface| (!iface.network().is_special()).into()),
@@ -186,13 +194,13 @@ fn compare(left: &Interface, right: &Interface, criterion: &str) -> Ordering {
 }
 
 /// Keeps the interfaces that match the criterion, or those that do not if `include` is `false`.
-fn filtered(
+fn filter_by_criterion(
     list: Vec<Interface>,
     criterion: &str,
     value: &str,
     include: bool,
 ) -> Result<Vec<Interface>, TemplateError> {
-    const KNOWN: &[&str] = &["address", "flag", "name", "network", "port", "rfc", "size", "type"];
+    const CHOICES: &[&str] = &["address", "flag", "name", "network", "port", "rfc", "size", "type"];
     let invalid = |what: &str| TemplateError::new(format!("{value:?} is not a valid {what}"));
     let pattern = || Pattern::new(value).map_err(|_| invalid("regular expression"));
     let parts = || value.split('|').map(str::trim);
@@ -217,8 +225,8 @@ fn filtered(
         }
         "rfc" | "rfcs" => {
             let ranges: Option<Vec<_>> = parts().map(network::rfc_ranges).collect();
-            let known = "RFC; supported: 1122, 1918, 3927, 4193, 6598, 6890";
-            let ranges = ranges.ok_or_else(|| invalid(known))?.concat();
+            let expected = "RFC; supported: 1122, 1918, 3927, 4193, 6598, 6890";
+            let ranges = ranges.ok_or_else(|| invalid(expected))?.concat();
             retain(list, |iface| {
                 ranges.iter().any(|range| range.contains(iface.network())) == include
             })
@@ -245,7 +253,7 @@ fn filtered(
             }
             retain(list, |iface| has_flags(iface, &flags) == include)
         }
-        _ => return Err(invalid_choice(criterion, KNOWN)),
+        _ => return Err(invalid_choice(criterion, CHOICES)),
     })
 }
 
@@ -300,7 +308,12 @@ fn apply_offset(list: &[Interface], offset: &Value) -> Result<Vec<Interface>, Te
     let count = usize::try_from(offset.unsigned_abs()).unwrap_or(usize::MAX);
     let from = if offset < 0 { list.len().checked_sub(count) } else { Some(count) };
     let rest = from.and_then(|from| list.get(from..));
-    let too_few = || TemplateError::new(format!("offset is out of range for a list of {} interfaces", list.len()));
+    let too_few = || {
+        TemplateError::new(format!(
+            "offset is out of range for a list of {} interfaces",
+            list.len()
+        ))
+    };
     rest.map(<[Interface]>::to_vec).ok_or_else(too_few)
 }
 
@@ -317,19 +330,19 @@ fn apply_math(
     let next = match operation.to_lowercase().as_str() {
         "mask" => {
             let prefix: u8 = change.parse().map_err(|_| invalid())?;
-            let masked = Network { prefix: prefix.min(width(iface.ip)), ..network };
-            let base = masked.with_address(masked.first());
+            let masked = Network { prefix: prefix.min(address_bits(iface.ip)), ..network };
+            let base = masked.with_address(masked.first_addr());
             Network { prefix: base.prefix.min(iface.prefix), ..base }
         }
         "address" | "network" if !change.starts_with(['+', '-']) => return Err(invalid()),
         "address" => {
             let delta: i128 = change.parse().map_err(|_| invalid())?;
-            network.with_address(bits(iface.ip).wrapping_add_signed(delta))
+            network.with_address(ip_to_u128(iface.ip).wrapping_add_signed(delta))
         }
         "network" => {
             let delta: i128 = change.parse().map_err(|_| invalid())?;
             let within = 0_u128.wrapping_add_signed(delta) & network.host_mask();
-            network.with_address(network.first() | within)
+            network.with_address(network.first_addr() | within)
         }
         _ => return Err(invalid_choice(operation, &["address", "mask", "network"])),
     };
@@ -342,7 +355,7 @@ fn join(list: &[Interface], name: &str, separator: &str) -> Result<String, Templ
 }
 
 fn attribute(iface: &Interface, name: &str) -> Result<String, TemplateError> {
-    const KNOWN: &[&str] = &[
+    const CHOICES: &[&str] = &[
         "address",
         "broadcast",
         "first_usable",
@@ -364,16 +377,16 @@ fn attribute(iface: &Interface, name: &str) -> Result<String, TemplateError> {
     Ok(match name.to_lowercase().as_str() {
         "address" | "host" => iface.ip.to_string(),
         "name" => iface.name.clone(),
-        "network" => format_ip(network.first()),
-        "broadcast" => format_ip(network.last()),
-        "first_usable" => format_ip(network.first() + edge),
-        "last_usable" if iface.ip.is_ipv4() => format_ip(network.last() - edge),
-        "last_usable" => format_ip(network.last()),
+        "network" => format_ip(network.first_addr()),
+        "broadcast" => format_ip(network.last_addr()),
+        "first_usable" => format_ip(network.first_addr() + edge),
+        "last_usable" if iface.ip.is_ipv4() => format_ip(network.last_addr() - edge),
+        "last_usable" => format_ip(network.last_addr()),
         "netmask" => format_ip(!network.host_mask()),
         "mask_bits" => iface.prefix.to_string(),
         "size" => network.host_mask().saturating_add(1).to_string(),
         "string" => network.to_string(),
         "type" => if iface.ip.is_ipv4() { "IPv4" } else { "IPv6" }.to_owned(),
-        _ => return Err(invalid_choice(name, KNOWN)),
+        _ => return Err(invalid_choice(name, CHOICES)),
     })
 }

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::interface::tests::machine;
+use crate::interface::tests::parse_interfaces;
 
 const CLOUD_HOST: &str = "
     lo      127.0.0.1/8
@@ -17,10 +17,10 @@ const CLOUD_HOST: &str = "
 ";
 
 fn expand_on_host(template: &str) -> Result<String, String> {
-    expand(template, &machine(CLOUD_HOST)).map_err(|error| error.to_string())
+    expand(template, &parse_interfaces(CLOUD_HOST)).map_err(|error| error.to_string())
 }
 
-fn check(cases: &[(&str, &str)]) {
+fn assert_expansions(cases: &[(&str, &str)]) {
     for (template, expected) in cases {
         assert_eq!(expand_on_host(template).as_deref(), Ok(*expected), "{template}");
     }
@@ -28,7 +28,7 @@ fn check(cases: &[(&str, &str)]) {
 
 #[test]
 fn expands_single_function_templates() {
-    check(&[
+    assert_expansions(&[
         ("10.0.0.1", "10.0.0.1"),
         ("{{ GetPrivateIP }}", "10.9.0.1"),
         ("{{GetPublicIP}}", "203.0.114.7"),
@@ -44,7 +44,7 @@ fn expands_single_function_templates() {
 
 #[test]
 fn filters_sorts_and_joins_interfaces() {
-    check(&[
+    assert_expansions(&[
         (
             "{{ GetPrivateInterfaces | include \"network\" \"10.0.0.0/8\" | attr \"address\" }}",
             "10.9.0.1",
@@ -123,7 +123,7 @@ proptest! {
     fn arbitrary_templates_never_panic(
         text in "([{}()|.\"`\\\\ -]|GetAllInterfaces|limit|math|offset|\"network\"|attr|-?[0-9]{1,20}|ä){0,24}",
     ) {
-        let interfaces = machine(CLOUD_HOST);
+        let interfaces = parse_interfaces(CLOUD_HOST);
         let _ = expand(&text, &interfaces);
         let _ = expand(&format!("{{{{ {text} }}}}"), &interfaces);
         let math = format!("{{{{ . | math \"network\" \"{text}\" | join \"last_usable\" \" \" }}}}");

@@ -5,16 +5,16 @@ use super::TemplateError;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Token {
     /// A function name.
-    Word(String),
+    Identifier(String),
     /// A quoted string.
     Text(String),
     Number(i64),
     /// `|`
     Pipe,
     /// `(`
-    Open,
+    OpenParen,
     /// `)`
-    Close,
+    CloseParen,
     /// `.`: all interfaces.
     Dot,
 }
@@ -28,7 +28,7 @@ pub(super) struct Action<'t> {
 }
 
 /// Tokenizes one action. `text` starts just after its `{{`.
-pub(super) fn action(text: &str) -> Result<Action<'_>, TemplateError> {
+pub(super) fn tokenize_action(text: &str) -> Result<Action<'_>, TemplateError> {
     let after_trim_marker =
         text.strip_prefix('-').filter(|rest| rest.starts_with(char::is_whitespace));
     let mut rest = after_trim_marker.unwrap_or(text);
@@ -42,13 +42,13 @@ pub(super) fn action(text: &str) -> Result<Action<'_>, TemplateError> {
             let remaining = remaining.trim_start();
             return Ok(Action { tokens, remaining, trims_before: after_trim_marker.is_some() });
         }
-        let (token, remaining) = next(rest)?;
+        let (token, remaining) = next_token(rest)?;
         tokens.push(token);
         rest = remaining;
     }
 }
 
-fn next(text: &str) -> Result<(Token, &str), TemplateError> {
+fn next_token(text: &str) -> Result<(Token, &str), TemplateError> {
     let first = text.chars().next().ok_or_else(|| TemplateError::new("unclosed \"{{\""))?;
     let remaining = &text[first.len_utf8()..];
     let word = |predicate: fn(char) -> bool| {
@@ -58,10 +58,10 @@ fn next(text: &str) -> Result<(Token, &str), TemplateError> {
     };
     match first {
         '|' => Ok((Token::Pipe, remaining)),
-        '(' => Ok((Token::Open, remaining)),
-        ')' => Ok((Token::Close, remaining)),
+        '(' => Ok((Token::OpenParen, remaining)),
+        ')' => Ok((Token::CloseParen, remaining)),
         '.' => Ok((Token::Dot, remaining)),
-        '"' => quoted(remaining),
+        '"' => read_quoted_string(remaining),
         '`' => {
             let (raw, remaining) = remaining.split_once('`').ok_or_else(unterminated_string)?;
             Ok((Token::Text(raw.to_owned()), remaining))
@@ -74,7 +74,7 @@ fn next(text: &str) -> Result<(Token, &str), TemplateError> {
         }
         _ if first.is_alphabetic() => {
             let (word, remaining) = word(char::is_alphanumeric);
-            Ok((Token::Word(word.to_owned()), remaining))
+            Ok((Token::Identifier(word.to_owned()), remaining))
         }
         _ => Err(TemplateError::new(format!("unexpected {first:?}"))),
     }
@@ -82,7 +82,7 @@ fn next(text: &str) -> Result<(Token, &str), TemplateError> {
 
 /// Reads a string up to its closing quote. Only `\"` and `\\` are unescaped, so regex classes such
 /// as `\d` are preserved.
-fn quoted(text: &str) -> Result<(Token, &str), TemplateError> {
+fn read_quoted_string(text: &str) -> Result<(Token, &str), TemplateError> {
     let mut value = String::new();
     let mut characters = text.char_indices();
     while let Some((offset, c)) = characters.next() {

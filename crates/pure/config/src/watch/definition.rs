@@ -24,13 +24,14 @@ impl Watch {
     /// Parses and validates a `watches` entry.
     pub(crate) fn read(raw: Map<String, Value>) -> Result<Self, WatchError> {
         let mut raw = RawFields(raw);
-        let (datacenter, token) = (raw.text("datacenter")?, raw.text("token")?);
-        let kind = raw.text("type")?;
-        let handler = raw.handler()?;
-        let (stale, passing_only) = (raw.boolean("stale")?, raw.boolean("passingonly")?);
-        let tags = raw.strings("tag", "a string or []string")?;
+        let (datacenter, token) = (raw.take_string("datacenter")?, raw.take_string("token")?);
+        let kind = raw.take_string("type")?;
+        let handler = raw.take_handler()?;
+        let (stale, passing_only) = (raw.take_bool("stale")?, raw.take_bool("passingonly")?);
+        let tags = raw.take_strings("tag", "a string or []string")?;
         let [key, prefix, service, state, name, filter] =
-            ["key", "prefix", "service", "state", "name", "filter"].map(|name| raw.text(name));
+            ["key", "prefix", "service", "state", "name", "filter"]
+                .map(|name| raw.take_string(name));
         let query = WatchQuery::new(
             &kind,
             &Parameters {
@@ -61,7 +62,7 @@ impl Watch {
 struct RawFields(Map<String, Value>);
 
 impl RawFields {
-    fn text(&mut self, name: &'static str) -> Result<String, WatchError> {
+    fn take_string(&mut self, name: &'static str) -> Result<String, WatchError> {
         match self.0.remove(name) {
             None => Ok(String::new()),
             Some(Value::String(text)) => Ok(text),
@@ -69,7 +70,7 @@ impl RawFields {
         }
     }
 
-    fn boolean(&mut self, name: &'static str) -> Result<Option<bool>, WatchError> {
+    fn take_bool(&mut self, name: &'static str) -> Result<Option<bool>, WatchError> {
         match self.0.remove(name) {
             None => Ok(None),
             Some(Value::Bool(on)) => Ok(Some(on)),
@@ -77,7 +78,7 @@ impl RawFields {
         }
     }
 
-    fn strings(
+    fn take_strings(
         &mut self,
         name: &'static str,
         expected: &'static str,
@@ -97,15 +98,16 @@ impl RawFields {
         }
     }
 
-    fn handler(&mut self) -> Result<WatchHandler, WatchError> {
-        let kind = self.text("handler_type")?;
+    fn take_handler(&mut self) -> Result<WatchHandler, WatchError> {
+        let kind = self.take_string("handler_type")?;
         let is_http = match kind.as_str() {
             "" | "script" => false,
             "http" => true,
             _ => return Err(WatchError::HandlerType(kind)),
         };
-        let shell = Some(self.text("handler")?).filter(|line| !line.is_empty());
-        let args = Some(self.strings("args", "a list of strings")?).filter(|args| !args.is_empty());
+        let shell = Some(self.take_string("handler")?).filter(|line| !line.is_empty());
+        let args =
+            Some(self.take_strings("args", "a list of strings")?).filter(|args| !args.is_empty());
         match (shell, args, is_http) {
             (Some(line), None, false) => Ok(WatchHandler::Shell(Secret::new(line))),
             (None, Some(args), false) => Ok(WatchHandler::Program(Secret::new(args))),
@@ -128,7 +130,7 @@ impl RawFields {
             return Ok(());
         }
         let allowed = [WatchQuery::allowed_parameters(kind)?, &COMMON_FIELDS].concat();
-        Err(WatchError::Invalid { given: unknown, kind: kind.to_owned(), allowed })
+        Err(WatchError::InvalidParameters { given: unknown, kind: kind.to_owned(), allowed })
     }
 }
 

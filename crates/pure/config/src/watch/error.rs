@@ -1,27 +1,27 @@
 //! Watch validation errors: Consul's message, followed by a hint.
 
 /// The supported watch types, formatted for messages.
-const TYPES: &str = "key, keyprefix, services, nodes, service, checks and event";
+const SUPPORTED_TYPES: &str = "key, keyprefix, services, nodes, service, checks and event";
 
 /// An invalid watch definition.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
-    #[error("Watch type must be specified; valid types are {types}", types = TYPES)]
-    NoType,
-    #[error("Unsupported watch type: {0}; valid types are {types}", types = TYPES)]
+    #[error("Watch type must be specified; valid types are {types}", types = SUPPORTED_TYPES)]
+    MissingType,
+    #[error("Unsupported watch type: {0}; valid types are {types}", types = SUPPORTED_TYPES)]
     Unsupported(String),
     /// A type intended for long-running API clients, such as `connect_leaf`.
-    #[error("Watch type {0} is not allowed in agent config; valid types are {types}", types = TYPES)]
-    Reserved(String),
+    #[error("Watch type {0} is not allowed in agent config; valid types are {types}", types = SUPPORTED_TYPES)]
+    ReservedType(String),
     /// A required parameter is missing.
     #[error("Must specify a single {0} to watch")]
-    Missing(&'static str),
+    MissingParameter(&'static str),
     /// A `checks` watch sets both `service` and `state`.
     #[error("Cannot specify service and state; set only one of them")]
     ServiceAndState,
     /// Parameters that the watch type does not support.
     #[error("Invalid parameters: [{}]; type {kind} takes {}", given.join(" "), allowed.join(", "))]
-    Invalid {
+    InvalidParameters {
         /// The unsupported parameters.
         given: Vec<String>,
         kind: String,
@@ -42,7 +42,9 @@ pub enum WatchError {
         "Must define a watch handler: set args to a program and its arguments, or handler_type to http"
     )]
     NoHandler,
-    #[error("Only one watch handler allowed: set only one of args, handler and handler_type = \"http\"")]
+    #[error(
+        "Only one watch handler allowed: set only one of args, handler and handler_type = \"http\""
+    )]
     MultipleHandlers,
     /// `handler_type` is `http`, but `http_handler_config` is missing.
     #[error("Handler type 'http' requires 'http_handler_config' to be set")]

@@ -46,7 +46,7 @@ impl HttpHandler {
     pub(super) fn read(raw: &Value) -> Result<Self, WatchError> {
         let invalid = |cause: &str| WatchError::HttpHandler(cause.to_owned());
         let object = as_object(raw).ok_or_else(|| invalid("expected an object"))?;
-        let url = text(&object, "path")?;
+        let url = string_field(&object, "path")?;
         if url.is_empty() {
             return Err(invalid("Requires 'path' to be set"));
         }
@@ -55,13 +55,13 @@ impl HttpHandler {
                 "'path' must be an absolute URL, such as http://127.0.0.1:8080/changed",
             ));
         }
-        let method = text(&object, "method")?;
+        let method = string_field(&object, "method")?;
         Ok(Self {
             url: Secret::new(url.to_owned()),
             method: if method.is_empty() { "POST".to_owned() } else { method.to_owned() },
-            timeout: timeout(text(&object, "timeout")?)?,
+            timeout: timeout(string_field(&object, "timeout")?)?,
             header: Secret::new(header(&object)?),
-            skip_verify: match find(&object, "tls_skip_verify") {
+            skip_verify: match find_field(&object, "tls_skip_verify") {
                 None => false,
                 Some(Value::Bool(skip)) => *skip,
                 Some(other) => other
@@ -73,13 +73,13 @@ impl HttpHandler {
     }
 }
 
-fn find<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+fn find_field<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     object.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
-fn text<'a>(object: &'a Map<String, Value>, name: &str) -> Result<&'a str, WatchError> {
+fn string_field<'a>(object: &'a Map<String, Value>, name: &str) -> Result<&'a str, WatchError> {
     let invalid = || WatchError::HttpHandler(format!("'{name}' must be a string"));
-    find(object, name).map_or(Ok(""), |value| value.as_str().ok_or_else(invalid))
+    find_field(object, name).map_or(Ok(""), |value| value.as_str().ok_or_else(invalid))
 }
 
 fn timeout(raw: &str) -> Result<Duration, WatchError> {
@@ -95,7 +95,7 @@ fn timeout(raw: &str) -> Result<Duration, WatchError> {
 
 fn header(object: &Map<String, Value>) -> Result<BTreeMap<String, Vec<String>>, WatchError> {
     let invalid = || WatchError::HttpHandler("'header' values must be lists of strings".to_owned());
-    let Some(raw) = find(object, "header") else { return Ok(BTreeMap::new()) };
+    let Some(raw) = find_field(object, "header") else { return Ok(BTreeMap::new()) };
     let raw = as_object(raw).ok_or_else(invalid)?;
     let pairs = raw.iter().map(|(name, values)| {
         let values = as_list(values).into_iter().map(|value| value.as_str().map(str::to_owned));

@@ -63,11 +63,12 @@ impl WatchQuery {
     /// Fails if the type is unknown or the parameters are invalid for it.
     pub fn new(kind: &str, params: &Parameters<'_>) -> Result<Self, WatchError> {
         let allowed = Self::allowed_parameters(kind)?;
-        let unsupported = params.names().filter(|name| !allowed.contains(name)).map(str::to_owned);
+        let unsupported =
+            params.set_names().filter(|name| !allowed.contains(name)).map(str::to_owned);
         let unsupported: Vec<String> = unsupported.collect();
         let query = match kind {
-            "key" => Self::keys(required(params.key, "key")?, ResponseKind::KvEntry),
-            "keyprefix" => Self::keys(required(params.prefix, "prefix")?, ResponseKind::KvList)
+            "key" => Self::kv(required(params.key, "key")?, ResponseKind::KvEntry),
+            "keyprefix" => Self::kv(required(params.prefix, "prefix")?, ResponseKind::KvList)
                 .with("recurse", ""),
             "services" => Self::raw("/v1/catalog/services", ""),
             "nodes" => Self::raw("/v1/catalog/nodes", ""),
@@ -76,7 +77,7 @@ impl WatchQuery {
             _ => Self { response_kind: ResponseKind::Events, ..Self::raw("/v1/event/list", "") },
         };
         if !unsupported.is_empty() {
-            return Err(WatchError::Invalid {
+            return Err(WatchError::InvalidParameters {
                 given: unsupported,
                 kind: kind.to_owned(),
                 allowed: allowed.to_vec(),
@@ -94,9 +95,9 @@ impl WatchQuery {
             "service" => &["filter", "passingonly", "service", "stale", "tag"],
             "checks" => &["filter", "service", "stale", "state"],
             "event" => &["name"],
-            "" => return Err(WatchError::NoType),
+            "" => return Err(WatchError::MissingType),
             "connect_roots" | "connect_leaf" | "agent_service" => {
-                return Err(WatchError::Reserved(kind.to_owned()));
+                return Err(WatchError::ReservedType(kind.to_owned()));
             }
             other => return Err(WatchError::Unsupported(other.to_owned())),
         })
@@ -111,7 +112,7 @@ impl WatchQuery {
         }
     }
 
-    fn keys(key: &str, response_kind: ResponseKind) -> Self {
+    fn kv(key: &str, response_kind: ResponseKind) -> Self {
         let key = key.strip_prefix('/').unwrap_or(key);
         Self { response_kind, ..Self::raw("/v1/kv/", key) }
     }
@@ -131,7 +132,7 @@ impl WatchQuery {
     }
 
     /// Converts a response body to the handler's payload. `None` stands for a 404.
-    pub fn value(&self, body: Option<Value>) -> Value {
+    pub fn to_payload(&self, body: Option<Value>) -> Value {
         match (self.response_kind, body) {
             (ResponseKind::KvEntry, Some(Value::Array(keys))) => {
                 keys.into_iter().next().map(with_session).unwrap_or_default()
@@ -140,11 +141,11 @@ impl WatchQuery {
                 keys.into_iter().map(with_session).collect::<Vec<_>>().into()
             }
             (ResponseKind::Instances, Some(Value::Array(mut instances))) => {
-                instances.iter_mut().for_each(zero_values::complete_instance);
+                instances.iter_mut().for_each(zero_values::fill_instance_zero_values);
                 instances.into()
             }
             (ResponseKind::Checks, Some(Value::Array(mut checks))) => {
-                checks.iter_mut().for_each(zero_values::complete_check);
+                checks.iter_mut().for_each(zero_values::fill_check_zero_values);
                 checks.into()
             }
             (_, body) => body.unwrap_or_default(),
@@ -182,7 +183,7 @@ fn with_session(mut key: Value) -> Value {
 
 impl Parameters<'_> {
     /// Returns the names of the parameters that are set.
-    fn names(&self) -> impl Iterator<Item = &'static str> {
+    fn set_names(&self) -> impl Iterator<Item = &'static str> {
         [
             ("filter", !self.filter.is_empty()),
             ("key", !self.key.is_empty()),
@@ -218,7 +219,7 @@ impl Parameters<'_> {
 }
 
 fn required<'a>(value: &'a str, name: &'static str) -> Result<&'a str, WatchError> {
-    if value.is_empty() { Err(WatchError::Missing(name)) } else { Ok(value) }
+    if value.is_empty() { Err(WatchError::MissingParameter(name)) } else { Ok(value) }
 }
 
 /// Computes an event's index by XORing the halves of its UUID.
@@ -282,12 +283,12 @@ mod tests {
         let params = Parameters { key: "k", ..Default::default() };
         let key = WatchQuery::new("key", &params).unwrap();
         let (free, held) = (json!([{ "Key": "k" }]), json!([{ "Key": "k", "Session": "s" }]));
-        assert_eq!(key.value(Some(free.clone())), json!({ "Key": "k", "Session": "" }));
-        assert_eq!(key.value(Some(held.clone())), held[0]);
+        assert_eq!(key.to_payload(Some(free.clone())), json!({ "Key": "k", "Session": "" }));
+        assert_eq!(key.to_payload(Some(held.clone())), held[0]);
         let params = Parameters { prefix: "k", ..Default::default() };
         let prefix_query = WatchQuery::new("keyprefix", &params).unwrap();
-        assert_eq!(prefix_query.value(Some(free)), json!([{ "Key": "k", "Session": "" }]));
-        assert!(key.allows_not_found() && key.value(None).is_null());
+        assert_eq!(prefix_query.to_payload(Some(free)), json!([{ "Key": "k", "Session": "" }]));
+        assert!(key.allows_not_found() && key.to_payload(None).is_null());
         assert!(!WatchQuery::new("nodes", &Parameters::default()).unwrap().allows_not_found());
     }
 }

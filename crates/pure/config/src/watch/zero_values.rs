@@ -4,17 +4,17 @@
 use serde_json::{Map, Value, json};
 
 /// Fills in the zero-valued fields of a `/v1/health/service/` entry.
-pub(super) fn complete_instance(instance: &mut Value) {
+pub(super) fn fill_instance_zero_values(instance: &mut Value) {
     if let Some(Value::Object(service)) = instance.get_mut("Service") {
         service.entry("Port").or_insert_with(|| 0.into());
     }
     if let Some(Value::Array(checks)) = instance.get_mut("Checks") {
-        checks.iter_mut().for_each(complete_check);
+        checks.iter_mut().for_each(fill_check_zero_values);
     }
 }
 
 /// Fills in the zero-valued fields of a health check.
-pub(super) fn complete_check(check: &mut Value) {
+pub(super) fn fill_check_zero_values(check: &mut Value) {
     let Value::Object(check) = check else { return };
     let definition = check.entry("Definition").or_insert_with(|| Map::new().into());
     let Value::Object(definition) = definition else { return };
@@ -49,7 +49,7 @@ mod tests {
             "OSService": "", "GRPCUseTLS": false,
         }});
         let params = Parameters { service: "web", ..Default::default() };
-        let value = |kind, body| WatchQuery::new(kind, &params).unwrap().value(Some(body));
+        let value = |kind, body| WatchQuery::new(kind, &params).unwrap().to_payload(Some(body));
         assert_eq!(value("checks", json!([check])), json!([printed]));
         assert_eq!(
             value(

@@ -1,7 +1,7 @@
 //! Follows CNAMEs for services and nodes whose address is a host name.
 
 use super::{Answerer, Question};
-use crate::{Data, DomainName, Record, RecordType, zone::NameOwner};
+use crate::{DomainName, Record, RecordData, RecordType, zone::NameClass};
 
 /// Maximum length of a CNAME chain followed within the served zones.
 pub(crate) const MAX_CNAME_DEPTH: u8 = 3;
@@ -14,18 +14,20 @@ impl Answerer<'_> {
     /// Resolves a host name to its addresses, CNAMEs and node TXT records. Names in the served
     /// zones are looked up locally. External names are taken from the recursors' results or, on the
     /// first pass, collected for resolution.
-    pub(super) fn follow(&self, host: &DomainName, question: &Question<'_>) -> Vec<Record> {
-        let NameOwner::Zone { labels, spelled: client_zone, zone } = self.zone.owner(host) else {
+    pub(super) fn follow_cname(&self, host: &DomainName, question: &Question<'_>) -> Vec<Record> {
+        let NameClass::Zone { labels, client_zone, zone } = self.zone.classify(host) else {
             return self.external_records(host);
         };
-        let Some(depth) = question.depth.checked_sub(1) else { return Vec::new() };
+        let Some(remaining_cnames) = question.remaining_cnames.checked_sub(1) else {
+            return Vec::new();
+        };
         let next = Question {
             name: host,
             kind: RecordType::Any,
             labels: &labels,
-            spelled: &client_zone,
+            client_zone: &client_zone,
             zone,
-            depth,
+            remaining_cnames,
         };
         self.answer(&next).answers
     }
@@ -45,22 +47,22 @@ impl Answerer<'_> {
         Vec::new()
     }
 
-    /// Like [`Self::follow`], for a service instance. Local records get the service's TTL; external
+    /// Like [`Self::follow_cname`], for a service instance. Local records get the service's TTL; external
     /// ones keep their own.
-    pub(super) fn follow_for_service(
+    pub(super) fn follow_service_cname(
         &self,
         host: &DomainName,
         question: &Question<'_>,
         ttl: u32,
     ) -> Vec<Record> {
-        let mut records = self.follow(host, question);
+        let mut records = self.follow_cname(host, question);
         records.retain(Record::is_glue);
-        if !self.edns {
+        if !self.supports_edns {
             let aliases = records.iter().filter(|record| record.target().is_some()).count();
             limit_addresses(&mut records, MAX_RECORDS_WITHOUT_EDNS.saturating_sub(aliases).max(1));
         }
         for record in &mut records {
-            if matches!(self.zone.owner(&record.name), NameOwner::Zone { .. }) {
+            if matches!(self.zone.classify(&record.name), NameClass::Zone { .. }) {
                 record.ttl = ttl;
             }
         }
@@ -68,14 +70,14 @@ impl Answerer<'_> {
     }
 
     /// Returns a CNAME to `host`, followed by `records`.
-    pub(super) fn alias(
+    pub(super) fn prepend_cname(
         &self,
         question: &Question<'_>,
         host: &DomainName,
         ttl: u32,
         records: Vec<Record>,
     ) -> Vec<Record> {
-        let alias = self.record(question.name, ttl, Data::Alias(host.clone()));
+        let alias = self.build_record(question.name, ttl, RecordData::Cname(host.clone()));
         std::iter::once(alias).chain(records).collect()
     }
 }
@@ -85,7 +87,7 @@ impl Answerer<'_> {
 pub(super) fn limit_addresses(records: &mut Vec<Record>, max: usize) {
     let mut count = 0;
     records.retain(|record| {
-        let is_address = matches!(record.data, Data::Address(_));
+        let is_address = matches!(record.data, RecordData::Address(_));
         count += usize::from(is_address);
         !is_address || count <= max
     });

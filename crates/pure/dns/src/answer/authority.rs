@@ -4,7 +4,7 @@ use model::{shuffle::SplitMix64, tenancy::DEFAULT};
 
 use super::{Answerer, Question, locality::Locality};
 use crate::{
-    Data, DomainName, Draft, Rcode, Record, RecordType,
+    DomainName, Draft, Rcode, Record, RecordData, RecordType,
     address::{self, Host},
 };
 
@@ -14,7 +14,7 @@ const MAX_NAME_SERVERS: usize = 3;
 impl Answerer<'_> {
     /// Answers an SOA or NS question with the zone's records, whichever name in the zone was
     /// queried.
-    pub(super) fn authority(&self, question: &Question<'_>) -> Draft {
+    pub(super) fn answer_authority(&self, question: &Question<'_>) -> Draft {
         let (servers, glue) = self.name_servers(question);
         let mut draft = Draft::new(Rcode::NoError);
         if question.kind == RecordType::Soa {
@@ -28,7 +28,7 @@ impl Answerer<'_> {
     }
 
     /// Builds an NXDOMAIN answer (RFC 2308 section 2.1).
-    pub(crate) fn not_found(&self, zone: &DomainName) -> Draft {
+    pub(crate) fn nxdomain(&self, zone: &DomainName) -> Draft {
         let mut draft = Draft::new(Rcode::NxDomain);
         draft.authorities.extend(self.soa(zone));
         draft
@@ -43,8 +43,11 @@ impl Answerer<'_> {
     fn name_servers(&self, question: &Question<'_>) -> (Vec<Record>, Vec<Record>) {
         // Servers are always in the default partition, regardless of the agent's.
         let locality = Locality::local(DEFAULT);
-        let mut servers =
-            self.catalog.healthy(&locality.selector(model::catalog::CONSUL, None, false));
+        let mut servers = self.catalog.healthy_instances(&locality.selector(
+            model::catalog::CONSUL_SERVICE_NAME,
+            None,
+            false,
+        ));
         SplitMix64::new(self.context.seed).shuffle(&mut servers);
         let (mut records, mut glue) = (Vec::new(), Vec::new());
         let ttl = self.node_ttl();
@@ -52,20 +55,24 @@ impl Answerer<'_> {
             let node = &server.node;
             let is_valid_label = node.node.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-');
             let name = self
-                .node_name(&node.node, &locality, question.spelled)
+                .node_name(&node.node, &locality, question.client_zone)
                 .filter(|_| is_valid_label)?;
             Some((node, name.to_lower()))
         });
         for (node, name) in named.take(MAX_NAME_SERVERS) {
             glue.extend(match address::node_host(self.zone, node, RecordType::Any) {
-                Some(Host::Ip(ip)) => vec![self.record(&name, ttl, Data::Address(ip))],
+                Some(Host::Ip(ip)) => vec![self.build_record(&name, ttl, RecordData::Address(ip))],
                 Some(Host::Name(host)) => {
-                    let alias = self.record(&name, ttl, Data::Alias(host.clone()));
-                    std::iter::once(alias).chain(self.follow(&host, question)).collect()
+                    let alias = self.build_record(&name, ttl, RecordData::Cname(host.clone()));
+                    std::iter::once(alias).chain(self.follow_cname(&host, question)).collect()
                 }
                 None => Vec::new(),
             });
-            records.push(self.record(question.spelled, ttl, Data::NameServer(name)));
+            records.push(self.build_record(
+                question.client_zone,
+                ttl,
+                RecordData::NameServer(name),
+            ));
         }
         (records, glue)
     }

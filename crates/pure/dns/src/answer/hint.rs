@@ -11,7 +11,7 @@ impl Answerer<'_> {
     /// Returns a hint for a question that resulted in NXDOMAIN. If the non-keyword labels name a
     /// local service, or a peer and one of its services, the hint is the correct name or a note
     /// that no instance is healthy.
-    pub(super) fn hint(&self, question: &Question<'_>) -> Option<String> {
+    pub(super) fn nxdomain_hint(&self, question: &Question<'_>) -> Option<String> {
         let labels: Option<Vec<String>> = question
             .labels
             .iter()
@@ -31,9 +31,9 @@ impl Answerer<'_> {
             if !self.catalog.has_instances(&locality.selector(service, None, false)) {
                 return None;
             }
-            let full = self.service_name(service, &locality, question.spelled)?;
+            let full = self.service_name(service, &locality, question.client_zone)?;
             // Local names may omit the datacenter.
-            let short = question.spelled.prepend(&format!("{service}.service"))?;
+            let short = question.client_zone.prepend(&format!("{service}.service"))?;
             let suggestion = if locality.is_imported() { &full } else { &short };
             Some(if [&full, suggestion].iter().any(|name| name.eq_ignore_case(question.name)) {
                 format!("no instance of {service} is healthy")

@@ -50,11 +50,11 @@ impl Locality {
 impl Answerer<'_> {
     /// Returns `true` if the partition and namespace in a name exist. For a peer only the partition
     /// is checked, because its namespaces are known only through imports.
-    pub(super) fn exists(&self, location: &Location) -> bool {
+    pub(super) fn tenancy_exists(&self, location: &Location) -> bool {
         if location.partition.is_none() && location.namespace.is_none() {
             return true;
         }
-        let partition = self.partition(location);
+        let partition = self.resolve_partition(location);
         self.catalog.has_namespace(match location.cluster {
             Cluster::Peer(_) => Tenancy::of_partition(&partition),
             Cluster::Local | Cluster::Datacenter(_) => {
@@ -64,8 +64,8 @@ impl Answerer<'_> {
     }
 
     /// Resolves a name's locality. Returns `None` for another datacenter, which is unreachable.
-    pub(super) fn locality(&self, location: &Location) -> Option<Locality> {
-        let partition = self.partition(location);
+    pub(super) fn resolve_locality(&self, location: &Location) -> Option<Locality> {
+        let partition = self.resolve_partition(location);
         let scope = match &location.cluster {
             Cluster::Local => Scope::local(&partition),
             Cluster::Peer(peer) => Scope::peer(&partition, peer),
@@ -78,7 +78,7 @@ impl Answerer<'_> {
     }
 
     /// Returns the partition in the name, or else the agent's.
-    pub(super) fn partition(&self, location: &Location) -> String {
+    pub(super) fn resolve_partition(&self, location: &Location) -> String {
         let agent_partition = || self.zone.partition.clone();
         location.partition.as_ref().map_or_else(agent_partition, |name| name.to_lowercase())
     }
@@ -90,7 +90,7 @@ impl Answerer<'_> {
         locality: &Locality,
         zone: &DomainName,
     ) -> Option<DomainName> {
-        zone.prepend(&format!("{node}.node.{}", self.suffix(locality, false)))
+        zone.prepend(&format!("{node}.node.{}", self.format_suffix(locality, false)))
     }
 
     /// Returns a service's DNS name, or `None` if it would not be a valid domain name.
@@ -100,13 +100,13 @@ impl Answerer<'_> {
         locality: &Locality,
         zone: &DomainName,
     ) -> Option<DomainName> {
-        zone.prepend(&format!("{service}.service.{}", self.suffix(locality, true)))
+        zone.prepend(&format!("{service}.service.{}", self.format_suffix(locality, true)))
     }
 
     /// Formats the locality suffix: `dc1`, `team.ap.dc1.dc`, `dev.ns.dc1.dc`, `east.peer` and so
     /// on. An agent in a non-default partition always includes the partition, because a name
     /// without one would refer to its own.
-    fn suffix(&self, locality: &Locality, namespaced: bool) -> String {
+    fn format_suffix(&self, locality: &Locality, namespaced: bool) -> String {
         let mut parts = String::new();
         if namespaced && *locality.namespace != *DEFAULT {
             parts += &format!("{}.ns.", locality.namespace);

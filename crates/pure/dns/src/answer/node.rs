@@ -2,7 +2,7 @@
 
 use super::{Answerer, Question};
 use crate::{
-    Data, Draft, Rcode, RecordType,
+    Draft, Rcode, RecordData, RecordType,
     address::{self, Host},
     location::Location,
     text,
@@ -14,7 +14,7 @@ impl Answerer<'_> {
     /// As in Consul, record types that nodes never have are answered without a lookup, and an empty
     /// answer has no SOA. An SOA would let resolvers cache the negative result beyond the next
     /// registration.
-    pub(super) fn node(
+    pub(super) fn answer_node(
         &self,
         question: &Question<'_>,
         name: &str,
@@ -26,18 +26,18 @@ impl Answerer<'_> {
         ) {
             return Some(Draft::new(Rcode::NoError));
         }
-        let locality = self.locality(location)?;
+        let locality = self.resolve_locality(location)?;
         let node = self.catalog.node(&locality.scope, name)?;
         let ttl = self.node_ttl();
         let mut draft = Draft::new(Rcode::NoError);
         match address::node_host(self.zone, &node, question.kind) {
             _ if question.kind == RecordType::Txt => {}
             Some(Host::Ip(ip)) if question.kind.accepts_address(ip) => {
-                draft.answers.push(self.record(question.name, ttl, Data::Address(ip)));
+                draft.answers.push(self.build_record(question.name, ttl, RecordData::Address(ip)));
             }
             Some(Host::Name(host)) => {
-                let records = self.follow(&host, question);
-                draft.answers = self.alias(question, &host, ttl, records);
+                let records = self.follow_cname(&host, question);
+                draft.answers = self.prepend_cname(question, &host, ttl, records);
             }
             Some(Host::Ip(_)) | None => {}
         }
@@ -45,7 +45,8 @@ impl Answerer<'_> {
         if wants_txt || self.zone.config.node_meta_txt {
             let section = if wants_txt { &mut draft.answers } else { &mut draft.additionals };
             section.extend(
-                text::node_txt(&node).map(|text| self.record(question.name, ttl, Data::Text(text))),
+                text::node_txt(&node)
+                    .map(|text| self.build_record(question.name, ttl, RecordData::Txt(text))),
             );
         }
         Some(draft)

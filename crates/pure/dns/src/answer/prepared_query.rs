@@ -9,7 +9,7 @@ use crate::{
 
 impl Answerer<'_> {
     /// Returns the query's instances in result order, or `None` if there are none.
-    pub(super) fn prepared_query(
+    pub(super) fn answer_prepared_query(
         &self,
         question: &Question<'_>,
         name: &str,
@@ -20,7 +20,7 @@ impl Answerer<'_> {
         {
             return None;
         }
-        let partition = &self.partition(location);
+        let partition = &self.resolve_partition(location);
         let result = (self.execute)(&PreparedQueryCall { partition, name, subnet: self.subnet })?;
         if result.nodes.is_empty() {
             return None;

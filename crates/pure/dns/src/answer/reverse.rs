@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 
 use super::{Answerer, locality::Locality};
-use crate::{Data, DomainName, Draft, Rcode, RecordType, lookup::AddressOwner};
+use crate::{DomainName, Draft, Rcode, RecordData, RecordType, lookup::AddressOwner};
 
 impl Answerer<'_> {
     /// Returns a PTR to the node or service that has the address, or `None` if none in the agent's
     /// partition does.
-    pub(crate) fn reverse(
+    pub(crate) fn answer_reverse(
         &self,
         name: &DomainName,
         kind: RecordType,
@@ -24,7 +24,7 @@ impl Answerer<'_> {
         };
         let mut draft = Draft::new(Rcode::NoError);
         // The PTR record is returned regardless of the requested record type, as in Consul.
-        draft.answers.push(self.record(name, 0, Data::Pointer(pointer)));
+        draft.answers.push(self.build_record(name, 0, RecordData::Ptr(pointer)));
         if kind == RecordType::Soa {
             draft.authorities.extend(self.soa(domain));
         }

@@ -6,7 +6,7 @@ use model::{CheckServiceNode, CheckStatus, shuffle::SplitMix64};
 
 use super::{Answerer, Question, alias::limit_addresses, locality::Locality};
 use crate::{
-    Data, DomainName, Draft, Rcode, RecordType, Service,
+    DomainName, Draft, Rcode, RecordData, RecordType, Service,
     address::{self, Endpoint, Host},
     location::Location,
     lookup::InstanceSelector,
@@ -15,7 +15,7 @@ use crate::{
 
 impl Answerer<'_> {
     /// Returns the healthy instances of a service, or `None` if there are none.
-    pub(super) fn service(
+    pub(super) fn answer_service(
         &self,
         question: &Question<'_>,
         name: &str,
@@ -23,42 +23,42 @@ impl Answerer<'_> {
         port: Option<&str>,
         location: &Location,
     ) -> Option<Draft> {
-        let locality = self.locality(location)?;
-        self.instances(question, &locality, &locality.selector(name, tag, false), port)
+        let locality = self.resolve_locality(location)?;
+        self.answer_instances(question, &locality, &locality.selector(name, tag, false), port)
     }
 
     /// Returns the healthy instances that accept mesh connections for a service, or `None` if there
     /// are none.
-    pub(super) fn connect(
+    pub(super) fn answer_connect(
         &self,
         question: &Question<'_>,
         name: &str,
         location: &Location,
     ) -> Option<Draft> {
-        let locality = self.locality(location)?;
-        self.instances(question, &locality, &locality.selector(name, None, true), None)
+        let locality = self.resolve_locality(location)?;
+        self.answer_instances(question, &locality, &locality.selector(name, None, true), None)
     }
 
     /// Returns the healthy ingress gateways that expose a service, or `None` if there are none.
-    pub(super) fn ingress(
+    pub(super) fn answer_ingress(
         &self,
         question: &Question<'_>,
         name: &str,
         location: &Location,
     ) -> Option<Draft> {
-        let locality = self.locality(location)?;
+        let locality = self.resolve_locality(location)?;
         let selector = InstanceSelector { ingress: true, ..locality.selector(name, None, false) };
-        self.instances(question, &locality, &selector, None)
+        self.answer_instances(question, &locality, &selector, None)
     }
 
-    fn instances(
+    fn answer_instances(
         &self,
         question: &Question<'_>,
         locality: &Locality,
         selector: &InstanceSelector<'_>,
         port: Option<&str>,
     ) -> Option<Draft> {
-        let mut instances = self.catalog.healthy(selector);
+        let mut instances = self.catalog.healthy_instances(selector);
         if let Some(name) = port {
             instances =
                 instances.into_iter().filter_map(|row| with_named_port(row, name)).collect();
@@ -80,15 +80,15 @@ impl Answerer<'_> {
         ttl: u32,
     ) -> Draft {
         let draft = match question.kind {
-            RecordType::Srv => self.service_records(question, locality, instances, ttl),
-            _ => self.addresses(question, locality, instances, ttl),
+            RecordType::Srv => self.srv_records(question, locality, instances, ttl),
+            _ => self.address_records(question, locality, instances, ttl),
         };
         self.add_soa_if_empty(draft, question.zone)
     }
 
     /// Builds one record per distinct address. A host name is used only if there is no IP address,
     /// because a CNAME must be the only record for its name.
-    fn addresses(
+    fn address_records(
         &self,
         question: &Question<'_>,
         locality: &Locality,
@@ -105,7 +105,11 @@ impl Answerer<'_> {
             let endpoint = self.endpoint(question, locality, instance);
             match endpoint.map(|endpoint| endpoint.host) {
                 Some(Host::Ip(ip)) if matches_type(question.kind, ip) && seen.insert(ip) => {
-                    draft.answers.push(self.record(question.name, ttl, Data::Address(ip)));
+                    draft.answers.push(self.build_record(
+                        question.name,
+                        ttl,
+                        RecordData::Address(ip),
+                    ));
                 }
                 Some(Host::Name(host)) if first_name.is_none() => first_name = Some(host),
                 _ => {}
@@ -115,16 +119,16 @@ impl Answerer<'_> {
             }
         }
         if let (true, Some(host)) = (draft.answers.is_empty(), first_name) {
-            let mut records = self.follow_for_service(&host, question, ttl);
+            let mut records = self.follow_service_cname(&host, question, ttl);
             limit_addresses(&mut records, limit);
-            draft.answers = self.alias(question, &host, ttl, records);
+            draft.answers = self.prepend_cname(question, &host, ttl, records);
         }
         draft
     }
 
     /// Builds one SRV record per distinct endpoint, with the targets' addresses in the additional
     /// section.
-    fn service_records(
+    fn srv_records(
         &self,
         question: &Question<'_>,
         locality: &Locality,
@@ -140,23 +144,23 @@ impl Answerer<'_> {
             if !seen.insert((&*node.node, &*instance.service.address, endpoint.port)) {
                 continue;
             }
-            let node_name = self.node_name(&node.node, locality, question.spelled);
-            let Some(target) = self.target(&endpoint, node_name.as_ref(), locality, question)
+            let node_name = self.node_name(&node.node, locality, question.client_zone);
+            let Some(target) = self.srv_target(&endpoint, node_name.as_ref(), locality, question)
             else {
                 continue;
             };
             if resolved_targets.insert(target.clone()) {
                 draft.additionals.extend(match &endpoint.host {
-                    Host::Ip(ip) => vec![self.record(&target, ttl, Data::Address(*ip))],
-                    Host::Name(host) => self.follow_for_service(host, question, ttl),
+                    Host::Ip(ip) => vec![self.build_record(&target, ttl, RecordData::Address(*ip))],
+                    Host::Name(host) => self.follow_service_cname(host, question, ttl),
                 });
             }
-            let service = Service { weight: weight(instance), port: endpoint.port, target };
-            draft.answers.push(self.record(question.name, ttl, Data::Service(service)));
+            let service = Service { weight: srv_weight(instance), port: endpoint.port, target };
+            draft.answers.push(self.build_record(question.name, ttl, RecordData::Srv(service)));
             let owner = node_name.filter(|_| self.zone.config.node_meta_txt);
             if let Some(owner) = owner.filter(|name| nodes_with_txt.insert(name.clone())) {
-                let texts = text::node_txt(node).map(Data::Text);
-                draft.additionals.extend(texts.map(|text| self.record(&owner, ttl, text)));
+                let texts = text::node_txt(node).map(RecordData::Txt);
+                draft.additionals.extend(texts.map(|text| self.build_record(&owner, ttl, text)));
             }
         }
         draft
@@ -179,7 +183,7 @@ impl Answerer<'_> {
 
     /// Returns the SRV target for an endpoint. Falls back to an `addr` name if the node's name is
     /// not a valid domain name or resolves to another address.
-    fn target(
+    fn srv_target(
         &self,
         endpoint: &Endpoint,
         node_name: Option<&DomainName>,
@@ -188,8 +192,8 @@ impl Answerer<'_> {
     ) -> Option<DomainName> {
         match (&endpoint.host, node_name) {
             (Host::Name(host), _) => Some(host.clone()),
-            (Host::Ip(_), Some(name)) if endpoint.via_node => Some(name.clone()),
-            (Host::Ip(ip), _) => self.address_name(*ip, locality, question.spelled),
+            (Host::Ip(_), Some(name)) if endpoint.is_node_address => Some(name.clone()),
+            (Host::Ip(ip), _) => self.address_name(*ip, locality, question.client_zone),
         }
     }
 }
@@ -216,7 +220,7 @@ const fn matches_type(kind: RecordType, ip: IpAddr) -> bool {
 }
 
 /// Returns the instance's SRV weight for its health status.
-fn weight(instance: &CheckServiceNode) -> u16 {
+fn srv_weight(instance: &CheckServiceNode) -> u16 {
     let weights = instance.service.weights;
     match instance.status() {
         CheckStatus::Passing => weights.passing,

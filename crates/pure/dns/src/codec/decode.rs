@@ -9,14 +9,14 @@ use hickory_proto::{
 };
 
 use super::{HEADER_LEN, name::from_hickory};
-use crate::{Data, Edns, Rcode, Record, RecordType, Request, Subnet};
+use crate::{Edns, Rcode, Record, RecordData, RecordType, Request, Subnet};
 
-const RESPONSE: u8 = 0x80;
-const OPCODE: u8 = 0x78;
+const QR_FLAG: u8 = 0x80;
+const OPCODE_MASK: u8 = 0x78;
 
 /// Action to take for a packet that is not a valid query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rejected {
+pub enum PacketRejection {
     /// Drop the packet. It is too short or is itself a response, and replying could cause a loop
     /// between two servers.
     Drop,
@@ -39,18 +39,18 @@ pub enum Rejected {
 /// them.
 ///
 /// # Errors
-/// Returns a [`Rejected`] that specifies the reply, if any.
-pub fn decode(packet: &[u8]) -> Result<Request, Rejected> {
-    let header: &[u8; HEADER_LEN] = packet.first_chunk().ok_or(Rejected::Drop)?;
+/// Returns a [`PacketRejection`] that specifies the reply, if any.
+pub fn decode(packet: &[u8]) -> Result<Request, PacketRejection> {
+    let header: &[u8; HEADER_LEN] = packet.first_chunk().ok_or(PacketRejection::Drop)?;
     let [id, id_low, flags, more_flags, counts @ ..] = *header;
-    if flags & RESPONSE != 0 {
-        return Err(Rejected::Drop);
+    if flags & QR_FLAG != 0 {
+        return Err(PacketRejection::Drop);
     }
-    let opcode = (flags & OPCODE) >> 3;
+    let opcode = (flags & OPCODE_MASK) >> 3;
     let id = u16::from_be_bytes([id, id_low]);
     let recursion_desired = flags & 1 != 0;
     let dnssec = more_flags & 0x30;
-    let reject = |rcode| Rejected::Reply { id, opcode, recursion_desired, dnssec, rcode };
+    let reject = |rcode| PacketRejection::Reply { id, opcode, recursion_desired, dnssec, rcode };
     if opcode != 0 {
         return Err(reject(Rcode::NotImp));
     }
@@ -103,9 +103,9 @@ pub fn decode_records(reply: &[u8]) -> Vec<Record> {
         .iter()
         .filter_map(|record| {
             let data = match &record.data {
-                RData::A(address) => Data::Address(address.0.into()),
-                RData::AAAA(address) => Data::Address(address.0.into()),
-                RData::CNAME(alias) => Data::Alias(from_hickory(&alias.0)?),
+                RData::A(address) => RecordData::Address(address.0.into()),
+                RData::AAAA(address) => RecordData::Address(address.0.into()),
+                RData::CNAME(alias) => RecordData::Cname(from_hickory(&alias.0)?),
                 _ => return None,
             };
             Some(Record { name: from_hickory(&record.name)?, ttl: record.ttl, data })

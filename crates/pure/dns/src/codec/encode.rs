@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use super::{HEADER_LEN, Rejected, writer::Writer};
+use super::{HEADER_LEN, PacketRejection, writer::Writer};
 use crate::{
-    Data, DomainName, Draft, Edns, Record, RecordType, Request, Subnet, request::CLASS_IN,
+    DomainName, Draft, Edns, Record, RecordData, RecordType, Request, Subnet, request::CLASS_IN,
 };
 
 /// Maximum length of one string in a TXT record, in bytes.
@@ -12,12 +12,12 @@ const MAX_TXT_STRING_LEN: usize = 255;
 /// Lower bound on the UDP payload size advertised by a client, in bytes (RFC 6891 section 6.2.3).
 const MIN_UDP_SIZE: u16 = 512;
 /// Record type of OPT (RFC 6891).
-const OPT: u16 = 41;
+const TYPE_OPT: u16 = 41;
 /// EDNS option code of Client Subnet (RFC 7871).
-const CLIENT_SUBNET: u16 = 8;
+const OPTION_CLIENT_SUBNET: u16 = 8;
 /// EDNS option code of Extended DNS Error (RFC 8914), and its info code "Other".
-const EXTENDED_ERROR: u16 = 15;
-const OTHER_ERROR: u16 = 0;
+const OPTION_EXTENDED_ERROR: u16 = 15;
+const INFO_CODE_OTHER: u16 = 0;
 /// Offset of the question's name in a message, right after the header.
 const QUESTION_NAME_OFFSET: u16 = 12;
 /// Priority of every SRV record.
@@ -61,13 +61,13 @@ pub fn encode(
         | low & 0xf;
     let mut writer = Writer::new(compression);
     for field in [request.id, flags, 1] {
-        writer.u16(field);
+        writer.write_u16(field);
     }
     let opt = usize::from(request.edns.is_some());
     let counts =
         [draft.answers.len(), draft.authorities.len(), draft.additionals.len().checked_add(opt)?];
     for count in counts {
-        writer.u16(u16::try_from(count).ok()?);
+        writer.write_u16(u16::try_from(count).ok()?);
     }
     write_question(&mut writer, &request.name, request.kind, request.class);
     let sections = [&draft.answers, &draft.authorities, &draft.additionals];
@@ -88,15 +88,15 @@ pub fn encode_question(id: u16, name: &DomainName, kind: RecordType) -> Vec<u8> 
     let mut writer = Writer::new(Compression::Off);
     // Header: RD flag set, one question.
     for field in [id, 1 << 8, 1, 0, 0, 0] {
-        writer.u16(field);
+        writer.write_u16(field);
     }
     write_question(&mut writer, name, kind, CLASS_IN);
     writer.into_bytes()
 }
 
 /// Encodes the header-only reply to an invalid packet, or returns `None` if it is dropped.
-pub fn encode_rejection(rejected: Rejected) -> Option<[u8; HEADER_LEN]> {
-    let Rejected::Reply { id, opcode, recursion_desired, dnssec, rcode } = rejected else {
+pub fn encode_rejection(rejected: PacketRejection) -> Option<[u8; HEADER_LEN]> {
+    let PacketRejection::Reply { id, opcode, recursion_desired, dnssec, rcode } = rejected else {
         return None;
     };
     let [high, low] = id.to_be_bytes();
@@ -112,9 +112,9 @@ pub fn encode_rejection(rejected: Rejected) -> Option<[u8; HEADER_LEN]> {
 }
 
 fn write_question<'n>(writer: &mut Writer<'n>, name: &'n DomainName, kind: RecordType, class: u16) {
-    writer.name(name);
-    writer.u16(kind.number());
-    writer.u16(class);
+    writer.write_name(name);
+    writer.write_u16(kind.number());
+    writer.write_u16(class);
 }
 
 fn write_record<'n>(
@@ -125,42 +125,44 @@ fn write_record<'n>(
 ) {
     // Fast path: most records are owned by the question's name, which is at a fixed offset.
     if compression == Compression::On && record.name == request.name && record.name.wire_len() > 1 {
-        writer.pointer(QUESTION_NAME_OFFSET);
+        writer.write_pointer(QUESTION_NAME_OFFSET);
     } else {
-        writer.name(&record.name);
+        writer.write_name(&record.name);
     }
-    writer.u16(record.data.kind().number());
-    writer.u16(CLASS_IN);
-    writer.u32(record.ttl);
-    writer.length_prefixed(|writer| write_data(writer, &record.data));
+    writer.write_u16(record.data.kind().number());
+    writer.write_u16(CLASS_IN);
+    writer.write_u32(record.ttl);
+    writer.write_length_prefixed(|writer| write_data(writer, &record.data));
 }
 
-fn write_data<'n>(writer: &mut Writer<'n>, data: &'n Data) {
+fn write_data<'n>(writer: &mut Writer<'n>, data: &'n RecordData) {
     match data {
-        Data::Address(IpAddr::V4(ip)) => writer.bytes(&ip.octets()),
-        Data::Address(IpAddr::V6(ip)) => writer.bytes(&ip.octets()),
-        Data::Alias(name) | Data::NameServer(name) | Data::Pointer(name) => writer.name(name),
-        Data::Service(service) => {
-            for field in [SRV_PRIORITY, service.weight, service.port] {
-                writer.u16(field);
-            }
-            writer.uncompressed_name(&service.target);
+        RecordData::Address(IpAddr::V4(ip)) => writer.bytes(&ip.octets()),
+        RecordData::Address(IpAddr::V6(ip)) => writer.bytes(&ip.octets()),
+        RecordData::Cname(name) | RecordData::NameServer(name) | RecordData::Ptr(name) => {
+            writer.write_name(name)
         }
-        Data::Text(text) => {
+        RecordData::Srv(service) => {
+            for field in [SRV_PRIORITY, service.weight, service.port] {
+                writer.write_u16(field);
+            }
+            writer.write_uncompressed_name(&service.target);
+        }
+        RecordData::Txt(text) => {
             // A TXT record needs at least one string.
             if text.is_empty() {
-                writer.string(&[]);
+                writer.write_string(&[]);
             }
             for string in text.as_bytes().chunks(MAX_TXT_STRING_LEN) {
-                writer.string(string);
+                writer.write_string(string);
             }
         }
-        Data::Authority(soa) => {
-            writer.name(&soa.server);
-            writer.name(&soa.mailbox);
+        RecordData::Soa(soa) => {
+            writer.write_name(&soa.server);
+            writer.write_name(&soa.mailbox);
             let times = soa.times;
             for field in [soa.serial, times.refresh, times.retry, times.expire, times.min_ttl] {
-                writer.u32(field);
+                writer.write_u32(field);
             }
         }
     }
@@ -170,20 +172,20 @@ fn write_data<'n>(writer: &mut Writer<'n>, data: &'n Data) {
 fn write_opt(writer: &mut Writer<'_>, edns: &Edns, rcode_high: u8, draft: &Draft) {
     // The owner is the root name.
     writer.bytes(&[0]);
-    writer.u16(OPT);
-    writer.u16(edns.udp_size.max(MIN_UDP_SIZE));
+    writer.write_u16(TYPE_OPT);
+    writer.write_u16(edns.udp_size.max(MIN_UDP_SIZE));
     // Version 0 and no flags.
     writer.bytes(&[rcode_high, 0, 0, 0]);
-    writer.length_prefixed(|writer| {
+    writer.write_length_prefixed(|writer| {
         if let Some(subnet) = edns.subnet {
-            writer.u16(CLIENT_SUBNET);
+            writer.write_u16(OPTION_CLIENT_SUBNET);
             let scope = if draft.client_specific { subnet.source_prefix } else { 0 };
-            writer.length_prefixed(|writer| write_subnet(writer, subnet, scope));
+            writer.write_length_prefixed(|writer| write_subnet(writer, subnet, scope));
         }
         if let Some(hint) = &draft.hint {
-            writer.u16(EXTENDED_ERROR);
-            writer.length_prefixed(|writer| {
-                writer.u16(OTHER_ERROR);
+            writer.write_u16(OPTION_EXTENDED_ERROR);
+            writer.write_length_prefixed(|writer| {
+                writer.write_u16(INFO_CODE_OTHER);
                 writer.bytes(hint.as_bytes());
             });
         }
@@ -194,7 +196,7 @@ fn write_opt(writer: &mut Writer<'_>, edns: &Edns, rcode_high: u8, draft: &Draft
 /// means all clients.
 fn write_subnet(writer: &mut Writer<'_>, subnet: Subnet, scope: u8) {
     let mut write = |family, octets: &[u8]| {
-        writer.u16(family);
+        writer.write_u16(family);
         writer.bytes(&[subnet.source_prefix, scope]);
         let used = usize::from(subnet.source_prefix).div_ceil(8);
         writer.bytes(octets.get(..used).unwrap_or(octets));

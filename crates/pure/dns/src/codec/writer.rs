@@ -10,11 +10,11 @@ use crate::DomainName;
 /// ones go in a map.
 const LINEAR_SEARCH_LIMIT: usize = 32;
 /// Maximum offset of a compression pointer (14 bits).
-const MAX_POINTER: u16 = 0x3FFF;
+const MAX_POINTER_OFFSET: u16 = 0x3FFF;
 /// Maximum message size, in bytes, imposed by the two-byte length prefix on TCP.
 const MAX_MESSAGE_LEN: usize = 65_535;
 /// The two high bits that mark a compression pointer.
-const POINTER: u16 = 0xC000;
+const POINTER_MASK: u16 = 0xC000;
 
 /// Append-only buffer for one message.
 pub(super) struct Writer<'n> {
@@ -49,29 +49,29 @@ impl<'n> Writer<'n> {
         self.bytes.extend_from_slice(bytes);
     }
 
-    pub(super) fn u16(&mut self, number: u16) {
+    pub(super) fn write_u16(&mut self, number: u16) {
         self.bytes(&number.to_be_bytes());
     }
 
-    pub(super) fn u32(&mut self, number: u32) {
+    pub(super) fn write_u32(&mut self, number: u32) {
         self.bytes(&number.to_be_bytes());
     }
 
     /// Writes a length-prefixed string, truncated to 255 bytes.
-    pub(super) fn string(&mut self, string: &[u8]) {
+    pub(super) fn write_string(&mut self, string: &[u8]) {
         let length = u8::try_from(string.len()).unwrap_or(u8::MAX);
         self.bytes(&[length]);
         self.bytes(string.get(..usize::from(length)).unwrap_or_default());
     }
 
-    pub(super) fn pointer(&mut self, offset: u16) {
-        self.u16(POINTER | offset);
+    pub(super) fn write_pointer(&mut self, offset: u16) {
+        self.write_u16(POINTER_MASK | offset);
     }
 
     /// Runs `write` and prefixes its output with a 16-bit length.
-    pub(super) fn length_prefixed(&mut self, write: impl FnOnce(&mut Self)) {
+    pub(super) fn write_length_prefixed(&mut self, write: impl FnOnce(&mut Self)) {
         let offset = self.bytes.len();
-        self.u16(0);
+        self.write_u16(0);
         write(self);
         // If the length overflows, the whole message is too long and is discarded anyway.
         let written = u16::try_from(self.bytes.len() - offset - 2).unwrap_or(u16::MAX);
@@ -81,24 +81,24 @@ impl<'n> Writer<'n> {
     }
 
     /// Writes a name, compressed if compression is enabled.
-    pub(super) fn name(&mut self, name: &'n DomainName) {
-        self.write(name, self.compression == Compression::On);
+    pub(super) fn write_name(&mut self, name: &'n DomainName) {
+        self.write_labels(name, self.compression == Compression::On);
     }
 
     /// Writes a name uncompressed, as SRV targets require (RFC 2782). Later names may still point
     /// to it.
-    pub(super) fn uncompressed_name(&mut self, name: &'n DomainName) {
-        self.write(name, false);
+    pub(super) fn write_uncompressed_name(&mut self, name: &'n DomainName) {
+        self.write_labels(name, false);
     }
 
-    fn write(&mut self, name: &'n DomainName, may_compress: bool) {
+    fn write_labels(&mut self, name: &'n DomainName, may_compress: bool) {
         let (start, wire) = (self.bytes.len(), name.wire());
         for suffix in name.suffixes() {
             match self.find_suffix(suffix) {
                 Some(offset) if may_compress => {
                     let head = wire.strip_suffix(suffix).unwrap_or_default();
                     self.bytes(head);
-                    return self.pointer(offset);
+                    return self.write_pointer(offset);
                 }
                 // The shorter suffixes of a recorded suffix are already recorded too.
                 Some(_) => break,
@@ -110,15 +110,19 @@ impl<'n> Writer<'n> {
     }
 
     fn find_suffix(&self, suffix: &[u8]) -> Option<u16> {
-        let early =
-            self.offsets.iter().find(|(known, _)| *known == suffix).map(|(_, offset)| *offset);
-        early.or_else(|| self.overflow_offsets.get(suffix).copied())
+        let linear_match = self
+            .offsets
+            .iter()
+            .find(|(recorded, _)| *recorded == suffix)
+            .map(|(_, offset)| *offset);
+        linear_match.or_else(|| self.overflow_offsets.get(suffix).copied())
     }
 
     /// Records the offset of `suffix`, which ends at `end_offset`, for use in compression pointers.
     fn record_suffix(&mut self, suffix: &'n [u8], end_offset: usize) {
-        let offset =
-            u16::try_from(end_offset - suffix.len()).ok().filter(|offset| *offset <= MAX_POINTER);
+        let offset = u16::try_from(end_offset - suffix.len())
+            .ok()
+            .filter(|offset| *offset <= MAX_POINTER_OFFSET);
         match offset {
             Some(offset) if self.offsets.len() < LINEAR_SEARCH_LIMIT => {
                 self.offsets.push((suffix, offset))

@@ -33,12 +33,12 @@ fn peer(name: &str) -> Location {
     in_cluster(Cluster::Peer(name.into()))
 }
 
-/// Adds namespace `dev` and partition `team`.
-fn dev_team(location: Location) -> Location {
+/// Adds namespace `dev` and partition `with_team_partition`.
+fn with_dev_team_tenancy(location: Location) -> Location {
     Location { partition: Some("team".into()), namespace: Some("dev".into()), ..location }
 }
 
-fn team(location: Location) -> Location {
+fn with_team_partition(location: Location) -> Location {
     Location { partition: Some("team".into()), ..location }
 }
 
@@ -89,15 +89,15 @@ fn bare_label_after_virtual_is_a_peer() {
     assert_eq!(parse_name("web.virtual.dc2.dc", false), virtual_lookup(local()));
     assert_eq!(
         parse_name("web.virtual.dev.ns.team.ap.dc2.dc", false),
-        virtual_lookup(dev_team(local()))
+        virtual_lookup(with_dev_team_tenancy(local()))
     );
-    let imported = dev_team(peer("east"));
+    let imported = with_dev_team_tenancy(peer("east"));
     assert_eq!(parse_name("web.virtual.east.peer.dev.ns.team.ap", false), virtual_lookup(imported));
 }
 
 #[test]
 fn parses_partitions_and_namespaces() {
-    let dev = |tag, location| service("web", tag, dev_team(location));
+    let dev = |tag, location| service("web", tag, with_dev_team_tenancy(location));
     assert_eq!(parse_name("web.service.dev.ns.team.ap", false), dev(None, local()));
     assert_eq!(parse_name("v1.web.service.team.ap.dev.ns", false), dev(Some("v1"), local()));
     assert_eq!(parse_name("web.service.dev.ns.team.ap.dc1.dc", false), dev(None, dc("dc1")));
@@ -107,12 +107,21 @@ fn parses_partitions_and_namespaces() {
     let connect = |location| Some(ParsedName::Connect { name: "web".into(), location });
     assert_eq!(
         parse_name("web.connect.dev.ns.team.ap.east.peer", false),
-        connect(dev_team(local()))
+        connect(with_dev_team_tenancy(local()))
     );
-    let ingress = Some(ParsedName::Ingress { name: "web".into(), location: dev_team(dc("dc1")) });
+    let ingress = Some(ParsedName::Ingress {
+        name: "web".into(),
+        location: with_dev_team_tenancy(dc("dc1")),
+    });
     assert_eq!(parse_name("web.ingress.dc1.dc.dev.ns.team.ap", false), ingress);
-    assert_eq!(parse_name("n1.rack.node.team.ap.dc1.dc", false), node("n1.rack", team(dc("dc1"))));
-    assert_eq!(parse_name("n1.node.team.ap.east.peer", false), node("n1", team(peer("east"))));
+    assert_eq!(
+        parse_name("n1.rack.node.team.ap.dc1.dc", false),
+        node("n1.rack", with_team_partition(dc("dc1")))
+    );
+    assert_eq!(
+        parse_name("n1.node.team.ap.east.peer", false),
+        node("n1", with_team_partition(peer("east")))
+    );
 }
 
 #[test]

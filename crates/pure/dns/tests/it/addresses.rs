@@ -11,11 +11,11 @@ fn selects_address_by_ip_family() {
     let mut fixture = Fixture::new();
     fixture.register(
         &Instance::new("n1", "10.0.0.1", "web", "")
-            .node_tagged("lan", "10.0.0.1")
-            .node_tagged("lan_ipv4", "10.0.0.1")
-            .node_tagged("lan_ipv6", "2001:db8::1"),
+            .with_node_tagged_address("lan", "10.0.0.1")
+            .with_node_tagged_address("lan_ipv4", "10.0.0.1")
+            .with_node_tagged_address("lan_ipv6", "2001:db8::1"),
     );
-    fixture.register(&Instance::new("n2", "10.0.0.2", "web", "10.1.0.2").tagged(
+    fixture.register(&Instance::new("n2", "10.0.0.2", "web", "10.1.0.2").with_tagged_address(
         "lan_ipv6",
         "2001:db8::2",
         0,
@@ -30,12 +30,12 @@ fn selects_address_by_ip_family() {
 fn translates_wan_addresses_only_for_peers() {
     let mut fixture = Fixture::new();
     let mut remote = Instance::new("far", "10.0.0.1", "web", "10.0.0.2")
-        .node_tagged("lan_ipv4", "10.0.0.1")
-        .node_tagged("wan", "198.51.100.1")
-        .node_tagged("wan_ipv4", "198.51.100.1")
-        .tagged("lan_ipv4", "10.0.0.2", 8080)
-        .tagged("wan", "198.51.100.2", 443)
-        .tagged("wan_ipv4", "198.51.100.2", 443);
+        .with_node_tagged_address("lan_ipv4", "10.0.0.1")
+        .with_node_tagged_address("wan", "198.51.100.1")
+        .with_node_tagged_address("wan_ipv4", "198.51.100.1")
+        .with_tagged_address("lan_ipv4", "10.0.0.2", 8080)
+        .with_tagged_address("wan", "198.51.100.2", 443)
+        .with_tagged_address("wan_ipv4", "198.51.100.2", 443);
     remote.node.datacenter = "dc9".into();
     fixture.import("east", "web", &[remote.clone()]);
     remote.node.datacenter = "dc1".into();

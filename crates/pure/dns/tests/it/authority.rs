@@ -6,9 +6,9 @@ use dns::RecordType::{A, Any, Axfr, Ixfr, Ns, Soa};
 use dns::{Step, Transport};
 
 use crate::fixture::{Fixture, Instance};
-use crate::reply::{Edns, Reply, question};
+use crate::reply::{Edns, Reply, encode_query};
 
-fn servers(names: &[&str]) -> Fixture {
+fn fixture_with_servers(names: &[&str]) -> Fixture {
     let mut fixture = Fixture::new();
     for (n, name) in names.iter().enumerate() {
         fixture.register(&Instance::new(name, &format!("10.0.0.{n}"), "consul", "").port(8300));
@@ -19,7 +19,7 @@ fn servers(names: &[&str]) -> Fixture {
 
 #[test]
 fn soa_includes_name_servers_and_glue() {
-    let mut fixture = servers(&["Server-1"]);
+    let mut fixture = fixture_with_servers(&["Server-1"]);
     fixture.config.soa = config::Soa { refresh: 1, retry: 2, expire: u32::MAX, min_ttl: 4 };
     let soa = "consul. 4 IN SOA ns.consul. hostmaster.consul. 1795381589 1 2";
     for name in ["consul", "CONSUL", "any.name.consul"] {
@@ -36,7 +36,7 @@ fn soa_includes_name_servers_and_glue() {
 
 #[test]
 fn ns_returns_at_most_three_valid_host_names() {
-    let mut fixture = servers(&["s1", "s2", "s3", "s4", "bad_name", "has.dot"]);
+    let mut fixture = fixture_with_servers(&["s1", "s2", "s3", "s4", "bad_name", "has.dot"]);
     let mut seen = std::collections::BTreeSet::new();
     for seed in 0..20 {
         fixture.seed = seed;
@@ -56,7 +56,7 @@ fn ns_returns_at_most_three_valid_host_names() {
 
 #[test]
 fn zone_apex_rejects_transfers_and_has_no_addresses() {
-    let fixture = servers(&["s1"]);
+    let fixture = fixture_with_servers(&["s1"]);
     assert_eq!(fixture.query("consul", Axfr).status(), "NOTIMP");
     for kind in [Any, A, Ixfr] {
         let reply = fixture.query("consul", kind);
@@ -67,7 +67,7 @@ fn zone_apex_rejects_transfers_and_has_no_addresses() {
 
 #[test]
 fn answers_use_the_queried_domain() {
-    let mut fixture = servers(&["s1"]);
+    let mut fixture = fixture_with_servers(&["s1"]);
     fixture.config.domain = "corp.example.com.".into();
     fixture.config.alt_domain = Some("alt.".into());
     fixture.register(&Instance::new("n1", "10.0.0.1", "web", "10.1.0.1"));
@@ -91,7 +91,7 @@ fn answers_use_the_queried_domain() {
 
 #[test]
 fn invalid_domain_error_names_the_setting() {
-    let mut config = crate::fixture::defaults();
+    let mut config = crate::fixture::default_config();
     config.alt_domain = Some("a..b.".into());
     let error = dns::Zone::new(config.into(), "dc1", "default", false).unwrap_err().to_string();
     assert!(error.starts_with("alt_domain \"a..b.\" is not a domain name"), "{error}");
@@ -101,11 +101,11 @@ fn invalid_domain_error_names_the_setting() {
 fn serves_ns_and_soa_when_agent_token_is_unknown() {
     let (fixture, token_is_valid) = (Fixture::new(), Cell::new(false));
     for (kind, status) in [(Ns, "NOERROR"), (Soa, "NOERROR"), (A, "SERVFAIL")] {
-        let packet = question("consul", kind, Edns::Size(1232));
+        let packet = encode_query("consul", kind, Edns::Size(1232));
         let step = fixture.with_responder(|responder| {
-            responder.servfail_unless(&token_is_valid).respond(&packet, Transport::Udp)
+            responder.with_token_validity(&token_is_valid).respond(&packet, Transport::Udp)
         });
         let Step::Reply(bytes) = step else { panic!("{step:?}") };
-        assert_eq!(Reply::read(&bytes).status(), status, "{kind:?}");
+        assert_eq!(Reply::decode(&bytes).status(), status, "{kind:?}");
     }
 }

@@ -12,13 +12,13 @@ use model::{
 use serde_json::json;
 use state::{Command, Envelope, FORMAT, ImportedService, Reply as Applied, RequestId, Store};
 
-use crate::reply::{Edns, Reply, question};
+use crate::reply::{Edns, Reply, encode_query};
 
 /// Fixed Unix time, which is also the serial number of every zone.
-pub(crate) const NOW: u64 = 1_795_381_589;
+pub(crate) const NOW_SECS: u64 = 1_795_381_589;
 
 /// Returns an agent's default DNS settings.
-pub(crate) fn defaults() -> DnsConfig {
+pub(crate) fn default_config() -> DnsConfig {
     DnsConfig {
         domain: "consul.".into(),
         alt_domain: None,
@@ -102,13 +102,13 @@ impl Instance {
         self
     }
 
-    pub(crate) fn tagged(mut self, tag: &str, address: &str, port: u16) -> Self {
+    pub(crate) fn with_tagged_address(mut self, tag: &str, address: &str, port: u16) -> Self {
         let address = ServiceAddress { address: address.into(), port };
         self.service.tagged_addresses.insert(tag.into(), address);
         self
     }
 
-    pub(crate) fn node_tagged(mut self, tag: &str, address: &str) -> Self {
+    pub(crate) fn with_node_tagged_address(mut self, tag: &str, address: &str) -> Self {
         self.node.tagged_addresses.insert(tag.into(), address.into());
         self
     }
@@ -135,7 +135,7 @@ impl Fixture {
     pub(crate) fn new() -> Self {
         Self {
             store: Store::default(),
-            config: defaults(),
+            config: default_config(),
             datacenter: "dc1",
             partition: "default",
             translate_wan: false,
@@ -145,8 +145,12 @@ impl Fixture {
 
     pub(crate) fn apply(&mut self, command: Command) -> Applied {
         let index = self.store.index().max(1) + 1;
-        let envelope =
-            Envelope { format: FORMAT, now: NOW * 1_000, request_id: RequestId(index, 1), command };
+        let envelope = Envelope {
+            format: FORMAT,
+            now: NOW_SECS * 1_000,
+            request_id: RequestId(index, 1),
+            command,
+        };
         let reply = self.store.apply(index, &envelope).reply;
         assert!(!matches!(reply, Applied::Rejected(_)), "{reply:?}");
         reply
@@ -232,7 +236,7 @@ impl Fixture {
     pub(crate) fn with_seed<T>(&self, seed: u64, f: impl FnOnce(&Responder<'_>) -> T) -> T {
         let config = Arc::new(self.config.clone());
         let zone = Zone::new(config, self.datacenter, self.partition, self.translate_wan).unwrap();
-        f(&Responder::new(&zone, &self.store, AnswerContext { unix_seconds: NOW, seed }))
+        f(&Responder::new(&zone, &self.store, AnswerContext { unix_seconds: NOW_SECS, seed }))
     }
 
     pub(crate) fn step(&self, packet: &[u8], transport: Transport) -> Step {
@@ -246,8 +250,8 @@ impl Fixture {
         edns: Edns,
         transport: Transport,
     ) -> Reply {
-        match self.step(&question(name, kind, edns), transport) {
-            Step::Reply(bytes) => Reply::read(&bytes),
+        match self.step(&encode_query(name, kind, edns), transport) {
+            Step::Reply(bytes) => Reply::decode(&bytes),
             other => panic!("{name}: {other:?}"),
         }
     }

@@ -227,7 +227,11 @@ fn virtual_lookup_returns_virtual_ip() {
         assert_eq!(fixture.query(name, A).values(), ["240.0.0.2"], "{name}");
     }
     let other = fixture.query("web.virtual.consul", Aaaa);
-    assert_eq!(other.answers(), ["web.virtual.consul. 9 IN A 240.0.0.1"], "the A record is returned for any query type");
+    assert_eq!(
+        other.answers(),
+        ["web.virtual.consul. 9 IN A 240.0.0.1"],
+        "the A record is returned for any query type"
+    );
     assert_eq!(
         fixture.query("WEB.Virtual.CONSUL", A).answers()[0].split(' ').next(),
         Some("web.virtual.CONSUL.")

@@ -11,7 +11,7 @@ use crate::{
 const TRANSCRIPT: &str = include_str!("../data/dig-of-imported-services.txt");
 
 /// One query in the transcript, with its recorded response.
-struct Dig<'t> {
+struct RecordedQuery<'t> {
     name: &'t str,
     kind: RecordType,
     transport: Transport,
@@ -23,7 +23,7 @@ struct Dig<'t> {
     size: usize,
 }
 
-fn between<'t>(text: &'t str, start: &str, end: &str) -> &'t str {
+fn text_between<'t>(text: &'t str, start: &str, end: &str) -> &'t str {
     let (_, rest) = text.split_once(start).unwrap_or_else(|| panic!("no {start:?} in {text}"));
     rest.split_once(end).unwrap_or_else(|| panic!("no {end:?} after {start:?}")).0
 }
@@ -37,7 +37,7 @@ fn section(text: &str, title: &str) -> Vec<String> {
     lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
 }
 
-fn parse_dig(text: &'static str) -> Dig<'static> {
+fn parse_dig(text: &'static str) -> RecordedQuery<'static> {
     let (question, rest) = text.split_once('\n').unwrap();
     let (name, kind) = question.split_once(' ').unwrap();
     let kind = match kind {
@@ -46,16 +46,16 @@ fn parse_dig(text: &'static str) -> Dig<'static> {
         "ANY" => RecordType::Any,
         other => panic!("{other}"),
     };
-    Dig {
+    RecordedQuery {
         name,
         kind,
         transport: if rest.contains("(TCP)") { Transport::Tcp } else { Transport::Udp },
-        status: between(rest, "status: ", ","),
-        flags: between(rest, ";; flags: ", ";"),
+        status: text_between(rest, "status: ", ","),
+        flags: text_between(rest, ";; flags: ", ";"),
         answers: section(rest, "ANSWER"),
         authorities: section(rest, "AUTHORITY"),
         additionals: section(rest, "ADDITIONAL"),
-        size: between(rest, "rcvd: ", "\n").parse().unwrap(),
+        size: text_between(rest, "rcvd: ", "\n").parse().unwrap(),
     }
 }
 
@@ -75,12 +75,12 @@ fn importing_cluster() -> Fixture {
         versioned(Instance::new("alpha-node", "127.0.0.1", "backend-service", "127.0.0.1"))
             .port(9001)
             .tags(&["v1", "primary"])
-            .tagged("lan_ipv4", "127.0.0.1", 9001)
-            .tagged("wan_ipv4", "127.0.0.1", 9001)
-            .node_tagged("lan", "127.0.0.1")
-            .node_tagged("lan_ipv4", "127.0.0.1")
-            .node_tagged("wan", "127.0.0.1")
-            .node_tagged("wan_ipv4", "127.0.0.1");
+            .with_tagged_address("lan_ipv4", "127.0.0.1", 9001)
+            .with_tagged_address("wan_ipv4", "127.0.0.1", 9001)
+            .with_node_tagged_address("lan", "127.0.0.1")
+            .with_node_tagged_address("lan_ipv4", "127.0.0.1")
+            .with_node_tagged_address("wan", "127.0.0.1")
+            .with_node_tagged_address("wan_ipv4", "127.0.0.1");
     fixture.import("cluster-01", "backend-service", &[backend]);
     fixture
 }
@@ -94,7 +94,8 @@ fn sorted(mut lines: Vec<String>) -> Vec<String> {
 #[test]
 fn matches_recorded_consul_responses() {
     let fixture = importing_cluster();
-    let digs: Vec<Dig<'_>> = TRANSCRIPT.split(">>> beta $ dig ").skip(1).map(parse_dig).collect();
+    let digs: Vec<RecordedQuery<'_>> =
+        TRANSCRIPT.split(">>> beta $ dig ").skip(1).map(parse_dig).collect();
     assert_eq!(digs.len(), 10);
     for dig in digs {
         let reply: Reply = fixture.query_with(dig.name, dig.kind, Edns::Size(1232), dig.transport);

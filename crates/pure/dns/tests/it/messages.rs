@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 
 use dns::{
-    Authority, Data, DomainName, Draft, Edns, Rcode, Record, RecordType, Request, Service, Subnet,
+    Authority, DomainName, Draft, Edns, Rcode, Record, RecordData, RecordType, Request, Service,
+    Subnet,
     codec::{Compression, Header, encode},
 };
 use hickory_proto::{op::Message, rr};
@@ -14,32 +15,34 @@ use crate::reply::Reply;
 const HEADER: Header = Header { truncated: false, recursion_available: true };
 
 /// Generates names with many shared suffixes, to exercise compression.
-fn name() -> impl Strategy<Value = DomainName> {
+fn name_strategy() -> impl Strategy<Value = DomainName> {
     let label = prop::sample::select(vec!["a", "A", "b", "node", "consul", "web-1.node"]);
     vec(label, 0..6).prop_map(|labels| DomainName::parse(&labels.join(".")).unwrap())
 }
 
-fn data() -> impl Strategy<Value = Data> {
-    let service = (any::<u16>(), any::<u16>(), name())
-        .prop_map(|(weight, port, target)| Data::Service(Service { weight, port, target }));
-    let authority = (name(), name(), any::<[u16; 5]>()).prop_map(|(server, mailbox, numbers)| {
-        let [serial, refresh, retry, expire, min_ttl] = numbers.map(u32::from);
-        let times = config::Soa { refresh, retry, expire, min_ttl };
-        Data::Authority(Authority { server, mailbox, serial, times })
-    });
+fn data_strategy() -> impl Strategy<Value = RecordData> {
+    let service = (any::<u16>(), any::<u16>(), name_strategy())
+        .prop_map(|(weight, port, target)| RecordData::Srv(Service { weight, port, target }));
+    let authority = (name_strategy(), name_strategy(), any::<[u16; 5]>()).prop_map(
+        |(server, mailbox, numbers)| {
+            let [serial, refresh, retry, expire, min_ttl] = numbers.map(u32::from);
+            let times = config::Soa { refresh, retry, expire, min_ttl };
+            RecordData::Soa(Authority { server, mailbox, serial, times })
+        },
+    );
     prop_oneof![
-        1 => any::<IpAddr>().prop_map(Data::Address),
-        1 => name().prop_map(Data::Alias),
-        1 => name().prop_map(Data::NameServer),
-        1 => name().prop_map(Data::Pointer),
+        1 => any::<IpAddr>().prop_map(RecordData::Address),
+        1 => name_strategy().prop_map(RecordData::Cname),
+        1 => name_strategy().prop_map(RecordData::NameServer),
+        1 => name_strategy().prop_map(RecordData::Ptr),
         1 => authority,
         4 => service,
-        1 => "[ -~]{0,700}".prop_map(Data::Text),
+        1 => "[ -~]{0,700}".prop_map(RecordData::Txt),
     ]
 }
 
 fn records(max: usize) -> impl Strategy<Value = Vec<Record>> {
-    let record = (name(), any::<u32>(), data());
+    let record = (name_strategy(), any::<u32>(), data_strategy());
     vec(record.prop_map(|(name, ttl, data)| Record { name, ttl, data }), 0..max)
 }
 
@@ -69,7 +72,7 @@ fn request() -> impl Strategy<Value = Request> {
         udp_size,
         subnet,
     });
-    (any::<u16>(), name(), prop::option::of(edns)).prop_map(|(id, name, edns)| Request {
+    (any::<u16>(), name_strategy(), prop::option::of(edns)).prop_map(|(id, name, edns)| Request {
         id,
         recursion_desired: true,
         checking_disabled: false,
@@ -84,16 +87,16 @@ fn request() -> impl Strategy<Value = Request> {
 fn to_hickory(record: &Record) -> rr::Record {
     let name = |name: &DomainName| rr::Name::from_labels(name.labels()).unwrap();
     let data = match &record.data {
-        Data::Address(IpAddr::V4(ip)) => rr::RData::A((*ip).into()),
-        Data::Address(IpAddr::V6(ip)) => rr::RData::AAAA((*ip).into()),
-        Data::Alias(alias) => rr::RData::CNAME(rr::rdata::CNAME(name(alias))),
-        Data::NameServer(server) => rr::RData::NS(rr::rdata::NS(name(server))),
-        Data::Pointer(pointer) => rr::RData::PTR(rr::rdata::PTR(name(pointer))),
-        Data::Service(service) => {
+        RecordData::Address(IpAddr::V4(ip)) => rr::RData::A((*ip).into()),
+        RecordData::Address(IpAddr::V6(ip)) => rr::RData::AAAA((*ip).into()),
+        RecordData::Cname(alias) => rr::RData::CNAME(rr::rdata::CNAME(name(alias))),
+        RecordData::NameServer(server) => rr::RData::NS(rr::rdata::NS(name(server))),
+        RecordData::Ptr(pointer) => rr::RData::PTR(rr::rdata::PTR(name(pointer))),
+        RecordData::Srv(service) => {
             let target = name(&service.target);
             rr::RData::SRV(rr::rdata::SRV::new(1, service.weight, service.port, target))
         }
-        Data::Authority(soa) => rr::RData::SOA(rr::rdata::SOA::new(
+        RecordData::Soa(soa) => rr::RData::SOA(rr::rdata::SOA::new(
             name(&soa.server),
             name(&soa.mailbox),
             soa.serial,
@@ -102,7 +105,7 @@ fn to_hickory(record: &Record) -> rr::Record {
             soa.times.expire.cast_signed(),
             soa.times.min_ttl,
         )),
-        Data::Text(text) => {
+        RecordData::Txt(text) => {
             let strings = match text.as_bytes() {
                 [] => vec![&[][..]],
                 bytes => bytes.chunks(255).collect(),
@@ -137,7 +140,7 @@ proptest! {
             let size = message.edns.as_ref().map(|edns| edns.max_payload());
             prop_assert_eq!(size, request.edns.map(|edns| edns.udp_size.max(512)));
             let subnet = request.edns.and_then(|edns| edns.subnet);
-            let prefixes = Reply::read(&bytes).subnet().map(|(_, source, scope)| (source, scope));
+            let prefixes = Reply::decode(&bytes).subnet().map(|(_, source, scope)| (source, scope));
             prop_assert_eq!(prefixes, subnet.map(|subnet| (subnet.source_prefix, 0)));
         }
     }

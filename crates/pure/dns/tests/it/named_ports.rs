@@ -5,8 +5,8 @@ use model::catalog::ServicePort;
 
 use crate::fixture::{Fixture, Instance};
 
-/// Builds an instance of `shop` whose first port is the default.
-fn shop(node: &str, address: &str, ports: &[(&str, u16)]) -> Instance {
+/// Builds an instance of `shop_instance` whose first port is the default.
+fn shop_instance(node: &str, address: &str, ports: &[(&str, u16)]) -> Instance {
     let mut instance = Instance::new(node, address, "shop", "").tags(&["v1"]).port(ports[0].1);
     let entry = |&(name, port): &(&str, u16)| ServicePort {
         name: name.into(),
@@ -20,8 +20,12 @@ fn shop(node: &str, address: &str, ports: &[(&str, u16)]) -> Instance {
 #[test]
 fn port_name_selects_instances_and_srv_port() {
     let mut fixture = Fixture::new();
-    fixture.register(&shop("n1", "10.0.0.1", &[("http", 80), ("metrics", 9102), ("query", 7)]));
-    fixture.register(&shop("n2", "10.0.0.2", &[("http", 81)]));
+    fixture.register(&shop_instance(
+        "n1",
+        "10.0.0.1",
+        &[("http", 80), ("metrics", 9102), ("query", 7)],
+    ));
+    fixture.register(&shop_instance("n2", "10.0.0.2", &[("http", 81)]));
     let default = ["1 1 80 n1.node.dc1.consul.", "1 1 81 n2.node.dc1.consul."];
     assert_eq!(fixture.query("shop.service.consul", Srv).values(), default);
     assert_eq!(fixture.query("shop.service.http.port.consul", Srv).values(), default);
@@ -51,8 +55,8 @@ fn port_name_selects_instances_and_srv_port() {
 fn wan_address_translates_only_default_port() {
     let mut fixture = Fixture::new();
     fixture.translate_wan = true;
-    let instance = shop("n1", "10.0.0.1", &[("http", 80), ("metrics", 9102)]);
-    fixture.import("east", "shop", &[instance.tagged("wan", "192.0.2.1", 8443)]);
+    let instance = shop_instance("n1", "10.0.0.1", &[("http", 80), ("metrics", 9102)]);
+    fixture.import("east", "shop", &[instance.with_tagged_address("wan", "192.0.2.1", 8443)]);
     for (name, port) in [("http", 8443), ("metrics", 9102)] {
         let records =
             fixture.query(&format!("shop.service.{name}.port.east.peer.consul"), Srv).values();

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 
 use crate::{
     fixture::{Fixture, Instance},
-    reply::{Edns, Reply, question},
+    reply::{Edns, Reply, encode_query},
 };
 
 fn sample_catalog() -> Fixture {
@@ -21,21 +21,21 @@ fn sample_catalog() -> Fixture {
 
 fn reply(packet: &[u8]) -> Reply {
     match sample_catalog().step(packet, Transport::Udp) {
-        Step::Reply(bytes) => Reply::read(&bytes),
+        Step::Reply(bytes) => Reply::decode(&bytes),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
 fn invalid_packets_are_dropped_or_get_header_only_error() {
-    let valid = question("web.service.consul", A, Edns::None);
+    let valid = encode_query("web.service.consul", A, Edns::None);
     let with_byte = |offset: usize, byte: u8| {
         let mut packet = valid.clone();
         packet[offset] = byte;
         packet
     };
-    for silent in [&valid[..0], &valid[..11], &with_byte(2, 0x81)] {
-        assert_eq!(sample_catalog().step(silent, Transport::Udp), Step::Ignore);
+    for dropped in [&valid[..0], &valid[..11], &with_byte(2, 0x81)] {
+        assert_eq!(sample_catalog().step(dropped, Transport::Udp), Step::Ignore);
     }
     let malformed = [
         valid[..12].to_vec(),
@@ -74,7 +74,7 @@ fn edns_is_echoed() {
     let sized = edns(Edns::Size(4_096)).message.edns.unwrap();
     assert_eq!((sized.max_payload(), sized.version()), (4_096, 0));
     assert_eq!(edns(Edns::Size(100)).message.edns.unwrap().max_payload(), 512);
-    let unknown = edns(Edns::Unknown);
+    let unknown = edns(Edns::UnsupportedVersion);
     assert_eq!((unknown.status().as_str(), unknown.answers().len()), ("BADVERS", 0));
     for (ip, prefix) in [("192.0.2.0", 24), ("2001:db8::", 56)] {
         let ip = ip.parse().unwrap();
@@ -84,7 +84,7 @@ fn edns_is_echoed() {
 
 #[test]
 fn echoes_rd_and_cd_flags() {
-    let mut packet = question("web.service.consul", A, Edns::None);
+    let mut packet = encode_query("web.service.consul", A, Edns::None);
     packet[2] = 0;
     packet[3] = 0x30;
     let flags = reply(&packet).message.metadata;
@@ -114,7 +114,7 @@ proptest! {
         length in any::<prop::sample::Index>(),
         truncate: bool,
     ) {
-        let mut packet = question(&name, kind, Edns::Subnet(subnet.into()));
+        let mut packet = encode_query(&name, kind, Edns::Subnet(subnet.into()));
         for (offset, byte) in mutations {
             let offset = offset.index(packet.len());
             packet[offset] = byte;

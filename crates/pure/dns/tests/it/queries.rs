@@ -9,11 +9,11 @@ use state::{Executed, ServiceQuery};
 
 use crate::{
     fixture::{Fixture, Instance},
-    reply::{Edns, Reply, question},
+    reply::{Edns, Reply, encode_query},
 };
 
 /// Registers `web` on two local nodes, and on one node of peer `east`.
-fn world() -> Fixture {
+fn sample_catalog() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.register(&Instance::new("n1", "10.0.0.1", "web", ""));
     fixture.register(&Instance::new("n2", "10.0.0.2", "web", ""));
@@ -50,17 +50,17 @@ fn query_with_stub(
         let executed: Executed = serde_json::from_value(executed).unwrap();
         (*name == "geo").then_some(Executed { nodes, ..executed })
     };
-    let packet = question(name, kind, edns);
+    let packet = encode_query(name, kind, edns);
     let step = fixture.with_responder(|responder| {
         responder.with_prepared_queries(&execute).respond(&packet, Transport::Udp)
     });
     let Step::Reply(bytes) = step else { panic!("{step:?}") };
-    (Reply::read(&bytes), call_args.into_inner())
+    (Reply::decode(&bytes), call_args.into_inner())
 }
 
 #[test]
 fn uses_order_and_ttl_of_prepared_query() {
-    let (fixture, local) = (world(), Scope::default());
+    let (fixture, local) = (sample_catalog(), Scope::default());
     for name in ["geo.query.consul", "geo.query.dc1.consul"] {
         let (reply, call_args) =
             query_with_stub(&fixture, &local, name, RecordType::A, Edns::Size(1232));
@@ -75,7 +75,7 @@ fn uses_order_and_ttl_of_prepared_query() {
 
 #[test]
 fn srv_targets_of_peer_instances_name_the_peer() {
-    let (fixture, east) = (world(), Scope::peer("default", "east"));
+    let (fixture, east) = (sample_catalog(), Scope::peer("default", "east"));
     let (reply, _) =
         query_with_stub(&fixture, &east, "geo.query.consul", RecordType::Srv, Edns::Size(1232));
     assert_eq!(reply.values(), ["1 1 8080 e1.node.east.peer.consul."]);
@@ -83,7 +83,7 @@ fn srv_targets_of_peer_instances_name_the_peer() {
 
 #[test]
 fn answer_is_scoped_to_client_subnet() {
-    let (fixture, local) = (world(), Scope::default());
+    let (fixture, local) = (sample_catalog(), Scope::default());
     let network = [192, 0, 2, 0].into();
     let edns = Edns::Subnet(network);
     let (reply, call_args) =
@@ -96,7 +96,7 @@ fn answer_is_scoped_to_client_subnet() {
 
 #[test]
 fn empty_or_unknown_query_is_nxdomain() {
-    let (fixture, unknown_peer) = (world(), Scope::peer("default", "west"));
+    let (fixture, unknown_peer) = (sample_catalog(), Scope::peer("default", "west"));
     for (scope, name) in [
         (&unknown_peer, "geo.query.consul"),
         (&Scope::default(), "other.query.consul"),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dns::{
-    Data, DomainName, PendingAnswer, Record,
+    DomainName, PendingAnswer, Record, RecordData,
     RecordType::{A, Aaaa, Other, Ptr, Srv},
     Resolved, Step, Transport,
     recurse::{self, RecursorQuery, ReplyKind},
@@ -11,7 +11,7 @@ use dns::{
 
 use crate::{
     fixture::{Fixture, Instance},
-    reply::{Edns, Reply, question},
+    reply::{Edns, Reply, encode_query},
 };
 
 fn name(text: &str) -> DomainName {
@@ -24,7 +24,7 @@ fn expect_pending(
     kind: dns::RecordType,
     edns: Edns,
 ) -> Box<PendingAnswer> {
-    match fixture.step(&question(query, kind, edns), Transport::Udp) {
+    match fixture.step(&encode_query(query, kind, edns), Transport::Udp) {
         Step::Resolve(pending) => pending,
         other => panic!("{other:?}"),
     }
@@ -33,16 +33,16 @@ fn expect_pending(
 #[test]
 fn external_names_are_refused_or_forwarded() {
     let mut fixture = Fixture::new();
-    let packet = question("example.com", A, Edns::None);
+    let packet = encode_query("example.com", A, Edns::None);
     let refused = fixture.query_with("example.com", A, Edns::None, Transport::Udp);
     assert_eq!((refused.status().as_str(), refused.flags().as_str()), ("REFUSED", "qr rd"));
     fixture.enable_recursors();
     let Step::Forward(request) = fixture.step(&packet, Transport::Udp) else { panic!("kept") };
     assert_eq!(request.name, name("example.com"));
-    let reverse = question("1.2.0.192.in-addr.arpa", Ptr, Edns::None);
+    let reverse = encode_query("1.2.0.192.in-addr.arpa", Ptr, Edns::None);
     assert!(matches!(fixture.step(&reverse, Transport::Udp), Step::Forward(_)));
     fixture.register(&Instance::new("n1", "10.0.0.1", "web", ""));
-    let ds_query = question("web.service.consul", Other(43), Edns::None);
+    let ds_query = encode_query("web.service.consul", Other(43), Edns::None);
     assert!(
         matches!(fixture.step(&ds_query, Transport::Udp), Step::Forward(_)),
         "DS belongs to the parent zone"
@@ -59,7 +59,7 @@ fn external_names_are_refused_or_forwarded() {
 fn classifies_recursor_replies() {
     let mut fixture = Fixture::new();
     fixture.enable_recursors();
-    let packet = question("Example.com", A, Edns::Size(1232));
+    let packet = encode_query("Example.com", A, Edns::Size(1232));
     let Step::Forward(request) = fixture.step(&packet, Transport::Udp) else { panic!("kept") };
     let outgoing = RecursorQuery::forward(&packet, &request, 0x0102);
     assert_eq!(
@@ -94,19 +94,20 @@ fn classifies_recursor_replies() {
 fn relays_replies_with_client_id() {
     let mut fixture = Fixture::new();
     fixture.enable_recursors();
-    let Step::Forward(request) = fixture.step(&question("x.y", A, Edns::None), Transport::Udp)
+    let Step::Forward(request) = fixture.step(&encode_query("x.y", A, Edns::None), Transport::Udp)
     else {
         panic!("kept")
     };
-    let small = recurse::relay(&request, vec![0; 512], Transport::Udp).unwrap();
+    let small = recurse::relay_reply(&request, vec![0; 512], Transport::Udp).unwrap();
     assert_eq!((small[..2].to_vec(), small.len()), (vec![0x42, 0x42], 512));
-    let truncated = Reply::read(&recurse::relay(&request, vec![0; 513], Transport::Udp).unwrap());
+    let truncated =
+        Reply::decode(&recurse::relay_reply(&request, vec![0; 513], Transport::Udp).unwrap());
     assert_eq!(
         (truncated.flags().as_str(), truncated.status().as_str()),
         ("qr tc rd ra", "NOERROR")
     );
-    assert_eq!(recurse::relay(&request, vec![0; 513], Transport::Tcp).unwrap().len(), 513);
-    let failed = Reply::read(&recurse::servfail(&request).unwrap());
+    assert_eq!(recurse::relay_reply(&request, vec![0; 513], Transport::Tcp).unwrap().len(), 513);
+    let failed = Reply::decode(&recurse::servfail(&request).unwrap());
     assert_eq!((failed.flags().as_str(), failed.status().as_str()), ("qr rd ra", "SERVFAIL"));
 }
 
@@ -120,9 +121,9 @@ fn completes_external_cname_with_recursor_records() {
     let pending = expect_pending(&fixture, query, A, Edns::Size(1232));
     assert_eq!((pending.names.as_slice(), pending.kind), (&[name("db.example.com")][..], A));
     assert_eq!(expect_pending(&fixture, query, Aaaa, Edns::None).kind, Aaaa);
-    let outgoing = RecursorQuery::addresses(&pending.names[0], pending.kind, 7);
+    let outgoing = RecursorQuery::for_addresses(&pending.names[0], pending.kind, 7);
     assert_eq!(outgoing.packet(), {
-        let mut packet = question("db.example.com", A, Edns::None);
+        let mut packet = encode_query("db.example.com", A, Edns::None);
         packet[..2].copy_from_slice(&[0, 7]);
         packet
     });
@@ -130,12 +131,12 @@ fn completes_external_cname_with_recursor_records() {
     let alias = Record {
         name: name("db.example.com"),
         ttl: 60,
-        data: Data::Alias(name("real.example.com")),
+        data: RecordData::Cname(name("real.example.com")),
     };
     let address = |n: u8| Record {
         name: name("real.example.com"),
         ttl: 60,
-        data: Data::Address([192, 0, 2, n].into()),
+        data: RecordData::Address([192, 0, 2, n].into()),
     };
     let records: Vec<Record> = std::iter::once(alias).chain((1..=6).map(address)).collect();
     let resolved = Resolved::from([(pending.names[0].clone(), records)]);
@@ -143,7 +144,7 @@ fn completes_external_cname_with_recursor_records() {
         let bytes = fixture
             .with_responder(|r| r.finish(&pending.request, resolved, Transport::Udp))
             .unwrap();
-        Reply::read(&bytes)
+        Reply::decode(&bytes)
     };
     let reply = finish(&pending, &resolved);
     assert_eq!(reply.answers()[0], "ext.service.consul. 5 IN CNAME DB.example.com.");
@@ -172,13 +173,13 @@ fn cname_chain_survives_record_limits() {
         n => format!("step-{n}.cdn.example.net"),
     };
     let mut records: Vec<Record> =
-        (0..4).map(|n| record(step(n), Data::Alias(name(&step(n + 1))))).collect();
-    records.extend((1..=4).map(|n| record(step(4), Data::Address([192, 0, 2, n].into()))));
+        (0..4).map(|n| record(step(n), RecordData::Cname(name(&step(n + 1))))).collect();
+    records.extend((1..=4).map(|n| record(step(4), RecordData::Address([192, 0, 2, n].into()))));
     let resolved = Resolved::from([(pending.names[0].clone(), records)]);
     let finish = |transport| {
         let bytes =
             fixture.with_responder(|r| r.finish(&pending.request, &resolved, transport)).unwrap();
-        Reply::read(&bytes).answers()
+        Reply::decode(&bytes).answers()
     };
     let answers = finish(Transport::Udp);
     assert_eq!(answers.len(), 6, "five CNAMEs and an address: {answers:#?}");
@@ -193,18 +194,18 @@ fn second_pass_selects_same_instance_as_first() {
         fixture.register(&Instance::new(&host.replace('.', "-"), "10.0.0.1", "ext", host));
     }
     let query = |seed| {
-        let packet = question("ext.service.consul", A, Edns::None);
+        let packet = encode_query("ext.service.consul", A, Edns::None);
         fixture.with_seed(seed, |responder| responder.respond(&packet, Transport::Udp))
     };
     let mut names = std::collections::BTreeSet::new();
     for seed in 0..20 {
         let Step::Resolve(pending) = query(seed) else { panic!("kept") };
         assert_eq!(pending.context.seed, seed);
-        let address = Data::Address([192, 0, 2, 1].into());
+        let address = RecordData::Address([192, 0, 2, 1].into());
         let record = Record { name: pending.names[0].clone(), ttl: 60, data: address };
         let resolved = Resolved::from([(pending.names[0].clone(), vec![record])]);
         let finish = |r: &dns::Responder<'_>| r.finish(&pending.request, &resolved, Transport::Udp);
-        let reply = Reply::read(&fixture.with_seed(pending.context.seed, finish).unwrap());
+        let reply = Reply::decode(&fixture.with_seed(pending.context.seed, finish).unwrap());
         assert_eq!(reply.answers().len(), 2, "the CNAME and its address");
         names.extend(pending.names.clone());
     }
@@ -229,12 +230,12 @@ fn decodes_records_from_reply() {
     fixture.register(&Instance::new("n1", "10.0.0.1", "a", "b.service.consul"));
     fixture.register(&Instance::new("n1", "10.0.0.1", "b", "2001:db8::1"));
     let Step::Reply(bytes) =
-        fixture.step(&question("a.service.consul", Aaaa, Edns::None), Transport::Udp)
+        fixture.step(&encode_query("a.service.consul", Aaaa, Edns::None), Transport::Udp)
     else {
         panic!("no reply")
     };
     let records = recurse::records(&bytes);
-    assert_eq!(records[0].data, Data::Alias(name("b.service.consul")));
-    assert_eq!(records[1].data, Data::Address("2001:db8::1".parse().unwrap()));
+    assert_eq!(records[0].data, RecordData::Cname(name("b.service.consul")));
+    assert_eq!(records[1].data, RecordData::Address("2001:db8::1".parse().unwrap()));
     assert_eq!(recurse::records(&bytes[..bytes.len() - 1]), []);
 }

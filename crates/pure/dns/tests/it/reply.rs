@@ -14,19 +14,19 @@ pub(crate) enum Edns {
     None,
     Size(u16),
     /// EDNS version 1, which the server does not support.
-    Unknown,
+    UnsupportedVersion,
     /// A Client Subnet option: /24 for IPv4, /56 for IPv6.
     Subnet(IpAddr),
 }
 
 /// Encodes a query with the RD flag set.
-pub(crate) fn question(name: &str, kind: RecordType, edns: Edns) -> Vec<u8> {
+pub(crate) fn encode_query(name: &str, kind: RecordType, edns: Edns) -> Vec<u8> {
     let name = DomainName::parse(name).unwrap();
     let mut packet = dns::codec::encode_question(0x4242, &name, kind);
     let (size, version, option) = match edns {
         Edns::None => return packet,
         Edns::Size(size) => (size, 0, Vec::new()),
-        Edns::Unknown => (1232, 1, Vec::new()),
+        Edns::UnsupportedVersion => (1232, 1, Vec::new()),
         Edns::Subnet(IpAddr::V4(ip)) => {
             let [a, b, c, _] = ip.octets();
             (1232, 0, vec![0, 8, 0, 7, 0, 1, 24, 0, a, b, c])
@@ -53,7 +53,7 @@ pub(crate) struct Reply {
 }
 
 impl Reply {
-    pub(crate) fn read(bytes: &[u8]) -> Self {
+    pub(crate) fn decode(bytes: &[u8]) -> Self {
         Self { message: Message::from_vec(bytes).unwrap(), size: bytes.len() }
     }
 
@@ -87,20 +87,21 @@ impl Reply {
     }
 
     pub(crate) fn answers(&self) -> Vec<String> {
-        self.message.answers.iter().map(line).collect()
+        self.message.answers.iter().map(format_record).collect()
     }
 
     pub(crate) fn authorities(&self) -> Vec<String> {
-        self.message.authorities.iter().map(line).collect()
+        self.message.authorities.iter().map(format_record).collect()
     }
 
     pub(crate) fn additionals(&self) -> Vec<String> {
-        self.message.additionals.iter().map(line).collect()
+        self.message.additionals.iter().map(format_record).collect()
     }
 
     /// Returns the data of the answer records, sorted.
     pub(crate) fn values(&self) -> Vec<String> {
-        let mut values: Vec<String> = self.message.answers.iter().map(|r| value(&r.data)).collect();
+        let mut values: Vec<String> =
+            self.message.answers.iter().map(|r| format_data(&r.data)).collect();
         values.sort();
         values
     }
@@ -125,11 +126,17 @@ impl Reply {
 }
 
 /// Formats a record as `name ttl IN TYPE value`.
-fn line(record: &Record) -> String {
-    format!("{} {} IN {} {}", record.name, record.ttl, record.record_type(), value(&record.data))
+fn format_record(record: &Record) -> String {
+    format!(
+        "{} {} IN {} {}",
+        record.name,
+        record.ttl,
+        record.record_type(),
+        format_data(&record.data)
+    )
 }
 
-fn value(data: &RData) -> String {
+fn format_data(data: &RData) -> String {
     match data {
         RData::TXT(text) => {
             let strings: Vec<String> = text

@@ -8,10 +8,10 @@ use proptest::prelude::*;
 
 use crate::{
     fixture::{Fixture, Instance},
-    reply::{Edns, Reply, question},
+    reply::{Edns, Reply, encode_query},
 };
 
-fn with_instances(count: u16, meta: usize) -> Fixture {
+fn fixture_with_instances(count: u16, meta: usize) -> Fixture {
     let mut fixture = Fixture::new();
     for n in 0..count {
         let [high, low] = n.to_be_bytes();
@@ -25,71 +25,75 @@ fn with_instances(count: u16, meta: usize) -> Fixture {
     fixture
 }
 
-fn udp(fixture: &Fixture, kind: RecordType, edns: Edns) -> Reply {
+fn query_udp(fixture: &Fixture, kind: RecordType, edns: Edns) -> Reply {
     fixture.query_with("web.service.consul", kind, edns, Transport::Udp)
 }
 
 #[test]
 fn udp_answer_limit_applies_without_edns() {
-    let mut fixture = with_instances(20, 0);
-    assert_eq!(udp(&fixture, A, Edns::None).answers().len(), 3);
+    let mut fixture = fixture_with_instances(20, 0);
+    assert_eq!(query_udp(&fixture, A, Edns::None).answers().len(), 3);
     assert_eq!(
-        udp(&fixture, A, Edns::Size(512)).answers().len(),
+        query_udp(&fixture, A, Edns::Size(512)).answers().len(),
         3,
         "512 bytes is the same as no EDNS"
     );
     fixture.config.udp_answer_limit = 5;
-    assert_eq!(udp(&fixture, A, Edns::None).answers().len(), 5);
+    assert_eq!(query_udp(&fixture, A, Edns::None).answers().len(), 5);
     fixture.config.udp_answer_limit = 100;
-    let reply = udp(&fixture, A, Edns::None);
+    let reply = query_udp(&fixture, A, Edns::None);
     assert_eq!((reply.answers().len(), reply.flags().as_str()), (8, "qr aa rd"));
     fixture.config.enable_truncate = true;
-    assert_eq!(udp(&fixture, A, Edns::None).flags(), "qr aa tc rd");
-    assert_eq!(udp(&with_instances(2, 0), A, Edns::None).answers().len(), 2);
+    assert_eq!(query_udp(&fixture, A, Edns::None).flags(), "qr aa tc rd");
+    assert_eq!(query_udp(&fixture_with_instances(2, 0), A, Edns::None).answers().len(), 2);
     // Without TC, an empty answer would look like NODATA.
     fixture.config.enable_truncate = false;
     fixture.config.udp_answer_limit = 0;
-    let none = udp(&fixture, A, Edns::None);
+    let none = query_udp(&fixture, A, Edns::None);
     assert_eq!((none.answers().len(), none.flags().as_str()), (0, "qr aa tc rd"));
 }
 
 #[test]
 fn limited_answer_is_measured_uncompressed() {
-    let mut fixture = with_instances(20, 0);
+    let mut fixture = fixture_with_instances(20, 0);
     fixture.config.udp_answer_limit = 8;
-    let reply = udp(&fixture, Srv, Edns::None);
+    let reply = query_udp(&fixture, Srv, Edns::None);
     let returned = reply.answers().len();
     assert_eq!(reply.additionals().len(), returned, "each SRV record has its glue record");
     assert!((4..8).contains(&returned), "{returned}");
     fixture.config.disable_compression = true;
-    let plain = udp(&fixture, Srv, Edns::None);
-    assert_eq!(plain.answers().len(), returned, "the same number of answers fits without compression");
+    let plain = query_udp(&fixture, Srv, Edns::None);
+    assert_eq!(
+        plain.answers().len(),
+        returned,
+        "the same number of answers fits without compression"
+    );
     assert!(plain.size > reply.size && plain.size <= 512);
 }
 
 #[test]
 fn fills_advertised_edns_size() {
-    let mut fixture = with_instances(200, 0);
-    let reply = udp(&fixture, A, Edns::Size(1_232));
+    let mut fixture = fixture_with_instances(200, 0);
+    let reply = query_udp(&fixture, A, Edns::Size(1_232));
     assert_eq!(reply.answers().len(), (1_232 - 8 - 12 - 24 - 11) / 16);
-    let all = udp(&fixture, A, Edns::Size(65_535));
+    let all = query_udp(&fixture, A, Edns::Size(65_535));
     assert_eq!((all.answers().len(), all.flags().as_str()), (200, "qr aa rd"));
     fixture.config.enable_truncate = true;
-    assert_eq!(udp(&fixture, A, Edns::Size(1_232)).flags(), "qr aa tc rd");
-    assert_eq!(udp(&fixture, A, Edns::Size(65_535)).flags(), "qr aa rd");
+    assert_eq!(query_udp(&fixture, A, Edns::Size(1_232)).flags(), "qr aa tc rd");
+    assert_eq!(query_udp(&fixture, A, Edns::Size(65_535)).flags(), "qr aa rd");
 }
 
 #[test]
 fn drops_additional_records_before_answers() {
-    let fixture = with_instances(6, 10);
-    let reply = udp(&fixture, Srv, Edns::Size(1_232));
+    let fixture = fixture_with_instances(6, 10);
+    let reply = query_udp(&fixture, Srv, Edns::Size(1_232));
     assert_eq!(reply.answers().len(), 6);
     let additionals = reply.additionals();
     assert!(additionals.iter().all(|line| line.contains(" IN A ")), "{additionals:?}");
     assert_eq!(additionals.len(), 6);
-    assert!(udp(&fixture, Srv, Edns::Size(4_096)).additionals().len() > 60);
+    assert!(query_udp(&fixture, Srv, Edns::Size(4_096)).additionals().len() > 60);
     // Each remaining answer keeps its glue record.
-    let truncated = udp(&with_instances(40, 10), Srv, Edns::Size(1_232));
+    let truncated = query_udp(&fixture_with_instances(40, 10), Srv, Edns::Size(1_232));
     for record in &truncated.message.answers {
         let target = record.data.to_string();
         let target = target.rsplit(' ').next().unwrap();
@@ -100,17 +104,18 @@ fn drops_additional_records_before_answers() {
 
 #[test]
 fn record_too_large_for_udp_sets_tc() {
-    let mut fixture = with_instances(1, 0);
+    let mut fixture = fixture_with_instances(1, 0);
     let mut node = Instance::new("node-0", "10.0.0.0", "web", "");
     for key in 0..3 {
         node = node.meta(&format!("key-{key}"), &"x".repeat(600));
     }
     fixture.register(&node);
-    let ask = |edns, transport| fixture.query_with("node-0.node.consul", Txt, edns, transport);
-    let none = ask(Edns::None, Transport::Udp);
+    let query_txt =
+        |edns, transport| fixture.query_with("node-0.node.consul", Txt, edns, transport);
+    let none = query_txt(Edns::None, Transport::Udp);
     assert_eq!((none.answers().len(), none.flags().as_str()), (0, "qr aa tc rd"));
     assert!(none.size <= 512);
-    assert_eq!(ask(Edns::None, Transport::Tcp).answers().len(), 3);
+    assert_eq!(query_txt(Edns::None, Transport::Tcp).answers().len(), 3);
     let address = fixture.query_with("node-0.node.consul", A, Edns::None, Transport::Udp);
     assert_eq!((address.answers().len(), address.additionals().len()), (1, 0));
     let negative =
@@ -120,7 +125,7 @@ fn record_too_large_for_udp_sets_tc() {
 
 #[test]
 fn enforces_tcp_size_and_record_limits() {
-    let fixture = with_instances(5_000, 0);
+    let fixture = fixture_with_instances(5_000, 0);
     let tcp = |kind| fixture.query_with("web.service.consul", kind, Edns::None, Transport::Tcp);
     let reply = tcp(A);
     assert!(reply.size <= 65_523);
@@ -128,8 +133,8 @@ fn enforces_tcp_size_and_record_limits() {
     let services = tcp(Srv);
     assert!(services.size <= 65_523 && services.answers().len() <= 1_024);
     assert!(services.answers().len() > 500, "{}", services.answers().len());
-    let largest = udp(&fixture, A, Edns::Size(65_535));
-    assert!(largest.size <= 65_535 - 68);
+    let max_udp_reply = query_udp(&fixture, A, Edns::Size(65_535));
+    assert!(max_udp_reply.size <= 65_535 - 68);
 }
 
 #[test]
@@ -144,8 +149,12 @@ fn tcp_response_holds_500_srv_records() {
     assert_eq!((reply.answers().len(), reply.flags().as_str()), (500, "qr aa rd"));
     assert_eq!(reply.additionals().len(), 500, "each SRV record has its glue record");
     // TC is set when answers are dropped.
-    let truncated =
-        with_instances(5_000, 0).query_with("web.service.consul", Srv, Edns::None, Transport::Tcp);
+    let truncated = fixture_with_instances(5_000, 0).query_with(
+        "web.service.consul",
+        Srv,
+        Edns::None,
+        Transport::Tcp,
+    );
     assert_eq!(truncated.flags(), "qr aa tc rd");
 }
 
@@ -164,7 +173,7 @@ proptest! {
         plain: bool,
         node: bool,
     ) {
-        let mut fixture = with_instances(count, meta);
+        let mut fixture = fixture_with_instances(count, meta);
         if long_domain {
             let label = "d".repeat(60);
             fixture.config.domain = format!("{label}.{label}.{label}.");
@@ -176,16 +185,16 @@ proptest! {
         let max_size = usize::from(size.unwrap_or(0)).max(512);
         let name = if node { "node-0.node" } else { "web.service" };
         let name = format!("{name}.{}", fixture.config.domain);
-        let packet = question(&name, kind, edns);
+        let packet = encode_query(&name, kind, edns);
         let Step::Reply(bytes) = fixture.step(&packet, Transport::Udp) else {
             return Err(TestCaseError::fail("no reply"));
         };
         prop_assert!(bytes.len() <= max_size, "{} > {max_size}", bytes.len());
-        let reply = Reply::read(&bytes);
+        let reply = Reply::decode(&bytes);
         let Step::Reply(bytes) = fixture.step(&packet, Transport::Tcp) else {
             return Err(TestCaseError::fail("no reply"));
         };
-        let full = Reply::read(&bytes);
+        let full = Reply::decode(&bytes);
         prop_assert_eq!(reply.status(), full.status());
         let (returned, all) = (reply.answers().len(), full.answers().len());
         let has_tc = reply.message.metadata.truncation;

@@ -11,7 +11,7 @@ use crate::{
 const SOA: &str = "consul. 0 IN SOA ns.consul. hostmaster.consul. 1795381589 3600 600 86400 0";
 
 /// Registers `web` in four tenancies, distinguished by the last octet of its address.
-fn four_tenancies() -> Fixture {
+fn fixture_with_four_tenancies() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.partition("team");
     fixture.namespace("default", "dev");
@@ -50,7 +50,7 @@ fn assert_nxdomain(fixture: &Fixture, name: &str) {
 
 #[test]
 fn resolves_services_in_named_tenancy() {
-    let fixture = four_tenancies();
+    let fixture = fixture_with_four_tenancies();
     for (suffix, expected) in [
         ("", "10.0.0.1"),
         (".default.ns", "10.0.0.1"),
@@ -82,7 +82,7 @@ fn resolves_services_in_named_tenancy() {
 
 #[test]
 fn resolves_nodes_in_named_partition() {
-    let fixture = four_tenancies();
+    let fixture = fixture_with_four_tenancies();
     for (name, expected) in [
         ("n1.node.consul", "10.0.0.1"),
         ("n2.node.default.ns.default.ap.consul", "10.0.0.2"),
@@ -101,7 +101,7 @@ fn resolves_nodes_in_named_partition() {
 
 #[test]
 fn unknown_partition_or_namespace_is_nxdomain() {
-    let fixture = four_tenancies();
+    let fixture = fixture_with_four_tenancies();
     for suffix in ["absent.ap", "absent.ns", "absent.ns.team.ap", "dev.ns.absent.ap", "group.sg"] {
         for name in
             ["web.service", "web.connect", "web.virtual", "web.ingress", "_web._tcp.service"]
@@ -118,7 +118,7 @@ fn unknown_partition_or_namespace_is_nxdomain() {
 
 #[test]
 fn srv_targets_include_partition_and_resolve() {
-    let mut fixture = four_tenancies();
+    let mut fixture = fixture_with_four_tenancies();
     for (name, target) in [
         ("web.service.consul", "n1.node.dc1.consul."),
         ("web.service.dev.ns.consul", "n2.node.dc1.consul."),
@@ -140,7 +140,7 @@ fn srv_targets_include_partition_and_resolve() {
 
 #[test]
 fn partition_defaults_to_agent_partition() {
-    let mut fixture = four_tenancies();
+    let mut fixture = fixture_with_four_tenancies();
     fixture.register(&Instance::new("s1", "10.0.0.9", "consul", ""));
     fixture.partition = "team";
     assert_eq!(fixture.query("web.service.consul", A).values(), ["10.0.0.3"]);
@@ -165,7 +165,7 @@ fn partition_defaults_to_agent_partition() {
 
 #[test]
 fn reverse_lookups_use_agent_partition() {
-    let mut fixture = four_tenancies();
+    let mut fixture = fixture_with_four_tenancies();
     let with_address = Instance::new("n4", "10.0.0.4", "own", "10.1.0.4");
     fixture.register_in("team", "dev", &with_address);
     fixture.register_in("default", "dev", &Instance::new("n2", "10.0.0.2", "own", "10.1.0.2"));
@@ -189,7 +189,7 @@ fn reverse_lookups_use_agent_partition() {
 
 #[test]
 fn peers_are_scoped_to_partition() {
-    let mut fixture = four_tenancies();
+    let mut fixture = fixture_with_four_tenancies();
     let remote = |node, address| Instance::new(node, address, "web", "");
     fixture.import_into("team", "default", "east", "web", &[remote("far", "10.9.0.1")]);
     // The peer's namespaces need not exist locally.
@@ -210,7 +210,7 @@ fn peers_are_scoped_to_partition() {
 
 #[test]
 fn connect_and_virtual_lookups_respect_tenancy() {
-    let mut fixture = four_tenancies();
+    let mut fixture = fixture_with_four_tenancies();
     fixture.apply(Command::RaiseApplyVersion { version: APPLY_VERSION });
     let proxy =
         |node, address| Instance::new(node, address, "web-sidecar-proxy", "").proxy_for("web");
@@ -245,7 +245,7 @@ fn targets_resolve_when_tenancy_is_named_like_keyword() {
 
 #[test]
 fn follows_cnames_across_partitions() {
-    let mut fixture = four_tenancies();
+    let mut fixture = fixture_with_four_tenancies();
     let host = "web.service.dev.ns.team.ap.consul";
     fixture.register(&Instance::new("n1", "10.0.0.1", "front", host));
     let expected =

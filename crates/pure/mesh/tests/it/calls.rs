@@ -9,8 +9,8 @@ const TABLE: &str = include_str!("../data/calls.json");
 
 fn policy(group: &Value) -> DefaultPolicy {
     match group["policy"].as_str() {
-        Some("allow") => DefaultPolicy::Set(true),
-        Some(_) => DefaultPolicy::Set(false),
+        Some("allow") => DefaultPolicy::Explicit(true),
+        Some(_) => DefaultPolicy::Explicit(false),
         None => DefaultPolicy::Implied(true),
     }
 }
@@ -20,8 +20,8 @@ fn decisions_match_call_table() {
     let table: Value = serde_json::from_str(TABLE).unwrap();
     for group in table["groups"].as_array().unwrap() {
         let mut cluster = Cluster::new();
-        cluster.peer("east", "east.consul");
-        cluster.peer("west", "west.consul");
+        cluster.add_peer("east", "east.consul");
+        cluster.add_peer("west", "west.consul");
         cluster.export_db_to("east");
         let proxy = json!({
             "ID": "db-sidecar-proxy", "Service": "db-sidecar-proxy", "Kind": "connect-proxy", "Port": 21000,
@@ -29,7 +29,7 @@ fn decisions_match_call_table() {
         });
         cluster.register("node-1", &proxy, "passing");
         for entry in group["entries"].as_array().unwrap() {
-            cluster.write(entry);
+            cluster.write_config_entry(entry);
         }
         let mut query = plan_query("db-sidecar-proxy");
         query.default = policy(group);

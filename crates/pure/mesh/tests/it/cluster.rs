@@ -48,7 +48,7 @@ impl Cluster {
     }
 
     /// Writes a config entry given in its user-facing JSON form.
-    pub(crate) fn write(&mut self, raw: &Value) {
+    pub(crate) fn write_config_entry(&mut self, raw: &Value) {
         let mut entry = model::ConfigEntry::decode(raw).unwrap();
         entry.set_tenancy(&Tenancy::default());
         entry.normalise().unwrap();
@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// Creates a peering with `name`, whose trust domain is `domain`, and returns the import epoch.
-    pub(crate) fn peer(&mut self, name: &str, domain: &str) -> u64 {
+    pub(crate) fn add_peer(&mut self, name: &str, domain: &str) -> u64 {
         self.apply(&json!({"PeeringGenerate": {
             "peering": {"peering": {"ID": name, "Name": name, "Partition": "default", "State": "PENDING"}},
             "establishment": "none",
@@ -74,7 +74,7 @@ impl Cluster {
 
     /// Exports `db` to a peer.
     pub(crate) fn export_db_to(&mut self, peer: &str) {
-        self.write(&json!({
+        self.write_config_entry(&json!({
             "Kind": "exported-services", "Name": "default",
             "Services": [{"Name": "db", "Consumers": [{"Peer": peer}]}],
         }));

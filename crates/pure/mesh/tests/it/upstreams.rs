@@ -1,14 +1,14 @@
 //! Upstreams in a plan: ACL filtering, prepared queries, Unix sockets and warnings.
 
-use mesh::{Bind, Plan, PlanError, UpstreamError};
+use mesh::{BindAddress, Plan, PlanError, UpstreamError};
 use model::acl::{Authorizer, DefaultPolicy, Rules};
 use serde_json::{Value, json};
 use state::Reader;
 
 use crate::cluster::{Cluster, plan_query};
 
-const WEB: &str = r#"service "web" { policy = "write" }"#;
-const SERVICES: &str = r#"service_prefix "" { policy = "read" }"#;
+const WEB_WRITE_RULE: &str = r#"service "web" { policy = "write" }"#;
+const SERVICES_READ_RULE: &str = r#"service_prefix "" { policy = "read" }"#;
 
 /// Registers the sidecar of `web`, and sidecars of `db` on `node-2` (port 2) and `node-3` (port 3).
 fn cluster(mut proxy: Value) -> Cluster {
@@ -20,19 +20,19 @@ fn cluster(mut proxy: Value) -> Cluster {
     });
     cluster.register("node-1", &web, "passing");
     for (port, tag) in [(2, "primary"), (3, "replica")] {
-        cluster.register(&format!("node-{port}"), &db(port, tag), "passing");
+        cluster.register(&format!("node-{port}"), &db_sidecar(port, tag), "passing");
     }
     cluster
 }
 
-fn db(port: u16, tag: &str) -> Value {
+fn db_sidecar(port: u16, tag: &str) -> Value {
     json!({
         "ID": "db-sidecar-proxy", "Service": "db-sidecar-proxy", "Kind": "connect-proxy",
         "Port": port, "Tags": [tag], "Proxy": {"DestinationServiceName": "db"},
     })
 }
 
-fn with_upstream(kind: &str, name: &str) -> Cluster {
+fn cluster_with_upstream(kind: &str, name: &str) -> Cluster {
     let upstream = json!({"DestinationType": kind, "DestinationName": name, "LocalBindPort": 1});
     cluster(json!({"Upstreams": [upstream]}))
 }
@@ -47,53 +47,58 @@ fn plan(cluster: &Cluster) -> Plan {
     mesh::plan(&cluster.reader(), &plan_query("web-sidecar-proxy")).unwrap()
 }
 
-fn plan_with(cluster: &Cluster, rules: &[&str]) -> Result<Plan, PlanError> {
+fn plan_with_rules(cluster: &Cluster, rules: &[&str]) -> Result<Plan, PlanError> {
     let acl = Authorizer::new(Rules::parse(&rules.join("\n")).unwrap(), DefaultPolicy::Deny);
     mesh::plan(&Reader::with_authorizer(&cluster.store, &acl), &plan_query("web-sidecar-proxy"))
 }
 
 fn ports(plan: &Plan) -> Result<Vec<u16>, UpstreamError> {
     let upstream = &plan.upstreams[0];
-    let endpoints = upstream.callees.iter().flat_map(|callee| &callee.endpoints);
-    upstream.obstacle.map_or_else(|| Ok(endpoints.map(|endpoint| endpoint.port).collect()), Err)
+    let endpoints = upstream.endpoint_groups.iter().flat_map(|callee| &callee.endpoints);
+    upstream.error.map_or_else(|| Ok(endpoints.map(|endpoint| endpoint.port).collect()), Err)
 }
 
 #[test]
 fn instances_on_nodes_without_node_read_are_hidden() {
     for (kind, name) in [("service", "db"), ("prepared_query", "best")] {
-        let mut cluster = with_upstream(kind, name);
+        let mut cluster = cluster_with_upstream(kind, name);
         put_query(&mut cluster, &json!({"Service": "db"}));
-        cluster.write(&json!({
+        cluster.write_config_entry(&json!({
             "Kind": "service-intentions", "Name": "*", "Sources": [{"Name": "x", "Action": "deny"}],
         }));
-        let plan_for = |nodes| plan_with(&cluster, &[WEB, SERVICES, nodes]).unwrap();
-        assert_eq!(ports(&plan_for("")), Err(UpstreamError::Hidden), "{kind}");
+        let plan_for = |nodes| {
+            plan_with_rules(&cluster, &[WEB_WRITE_RULE, SERVICES_READ_RULE, nodes]).unwrap()
+        };
+        assert_eq!(ports(&plan_for("")), Err(UpstreamError::FilteredByAcls), "{kind}");
         assert_eq!(ports(&plan_for(r#"node "node-3" { policy = "read" }"#)), Ok(vec![3]), "{kind}");
         assert_eq!(plan_for(r#"node_prefix "" { policy = "read" }"#), plan(&cluster), "{kind}");
         assert_eq!(plan_for("").inbound, plan(&cluster).inbound, "intentions are never hidden");
-        assert!(matches!(plan_with(&cluster, &[SERVICES]), Err(PlanError::Denied(_))), "{kind}");
+        assert!(
+            matches!(plan_with_rules(&cluster, &[SERVICES_READ_RULE]), Err(PlanError::Denied(_))),
+            "{kind}"
+        );
     }
 }
 
 #[test]
 fn a_prepared_query_selects_by_tag_and_health() {
-    let mut cluster = with_upstream("prepared_query", "best");
-    assert_eq!(ports(&plan(&cluster)), Err(UpstreamError::NoQuery));
+    let mut cluster = cluster_with_upstream("prepared_query", "best");
+    assert_eq!(ports(&plan(&cluster)), Err(UpstreamError::UnknownQuery));
     put_query(&mut cluster, &json!({"Service": "db", "Tags": ["replica"], "OnlyPassing": true}));
     let found = plan(&cluster);
     assert_eq!(ports(&found), Ok(vec![3]));
-    let id = &found.upstreams[0].callees[0].ids[0];
+    let id = &found.upstreams[0].endpoint_groups[0].spiffe_ids[0];
     assert_eq!(&**id, "spiffe://home.consul/ns/default/dc/dc1/svc/db");
-    cluster.register("node-3", &db(3, "replica"), "warning");
-    assert_eq!(ports(&plan(&cluster)), Err(UpstreamError::EmptyQuery));
+    cluster.register("node-3", &db_sidecar(3, "replica"), "warning");
+    assert_eq!(ports(&plan(&cluster)), Err(UpstreamError::EmptyQueryResult));
 }
 
 #[test]
 fn a_prepared_query_fails_over_to_a_peer() {
-    let mut cluster = with_upstream("prepared_query", "best");
+    let mut cluster = cluster_with_upstream("prepared_query", "best");
     put_query(&mut cluster, &json!({"Service": "db", "Failover": {"Targets": [{"Peer": "east"}]}}));
-    let epoch = cluster.peer("east", "east.consul");
-    let mut imported = db(9, "far");
+    let epoch = cluster.add_peer("east", "east.consul");
+    let mut imported = db_sidecar(9, "far");
     imported["Connect"] =
         json!({"PeerMeta": {"SNI": ["db.sni"], "SpiffeID": ["spiffe://east.consul/db"]}});
     let node = json!({"Node": "far", "Address": "192.0.2.1", "Datacenter": "dc2"});
@@ -102,9 +107,9 @@ fn a_prepared_query_fails_over_to_a_peer() {
     }]}}));
     assert_eq!(ports(&plan(&cluster)), Ok(vec![2, 3]));
     for port in [2, 3] {
-        cluster.register(&format!("node-{port}"), &db(port, "down"), "critical");
+        cluster.register(&format!("node-{port}"), &db_sidecar(port, "down"), "critical");
     }
-    let plan = plan_with(&cluster, &[WEB]).unwrap();
+    let plan = plan_with_rules(&cluster, &[WEB_WRITE_RULE]).unwrap();
     assert_eq!(ports(&plan), Ok(vec![9]));
     let roots = plan.trust.upstream_bundle(&plan.upstreams[0].spec.peer).unwrap();
     assert_eq!(roots.root_pems, ["east root"]);
@@ -127,10 +132,10 @@ fn binds_unix_socket_and_warns_of_unsupported_settings() {
     })));
     assert_eq!(
         plan.upstreams[0].spec.listen,
-        Bind::Unix { path: "/run/db".into(), mode: "0600".into() }
+        BindAddress::Unix { path: "/run/db".into(), mode: "0600".into() }
     );
     assert_eq!(ports(&plan), Ok(vec![2, 3]));
-    assert_eq!(plan.upstreams[1].obstacle, Some(UpstreamError::OtherDatacenter));
+    assert_eq!(plan.upstreams[1].error, Some(UpstreamError::OtherDatacenter));
     let warnings = [
         "the built-in proxy does not support Mode",
         "the built-in proxy does not support Upstreams.MeshGateway.Mode",

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use syntax::{decoder::is_spelling_of, duration::GoDuration};
 
 use super::{
-    InvalidObject, MIN_TOKEN_TTL, name::is_valid_method_name, place::object, token::REDACTED,
+    InvalidObject, MIN_TOKEN_TTL, name::is_valid_method_name, object_macro::object, token::REDACTED,
 };
 use crate::{Str, shape, stored_times::duration_text};
 
@@ -81,11 +81,13 @@ fn redact(value: &mut Value) {
 }
 
 /// Returns the first secret key whose value is the redaction placeholder.
-fn redacted_setting(settings: &Map<String, Value>) -> Option<&str> {
+fn find_redacted_setting(settings: &Map<String, Value>) -> Option<&str> {
     settings.iter().find_map(|(setting, value)| match value {
         _ if is_secret(setting) && *value == REDACTED => Some(setting.as_str()),
-        Value::Object(inner) => redacted_setting(inner),
-        Value::Array(items) => items.iter().filter_map(Value::as_object).find_map(redacted_setting),
+        Value::Object(inner) => find_redacted_setting(inner),
+        Value::Array(items) => {
+            items.iter().filter_map(Value::as_object).find_map(find_redacted_setting)
+        }
         _ => None,
     })
 }
@@ -121,7 +123,7 @@ impl AuthMethod {
             return InvalidObject::err(text);
         }
         // Writing back a redacted read would overwrite the secrets with the placeholder.
-        if let Some(setting) = redacted_setting(&self.config.0) {
+        if let Some(setting) = find_redacted_setting(&self.config.0) {
             return invalid(&format!(
                 "{setting} is {REDACTED:?}, the placeholder for a redacted secret; provide the actual secret"
             ));
@@ -145,8 +147,8 @@ mod tests {
         let mut method = AuthMethod { name: "m".into(), ..AuthMethod::new(&Tenancy::default()) };
         method.max_token_ttl = GoDuration::from_secs(300);
         method.config.0.insert("OIDCClientSecret".to_owned(), json!("hunter2"));
-        let shown = format!("{method:?}");
-        assert!(shown.contains("OIDCClientSecret") && !shown.contains("hunter2"), "{shown}");
+        let text = format!("{method:?}");
+        assert!(text.contains("OIDCClientSecret") && !text.contains("hunter2"), "{text}");
         let bytes = rmp_serde::to_vec_named(&method).unwrap();
         assert_eq!(rmp_serde::from_slice::<AuthMethod>(&bytes).unwrap(), method);
         assert_eq!(serde_json::to_value(&method).unwrap()["MaxTokenTTL"], "5m0s");
@@ -161,9 +163,9 @@ mod tests {
         }
         assert_eq!(method.validate(), Ok(()));
         let redacted = method.redacted();
-        let shown = |name: &str| redacted.config.0[name].as_str().unwrap();
-        assert_eq!((shown("OIDCClientSecret"), shown("serviceaccountjwt")), (REDACTED, REDACTED));
-        assert_eq!(shown("Host"), "hunter2");
+        let text = |name: &str| redacted.config.0[name].as_str().unwrap();
+        assert_eq!((text("OIDCClientSecret"), text("serviceaccountjwt")), (REDACTED, REDACTED));
+        assert_eq!(text("Host"), "hunter2");
         let error = redacted.validate().unwrap_err().to_string();
         assert!(error.contains("provide the actual secret"), "{error}");
     }

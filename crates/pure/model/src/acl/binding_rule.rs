@@ -1,6 +1,6 @@
 //! ACL binding rules.
 
-use super::{TemplateVariables, place::object};
+use super::{TemplateVariables, object_macro::object};
 use crate::Str;
 
 object! {

@@ -39,7 +39,7 @@ pub fn builtin_policies() -> [Policy; 2] {
         id: format!("{}{digit:02}", super::RESERVED_ID_PREFIX).into(),
         name: name.into(),
         description: description.into(),
-        rules: rule_text::write(&rules_for_all_resources(level), "").into(),
+        rules: rule_text::render(&rules_for_all_resources(level), "").into(),
         ..Policy::new(&Tenancy::default())
     };
     [

@@ -2,7 +2,7 @@
 
 use super::{
     InvalidObject, RESERVED_ID_PREFIX, digest::ContentHash, name::validate_policy_name,
-    place::object,
+    object_macro::object,
 };
 use crate::{
     Str, Tenancy,
@@ -55,7 +55,7 @@ impl Policy {
     pub fn load_rules(&self) -> Result<Rules, RulesError> {
         let rules = Rules::load(&self.rules, &self.tenancy())?;
         let is_global = self.is_builtin() && self.tenancy() == Tenancy::default();
-        Ok(if is_global { rules.everywhere() } else { rules })
+        Ok(if is_global { rules.for_all_tenancies() } else { rules })
     }
 
     /// Returns a cache key for the parsed rules. Two policies have the same key only if
@@ -104,5 +104,7 @@ pub(super) fn datacenter_warning<'n>(names: impl IntoIterator<Item = &'n Str>) -
     let name = names.into_iter().find(|name| name.contains(|c: char| c.is_ascii_uppercase()))?;
     let name = sanitize_name(name);
     let name = name.escape_default();
-    Some(format!("datacenter \"{name}\" never matches, so nothing is granted there; use a lowercase name"))
+    Some(format!(
+        "datacenter \"{name}\" never matches, so nothing is granted there; use a lowercase name"
+    ))
 }

@@ -2,7 +2,7 @@
 
 use super::{
     Grants, InvalidObject, digest::ContentHash, grants::GrantOwner, name::is_valid_role_name,
-    place::object,
+    object_macro::object,
 };
 use crate::Str;
 

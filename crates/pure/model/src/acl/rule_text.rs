@@ -36,7 +36,7 @@ impl RuleLine {
 }
 
 /// Renders `rules` as HCL, substituting `name` for the variable.
-pub(super) fn write(rules: &[RuleLine], name: &str) -> String {
+pub(super) fn render(rules: &[RuleLine], name: &str) -> String {
     let mut text = String::new();
     for RuleLine { resource, label, level, intentions } in rules {
         // Writing to a String cannot fail.
@@ -65,6 +65,6 @@ mod tests {
             RuleLine::labeled("service", "{name}-proxy", "write").with_intentions("read"),
         ];
         let text = "\nacl = \"write\"\nservice \"web-proxy\" {\n\tpolicy = \"write\"\n\tintentions = \"read\"\n}";
-        assert_eq!(write(&rules, "web"), text);
+        assert_eq!(render(&rules, "web"), text);
     }
 }

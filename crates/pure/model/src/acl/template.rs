@@ -31,10 +31,10 @@ enum VariableKind {
     Gateway,
 }
 
-const SERVICE: &str = "builtin/service";
-const NODE: &str = "builtin/node";
+const SERVICE_TEMPLATE: &str = "builtin/service";
+const NODE_TEMPLATE: &str = "builtin/node";
 
-const fn read(resource: &'static str) -> RuleLine {
+const fn read_all_rule(resource: &'static str) -> RuleLine {
     RuleLine::labeled(resource, "", "read")
 }
 
@@ -47,8 +47,8 @@ pub const TEMPLATES: &[Template] = &[
         named: Some(VariableKind::Gateway),
         rules: &[
             RuleLine::unlabeled("mesh", "read"),
-            read("node_prefix"),
-            read("service_prefix"),
+            read_all_rule("node_prefix"),
+            read_all_rule("service_prefix"),
             RuleLine::labeled("service", "{name}", "write"),
         ],
     },
@@ -57,14 +57,18 @@ pub const TEMPLATES: &[Template] = &[
         id: "00000000-0000-0000-0000-000000000005",
         description: "Allows DNS lookups of all services, nodes and prepared queries.",
         named: None,
-        rules: &[read("node_prefix"), read("service_prefix"), read("query_prefix")],
+        rules: &[
+            read_all_rule("node_prefix"),
+            read_all_rule("service_prefix"),
+            read_all_rule("query_prefix"),
+        ],
     },
     Template {
-        name: NODE,
+        name: NODE_TEMPLATE,
         id: "00000000-0000-0000-0000-000000000004",
         description: "Allows an agent to register its node and read the services on it.",
         named: Some(VariableKind::Node),
-        rules: &[RuleLine::labeled("node", "{name}", "write"), read("service_prefix")],
+        rules: &[RuleLine::labeled("node", "{name}", "write"), read_all_rule("service_prefix")],
     },
     Template {
         name: "builtin/nomad-client",
@@ -72,10 +76,10 @@ pub const TEMPLATES: &[Template] = &[
         description: "Allows a Nomad client to register the services it runs.",
         named: None,
         rules: &[
-            read("agent_prefix"),
-            read("node_prefix"),
+            read_all_rule("agent_prefix"),
+            read_all_rule("node_prefix"),
             RuleLine::labeled("service_prefix", "", "write"),
-            read("key_prefix"),
+            read_all_rule("key_prefix"),
         ],
     },
     Template {
@@ -85,21 +89,21 @@ pub const TEMPLATES: &[Template] = &[
         named: None,
         rules: &[
             RuleLine::unlabeled("acl", "write"),
-            read("agent_prefix"),
-            read("node_prefix"),
+            read_all_rule("agent_prefix"),
+            read_all_rule("node_prefix"),
             RuleLine::labeled("service_prefix", "", "write"),
         ],
     },
     Template {
-        name: SERVICE,
+        name: SERVICE_TEMPLATE,
         id: "00000000-0000-0000-0000-000000000003",
         description: "Allows a service and its sidecar proxy to register and to discover other services.",
         named: Some(VariableKind::Service),
         rules: &[
             RuleLine::labeled("service", "{name}", "write"),
             RuleLine::labeled("service", "{name}-sidecar-proxy", "write"),
-            read("service_prefix"),
-            read("node_prefix"),
+            read_all_rule("service_prefix"),
+            read_all_rule("node_prefix"),
         ],
     },
 ];
@@ -112,7 +116,7 @@ impl Template {
 
     /// Returns the rules in Go template syntax.
     pub fn text(&self) -> String {
-        rule_text::write(self.rules, "{{.Name}}")
+        rule_text::render(self.rules, "{{.Name}}")
     }
 
     /// Returns the JSON schema of the variables, or an empty string if there are none.
@@ -125,7 +129,7 @@ impl Template {
         }
     }
 
-    fn check(&self, variables: Option<&TemplateVariables>) -> Result<(), String> {
+    fn validate_variables(&self, variables: Option<&TemplateVariables>) -> Result<(), String> {
         let Some(variable_kind) = self.named else { return Ok(()) };
         let Some(TemplateVariables { name }) = variables else {
             return Err("the variable \"name\" is required".to_owned());
@@ -182,15 +186,15 @@ impl TemplatedPolicy {
     }
 
     pub(super) fn for_service(name: &str) -> Self {
-        Self::new(SERVICE, Some(name))
+        Self::new(SERVICE_TEMPLATE, Some(name))
     }
 
     pub(super) fn for_node(name: &str) -> Self {
-        Self::new(NODE, Some(name))
+        Self::new(NODE_TEMPLATE, Some(name))
     }
 
     pub(super) fn is_node_template(&self) -> bool {
-        &*self.template_name == NODE
+        &*self.template_name == NODE_TEMPLATE
     }
 
     /// Validates the template name and variables.
@@ -200,7 +204,7 @@ impl TemplatedPolicy {
             let text = format!("no such ACL templated policy with Name {name:?}");
             return InvalidObject::err(text);
         };
-        template.check(self.template_variables.as_ref()).map_err(|reason| {
+        template.validate_variables(self.template_variables.as_ref()).map_err(|reason| {
             InvalidObject(format!("validation error for templated policy {name:?}: {reason}"))
         })
     }
@@ -221,9 +225,9 @@ impl TemplatedPolicy {
         let name = self.template_variables.as_ref().map_or("", |variables| &*variables.name);
         let rules = Template::named(&self.template_name).map_or(&[][..], |template| template.rules);
         if *tenancy == Tenancy::default() {
-            return rule_text::write(rules, name);
+            return rule_text::render(rules, name);
         }
-        let texts = rules.iter().map(|rule| rule_text::write(&[*rule], name));
+        let texts = rules.iter().map(|rule| rule_text::render(&[*rule], name));
         texts.filter(|text| Rules::parse_in(text, tenancy).is_ok()).collect()
     }
 
@@ -264,9 +268,11 @@ mod tests {
             TemplatedPolicy::new(name, variable).validate().unwrap_err().to_string()
         };
         assert!(error("builtin/nope", None).contains("no such ACL templated policy"));
-        assert!(error(SERVICE, None).contains("the variable \"name\" is required"));
-        assert!(error(SERVICE, Some("")).contains("service identity \"\" has an invalid name"));
-        assert!(error(NODE, Some("N1")).contains("node identity \"N1\""));
+        assert!(error(SERVICE_TEMPLATE, None).contains("the variable \"name\" is required"));
+        assert!(
+            error(SERVICE_TEMPLATE, Some("")).contains("service identity \"\" has an invalid name")
+        );
+        assert!(error(NODE_TEMPLATE, Some("N1")).contains("node identity \"N1\""));
         let escape = "x\" { policy = \"write\" } acl = \"write";
         assert!(error("builtin/api-gateway", Some(escape)).contains("not a valid gateway name"));
         for (name, variable) in [("builtin/dns", Some("kept")), ("builtin/dns", None)] {

@@ -16,7 +16,7 @@ pub const REDACTED: &str = "<hidden>";
 pub const MIN_TOKEN_TTL: GoDuration = GoDuration::from_secs(60);
 
 /// Maximum length of a token's name, in characters.
-pub const MAX_TOKEN_NAME: usize = 256;
+pub const MAX_TOKEN_NAME_LEN: usize = 256;
 
 /// An ACL token. Serializing it as JSON fails, so that callers must explicitly expose or redact the
 /// secret.
@@ -93,8 +93,9 @@ impl Token {
 
     /// Validates everything except the links, and merges duplicate grants.
     pub fn normalised(mut self) -> Result<Self, InvalidObject> {
-        if self.name.chars().count() > MAX_TOKEN_NAME {
-            let text = format!("Invalid Token: Name is longer than {MAX_TOKEN_NAME} characters");
+        if self.name.chars().count() > MAX_TOKEN_NAME_LEN {
+            let text =
+                format!("Invalid Token: Name is longer than {MAX_TOKEN_NAME_LEN} characters");
             return InvalidObject::err(text);
         }
         self.grants.check_namespace(&self.namespace)?;

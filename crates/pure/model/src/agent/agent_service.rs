@@ -147,7 +147,7 @@ mod tests {
     }
 
     /// Returns the registration from which the Consul 1.22 responses were recorded.
-    fn backend() -> Value {
+    fn backend_registration() -> Value {
         json!({
             "Name": "backend-service", "ID": "backend-1", "Port": 9001, "Address": "127.0.0.1",
             "Tags": ["v1", "primary"], "Meta": {"version": "1.2.3"},
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn json_matches_consul() {
         let expected = r#"{"ID":"backend-1","Service":"backend-service","Tags":["v1","primary"],"Meta":{"version":"1.2.3"},"Port":9001,"Address":"127.0.0.1","TaggedAddresses":{"lan_ipv4":{"Address":"127.0.0.1","Port":9001},"wan_ipv4":{"Address":"127.0.0.1","Port":9001}},"Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false,"Datacenter":"dc1"}"#;
-        let service = agent_service(backend());
+        let service = agent_service(backend_registration());
         let text = serde_json::to_string(&service).unwrap();
         assert_eq!(text, expected);
         assert_eq!(serde_json::from_str::<AgentService>(&text).unwrap(), service);
@@ -181,7 +181,8 @@ mod tests {
 
     #[test]
     fn sidecar_json_matches_consul() {
-        let mut sidecar = ServiceDefinition::decode(&backend()).unwrap().sidecar().unwrap();
+        let mut sidecar =
+            ServiceDefinition::decode(&backend_registration()).unwrap().sidecar().unwrap();
         sidecar.port = 21000;
         let agent_service = AgentService::new(&sidecar.instance(), &"dc1".into());
         let expected = json!({
@@ -194,7 +195,10 @@ mod tests {
 
     #[test]
     fn content_hashes_match_consul() {
-        assert_eq!(&*agent_service(backend()).with_content_hash().content_hash, "eeac2337e1e8ca21");
+        assert_eq!(
+            &*agent_service(backend_registration()).with_content_hash().content_hash,
+            "eeac2337e1e8ca21"
+        );
         let foo = json!({"Name": "foo", "Tags": ["bar", "baz"], "Port": 8000});
         assert_eq!(&*agent_service(foo).with_content_hash().content_hash, "3e352f348d44f7eb");
         let mut proxy = json!({

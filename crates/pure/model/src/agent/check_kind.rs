@@ -62,17 +62,17 @@ pub enum InvalidCheck {
     #[error("Interval and TTL cannot both be specified")]
     IntervalAndTtl,
     #[error("Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks")]
-    NoInterval,
+    MissingInterval,
     #[error("Interval cannot be set for Alias checks")]
     AliasWithProbe,
     #[error("TTL must be not be set for Alias checks")]
     AliasWithTtl,
     #[error("TTL must be > 0 for TTL checks")]
-    NoTtl,
+    MissingTtl,
     #[error("MaxOutputMaxSize must be positive")]
-    OutputMaxSize,
+    NegativeOutputMaxSize,
     #[error("FailuresBeforeWarning can't be higher than FailuresBeforeCritical")]
-    Thresholds,
+    WarningAboveCritical,
 }
 
 impl CheckDefinition {
@@ -117,14 +117,14 @@ impl CheckDefinition {
         let has_interval = self.interval > GoDuration::ZERO;
         let rules = [
             (has_interval && has_ttl, InvalidCheck::IntervalAndTtl),
-            (self.has_probe_target() && !has_interval, InvalidCheck::NoInterval),
+            (self.has_probe_target() && !has_interval, InvalidCheck::MissingInterval),
             (self.has_probe_target() && self.is_alias(), InvalidCheck::AliasWithProbe),
             (self.is_alias() && has_ttl, InvalidCheck::AliasWithTtl),
-            (!self.has_probe_target() && !self.is_alias() && !has_ttl, InvalidCheck::NoTtl),
-            (self.output_max_size < 0, InvalidCheck::OutputMaxSize),
+            (!self.has_probe_target() && !self.is_alias() && !has_ttl, InvalidCheck::MissingTtl),
+            (self.output_max_size < 0, InvalidCheck::NegativeOutputMaxSize),
             (
                 self.failures_before_warning > self.failures_before_critical,
-                InvalidCheck::Thresholds,
+                InvalidCheck::WarningAboveCritical,
             ),
         ];
         rules.into_iter().find_map(|(violated, rule)| violated.then_some(rule)).map_or(Ok(()), Err)
@@ -171,17 +171,17 @@ mod tests {
         let cases = [
             (json!({"TTL": "1s"}), None),
             (json!({"TTL": "1s", "Interval": "1s"}), Some(InvalidCheck::IntervalAndTtl)),
-            (json!({"HTTP": "http://x"}), Some(InvalidCheck::NoInterval)),
+            (json!({"HTTP": "http://x"}), Some(InvalidCheck::MissingInterval)),
             (
                 json!({"TCP": "x:1", "Interval": "1s", "AliasService": "a"}),
                 Some(InvalidCheck::AliasWithProbe),
             ),
             (json!({"AliasService": "a", "TTL": "1s"}), Some(InvalidCheck::AliasWithTtl)),
-            (json!({"Name": "nothing"}), Some(InvalidCheck::NoTtl)),
-            (json!({"TTL": "1s", "OutputMaxSize": -1}), Some(InvalidCheck::OutputMaxSize)),
+            (json!({"Name": "nothing"}), Some(InvalidCheck::MissingTtl)),
+            (json!({"TTL": "1s", "OutputMaxSize": -1}), Some(InvalidCheck::NegativeOutputMaxSize)),
             (
                 json!({"TTL": "1s", "FailuresBeforeWarning": 3, "FailuresBeforeCritical": 2}),
-                Some(InvalidCheck::Thresholds),
+                Some(InvalidCheck::WarningAboveCritical),
             ),
         ];
         for (json, violated) in cases {

@@ -14,7 +14,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckRegistrationError {
     #[error("Missing check name")]
-    NoName,
+    MissingName,
     /// The status is not passing, warning or critical.
     #[error("Bad check status")]
     BadStatus,
@@ -33,7 +33,7 @@ impl CheckDefinition {
     /// Validates a standalone check registration, returning the first violation.
     pub fn validate_registration(&self) -> Result<(), CheckRegistrationError> {
         if self.name.is_empty() {
-            return Err(CheckRegistrationError::NoName);
+            return Err(CheckRegistrationError::MissingName);
         }
         if !self.has_settable_status() {
             return Err(CheckRegistrationError::BadStatus);
@@ -68,7 +68,8 @@ impl CheckDefinition {
 
     /// Builds the row of a standalone check. `service` is the instance it belongs to, if any.
     pub fn row(&self, node: &str, service: Option<&NodeService>) -> HealthCheck {
-        let mut row = self.fill(HealthCheck::new(node.into(), self.row_id().id), service);
+        let mut row =
+            self.fill_common_fields(HealthCheck::new(node.into(), self.row_id().id), service);
         row.name = self.name.clone();
         // Consul reports zero durations as `0s` here, but omits them for checks embedded in a
         // service.
@@ -90,7 +91,7 @@ impl CheckDefinition {
             None => format!("service:{}", service.id).into(),
             Some(number) => format!("service:{}:{number}", service.id).into(),
         };
-        let mut row = self.fill(HealthCheck::new(node.into(), id), Some(service));
+        let mut row = self.fill_common_fields(HealthCheck::new(node.into(), id), Some(service));
         row.name = if self.name.is_empty() {
             format!("Service '{}' check", service.service).into()
         } else {
@@ -101,7 +102,11 @@ impl CheckDefinition {
         row
     }
 
-    fn fill(&self, mut row: HealthCheck, service: Option<&NodeService>) -> HealthCheck {
+    fn fill_common_fields(
+        &self,
+        mut row: HealthCheck,
+        service: Option<&NodeService>,
+    ) -> HealthCheck {
         if !self.status.is_empty() {
             row.status = self.status.clone();
         }

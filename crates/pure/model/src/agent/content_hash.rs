@@ -9,147 +9,149 @@ use crate::{
         AccessLogs, Expose, ExposePath, MeshGatewayMode, ServiceAddress, ServicePort,
         TransparentProxy, Weights,
     },
-    struct_hash::{StructHash, flag, list, map, nil, number, object, text},
+    struct_hash::{
+        StructHash, hash_bool, hash_i64, hash_list, hash_map, hash_nil, hash_object, hash_str,
+    },
 };
 
 /// Hashes every field except `ContentHash`, the tenancy and the datacenter.
 pub fn content_hash(service: &AgentService) -> u64 {
-    let connect = service.connect.map(|connect| native(connect.native));
+    let connect = service.connect.map(|connect| hash_connect(connect.native));
     let fields = StructHash::named("AgentService")
-        .field("Kind", text(&service.kind))
-        .field("ID", text(&service.id))
-        .field("Service", text(&service.service))
-        .field("Tags", list(service.tags.iter().map(|tag| text(tag))))
-        .field("Meta", map(service.meta.iter().map(|(key, value)| (&**key, text(value)))))
-        .field("Port", number(service.port.into()))
-        .field("Address", text(&service.address))
-        .field("SocketPath", text(&service.socket_path))
-        .field("TaggedAddresses", addresses(&service.tagged_addresses))
-        .field("Weights", weights(service.weights))
-        .field("EnableTagOverride", flag(service.enable_tag_override))
-        .field("CreateIndex", number(0))
-        .field("ModifyIndex", number(0))
-        .field("ContentHash", text(""))
-        .field("Proxy", service.proxy.as_ref().map(proxy).unwrap_or_else(nil))
-        .field("Connect", connect.unwrap_or_else(nil))
-        .field("PeerName", text(""));
+        .field("Kind", hash_str(&service.kind))
+        .field("ID", hash_str(&service.id))
+        .field("Service", hash_str(&service.service))
+        .field("Tags", hash_list(service.tags.iter().map(|tag| hash_str(tag))))
+        .field("Meta", hash_map(service.meta.iter().map(|(key, value)| (&**key, hash_str(value)))))
+        .field("Port", hash_i64(service.port.into()))
+        .field("Address", hash_str(&service.address))
+        .field("SocketPath", hash_str(&service.socket_path))
+        .field("TaggedAddresses", hash_addresses(&service.tagged_addresses))
+        .field("Weights", hash_weights(service.weights))
+        .field("EnableTagOverride", hash_bool(service.enable_tag_override))
+        .field("CreateIndex", hash_i64(0))
+        .field("ModifyIndex", hash_i64(0))
+        .field("ContentHash", hash_str(""))
+        .field("Proxy", service.proxy.as_ref().map(hash_proxy).unwrap_or_else(hash_nil))
+        .field("Connect", connect.unwrap_or_else(hash_nil))
+        .field("PeerName", hash_str(""));
     // Omitted when empty, so that the hashes of single-port services stay unchanged.
     if service.ports.is_empty() {
         return fields.hash;
     }
-    fields.field("Ports", list(service.ports.iter().map(named_port))).hash
+    fields.field("Ports", hash_list(service.ports.iter().map(hash_named_port))).hash
 }
 
-fn named_port(entry: &ServicePort) -> u64 {
+fn hash_named_port(entry: &ServicePort) -> u64 {
     StructHash::named("ServicePort")
-        .field("Name", text(&entry.name))
-        .field("Port", number(entry.port.into()))
-        .field("Default", flag(entry.default))
+        .field("Name", hash_str(&entry.name))
+        .field("Port", hash_i64(entry.port.into()))
+        .field("Default", hash_bool(entry.default))
         .hash
 }
 
-fn addresses(addresses: &BTreeMap<Str, ServiceAddress>) -> u64 {
-    map(addresses.iter().map(|(tag, address)| {
+fn hash_addresses(addresses: &BTreeMap<Str, ServiceAddress>) -> u64 {
+    hash_map(addresses.iter().map(|(tag, address)| {
         let hash = StructHash::named("ServiceAddress")
-            .field("Address", text(&address.address))
-            .field("Port", number(address.port.into()))
+            .field("Address", hash_str(&address.address))
+            .field("Port", hash_i64(address.port.into()))
             .hash;
         (&**tag, hash)
     }))
 }
 
-fn weights(weights: Weights) -> u64 {
+fn hash_weights(weights: Weights) -> u64 {
     StructHash::named("AgentWeights")
-        .field("Passing", number(weights.passing.into()))
-        .field("Warning", number(weights.warning.into()))
+        .field("Passing", hash_i64(weights.passing.into()))
+        .field("Warning", hash_i64(weights.warning.into()))
         .hash
 }
 
-fn native(native: bool) -> u64 {
+fn hash_connect(native: bool) -> u64 {
     StructHash::named("AgentServiceConnect")
-        .field("Native", flag(native))
-        .field("SidecarService", nil())
+        .field("Native", hash_bool(native))
+        .field("SidecarService", hash_nil())
         .hash
 }
 
-fn proxy(proxy: &AgentProxy) -> u64 {
+fn hash_proxy(proxy: &AgentProxy) -> u64 {
     StructHash::named("AgentServiceConnectProxyConfig")
-        .field("EnvoyExtensions", list([]))
-        .field("DestinationServiceName", text(&proxy.destination_service_name))
-        .field("DestinationServiceID", text(&proxy.destination_service_id))
-        .field("LocalServiceAddress", text(&proxy.local_service_address))
-        .field("LocalServicePort", number(proxy.local_service_port.into()))
-        .field("LocalServiceSocketPath", text(&proxy.local_service_socket_path))
-        .field("Mode", text(&proxy.mode))
-        .field("TransparentProxy", transparent_proxy(&proxy.transparent_proxy))
-        .field("Config", object(&proxy.config))
-        .field("Upstreams", list(proxy.upstreams.iter().map(upstream)))
-        .field("MeshGateway", mesh_gateway(&proxy.mesh_gateway))
-        .field("Expose", expose(&proxy.expose))
-        .field("AccessLogs", access_logs(&proxy.access_logs))
+        .field("EnvoyExtensions", hash_list([]))
+        .field("DestinationServiceName", hash_str(&proxy.destination_service_name))
+        .field("DestinationServiceID", hash_str(&proxy.destination_service_id))
+        .field("LocalServiceAddress", hash_str(&proxy.local_service_address))
+        .field("LocalServicePort", hash_i64(proxy.local_service_port.into()))
+        .field("LocalServiceSocketPath", hash_str(&proxy.local_service_socket_path))
+        .field("Mode", hash_str(&proxy.mode))
+        .field("TransparentProxy", hash_transparent_proxy(&proxy.transparent_proxy))
+        .field("Config", hash_object(&proxy.config))
+        .field("Upstreams", hash_list(proxy.upstreams.iter().map(hash_upstream)))
+        .field("MeshGateway", hash_mesh_gateway(&proxy.mesh_gateway))
+        .field("Expose", hash_expose(&proxy.expose))
+        .field("AccessLogs", hash_access_logs(&proxy.access_logs))
         .hash
 }
 
-/// Hashes transparent proxy settings. The default value hashes as `nil`.
-fn transparent_proxy(settings: &TransparentProxy) -> u64 {
+/// Hashes transparent proxy settings. The default value hashes as `hash_nil`.
+fn hash_transparent_proxy(settings: &TransparentProxy) -> u64 {
     if *settings == TransparentProxy::default() {
-        return nil();
+        return hash_nil();
     }
     StructHash::named("TransparentProxyConfig")
-        .field("OutboundListenerPort", number(settings.outbound_listener_port.into()))
-        .field("DialedDirectly", flag(settings.dialed_directly))
+        .field("OutboundListenerPort", hash_i64(settings.outbound_listener_port.into()))
+        .field("DialedDirectly", hash_bool(settings.dialed_directly))
         .hash
 }
 
-fn access_logs(logs: &AccessLogs) -> u64 {
+fn hash_access_logs(logs: &AccessLogs) -> u64 {
     if *logs == AccessLogs::default() {
-        return nil();
+        return hash_nil();
     }
     StructHash::named("AccessLogsConfig")
-        .field("Enabled", flag(logs.enabled))
-        .field("DisableListenerLogs", flag(logs.disable_listener_logs))
-        .field("Type", text(&logs.sink))
-        .field("Path", text(&logs.path))
-        .field("JSONFormat", text(&logs.json_format))
-        .field("TextFormat", text(&logs.text_format))
+        .field("Enabled", hash_bool(logs.enabled))
+        .field("DisableListenerLogs", hash_bool(logs.disable_listener_logs))
+        .field("Type", hash_str(&logs.sink))
+        .field("Path", hash_str(&logs.path))
+        .field("JSONFormat", hash_str(&logs.json_format))
+        .field("TextFormat", hash_str(&logs.text_format))
         .hash
 }
 
-fn upstream(upstream: &AgentUpstream) -> u64 {
+fn hash_upstream(upstream: &AgentUpstream) -> u64 {
     StructHash::named("Upstream")
-        .field("DestinationType", text(&upstream.destination_type))
-        .field("DestinationPartition", text(&upstream.destination_partition))
-        .field("DestinationNamespace", text(&upstream.destination_namespace))
-        .field("DestinationPeer", text(&upstream.destination_peer))
-        .field("DestinationName", text(&upstream.destination_name))
-        .field("Datacenter", text(&upstream.datacenter))
-        .field("LocalBindAddress", text(&upstream.local_bind_address))
-        .field("LocalBindPort", number(upstream.local_bind_port.into()))
-        .field("LocalBindSocketPath", text(&upstream.local_bind_socket_path))
-        .field("LocalBindSocketMode", text(&upstream.local_bind_socket_mode))
-        .field("Config", object(&upstream.config))
-        .field("MeshGateway", mesh_gateway(&upstream.mesh_gateway))
-        .field("CentrallyConfigured", flag(false))
+        .field("DestinationType", hash_str(&upstream.destination_type))
+        .field("DestinationPartition", hash_str(&upstream.destination_partition))
+        .field("DestinationNamespace", hash_str(&upstream.destination_namespace))
+        .field("DestinationPeer", hash_str(&upstream.destination_peer))
+        .field("DestinationName", hash_str(&upstream.destination_name))
+        .field("Datacenter", hash_str(&upstream.datacenter))
+        .field("LocalBindAddress", hash_str(&upstream.local_bind_address))
+        .field("LocalBindPort", hash_i64(upstream.local_bind_port.into()))
+        .field("LocalBindSocketPath", hash_str(&upstream.local_bind_socket_path))
+        .field("LocalBindSocketMode", hash_str(&upstream.local_bind_socket_mode))
+        .field("Config", hash_object(&upstream.config))
+        .field("MeshGateway", hash_mesh_gateway(&upstream.mesh_gateway))
+        .field("CentrallyConfigured", hash_bool(false))
         .hash
 }
 
-fn mesh_gateway(gateway: &MeshGatewayMode) -> u64 {
-    StructHash::named("MeshGatewayConfig").field("Mode", text(&gateway.mode)).hash
+fn hash_mesh_gateway(gateway: &MeshGatewayMode) -> u64 {
+    StructHash::named("MeshGatewayConfig").field("Mode", hash_str(&gateway.mode)).hash
 }
 
-fn expose(expose: &Expose) -> u64 {
+fn hash_expose(expose: &Expose) -> u64 {
     StructHash::named("ExposeConfig")
-        .field("Checks", flag(expose.checks))
-        .field("Paths", list(expose.paths.iter().map(expose_path)))
+        .field("Checks", hash_bool(expose.checks))
+        .field("Paths", hash_list(expose.paths.iter().map(hash_expose_path)))
         .hash
 }
 
-fn expose_path(path: &ExposePath) -> u64 {
+fn hash_expose_path(path: &ExposePath) -> u64 {
     StructHash::named("ExposePath")
-        .field("ListenerPort", number(path.listener_port.into()))
-        .field("Path", text(&path.path))
-        .field("LocalPathPort", number(path.local_path_port.into()))
-        .field("Protocol", text(&path.protocol))
-        .field("ParsedFromCheck", flag(false))
+        .field("ListenerPort", hash_i64(path.listener_port.into()))
+        .field("Path", hash_str(&path.path))
+        .field("LocalPathPort", hash_i64(path.local_path_port.into()))
+        .field("Protocol", hash_str(&path.protocol))
+        .field("ParsedFromCheck", hash_bool(false))
         .hash
 }

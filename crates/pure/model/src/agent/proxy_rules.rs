@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use super::{ServiceDefinition, check_row::or_default};
 use crate::{
-    catalog::{GATEWAYS, Upstream},
+    catalog::{GATEWAY_KINDS, Upstream},
     tenancy::DEFAULT,
 };
 
 /// Returns `true` if `kind` is a gateway kind.
 pub(super) fn is_gateway(kind: &str) -> bool {
-    GATEWAYS.contains(&kind)
+    GATEWAY_KINDS.contains(&kind)
 }
 
 /// Returns the validation errors of a `connect-proxy`.

@@ -80,7 +80,7 @@ impl ServiceDefinition {
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         let single = fields.nested("Check", CheckDefinition::read);
         let single = single.filter(|check| *check != CheckDefinition::default());
-        fields.unsupported("AI");
+        fields.reject_if_set("AI");
         let checks = fields.objects("Checks", CheckDefinition::read);
         let proxy = fields.nested("Proxy", read_proxy);
         let connect = fields.nested("Connect", read_connect);
@@ -92,7 +92,7 @@ impl ServiceDefinition {
             has_empty_tags: fields.is_empty_collection("Tags"),
             tags: fields.texts("Tags"),
             address: fields.text("Address"),
-            tagged_addresses: fields.members("TaggedAddresses", ServiceAddress::read),
+            tagged_addresses: fields.object_map("TaggedAddresses", ServiceAddress::read),
             meta: Nullable::read(fields, "Meta", Fields::text_map),
             port,
             ports,

@@ -17,17 +17,17 @@ use crate::{
 };
 
 /// Metadata key that mesh gateways may set despite its reserved prefix.
-const WAN_FEDERATION: &str = "consul-wan-federation";
+const WAN_FEDERATION_META_KEY: &str = "consul-wan-federation";
 
 /// An invalid service definition. All variants are client errors (400), although Consul returns 500
 /// for [`Self::TaggedAddress`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DefinitionError {
     #[error("Missing service name")]
-    NoName,
+    MissingName,
     /// The address is `0.0.0.0` or `::`.
     #[error("Invalid service address")]
-    AnyAddress,
+    UnspecifiedAddress,
     /// DNS weights out of range.
     #[error("Invalid Weights: {0}")]
     Weights(&'static str),
@@ -78,10 +78,10 @@ impl ServiceDefinition {
     /// Returns the first violation. Proxy, gateway and Connect violations are reported together.
     pub fn validate(&self) -> Result<(), DefinitionError> {
         if self.name.is_empty() {
-            return Err(DefinitionError::NoName);
+            return Err(DefinitionError::MissingName);
         }
         if matches!(&*self.address, "0.0.0.0" | "::" | "[::]") {
-            return Err(DefinitionError::AnyAddress);
+            return Err(DefinitionError::UnspecifiedAddress);
         }
         validate_namespace(&self.namespace)?;
         if let Some(problem) = self.weights.and_then(weights_problem) {
@@ -101,7 +101,7 @@ impl ServiceDefinition {
         if &*self.kind == CONNECT_PROXY && self.has_no_listener() {
             problems.push(format!("Port or SocketPath must be set for a {}", self.kind));
         }
-        problems.extend(self.rule_problems());
+        problems.extend(self.port_independent_problems());
         MultiError::check(problems)
     }
 
@@ -111,7 +111,7 @@ impl ServiceDefinition {
         validate_service_meta(&raw_sidecar.kind, &raw_sidecar.meta)
             .map_err(DefinitionError::Sidecar)?;
         if let Some(sidecar) = self.sidecar() {
-            let problems = sidecar.rule_problems();
+            let problems = sidecar.port_independent_problems();
             MultiError::check(problems).map_err(DefinitionError::SidecarRules)?;
             validate_tagged_addresses(&sidecar.tagged_addresses)?;
         }
@@ -123,7 +123,7 @@ impl ServiceDefinition {
     }
 
     /// Returns violations of the rules that also apply to a sidecar whose port is not yet assigned.
-    fn rule_problems(&self) -> Vec<String> {
+    fn port_independent_problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if !self.ports.is_empty() && !self.kind.is_empty() {
             problems.push(format!("Ports cannot be set for a {}; use Port", self.kind));
@@ -196,9 +196,9 @@ fn weights_problem(weights: RawWeights) -> Option<&'static str> {
 }
 
 fn validate_service_meta(kind: &str, meta: &BTreeMap<Str, Str>) -> Result<(), MetaError> {
-    if kind == MESH_GATEWAY && meta.contains_key(WAN_FEDERATION) {
+    if kind == MESH_GATEWAY && meta.contains_key(WAN_FEDERATION_META_KEY) {
         let mut meta = meta.clone();
-        meta.remove(WAN_FEDERATION);
+        meta.remove(WAN_FEDERATION_META_KEY);
         return validate_meta(&meta);
     }
     validate_meta(meta)

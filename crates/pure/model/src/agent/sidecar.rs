@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Name of the default TCP check on a sidecar's listener.
-pub const SIDECAR_LISTENING: &str = "Connect Sidecar Listening";
+pub const SIDECAR_LISTENING_CHECK_NAME: &str = "Connect Sidecar Listening";
 
 impl ServiceDefinition {
     /// Returns the sidecar's definition with defaults inherited from the parent instance.
@@ -89,7 +89,7 @@ pub fn default_sidecar_checks(sidecar: &NodeService) -> Vec<CheckDefinition> {
     let instance = sidecar.id.strip_suffix(SIDECAR_SUFFIX).unwrap_or(&sidecar.id);
     vec![
         CheckDefinition {
-            name: SIDECAR_LISTENING.into(),
+            name: SIDECAR_LISTENING_CHECK_NAME.into(),
             tcp: target.into(),
             interval: GoDuration::from_secs(10),
             ..CheckDefinition::default()

@@ -14,8 +14,8 @@ impl CheckDefinition {
     /// **Secrets in the header and body are stored in plain text**; the token is not included.
     pub fn to_stored(&self) -> Value {
         let mut map = Map::new();
-        self.put_strings(&mut map);
-        self.put_numbers(&mut map);
+        self.insert_string_fields(&mut map);
+        self.insert_scalar_fields(&mut map);
         if !self.script_args.is_empty() {
             map.insert("ScriptArgs".into(), self.script_args.iter().map(|arg| &**arg).collect());
         }
@@ -27,7 +27,7 @@ impl CheckDefinition {
         Value::Object(map)
     }
 
-    fn put_strings(&self, map: &mut Map<String, Value>) {
+    fn insert_string_fields(&self, map: &mut Map<String, Value>) {
         let texts = [
             ("CheckID", &*self.id),
             ("Name", &self.name),
@@ -57,7 +57,7 @@ impl CheckDefinition {
         }
     }
 
-    fn put_numbers(&self, map: &mut Map<String, Value>) {
+    fn insert_scalar_fields(&self, map: &mut Map<String, Value>) {
         let flags = [
             ("DisableRedirects", self.disable_redirects),
             ("TCPUseTLS", self.tcp_use_tls),

@@ -14,27 +14,27 @@ const RESERVED_PREFIX: &str = "consul-";
 pub enum MetaError {
     /// More than 64 pairs.
     #[error("Node metadata cannot contain more than {MAX_PAIRS} key/value pairs")]
-    TooMany,
+    TooManyPairs,
     #[error("Couldn't load metadata pair ('', '{0}'): Key cannot be blank")]
     BlankKey(String),
     /// A character outside `[A-Za-z0-9_-]`.
     #[error("Couldn't load metadata pair ('{0}', '{1}'): Key contains invalid characters")]
-    KeyCharacters(String, String),
+    InvalidKeyCharacters(String, String),
     /// A key of more than 128 bytes.
     #[error(
         "Couldn't load metadata pair ('{0}', '{1}'): Key is too long (limit: {MAX_KEY_LEN} characters)"
     )]
-    LongKey(String, String),
+    KeyTooLong(String, String),
     /// A key that begins with `consul-`.
     #[error(
         "Couldn't load metadata pair ('{0}', '{1}'): Key prefix '{RESERVED_PREFIX}' is reserved for internal use"
     )]
-    Reserved(String, String),
+    ReservedPrefix(String, String),
     /// A value of more than 512 bytes.
     #[error(
         "Couldn't load metadata pair ('{0}', '{1}'): Value is too long (limit: {MAX_VALUE_LEN} characters)"
     )]
-    LongValue(String, String),
+    ValueTooLong(String, String),
 }
 
 /// Validates user-supplied metadata, returning the first violation in key order.
@@ -49,7 +49,7 @@ pub fn validate_meta_filter(meta: &BTreeMap<Str, Str>) -> Result<(), MetaError> 
 
 fn validate_pairs(meta: &BTreeMap<Str, Str>, allow_reserved: bool) -> Result<(), MetaError> {
     if meta.len() > MAX_PAIRS {
-        return Err(MetaError::TooMany);
+        return Err(MetaError::TooManyPairs);
     }
     for (key, value) in meta {
         let pair = || (key.to_string(), value.to_string());
@@ -58,16 +58,16 @@ fn validate_pairs(meta: &BTreeMap<Str, Str>, allow_reserved: bool) -> Result<(),
             return Err(MetaError::BlankKey(value.to_string()));
         } else if !key.chars().all(allowed) {
             let (key, value) = pair();
-            return Err(MetaError::KeyCharacters(key, value));
+            return Err(MetaError::InvalidKeyCharacters(key, value));
         } else if key.len() > MAX_KEY_LEN {
             let (key, value) = pair();
-            return Err(MetaError::LongKey(key, value));
+            return Err(MetaError::KeyTooLong(key, value));
         } else if key.starts_with(RESERVED_PREFIX) && !allow_reserved {
             let (key, value) = pair();
-            return Err(MetaError::Reserved(key, value));
+            return Err(MetaError::ReservedPrefix(key, value));
         } else if value.len() > MAX_VALUE_LEN {
             let (key, value) = pair();
-            return Err(MetaError::LongValue(key, value));
+            return Err(MetaError::ValueTooLong(key, value));
         }
     }
     Ok(())

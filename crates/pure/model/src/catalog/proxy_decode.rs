@@ -18,7 +18,7 @@ impl ConnectProxy {
             fields.ignore(&["Port"]);
             Expose::read(fields)
         });
-        fields.unsupported("LocalServicePorts");
+        fields.reject_if_set("LocalServicePorts");
         Self {
             transparent_proxy: fields
                 .nested("TransparentProxy", TransparentProxy::read)
@@ -33,7 +33,7 @@ impl ConnectProxy {
             mode: fields.text("Mode"),
             config: fields.object("Config"),
             upstreams: fields.objects("Upstreams", Upstream::read),
-            mesh_gateway: MeshGatewayMode::read_in(fields),
+            mesh_gateway: MeshGatewayMode::read_from_parent(fields),
             expose: expose.unwrap_or_default(),
         }
     }
@@ -43,7 +43,7 @@ impl Upstream {
     fn read(fields: &mut Fields<'_, '_>) -> Self {
         // Consul sets this on upstreams derived from config entries.
         fields.ignore(&["CentrallyConfigured"]);
-        fields.unsupported("DestinationPort");
+        fields.reject_if_set("DestinationPort");
         Self {
             destination_type: fields.text("DestinationType"),
             destination_namespace: fields.text("DestinationNamespace"),
@@ -56,7 +56,7 @@ impl Upstream {
             local_bind_socket_path: fields.text("LocalBindSocketPath"),
             local_bind_socket_mode: fields.text("LocalBindSocketMode"),
             config: fields.object("Config"),
-            mesh_gateway: MeshGatewayMode::read_in(fields),
+            mesh_gateway: MeshGatewayMode::read_from_parent(fields),
             centrally_configured: false,
         }
     }
@@ -64,7 +64,7 @@ impl Upstream {
 
 impl MeshGatewayMode {
     /// Reads the `MeshGateway` key of the enclosing object.
-    pub(crate) fn read_in(fields: &mut Fields<'_, '_>) -> Self {
+    pub(crate) fn read_from_parent(fields: &mut Fields<'_, '_>) -> Self {
         let mode = fields.nested("MeshGateway", |fields| Self { mode: fields.text("Mode") });
         mode.unwrap_or_default()
     }

@@ -42,19 +42,19 @@ pub struct Deregistration {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistrationError {
     #[error("Must provide node")]
-    NoNode,
+    MissingNode,
     /// The node ID is not a UUID.
     #[error("Bad node ID: {0}")]
     BadNodeId(&'static str),
     /// The address is missing and `SkipNodeUpdate` is not set.
     #[error("Must provide address if SkipNodeUpdate is not set")]
-    NoAddress,
+    MissingAddress,
     /// The instance's locality has a zone but no region.
     #[error("1 error occurred:\n\t* {0}\n\n")]
     Locality(&'static str),
     /// An instance without a name.
     #[error("Must provide service name (Service.Service) when service ID is provided")]
-    NoServiceName,
+    MissingServiceName,
     /// A check refers to a different node.
     #[error("check node \"{check}\" does not match node \"{node}\"")]
     NodeMismatch {
@@ -65,7 +65,7 @@ pub enum RegistrationError {
     },
     /// `0.0.0.0` or `::` as an instance's address.
     #[error("Invalid service address")]
-    AnyAddress,
+    UnspecifiedAddress,
 }
 
 impl Registration {
@@ -76,14 +76,14 @@ impl Registration {
     /// Returns the first missing or invalid field.
     pub fn normalise(&mut self) -> Result<(), RegistrationError> {
         if self.node.node.is_empty() {
-            return Err(RegistrationError::NoNode);
+            return Err(RegistrationError::MissingNode);
         }
         // Node IDs imported from a peer are not validated.
         if let (true, Some(problem)) = (self.scope.peer.is_empty(), uuid_problem(&self.node.id)) {
             return Err(RegistrationError::BadNodeId(problem));
         }
         if self.node.address.is_empty() && !self.skip_node_update {
-            return Err(RegistrationError::NoAddress);
+            return Err(RegistrationError::MissingAddress);
         }
         self.node.partition = self.scope.partition.clone();
         self.node.peer_name = self.scope.peer.clone();
@@ -93,10 +93,10 @@ impl Registration {
                 return Err(RegistrationError::Locality(problem));
             }
             if service.service.is_empty() {
-                return Err(RegistrationError::NoServiceName);
+                return Err(RegistrationError::MissingServiceName);
             }
             if matches!(&*service.address, "0.0.0.0" | "::" | "[::]") {
-                return Err(RegistrationError::AnyAddress);
+                return Err(RegistrationError::UnspecifiedAddress);
             }
             service.id = service.effective_id().clone();
             if service.weights.passing == 0 {

@@ -29,7 +29,7 @@ impl ReservedCheckId {
 
     /// Returns `true` if `id` is reserved for the node or for an instance other than `service_id`.
     /// Writing such a check requires `node:write`, even if no check has the ID yet.
-    pub fn is_foreign(id: &str, service_id: &str) -> bool {
+    pub fn requires_node_write(id: &str, service_id: &str) -> bool {
         let maintenance_id = || format!("{SERVICE_MAINTENANCE_PREFIX}:{service_id}").to_lowercase();
         Self::detect(id).is_some() && id.to_lowercase() != maintenance_id()
     }
@@ -66,10 +66,10 @@ mod tests {
 
     #[test]
     fn instance_owns_only_its_maintenance_id() {
-        assert!(!ReservedCheckId::is_foreign("_service_maintenance:web", "Web"));
-        assert!(!ReservedCheckId::is_foreign("service:db", "web"));
+        assert!(!ReservedCheckId::requires_node_write("_service_maintenance:web", "Web"));
+        assert!(!ReservedCheckId::requires_node_write("service:db", "web"));
         for id in ["_service_maintenance:db", "_node_maintenance", "serfHealth"] {
-            assert!(ReservedCheckId::is_foreign(id, "web"), "{id}");
+            assert!(ReservedCheckId::requires_node_write(id, "web"), "{id}");
         }
     }
 }

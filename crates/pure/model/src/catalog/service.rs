@@ -13,7 +13,7 @@ use super::{
 use crate::{Nullable, Str, shape};
 
 /// Name of the service that every server registers.
-pub const CONSUL: &str = "consul";
+pub const CONSUL_SERVICE_NAME: &str = "consul";
 
 /// Service kind of a sidecar proxy.
 pub const CONNECT_PROXY: &str = "connect-proxy";
@@ -28,10 +28,11 @@ pub const TERMINATING_GATEWAY: &str = "terminating-gateway";
 pub const INGRESS_GATEWAY: &str = "ingress-gateway";
 
 /// All gateway service kinds.
-pub const GATEWAYS: [&str; 4] = [MESH_GATEWAY, TERMINATING_GATEWAY, INGRESS_GATEWAY, "api-gateway"];
+pub const GATEWAY_KINDS: [&str; 4] =
+    [MESH_GATEWAY, TERMINATING_GATEWAY, INGRESS_GATEWAY, "api-gateway"];
 
 /// Tagged address key for a service's virtual IP, set on its proxies and Connect-native instances.
-pub const VIRTUAL_ADDRESS: &str = "consul-virtual";
+pub const VIRTUAL_IP_TAG: &str = "consul-virtual";
 
 /// An address of an instance under a tag such as `lan_ipv4` or `wan`.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -111,7 +111,7 @@ impl ServiceNode {
 
 /// Approximate size of the field names and fixed-size fields of a row in named MessagePack, in
 /// bytes.
-const FIXED_BYTES: usize = 1_024;
+const ROW_OVERHEAD_BYTES: usize = 1_024;
 
 impl CheckServiceNode {
     /// Estimates the size in the Raft log, in bytes: all sender-controlled strings plus a fixed
@@ -124,11 +124,11 @@ impl CheckServiceNode {
             string_bytes(&meta.sni) + string_bytes(&meta.spiffe_id) + string_bytes([&meta.protocol])
         });
         let tagged_addresses = service.tagged_addresses.iter();
-        FIXED_BYTES
+        ROW_OVERHEAD_BYTES
             + string_bytes([&node.id, &node.node, &node.address, &node.datacenter])
             + map_bytes(&node.meta)
             + map_bytes(&node.tagged_addresses)
-            + locality(node.locality.as_ref())
+            + locality_bytes(node.locality.as_ref())
             + string_bytes([&service.kind, &service.id, &service.service])
             + string_bytes([&service.address, &service.socket_path])
             + map_bytes(&service.meta)
@@ -136,7 +136,7 @@ impl CheckServiceNode {
             // Tags count twice, because the instance's checks also store them.
             + 2 * string_bytes(&service.tags)
             + tagged_addresses.map(|(key, location)| key.len() + location.address.len() + 64).sum::<usize>()
-            + locality(service.locality.as_ref())
+            + locality_bytes(service.locality.as_ref())
             + string_bytes(proxied)
             + peer_meta
             + checks.iter().map(|check| check_bytes(check)).sum::<usize>()
@@ -150,7 +150,7 @@ fn check_bytes(check: &HealthCheck) -> usize {
         + string_bytes(&check.service_tags)
 }
 
-fn locality(locality: Option<&Locality>) -> usize {
+fn locality_bytes(locality: Option<&Locality>) -> usize {
     locality.map_or(0, |location| location.region.len() + location.zone.len())
 }
 
@@ -158,8 +158,8 @@ fn map_bytes(map: &BTreeMap<Str, Str>) -> usize {
     map.iter().map(|(key, value)| key.len() + value.len() + 8).sum()
 }
 
-fn string_bytes<'a>(string_bytes: impl IntoIterator<Item = &'a Str>) -> usize {
-    string_bytes.into_iter().map(|text| text.len() + 4).sum()
+fn string_bytes<'a>(strings: impl IntoIterator<Item = &'a Str>) -> usize {
+    strings.into_iter().map(|text| text.len() + 4).sum()
 }
 
 #[cfg(test)]

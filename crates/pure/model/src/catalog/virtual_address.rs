@@ -9,7 +9,7 @@ use super::ServiceName;
 use crate::Str;
 
 /// Base of the virtual IP range. Allocation starts at the next address.
-const BASE: u32 = u32::from_be_bytes([240, 0, 0, 0]);
+const VIRTUAL_IP_BASE: u32 = u32::from_be_bytes([240, 0, 0, 0]);
 
 /// The virtual IPs of a local or imported service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,27 +40,28 @@ pub struct PeeredName {
 }
 
 /// Maximum number of manual virtual IPs per service.
-const MAX_MANUAL: usize = 8;
+const MAX_MANUAL_IPS: usize = 8;
 
 /// An invalid list of manual virtual IPs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum VirtualAddressError {
-    #[error("cannot associate more than {MAX_MANUAL} manual virtual IPs with the same service")]
+    #[error("cannot associate more than {MAX_MANUAL_IPS} manual virtual IPs with the same service")]
     TooMany,
     /// The value is not an IPv4 address.
     #[error("{0:?} is not a valid IPv4 address")]
-    NoAddress(Str),
+    #[serde(rename = "NoAddress")]
+    InvalidAddress(Str),
 }
 
 impl VirtualAddress {
     /// Validates, sorts and deduplicates manual virtual IPs.
     pub fn normalise_manual(addresses: &[Str]) -> Result<Vec<Str>, VirtualAddressError> {
-        if addresses.len() > MAX_MANUAL {
+        if addresses.len() > MAX_MANUAL_IPS {
             return Err(VirtualAddressError::TooMany);
         }
         let is_address = |text: &&Str| text.parse::<Ipv4Addr>().is_ok();
         if let Some(invalid) = addresses.iter().find(|text| !is_address(text)) {
-            return Err(VirtualAddressError::NoAddress(invalid.clone()));
+            return Err(VirtualAddressError::InvalidAddress(invalid.clone()));
         }
         let mut addresses = addresses.to_vec();
         addresses.sort();
@@ -69,10 +70,10 @@ impl VirtualAddress {
     }
 
     /// Number of virtual IPs available for allocation.
-    pub const COUNT: u32 = u32::from_be_bytes([15, 255, 255, 254]) - 1;
+    pub const POOL_SIZE: u32 = u32::from_be_bytes([15, 255, 255, 254]) - 1;
 
     /// Returns the allocated address.
     pub const fn address(&self) -> Ipv4Addr {
-        Ipv4Addr::from_bits(BASE.saturating_add(self.number))
+        Ipv4Addr::from_bits(VIRTUAL_IP_BASE.saturating_add(self.number))
     }
 }

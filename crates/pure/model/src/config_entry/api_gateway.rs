@@ -6,7 +6,7 @@ use super::{
     InvalidEntry, ResourceReference, Status,
     mesh::tls_problem,
     settings::{entry, settings},
-    validation::{check_meta, reject},
+    validation::{reject, validate_entry_meta},
 };
 use crate::{Nullable, Str, shape::is_zero};
 
@@ -69,7 +69,7 @@ impl ApiGateway {
                 certificate.set_default_kind(CERTIFICATE_KINDS[0]);
             }
         }
-        check_meta(&self.meta)?;
+        validate_entry_meta(&self.meta)?;
         if self.listeners.is_empty() {
             return reject("api gateway must have at least one listener");
         }

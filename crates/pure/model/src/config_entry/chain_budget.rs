@@ -9,11 +9,11 @@ use super::validation::{InvalidEntry, reject};
 /// Size up to which a chain does not count against the budget, so that any number of ordinary
 /// chains may reference a service. A chain's size is its number of services, failover targets,
 /// redirects and nested splits.
-const FREE_SIZE: usize = 200;
+const FREE_CHAIN_SIZE: usize = 200;
 
-/// Maximum sum, over all compiled chains, of the size in excess of `FREE_SIZE`. Large enough for a
+/// Maximum sum, over all compiled chains, of the size in excess of `FREE_CHAIN_SIZE`. Large enough for a
 /// write to compile a maximum-size chain several times.
-const MAX_EXCESS: usize = 60_000;
+const MAX_EXCESS_SIZE: usize = 60_000;
 
 /// Tracks the cost of the large chains compiled so far.
 #[derive(Debug, Default)]
@@ -22,15 +22,15 @@ pub struct ChainBudget(Cell<usize>);
 impl ChainBudget {
     /// Fails once the budget is exceeded and no further chain may be compiled.
     pub fn check(&self) -> Result<(), InvalidEntry> {
-        if self.0.get() <= MAX_EXCESS {
+        if self.0.get() <= MAX_EXCESS_SIZE {
             return Ok(());
         }
         reject(format!(
-            "this change affects too many large discovery chains: their combined size exceeds {MAX_EXCESS} services, failover targets, redirects and nested splits (excluding the first {FREE_SIZE} per chain); simplify or delete the routers, splitters and resolvers that reference this service first"
+            "this change affects too many large discovery chains: their combined size exceeds {MAX_EXCESS_SIZE} services, failover targets, redirects and nested splits (excluding the first {FREE_CHAIN_SIZE} per chain); simplify or delete the routers, splitters and resolvers that reference this service first"
         ))
     }
 
     pub(crate) fn charge(&self, size: usize) {
-        self.0.set(self.0.get().saturating_add(size.saturating_sub(FREE_SIZE)));
+        self.0.set(self.0.get().saturating_add(size.saturating_sub(FREE_CHAIN_SIZE)));
     }
 }

@@ -17,7 +17,7 @@ pub trait Entries {
     /// Returns the maximum number of failover targets and redirects that one discovery chain may
     /// follow. A resolver's targets are counted again for each of its subsets that a route or split
     /// references.
-    fn max_chain_detours(&self) -> usize {
+    fn max_failovers_and_redirects(&self) -> usize {
         10_000
     }
 
@@ -32,7 +32,7 @@ pub trait Entries {
     }
 
     /// Returns all entries of kind `K`.
-    fn all<'e, K: EntryKind + 'e>(&'e self) -> Vec<&'e K> {
+    fn all_of_kind<'e, K: EntryKind + 'e>(&'e self) -> Vec<&'e K> {
         self.entries(K::KIND).into_iter().filter_map(K::of).collect()
     }
 
@@ -50,12 +50,12 @@ pub trait Entries {
     }
 
     fn service_resolvers(&self) -> Vec<&ServiceResolver> {
-        self.all()
+        self.all_of_kind()
     }
 
     /// Returns all `service-intentions` entries of a partition.
     fn service_intentions(&self, partition: &str) -> Vec<&ServiceIntentions> {
-        let mut intentions = self.all::<ServiceIntentions>();
+        let mut intentions = self.all_of_kind::<ServiceIntentions>();
         intentions.retain(|entry| **entry.tenancy.partition() == *partition);
         intentions
     }

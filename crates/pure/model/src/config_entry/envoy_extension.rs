@@ -2,10 +2,10 @@
 
 use syntax::decoder::{Fields, Problem};
 
-use super::reading::{flag, opaque};
+use super::reading::{read_bool, read_opaque_object};
 use crate::catalog::EnvoyExtension;
 
-const BUILT_IN: [&str; 6] = [
+const BUILTIN_EXTENSIONS: [&str; 6] = [
     "builtin/aws/lambda",
     "builtin/ext-authz",
     "builtin/lua",
@@ -15,7 +15,7 @@ const BUILT_IN: [&str; 6] = [
 ];
 
 /// Version constraint operators. Longer operators precede their prefixes.
-const COMPARISONS: [&str; 7] = ["!=", ">=", "<=", "~>", "=", ">", "<"];
+const CONSTRAINT_OPERATORS: [&str; 7] = ["!=", ">=", "<=", "~>", "=", ">", "<"];
 
 pub(super) fn read_extensions(
     fields: &mut Fields<'_, '_>,
@@ -23,8 +23,8 @@ pub(super) fn read_extensions(
 ) -> Vec<EnvoyExtension> {
     fields.objects("EnvoyExtensions", |fields| EnvoyExtension {
         name: fields.text("Name"),
-        required: flag(fields, "Required"),
-        arguments: opaque(fields, "Arguments", problems),
+        required: read_bool(fields, "Required"),
+        arguments: read_opaque_object(fields, "Arguments", problems),
         consul_version: fields.text("ConsulVersion"),
         envoy_version: fields.text("EnvoyVersion"),
     })
@@ -43,7 +43,7 @@ pub(super) fn extension_problems(extensions: &[EnvoyExtension]) -> Vec<String> {
             Some(format!("{prefix}.ConsulVersion: Malformed constraint: {bad}"))
         } else if &**name == "builtin/ext-proc" {
             Some(format!("{prefix}[{name}]: this extension is not supported"))
-        } else if !BUILT_IN.contains(&&**name) {
+        } else if !BUILTIN_EXTENSIONS.contains(&&**name) {
             Some(format!("{prefix}[{name}]: name {name:?} is not a built-in extension"))
         } else {
             None
@@ -56,8 +56,10 @@ pub(super) fn extension_problems(extensions: &[EnvoyExtension]) -> Vec<String> {
 fn malformed_constraint(text: &str) -> Option<&str> {
     let is_constraint = |part: &&str| {
         let part = part.trim();
-        let version =
-            COMPARISONS.iter().find_map(|operator| part.strip_prefix(operator)).unwrap_or(part);
+        let version = CONSTRAINT_OPERATORS
+            .iter()
+            .find_map(|operator| part.strip_prefix(operator))
+            .unwrap_or(part);
         is_version(version.trim_start())
     };
     if text.is_empty() { None } else { text.split(',').find(|part| !is_constraint(part)) }

@@ -4,7 +4,7 @@
 use syntax::spelling::suggestion_suffix;
 
 use super::ExportedServices;
-use crate::{catalog::CONSUL, peering::validate_name, sanitize_name};
+use crate::{catalog::CONSUL_SERVICE_NAME, peering::validate_name, sanitize_name};
 
 /// Maximum number of warnings per entry, since they are sent in response headers.
 const MAX_WARNINGS: usize = 10;
@@ -24,10 +24,10 @@ impl ExportedServices {
             let name = &*service.name;
             let is_registered =
                 services.iter().any(|registered| registered.eq_ignore_ascii_case(name));
-            if name.eq_ignore_ascii_case(CONSUL) {
-                warn(name, format!("the service {CONSUL} is never exported"));
+            if name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME) {
+                warn(name, format!("the service {CONSUL_SERVICE_NAME} is never exported"));
             } else if name != "*" && !is_registered {
-                let others = services.iter().copied().filter(|name| *name != CONSUL);
+                let others = services.iter().copied().filter(|name| *name != CONSUL_SERVICE_NAME);
                 let hint = suggestion_suffix(name, others);
                 warn(name, format!("no service \"{}\" is registered{hint}", sanitize_name(name)));
             }
@@ -39,7 +39,8 @@ impl ExportedServices {
             }
             let hint = match suggestion_suffix(peer, peers.iter().copied()) {
                 suggestion if suggestion.is_empty() && validate_name(peer).is_err() => {
-                    "; peering names may contain only lowercase letters, digits and dashes".to_owned()
+                    "; peering names may contain only lowercase letters, digits and dashes"
+                        .to_owned()
                 }
                 hint => hint,
             };

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use syntax::decoder::{Fields, Problem};
 
 use super::{
-    EntryTenancy, InvalidEntry, read_tail,
-    validation::{check_meta, reject},
+    EntryTenancy, InvalidEntry, read_meta,
+    validation::{reject, validate_entry_meta},
 };
 use crate::{Str, shape, tenancy::DEFAULT};
 
@@ -74,7 +74,7 @@ impl ExportedServices {
         Self {
             name: fields.text("Name"),
             services: fields.objects("Services", ExportedService::read),
-            meta: read_tail(fields),
+            meta: read_meta(fields),
             tenancy: EntryTenancy::read(fields),
             create_index: 0,
             modify_index: 0,
@@ -94,7 +94,7 @@ impl ExportedServices {
         if self.name != *partition {
             return reject(format!("exported-services Name must be {partition:?}"));
         }
-        check_meta(&self.meta)?;
+        validate_entry_meta(&self.meta)?;
         for check in [ExportedService::sameness_problem, ExportedService::problem] {
             for (i, service) in self.services.iter().enumerate() {
                 if let Some(problem) = check(service) {
@@ -165,7 +165,7 @@ impl Consumer {
     fn read(fields: &mut Fields<'_, '_>) -> Self {
         let (peer, peer_name) = (fields.text("Peer"), fields.text("PeerName"));
         if !peer.is_empty() && !peer_name.is_empty() && peer != peer_name {
-            fields.conflict("Peer", "PeerName");
+            fields.report_conflict("Peer", "PeerName");
         }
         Self {
             peer: if peer.is_empty() { peer_name } else { peer },

@@ -1,6 +1,6 @@
 //! The `file-system-certificate` config entry.
 
-use super::{InvalidEntry, settings::entry, validation::check_meta};
+use super::{InvalidEntry, settings::entry, validation::validate_entry_meta};
 use crate::Str;
 
 entry! {
@@ -15,6 +15,6 @@ entry! {
 
 impl FileSystemCertificate {
     pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
-        check_meta(&self.meta)
+        validate_entry_meta(&self.meta)
     }
 }

@@ -5,16 +5,16 @@ use serde_json::{Value, value};
 
 use super::ConfigEntry;
 
-const INDEXES: [&str; 2] = ["CreateIndex", "ModifyIndex"];
+const INDEX_FIELDS: [&str; 2] = ["CreateIndex", "ModifyIndex"];
 
 impl ConfigEntry {
     /// Hashes everything except the indexes and the server-written `Status`, using 64-bit FNV-1a
     /// over compact JSON with sorted keys. The values differ from Consul's.
     pub fn content_hash(&self) -> u64 {
-        self.fields().map_or(0, |fields| hash_content(&fields))
+        self.to_json_value().map_or(0, |fields| hash_content(&fields))
     }
 
-    fn fields(&self) -> serde_json::Result<Value> {
+    fn to_json_value(&self) -> serde_json::Result<Value> {
         Self::serialize(self, value::Serializer)
     }
 }
@@ -25,10 +25,10 @@ impl Serialize for ConfigEntry {
         if !serializer.is_human_readable() {
             return Self::serialize(self, serializer);
         }
-        let mut entry = self.fields().map_err(S::Error::custom)?;
+        let mut entry = self.to_json_value().map_err(S::Error::custom)?;
         let hash = hash_content(&entry);
         if let Some(fields) = entry.as_object_mut() {
-            let indexes = INDEXES.map(|name| (name, fields.shift_remove(name)));
+            let indexes = INDEX_FIELDS.map(|name| (name, fields.shift_remove(name)));
             fields.insert("Hash".to_owned(), hash.into());
             let present = indexes.into_iter().filter_map(|(name, index)| Some((name, index?)));
             fields.extend(present.map(|(name, index)| (name.to_owned(), index)));
@@ -44,14 +44,14 @@ impl<'de> Deserialize<'de> for ConfigEntry {
 }
 
 fn hash_content(entry: &Value) -> u64 {
-    const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
-    const PRIME: u64 = 0x0000_0100_0000_01b3;
+    const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
     let mut content = entry.clone();
     if let Some(fields) = content.as_object_mut() {
-        let server_written = INDEXES.iter().chain(&["Status"]);
+        let server_written = INDEX_FIELDS.iter().chain(&["Status"]);
         server_written.for_each(|name| drop(fields.shift_remove(*name)));
     }
     content.sort_all_objects();
-    let fold = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(PRIME);
-    content.to_string().bytes().fold(OFFSET, fold)
+    let fold = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+    content.to_string().bytes().fold(FNV_OFFSET_BASIS, fold)
 }

@@ -1,9 +1,9 @@
 //! Hostname validation.
 
 /// Maximum length of a name without the trailing dot, in bytes.
-const MAX_NAME: usize = 253;
+const MAX_NAME_LEN: usize = 253;
 /// Maximum length of a label, in bytes.
-const MAX_LABEL: usize = 63;
+const MAX_LABEL_LEN: usize = 63;
 
 /// Returns `true` if `name` fits the DNS length limits. Labels may contain any character except a
 /// dot.
@@ -11,5 +11,6 @@ pub(super) fn is_domain_name(name: &str) -> bool {
     let name = name.strip_suffix('.').unwrap_or(name);
     let mut labels = name.split('.');
     name.is_empty()
-        || name.len() <= MAX_NAME && labels.all(|label| (1..=MAX_LABEL).contains(&label.len()))
+        || name.len() <= MAX_NAME_LEN
+            && labels.all(|label| (1..=MAX_LABEL_LEN).contains(&label.len()))
 }

@@ -13,7 +13,7 @@ use super::{
     hostname::is_domain_name,
     resource_reference::parents_problem,
     settings::{entry, settings},
-    validation::{check_meta, reject},
+    validation::{reject, validate_entry_meta},
 };
 use crate::{Nullable, Str, shape::is_zero};
 
@@ -75,7 +75,7 @@ impl HttpRoute {
         if let Some(problem) = parents_problem(&self.parents) {
             return reject(problem);
         }
-        check_meta(&self.meta)?;
+        validate_entry_meta(&self.meta)?;
         for (i, rule) in self.rules.iter().enumerate() {
             for (j, matching) in rule.matches.iter().enumerate() {
                 if let Some(problem) = matching.problem() {

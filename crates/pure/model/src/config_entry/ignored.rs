@@ -56,10 +56,14 @@ const SUPPORTED_MODES: [&str; 3] = ["direct", "none", "strict"];
 impl ConfigEntry {
     /// Returns a warning listing the entry's settings that have no effect, if any.
     pub(super) fn ignored_settings(&self) -> Option<String> {
-        const PROXY: &str = "the built-in proxy does not support these settings";
+        const UNSUPPORTED_BY_PROXY: &str = "the built-in proxy does not support these settings";
         let (paths, reason): (&[&[&str]], _) = match self {
-            Self::ProxyDefaults(_) => (&[COMMON_PROXY_PATHS, PROXY_DEFAULTS_PATHS], PROXY),
-            Self::ServiceDefaults(_) => (&[COMMON_PROXY_PATHS, SERVICE_DEFAULTS_PATHS], PROXY),
+            Self::ProxyDefaults(_) => {
+                (&[COMMON_PROXY_PATHS, PROXY_DEFAULTS_PATHS], UNSUPPORTED_BY_PROXY)
+            }
+            Self::ServiceDefaults(_) => {
+                (&[COMMON_PROXY_PATHS, SERVICE_DEFAULTS_PATHS], UNSUPPORTED_BY_PROXY)
+            }
             Self::ServiceResolver(_) => (
                 &[RESOLVER_PATHS],
                 "the built-in proxy connects directly to upstream instances; for failover or \

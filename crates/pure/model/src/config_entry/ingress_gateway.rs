@@ -11,7 +11,7 @@ use super::{
     hostname::is_domain_name,
     service_defaults::is_http_like,
     settings::{entry, settings},
-    validation::{check_meta, reject},
+    validation::{reject, validate_entry_meta},
 };
 use crate::{Nullable, Str, shape::is_zero};
 
@@ -85,7 +85,7 @@ impl IngressGateway {
                 protocol => protocol.to_lowercase().into(),
             };
         }
-        check_meta(&self.meta)?;
+        validate_entry_meta(&self.meta)?;
         let problem = self.tls.problem().or_else(|| {
             let mut ports = BTreeSet::new();
             self.listeners.iter().find_map(|listener| {

@@ -9,7 +9,7 @@ use syntax::decoder::Fields;
 use super::{
     InvalidEntry,
     settings::{Setting, entry},
-    validation::{check_meta, reject},
+    validation::{reject, validate_entry_meta},
 };
 use crate::Str;
 
@@ -50,11 +50,11 @@ impl PrivateKey {
 
 impl InlineCertificate {
     pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
-        check_meta(&self.meta)?;
-        if !has_pem(&self.private_key.0, "PRIVATE KEY") {
+        validate_entry_meta(&self.meta)?;
+        if !has_pem_block(&self.private_key.0, "PRIVATE KEY") {
             return reject("failed to parse private key PEM");
         }
-        if !has_pem(&self.certificate, "CERTIFICATE") {
+        if !has_pem_block(&self.certificate, "CERTIFICATE") {
             return reject("failed to parse certificate PEM");
         }
         Ok(())
@@ -63,7 +63,7 @@ impl InlineCertificate {
 
 /// Returns `true` if `text` contains a PEM block whose label ends with `label`. Key labels may
 /// start with the algorithm.
-fn has_pem(text: &str, label: &str) -> bool {
+fn has_pem_block(text: &str, label: &str) -> bool {
     let mut lines = text.lines().map(str::trim_end);
     while let Some(line) = lines.next() {
         let block_label =

@@ -11,7 +11,7 @@ pub use key_set::{
 use super::{
     InvalidEntry,
     settings::{entry, settings},
-    validation::{check_meta, reject, reject_all},
+    validation::{reject, reject_all, validate_entry_meta},
 };
 use crate::{Str, shape::is_zero};
 
@@ -83,7 +83,7 @@ impl JwtIssuer {
         if self.name.is_empty() {
             return reject("Name is required");
         }
-        check_meta(&self.meta)?;
+        validate_entry_meta(&self.meta)?;
         let Some(keys) = &self.key_set else { return reject("JSONWebKeySet is required") };
         if let Some(problem) = keys.problem() {
             return reject(problem);

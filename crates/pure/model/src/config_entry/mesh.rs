@@ -14,7 +14,8 @@ pub use tls::{MeshDirectionalTls, MeshTls};
 use syntax::decoder::{Fields, Problem};
 
 use super::{
-    EntryKind, EntryTenancy, InvalidEntry, read_tail, reading::flag, validation::check_meta,
+    EntryKind, EntryTenancy, InvalidEntry, read_meta, reading::read_bool,
+    validation::validate_entry_meta,
 };
 use crate::{Str, shape};
 
@@ -95,19 +96,22 @@ impl Mesh {
 
     pub(super) fn read(fields: &mut Fields<'_, '_>, _: &mut Vec<Problem>) -> Self {
         let transparent_proxy = fields.nested("TransparentProxy", |fields| MeshTransparentProxy {
-            mesh_destinations_only: flag(fields, "MeshDestinationsOnly"),
+            mesh_destinations_only: read_bool(fields, "MeshDestinationsOnly"),
         });
         Self {
             name: kind(),
             transparent_proxy: transparent_proxy.unwrap_or_default(),
-            allow_enabling_permissive_mutual_tls: flag(fields, "AllowEnablingPermissiveMutualTLS"),
-            validate_clusters: flag(fields, "ValidateClusters"),
+            allow_enabling_permissive_mutual_tls: read_bool(
+                fields,
+                "AllowEnablingPermissiveMutualTLS",
+            ),
+            validate_clusters: read_bool(fields, "ValidateClusters"),
             tls: fields.nested("TLS", MeshTls::read),
             http: fields.nested("HTTP", MeshHttp::read),
             peering: fields.nested("Peering", |fields| MeshPeering {
-                peer_through_mesh_gateways: flag(fields, "PeerThroughMeshGateways"),
+                peer_through_mesh_gateways: read_bool(fields, "PeerThroughMeshGateways"),
             }),
-            meta: read_tail(fields),
+            meta: read_meta(fields),
             tenancy: EntryTenancy::read(fields),
             create_index: 0,
             modify_index: 0,
@@ -115,8 +119,8 @@ impl Mesh {
     }
 
     pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
-        check_meta(&self.meta)?;
-        self.tls.as_ref().map_or(Ok(()), MeshTls::check)?;
-        self.http.as_ref().map_or(Ok(()), MeshHttp::check)
+        validate_entry_meta(&self.meta)?;
+        self.tls.as_ref().map_or(Ok(()), MeshTls::validate)?;
+        self.http.as_ref().map_or(Ok(()), MeshHttp::validate)
     }
 }

@@ -24,7 +24,7 @@ const NEWER_FIELDS: &[(&str, &[&str], &[&str])] = &[
     (
         "ingress-gateway",
         &["Defaults.PassiveHealthCheck", "Listeners.Services.PassiveHealthCheck"],
-        OUTLIER_DETECTION,
+        OUTLIER_DETECTION_FIELDS,
     ),
     ("service-defaults", &[""], &["MaxRequestHeadersKB"]),
     (
@@ -38,11 +38,11 @@ const NEWER_FIELDS: &[(&str, &[&str], &[&str])] = &[
             "UpstreamConfig.Defaults.PassiveHealthCheck",
             "UpstreamConfig.Overrides.PassiveHealthCheck",
         ],
-        OUTLIER_DETECTION,
+        OUTLIER_DETECTION_FIELDS,
     ),
 ];
 
-const OUTLIER_DETECTION: &[&str] =
+const OUTLIER_DETECTION_FIELDS: &[&str] =
     &["Consecutive5xx", "ConsecutiveGatewayFailure", "EnforcingConsecutiveGatewayFailure"];
 
 /// Fields whose zero value means "not set". The remaining fields are pointers in Go, so `0` and
@@ -59,14 +59,14 @@ pub(super) fn without_newer_fields<'v>(
     for (_, parents, names) in NEWER_FIELDS.iter().filter(|row| row.0 == kind) {
         for parent in *parents {
             let steps: Vec<&str> = parent.split_terminator('.').collect();
-            remove(entry.to_mut(), &steps, names, "", problems);
+            remove_fields(entry.to_mut(), &steps, names, "", problems);
         }
     }
     entry
 }
 
 /// Removes `names` from the objects at `steps` below `value`, which is at `path`.
-fn remove(
+fn remove_fields(
     value: &mut Value,
     steps: &[&str],
     names: &[&str],
@@ -78,12 +78,12 @@ fn remove(
     match (value, steps.split_first()) {
         (Value::Array(items), _) => {
             for (index, item) in items.iter_mut().enumerate() {
-                remove(item, steps, names, &format!("{path}[{index}]"), problems);
+                remove_fields(item, steps, names, &format!("{path}[{index}]"), problems);
             }
         }
         (Value::Object(fields), Some((step, rest))) => {
             for (key, inner) in fields.iter_mut().filter(|(key, _)| is_spelling_of(key, step)) {
-                remove(inner, rest, names, &child_path(key), problems);
+                remove_fields(inner, rest, names, &child_path(key), problems);
             }
         }
         (Value::Object(fields), None) => fields.retain(|key, value| {

@@ -14,7 +14,7 @@ const BOUND_GATEWAY: &str = "bound-api-gateway";
 const SAMENESS_GROUP: &str = "sameness-group";
 
 /// Returns the permissions required to read an entry.
-pub fn to_read(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
+pub fn required_to_read(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
     match kind {
         // Every proxy needs these entries.
         ProxyDefaults::KIND | Mesh::KIND | SAMENESS_GROUP => Required::Nothing,
@@ -41,7 +41,7 @@ pub fn to_read(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
 
 /// Returns the permissions required to write an entry. Routing traffic to another service also
 /// requires `service:read` on it, unless it is imported from a peer.
-pub fn to_write(tenancy: &Tenancy, entry: &ConfigEntry) -> Required {
+pub fn required_to_write(tenancy: &Tenancy, entry: &ConfigEntry) -> Required {
     let on_entry = entry_permission(tenancy, entry.kind(), entry.name(), Access::Write);
     let empty = Str::from("");
     let targets: Vec<[&Str; 4]> = match entry {
@@ -96,7 +96,7 @@ fn resolver_targets<'e>(resolver: &'e ServiceResolver, empty: &'e Str) -> Vec<[&
 }
 
 /// Returns the permissions required to delete an entry.
-pub fn to_delete(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
+pub fn required_to_delete(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
     entry_permission(tenancy, kind, name, Access::Write)
 }
 
@@ -131,7 +131,7 @@ mod tests {
         };
         let other_namespace = Tenancy { namespace: "b".into(), ..Tenancy::default() };
         assert_eq!(
-            to_write(&tenancy, &entry),
+            required_to_write(&tenancy, &entry),
             Required::All(vec![
                 to(Access::Write, "web"),
                 to(Access::Read, "shop"),
@@ -143,8 +143,9 @@ mod tests {
 
     #[test]
     fn each_kind_maps_to_its_acl_resource() {
-        let resource = |kind: &str| match to_delete(&Tenancy::default(), kind, &"x".into()) {
-            Required::Permission(right) => right.resource,
+        let resource = |kind: &str| match required_to_delete(&Tenancy::default(), kind, &"x".into())
+        {
+            Required::Permission(permission) => permission.resource,
             other => panic!("{other:?}"),
         };
         let service =
@@ -157,6 +158,9 @@ mod tests {
             };
             assert_eq!(resource(kind), expected, "{kind}");
         }
-        assert_eq!(to_read(&Tenancy::default(), "mesh", &"mesh".into()), Required::Nothing);
+        assert_eq!(
+            required_to_read(&Tenancy::default(), "mesh", &"mesh".into()),
+            Required::Nothing
+        );
     }
 }

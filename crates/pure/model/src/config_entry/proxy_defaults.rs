@@ -9,11 +9,11 @@ use syntax::decoder::{Fields, Problem};
 use super::{
     EntryTenancy, InvalidEntry,
     envoy_extension::{extension_problems, read_extensions},
-    proxy_settings::{ProxySettings, check_access_logs},
-    read_tail,
-    reading::opaque,
+    proxy_settings::{ProxySettings, validate_access_logs},
+    read_meta,
+    reading::read_opaque_object,
     service_resolver::{FailoverPolicy, PrioritizeByLocality},
-    validation::{check_meta, reject, reject_all},
+    validation::{reject, reject_all, validate_entry_meta},
 };
 use crate::{
     Str,
@@ -22,10 +22,10 @@ use crate::{
 
 /// The only valid name of a `proxy-defaults` entry.
 pub(super) const GLOBAL: &str = "global";
-const SOCKET_DIR: &str = "envoy_hcp_metrics_bind_socket_dir";
+const SOCKET_DIR_KEY: &str = "envoy_hcp_metrics_bind_socket_dir";
 /// Maximum length of the socket directory, in bytes. Leaves space for the file name within the
 /// portable 104-byte limit on socket paths.
-const MAX_SOCKET_DIR: usize = 70;
+const MAX_SOCKET_DIR_LEN: usize = 70;
 
 /// Defaults for all proxies of a partition, unless overridden per service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -67,14 +67,14 @@ impl ProxyDefaults {
     pub(super) fn read(fields: &mut Fields<'_, '_>, problems: &mut Vec<Problem>) -> Self {
         Self {
             name: fields.text("Name"),
-            config: opaque(fields, "Config", problems),
+            config: read_opaque_object(fields, "Config", problems),
             proxy: ProxySettings::read(fields),
             access_logs: fields.nested("AccessLogs", AccessLogs::read).unwrap_or_default(),
             envoy_extensions: read_extensions(fields, problems),
             failover_policy: fields.nested("FailoverPolicy", FailoverPolicy::read),
             prioritize_by_locality: fields
                 .nested("PrioritizeByLocality", PrioritizeByLocality::read),
-            meta: read_tail(fields),
+            meta: read_meta(fields),
             tenancy: EntryTenancy::read(fields),
             create_index: 0,
             modify_index: 0,
@@ -87,21 +87,23 @@ impl ProxyDefaults {
             return reject(format!("invalid name ({name:?}), only {GLOBAL:?} is supported"));
         }
         self.name = GLOBAL.into();
-        check_access_logs(&self.access_logs)?;
-        check_meta(&self.meta)?;
-        let socket_dir = self.config.as_ref().and_then(|config| config.get(SOCKET_DIR)?.as_str());
-        if let Some(length) = socket_dir.map(str::len).filter(|length| *length > MAX_SOCKET_DIR) {
+        validate_access_logs(&self.access_logs)?;
+        validate_entry_meta(&self.meta)?;
+        let socket_dir =
+            self.config.as_ref().and_then(|config| config.get(SOCKET_DIR_KEY)?.as_str());
+        if let Some(length) = socket_dir.map(str::len).filter(|length| *length > MAX_SOCKET_DIR_LEN)
+        {
             return reject(format!(
-                "Config: {SOCKET_DIR} length {length} exceeds max {MAX_SOCKET_DIR}"
+                "Config: {SOCKET_DIR_KEY} length {length} exceeds max {MAX_SOCKET_DIR_LEN}"
             ));
         }
         reject_all(&extension_problems(&self.envoy_extensions))?;
         if let Some(policy) = &self.failover_policy {
-            policy.check()?;
+            policy.validate()?;
         }
         if let Some(preference) = &self.prioritize_by_locality {
-            preference.check()?;
+            preference.validate()?;
         }
-        self.proxy.check()
+        self.proxy.validate()
     }
 }

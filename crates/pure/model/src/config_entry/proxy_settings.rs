@@ -34,7 +34,7 @@ impl ProxySettings {
     }
 
     /// Returns these settings with unset values taken from `fallback`.
-    pub(crate) fn or(&self, fallback: &Self) -> Self {
+    pub(crate) fn with_fallback(&self, fallback: &Self) -> Self {
         let or =
             |value: &Str, fallback: &Str| if value.is_empty() { fallback } else { value }.clone();
         let (transparent, paths) = (&self.transparent_proxy, &self.expose.paths);
@@ -66,12 +66,12 @@ impl ProxySettings {
                 .nested("TransparentProxy", TransparentProxy::read)
                 .unwrap_or_default(),
             mutual_tls_mode: fields.text("MutualTLSMode"),
-            mesh_gateway: MeshGatewayMode::read_in(fields),
+            mesh_gateway: MeshGatewayMode::read_from_parent(fields),
             expose: fields.nested("Expose", Expose::read).unwrap_or_default(),
         }
     }
 
-    pub(super) fn check(&self) -> Result<(), InvalidEntry> {
+    pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         match &*self.mutual_tls_mode {
             "" | "strict" | PERMISSIVE => Ok(()),
             other => reject(format!(
@@ -82,7 +82,7 @@ impl ProxySettings {
 }
 
 /// Validates `AccessLogs`.
-pub(super) fn check_access_logs(logs: &AccessLogs) -> Result<(), InvalidEntry> {
+pub(super) fn validate_access_logs(logs: &AccessLogs) -> Result<(), InvalidEntry> {
     match &*logs.sink {
         "" | "stderr" | "stdout" => {}
         "file" if logs.path.is_empty() => {

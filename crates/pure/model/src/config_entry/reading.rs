@@ -10,7 +10,7 @@ use crate::{Str, Timestamp};
 
 /// Reads a map from user-defined keys to objects. Errors go to `problems`, because the field cursor
 /// tracks only known keys.
-pub(super) fn members<T>(
+pub(super) fn read_object_map<T>(
     fields: &mut Fields<'_, '_>,
     name: &'static str,
     problems: &mut Vec<Problem>,
@@ -18,7 +18,7 @@ pub(super) fn members<T>(
 ) -> BTreeMap<Str, T> {
     let mut members = BTreeMap::new();
     let Some((path, value)) = fields.take(name) else { return members };
-    for object in maps(&path, value, problems) {
+    for object in iter_objects(&path, value, problems) {
         for (key, value) in object {
             let member = read_object(&format!("{path}.{key}"), value, problems, &mut read);
             members.insert(Str::from(key.as_str()), member);
@@ -31,17 +31,17 @@ pub(super) fn members<T>(
 ///
 /// HCL turns every block into a one-element list. As in Consul, such lists are unwrapped under the
 /// object's own keys, and recursively within them.
-pub(super) fn opaque(
+pub(super) fn read_opaque_object(
     fields: &mut Fields<'_, '_>,
     name: &'static str,
     problems: &mut Vec<Problem>,
 ) -> Option<Map<String, Value>> {
     let (path, value) = fields.take(name)?;
     let mut object = Map::new();
-    for map in maps(&path, value, problems) {
+    for map in iter_objects(&path, value, problems) {
         for (key, value) in map {
             let value = match value {
-                Value::Array(items) if items.len() == 1 => without_blocks(&items[0]),
+                Value::Array(items) if items.len() == 1 => unwrap_hcl_blocks(&items[0]),
                 other => other.clone(),
             };
             object.insert(key.clone(), value);
@@ -50,22 +50,22 @@ pub(super) fn opaque(
     Some(object)
 }
 
-fn without_blocks(value: &Value) -> Value {
+fn unwrap_hcl_blocks(value: &Value) -> Value {
     match value {
         Value::Object(map) => {
             let member = |value: &Value| match value {
-                Value::Array(items) if items.len() == 1 => without_blocks(&items[0]),
-                other => without_blocks(other),
+                Value::Array(items) if items.len() == 1 => unwrap_hcl_blocks(&items[0]),
+                other => unwrap_hcl_blocks(other),
             };
             map.iter().map(|(key, value)| (key.clone(), member(value))).collect()
         }
-        Value::Array(items) => items.iter().map(without_blocks).collect(),
+        Value::Array(items) => items.iter().map(unwrap_hcl_blocks).collect(),
         single => single.clone(),
     }
 }
 
 /// Iterates over `value` if it is an object, or over its elements if it is a list of objects.
-fn maps<'a>(
+fn iter_objects<'a>(
     path: &str,
     value: &'a Value,
     problems: &mut Vec<Problem>,
@@ -75,13 +75,13 @@ fn maps<'a>(
         single => std::slice::from_ref(single),
     };
     if let Some(other) = list.iter().find(|item| !item.is_object()) {
-        problems.push(Problem::kind(path, "an object", other));
+        problems.push(Problem::type_mismatch(path, "an object", other));
     }
     list.iter().filter_map(Value::as_object)
 }
 
 /// Reads an optional RFC 3339 timestamp.
-pub(super) fn time(
+pub(super) fn read_timestamp(
     fields: &mut Fields<'_, '_>,
     name: &'static str,
     problems: &mut Vec<Problem>,
@@ -89,33 +89,36 @@ pub(super) fn time(
     let (path, value) = fields.take(name)?;
     let time = value.as_str().and_then(|text| syntax::gotime::parse_rfc3339(text).ok());
     if time.is_none() {
-        problems.push(Problem::kind(&path, "an RFC 3339 timestamp", value));
+        problems.push(Problem::type_mismatch(&path, "an RFC 3339 timestamp", value));
     }
     time.map(Timestamp)
 }
 
 /// Reads a boolean, defaulting to `false`.
-pub(super) fn flag(fields: &mut Fields<'_, '_>, name: &'static str) -> bool {
+pub(super) fn read_bool(fields: &mut Fields<'_, '_>, name: &'static str) -> bool {
     fields.flag(name).unwrap_or_default()
 }
 
 /// Reads an optional number.
-pub(super) fn number<N: FromStr>(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<N> {
-    fields.number::<Optional<N>>(name).0
+pub(super) fn read_optional_number<N: FromStr>(
+    fields: &mut Fields<'_, '_>,
+    name: &'static str,
+) -> Option<N> {
+    fields.number::<OptionalNumber<N>>(name).0
 }
 
-struct Optional<N>(Option<N>);
+struct OptionalNumber<N>(Option<N>);
 
-impl<N> Default for Optional<N> {
+impl<N> Default for OptionalNumber<N> {
     fn default() -> Self {
         Self(None)
     }
 }
 
-impl<N: FromStr> FromStr for Optional<N> {
+impl<N: FromStr> FromStr for OptionalNumber<N> {
     type Err = N::Err;
 
     fn from_str(text: &str) -> Result<Self, N::Err> {
-        text.parse().map(|number| Self(Some(number)))
+        text.parse().map(|read_optional_number| Self(Some(read_optional_number)))
     }
 }

@@ -21,7 +21,7 @@ use super::{
     EntryTenancy, InvalidEntry,
     envoy_extension::{extension_problems, read_extensions},
     proxy_settings::ProxySettings,
-    read_tail,
+    read_meta,
     validation::{meta_problems, reject, reject_all},
 };
 use crate::{Str, catalog::EnvoyExtension, shape};
@@ -91,7 +91,7 @@ impl ServiceDefaults {
             balance_inbound_connections: fields.text("BalanceInboundConnections"),
             rate_limits: fields.nested("RateLimits", RateLimits::read),
             envoy_extensions: read_extensions(fields, problems),
-            meta: read_tail(fields),
+            meta: read_meta(fields),
             tenancy: EntryTenancy::read(fields),
             create_index: 0,
             modify_index: 0,
@@ -118,7 +118,7 @@ impl ServiceDefaults {
             problems.push(format!("invalid value for balance_inbound_connections: {strategy}"));
         }
         if !matches!(&*self.protocol, "" | "http" | "http2" | "grpc" | "tcp") {
-            let note = whitespace::note(&self.protocol);
+            let note = whitespace::hint_suffix(&self.protocol);
             problems.push(format!("invalid value for protocol: {}{note}", self.protocol));
         }
         if self.upstream_config.is_some() && self.destination.is_some() {
@@ -137,7 +137,7 @@ impl ServiceDefaults {
             );
         }
         problems.extend(extension_problems(&self.envoy_extensions));
-        self.proxy.check()?;
+        self.proxy.validate()?;
         reject_all(&problems)
     }
 }

@@ -12,15 +12,15 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 pub use jwt::{JwtClaim, JwtProvider, JwtRequirement};
-pub(super) use permission::METHODS;
+pub(super) use permission::HTTP_METHODS;
 pub use permission::{HeaderPermission, HttpPermission, IntentionPermission};
 pub use source::{Action, Source};
 
 use syntax::decoder::{Fields, Problem};
 
 use super::{
-    EntryTenancy, InvalidEntry, read_tail,
-    validation::{check_meta, reject},
+    EntryTenancy, InvalidEntry, read_meta,
+    validation::{reject, validate_entry_meta},
 };
 use crate::Str;
 
@@ -62,7 +62,7 @@ impl ServiceIntentions {
             name: fields.text("Name"),
             sources: fields.objects("Sources", |fields| Source::read(fields, problems)),
             jwt: fields.nested("JWT", JwtRequirement::read),
-            meta: read_tail(fields),
+            meta: read_meta(fields),
             tenancy: EntryTenancy::read(fields),
             create_index: 0,
             modify_index: 0,
@@ -78,17 +78,17 @@ impl ServiceIntentions {
         if self.name.is_empty() {
             return reject("Name is required");
         }
-        if let Some(text) = partial_wildcard(&self.name) {
+        if let Some(text) = partial_wildcard_problem(&self.name) {
             return reject(format!("Name: {text}"));
         }
-        self.jwt.as_ref().map_or(Ok(()), JwtRequirement::check)?;
-        check_meta(&self.meta)?;
+        self.jwt.as_ref().map_or(Ok(()), JwtRequirement::validate)?;
+        validate_entry_meta(&self.meta)?;
         if self.sources.is_empty() {
             return reject("At least one source is required");
         }
         let mut seen = BTreeSet::new();
         for (i, source) in self.sources.iter().enumerate() {
-            source.check(i, &self.name)?;
+            source.validate(i, &self.name)?;
             let caller = (&source.peer, &source.partition, &source.namespace, &source.name);
             if !seen.insert(caller) {
                 let peer = match &*source.peer {
@@ -114,7 +114,7 @@ fn precedence(namespace: &str, source: &str, destination: &str) -> u8 {
     if namespace == "*" { base - 1 } else { base }
 }
 
-fn partial_wildcard(name: &str) -> Option<&'static str> {
+fn partial_wildcard_problem(name: &str) -> Option<&'static str> {
     (name.contains('*') && name != "*")
         .then_some("wildcard character '*' cannot be used with partial values")
 }

@@ -23,9 +23,9 @@ pub use subset::Subset;
 use syntax::decoder::{Fields, Problem};
 
 use super::{
-    EntryTenancy, InvalidEntry, read_tail,
-    reading::members,
-    validation::{check_meta, reject},
+    EntryTenancy, InvalidEntry, read_meta,
+    reading::read_object_map,
+    validation::{reject, validate_entry_meta},
 };
 use crate::{Str, shape, stored_times::duration_text};
 
@@ -71,15 +71,15 @@ impl ServiceResolver {
         Self {
             name: fields.text("Name"),
             default_subset: fields.text("DefaultSubset"),
-            subsets: members(fields, "Subsets", problems, Subset::read),
+            subsets: read_object_map(fields, "Subsets", problems, Subset::read),
             redirect: fields.nested("Redirect", Redirect::read),
-            failover: members(fields, "Failover", problems, Failover::read),
+            failover: read_object_map(fields, "Failover", problems, Failover::read),
             prioritize_by_locality: fields
                 .nested("PrioritizeByLocality", PrioritizeByLocality::read),
             connect_timeout: fields.duration("ConnectTimeout").unwrap_or_default(),
             request_timeout: fields.duration("RequestTimeout").unwrap_or_default(),
             load_balancer: fields.nested("LoadBalancer", LoadBalancer::read),
-            meta: read_tail(fields),
+            meta: read_meta(fields),
             tenancy: EntryTenancy::read(fields),
             create_index: 0,
             modify_index: 0,
@@ -90,22 +90,22 @@ impl ServiceResolver {
         if self.name.is_empty() {
             return reject("Name is required");
         }
-        check_meta(&self.meta)?;
+        validate_entry_meta(&self.meta)?;
         for (name, subset) in &self.subsets {
-            subset.check(name)?;
+            subset.validate(name)?;
         }
         if !self.default_subset.is_empty() && !self.has_subset(&self.default_subset) {
             let name = &*self.default_subset;
             return reject(format!("DefaultSubset {name:?} is not a valid subset"));
         }
         if let Some(preference) = &self.prioritize_by_locality {
-            preference.check()?;
+            preference.validate()?;
         }
         if let Some(redirect) = &self.redirect {
-            redirect.check(self)?;
+            redirect.validate(self)?;
         }
         for (subset, failover) in &self.failover {
-            failover.check(subset, self)?;
+            failover.validate(subset, self)?;
         }
         let timeouts =
             [("ConnectTimeout", self.connect_timeout), ("RequestTimeout", self.request_timeout)];
@@ -114,7 +114,7 @@ impl ServiceResolver {
                 return reject(format!("Bad {name} '{timeout}', must be >= 0"));
             }
         }
-        self.load_balancer.as_ref().map_or(Ok(()), LoadBalancer::check)
+        self.load_balancer.as_ref().map_or(Ok(()), LoadBalancer::validate)
     }
 
     /// Returns `true` if the resolver has no settings and is therefore equivalent to no resolver.

@@ -7,9 +7,9 @@ use syntax::duration::GoDuration;
 
 use super::{
     HeaderModifiers, InvalidEntry,
-    service_intentions::METHODS,
+    service_intentions::HTTP_METHODS,
     settings::{entry, settings},
-    validation::{check_meta, reject},
+    validation::{reject, validate_entry_meta},
 };
 use crate::{Nullable, Str, shape::is_zero, stored_times::duration_text};
 
@@ -130,7 +130,7 @@ impl ServiceRouter {
         if self.name.is_empty() {
             return reject("Name is required");
         }
-        check_meta(&self.meta)?;
+        validate_entry_meta(&self.meta)?;
         for (i, route) in self.routes.iter().enumerate() {
             if let Some(problem) = route.problem() {
                 return reject(format!("Route[{i}] {problem}"));
@@ -200,7 +200,7 @@ impl HttpRouteMatch {
         }
         let mut seen = BTreeSet::new();
         for method in &self.methods {
-            if !METHODS.contains(&&**method) {
+            if !HTTP_METHODS.contains(&&**method) {
                 return Some(format!("Methods contains an invalid method {:?}", &**method));
             }
             if !seen.insert(method) {

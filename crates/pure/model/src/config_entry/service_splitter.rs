@@ -9,7 +9,7 @@ pub use weight::Weight;
 use super::{
     HeaderModifiers, InvalidEntry,
     settings::{entry, settings},
-    validation::{check_meta, reject},
+    validation::{reject, validate_entry_meta},
 };
 use crate::{
     Str,
@@ -47,7 +47,7 @@ impl ServiceSplitter {
         if self.name.is_empty() {
             return reject("Name is required");
         }
-        check_meta(&self.meta)?;
+        validate_entry_meta(&self.meta)?;
         if self.splits.is_empty() {
             return reject("no splits configured");
         }

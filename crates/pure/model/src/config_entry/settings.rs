@@ -141,7 +141,7 @@ macro_rules! entry {
                 Self {
                     name: fields.text("Name"),
                     $($field: $crate::config_entry::settings::Setting::read(fields, $key),)*
-                    meta: $crate::config_entry::read_tail(fields),
+                    meta: $crate::config_entry::read_meta(fields),
                     tenancy: $crate::config_entry::EntryTenancy::read(fields),
                     create_index: 0,
                     modify_index: 0,

@@ -4,7 +4,7 @@ use super::{
     InvalidEntry, ResourceReference, Status,
     resource_reference::parents_problem,
     settings::{entry, settings},
-    validation::{check_meta, reject},
+    validation::{reject, validate_entry_meta},
 };
 use crate::{Nullable, Str, shape::is_zero};
 
@@ -40,6 +40,6 @@ impl TcpRoute {
         if let Some(problem) = parents_problem(&self.parents) {
             return reject(problem);
         }
-        check_meta(&self.meta)
+        validate_entry_meta(&self.meta)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     InvalidEntry,
     settings::{entry, settings},
-    validation::{check_meta, reject},
+    validation::{reject, validate_entry_meta},
 };
 use crate::{Nullable, Str, shape::is_zero};
 
@@ -41,7 +41,7 @@ settings! {
 
 impl TerminatingGateway {
     pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
-        check_meta(&self.meta)?;
+        validate_entry_meta(&self.meta)?;
         let mut seen = BTreeSet::new();
         for service in &*self.services {
             let name = &*service.name;

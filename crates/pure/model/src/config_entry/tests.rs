@@ -16,7 +16,7 @@ use syntax::multierror::format_errors;
 
 use super::*;
 
-const GUIDE_EXPORT: &str = r#"
+const EXPORT_EXAMPLE_FROM_DOCS: &str = r#"
 Kind = "exported-services"
 Name = "default"
 Services = [
@@ -33,12 +33,12 @@ PeerName = "cluster-02"
 ]
 "#;
 
-fn hcl(text: &str) -> Result<ConfigEntry, DecodeError> {
+fn decode_hcl(text: &str) -> Result<ConfigEntry, DecodeError> {
     ConfigEntry::decode(&syntax::hcl::parse(text).unwrap())
 }
 
 /// Decodes and normalises an entry.
-fn entry(json: Value) -> ConfigEntry {
+fn valid_entry(json: Value) -> ConfigEntry {
     let mut entry = ConfigEntry::decode(&json).unwrap();
     entry.normalise().unwrap();
     entry
@@ -57,23 +57,24 @@ fn error_list(reasons: &[&str]) -> String {
 
 #[test]
 fn peer_name_is_accepted_and_serialized_as_peer() {
-    let mut entry = hcl(GUIDE_EXPORT).unwrap();
-    entry.normalise().unwrap();
+    let mut valid_entry = decode_hcl(EXPORT_EXAMPLE_FROM_DOCS).unwrap();
+    valid_entry.normalise().unwrap();
     assert_eq!(
-        serde_json::to_value(&entry).unwrap(),
+        serde_json::to_value(&valid_entry).unwrap(),
         json!({"Kind": "exported-services", "Name": "default",
             "Services": [{"Name": "service-name", "Consumers": [{"Peer": "cluster-02"}]}],
-            "Hash": entry.content_hash(), "CreateIndex": 0, "ModifyIndex": 0})
+            "Hash": valid_entry.content_hash(), "CreateIndex": 0, "ModifyIndex": 0})
     );
-    let modern = hcl(&GUIDE_EXPORT.replace("PeerName", "peer")).unwrap();
-    let snake = hcl(&GUIDE_EXPORT.replace("PeerName", "peer_name")).unwrap();
+    let modern = decode_hcl(&EXPORT_EXAMPLE_FROM_DOCS.replace("PeerName", "peer")).unwrap();
+    let snake = decode_hcl(&EXPORT_EXAMPLE_FROM_DOCS.replace("PeerName", "peer_name")).unwrap();
     assert_eq!((modern.name(), &modern), (snake.name(), &snake));
 }
 
 #[test]
 fn peer_and_peer_name_must_agree() {
     let both = r#"PeerName = "a" Peer = "b""#;
-    let error = hcl(&GUIDE_EXPORT.replace(r#"PeerName = "cluster-02""#, both)).unwrap_err();
+    let error = decode_hcl(&EXPORT_EXAMPLE_FROM_DOCS.replace(r#"PeerName = "cluster-02""#, both))
+        .unwrap_err();
     assert!(error.to_string().contains("Services[0].Consumers[0].PeerName"), "{error}");
 }
 
@@ -99,30 +100,30 @@ fn rejects_unknown_and_unwritable_kinds() {
     assert_eq!(none, "Payload does not contain a kind/Kind key at the top level");
     let number = ConfigEntry::decode(&json!({"Kind": 7})).unwrap_err().to_string();
     assert_eq!(number, "Kind value in payload is not a string");
-    assert!(KINDS.iter().all(|kind| UnwritableKind::named(kind).is_none()));
+    assert!(KINDS.iter().all(|kind| UnwritableKind::from_kind(kind).is_none()));
 }
 
 #[test]
 fn sorts_intention_sources_by_precedence() {
-    let mut entry = hcl(
+    let mut valid_entry = decode_hcl(
         r#"Kind = "service-intentions" Name = "backend-service"
            Sources = [{Name = "*" Action = "deny"}, {Name = "frontend-service" Peer = "cluster-02" Action = "allow"}]"#,
     )
     .unwrap();
-    entry.normalise().unwrap();
-    let ConfigEntry::ServiceIntentions(entry) = entry else { panic!("wrong kind") };
-    let order: Vec<_> = entry.sources.iter().map(|s| (&*s.name, s.precedence)).collect();
+    valid_entry.normalise().unwrap();
+    let ConfigEntry::ServiceIntentions(valid_entry) = valid_entry else { panic!("wrong kind") };
+    let order: Vec<_> = valid_entry.sources.iter().map(|s| (&*s.name, s.precedence)).collect();
     assert_eq!(order, [("frontend-service", 9), ("*", 8)]);
 }
 
 #[test]
 fn validation_errors_match_consul() {
     let intention = |sources: Value| {
-        let mut entry = ConfigEntry::decode(
+        let mut valid_entry = ConfigEntry::decode(
             &json!({"Kind": "service-intentions", "Name": "b", "Sources": sources}),
         )
         .unwrap();
-        entry.normalise().unwrap_err().to_string()
+        valid_entry.normalise().unwrap_err().to_string()
     };
     assert_eq!(
         intention(json!([{"Name": "a", "Peer": "*", "Action": "allow"}])),
@@ -173,7 +174,7 @@ fn export_errors_match_consul() {
         export(json!([{"Name": "web", "Namespace": "*", "Consumers": [{"Peer": "east"}]}])),
         "Services[0]: service name must be wildcard if namespace is wildcard"
     );
-    entry(
+    valid_entry(
         json!({"Kind": "exported-services", "Services": [{"Name": "web", "Consumers": [{"Partition": "default"}, {}]}]}),
     );
 }

@@ -30,7 +30,7 @@ impl UnwritableKind {
     }
 
     /// Looks up an unwritable kind by name.
-    pub fn named(kind: &str) -> Option<Self> {
+    pub fn from_kind(kind: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|unwritable| unwritable.kind() == kind)
     }
 }

@@ -7,9 +7,9 @@ use syntax::multierror::format_errors;
 use crate::Str;
 
 const MAX_META_PAIRS: usize = 64;
-const MAX_META_KEY: usize = 128;
+const MAX_META_KEY_LEN: usize = 128;
 /// Maximum length of a `Meta` value or a description, in bytes.
-pub(super) const MAX_META_VALUE: usize = 512;
+pub(super) const MAX_META_VALUE_LEN: usize = 512;
 
 /// A config entry validation error. Messages follow Consul's wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,12 +41,12 @@ pub(super) fn meta_problems(meta: &BTreeMap<Str, Str>) -> Vec<String> {
         problems.push(format!("Meta exceeds maximum element count {MAX_META_PAIRS}"));
     }
     for (key, value) in meta {
-        if key.len() > MAX_META_KEY {
-            problems.push(format!("Meta key {key:?} exceeds maximum length {MAX_META_KEY}"));
+        if key.len() > MAX_META_KEY_LEN {
+            problems.push(format!("Meta key {key:?} exceeds maximum length {MAX_META_KEY_LEN}"));
         }
-        if value.len() > MAX_META_VALUE {
+        if value.len() > MAX_META_VALUE_LEN {
             problems.push(format!(
-                "Meta value for key {key:?} exceeds maximum length {MAX_META_VALUE}"
+                "Meta value for key {key:?} exceeds maximum length {MAX_META_VALUE_LEN}"
             ));
         }
     }
@@ -54,7 +54,7 @@ pub(super) fn meta_problems(meta: &BTreeMap<Str, Str>) -> Vec<String> {
 }
 
 /// Validates an entry's `Meta`.
-pub(super) fn check_meta(meta: &BTreeMap<Str, Str>) -> Result<(), InvalidEntry> {
+pub(super) fn validate_entry_meta(meta: &BTreeMap<Str, Str>) -> Result<(), InvalidEntry> {
     reject_all(&meta_problems(meta))
 }
 

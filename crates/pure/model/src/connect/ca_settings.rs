@@ -18,18 +18,18 @@ pub const KEY_PLACEHOLDER: &str = "(kept)";
 
 /// Config key whose value is returned as the provider's `State`, as in Consul. The built-in CA has
 /// no other provider state.
-pub const CA_STATE: &str = "test_state";
+pub const PROVIDER_STATE_KEY: &str = "test_state";
 
-const MAX_PER_SECOND: &str = "CSRMaxPerSecond";
-const MAX_CONCURRENT: &str = "CSRMaxConcurrent";
+const MAX_PER_SECOND_KEY: &str = "CSRMaxPerSecond";
+const MAX_CONCURRENT_KEY: &str = "CSRMaxConcurrent";
 /// Consul's default for `CSRMaxPerSecond`.
 const DEFAULT_MAX_PER_SECOND: f64 = 50.0;
 
-const HOUR: i64 = 3600;
+const SECS_PER_HOUR: i64 = 3600;
 /// Minimum and maximum leaf certificate TTL.
 const LEAF_TTL_RANGE: [GoDuration; 2] =
-    [GoDuration::from_secs(HOUR), GoDuration::from_secs(8760 * HOUR)];
-const MIN_INTERMEDIATE_TTL: GoDuration = GoDuration::from_secs(3 * HOUR);
+    [GoDuration::from_secs(SECS_PER_HOUR), GoDuration::from_secs(8760 * SECS_PER_HOUR)];
+const MIN_INTERMEDIATE_TTL: GoDuration = GoDuration::from_secs(3 * SECS_PER_HOUR);
 
 /// Key algorithm and size of a root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,7 +114,9 @@ impl CaKeyKind {
             ("" | "ec", 384) => Ok(Self::P384),
             ("" | "ec", 521) => Ok(Self::P521),
             // Consul accepts P-224, but no RFC 8446 implementation can verify with it.
-            ("" | "ec", 224) => unsupported("P-224 cannot be used with TLS 1.3; use 256, 384 or 521"),
+            ("" | "ec", 224) => {
+                unsupported("P-224 cannot be used with TLS 1.3; use 256, 384 or 521")
+            }
             ("" | "ec", _) => unsupported("an \"ec\" key must have 256, 384 or 521 bits"),
             ("rsa", 0 | 2048) => Ok(Self::Rsa2048),
             ("rsa", 4096) => Ok(Self::Rsa4096),
@@ -124,7 +126,7 @@ impl CaKeyKind {
     }
 
     /// Returns the key type (`ec` or `rsa`) and size in bits, as reported for a root.
-    pub const fn describe(self) -> (&'static str, u32) {
+    pub const fn type_and_bits(self) -> (&'static str, u32) {
         match self {
             Self::P256 => ("ec", 256),
             Self::P384 => ("ec", 384),
@@ -137,7 +139,7 @@ impl CaKeyKind {
 
 impl Default for CaSettings {
     fn default() -> Self {
-        let hours = |hours| GoDuration::from_secs(hours * HOUR);
+        let hours = |hours| GoDuration::from_secs(hours * SECS_PER_HOUR);
         Self {
             leaf_cert_ttl: hours(72),
             intermediate_cert_ttl: hours(8760),
@@ -159,9 +161,10 @@ impl CaSettings {
         let mut problems = Vec::new();
         let (settings, kind, bits) = read_object(path, config, &mut problems, |fields| {
             // These appear in older configurations and have no effect in Consul either.
-            fields.ignore(&["RotationPeriod", "SkipValidate", CA_STATE]);
+            fields.ignore(&["RotationPeriod", "SkipValidate", PROVIDER_STATE_KEY]);
             // Read only to validate them: `signing_limit` takes the values from `config`.
-            let _: (f64, u32) = (fields.number(MAX_PER_SECOND), fields.number(MAX_CONCURRENT));
+            let _: (f64, u32) =
+                (fields.number(MAX_PER_SECOND_KEY), fields.number(MAX_CONCURRENT_KEY));
             let Self { leaf_cert_ttl, intermediate_cert_ttl, root_cert_ttl, key_kind, .. } =
                 Self::default();
             let settings = Self {
@@ -186,8 +189,8 @@ impl CaSettings {
 
     /// Returns the signing limit: `CSRMaxPerSecond`, or `CSRMaxConcurrent` if that is 0.
     pub fn signing_limit(&self) -> SigningLimit {
-        let rate = self.number(MAX_PER_SECOND).unwrap_or(DEFAULT_MAX_PER_SECOND);
-        match self.number(MAX_CONCURRENT) {
+        let rate = self.numeric_setting(MAX_PER_SECOND_KEY).unwrap_or(DEFAULT_MAX_PER_SECOND);
+        match self.numeric_setting(MAX_CONCURRENT_KEY) {
             _ if rate > 0.0 => SigningLimit::PerSecond(rate),
             Some(limit @ 1..) => SigningLimit::Concurrent(limit),
             _ => SigningLimit::None,
@@ -195,7 +198,7 @@ impl CaSettings {
     }
 
     /// Parses a numeric setting, which may have been given as a string.
-    fn number<N: FromStr>(&self, name: &str) -> Option<N> {
+    fn numeric_setting<N: FromStr>(&self, name: &str) -> Option<N> {
         match self.config.get(name)? {
             Value::String(text) => text.parse().ok(),
             other => other.to_string().parse().ok(),
@@ -203,7 +206,7 @@ impl CaSettings {
     }
 
     /// Returns how long a rotated-out root stays trusted: twice the leaf TTL.
-    pub const fn overlap(&self) -> GoDuration {
+    pub const fn root_overlap(&self) -> GoDuration {
         GoDuration(self.leaf_cert_ttl.0.saturating_mul(2))
     }
 
@@ -261,9 +264,9 @@ fn text(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<String> {
 }
 
 fn redacted_config(config: &Value, settings: &CaSettings) -> BTreeMap<Str, Value> {
-    const NAMES: [&str; 11] = [
-        MAX_CONCURRENT,
-        MAX_PER_SECOND,
+    const STORED_KEYS: [&str; 11] = [
+        MAX_CONCURRENT_KEY,
+        MAX_PER_SECOND_KEY,
         "IntermediateCertTTL",
         "LeafCertTTL",
         "PrivateKey",
@@ -272,12 +275,12 @@ fn redacted_config(config: &Value, settings: &CaSettings) -> BTreeMap<Str, Value
         "RootCert",
         "RootCertTTL",
         "RotationPeriod",
-        CA_STATE,
+        PROVIDER_STATE_KEY,
     ];
     let mut problems = Vec::new();
     let mut fields = Fields::new("", config, &mut problems);
     let mut redacted = BTreeMap::new();
-    for name in NAMES {
+    for name in STORED_KEYS {
         let Some((_, value)) = fields.take(name) else { continue };
         let value = match name {
             "PrivateKey" => settings.private_key.as_ref().map_or("", |_| KEY_PLACEHOLDER).into(),

@@ -79,7 +79,7 @@ mod tests {
 
     use super::*;
 
-    fn service(uri: &str) -> Option<(String, String, String)> {
+    fn parse_service_parts(uri: &str) -> Option<(String, String, String)> {
         match SpiffeId::parse(uri)? {
             SpiffeId::Service(id) => {
                 Some((id.partition.to_string(), id.namespace.to_string(), id.name.to_string()))
@@ -88,16 +88,20 @@ mod tests {
         }
     }
 
-    fn names(partition: &str, namespace: &str, name: &str) -> Option<(String, String, String)> {
+    fn service_parts(
+        partition: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Option<(String, String, String)> {
         Some((partition.to_owned(), namespace.to_owned(), name.to_owned()))
     }
 
     #[test]
     fn parses_service_ids_with_tenancy() {
         let uri = "spiffe://1.consul/ns/default/dc/dc1/svc/web";
-        assert_eq!(service(uri), names("default", "default", "web"));
+        assert_eq!(parse_service_parts(uri), service_parts("default", "default", "web"));
         let uri = "spiffe://1.consul/ap/Team/ns/a/dc/dc1/svc/w%2Fb";
-        assert_eq!(service(uri), names("team", "a", "w/b"));
+        assert_eq!(parse_service_parts(uri), service_parts("team", "a", "w/b"));
     }
 
     #[test]

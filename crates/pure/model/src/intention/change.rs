@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Caller, Intention, Service, unsorted};
+use super::{Caller, Intention, Service, iter_intentions};
 use crate::{
     ConfigEntry, Str, Timestamp,
     config_entry::{EntryTenancy, ServiceIntentions, Source},
@@ -39,7 +39,8 @@ pub enum IntentionChange {
     /// Deletes the intention between two services, if there is one.
     Delete { caller: Caller, destination: Service },
     /// Deletes the legacy intention with this UUID.
-    DeleteId {
+    #[serde(rename = "DeleteId")]
+    DeleteById {
         /// Partition in which to look up the UUID.
         partition: Str,
         id: Str,
@@ -68,7 +69,7 @@ pub enum IntentionError {
     DestinationChanged,
     /// Entry metadata cannot be changed through a single intention.
     #[error("Meta must not be specified; set it in the service-intentions config entry")]
-    Meta,
+    MetaChanged,
     /// The resulting entry is invalid.
     #[error("{0}")]
     Invalid(String),
@@ -79,7 +80,7 @@ impl IntentionChange {
     /// by destination.
     pub const fn partition(&self) -> Option<&Str> {
         match self {
-            Self::Update { partition, .. } | Self::DeleteId { partition, .. } => Some(partition),
+            Self::Update { partition, .. } | Self::DeleteById { partition, .. } => Some(partition),
             Self::Create { .. } | Self::Put { .. } | Self::Delete { .. } => None,
         }
     }
@@ -92,7 +93,7 @@ impl IntentionChange {
         &self,
         entries: impl IntoIterator<Item = &'e ConfigEntry>,
     ) -> Result<Service, IntentionError> {
-        let with_id = |id: &str| unsorted(entries).find(|intention| intention.has_id(id));
+        let with_id = |id: &str| iter_intentions(entries).find(|intention| intention.has_id(id));
         match self {
             Self::Create { destination, .. }
             | Self::Put { destination, .. }
@@ -106,7 +107,7 @@ impl IntentionChange {
                     false => Err(IntentionError::DestinationChanged),
                 }
             }
-            Self::DeleteId { id, .. } => {
+            Self::DeleteById { id, .. } => {
                 let stored = with_id(id).as_ref().map(Intention::destination);
                 stored.ok_or_else(|| IntentionError::DeleteNotFound(id.clone()))
             }
@@ -126,14 +127,18 @@ impl IntentionChange {
             Self::Put { destination, source, meta } => {
                 // Clients may echo the stored metadata.
                 if !meta.is_empty() && old.is_none_or(|old| old.meta != *meta) {
-                    return Err(IntentionError::Meta);
+                    return Err(IntentionError::MetaChanged);
                 }
                 Some(put(destination, source, old))
             }
-            Self::Delete { caller, .. } => remove_source(old, |entry| position_of(entry, caller)),
-            Self::DeleteId { id, .. } => remove_source(old, |entry| position_of_id(entry, id)),
+            Self::Delete { caller, .. } => {
+                remove_source(old, |entry| source_position(entry, caller))
+            }
+            Self::DeleteById { id, .. } => {
+                remove_source(old, |entry| source_position_by_id(entry, id))
+            }
         };
-        changed.map(normalised).transpose()
+        changed.map(normalise_keeping_legacy_fields).transpose()
     }
 }
 
@@ -143,14 +148,14 @@ fn create(
     old: Option<&ServiceIntentions>,
     now: Timestamp,
 ) -> Result<Option<ServiceIntentions>, IntentionError> {
-    let mut entry = old.cloned().unwrap_or_else(|| empty(destination));
-    if position_of_id(&entry, &source.legacy_id).is_some() {
+    let mut entry = old.cloned().unwrap_or_else(|| empty_entry(destination));
+    if source_position_by_id(&entry, &source.legacy_id).is_some() {
         // The request is a retry of one that was already applied, since each request generates a
         // new UUID.
         return Ok(None);
     }
-    if position_of(&entry, &Caller::from_source(source, &entry.tenancy)).is_some() {
-        return Err(duplicate(source, &entry));
+    if source_position(&entry, &Caller::from_source(source, &entry.tenancy)).is_some() {
+        return Err(duplicate_error(source, &entry));
     }
     if entry.sources.iter().any(|source| source.legacy_id.is_empty()) {
         return Err(IntentionError::NotLegacy(destination.name.clone()));
@@ -169,10 +174,10 @@ fn update(
 ) -> Result<ServiceIntentions, IntentionError> {
     let not_found = || IntentionError::UpdateNotFound(source.legacy_id.clone());
     let mut entry = old.cloned().ok_or_else(not_found)?;
-    let at = position_of_id(&entry, &source.legacy_id).ok_or_else(not_found)?;
-    let same_caller = position_of(&entry, &Caller::from_source(source, &entry.tenancy));
+    let at = source_position_by_id(&entry, &source.legacy_id).ok_or_else(not_found)?;
+    let same_caller = source_position(&entry, &Caller::from_source(source, &entry.tenancy));
     if same_caller.is_some_and(|other| other != at) {
-        return Err(duplicate(source, &entry));
+        return Err(duplicate_error(source, &entry));
     }
     let stored = entry.sources.get_mut(at).ok_or_else(not_found)?;
     *stored = Source {
@@ -189,8 +194,8 @@ fn put(
     source: &Source,
     old: Option<&ServiceIntentions>,
 ) -> ServiceIntentions {
-    let mut entry = old.cloned().unwrap_or_else(|| empty(destination));
-    match position_of(&entry, &Caller::from_source(source, &entry.tenancy)) {
+    let mut entry = old.cloned().unwrap_or_else(|| empty_entry(destination));
+    match source_position(&entry, &Caller::from_source(source, &entry.tenancy)) {
         Some(at) => entry.sources.splice(at..=at, [source.clone()]).for_each(drop),
         None => entry.sources.push(source.clone()),
     }
@@ -208,7 +213,9 @@ fn remove_source(
 }
 
 /// Applies [`ConfigEntry::normalise`] while preserving the legacy fields that it would clear.
-pub fn normalised(mut entry: ServiceIntentions) -> Result<ServiceIntentions, IntentionError> {
+pub fn normalise_keeping_legacy_fields(
+    mut entry: ServiceIntentions,
+) -> Result<ServiceIntentions, IntentionError> {
     if entry.sources.is_empty() {
         return Ok(entry);
     }
@@ -220,7 +227,9 @@ pub fn normalised(mut entry: ServiceIntentions) -> Result<ServiceIntentions, Int
     let mut entry = ConfigEntry::ServiceIntentions(entry);
     entry.normalise().map_err(|error| IntentionError::Invalid(error.to_string()))?;
     let ConfigEntry::ServiceIntentions(mut entry) = entry else {
-        return Err(IntentionError::Invalid("config entry kind changed during validation".to_owned()));
+        return Err(IntentionError::Invalid(
+            "config entry kind changed during validation".to_owned(),
+        ));
     };
     for source in &mut entry.sources {
         if before.is_empty() {
@@ -243,20 +252,20 @@ fn has_legacy_fields(source: &Source) -> bool {
         || source.legacy_create_time.or(source.legacy_update_time).is_some()
 }
 
-fn position_of(entry: &ServiceIntentions, caller: &Caller) -> Option<usize> {
+fn source_position(entry: &ServiceIntentions, caller: &Caller) -> Option<usize> {
     entry.sources.iter().position(|source| caller.is_exactly(source, &entry.tenancy))
 }
 
-fn position_of_id(entry: &ServiceIntentions, id: &str) -> Option<usize> {
+fn source_position_by_id(entry: &ServiceIntentions, id: &str) -> Option<usize> {
     entry.sources.iter().position(|source| source.legacy_id.eq_ignore_ascii_case(id))
 }
 
-fn duplicate(source: &Source, entry: &ServiceIntentions) -> IntentionError {
+fn duplicate_error(source: &Source, entry: &ServiceIntentions) -> IntentionError {
     let (caller, destination) = (source.name.clone(), entry.name.clone());
     IntentionError::Duplicate { caller, destination }
 }
 
-fn empty(destination: &Service) -> ServiceIntentions {
+fn empty_entry(destination: &Service) -> ServiceIntentions {
     ServiceIntentions {
         name: destination.name.clone(),
         sources: Vec::new(),
@@ -298,23 +307,23 @@ mod tests {
         IntentionChange::Create { destination, source }
     }
 
-    fn applied(
+    fn apply_change(
         old: Option<&ServiceIntentions>,
         change: &IntentionChange,
     ) -> Option<ServiceIntentions> {
         change.apply(old, NOW).unwrap()
     }
 
-    fn callers(entry: &ServiceIntentions) -> Vec<&str> {
+    fn source_names(entry: &ServiceIntentions) -> Vec<&str> {
         entry.sources.iter().map(|source| &*source.name).collect()
     }
 
     #[test]
     fn put_replaces_intention_with_same_source() {
-        let one = applied(None, &put("web", "deny")).unwrap();
-        let two = applied(Some(&one), &put("api", "allow")).unwrap();
-        let again = applied(Some(&two), &put("web", "allow")).unwrap();
-        assert_eq!(callers(&again), ["web", "api"]);
+        let one = apply_change(None, &put("web", "deny")).unwrap();
+        let two = apply_change(Some(&one), &put("api", "allow")).unwrap();
+        let again = apply_change(Some(&two), &put("web", "allow")).unwrap();
+        assert_eq!(source_names(&again), ["web", "api"]);
         let decides = |entry: ServiceIntentions| {
             let entries = [ConfigEntry::ServiceIntentions(entry)];
             let all = by_precedence(&entries);
@@ -331,7 +340,7 @@ mod tests {
     #[test]
     fn adding_a_source_takes_linear_time() {
         let cost = |sources: usize| {
-            let mut entry = applied(None, &put("web", "deny")).unwrap();
+            let mut entry = apply_change(None, &put("web", "deny")).unwrap();
             // Legacy fields are restored per source, which must not be quadratic.
             let source = Source { legacy_id: "u-1".into(), ..entry.sources[0].clone() };
             entry.sources = (0..sources)
@@ -339,7 +348,7 @@ mod tests {
                 .collect();
             let before = callers_made::count();
             assert_eq!(
-                applied(Some(&entry), &put("one", "allow")).unwrap().sources.len(),
+                apply_change(Some(&entry), &put("one", "allow")).unwrap().sources.len(),
                 sources + 1
             );
             callers_made::count() - before
@@ -349,30 +358,30 @@ mod tests {
 
     #[test]
     fn deleting_last_source_leaves_empty_entry() {
-        let one = applied(None, &put("web", "deny")).unwrap();
+        let one = apply_change(None, &put("web", "deny")).unwrap();
         let caller = Caller { peer: "".into(), service: Service::in_default_tenancy("web") };
         let delete =
             IntentionChange::Delete { caller, destination: Service::in_default_tenancy("db") };
-        assert_eq!(applied(Some(&one), &delete).unwrap().sources, []);
-        assert_eq!(applied(None, &delete), None);
+        assert_eq!(apply_change(Some(&one), &delete).unwrap().sources, []);
+        assert_eq!(apply_change(None, &delete), None);
     }
 
     #[test]
     fn create_is_idempotent_and_rejects_duplicates() {
-        let one = applied(None, &create("web", "u-1")).unwrap();
+        let one = apply_change(None, &create("web", "u-1")).unwrap();
         assert_eq!(one.sources[0].legacy_create_time, Some(NOW));
-        assert_eq!(applied(Some(&one), &create("web", "u-1")), None);
+        assert_eq!(apply_change(Some(&one), &create("web", "u-1")), None);
         let error = create("web", "u-2").apply(Some(&one), NOW).unwrap_err();
         assert_eq!(error.to_string(), "duplicate intention found: web => db");
-        let written = applied(None, &put("api", "allow")).unwrap();
+        let written = apply_change(None, &put("api", "allow")).unwrap();
         let error = create("web", "u-2").apply(Some(&written), NOW).unwrap_err();
         assert_eq!(error, IntentionError::NotLegacy("db".into()));
     }
 
     #[test]
     fn update_finds_intention_by_uuid_and_keeps_create_time() {
-        let one = applied(None, &create("web", "u-1")).unwrap();
-        let two = applied(Some(&one), &create("api", "u-2")).unwrap();
+        let one = apply_change(None, &create("web", "u-1")).unwrap();
+        let two = apply_change(Some(&one), &create("api", "u-2")).unwrap();
         let entries = [ConfigEntry::ServiceIntentions(two.clone())];
         let update = |destination: &str, name: &str, id: &str| IntentionChange::Update {
             partition: "default".into(),
@@ -392,8 +401,9 @@ mod tests {
             IntentionError::UpdateNotFound("u-9".into())
         );
         assert_eq!(rejection(update("cache", "x", "u-1")), IntentionError::DestinationChanged);
-        let gone = IntentionChange::DeleteId { partition: "default".into(), id: "u-9".into() };
-        assert_eq!(rejection(gone), IntentionError::DeleteNotFound("u-9".into()));
+        let delete_unknown =
+            IntentionChange::DeleteById { partition: "default".into(), id: "u-9".into() };
+        assert_eq!(rejection(delete_unknown), IntentionError::DeleteNotFound("u-9".into()));
         let clash = update("db", "api", "u-1").apply(Some(&two), later).unwrap_err();
         assert!(matches!(clash, IntentionError::Duplicate { .. }));
     }
@@ -405,10 +415,10 @@ mod tests {
             source: source("web", "allow", ""),
             meta: meta.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect(),
         };
-        let mut stored = applied(None, &put(&[])).unwrap();
+        let mut stored = apply_change(None, &put(&[])).unwrap();
         stored.meta.insert("team".into(), "red".into());
         assert!(put(&[("team", "red")]).apply(Some(&stored), NOW).is_ok());
         let error = put(&[("team", "blue")]).apply(Some(&stored), NOW).unwrap_err();
-        assert_eq!(error, IntentionError::Meta);
+        assert_eq!(error, IntentionError::MetaChanged);
     }
 }

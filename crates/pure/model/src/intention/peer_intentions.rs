@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Intention, Service, WILDCARD, sorted, unsorted};
+use super::{Intention, Service, WILDCARD, iter_intentions, sort_intentions};
 use crate::ConfigEntry;
 
 /// The intentions of one peer that allow all traffic or have L7 permissions.
@@ -21,18 +21,20 @@ impl<'e> PeerIntentions<'e> {
                 && (intention.allows() || !intention.source.permissions.is_empty())
         };
         let mut by_destination: BTreeMap<String, Vec<Intention<'e>>> = BTreeMap::new();
-        for intention in unsorted(entries).filter(is_allowing) {
+        for intention in iter_intentions(entries).filter(is_allowing) {
             by_destination.entry(intention.entry.name.to_lowercase()).or_default().push(intention);
         }
         Self { by_destination }
     }
 
-    /// Returns the intentions whose destination matches `service`, [`sorted`].
+    /// Returns the intentions whose destination matches `service`, [`sort_intentions`].
     pub fn for_destination(&self, service: &Service) -> Vec<Intention<'e>> {
         let exact = (&*service.name != WILDCARD).then(|| service.name.to_lowercase());
         let names = exact.as_deref().into_iter().chain([WILDCARD]);
         let candidates = names.filter_map(|name| self.by_destination.get(name)).flatten();
-        sorted(candidates.filter(|intention| intention.is_to(service)).copied())
+        sort_intentions(
+            candidates.filter(|intention| intention.matches_destination(service)).copied(),
+        )
     }
 }
 

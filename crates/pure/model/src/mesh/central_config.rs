@@ -2,26 +2,26 @@
 //! effective configuration. The registration takes precedence over `service-defaults`, which takes
 //! precedence over `proxy-defaults`.
 
-mod known_entries;
+mod cached_entries;
 mod upstreams;
 
-pub use known_entries::CachedEntries;
+pub use cached_entries::CachedEntries;
 use serde_json::{Map, Value};
 use upstreams::fill_upstreams;
 
 use crate::{
     NodeService, Tenancy,
-    catalog::{AccessLogs, CONNECT_PROXY, ConnectProxy, EnvoyExtension, GATEWAYS},
+    catalog::{AccessLogs, CONNECT_PROXY, ConnectProxy, EnvoyExtension, GATEWAY_KINDS},
     config_entry::{Entries, ProxyDefaults, ProxySettings, ServiceDefaults},
 };
 
 /// Returns `service` with central configuration merged in, or `None` if it is neither a proxy nor a
 /// gateway.
-pub fn merged(entries: &impl Entries, service: &NodeService) -> Option<NodeService> {
+pub fn merge_central_config(entries: &impl Entries, service: &NodeService) -> Option<NodeService> {
     let name = match &*service.kind {
         // A sidecar uses the defaults of its destination service.
         CONNECT_PROXY => &service.proxy.destination_service_name,
-        kind if GATEWAYS.contains(&kind) => &service.service,
+        kind if GATEWAY_KINDS.contains(&kind) => &service.service,
         _ => return None,
     };
     let (partition, namespace) = (service.partition.clone(), service.namespace.clone());
@@ -39,7 +39,7 @@ pub fn merged(entries: &impl Entries, service: &NodeService) -> Option<NodeServi
         expose: service.proxy.expose.clone(),
         ..ProxySettings::default()
     };
-    let settings = registered.or(&central);
+    let settings = registered.with_fallback(&central);
     let is_transparent = &*settings.mode == "transparent";
     fill_upstreams(entries, &defaults, &tenancy, &mut service.proxy, is_transparent);
     let proxy = &mut service.proxy;
@@ -65,7 +65,7 @@ impl Defaults<'_> {
     /// Returns the `service-defaults` settings, falling back to `proxy-defaults`.
     fn settings(&self) -> ProxySettings {
         let global = self.global.map(|global| global.proxy.clone()).unwrap_or_default();
-        self.service.map_or_else(|| global.clone(), |service| service.proxy.or(&global))
+        self.service.map_or_else(|| global.clone(), |service| service.proxy.with_fallback(&global))
     }
 
     /// Returns the opaque `proxy-defaults` config, overlaid with the equivalent typed fields of

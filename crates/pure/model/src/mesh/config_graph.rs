@@ -14,7 +14,7 @@ mod links;
 pub use binding::reconcile_gateway_status;
 pub use change::{broken_chains, check_change};
 pub use gateways::check_ingress;
-pub use links::{Links, linked_services, reaches_gateway_route};
+pub use links::{ReverseLookup, linked_services, reaches_gateway_route};
 
 #[cfg(test)]
 mod tests;

@@ -31,11 +31,11 @@ pub use graph::{
 };
 pub use overrides::Overrides;
 pub(crate) use reach::resolver_services;
-pub use reach::resolvers;
+pub use reach::resolvers_from;
 pub(crate) use request::compile_for_validation;
 pub use request::{ChainError, ChainRequest};
 pub use service_id::ServiceId;
-pub(crate) use step::{router_services, split};
+pub(crate) use step::{router_services, splitter_services};
 
 pub use crate::config_entry::is_http_like;
 use crate::config_entry::{ProxyDefaults, ServiceDefaults};

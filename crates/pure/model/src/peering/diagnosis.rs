@@ -85,7 +85,8 @@ pub struct Step {
     /// Goal of the step. Empty if it continues the previous step.
     pub purpose: String,
     /// Cluster or host on which to run it. Empty if implied or irrelevant.
-    pub place: String,
+    #[serde(rename = "Place")]
+    pub location: String,
     /// The command or configuration line.
     pub command: String,
     /// Optional explanation of its effect.

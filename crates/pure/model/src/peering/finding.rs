@@ -9,56 +9,103 @@ use crate::{Str, Timestamp};
 #[serde(tag = "Kind", rename_all_fields = "PascalCase")]
 pub enum Finding {
     /// The connection was refused.
-    NobodyListens { address: Str },
+    #[serde(rename = "NobodyListens")]
+    ConnectionRefused { address: Str },
     /// The connection attempt timed out.
-    NoAnswer { address: Str },
+    #[serde(rename = "NoAnswer")]
+    ConnectTimeout { address: Str },
     /// There is no route to the address.
     Unreachable { address: Str, reason: String },
     /// The hostname does not resolve, or the address is invalid.
     NoSuchHost { address: Str, reason: String },
     /// The peer's certificate is not yet valid by the local clock.
-    ClocksDiffer { address: Str, begins: Timestamp, here: Timestamp },
+    #[serde(rename = "ClocksDiffer")]
+    ClockSkew {
+        address: Str,
+        #[serde(rename = "Begins")]
+        not_before: Timestamp,
+        #[serde(rename = "Here")]
+        local_time: Timestamp,
+    },
     /// The peer's certificate has expired by the local clock.
-    CertificateEnded { address: Str, ended: Timestamp, here: Timestamp },
+    #[serde(rename = "CertificateEnded")]
+    CertificateExpired {
+        address: Str,
+        #[serde(rename = "Ended")]
+        not_after: Timestamp,
+        #[serde(rename = "Here")]
+        local_time: Timestamp,
+    },
     /// The server's certificate is not signed by the peer's CA roots.
-    Stranger { address: Str, reason: String },
+    #[serde(rename = "Stranger")]
+    UntrustedCertificate { address: Str, reason: String },
     /// The server has just started and has no certificate yet.
-    Starting { address: Str },
+    #[serde(rename = "Starting")]
+    PeerStarting { address: Str },
     /// The server does not implement the peering protocol.
-    NoPeerThere { address: Str, reason: String },
+    #[serde(rename = "NoPeerThere")]
+    PeeringUnsupported { address: Str, reason: String },
     /// The peer no longer has this peering.
-    Forgotten { address: Str },
+    #[serde(rename = "Forgotten")]
+    UnknownToPeer { address: Str },
     /// Another cluster has replaced this one by using a newer token.
     Superseded { address: Str },
     /// The peer rejected the stream for another reason.
-    Refused { address: Str, reason: String },
+    #[serde(rename = "Refused")]
+    StreamRejected { address: Str, reason: String },
     /// The stream failed to start or broke immediately.
-    Lost { address: Str, reason: String },
+    #[serde(rename = "Lost")]
+    StreamLost { address: Str, reason: String },
     /// The dialer was connected before but is now disconnected.
-    Away,
+    #[serde(rename = "Away")]
+    DialerDisconnected,
     /// The stream is up but no messages arrive.
-    Silent,
+    #[serde(rename = "Silent")]
+    StreamSilent,
     /// The locally generated token has not been used.
     TokenUnused,
     /// This cluster's tokens advertise unusable addresses.
-    OwnAddresses { reason: String },
+    #[serde(rename = "OwnAddresses")]
+    UnusableAdvertisedAddresses { reason: String },
     /// The peer has deleted the peering.
-    DeletedThere,
+    #[serde(rename = "DeletedThere")]
+    DeletedByPeer,
     /// The peering was deleted locally and its imported data is being removed.
-    DeletedHere,
+    #[serde(rename = "DeletedHere")]
+    DeletedLocally,
     /// The stream is up, but a resource was rejected.
-    Rejected { reason: String },
+    #[serde(rename = "Rejected")]
+    ResourceRejected { reason: String },
     /// Services are exported to a peer name that has no peering.
-    NoPeering { exported: Vec<Str>, meant: Option<Str> },
+    #[serde(rename = "NoPeering")]
+    ExportedToUnknownPeer {
+        exported: Vec<Str>,
+        #[serde(rename = "Meant")]
+        suggestion: Option<Str>,
+    },
     /// Some exported services are not registered.
-    ExportsNothing { of: usize, services: Vec<UnregisteredService> },
+    #[serde(rename = "ExportsNothing")]
+    ExportsUnregistered {
+        #[serde(rename = "Of")]
+        total: usize,
+        services: Vec<UnregisteredService>,
+    },
     /// Exported services have no healthy instance.
-    ExportsCritical { of: usize, services: Vec<UnhealthyService> },
+    ExportsCritical {
+        #[serde(rename = "Of")]
+        total: usize,
+        services: Vec<UnhealthyService>,
+    },
     /// Imported services have no healthy instance.
-    ImportsCritical { of: usize, services: Vec<UnhealthyService> },
+    ImportsCritical {
+        #[serde(rename = "Of")]
+        total: usize,
+        services: Vec<UnhealthyService>,
+    },
     /// Exported services have sidecars, but no intention allows any of the peer's services to reach
     /// them. This may be intended.
-    NobodyMayCall { services: Vec<Str> },
+    #[serde(rename = "NobodyMayCall")]
+    NoAllowingIntention { services: Vec<Str> },
     /// A kind unknown to this version.
     #[serde(other)]
     Other,
@@ -71,7 +118,8 @@ pub struct UnregisteredService {
     pub name: Str,
     /// A registered service with a similar name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub meant: Option<Str>,
+    #[serde(rename = "Meant")]
+    pub suggestion: Option<Str>,
 }
 
 /// A service without healthy instances.

@@ -7,14 +7,16 @@ use crate::Timestamp;
 
 /// Stream status beyond Consul's fields. The leader overlays it on read; it is never stored.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Live {
+pub struct LiveStatus {
     /// Freshness of the imported rows. `None` until the first message arrives.
     pub freshness: Option<Freshness>,
     /// The previous proof, which applies to rows read before the latest one arrived.
-    pub proved_before: Option<Freshness>,
+    #[serde(rename = "proved_before")]
+    pub previous_proof: Option<Freshness>,
     /// Highest verification request number covered by this stream's last proof. `None` for peers
     /// that send no proofs.
-    pub answered: Option<u64>,
+    #[serde(rename = "answered")]
+    pub last_verified_request: Option<u64>,
     /// Set if the stream is up, all exports are acknowledged and all services the peer lists are
     /// imported.
     pub synced: bool,
@@ -34,7 +36,8 @@ pub struct Live {
 pub enum Freshness {
     /// A message arrived from the peer. This proves nothing about individual rows, but is all that
     /// Consul peers provide.
-    Heard {
+    #[serde(rename = "Heard")]
+    Unverified {
         /// Time of the last message.
         at: Timestamp,
     },
@@ -51,21 +54,21 @@ impl Freshness {
     /// Returns the value of the freshness response header: `heard` or `verified`.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Self::Heard { .. } => "heard",
+            Self::Unverified { .. } => "heard",
             Self::Verified { .. } => "verified",
         }
     }
 
     /// Returns the age in milliseconds, never negative.
     pub fn age_millis(self, now: Timestamp) -> i64 {
-        let (Self::Heard { at } | Self::Verified { at, .. }) = self;
+        let (Self::Unverified { at } | Self::Verified { at, .. }) = self;
         now.0.saturating_sub(at.0).max(0) / 1_000_000
     }
 
     /// Returns the proof's index, if verified.
     pub const fn index(self) -> Option<u64> {
         match self {
-            Self::Heard { .. } => None,
+            Self::Unverified { .. } => None,
             Self::Verified { index, .. } => Some(index),
         }
     }

@@ -1,6 +1,6 @@
 //! Validation of peering names.
 
-use crate::label::is_label;
+use crate::label::is_dns_label;
 use crate::sanitize_name;
 
 /// A name that is not a lowercase DNS label of at most 63 bytes.
@@ -13,7 +13,7 @@ pub struct InvalidPeerName(pub String);
 
 /// Checks that `name` matches `^[a-z0-9]([a-z0-9\-]{0,61}[a-z0-9])?$`.
 pub fn validate_name(name: &str) -> Result<(), InvalidPeerName> {
-    if is_label(name) { Ok(()) } else { Err(InvalidPeerName(name.to_owned())) }
+    if is_dns_label(name) { Ok(()) } else { Err(InvalidPeerName(name.to_owned())) }
 }
 
 #[cfg(test)]

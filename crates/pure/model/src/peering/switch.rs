@@ -2,7 +2,7 @@
 
 /// Value of `peering.enabled`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeeringSwitch {
+pub enum PeeringEnabled {
     /// Disabled, unless the state already has peerings, in which case it is enabled with a warning.
     Unset,
     /// `peering { enabled = true }`, or dev mode.

@@ -23,13 +23,13 @@ pub struct PeeringToken {
     /// Single-use secret for the secret exchange.
     pub establishment_secret: Secret<String>,
     /// Absent in tokens from Consul 1.13.
-    pub remote: Option<Remote>,
+    pub remote: Option<TokenRemoteInfo>,
 }
 
 /// The acceptor's partition and datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Remote {
+pub struct TokenRemoteInfo {
     /// Empty for Consul Community Edition.
     #[serde(default)]
     pub partition: String,
@@ -74,15 +74,15 @@ pub enum TokenError {
     #[error("failed to decode token: invalid JSON: {0}; copy the whole token again")]
     Json(String),
     #[error("peering token server addresses value is empty")]
-    NoAddresses,
+    MissingAddresses,
     /// An address without a host or a port.
     #[error("{} is not a valid peering server address", sanitize_name(.0))]
     Address(String),
     /// The token has CA roots but no TLS server name.
     #[error("peering token server name value is empty")]
-    NoServerName,
+    MissingServerName,
     #[error("peering token peer ID value is empty")]
-    NoPeerId,
+    MissingPeerId,
 }
 
 impl PeeringToken {
@@ -135,7 +135,7 @@ impl PeeringToken {
             remote: has_remote.then(|| {
                 fields
                     .nested("Remote", |remote| {
-                        let read = Remote {
+                        let read = TokenRemoteInfo {
                             partition: remote.text("Partition").to_string(),
                             datacenter: remote.text("Datacenter").to_string(),
                         };
@@ -146,7 +146,7 @@ impl PeeringToken {
             }),
         };
         let type_error =
-            problems.iter().find(|p| !matches!(p, syntax::decoder::Problem::Unknown { .. }));
+            problems.iter().find(|p| !matches!(p, syntax::decoder::Problem::UnknownKey { .. }));
         match type_error {
             Some(problem) => Err(TokenError::Json(problem.to_string())),
             None => Ok(token),
@@ -166,7 +166,7 @@ impl PeeringToken {
     /// validates the CA certificates.
     pub fn validate(&self) -> Result<(), TokenError> {
         if self.server_addresses.is_empty() && self.manual_server_addresses.is_empty() {
-            return Err(TokenError::NoAddresses);
+            return Err(TokenError::MissingAddresses);
         }
         for address in self.manual_server_addresses.iter().chain(&self.server_addresses) {
             if !is_server_address(address) {
@@ -174,10 +174,10 @@ impl PeeringToken {
             }
         }
         if self.server_name.is_empty() && !self.ca.is_empty() {
-            return Err(TokenError::NoServerName);
+            return Err(TokenError::MissingServerName);
         }
         if self.peer_id.is_empty() {
-            return Err(TokenError::NoPeerId);
+            return Err(TokenError::MissingPeerId);
         }
         Ok(())
     }

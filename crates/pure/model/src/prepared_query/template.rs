@@ -29,9 +29,9 @@ pub enum TemplateError {
     #[error(
         "The name is too long for this template: the rendered query would exceed {MAX_RENDERED_BYTES} bytes"
     )]
-    Length,
+    RenderedTooLarge,
     #[error("The name is too long for a template: the maximum is {MAX_NAME_BYTES} bytes")]
-    NameLength,
+    NameTooLong,
 }
 
 /// Variables and functions available to template expressions.
@@ -46,7 +46,7 @@ impl InterpolationScope for TemplateContext<'_> {
         match name {
             "name.full" => Some(self.name.to_owned()),
             "name.prefix" => Some(self.prefix.to_owned()),
-            "name.suffix" => Some(suffix(self.name, self.prefix).to_owned()),
+            "name.suffix" => Some(strip_prefix_ignoring_case(self.name, self.prefix).to_owned()),
             // All agents are in the default, unnamed segment.
             "agent.segment" => Some(String::new()),
             _ => None,
@@ -64,7 +64,7 @@ impl InterpolationScope for TemplateContext<'_> {
 }
 
 /// Strips `prefix` from `name`, ignoring case, because some DNS resolvers randomize it.
-fn suffix<'n>(name: &'n str, prefix: &str) -> &'n str {
+fn strip_prefix_ignoring_case<'n>(name: &'n str, prefix: &str) -> &'n str {
     match name.split_at_checked(prefix.len()) {
         Some((head, rest)) if head.eq_ignore_ascii_case(prefix) => rest,
         _ => name,
@@ -73,13 +73,13 @@ fn suffix<'n>(name: &'n str, prefix: &str) -> &'n str {
 
 impl PreparedQuery {
     /// Renders the template for the requested `name`.
-    pub fn rendered(&self, name: &str) -> Result<Self, TemplateError> {
+    pub fn render(&self, name: &str) -> Result<Self, TemplateError> {
         let template = &self.template;
         if &*template.kind != NAME_PREFIX_MATCH {
             return Err(TemplateError::Type(template.kind.clone()));
         }
         if name.len() > MAX_NAME_BYTES {
-            return Err(TemplateError::NameLength);
+            return Err(TemplateError::NameTooLong);
         }
         let groups = template
             .regexp
@@ -92,7 +92,8 @@ impl PreparedQuery {
             let expressions = text.matches("${").count();
             if expressions > 0 {
                 let max_len = text.len() + expressions * name.len().max(self.name.len());
-                remaining = remaining.checked_sub(max_len).ok_or(TemplateError::Length)?;
+                remaining =
+                    remaining.checked_sub(max_len).ok_or(TemplateError::RenderedTooLarge)?;
                 let rendered = interpolate(text, &context);
                 *text = rendered
                     .map_err(|problem| TemplateError::Format {

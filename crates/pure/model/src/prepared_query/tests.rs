@@ -10,7 +10,7 @@ fn query(fields: &Value) -> PreparedQuery {
     serde_json::from_value(body).unwrap()
 }
 
-fn problem(fields: &Value) -> String {
+fn validation_message(fields: &Value) -> String {
     query(fields).validate().map_or_else(|error| error.to_string(), |()| "none".to_owned())
 }
 
@@ -46,11 +46,11 @@ fn renders_template_with_requested_name() {
         },
     }));
     assert_eq!(template.validate(), Ok(()));
-    let service = template.rendered("geo-web-east").unwrap().service;
+    let service = template.render("geo-web-east").unwrap().service;
     assert_eq!((&*service.service, &*service.failover.targets[0].peer), ("web", "east"));
     assert_eq!(service.tags.iter().map(|tag| &**tag).collect::<Vec<_>>(), ["east", "!x"]);
     assert_eq!(&*service.node_meta["all"], "geo-web-east/geo-/web-east");
-    assert_eq!(&*template.rendered("GEO-x").unwrap().service.node_meta["all"], "GEO-x/geo-/x");
+    assert_eq!(&*template.render("GEO-x").unwrap().service.node_meta["all"], "GEO-x/geo-/x");
 }
 
 #[test]
@@ -60,9 +60,9 @@ fn limits_rendered_size_and_name_length() {
         "Service": {"Service": "web", "Tags": vec!["${name.full}".repeat(10); 20]},
     }));
     assert_eq!(template.validate(), Ok(()));
-    assert!(template.rendered(&"x".repeat(253)).is_ok(), "the maximum length of a DNS name");
-    assert_eq!(template.rendered(&"x".repeat(1_024)), Err(TemplateError::Length));
-    assert_eq!(template.rendered(&"x".repeat(1_025)), Err(TemplateError::NameLength));
+    assert!(template.render(&"x".repeat(253)).is_ok(), "the maximum length of a DNS name");
+    assert_eq!(template.render(&"x".repeat(1_024)), Err(TemplateError::RenderedTooLarge));
+    assert_eq!(template.render(&"x".repeat(1_025)), Err(TemplateError::NameTooLong));
 }
 
 #[test]
@@ -99,8 +99,8 @@ fn validation_errors_match_consul() {
             "Bad format '${nope}' in Service.Service: unknown variable accessed: nope",
         ),
     ] {
-        assert_eq!(problem(&fields), text, "{fields}");
+        assert_eq!(validation_message(&fields), text, "{fields}");
     }
-    let meta = problem(&service(json!({"NodeMeta": {"": "x"}})));
+    let meta = validation_message(&service(json!({"NodeMeta": {"": "x"}})));
     assert!(meta.contains("Key cannot be blank"), "{meta}");
 }

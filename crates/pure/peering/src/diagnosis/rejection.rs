@@ -13,10 +13,10 @@ const NO_SECRET_ERROR: &str = "peering must be re-established";
 pub fn classify_rejection(address: &str, text: &str) -> Finding {
     let address: Str = address.into();
     if text.contains(UNKNOWN_PEER_ERROR) {
-        Finding::Forgotten { address }
+        Finding::UnknownToPeer { address }
     } else if text.contains(INVALID_SECRET_ERROR) || text.contains(NO_SECRET_ERROR) {
         Finding::Superseded { address }
     } else {
-        Finding::Refused { address, reason: text.to_owned() }
+        Finding::StreamRejected { address, reason: text.to_owned() }
     }
 }

@@ -30,25 +30,25 @@ impl Report {
         Self { summary, ..Self::default() }
     }
 
-    fn detail(mut self, line: impl Into<String>) -> Self {
+    fn with_detail(mut self, line: impl Into<String>) -> Self {
         self.details.push(line.into());
         self
     }
 
-    fn step(mut self, purpose: &str, command: impl Into<String>, remark: &str) -> Self {
+    fn with_step(mut self, purpose: &str, command: impl Into<String>, remark: &str) -> Self {
         self.steps.push(Step {
             purpose: purpose.to_owned(),
-            place: String::new(),
+            location: String::new(),
             command: command.into(),
             remark: remark.to_owned(),
         });
         self
     }
 
-    fn step_at(mut self, purpose: &str, location: &str, command: impl Into<String>) -> Self {
+    fn with_step_at(mut self, purpose: &str, location: &str, command: impl Into<String>) -> Self {
         self.steps.push(Step {
             purpose: purpose.to_owned(),
-            place: location.to_owned(),
+            location: location.to_owned(),
             command: command.into(),
             remark: String::new(),
         });
@@ -97,7 +97,7 @@ pub(super) fn render(
         report.details.extend(connection::stale_data_notice(context));
         if context.is_dialer {
             let command = context.local_command("retry");
-            report = report.step("After fixing the cause:", command, "skips the backoff");
+            report = report.with_step("After fixing the cause:", command, "skips the backoff");
         }
     }
     report
@@ -106,12 +106,12 @@ pub(super) fn render(
 /// Renders a single finding.
 fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
     match finding {
-        Finding::Rejected { .. }
-        | Finding::NoPeering { .. }
-        | Finding::ExportsNothing { .. }
+        Finding::ResourceRejected { .. }
+        | Finding::ExportedToUnknownPeer { .. }
+        | Finding::ExportsUnregistered { .. }
         | Finding::ExportsCritical { .. }
         | Finding::ImportsCritical { .. }
-        | Finding::NobodyMayCall { .. } => services::render_finding(finding, context),
+        | Finding::NoAllowingIntention { .. } => services::render_finding(finding, context),
         _ => connection::render_finding(finding, context),
     }
 }
@@ -123,22 +123,22 @@ fn describe_freshness(context: &ReportContext<'_>) -> Option<String> {
     let age = Elapsed(freshness.age_millis(context.now).cast_unsigned() / 1_000 * 1_000);
     Some(match freshness {
         Freshness::Verified { .. } => format!("verified complete {age} ago"),
-        Freshness::Heard { .. } => format!("last heard from {age} ago"),
+        Freshness::Unverified { .. } => format!("last heard from {age} ago"),
     })
 }
 
 /// Joins up to [`MAX_NAMES`] names with commas and appends a count of the rest.
 fn join_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
-    let more = names.len().saturating_sub(MAX_NAMES);
+    let omitted = names.len().saturating_sub(MAX_NAMES);
     let mut text = names.take(MAX_NAMES).collect::<Vec<_>>().join(", ");
-    if more > 0 {
-        text += &format!(" and {more} more");
+    if omitted > 0 {
+        text += &format!(" and {omitted} more");
     }
     text
 }
 
 /// Formats a count with its noun: `1 service`, `2 services`.
-fn pluralize(number: usize, noun: &str) -> String {
-    let plural = if number == 1 { "" } else { "s" };
-    format!("{number} {noun}{plural}")
+fn pluralize(count: usize, noun: &str) -> String {
+    let plural = if count == 1 { "" } else { "s" };
+    format!("{count} {noun}{plural}")
 }

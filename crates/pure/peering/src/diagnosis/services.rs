@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use model::{
     CheckServiceNode, CheckStatus, HealthCheck, QualifiedName, Scope, Str, Tenancy,
-    catalog::{CONSUL, SIDECAR_SUFFIX},
+    catalog::{CONSUL_SERVICE_NAME, SIDECAR_SUFFIX},
     intention::{PeerIntentions, Service},
     peering::{
         FailingCheck, Finding, ServiceHealth, UnhealthyInstance, UnhealthyService,
@@ -23,10 +23,13 @@ const MAX_INSTANCES: usize = 5;
 /// Maximum length of reported check output, in characters.
 const MAX_OUTPUT_CHARS: usize = 200;
 
-type Instances = BTreeMap<QualifiedName, Vec<CheckServiceNode>>;
+type InstancesByService = BTreeMap<QualifiedName, Vec<CheckServiceNode>>;
 
 /// Returns the health and DNS name of each service imported from the peer.
-pub(super) fn imported(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<ServiceHealth> {
+pub(super) fn imported_service_health(
+    reader: &Reader<'_>,
+    input: &DiagnosisInput<'_>,
+) -> Vec<ServiceHealth> {
     let peer = &input.row.peering.name;
     let with_dns_name = |(name, instances): (&QualifiedName, &Vec<CheckServiceNode>)| {
         let namespace = match &*name.namespace {
@@ -36,21 +39,25 @@ pub(super) fn imported(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<S
         let dns = format!("{}.service.{namespace}{peer}.peer.{}", name.name, input.domain);
         service_health(name, instances, dns.into())
     };
-    all_imported(reader, input).iter().map(with_dns_name).collect()
+    imported_instances(reader, input).iter().map(with_dns_name).collect()
 }
 
 /// Returns the health of each service exported to the peer.
-pub(super) fn exported(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<ServiceHealth> {
-    let all = all_exported(reader, input);
+pub(super) fn exported_service_health(
+    reader: &Reader<'_>,
+    input: &DiagnosisInput<'_>,
+) -> Vec<ServiceHealth> {
+    let all = exported_instances(reader, input);
     all.iter().map(|(name, instances)| service_health(name, instances, Str::default())).collect()
 }
 
 /// Returns the service-level findings for a peering whose connection is healthy.
 pub(super) fn findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<Finding> {
-    let (imported, exported) = (all_imported(reader, input), all_exported(reader, input));
+    let (imported, exported) =
+        (imported_instances(reader, input), exported_instances(reader, input));
     let trouble = input.row.live.as_ref().and_then(|live| live.trouble.clone());
-    let rejected = trouble.map(|reason| Finding::Rejected { reason });
-    let critical = |all: &Instances| -> Vec<UnhealthyService> {
+    let rejected = trouble.map(|reason| Finding::ResourceRejected { reason });
+    let critical = |all: &InstancesByService| -> Vec<UnhealthyService> {
         let critical = all.iter().filter(|(_, instances)| instances.iter().all(is_critical));
         let critical = critical.filter(|(_, instances)| !instances.is_empty());
         critical.map(|(name, instances)| describe_critical(name, instances)).collect()
@@ -61,30 +68,30 @@ pub(super) fn findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<F
          total| { (!services.is_empty()).then(|| finding(total, services)) };
     rejected
         .into_iter()
-        .chain(unregistered_exports(reader, input, &exported))
+        .chain(find_unregistered_exports(reader, input, &exported))
         .chain(non_empty(
             critical(&exported),
-            |total, services| Finding::ExportsCritical { of: total, services },
+            |total, services| Finding::ExportsCritical { total, services },
             exported.len(),
         ))
         .chain(non_empty(
             critical(&imported),
-            |total, services| Finding::ImportsCritical { of: total, services },
+            |total, services| Finding::ImportsCritical { total, services },
             imported.len(),
         ))
-        .chain(denied_exports(reader, input, &exported))
+        .chain(find_denied_exports(reader, input, &exported))
         .collect()
 }
 
-fn all_imported(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Instances {
+fn imported_instances(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> InstancesByService {
     let peering = &input.row.peering;
     let query = query::ImportedInstances {
         partition: peering.partition.clone(),
         namespace: ALL_NAMESPACES.into(),
         peer: peering.name.clone(),
     };
-    let Some(instances) = reader.query(&query) else { return Instances::new() };
-    let mut all = Instances::new();
+    let Some(instances) = reader.query(&query) else { return InstancesByService::new() };
+    let mut all = InstancesByService::new();
     for instance in instances.into_iter().filter(|one| one.service.kind.is_empty()) {
         let service = &instance.service;
         let (namespace, name) = (service.namespace.clone(), service.service.clone());
@@ -93,7 +100,7 @@ fn all_imported(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Instances {
     all
 }
 
-fn all_exported(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Instances {
+fn exported_instances(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> InstancesByService {
     let peering = &input.row.peering;
     let names = reader.exports_to(&peering.partition, &peering.name).into_iter();
     let with_instances = |name: QualifiedName| {
@@ -139,7 +146,7 @@ fn describe_critical(name: &QualifiedName, instances: &[CheckServiceNode]) -> Un
                 false => format!("{host}:{}", service.port),
             }
             .into(),
-            checks: failing.map(|check| failing_check(check)).collect(),
+            checks: failing.map(|check| summarize_check(check)).collect(),
         }
     };
     UnhealthyService {
@@ -148,7 +155,7 @@ fn describe_critical(name: &QualifiedName, instances: &[CheckServiceNode]) -> Un
     }
 }
 
-fn failing_check(check: &HealthCheck) -> FailingCheck {
+fn summarize_check(check: &HealthCheck) -> FailingCheck {
     let first = check.output.lines().map(str::trim).find(|line| !line.is_empty());
     let visible = |c: &char| !c.is_control();
     let output = first.unwrap_or_default().chars().filter(visible).take(MAX_OUTPUT_CHARS).collect();
@@ -158,34 +165,35 @@ fn failing_check(check: &HealthCheck) -> FailingCheck {
 
 /// Returns a finding that lists the exported services without a registered instance, if there are
 /// any.
-fn unregistered_exports(
+fn find_unregistered_exports(
     reader: &Reader<'_>,
     input: &DiagnosisInput<'_>,
-    exported: &Instances,
+    exported: &InstancesByService,
 ) -> Option<Finding> {
     let unregistered = exported.iter().filter(|(_, instances)| instances.is_empty());
-    let misnamed = |(name, _): (&QualifiedName, &Vec<CheckServiceNode>)| {
+    let with_suggestion = |(name, _): (&QualifiedName, &Vec<CheckServiceNode>)| {
         let (scope, namespace) =
             (Scope::local(&input.row.peering.partition), name.namespace.clone());
         let registered = reader.query(&query::ServiceList { scope, namespace });
         let candidates = registered.keys().map(|name| &**name);
-        let candidates =
-            candidates.filter(|name| *name != CONSUL && !name.ends_with(SIDECAR_SUFFIX));
+        let candidates = candidates
+            .filter(|name| *name != CONSUL_SERVICE_NAME && !name.ends_with(SIDECAR_SUFFIX));
         UnregisteredService {
             name: display_name(name),
-            meant: closest(&name.name, candidates).map(Str::from),
+            suggestion: closest(&name.name, candidates).map(Str::from),
         }
     };
-    let services: Vec<UnregisteredService> = unregistered.map(misnamed).collect();
-    (!services.is_empty()).then_some(Finding::ExportsNothing { of: exported.len(), services })
+    let services: Vec<UnregisteredService> = unregistered.map(with_suggestion).collect();
+    (!services.is_empty())
+        .then_some(Finding::ExportsUnregistered { total: exported.len(), services })
 }
 
 /// Returns a finding that lists the exported mesh services that no intention allows any of this
 /// peer's services to call, if there are any.
-fn denied_exports(
+fn find_denied_exports(
     reader: &Reader<'_>,
     input: &DiagnosisInput<'_>,
-    exported: &Instances,
+    exported: &InstancesByService,
 ) -> Option<Finding> {
     let peering = &input.row.peering;
     let names = exported.keys().filter(|name| reader.has_proxy(&peering.partition, name));
@@ -198,11 +206,11 @@ fn denied_exports(
     let query =
         query::ConfigEntryList { tenancy: tenancy.clone(), kind: "service-intentions".into() };
     let entries = reader.query(&query);
-    let admitted = PeerIntentions::new(entries.iter().map(|entry| &**entry), &peering.name);
+    let intentions = PeerIntentions::new(entries.iter().map(|entry| &**entry), &peering.name);
     let is_denied = |name: &&QualifiedName| {
         let tenancy = Tenancy { namespace: name.namespace.clone(), ..tenancy.clone() };
-        admitted.for_destination(&Service { name: name.name.clone(), tenancy }).is_empty()
+        intentions.for_destination(&Service { name: name.name.clone(), tenancy }).is_empty()
     };
     let services: Vec<Str> = names.iter().filter(is_denied).map(display_name).collect();
-    (!services.is_empty()).then_some(Finding::NobodyMayCall { services })
+    (!services.is_empty()).then_some(Finding::NoAllowingIntention { services })
 }

@@ -3,16 +3,16 @@
 
 use std::sync::Arc;
 
-use model::peering::Live;
+use model::peering::LiveStatus;
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reply, RequestId, query};
 
 use super::*;
 
 /// 2026-12-18T15:58:00Z
-const NOW: u64 = 1_797_609_480_000;
+const NOW_MS: u64 = 1_797_609_480_000;
 const ADDRESS: &str = "10.9.0.1:8503";
-const EXPORT_WEB_INSTEAD: [&str; 3] = [
+const FIX_EXPORT_COMMANDS: [&str; 3] = [
     "consul services export -name web -consumer-peers cluster-b",
     "consul config read -kind exported-services -name default > exports.json",
     "consul config write exports.json",
@@ -43,7 +43,7 @@ impl Fixture {
         let index = self.store.index() + 1;
         let command: Command = serde_json::from_value(command.clone()).unwrap();
         let request_id = RequestId(index, 1);
-        let envelope = Envelope { format: FORMAT, now: NOW, request_id, command };
+        let envelope = Envelope { format: FORMAT, now: NOW_MS, request_id, command };
         let reply = self.store.apply(index, &envelope).reply;
         assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
         reply
@@ -99,13 +99,13 @@ impl Fixture {
         let Some(row) = self.store.query(&query) else { panic!("{peer}") };
         let mut row = Arc::unwrap_or_clone(row);
         row.peering.state = state;
-        let ago = |seconds: u64| Timestamp::from_millis(NOW - seconds * 1_000);
+        let ago = |seconds: u64| Timestamp::from_millis(NOW_MS - seconds * 1_000);
         let seconds = if probe == ConnectionProbe::Responsive { 4 } else { 166 };
-        row.live = Some(Live {
+        row.live = Some(LiveStatus {
             freshness: Some(Freshness::Verified { at: ago(seconds), index: 9 }),
             broken_since: (probe != ConnectionProbe::Responsive).then(|| ago(151)),
             trouble: trouble.map(str::to_owned),
-            ..Live::default()
+            ..LiveStatus::default()
         });
         diagnose(&DiagnosisInput {
             store: &self.store,
@@ -115,11 +115,11 @@ impl Fixture {
             local_name: "dc2",
             domain: "consul",
             default_allow: false,
-            now: Timestamp::from_millis(NOW),
+            now: Timestamp::from_millis(NOW_MS),
         })
     }
 
-    fn dial_failed(&self, cause: Finding) -> Diagnosis {
+    fn diagnose_dial_failure(&self, cause: Finding) -> Diagnosis {
         self.diagnose("cluster-a", PeeringState::Failing, ConnectionProbe::DialFailed(vec![cause]))
     }
 }
@@ -139,7 +139,7 @@ fn check(name: &str, status: &str, output: &str) -> Value {
     })
 }
 
-fn commands(diagnosis: &Diagnosis) -> Vec<&str> {
+fn suggested_commands(diagnosis: &Diagnosis) -> Vec<&str> {
     diagnosis.steps.iter().map(|step| step.command.as_str()).collect()
 }
 
@@ -147,7 +147,8 @@ fn commands(diagnosis: &Diagnosis) -> Vec<&str> {
 fn distinguishes_connection_refused_from_timeout() {
     let mut fixture = Fixture::new();
     fixture.import("web", "passing");
-    let diagnosis = fixture.dial_failed(Finding::NobodyListens { address: ADDRESS.into() });
+    let diagnosis =
+        fixture.diagnose_dial_failure(Finding::ConnectionRefused { address: ADDRESS.into() });
     assert_eq!(
         (diagnosis.verdict, diagnosis.summary.as_str()),
         (
@@ -160,7 +161,7 @@ fn distinguishes_connection_refused_from_timeout() {
         "Until it reconnects, 1 service is served as it was 2 min 46 s ago: web."
     );
     assert_eq!(
-        commands(&diagnosis),
+        suggested_commands(&diagnosis),
         [
             "consul members",
             "addresses { grpc_tls = \"10.9.0.1\" }",
@@ -168,7 +169,7 @@ fn distinguishes_connection_refused_from_timeout() {
         ]
     );
     let both = [ADDRESS, "10.9.0.1:8502"]
-        .map(|address| Finding::NobodyListens { address: address.into() })
+        .map(|address| Finding::ConnectionRefused { address: address.into() })
         .to_vec();
     let both =
         fixture.diagnose("cluster-a", PeeringState::Failing, ConnectionProbe::DialFailed(both));
@@ -178,26 +179,27 @@ fn distinguishes_connection_refused_from_timeout() {
         "Also, nothing is listening at 10.9.0.1:8502 (connection refused)."
     );
     assert_eq!(both.details.len(), diagnosis.details.len() + 1, "{both:?}");
-    let diagnosis = fixture.dial_failed(Finding::NoAnswer { address: ADDRESS.into() });
+    let diagnosis =
+        fixture.diagnose_dial_failure(Finding::ConnectTimeout { address: ADDRESS.into() });
     assert_eq!(diagnosis.summary, "no response from 10.9.0.1:8503, for 2 min 31 s");
     assert!(diagnosis.details[0].contains("a firewall between the clusters drops the packets"));
-    assert!(commands(&diagnosis).contains(&"nc -vz -w 5 10.9.0.1 8503"));
+    assert!(suggested_commands(&diagnosis).contains(&"nc -vz -w 5 10.9.0.1 8503"));
 }
 
 #[test]
 fn clock_skew_reports_both_times() {
-    let (begins, here) = (NOW + 172_709_000, NOW);
-    let diagnosis = Fixture::new().dial_failed(Finding::ClocksDiffer {
+    let (begins, here) = (NOW_MS + 172_709_000, NOW_MS);
+    let diagnosis = Fixture::new().diagnose_dial_failure(Finding::ClockSkew {
         address: ADDRESS.into(),
-        begins: Timestamp::from_millis(begins),
-        here: Timestamp::from_millis(here),
+        not_before: Timestamp::from_millis(begins),
+        local_time: Timestamp::from_millis(here),
     });
     assert_eq!(diagnosis.summary, "the clocks differ by about 2 days, for 2 min 31 s");
     assert_eq!(
         diagnosis.details[0],
         "The certificate of 10.9.0.1:8503 is not valid before 2026-12-20 15:56 UTC; the local time is 2026-12-18 15:58 UTC."
     );
-    assert_eq!(commands(&diagnosis)[0], "timedatectl");
+    assert_eq!(suggested_commands(&diagnosis)[0], "timedatectl");
 }
 
 #[test]
@@ -205,7 +207,7 @@ fn remotely_deleted_peering_suggests_delete_or_reestablish() {
     let mut fixture = Fixture::new();
     fixture.import("web", "passing");
     let text = "initial subscription for unknown PeerID: 60a1";
-    let diagnosis = fixture.dial_failed(classify_rejection(ADDRESS, text));
+    let diagnosis = fixture.diagnose_dial_failure(classify_rejection(ADDRESS, text));
     assert_eq!(
         (diagnosis.verdict, diagnosis.summary.as_str()),
         (Verdict::Ended, "cluster-a no longer recognizes this peering")
@@ -220,14 +222,14 @@ fn remotely_deleted_peering_suggests_delete_or_reestablish() {
         "consul peering generate-token -name dc2 > token",
         "consul peering establish -name cluster-a -peering-token @token",
     ];
-    assert_eq!(commands(&diagnosis), remedies);
+    assert_eq!(suggested_commands(&diagnosis), remedies);
     let diagnosis =
         fixture.diagnose("cluster-a", PeeringState::Terminated, ConnectionProbe::AwaitingDialer);
     assert_eq!(
         (diagnosis.verdict, diagnosis.summary.as_str()),
         (Verdict::Ended, "cluster-a has deleted this peering")
     );
-    assert_eq!(commands(&diagnosis), remedies);
+    assert_eq!(suggested_commands(&diagnosis), remedies);
 }
 
 #[test]
@@ -236,7 +238,7 @@ fn classifies_stream_rejections() {
     let superseded = Finding::Superseded { address: address.clone() };
     assert_eq!(classify_rejection(ADDRESS, "invalid peering stream secret"), superseded);
     let reason = "peering must be enabled to use this endpoint".to_owned();
-    let rejected = Finding::Refused { address, reason: reason.clone() };
+    let rejected = Finding::StreamRejected { address, reason: reason.clone() };
     assert_eq!(classify_rejection(ADDRESS, &reason), rejected);
 }
 
@@ -252,7 +254,7 @@ fn unregistered_export_suggests_closest_service() {
         (Verdict::Impaired, "1 of 1 exports has no service")
     );
     assert_eq!(diagnosis.details, ["weeb   is exported, but not registered. Did you mean: web?"]);
-    assert_eq!(commands(&diagnosis), EXPORT_WEB_INSTEAD);
+    assert_eq!(suggested_commands(&diagnosis), FIX_EXPORT_COMMANDS);
 }
 
 #[test]
@@ -315,7 +317,7 @@ fn acceptor_refers_to_dialer_for_cause() {
         fixture.diagnose("cluster-b", PeeringState::Pending, ConnectionProbe::AwaitingDialer);
     assert_eq!(diagnosis.verdict, Verdict::Waiting);
     assert_eq!(
-        commands(&diagnosis),
+        suggested_commands(&diagnosis),
         [
             "consul peering establish -name dc2 -peering-token @token",
             "consul peering generate-token -name cluster-b"
@@ -338,7 +340,7 @@ fn export_to_unknown_peer_is_reported_missing() {
             "web is exported to it, but there is no such peering; did you mean cluster-b?"
         )
     );
-    assert_eq!(commands(&diagnosis), EXPORT_WEB_INSTEAD);
+    assert_eq!(suggested_commands(&diagnosis), FIX_EXPORT_COMMANDS);
     let diagnosis =
         diagnose_unknown_peer(&fixture.store, &"default".into(), &"elsewhere".into(), &peerings);
     assert_eq!(diagnosis.summary, "there is no such peering");
@@ -360,14 +362,14 @@ fn commands_include_partition_of_each_side() {
         local_name: "dc2",
         domain: "consul",
         default_allow: false,
-        now: Timestamp::from_millis(NOW),
+        now: Timestamp::from_millis(NOW_MS),
     });
     let remedies = [
         "consul peering delete -partition team -name cluster-a",
         "consul peering generate-token -partition 'far; away' -name dc2 > token",
         "consul peering establish -partition team -name cluster-a -peering-token @token",
     ];
-    assert_eq!(commands(&diagnosis), remedies);
+    assert_eq!(suggested_commands(&diagnosis), remedies);
 }
 
 #[test]
@@ -386,7 +388,7 @@ fn export_command_uses_correct_namespace() {
         "consul services export -namespace default -name shop/db -consumer-peers cluster-b",
         "consul services export -namespace shop -name 'my web' -consumer-peers cluster-b",
     ];
-    assert_eq!(commands(&diagnosis)[..2], exports);
+    assert_eq!(suggested_commands(&diagnosis)[..2], exports);
 }
 
 #[test]
@@ -395,12 +397,15 @@ fn commands_name_default_partition_when_others_exist() {
     fixture.apply(&json!({"PartitionPut": {"partition": {"Name": "team", "ModifyIndex": 0}}}));
     let diagnosis =
         fixture.diagnose("cluster-a", PeeringState::Terminated, ConnectionProbe::AwaitingDialer);
-    assert_eq!(commands(&diagnosis)[0], "consul peering delete -partition default -name cluster-a");
+    assert_eq!(
+        suggested_commands(&diagnosis)[0],
+        "consul peering delete -partition default -name cluster-a"
+    );
 }
 
 #[test]
 fn commands_quote_peer_supplied_address() {
     let (address, reason) = ("a;$(b):8503".into(), "unknown".into());
-    let diagnosis = Fixture::new().dial_failed(Finding::NoSuchHost { address, reason });
-    assert_eq!(commands(&diagnosis)[0], "getent hosts 'a;$(b)'");
+    let diagnosis = Fixture::new().diagnose_dial_failure(Finding::NoSuchHost { address, reason });
+    assert_eq!(suggested_commands(&diagnosis)[0], "getent hosts 'a;$(b)'");
 }

@@ -5,11 +5,11 @@ use model::CheckServiceNode;
 use model::catalog::{CheckStatus, NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX};
 use wire::service::{HealthCheck, NodeService};
 
-const NAME: &str = "overall-check";
+const OVERALL_CHECK_NAME: &str = "overall-check";
 
 /// Returns the aggregate check for `wire_service`, the wire form of `instance`, or `None` if the instance
 /// has no checks.
-pub(super) fn flatten(
+pub(super) fn aggregate(
     instance: &CheckServiceNode,
     wire_service: &NodeService,
 ) -> Option<HealthCheck> {
@@ -19,8 +19,8 @@ pub(super) fn flatten(
     let owner = if wire_service.id.is_empty() { &wire_service.service } else { &wire_service.id };
     Some(HealthCheck {
         node: instance.node.node.to_string(),
-        check_id: format!("{owner}:{NAME}"),
-        name: NAME.to_owned(),
+        check_id: format!("{owner}:{OVERALL_CHECK_NAME}"),
+        name: OVERALL_CHECK_NAME.to_owned(),
         status: overall_status(instance).to_owned(),
         service_id: wire_service.id.clone(),
         service_name: wire_service.service.clone(),

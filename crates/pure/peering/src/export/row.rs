@@ -36,7 +36,7 @@ pub(super) fn service(service: &model::NodeService) -> NodeService {
         service: service.service.to_string(),
         tags: service.tags.iter().map(ToString::to_string).collect(),
         meta: exportable_meta(&service.meta),
-        ports: service.ports.iter().map(named_port).collect(),
+        ports: service.ports.iter().map(to_wire_port).collect(),
         enable_tag_override: service.enable_tag_override,
         locality: service.locality.as_ref().map(locality),
         enterprise_meta: Some(EnterpriseMeta {
@@ -52,7 +52,7 @@ pub(super) fn endpoint_fields(service: &model::NodeService) -> NodeService {
     let tagged_addresses = service
         .tagged_addresses
         .iter()
-        .filter(|(tag, _)| &***tag != model::catalog::VIRTUAL_ADDRESS)
+        .filter(|(tag, _)| &***tag != model::catalog::VIRTUAL_IP_TAG)
         .map(|(tag, at)| {
             let address = at.address.to_string();
             (tag.to_string(), ServiceAddress { address, port: at.port.into() })
@@ -71,7 +71,7 @@ pub(super) fn endpoint_fields(service: &model::NodeService) -> NodeService {
     }
 }
 
-fn named_port(entry: &model::catalog::ServicePort) -> NamedPort {
+fn to_wire_port(entry: &model::catalog::ServicePort) -> NamedPort {
     NamedPort { name: entry.name.to_string(), port: entry.port.into(), default: entry.default }
 }
 

@@ -25,7 +25,11 @@ fn node(name: &str) -> Node {
     }
 }
 
-fn row(node_name: &str, service: NodeService, checks: &[(&str, &str)]) -> CheckServiceNode {
+fn instance_row(
+    node_name: &str,
+    service: NodeService,
+    checks: &[(&str, &str)],
+) -> CheckServiceNode {
     let checks = checks.iter().map(|(id, status)| {
         let mut check = HealthCheck::new(node_name.into(), (*id).into());
         check.status = (*status).into();
@@ -39,12 +43,12 @@ fn row(node_name: &str, service: NodeService, checks: &[(&str, &str)]) -> CheckS
     }
 }
 
-fn web(id: &str) -> NodeService {
+fn web_service(id: &str) -> NodeService {
     NodeService { port: 8080, ..NodeService::new(id.into(), "web".into()) }
 }
 
 fn overall_status(checks: &[(&str, &str)]) -> Option<String> {
-    let payload = service_payload(&[row("n", web("w"), checks)]);
+    let payload = service_payload(&[instance_row("n", web_service("w"), checks)]);
     payload.nodes[0].checks.first().map(|check| check.status.clone())
 }
 
@@ -68,7 +72,7 @@ fn checks_collapse_to_worst_status() {
 
 #[test]
 fn overall_check_names_instance_and_omits_output() {
-    let payload = service_payload(&[row("n", web("w-1"), &[("a", "passing")])]);
+    let payload = service_payload(&[instance_row("n", web_service("w-1"), &[("a", "passing")])]);
     let check = &payload.nodes[0].checks[0];
     assert_eq!((check.node.as_str(), check.check_id.as_str()), ("n", "w-1:overall-check"));
     assert_eq!(check.name, "overall-check");
@@ -79,14 +83,18 @@ fn overall_check_names_instance_and_omits_output() {
 
 #[test]
 fn instances_are_sorted_and_stripped() {
-    let mut service = web("b");
+    let mut service = web_service("b");
     service.tagged_addresses = BTreeMap::from([
         ("lan".into(), ServiceAddress { address: "10.0.0.2".into(), port: 1 }),
         ("consul-virtual".into(), ServiceAddress { address: "240.0.0.1".into(), port: 1 }),
     ]);
     service.connect.native = true;
     service.proxy.destination_service_name = "x".into();
-    let rows = [row("z", web("a"), &[]), row("y", service, &[]), row("y", web("a"), &[])];
+    let rows = [
+        instance_row("z", web_service("a"), &[]),
+        instance_row("y", service, &[]),
+        instance_row("y", web_service("a"), &[]),
+    ];
     let payload = service_payload(&rows);
     let keys: Vec<(&str, &str)> = payload
         .nodes
@@ -113,22 +121,22 @@ fn instances_are_sorted_and_stripped() {
 /// peering/T-10
 #[test]
 fn omits_data_that_breaks_consul_importer() {
-    let mut imported = web("i");
+    let mut imported = web_service("i");
     imported.peer_name = "other".into();
     let mut proxy = NodeService::new("p".into(), "web".into());
     proxy.kind = "connect-proxy".into();
-    let mut meta = web("");
+    let mut meta = web_service("");
     meta.meta.insert("consul-reserved".into(), "x".into());
     meta.meta.insert("long".into(), "x".repeat(513).into());
     for number in 0..70 {
         meta.meta.insert(format!("k{number:02}").into(), "v".into());
     }
     let rows = [
-        row("", web("a"), &[]),
-        row("n", NodeService::new("s".into(), "web-sidecar-proxy".into()), &[]),
-        row("n", imported, &[]),
-        row("n", proxy, &[]),
-        row("n", meta, &[("c", "passing")]),
+        instance_row("", web_service("a"), &[]),
+        instance_row("n", NodeService::new("s".into(), "web-sidecar-proxy".into()), &[]),
+        instance_row("n", imported, &[]),
+        instance_row("n", proxy, &[]),
+        instance_row("n", meta, &[("c", "passing")]),
     ];
     let payload = service_payload(&rows);
     assert_eq!(payload.nodes.len(), 1);
@@ -141,10 +149,10 @@ fn omits_data_that_breaks_consul_importer() {
 
 #[test]
 fn payload_carries_non_default_tenancy() {
-    let mut service = web("a");
+    let mut service = web_service("a");
     service.namespace = "team".into();
     service.partition = "east".into();
-    let payload = service_payload(&[row("n", service, &[])]);
+    let payload = service_payload(&[instance_row("n", service, &[])]);
     let exported = payload.nodes[0].service.as_ref().expect("service");
     let meta = EnterpriseMeta { namespace: "team".into(), partition: "east".into() };
     assert_eq!(exported.enterprise_meta, Some(meta));
@@ -159,7 +167,7 @@ fn gateway(node: &str, id: &str) -> CheckServiceNode {
     service
         .tagged_addresses
         .insert("wan".into(), ServiceAddress { address: "203.0.113.7".into(), port: 443 });
-    row(node, service, &[("serfHealth", "passing"), ("tcp", "warning")])
+    instance_row(node, service, &[("serfHealth", "passing"), ("tcp", "warning")])
 }
 
 fn identity() -> ClusterIdentity {
@@ -170,7 +178,7 @@ fn identity() -> ClusterIdentity {
     }
 }
 
-fn plan<'a>(
+fn proxy_plan<'a>(
     identity: &'a ClusterIdentity,
     service: &'a str,
     protocol: &'a str,
@@ -184,7 +192,7 @@ fn plan<'a>(
 fn proxy_has_one_instance_per_gateway() {
     let identity = identity();
     let gateways = [gateway("z", "gw"), gateway("a", "gw"), gateway("m", "")];
-    let payload = proxy_payload(&plan(&identity, "web", "", &[]), &gateways);
+    let payload = proxy_payload(&proxy_plan(&identity, "web", "", &[]), &gateways);
     let ids: Vec<&str> = payload
         .nodes
         .iter()
@@ -223,11 +231,11 @@ fn exports_sidecars_when_no_gateway_exists() {
         service.kind = "connect-proxy".into();
         service.proxy.destination_service_name = destination.into();
         service.port = port;
-        row(node, service, &[("listening", "critical")])
+        instance_row(node, service, &[("listening", "critical")])
     };
     let identity = identity();
     let sidecars = [sidecar("b", "Web", 21001), sidecar("a", "web", 21000)];
-    let payload = proxy_payload(&plan(&identity, "web", "", &[]), &sidecars);
+    let payload = proxy_payload(&proxy_plan(&identity, "web", "", &[]), &sidecars);
     let seen = payload.nodes.iter().map(|entry| {
         let service = entry.service.as_ref().expect("service");
         let meta = service.connect.as_ref().and_then(|connect| connect.peer_meta.as_ref());
@@ -270,7 +278,7 @@ fn tcp_lists_the_identities_of_all_targets() {
         target("far", "", ""),
     ];
     let gateways = [gateway("a", "gw")];
-    let meta = peer_meta(&proxy_payload(&plan(&identity, "web", "tcp", &targets), &gateways));
+    let meta = peer_meta(&proxy_payload(&proxy_plan(&identity, "web", "tcp", &targets), &gateways));
     assert_eq!(meta.sni, ["web.default.default.cluster-02.external.td.consul"]);
     assert_eq!(
         meta.spiffe_id,
@@ -282,7 +290,8 @@ fn tcp_lists_the_identities_of_all_targets() {
             "spiffe://td.consul/ns/default/dc/dc1/svc/z",
         ]
     );
-    let http = peer_meta(&proxy_payload(&plan(&identity, "web", "http", &targets), &gateways));
+    let http =
+        peer_meta(&proxy_payload(&proxy_plan(&identity, "web", "http", &targets), &gateways));
     assert_eq!((http.spiffe_id.len(), http.protocol.as_str()), (2, "http"));
 }
 
@@ -290,7 +299,7 @@ fn tcp_lists_the_identities_of_all_targets() {
 fn qualified_name_is_split_into_tenancy() {
     let identity = identity();
     let payload =
-        proxy_payload(&plan(&identity, "east/team/web", "tcp", &[]), &[gateway("a", "gw")]);
+        proxy_payload(&proxy_plan(&identity, "east/team/web", "tcp", &[]), &[gateway("a", "gw")]);
     assert_eq!(peer_meta(&payload).sni, ["web.team.east.cluster-02.external.td.consul"]);
     let exported = payload.nodes[0].service.as_ref().expect("service");
     assert_eq!(exported.service, "web-sidecar-proxy");
@@ -299,7 +308,10 @@ fn qualified_name_is_split_into_tenancy() {
 /// peering/T-41
 #[test]
 fn encoding_is_independent_of_row_order() {
-    let rows = [row("b", web("1"), &[("c", "passing")]), row("a", web("2"), &[("c", "passing")])];
+    let rows = [
+        instance_row("b", web_service("1"), &[("c", "passing")]),
+        instance_row("a", web_service("2"), &[("c", "passing")]),
+    ];
     let reversed: Vec<CheckServiceNode> = rows.iter().rev().cloned().collect();
     assert_eq!(service_payload(&rows).encode_to_vec(), service_payload(&reversed).encode_to_vec());
 }
@@ -309,7 +321,8 @@ fn peer_ignoring_named_ports_gets_default_port() {
     let body = serde_json::json!({"Name": "web", "Ports": [
         {"Name": "metrics", "Port": 9102}, {"Name": "http", "Port": 8080, "Default": true}]});
     let service = model::agent::ServiceDefinition::decode(&body).unwrap().instance();
-    let exported = service_payload(&[row("n", service, &[])]).nodes.remove(0).service.unwrap();
+    let exported =
+        service_payload(&[instance_row("n", service, &[])]).nodes.remove(0).service.unwrap();
     assert_eq!(exported.port, 8080);
     let bytes = exported.encode_to_vec();
     let numbers = wire::fields::fields(&bytes).map(|field| field.unwrap().0);

@@ -18,9 +18,9 @@ use super::{CHECK_BYTES, INSTANCE_BYTES, ImportError, LocalNames, MAX_NAME_LEN, 
 use crate::truncate::truncate_untrusted;
 
 /// Protobuf field numbers of `CheckServiceNode`.
-const NODE: u32 = 1;
-const SERVICE: u32 = 2;
-const CHECKS: u32 = 3;
+const NODE_FIELD: u32 = 1;
+const SERVICE_FIELD: u32 = 2;
+const CHECKS_FIELD: u32 = 3;
 
 /// Maximum estimated size of an instance, in bytes. The estimate can be up to twice the size in the
 /// Raft log, so anything larger cannot fit in an entry.
@@ -51,19 +51,19 @@ impl InstanceReader<'_> {
         for field in fields(instance) {
             // Protobuf merges repeated occurrences of a message field.
             match field? {
-                (NODE, bytes) => node.get_or_insert_default().merge(bytes)?,
-                (SERVICE, bytes) => service.get_or_insert_default().merge(bytes)?,
+                (NODE_FIELD, bytes) => node.get_or_insert_default().merge(bytes)?,
+                (SERVICE_FIELD, bytes) => service.get_or_insert_default().merge(bytes)?,
                 _ => {}
             }
         }
-        let node = self.node(self.required(node, "Node")?)?;
-        let service = self.service(self.required(service, "Service")?)?;
-        let mut budget = self.charge(budget, INSTANCE_BYTES)?;
+        let node = self.convert_node(self.require(node, "Node")?)?;
+        let service = self.convert_service(self.require(service, "Service")?)?;
+        let mut budget = self.charge_budget(budget, INSTANCE_BYTES)?;
         let mut checks = BTreeMap::new();
         for field in fields(instance) {
-            let (CHECKS, bytes) = field? else { continue };
-            budget = self.charge(budget, CHECK_BYTES)?;
-            let check = self.check(sent::HealthCheck::decode(bytes)?, &node, &service)?;
+            let (CHECKS_FIELD, bytes) = field? else { continue };
+            budget = self.charge_budget(budget, CHECK_BYTES)?;
+            let check = self.convert_check(sent::HealthCheck::decode(bytes)?, &node, &service)?;
             checks.entry(check.check_id.clone()).or_insert_with(|| Arc::new(check));
         }
         let checks = checks.into_values().collect();
@@ -78,15 +78,15 @@ impl InstanceReader<'_> {
         Ok(row)
     }
 
-    fn charge(&self, budget: usize, bytes: usize) -> Result<usize, ImportError> {
+    fn charge_budget(&self, budget: usize, bytes: usize) -> Result<usize, ImportError> {
         let limit = MAX_ROWS_BYTES / INSTANCE_BYTES;
         budget.checked_sub(bytes).ok_or(ImportError::TooManyInstances { entry: self.entry, limit })
     }
 
-    fn node(&self, node: sent::Node) -> Result<Node, ImportError> {
+    fn convert_node(&self, node: sent::Node) -> Result<Node, ImportError> {
         Ok(Node {
             id: node.id.into(),
-            node: self.required_name(node.node, "Node.Node")?,
+            node: self.require_name(node.node, "Node.Node")?,
             address: node.address.into(),
             datacenter: node.datacenter.into(),
             partition: self.local.partition.clone(),
@@ -100,8 +100,8 @@ impl InstanceReader<'_> {
         })
     }
 
-    fn service(&self, service: sent::NodeService) -> Result<NodeService, ImportError> {
-        let id = self.required_name(service.id, "Service.ID")?;
+    fn convert_service(&self, service: sent::NodeService) -> Result<NodeService, ImportError> {
+        let id = self.require_name(service.id, "Service.ID")?;
         if service.service.to_lowercase() != self.name.name.to_lowercase() {
             let actual = truncate_untrusted(&service.service).to_owned();
             let expected = truncate_untrusted(&self.name.name).to_owned();
@@ -113,9 +113,9 @@ impl InstanceReader<'_> {
         row.kind = service.kind.into();
         row.tags = service.tags.into_iter().map(Str::from).collect();
         row.address = service.address.into();
-        row.port = self.port(service.port, "Service.Port")?;
+        row.port = self.convert_port(service.port, "Service.Port")?;
         for sent::NamedPort { name, port, default } in service.ports {
-            let port = self.port(port, "Service.Ports.Port")?;
+            let port = self.convert_port(port, "Service.Ports.Port")?;
             row.ports.push(ServicePort { name: name.into(), port, default });
         }
         validate_ports(row.port, &row.ports)
@@ -125,8 +125,8 @@ impl InstanceReader<'_> {
         row.weights = weights(service.weights);
         row.enable_tag_override = service.enable_tag_override;
         for (tag, value) in service.tagged_addresses {
-            if tag != model::catalog::VIRTUAL_ADDRESS {
-                let port = self.port(value.port, "Service.TaggedAddresses.Port")?;
+            if tag != model::catalog::VIRTUAL_IP_TAG {
+                let port = self.convert_port(value.port, "Service.TaggedAddresses.Port")?;
                 let address = ServiceAddress { address: value.address.into(), port };
                 row.tagged_addresses.insert(tag.into(), address);
             }
@@ -141,15 +141,15 @@ impl InstanceReader<'_> {
         Ok(row)
     }
 
-    fn check(
+    fn convert_check(
         &self,
         check: sent::HealthCheck,
         node: &Node,
         service: &NodeService,
     ) -> Result<HealthCheck, ImportError> {
-        let id = self.required_name(check.check_id, "Checks.CheckID")?;
-        self.check_owner(&check.node, &node.node, "Node")?;
-        self.check_owner(&check.service_id, &service.id, "ServiceID")?;
+        let id = self.require_name(check.check_id, "Checks.CheckID")?;
+        self.validate_check_owner(&check.node, &node.node, "Node")?;
+        self.validate_check_owner(&check.service_id, &service.id, "ServiceID")?;
         let mut row = HealthCheck::new(node.node.clone(), id);
         row.name = check.name.into();
         if !check.status.is_empty() {
@@ -167,7 +167,7 @@ impl InstanceReader<'_> {
         row.kind = check.r#type.into();
         row.interval = check.interval.into();
         row.timeout = check.timeout.into();
-        row.exposed_port = self.port(check.exposed_port, "Checks.ExposedPort")?;
+        row.exposed_port = self.convert_port(check.exposed_port, "Checks.ExposedPort")?;
         if !row.service_id.is_empty() {
             row.namespace = service.namespace.clone();
         }
@@ -176,19 +176,19 @@ impl InstanceReader<'_> {
         Ok(row)
     }
 
-    fn required<M>(&self, message: Option<M>, field: &'static str) -> Result<M, ImportError> {
+    fn require<M>(&self, message: Option<M>, field: &'static str) -> Result<M, ImportError> {
         message.ok_or(ImportError::MissingField { entry: self.entry, field })
     }
 
-    fn required_name(&self, text: String, field: &'static str) -> Result<Str, ImportError> {
+    fn require_name(&self, text: String, field: &'static str) -> Result<Str, ImportError> {
         if text.len() > MAX_NAME_LEN {
             let field = format!("Nodes[{}].{field}", self.entry);
             return Err(ImportError::NameTooLong { field, limit: MAX_NAME_LEN });
         }
-        self.required((!text.is_empty()).then(|| text.into()), field)
+        self.require((!text.is_empty()).then(|| text.into()), field)
     }
 
-    fn port(&self, number: i32, field: &'static str) -> Result<u16, ImportError> {
+    fn convert_port(&self, number: i32, field: &'static str) -> Result<u16, ImportError> {
         u16::try_from(number).map_err(|_| ImportError::InvalidPort {
             entry: self.entry,
             field,
@@ -198,7 +198,7 @@ impl InstanceReader<'_> {
 
     /// Verifies a check's node or service reference. It may be empty, but must not name a different
     /// owner, under which the check would then be stored.
-    fn check_owner(
+    fn validate_check_owner(
         &self,
         actual: &str,
         expected: &str,

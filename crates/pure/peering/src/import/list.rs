@@ -5,7 +5,7 @@
 
 use model::QualifiedName;
 
-use super::{ImportError, MAX_LIST_NAMES, MAX_NAME_LEN, entries, imported_name};
+use super::{ImportError, MAX_LIST_NAMES, MAX_NAME_LEN, imported_name, repeated_entries};
 use crate::PeerList;
 
 /// Decoder for the successive service lists of one stream.
@@ -29,21 +29,21 @@ impl ListReader {
     /// walk over a long one.
     pub fn read(&mut self, payload: &[u8]) -> Result<PeerList, ImportError> {
         let Self { payload: previous, mut list } = std::mem::take(self);
-        let mut previous = entries(&previous).flatten().enumerate().peekable();
-        for (entry, bytes) in entries(payload).enumerate() {
+        let mut previous = repeated_entries(&previous).flatten().enumerate().peekable();
+        for (entry, bytes) in repeated_entries(payload).enumerate() {
             if entry == MAX_LIST_NAMES {
                 return Err(ImportError::TooManyNames { limit: MAX_LIST_NAMES });
             }
             let bytes = bytes?;
             while let Some((entry, removed)) = previous.next_if(|(_, old)| *old < bytes) {
-                list.remove(listed_name(entry, removed)?);
+                list.remove(parse_listed_name(entry, removed)?);
             }
             if previous.next_if(|(_, old)| *old == bytes).is_none() {
-                list.insert(listed_name(entry, bytes)?);
+                list.insert(parse_listed_name(entry, bytes)?);
             }
         }
         for (entry, removed) in previous {
-            list.remove(listed_name(entry, removed)?);
+            list.remove(parse_listed_name(entry, removed)?);
         }
         *self = Self { payload: payload.to_vec(), list: list.clone() };
         Ok(list)
@@ -51,7 +51,7 @@ impl ListReader {
 }
 
 /// Parses the name at index `entry` of a list.
-fn listed_name(entry: usize, bytes: &[u8]) -> Result<QualifiedName, ImportError> {
+fn parse_listed_name(entry: usize, bytes: &[u8]) -> Result<QualifiedName, ImportError> {
     let text = std::str::from_utf8(bytes).map_err(|_| ImportError::Malformed)?;
     if text.len() > MAX_NAME_LEN {
         return Err(ImportError::NameTooLong {

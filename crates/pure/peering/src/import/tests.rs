@@ -9,7 +9,7 @@ use wire::service::{
 
 use super::*;
 
-fn local() -> LocalNames {
+fn local_names() -> LocalNames {
     LocalNames { peer_name: "east".into(), partition: "default".into() }
 }
 
@@ -50,17 +50,17 @@ fn names(services: Vec<String>) -> Vec<u8> {
     ExportedServiceList { services }.encode_to_vec()
 }
 
-fn list(payload: &[u8]) -> Result<Vec<Str>, ImportError> {
+fn decode_list(payload: &[u8]) -> Result<Vec<Str>, ImportError> {
     ListReader::default().read(payload).map(|list| list.display_names())
 }
 
-fn import(entries: Vec<Entry>) -> Result<ImportedService, ImportError> {
-    service("web", &payload(entries), &local())
+fn import_entries(entries: Vec<Entry>) -> Result<ImportedService, ImportError> {
+    decode_service("web", &payload(entries), &local_names())
 }
 
 #[test]
 fn rows_use_local_peer_name_and_partition() {
-    let imported = import(vec![entry("n", "w")]).expect("sound");
+    let imported = import_entries(vec![entry("n", "w")]).expect("sound");
     let CheckServiceNode { node, service, checks } = &imported.instances[0];
     for name in [&node.peer_name, &service.peer_name, &checks[0].peer_name] {
         assert_eq!(&**name, "east");
@@ -74,12 +74,12 @@ fn rows_use_local_peer_name_and_partition() {
 #[test]
 fn qualified_name_keeps_namespace_and_drops_partition() {
     let payload = payload(vec![entry("n", "w")]);
-    let imported = service("east/team/web", &payload, &local()).expect("sound");
+    let imported = decode_service("east/team/web", &payload, &local_names()).expect("sound");
     assert_eq!(qualified_name(&imported).to_string(), "team/web");
     assert_eq!(&*imported.instances[0].service.namespace, "team");
     assert_eq!(&*imported.instances[0].service.partition, "default");
     let listed = names(vec!["z".into(), "a/b/web".into(), "web".into(), "api".into()]);
-    let names = list(&listed).expect("sound");
+    let names = decode_list(&listed).expect("sound");
     let names: Vec<_> = names.iter().map(ToString::to_string).collect();
     assert_eq!(names, ["b/web", "api", "web", "z"]);
 }
@@ -87,11 +87,11 @@ fn qualified_name_keeps_namespace_and_drops_partition() {
 #[test]
 fn lowercases_namespaces() {
     let payload = payload(vec![entry("n", "w")]);
-    let imported = service("east/Team/web", &payload, &local()).expect("sound");
+    let imported = decode_service("east/Team/web", &payload, &local_names()).expect("sound");
     assert_eq!(qualified_name(&imported).to_string(), "team/web");
     assert_eq!(&*imported.instances[0].service.namespace, "team");
     let services = vec!["east/Team/web".into(), "east/team/web".into()];
-    assert_eq!(list(&names(services)).expect("sound"), ["team/web".into()]);
+    assert_eq!(decode_list(&names(services)).expect("sound"), ["team/web".into()]);
 }
 
 #[test]
@@ -99,14 +99,14 @@ fn service_name_match_is_unicode_case_insensitive() {
     let mut sent = entry("n", "w");
     service_mut(&mut sent).service = "é".into();
     let payload = payload(vec![sent]);
-    let imported = service("É", &payload, &local()).expect("sound");
+    let imported = decode_service("É", &payload, &local_names()).expect("sound");
     assert_eq!(&*imported.instances[0].service.service, "É");
 }
 
 #[test]
 fn service_name_uses_resource_id_spelling() {
     let payload = payload(vec![entry("n", "w")]);
-    let imported = service("Web", &payload, &local()).expect("sound");
+    let imported = decode_service("Web", &payload, &local_names()).expect("sound");
     assert_eq!(&*imported.instances[0].service.service, "Web");
     assert_eq!(&*imported.instances[0].checks[0].service_name, "Web");
 }
@@ -133,7 +133,7 @@ fn proxy_keeps_destination_and_peer_meta() {
     let address = |port| ServiceAddress { address: "a".into(), port };
     service.tagged_addresses.insert("wan".into(), address(8443));
     service.tagged_addresses.insert("consul-virtual".into(), address(-1));
-    let imported = import(vec![sent]).expect("sound");
+    let imported = import_entries(vec![sent]).expect("sound");
     let row = &imported.instances[0].service;
     assert_eq!(&*row.proxy.destination_service_id, "web-instance-0");
     assert_eq!(row.proxy.local_service_port, 0);
@@ -148,7 +148,7 @@ fn first_duplicate_entry_wins() {
     other.service.as_mut().expect("service").port = 81;
     let mut second = entry("n", "v");
     second.node.as_mut().expect("node").address = "elsewhere".into();
-    let imported = import(vec![entry("n", "w"), other, second]).expect("sound");
+    let imported = import_entries(vec![entry("n", "w"), other, second]).expect("sound");
     assert_eq!(imported.instances.len(), 2);
     assert_eq!(imported.instances[1].service.port, 80);
     assert!(Arc::ptr_eq(&imported.instances[0].node, &imported.instances[1].node));
@@ -160,11 +160,11 @@ fn missing_fields_get_catalog_defaults() {
     sent.service.as_mut().expect("service").weights = Some(Weights { passing: 0, warning: 5 });
     sent.checks[0].status.clear();
     sent.checks[0].node.clear();
-    let imported = import(vec![sent]).expect("sound");
+    let imported = import_entries(vec![sent]).expect("sound");
     let row = &imported.instances[0];
     assert_eq!((row.service.weights.passing, row.service.weights.warning), (1, 1));
     assert_eq!((&*row.checks[0].status, &*row.checks[0].node), ("critical", "n"));
-    assert_eq!(import(Vec::new()).expect("sound").instances, []);
+    assert_eq!(import_entries(Vec::new()).expect("sound").instances, []);
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn validation_errors_name_the_field() {
     for (corrupt, text) in cases {
         let mut invalid = entry("m", "v");
         corrupt(&mut invalid);
-        let error = import(vec![entry("n", "w"), invalid]).expect_err(text);
+        let error = import_entries(vec![entry("n", "w"), invalid]).expect_err(text);
         assert_eq!(error.to_string(), text);
     }
 }
@@ -219,15 +219,15 @@ fn trust_bundle_gets_local_names_and_trailing_newlines() {
         create_index: 9,
         ..PeeringTrustBundle::default()
     };
-    let bundle = trust_bundle(sent.clone(), &local()).expect("sound");
+    let bundle = convert_trust_bundle(sent.clone(), &local_names()).expect("sound");
     assert_eq!(&*bundle.peer_name, "east");
     assert_eq!(bundle.root_pems, ["a\n", "b\n"]);
     assert_eq!((&*bundle.exported_partition, bundle.create_index), ("p", 0));
 
     let rootless = PeeringTrustBundle { root_pe_ms: Vec::new(), ..sent.clone() };
-    assert_eq!(trust_bundle(rootless, &local()), Err(ImportError::NoRoots));
+    assert_eq!(convert_trust_bundle(rootless, &local_names()), Err(ImportError::NoRoots));
     let no_domain = PeeringTrustBundle { trust_domain: String::new(), ..sent };
-    assert_eq!(trust_bundle(no_domain, &local()), Err(ImportError::NoTrustDomain));
+    assert_eq!(convert_trust_bundle(no_domain, &local_names()), Err(ImportError::NoTrustDomain));
 }
 
 #[test]
@@ -235,17 +235,22 @@ fn rejects_empty_server_addresses() {
     let sent = |addresses: &[&str]| PeeringServerAddresses {
         addresses: addresses.iter().map(ToString::to_string).collect(),
     };
-    assert_eq!(server_addresses(&sent(&["a:1"])).expect("sound"), ["a:1".into()]);
-    assert_eq!(server_addresses(&sent(&[])), Err(ImportError::NoAddresses));
-    assert_eq!(server_addresses(&sent(&["a:1", ""])), Err(ImportError::NoAddresses));
+    assert_eq!(convert_server_addresses(&sent(&["a:1"])).expect("sound"), ["a:1".into()]);
+    assert_eq!(convert_server_addresses(&sent(&[])), Err(ImportError::NoAddresses));
+    assert_eq!(convert_server_addresses(&sent(&["a:1", ""])), Err(ImportError::NoAddresses));
 }
 
 #[test]
 fn rejects_mismatched_payload_type() {
     let payload = Any { type_url: "x".into(), value: Vec::new() };
-    let error =
-        read(Resource::ExportedServiceList, "", &payload, &local(), &mut ListReader::default())
-            .expect_err("type");
+    let error = decode_upsert(
+        Resource::ExportedServiceList,
+        "",
+        &payload,
+        &local_names(),
+        &mut ListReader::default(),
+    )
+    .expect_err("type");
     assert_eq!(
         error.to_string(),
         "mismatched resourceURL \"type.googleapis.com/hashicorp.consul.internal.peerstream.\
@@ -256,7 +261,8 @@ fn rejects_mismatched_payload_type() {
 /// Limits are enforced before a small payload can expand in memory.
 #[test]
 fn enforces_size_limits_while_decoding() {
-    let error = |payload: &[u8]| service("web", payload, &local()).expect_err("refused");
+    let error =
+        |payload: &[u8]| decode_service("web", payload, &local_names()).expect_err("refused");
     let error_after = |change: fn(&mut Entry)| {
         let mut large = entry("n", "v");
         change(&mut large);
@@ -274,22 +280,23 @@ fn enforces_size_limits_while_decoding() {
     let long = error_after(|row| service_mut(row).id = "x".repeat(MAX_NAME_LEN + 1));
     assert_eq!(long, "Nodes[1].Service.ID is longer than 1024 bytes");
     let long = "x".repeat(MAX_NAME_LEN + 1);
-    let refused = service(&long, &[], &local()).expect_err("long").to_string();
+    let refused = decode_service(&long, &[], &local_names()).expect_err("long").to_string();
     assert_eq!(refused, "ResourceID is longer than 1024 bytes");
-    assert!(list(&names(vec!["a".into(), long])).is_err());
+    assert!(decode_list(&names(vec!["a".into(), long])).is_err());
     // Duplicate instances also count against the budget.
     let one = payload(vec![entry("n", "w")]);
     let limit = MAX_ROWS_BYTES / INSTANCE_BYTES;
     let many = one.repeat(MAX_ROWS_BYTES / (INSTANCE_BYTES + CHECK_BYTES) + 1);
     assert_eq!(error(&many), ImportError::TooManyInstances { entry: 68_266, limit });
     let many = names(vec!["a".into(); MAX_LIST_NAMES + 1]);
-    assert_eq!(list(&many), Err(ImportError::TooManyNames { limit: MAX_LIST_NAMES }));
-    assert_eq!(list(&[10, 1, 0xff]), Err(ImportError::Malformed));
+    assert_eq!(decode_list(&many), Err(ImportError::TooManyNames { limit: MAX_LIST_NAMES }));
+    assert_eq!(decode_list(&[10, 1, 0xff]), Err(ImportError::Malformed));
     let value = vec![0; MAX_IMPORT_BYTES + 1];
     for resource in [Resource::TrustBundle, Resource::ServerAddresses] {
         let payload = Any { type_url: resource.url().into(), value: value.clone() };
-        let error = read(resource, "", &payload, &local(), &mut ListReader::default())
-            .expect_err("refused");
+        let error =
+            decode_upsert(resource, "", &payload, &local_names(), &mut ListReader::default())
+                .expect_err("refused");
         assert_eq!(error, ImportError::PayloadTooLarge { limit: MAX_IMPORT_BYTES });
     }
 }
@@ -309,21 +316,24 @@ fn merges_instance_split_across_fields() {
     let mut payload = vec![10];
     payload.extend([bytes.len() as u8 & 0x7f | 0x80, (bytes.len() >> 7) as u8]);
     payload.extend(bytes);
-    assert_eq!(super::service("web", &payload, &local()), import(vec![whole]));
+    assert_eq!(decode_service("web", &payload, &local_names()), import_entries(vec![whole]));
 }
 
 /// Exported rows are imported unchanged, apart from the peer name.
 #[test]
 fn export_import_round_trip() {
-    let sent = import(vec![entry("n", "w"), entry("m", "v")]).expect("sound");
+    let sent = import_entries(vec![entry("n", "w"), entry("m", "v")]).expect("sound");
     let mut exported = sent.instances.clone();
     for row in &mut exported {
         Arc::make_mut(&mut row.node).peer_name = "".into();
         Arc::make_mut(&mut row.service).peer_name = "".into();
     }
-    let reimported =
-        service("web", &crate::export::service_payload(&exported).encode_to_vec(), &local())
-            .expect("sound");
+    let reimported = decode_service(
+        "web",
+        &crate::export::service_payload(&exported).encode_to_vec(),
+        &local_names(),
+    )
+    .expect("sound");
     for (before, after) in sent.instances.iter().zip(&reimported.instances) {
         assert_eq!((&before.node, &before.service), (&after.node, &after.service));
         assert_eq!(after.checks.len(), 1);
@@ -345,7 +355,7 @@ proptest! {
             Resource::ServerAddresses,
         ][which];
         let payload = Any { type_url: resource.url().into(), value: bytes };
-        let _ = read(resource, &id, &payload, &local(), &mut ListReader::default());
+        let _ = decode_upsert(resource, &id, &payload, &local_names(), &mut ListReader::default());
     }
 }
 
@@ -354,6 +364,6 @@ fn invalid_named_ports_are_rejected() {
     let mut sent = entry("n", "w");
     let port = wire::service::NamedPort { name: "http".into(), port: 80, default: false };
     sent.service.as_mut().unwrap().ports.push(port);
-    let error = import(vec![sent]).unwrap_err().to_string();
+    let error = import_entries(vec![sent]).unwrap_err().to_string();
     assert_eq!(error, "Nodes[0].Service: one of the Ports must be marked as Default");
 }

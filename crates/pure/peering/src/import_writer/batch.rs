@@ -18,7 +18,7 @@ pub(super) fn next_entries(
 ) -> Vec<Vec<ImportedService>> {
     let mut bytes = approximate_size(&first);
     if bytes > MAX_IMPORT_BYTES {
-        return parts(first).map(|part| vec![part]).collect();
+        return split_into_parts(first).map(|part| vec![part]).collect();
     }
     let mut services = vec![first];
     while let Some((ticket, service)) = pop_service(queue, MAX_IMPORT_BYTES - bytes) {
@@ -46,11 +46,11 @@ fn pop_service(
 
 /// Splits a service into parts with adjacent key ranges that cover every instance exactly once.
 /// Instances must be sorted by lowercase node name and service ID, as the link delivers them.
-fn parts(service: ImportedService) -> impl Iterator<Item = ImportedService> {
+fn split_into_parts(service: ImportedService) -> impl Iterator<Item = ImportedService> {
     let ImportedService { namespace, name, instances, .. } = service;
     let parts = pack(instances, CheckServiceNode::approximate_bytes);
     let starts: Vec<Option<(Str, Str)>> =
-        parts.iter().skip(1).map(|part| part.first().map(key)).chain([None]).collect();
+        parts.iter().skip(1).map(|part| part.first().map(instance_key)).chain([None]).collect();
     let mut from = None;
     parts.into_iter().zip(starts).map(move |(instances, until)| {
         let from = std::mem::replace(&mut from, until.clone());
@@ -58,7 +58,7 @@ fn parts(service: ImportedService) -> impl Iterator<Item = ImportedService> {
     })
 }
 
-fn key(instance: &CheckServiceNode) -> (Str, Str) {
+fn instance_key(instance: &CheckServiceNode) -> (Str, Str) {
     (instance.node.node.to_lowercase().into(), instance.service.id.to_lowercase().into())
 }
 
@@ -105,7 +105,7 @@ mod tests {
             until: None,
         };
         assert!(approximate_size(&service) > MAX_IMPORT_BYTES);
-        let parts: Vec<ImportedService> = parts(service).collect();
+        let parts: Vec<ImportedService> = split_into_parts(service).collect();
         let key = |node: &str| Some((Str::from(node), Str::from("web")));
         let ranges: Vec<_> = parts
             .iter()

@@ -20,7 +20,7 @@ pub(super) fn remove_unlisted(
         Some(names) => names.into_iter().collect(),
         None => store.imported_names(&options.partition, &options.peer_name),
     };
-    remove_existing(names.into_iter().filter(|name| !list.keeps(name)), store, options)
+    remove_existing(names.into_iter().filter(|name| !list.retains(name)), store, options)
 }
 
 /// Returns commands that remove the synthetic proxies of `services`.

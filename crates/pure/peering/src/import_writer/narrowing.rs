@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use model::{
     CheckServiceNode, HealthCheck, Indexed, NodeService, QualifiedName, Scope, Str,
-    catalog::VIRTUAL_ADDRESS,
+    catalog::VIRTUAL_IP_TAG,
 };
 use state::{Command, ImportedService, ServiceQuery, Store};
 
@@ -51,17 +51,17 @@ impl Narrowing {
     ///
     /// The peer's rows must not change before it is applied; the stream guarantees this by waiting
     /// for it. If a command is rejected, this `Narrowing` must be replaced with a new one.
-    pub(super) fn narrowed(&mut self, command: &Command, store: &Store) -> Option<Command> {
+    pub(super) fn narrow(&mut self, command: &Command, store: &Store) -> Option<Command> {
         let Command::ReplaceImported { id, epoch, services } = command else { return None };
         match &services[..] {
             [service] => {
-                let services = self.changes(service, store)?;
+                let services = self.diff_service(service, store)?;
                 Some(Command::ReplaceImported { id: id.clone(), epoch: *epoch, services })
             }
             // Services may share a node, so writing the first can change what the second needs to
             // write.
-            several => {
-                several.iter().for_each(|service| self.record_full_write(service));
+            services => {
+                services.iter().for_each(|service| self.record_full_write(service));
                 None
             }
         }
@@ -69,7 +69,7 @@ impl Narrowing {
 
     /// Returns the parts of a service that differ from the store, or `None` if it must be written
     /// in full.
-    fn changes(
+    fn diff_service(
         &mut self,
         service: &ImportedService,
         store: &Store,
@@ -104,7 +104,7 @@ fn is_complete(service: &ImportedService) -> bool {
 }
 
 fn service_key(service: &ImportedService) -> QualifiedName {
-    qualified_name(service).folded()
+    qualified_name(service).case_folded()
 }
 
 fn stored(store: &Store, scope: &Scope, service: &ImportedService) -> Vec<CheckServiceNode> {
@@ -158,13 +158,16 @@ impl NodeRows<'_> {
     fn is_unchanged(&self) -> bool {
         let Self { received, stored } = self;
         received.len() == stored.len()
-            && received.iter().zip(stored).all(|(received, stored)| is_same(received, stored))
+            && received
+                .iter()
+                .zip(stored)
+                .all(|(received, stored)| is_same_instance(received, stored))
     }
 }
 
 /// Compares rows conservatively: differences that the store would normalize away only cause a
 /// redundant write.
-fn is_same(received: &CheckServiceNode, stored: &CheckServiceNode) -> bool {
+fn is_same_instance(received: &CheckServiceNode, stored: &CheckServiceNode) -> bool {
     received.node.same_content(&stored.node)
         && is_same_service(&received.service, &stored.service)
         && received.checks.len() == stored.checks.len()
@@ -182,11 +185,11 @@ fn is_same(received: &CheckServiceNode, stored: &CheckServiceNode) -> bool {
 /// Compares services, ignoring the virtual IP that the local store assigns to mesh services. Peers
 /// never send it.
 fn is_same_service(received: &NodeService, stored: &NodeService) -> bool {
-    let Some(virtual_address) = stored.tagged_addresses.get(VIRTUAL_ADDRESS) else {
+    let Some(virtual_address) = stored.tagged_addresses.get(VIRTUAL_IP_TAG) else {
         return received.same_content(stored);
     };
     let mut received = received.clone();
-    received.tagged_addresses.insert(VIRTUAL_ADDRESS.into(), virtual_address.clone());
+    received.tagged_addresses.insert(VIRTUAL_IP_TAG.into(), virtual_address.clone());
     received.same_content(stored)
 }
 

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     /// Returns the number of services removed by each entry, asserting that none is too large.
-    fn sizes(count: usize, length: usize) -> Vec<usize> {
+    fn removals_per_entry(count: usize, length: usize) -> Vec<usize> {
         let name = |number: usize| QualifiedName {
             namespace: "n".repeat(length).into(),
             name: format!("{number:0length$}").into(),
@@ -56,9 +56,9 @@ mod tests {
 
     #[test]
     fn splits_removals_by_encoded_size() {
-        assert_eq!(sizes(0, 1), [0_usize; 0]);
-        assert_eq!(sizes(3, 1), [3]);
-        assert_eq!(sizes(10_000, 5), [7_084, 2_916]);
-        assert_eq!(sizes(1_000, 512), [481, 481, 38]);
+        assert_eq!(removals_per_entry(0, 1), [0_usize; 0]);
+        assert_eq!(removals_per_entry(3, 1), [3]);
+        assert_eq!(removals_per_entry(10_000, 5), [7_084, 2_916]);
+        assert_eq!(removals_per_entry(1_000, 512), [481, 481, 38]);
     }
 }

@@ -12,7 +12,7 @@ struct Fixture {
     store: Store,
     writer: ImportWriter,
     now: u128,
-    tickets: u64,
+    next_ticket: u64,
 }
 
 /// Simplified form of an [`ImportStep`], for assertions.
@@ -47,12 +47,12 @@ impl Fixture {
                 _ => Ok(()),
             },
         });
-        Self { store, writer, now: 0, tickets: 0 }
+        Self { store, writer, now: 0, next_ticket: 0 }
     }
 
     fn enqueue(&mut self, request: ImportRequest) {
-        self.writer.enqueue(Ticket(self.tickets), request);
-        self.tickets += 1;
+        self.writer.enqueue(Ticket(self.next_ticket), request);
+        self.next_ticket += 1;
     }
 
     /// Queues a service with one instance on each of `nodes`.
@@ -71,7 +71,7 @@ impl Fixture {
         Some(match self.writer.next_step(&self.store)? {
             ImportStep::Write(attempt) => {
                 self.now += attempt.wait.as_millis();
-                Observed::Write(names(&attempt.command))
+                Observed::Write(service_names(&attempt.command))
             }
             ImportStep::Notify(Event::Imported { ticket, result }) => {
                 Observed::Reported(ticket.0, result)
@@ -125,7 +125,7 @@ fn service(name: &str, nodes: &[&str]) -> ImportedService {
     }
 }
 
-fn names(command: &Command) -> Vec<String> {
+fn service_names(command: &Command) -> Vec<String> {
     match command {
         Command::ReplaceImported { services, .. } => {
             services.iter().map(|service| service.name.to_string()).collect()
@@ -134,19 +134,19 @@ fn names(command: &Command) -> Vec<String> {
     }
 }
 
-fn write(names: &[&str]) -> Option<Observed> {
+fn expected_write(names: &[&str]) -> Option<Observed> {
     Some(Observed::Write(names.iter().map(ToString::to_string).collect()))
 }
 
-fn succeeded(ticket: u64) -> Option<Observed> {
+fn expected_success(ticket: u64) -> Option<Observed> {
     Some(Observed::Reported(ticket, Ok(())))
 }
 
-fn too_large() -> WriteError {
+fn too_large_error() -> WriteError {
     ApplyError::PeerTooLarge { bytes: 2, limit: 1 }.into()
 }
 
-fn rejected(ticket: u64, error: &WriteError) -> Option<Observed> {
+fn expected_rejection(ticket: u64, error: &WriteError) -> Option<Observed> {
     Some(Observed::Reported(ticket, Err(error.to_string())))
 }
 
@@ -156,12 +156,12 @@ fn batches_queued_services_and_preserves_order() {
     assert_eq!(fixture.step(), None);
     fixture.enqueue_service("web", &["a"]);
     fixture.enqueue_service("api", &["a"]);
-    assert_eq!(fixture.step(), write(&["web", "api"]));
+    assert_eq!(fixture.step(), expected_write(&["web", "api"]));
     fixture.enqueue_service("db", &["a"]);
     assert_eq!(fixture.step(), None, "one command at a time");
     fixture.on_write_result(Ok(()));
-    assert_eq!([fixture.step(), fixture.step()], [succeeded(0), succeeded(1)]);
-    assert_eq!(fixture.step(), write(&["db"]));
+    assert_eq!([fixture.step(), fixture.step()], [expected_success(0), expected_success(1)]);
+    assert_eq!(fixture.step(), expected_write(&["db"]));
     assert_eq!(fixture.now, 0);
 }
 
@@ -172,17 +172,17 @@ fn retries_import_before_ending_stream() {
     let mut fixture = Fixture::new();
     fixture.enqueue_service("web", &["a"]);
     for due in [0, 100, 300] {
-        assert_eq!((fixture.step(), fixture.now), (write(&["web"]), due));
+        assert_eq!((fixture.step(), fixture.now), (expected_write(&["web"]), due));
         fixture.on_write_result(busy());
     }
-    assert_eq!((fixture.step(), fixture.now), (write(&["web"]), 700));
+    assert_eq!((fixture.step(), fixture.now), (expected_write(&["web"]), 700));
     fixture.on_write_result(Ok(()));
-    assert_eq!(fixture.step(), succeeded(0));
+    assert_eq!(fixture.step(), expected_success(0));
     // The retry count resets for the next import.
     fixture.now = 0;
     fixture.enqueue_service("api", &["a"]);
     for due in [0, 100, 300, 700, 1_500, 3_100] {
-        assert_eq!((fixture.step(), fixture.now), (write(&["api"]), due));
+        assert_eq!((fixture.step(), fixture.now), (expected_write(&["api"]), due));
         fixture.on_write_result(busy());
     }
     assert_eq!(fixture.step(), Some(Observed::End(Code::Unavailable, "full".into())));
@@ -194,11 +194,11 @@ fn rejected_import_is_reported_without_ending_stream() {
     let mut fixture = Fixture::new();
     let rule = WriteError::Rejected(ApplyError::Registration("no such port".into()));
     let entry = WriteError::TooLarge("larger than an entry".into());
-    for (ticket, error) in (0..).zip([rule, entry, too_large()]) {
+    for (ticket, error) in (0..).zip([rule, entry, too_large_error()]) {
         fixture.enqueue_service("web", &["a"]);
-        assert_eq!(fixture.step(), write(&["web"]));
+        assert_eq!(fixture.step(), expected_write(&["web"]));
         fixture.on_write_result(Err(error.clone()));
-        assert_eq!((fixture.step(), fixture.step()), (rejected(ticket, &error), None));
+        assert_eq!((fixture.step(), fixture.step()), (expected_rejection(ticket, &error), None));
     }
     assert_eq!(fixture.now, 0);
 }
@@ -209,15 +209,18 @@ fn rejects_only_the_oversized_service_of_a_batch() {
     for name in ["web", "huge", "api"] {
         fixture.enqueue_service(name, &["a"]);
     }
-    assert_eq!(fixture.step(), write(&["web", "huge", "api"]));
-    fixture.on_write_result(Err(too_large()));
-    assert_eq!(fixture.step(), write(&["web"]));
+    assert_eq!(fixture.step(), expected_write(&["web", "huge", "api"]));
+    fixture.on_write_result(Err(too_large_error()));
+    assert_eq!(fixture.step(), expected_write(&["web"]));
     fixture.on_write_result(Ok(()));
-    assert_eq!((fixture.step(), fixture.step()), (succeeded(0), write(&["huge"])));
-    fixture.on_write_result(Err(too_large()));
-    assert_eq!((fixture.step(), fixture.step()), (rejected(1, &too_large()), write(&["api"])));
+    assert_eq!((fixture.step(), fixture.step()), (expected_success(0), expected_write(&["huge"])));
+    fixture.on_write_result(Err(too_large_error()));
+    assert_eq!(
+        (fixture.step(), fixture.step()),
+        (expected_rejection(1, &too_large_error()), expected_write(&["api"]))
+    );
     fixture.on_write_result(Ok(()));
-    assert_eq!((fixture.step(), fixture.step()), (succeeded(2), None));
+    assert_eq!((fixture.step(), fixture.step()), (expected_success(2), None));
 }
 
 #[test]
@@ -237,10 +240,10 @@ fn falls_back_to_full_write_when_narrowed_is_too_large() {
         services.iter().map(|service| service.instances.len()).sum::<usize>()
     };
     assert_eq!(instances(&mut fixture), 0, "only the removed instance's node is written");
-    fixture.on_write_result(Err(too_large()));
+    fixture.on_write_result(Err(too_large_error()));
     assert_eq!(instances(&mut fixture), 5);
     fixture.on_write_result(Ok(()));
-    assert_eq!(fixture.step(), succeeded(1));
+    assert_eq!(fixture.step(), expected_success(1));
 }
 
 #[test]
@@ -250,16 +253,16 @@ fn writes_service_in_full_after_a_rejection() {
     fixture.enqueue_service("web", &nodes);
     fixture.commit_all();
     fixture.enqueue_service("api", &["a"]);
-    assert_eq!(fixture.step(), write(&["api"]));
-    fixture.on_write_result(Err(too_large()));
-    assert_eq!(fixture.step(), rejected(1, &too_large()));
+    assert_eq!(fixture.step(), expected_write(&["api"]));
+    fixture.on_write_result(Err(too_large_error()));
+    assert_eq!(fixture.step(), expected_rejection(1, &too_large_error()));
     // The service is unchanged, so a narrowed command would be empty.
     fixture.enqueue_service("web", &nodes);
-    assert_eq!(fixture.step(), write(&["web"]));
+    assert_eq!(fixture.step(), expected_write(&["web"]));
     fixture.on_write_result(Ok(()));
-    assert_eq!(fixture.step(), succeeded(2));
+    assert_eq!(fixture.step(), expected_success(2));
     fixture.enqueue_service("web", &nodes);
-    assert_eq!(fixture.step(), write(&[]));
+    assert_eq!(fixture.step(), expected_write(&[]));
 }
 
 #[test]
@@ -293,7 +296,7 @@ fn rejects_unusable_roots_without_writing() {
     let root_pems = vec!["a root".to_owned()];
     fixture
         .enqueue(ImportRequest::TrustBundle(TrustBundle { root_pems, ..TrustBundle::default() }));
-    assert_eq!(fixture.step(), write(&["TrustBundlePut"]));
+    assert_eq!(fixture.step(), expected_write(&["TrustBundlePut"]));
 }
 
 #[test]
@@ -302,15 +305,15 @@ fn list_without_removals_needs_no_write() {
     fixture.enqueue_service("web", &["a"]);
     fixture.commit_all();
     fixture.enqueue_list(&["new", "web"]);
-    assert_eq!((fixture.step(), fixture.step()), (succeeded(1), None));
+    assert_eq!((fixture.step(), fixture.step()), (expected_success(1), None));
     let many =
         (0..20_000).map(|number| QualifiedName::in_default_namespace(&format!("service-{number}")));
     fixture.enqueue(ImportRequest::List(
         many.clone().chain([QualifiedName::in_default_namespace("web")]).collect(),
     ));
-    assert_eq!((fixture.step(), fixture.step()), (succeeded(2), None));
+    assert_eq!((fixture.step(), fixture.step()), (expected_success(2), None));
     fixture.enqueue(ImportRequest::List(many.collect()));
-    assert_eq!(fixture.step(), write(&["web"]), "the service is removed by name");
+    assert_eq!(fixture.step(), expected_write(&["web"]), "the service is removed by name");
 }
 
 #[test]
@@ -322,7 +325,7 @@ fn later_list_removes_dropped_and_never_listed_services() {
     }
     fixture.commit_all();
     fixture.enqueue_list(&["API"]);
-    assert_eq!(fixture.step(), write(&["unlisted", "web", "web-sidecar-proxy"]));
+    assert_eq!(fixture.step(), expected_write(&["unlisted", "web", "web-sidecar-proxy"]));
 }
 
 #[test]
@@ -332,11 +335,11 @@ fn next_list_retries_rejected_removals() {
     fixture.enqueue_list(&["web"]);
     fixture.commit_all();
     fixture.enqueue_list(&[]);
-    assert_eq!(fixture.step(), write(&["web"]));
-    fixture.on_write_result(Err(too_large()));
-    assert_eq!(fixture.step(), rejected(2, &too_large()));
+    assert_eq!(fixture.step(), expected_write(&["web"]));
+    fixture.on_write_result(Err(too_large_error()));
+    assert_eq!(fixture.step(), expected_rejection(2, &too_large_error()));
     fixture.enqueue_list(&["api"]);
-    assert_eq!(fixture.step(), write(&["web"]));
+    assert_eq!(fixture.step(), expected_write(&["web"]));
 }
 
 #[test]
@@ -347,7 +350,7 @@ fn removes_only_proxies_that_are_stored() {
     fixture.enqueue(ImportRequest::RemoveProxies(
         ["api", "web"].map(QualifiedName::in_default_namespace).into(),
     ));
-    assert_eq!(fixture.step(), write(&["web-sidecar-proxy"]));
+    assert_eq!(fixture.step(), expected_write(&["web-sidecar-proxy"]));
 }
 
 #[test]
@@ -367,5 +370,5 @@ fn rejects_conflicting_trust_bundle_and_continues() {
     fixture.enqueue_service("web", &["a"]);
     let Some(Observed::Reported(0, Err(message))) = fixture.step() else { panic!("stored") };
     assert!(message.contains("belongs to this cluster"), "{message}");
-    assert_eq!(fixture.step(), write(&["web"]));
+    assert_eq!(fixture.step(), expected_write(&["web"]));
 }

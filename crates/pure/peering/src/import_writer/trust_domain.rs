@@ -20,15 +20,15 @@ pub(super) fn find_conflict(
     store: &Store,
 ) -> Option<TrustDomainConflict> {
     let trust_domain = &bundle.trust_domain;
-    let claimed = |domain: &str| domain.eq_ignore_ascii_case(trust_domain);
-    if let Some(ca) = store.ca_state().filter(|ca| claimed(&ca.trust_domain())) {
+    let is_claimed = |domain: &str| domain.eq_ignore_ascii_case(trust_domain);
+    if let Some(ca) = store.ca_state().filter(|ca| is_claimed(&ca.trust_domain())) {
         // Two partitions of the same cluster may peer with each other.
         let is_local_root = |pem: &String| ca.roots.iter().any(|root| root.root_cert == *pem);
         return (!bundle.root_pems.iter().all(is_local_root))
             .then(|| TrustDomainConflict::LocalCluster(trust_domain.clone()));
     }
     // Peers are scoped to a partition, so two local partitions may peer with the same cluster.
-    let local_partition = store.peering_with_id(id).map(|row| row.peering.partition.clone());
+    let local_partition = store.peering_by_id(id).map(|row| row.peering.partition.clone());
     let local_partition = local_partition.unwrap_or_else(default_name);
     let others = store.all_peerings();
     let others = others
@@ -39,7 +39,7 @@ pub(super) fn find_conflict(
         let (partition, peer) = (peering.partition.clone(), peering.name.clone());
         let query = query::TrustBundleGet { partition, peer };
         let other = Reader::new(store).query(&query)?;
-        let is_conflict = claimed(&other.trust_domain) && !share_a_root(bundle, &other);
+        let is_conflict = is_claimed(&other.trust_domain) && !has_common_root(bundle, &other);
         let (peer, trust_domain) = (peering.name.clone(), trust_domain.clone());
         is_conflict.then_some(TrustDomainConflict::Peer { peer, trust_domain })
     })
@@ -47,7 +47,7 @@ pub(super) fn find_conflict(
 
 /// Returns `true` if the bundles share a root. A cluster sends the same roots on all its peerings,
 /// but a new root may arrive on one of them first.
-fn share_a_root(bundle: &TrustBundle, other: &TrustBundle) -> bool {
+fn has_common_root(bundle: &TrustBundle, other: &TrustBundle) -> bool {
     bundle.root_pems.iter().any(|root| other.root_pems.contains(root))
 }
 

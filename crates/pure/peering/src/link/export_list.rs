@@ -10,7 +10,7 @@ use wire::fields::put_field;
 use crate::{ExportSource, resource::ENTRIES_FIELD};
 
 /// Maximum number of individually invalidated names. Beyond this, the whole list is re-read.
-const MAX_STALE: usize = 4_096;
+const MAX_STALE_NAMES: usize = 4_096;
 
 /// Exported names as last read. No service payload is sent for any other name.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub(super) struct ExportList {
     by_lowercase: BTreeMap<Str, Str>,
     /// Lowercase names to re-read.
     stale: BTreeSet<Str>,
-    all_are_stale: bool,
+    all_stale: bool,
 }
 
 /// Result of re-reading the stale names.
@@ -29,7 +29,7 @@ pub(super) struct ListRefresh {
     /// Re-read names that are exported, whether new or not; sorted.
     pub(super) listed: Vec<Str>,
     /// Names removed from the list, including those replaced by a different spelling.
-    pub(super) gone: Vec<Str>,
+    pub(super) removed: Vec<Str>,
     /// `true` if the list changed.
     pub(super) has_changed: bool,
 }
@@ -40,31 +40,31 @@ impl ExportList {
     }
 
     /// Returns the listed spelling of a lowercase name.
-    pub(super) fn spelling(&self, folded: &str) -> Option<&Str> {
+    pub(super) fn listed_spelling(&self, folded: &str) -> Option<&Str> {
         self.by_lowercase.get(folded)
     }
 
     pub(super) fn is_stale(&self) -> bool {
-        self.all_are_stale || !self.stale.is_empty()
+        self.all_stale || !self.stale.is_empty()
     }
 
     /// Marks these lowercase names as stale.
     pub(super) fn invalidate(&mut self, names: BTreeSet<Str>) {
         self.stale.extend(names);
-        if self.all_are_stale || self.stale.len() > MAX_STALE {
+        if self.all_stale || self.stale.len() > MAX_STALE_NAMES {
             self.invalidate_all();
         }
     }
 
     pub(super) fn invalidate_all(&mut self) {
         self.stale.clear();
-        self.all_are_stale = true;
+        self.all_stale = true;
     }
 
     /// Re-reads the stale names from `source`.
     pub(super) fn refresh(&mut self, source: &dyn ExportSource) -> ListRefresh {
         let stale = std::mem::take(&mut self.stale);
-        let (previous, found) = if std::mem::take(&mut self.all_are_stale) {
+        let (previous, found) = if std::mem::take(&mut self.all_stale) {
             (std::mem::take(&mut self.by_lowercase), source.services())
         } else {
             let previous = stale.iter().filter_map(|name| self.by_lowercase.remove_entry(name));
@@ -79,11 +79,11 @@ impl ExportList {
         }
         self.names.extend(new.difference(&old).cloned());
         self.by_lowercase.extend(current);
-        ListRefresh { has_changed: old != new, listed: new.into_iter().collect(), gone: removed }
+        ListRefresh { has_changed: old != new, listed: new.into_iter().collect(), removed }
     }
 
     /// Returns the encoded ExportedServiceList.
-    pub(super) fn payload(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut payload = Vec::new();
         self.names.iter().for_each(|name| put_field(&mut payload, ENTRIES_FIELD, name.as_bytes()));
         payload
@@ -114,10 +114,10 @@ mod tests {
     #[test]
     fn stale_set_is_bounded() {
         let mut list = ExportList::default();
-        for number in 0..3 * MAX_STALE {
+        for number in 0..3 * MAX_STALE_NAMES {
             list.invalidate([number.to_string().into()].into());
-            assert!(list.is_stale() && list.stale.len() <= MAX_STALE);
+            assert!(list.is_stale() && list.stale.len() <= MAX_STALE_NAMES);
         }
-        assert!(list.all_are_stale);
+        assert!(list.all_stale);
     }
 }

@@ -33,13 +33,13 @@ pub(super) struct Exporter {
     /// `true` if the peer supports namespaces.
     supports_namespaces: bool,
     /// `true` if the peer supports proofs.
-    wants_proofs: bool,
+    supports_proofs: bool,
     /// `true` if something was sent since the last proof, or the peer requested one.
     proof_due: bool,
     /// `true` if the peer requested a proof and no heartbeat has been sent since.
     proof_requested: bool,
     /// Oversized resources reported in the last heartbeat.
-    reported: Vec<Oversized>,
+    reported_oversized: Vec<Oversized>,
     /// Highest proof request number received from the peer.
     last_proof_request: u64,
     /// Store index up to which all changes are queued, in flight or sent.
@@ -79,7 +79,7 @@ impl Exporter {
     pub(super) fn subscribe(&mut self, resource: Resource, peer: &Abilities) {
         self.subscriptions.insert(resource);
         self.supports_namespaces |= peer.namespaces;
-        self.wants_proofs |= peer.proofs;
+        self.supports_proofs |= peer.proofs;
         match resource {
             Resource::ExportedService => {
                 self.list.invalidate_all();
@@ -109,14 +109,14 @@ impl Exporter {
         }
         self.gateways_are_stale |= change.gateways;
         for name in &change.membership_changed {
-            let key = self.list.spelling(name).cloned().map(ResourceKey::Service);
+            let key = self.list.listed_spelling(name).cloned().map(ResourceKey::Service);
             if let Some(key) = key.filter(|key| self.sent.contains(key)) {
                 self.sent.put(key, None);
             }
         }
         for name in change.names {
             // Newly exported names are picked up when the list is refreshed.
-            if let Some(name) = self.list.spelling(&name) {
+            if let Some(name) = self.list.listed_spelling(&name) {
                 self.queue.push(ResourceKey::Service(name.clone()));
                 self.queue.push(ResourceKey::Proxy(name.clone()));
             }
@@ -157,8 +157,8 @@ impl Exporter {
 
     /// Returns the proof for a heartbeat, or `None` if the peer does not support proofs or has not
     /// acknowledged the latest version of every resource.
-    pub(super) fn proof(&mut self, status: &LinkStatus) -> Option<Proof> {
-        if !self.wants_proofs {
+    pub(super) fn build_proof(&mut self, status: &LinkStatus) -> Option<Proof> {
+        if !self.supports_proofs {
             return None;
         }
         // A heartbeat without a proof signals pending data, so a proof must follow even if nothing
@@ -167,7 +167,7 @@ impl Exporter {
         if self.proof_due {
             return None;
         }
-        Some(proof::message(self.index, self.sent.sum()?, self.last_proof_request))
+        Some(proof::build_proof(self.index, self.sent.sum()?, self.last_proof_request))
     }
 
     /// Records the peer's request for a proof.
@@ -182,24 +182,25 @@ impl Exporter {
     /// oversized or rejected, and the peer would mistake silence for a hung server.
     pub(super) fn is_report_due(&self, status: &LinkStatus) -> bool {
         let is_idle = self.window.len() == 0 && self.queue.len() == 0;
-        self.wants_proofs
+        self.supports_proofs
             && is_idle
-            && (self.proof_requested || self.reported != oversized::to_wire(&status.too_large))
+            && (self.proof_requested
+                || self.reported_oversized != oversized::to_wire(&status.too_large))
     }
 
     /// Returns the oversized resources to include in a heartbeat, and marks them as reported.
-    pub(super) fn report(&mut self, status: &LinkStatus) -> Vec<Oversized> {
+    pub(super) fn take_oversized_report(&mut self, status: &LinkStatus) -> Vec<Oversized> {
         self.proof_requested = false;
-        if self.wants_proofs {
-            self.reported = oversized::to_wire(&status.too_large);
+        if self.supports_proofs {
+            self.reported_oversized = oversized::to_wire(&status.too_large);
         }
-        self.reported.clone()
+        self.reported_oversized.clone()
     }
 
     /// Returns a proof to send between heartbeats, if something was sent since the last one or the
     /// peer requested it.
     pub(super) fn take_due_proof(&mut self, status: &LinkStatus) -> Option<Proof> {
-        if self.proof_due { self.proof(status) } else { None }
+        if self.proof_due { self.build_proof(status) } else { None }
     }
 
     pub(super) fn update_status(&self, status: &mut LinkStatus) {
@@ -209,7 +210,7 @@ impl Exporter {
             status.last_nack = None;
         }
         // A peer that accepts proofs also sends them.
-        status.supports_proofs = self.wants_proofs;
+        status.supports_proofs = self.supports_proofs;
         status.unacknowledged = self.window.len();
         status.unsent = self.queue.len().saturating_add(self.deferred.len());
     }
@@ -222,12 +223,12 @@ impl Exporter {
         status: &mut LinkStatus,
     ) -> Option<Response> {
         self.refresh_stale(source, status);
-        let response = self.next_due(source, peer_name, status);
+        let response = self.next_queued_response(source, peer_name, status);
         self.update_status(status);
         response
     }
 
-    fn next_due(
+    fn next_queued_response(
         &mut self,
         source: &dyn ExportSource,
         peer_name: &str,
@@ -248,7 +249,7 @@ impl Exporter {
             let payload = if withdrawn {
                 Some(ResourcePayload::service(resource_id(&key), &ExportedService::default()))
             } else {
-                self.payload(&key, source, peer_name)
+                self.build_payload(&key, source, peer_name)
             };
             let Some(payload) = payload else {
                 self.queue.pop();
@@ -260,7 +261,7 @@ impl Exporter {
                 status.too_large.remove(payload.id.as_str());
                 continue;
             }
-            let response = payload.response(self.last_nonce.wrapping_add(1));
+            let response = payload.into_response(self.last_nonce.wrapping_add(1));
             let bytes = response.encoded_len();
             if bytes > MAX_FRAME_BYTES {
                 self.queue.pop();
@@ -298,7 +299,7 @@ impl Exporter {
             // proxy that is still listed. It cannot be skipped, because Consul loses an instance
             // whose ID changes only in case.
             if let ResourceKey::Proxy(name) = &key
-                && let Some(listed) = self.list.spelling(&name.to_lowercase())
+                && let Some(listed) = self.list.listed_spelling(&name.to_lowercase())
                 && listed != name
             {
                 let proxy = ResourceKey::Proxy(listed.clone());
@@ -337,7 +338,7 @@ impl Exporter {
             }
         }
         let Some(refresh) = refresh else { return };
-        for name in &refresh.gone {
+        for name in &refresh.removed {
             self.unlist(name);
             status.too_large.remove(name);
         }
@@ -415,7 +416,7 @@ impl Exporter {
     }
 
     /// Builds the current payload for `key`, or returns `None` if there is nothing to send.
-    fn payload(
+    fn build_payload(
         &self,
         key: &ResourceKey,
         source: &dyn ExportSource,
@@ -423,7 +424,7 @@ impl Exporter {
     ) -> Option<ResourcePayload> {
         let id = resource_id(key);
         match key {
-            ResourceKey::TrustBundle => trust_bundle(id, source),
+            ResourceKey::TrustBundle => trust_bundle_payload(id, source),
             ResourceKey::ServerAddresses => {
                 let addresses = source.server_addresses();
                 let message = PeeringServerAddresses { addresses };
@@ -432,7 +433,9 @@ impl Exporter {
             }
             ResourceKey::Service(name) => {
                 let exported = self.list.names().contains(name);
-                exported.then(|| self.service(id, name, service_payload(&source.instances(name))))
+                exported.then(|| {
+                    self.build_service_payload(id, name, service_payload(&source.instances(name)))
+                })
             }
             ResourceKey::Proxy(name) => {
                 if !self.has_proxy(name, source) {
@@ -450,16 +453,21 @@ impl Exporter {
                     [] => &source.sidecars(name),
                     gateways => gateways,
                 };
-                Some(self.service(id, name, proxy_payload(&plan, endpoints)))
+                Some(self.build_service_payload(id, name, proxy_payload(&plan, endpoints)))
             }
             ResourceKey::List => {
                 let resource = Resource::ExportedServiceList;
-                Some(ResourcePayload { resource, id, value: self.list.payload() })
+                Some(ResourcePayload { resource, id, value: self.list.encode() })
             }
         }
     }
 
-    fn service(&self, id: String, name: &str, mut message: ExportedService) -> ResourcePayload {
+    fn build_service_payload(
+        &self,
+        id: String,
+        name: &str,
+        mut message: ExportedService,
+    ) -> ResourcePayload {
         use_listed_spelling(&mut message, name);
         if !self.supports_namespaces {
             flatten_namespace(&mut message, name);
@@ -477,7 +485,7 @@ impl ResourcePayload {
         Self::new(Resource::ExportedService, id, message)
     }
 
-    fn response(self, nonce: u64) -> Response {
+    fn into_response(self, nonce: u64) -> Response {
         let url = self.resource.url().to_owned();
         Response {
             nonce: format!("{nonce:08x}"),
@@ -513,7 +521,7 @@ fn use_listed_spelling(message: &mut ExportedService, exported: &str) {
 
 /// Builds the trust bundle payload. Returns `None` if there are no CA roots, as when Connect is
 /// disabled.
-fn trust_bundle(id: String, source: &dyn ExportSource) -> Option<ResourcePayload> {
+fn trust_bundle_payload(id: String, source: &dyn ExportSource) -> Option<ResourcePayload> {
     let roots = source.roots();
     if roots.is_empty() {
         return None;

@@ -14,7 +14,7 @@ use crate::identity::wire_tenancy_name;
 
 /// Returns a dialer's Open, followed by the subscriptions in Consul's order. An acceptor must not
 /// subscribe to server addresses, because storing them would make it a dialer (`peering/T-33`).
-pub(super) fn first_frames(role: &Role, partition: &str) -> VecDeque<ReplicationMessage> {
+pub(super) fn initial_frames(role: &Role, partition: &str) -> VecDeque<ReplicationMessage> {
     let mut resources =
         vec![Resource::ExportedService, Resource::ExportedServiceList, Resource::TrustBundle];
     let mut frames = VecDeque::new();

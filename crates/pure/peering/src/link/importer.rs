@@ -20,13 +20,13 @@ use crate::truncate::truncate_untrusted;
 use crate::{Code, ImportError, ImportRequest, PeerList, Resource};
 
 /// Number of pending imports at which the caller should stop reading.
-const PAUSE_IMPORTS: usize = 256;
+const PAUSE_THRESHOLD_IMPORTS: usize = 256;
 /// Size of pending imports and acknowledgements at which the caller should stop reading, in bytes.
-const PAUSE_BYTES: usize = 8 * 1024 * 1024;
+const PAUSE_THRESHOLD_BYTES: usize = 8 * 1024 * 1024;
 
 /// Number of unsent acknowledgements at which the caller should stop reading. Far above the peer's
 /// send window, so that the two ends cannot deadlock.
-const PAUSE_ACKS: usize = 16 * 1024;
+const PAUSE_THRESHOLD_ACKS: usize = 16 * 1024;
 
 /// Size of pending imports and acknowledgements at which the stream is failed, in bytes. Allows for
 /// the pause threshold, one frame of any size and some slack, so it is reached only if the caller
@@ -40,12 +40,12 @@ const ENTRY_OVERHEAD_BYTES: usize = 256;
 
 /// Maximum number of proxies tracked until the first list. Beyond this, proxies left by an earlier
 /// stream are not detected.
-const MAX_PROXIES: usize = 65_536;
+const MAX_TRACKED_PROXIES: usize = 65_536;
 
 /// Maximum number of rejected resources tracked. A well-behaved peer has only a few.
-const MAX_REJECTED: usize = 1_024;
+const MAX_TRACKED_REJECTED: usize = 1_024;
 /// Maximum number of tracked services that arrived without being listed.
-const MAX_UNLISTED: usize = 1_024;
+const MAX_TRACKED_UNLISTED: usize = 1_024;
 
 /// Maximum length of a response nonce, in bytes. It is bounded because it is echoed back; Consul's
 /// nonces are 8 bytes long.
@@ -73,7 +73,7 @@ pub(super) struct Importer {
     unlisted: BTreeSet<QualifiedName>,
     pending: VecDeque<PendingResponse>,
     acks: VecDeque<Request>,
-    bytes: usize,
+    backlog_bytes: usize,
 }
 
 /// Reason for rejecting a response or failing the stream.
@@ -115,24 +115,24 @@ impl Importer {
             unlisted: BTreeSet::new(),
             pending: VecDeque::new(),
             acks: VecDeque::new(),
-            bytes: 0,
+            backlog_bytes: 0,
         }
     }
 
     pub(super) fn is_ready(&self) -> bool {
-        self.pending.len() < PAUSE_IMPORTS
-            && self.acks.len() < PAUSE_ACKS
-            && self.bytes < PAUSE_BYTES
+        self.pending.len() < PAUSE_THRESHOLD_IMPORTS
+            && self.acks.len() < PAUSE_THRESHOLD_ACKS
+            && self.backlog_bytes < PAUSE_THRESHOLD_BYTES
     }
 
     pub(super) const fn backlog_bytes(&self) -> usize {
-        self.bytes
+        self.backlog_bytes
     }
 
     pub(super) fn clear(&mut self) {
         self.pending = VecDeque::new();
         self.acks = VecDeque::new();
-        self.bytes = 0;
+        self.backlog_bytes = 0;
     }
 
     /// Records that the peer is Proconsul, which sends proxies before its first list.
@@ -148,7 +148,7 @@ impl Importer {
         let decoded = self.decode(&response);
         let bytes =
             decoded.as_ref().map_or(0, rows_cost).saturating_add(length + ENTRY_OVERHEAD_BYTES);
-        if self.bytes.saturating_add(bytes) > MAX_BACKLOG_BYTES || entries >= MAX_PENDING {
+        if self.backlog_bytes.saturating_add(bytes) > MAX_BACKLOG_BYTES || entries >= MAX_PENDING {
             let message =
                 "too many unacknowledged resources; wait for acknowledgements before sending more"
                     .to_owned();
@@ -158,7 +158,7 @@ impl Importer {
             let message = format!("nonce longer than {MAX_NONCE_LEN} bytes");
             return Err(Rejection { code: Code::InvalidArgument, message });
         }
-        let ticket = self.ticket();
+        let ticket = self.allocate_ticket();
         let mut pending = PendingResponse {
             ticket,
             resource: Resource::from_url(&response.resource_url),
@@ -173,9 +173,9 @@ impl Importer {
         let mut effects = Vec::new();
         match decoded {
             Ok(mut request) => {
-                self.empty_if_unlisted(&mut request)?;
+                self.clear_instances_if_unlisted(&mut request)?;
                 if let Some(request) = self.stale_proxy_removal(&request) {
-                    effects.push(Effect::Import(self.ticket(), request));
+                    effects.push(Effect::Import(self.allocate_ticket(), request));
                 }
                 if let ImportRequest::List(names) = &request {
                     pending.list = Some(names.clone());
@@ -184,12 +184,12 @@ impl Importer {
             }
             Err(rejection) => pending.result = Some(Err(rejection)),
         }
-        self.bytes = self.bytes.saturating_add(bytes);
+        self.backlog_bytes = self.backlog_bytes.saturating_add(bytes);
         self.pending.push_back(pending);
         Ok(effects)
     }
 
-    fn ticket(&mut self) -> Ticket {
+    fn allocate_ticket(&mut self) -> Ticket {
         let ticket = Ticket(self.next_ticket);
         self.next_ticket = self.next_ticket.wrapping_add(1);
         ticket
@@ -204,7 +204,10 @@ impl Importer {
     /// # Errors
     /// Fails if such a service is listed again, because the peer assumes that it was imported and
     /// will not resend it. A new stream resends everything.
-    fn empty_if_unlisted(&mut self, request: &mut ImportRequest) -> Result<(), Rejection> {
+    fn clear_instances_if_unlisted(
+        &mut self,
+        request: &mut ImportRequest,
+    ) -> Result<(), Rejection> {
         if self.proxies_come_first {
             return Ok(());
         }
@@ -217,10 +220,10 @@ impl Importer {
                 self.unlisted.clear();
                 self.listed = Some(listed.clone());
             }
-            ImportRequest::Service(service) if !self.lists(service) => {
+            ImportRequest::Service(service) if !self.is_listed(service) => {
                 service.instances.clear();
-                if self.unlisted.len() < MAX_UNLISTED {
-                    self.unlisted.insert(qualified_name(service).folded());
+                if self.unlisted.len() < MAX_TRACKED_UNLISTED {
+                    self.unlisted.insert(qualified_name(service).case_folded());
                 }
             }
             _ => {}
@@ -230,8 +233,8 @@ impl Importer {
 
     /// Returns `true` if the service is on the peer's latest list, is a proxy, or no list has
     /// arrived yet.
-    fn lists(&self, service: &ImportedService) -> bool {
-        let name = qualified_name(service).folded();
+    fn is_listed(&self, service: &ImportedService) -> bool {
+        let name = qualified_name(service).case_folded();
         service.name.ends_with(SIDECAR_SUFFIX)
             || self.listed.as_ref().is_none_or(|listed| listed.contains(&name))
     }
@@ -246,9 +249,9 @@ impl Importer {
         match request {
             ImportRequest::Service(service) if service.name.ends_with(SIDECAR_SUFFIX) => {
                 if let Some(proxies) = &mut self.proxies {
-                    proxies.insert(qualified_name(service).folded());
+                    proxies.insert(qualified_name(service).case_folded());
                 }
-                self.proxies.take_if(|proxies| proxies.len() > MAX_PROXIES);
+                self.proxies.take_if(|proxies| proxies.len() > MAX_TRACKED_PROXIES);
                 None
             }
             ImportRequest::List(list) => {
@@ -284,15 +287,19 @@ impl Importer {
         };
         let decoded = match resource {
             Resource::ServerAddresses if !self.is_dialer => Err(ImportError::DialingMode),
-            _ => {
-                import::read(resource, &response.resource_id, payload, &self.local, &mut self.lists)
-            }
+            _ => import::decode_upsert(
+                resource,
+                &response.resource_id,
+                payload,
+                &self.local,
+                &mut self.lists,
+            ),
         };
         decoded.map_err(|cause| upsert_error(url, id, &cause.to_string()))
     }
 
     /// Records the result of an import. Unknown tickets are ignored.
-    pub(super) fn imported(
+    pub(super) fn on_import_result(
         &mut self,
         ticket: Ticket,
         result: Result<(), String>,
@@ -326,14 +333,14 @@ impl Importer {
             else {
                 return;
             };
-            self.bytes = self.bytes.saturating_sub(bytes);
+            self.backlog_bytes = self.backlog_bytes.saturating_sub(bytes);
             let error = match result {
                 Some(Err(rejection)) => {
                     let Rejection { code, message } = rejection;
                     status.last_rejection = Some(NackRecord { at: now, message: message.clone() });
                     if let Some((key, _)) = proof_entry {
                         self.imported.invalidate(&key);
-                        if self.rejected.len() < MAX_REJECTED {
+                        if self.rejected.len() < MAX_TRACKED_REJECTED {
                             self.rejected.insert(key);
                         }
                     }
@@ -355,7 +362,7 @@ impl Importer {
             };
             let resource_url = resource.map_or(url, |resource| resource.url().to_owned());
             let ack = Request { response_nonce: nonce, resource_url, error, ..Request::default() };
-            self.bytes = self.bytes.saturating_add(ack_cost(&ack));
+            self.backlog_bytes = self.backlog_bytes.saturating_add(ack_cost(&ack));
             self.acks.push_back(ack);
         }
         status.importing = !self.pending.is_empty();
@@ -383,7 +390,7 @@ impl Importer {
 
     pub(super) fn next_ack(&mut self) -> Option<Request> {
         let ack = self.acks.pop_front()?;
-        self.bytes = self.bytes.saturating_sub(ack_cost(&ack));
+        self.backlog_bytes = self.backlog_bytes.saturating_sub(ack_cost(&ack));
         Some(ack)
     }
 }
@@ -393,7 +400,7 @@ fn proof_entry(response: &Response) -> Option<(ProofKey, Digest)> {
     let resource = Resource::from_url(&response.resource_url)?;
     let key = match resource {
         Resource::ExportedService => {
-            ProofKey::Service(import::imported_name(&response.resource_id).folded())
+            ProofKey::Service(import::imported_name(&response.resource_id).case_folded())
         }
         other => ProofKey::Singleton(other),
     };
@@ -440,11 +447,11 @@ mod tests {
     #[test]
     fn rejected_update_marks_import_incomplete() {
         let (mut importer, mut status) = (importer(), LinkStatus::default());
-        let mut take = |response: Response, result: Result<(), String>| {
+        let mut import_response = |response: Response, result: Result<(), String>| {
             let imports = importer.on_response(response).unwrap();
             for import in imports {
                 let Effect::Import(ticket, _) = import else { continue };
-                importer.imported(ticket, result.clone(), 1, &mut status);
+                importer.on_import_result(ticket, result.clone(), 1, &mut status);
             }
             importer.ack_completed(1, &mut status);
             status.received_all
@@ -452,16 +459,16 @@ mod tests {
         let web = || response(Resource::ExportedService, "web", &ExportedService::default());
         let list = ExportedServiceList { services: vec!["web".into()] };
         let list = || response(Resource::ExportedServiceList, "exported-service-list", &list);
-        assert!(!take(web(), Ok(())));
-        assert!(take(list(), Ok(())));
-        assert!(!take(web(), Err("full".into())));
-        assert!(take(web(), Ok(())));
+        assert!(!import_response(web(), Ok(())));
+        assert!(import_response(list(), Ok(())));
+        assert!(!import_response(web(), Err("full".into())));
+        assert!(import_response(web(), Ok(())));
         // An undecodable payload has the same effect.
         let mut undecodable = web();
         undecodable.resource.as_mut().unwrap().value = vec![0xff];
-        assert!(!take(undecodable, Ok(())));
-        assert!(take(web(), Ok(())));
-        assert!(!take(list(), Err("full".into())));
+        assert!(!import_response(undecodable, Ok(())));
+        assert!(import_response(web(), Ok(())));
+        assert!(!import_response(list(), Err("full".into())));
     }
 
     fn importer() -> Importer {
@@ -520,12 +527,12 @@ mod tests {
     #[test]
     fn proxy_tracking_before_first_list_is_bounded() {
         let (mut importer, mut status) = (importer(), LinkStatus::default());
-        for number in 0..=MAX_PROXIES {
+        for number in 0..=MAX_TRACKED_PROXIES {
             let name = format!("{number}{SIDECAR_SUFFIX}");
             let response = response(Resource::ExportedService, &name, &ExportedService::default());
             importer.on_response(response).unwrap();
             importer.pending.clear();
-            importer.bytes = 0;
+            importer.backlog_bytes = 0;
             importer.ack_completed(1, &mut status);
         }
         assert!(importer.proxies.is_none());

@@ -2,7 +2,7 @@
 //! timers").
 
 /// Interval between outgoing heartbeats, and delay before the first, in milliseconds.
-pub(super) const HEARTBEAT_MS: u64 = 15_000;
+pub(super) const HEARTBEAT_INTERVAL_MS: u64 = 15_000;
 
 /// Maximum time without a heartbeat from the peer, in milliseconds. Other frames do not reset it.
 pub(super) const RECEIVE_TIMEOUT_MS: u64 = 120_000;
@@ -20,7 +20,7 @@ pub(super) struct Timers {
 impl Timers {
     pub(super) const fn new(now: u64) -> Self {
         Self {
-            next_heartbeat: now.saturating_add(HEARTBEAT_MS),
+            next_heartbeat: now.saturating_add(HEARTBEAT_INTERVAL_MS),
             heartbeat_pending: false,
             receive_deadline: now.saturating_add(RECEIVE_TIMEOUT_MS),
             reading: true,
@@ -43,7 +43,7 @@ impl Timers {
 
     /// Marks a heartbeat as pending if one is due, and returns `true` if the receive timeout has
     /// expired.
-    pub(super) fn expired(&mut self, now: u64) -> bool {
+    pub(super) fn poll_timeout(&mut self, now: u64) -> bool {
         self.tick(now);
         self.reading && now >= self.receive_deadline
     }
@@ -67,10 +67,13 @@ impl Timers {
             return;
         }
         self.heartbeat_pending = true;
-        let regular = self.next_heartbeat.saturating_add(HEARTBEAT_MS);
+        let next_scheduled = self.next_heartbeat.saturating_add(HEARTBEAT_INTERVAL_MS);
         // After a long suspension, skip the missed heartbeats.
-        self.next_heartbeat =
-            if regular > now { regular } else { now.saturating_add(HEARTBEAT_MS) };
+        self.next_heartbeat = if next_scheduled > now {
+            next_scheduled
+        } else {
+            now.saturating_add(HEARTBEAT_INTERVAL_MS)
+        };
     }
 }
 
@@ -93,7 +96,7 @@ mod tests {
     #[test]
     fn an_unsent_heartbeat_does_not_make_the_timer_spin() {
         let mut timers = Timers::new(0);
-        assert!(!timers.expired(15_000));
+        assert!(!timers.poll_timeout(15_000));
         assert_eq!(timers.next_deadline(), 30_000);
         assert!(timers.take_heartbeat(15_001));
     }
@@ -101,11 +104,11 @@ mod tests {
     #[test]
     fn receive_timeout_runs_only_while_reading() {
         let mut timers = Timers::new(0);
-        assert!(timers.expired(RECEIVE_TIMEOUT_MS));
+        assert!(timers.poll_timeout(RECEIVE_TIMEOUT_MS));
         timers.set_reading(false, 10_000);
-        assert!(!timers.expired(500_000));
+        assert!(!timers.poll_timeout(500_000));
         timers.set_reading(true, 500_000);
-        assert!(!timers.expired(619_999));
-        assert!(timers.expired(620_000));
+        assert!(!timers.poll_timeout(619_999));
+        assert!(timers.poll_timeout(620_000));
     }
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use super::queue::ResourceKey;
 
 /// Maximum number of unacknowledged responses.
-pub(super) const MAX_FRAMES: usize = 32;
+pub(super) const MAX_IN_FLIGHT_FRAMES: usize = 32;
 
 /// Maximum total size of unacknowledged responses, in bytes. A larger response may be sent when the
 /// window is empty.
-pub(super) const MAX_BYTES: usize = 1024 * 1024;
+pub(super) const MAX_IN_FLIGHT_BYTES: usize = 1024 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Window {
@@ -21,7 +21,8 @@ impl Window {
     /// Returns `true` if a response of this size may be sent now.
     pub(super) fn fits(&self, bytes: usize) -> bool {
         self.in_flight.is_empty()
-            || (self.in_flight.len() < MAX_FRAMES && self.bytes.saturating_add(bytes) <= MAX_BYTES)
+            || (self.in_flight.len() < MAX_IN_FLIGHT_FRAMES
+                && self.bytes.saturating_add(bytes) <= MAX_IN_FLIGHT_BYTES)
     }
 
     pub(super) fn contains(&self, key: &ResourceKey) -> bool {

@@ -50,7 +50,7 @@ impl FakeCatalog {
         row.port = 9000 + number;
         let node = format!("{}-node", self.datacenter);
         let checks = [("serfHealth", "passing"), (&format!("check-{number}"), "passing")];
-        let row = self.row(&node, row, &checks);
+        let row = self.build_instance(&node, row, &checks);
         self.instances.entry(service.into()).or_default().push(row);
         self.exported.insert(service.into());
         ExportsChanged { names: [service.to_lowercase().into()].into(), ..list_change(service) }
@@ -69,13 +69,13 @@ impl FakeCatalog {
                 Arc::make_mut(check).status = status.into();
             }
         }
-        changed(false, &[service])
+        services_change(false, &[service])
     }
 
     pub(crate) fn deregister(&mut self, service: &str, number: u16) -> ExportsChanged {
         let id = format!("{service}-{number}");
         self.instances.entry(service.into()).or_default().retain(|row| *row.service.id != *id);
-        changed(false, &[service])
+        services_change(false, &[service])
     }
 
     pub(crate) fn unexport(&mut self, service: &str) -> ExportsChanged {
@@ -84,24 +84,24 @@ impl FakeCatalog {
     }
 
     /// Gives the service a synthetic proxy.
-    pub(crate) fn mesh(&mut self, service: &str) -> ExportsChanged {
+    pub(crate) fn add_to_mesh(&mut self, service: &str) -> ExportsChanged {
         self.meshed.insert(service.into());
         list_change(service)
     }
 
     /// Registers a mesh gateway on `node` with the WAN address `wan`.
-    pub(crate) fn gateway(&mut self, node: &str, wan: (&str, u16)) -> ExportsChanged {
+    pub(crate) fn register_gateway(&mut self, node: &str, wan: (&str, u16)) -> ExportsChanged {
         let mut row = NodeService::new("mesh-gateway".into(), "mesh-gateway".into());
         row.kind = "mesh-gateway".into();
         row.port = 9443;
         let address = ServiceAddress { address: wan.0.into(), port: wan.1 };
         row.tagged_addresses.insert("wan".into(), address);
-        let row = self.row(node, row, &[("serfHealth", "passing")]);
+        let row = self.build_instance(node, row, &[("serfHealth", "passing")]);
         self.gateways.get_or_insert_default().push(row);
         ExportsChanged { gateways: true, ..ExportsChanged::default() }
     }
 
-    pub(crate) fn row(
+    pub(crate) fn build_instance(
         &self,
         node: &str,
         service: NodeService,
@@ -132,7 +132,7 @@ impl FakeCatalog {
 
 /// Builds a notification that the services in `names` changed and, if `list` is set, that the whole
 /// list may have changed.
-pub(crate) fn changed(list: bool, names: &[&str]) -> ExportsChanged {
+pub(crate) fn services_change(list: bool, names: &[&str]) -> ExportsChanged {
     let names = names.iter().map(|name| Str::from(*name)).collect();
     ExportsChanged { list, names, ..ExportsChanged::default() }
 }

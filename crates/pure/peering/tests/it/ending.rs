@@ -1,15 +1,15 @@
 //! Stream termination: deletion on either side, heartbeat timeout and unexpected EOF.
 
-use peering::link::DRAIN_MS;
+use peering::link::DRAIN_TIMEOUT_MS;
 use peering::{Effect, Event};
 use wire::peerstream::replication_message::Payload;
 
 use crate::catalog::FakeCatalog;
-use crate::rules::{acceptor, dialer, next_failure};
+use crate::rules::{acceptor_link, dialer_link, next_failure};
 use crate::scripted::{heartbeat, response, terminated};
-use crate::simulation::{End, Simulation};
+use crate::simulation::{Simulation, StreamEnd};
 
-fn synced() -> Simulation {
+fn synced_simulation() -> Simulation {
     let mut acceptor = FakeCatalog::new("west");
     acceptor.export("web", 1);
     let mut sim = Simulation::new(FakeCatalog::new("east"), acceptor, 20);
@@ -19,10 +19,13 @@ fn synced() -> Simulation {
 
 #[test]
 fn deletion_at_dialer_ends_both_sides_cleanly() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     sim.dialer.link.handle(Event::LocalDelete, sim.now);
     sim.run_until(2_000);
-    assert_eq!((&sim.dialer.end, &sim.acceptor.end), (&Some(End::Clean), &Some(End::Clean)));
+    assert_eq!(
+        (&sim.dialer.end, &sim.acceptor.end),
+        (&Some(StreamEnd::Clean), &Some(StreamEnd::Clean))
+    );
     assert!(sim.acceptor.terminated && !sim.dialer.terminated);
     let last = sim.dialer.sent.last().expect("a frame");
     assert!(matches!(last.1.payload, Some(Payload::Terminated(_))));
@@ -30,10 +33,13 @@ fn deletion_at_dialer_ends_both_sides_cleanly() {
 
 #[test]
 fn deletion_at_acceptor_ends_both_sides_cleanly() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     sim.acceptor.link.handle(Event::LocalDelete, sim.now);
     sim.run_until(2_000);
-    assert_eq!((&sim.dialer.end, &sim.acceptor.end), (&Some(End::Clean), &Some(End::Clean)));
+    assert_eq!(
+        (&sim.dialer.end, &sim.acceptor.end),
+        (&Some(StreamEnd::Clean), &Some(StreamEnd::Clean))
+    );
     assert!(sim.dialer.terminated && !sim.acceptor.terminated);
 }
 
@@ -41,11 +47,14 @@ fn deletion_at_acceptor_ends_both_sides_cleanly() {
 /// peering/I-24
 #[test]
 fn simultaneous_deletion_terminates_neither_side() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     sim.dialer.link.handle(Event::LocalDelete, sim.now);
     sim.acceptor.link.handle(Event::LocalDelete, sim.now);
     sim.run_until(2_000);
-    assert_eq!((&sim.dialer.end, &sim.acceptor.end), (&Some(End::Clean), &Some(End::Clean)));
+    assert_eq!(
+        (&sim.dialer.end, &sim.acceptor.end),
+        (&Some(StreamEnd::Clean), &Some(StreamEnd::Clean))
+    );
     assert!(!sim.dialer.terminated && !sim.acceptor.terminated);
 }
 
@@ -55,7 +64,7 @@ fn terminated_preempts_pending_frames() {
     for number in 0..50 {
         catalog.export(&format!("service-{number}"), 1);
     }
-    let mut link = acceptor(0);
+    let mut link = acceptor_link(0);
     while link.poll_transmit(0, &catalog).is_some() {}
     for resource in [wire::type_url::EXPORTED_SERVICE, wire::type_url::TRUST_BUNDLE] {
         link.handle(Event::Frame(crate::scripted::subscription(resource)), 0);
@@ -71,7 +80,7 @@ fn terminated_preempts_pending_frames() {
 #[test]
 fn dialer_deleted_before_open_still_sends_open() {
     let catalog = FakeCatalog::new("east");
-    let mut link = dialer(0);
+    let mut link = dialer_link(0);
     link.handle(Event::LocalDelete, 0);
     let frames: Vec<_> = std::iter::from_fn(|| link.poll_transmit(0, &catalog)).collect();
     assert!(matches!(frames.first().and_then(|f| f.payload.as_ref()), Some(Payload::Open(_))));
@@ -84,7 +93,7 @@ fn dialer_deleted_before_open_still_sends_open() {
 #[test]
 fn discards_frames_while_draining() {
     let catalog = FakeCatalog::new("west");
-    let mut link = acceptor(0);
+    let mut link = acceptor_link(0);
     link.handle(Event::Frame(terminated()), 10);
     assert_eq!(link.poll_effect(), Some(Effect::Terminated));
     link.handle(Event::Frame(response(wire::type_url::EXPORTED_SERVICE, "1", "x")), 11);
@@ -98,35 +107,35 @@ fn discards_frames_while_draining() {
 
 #[test]
 fn draining_times_out() {
-    let mut link = dialer(0);
+    let mut link = dialer_link(0);
     link.handle(Event::Frame(terminated()), 10);
     assert_eq!(link.poll_effect(), Some(Effect::Terminated));
     assert_eq!(link.poll_effect(), Some(Effect::HalfClose));
-    assert_eq!(link.next_timeout(), Some(10 + DRAIN_MS));
-    link.handle(Event::Timer, 10 + DRAIN_MS - 1);
+    assert_eq!(link.next_timeout(), Some(10 + DRAIN_TIMEOUT_MS));
+    link.handle(Event::Timer, 10 + DRAIN_TIMEOUT_MS - 1);
     assert_eq!(link.poll_effect(), None);
-    link.handle(Event::Timer, 10 + DRAIN_MS);
+    link.handle(Event::Timer, 10 + DRAIN_TIMEOUT_MS);
     assert_eq!(link.poll_effect(), Some(Effect::Ended));
 }
 
 /// peering/I-9
 #[test]
 fn dead_connection_times_out_on_both_sides() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     sim.run_until(40_000);
     // The last heartbeats arrived at 30.02 s.
     sim.partitioned = true;
     sim.run_until(150_019);
     assert_eq!((&sim.dialer.end, &sim.acceptor.end), (&None, &None));
     sim.run_until(150_020);
-    let timeout = Some(End::Failed("2 heartbeat timeout".into()));
+    let timeout = Some(StreamEnd::Failed("2 heartbeat timeout".into()));
     assert_eq!((&sim.dialer.end, &sim.acceptor.end), (&timeout, &timeout));
 }
 
 /// Only heartbeats reset the receive timeout; data frames do not. peering/T-8
 #[test]
 fn only_heartbeats_keep_a_stream_alive() {
-    let mut link = acceptor(0);
+    let mut link = acceptor_link(0);
     link.handle(Event::Frame(heartbeat()), 100_000);
     link.handle(Event::Frame(response(wire::type_url::EXPORTED_SERVICE, "1", "x")), 200_000);
     link.handle(Event::Timer, 219_999);
@@ -142,7 +151,7 @@ fn only_heartbeats_keep_a_stream_alive() {
 
 #[test]
 fn heartbeats_keep_idle_links_alive() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     let before = sim.dialer.sent.len();
     sim.run_until(3_600_000);
     assert_eq!((&sim.dialer.end, &sim.acceptor.end), (&None, &None));
@@ -151,7 +160,7 @@ fn heartbeats_keep_idle_links_alive() {
 
 #[test]
 fn eof_without_terminated_is_a_failure() {
-    for mut link in [acceptor(0), dialer(0)] {
+    for mut link in [acceptor_link(0), dialer_link(0)] {
         link.handle(Event::PeerEof, 5);
         let failure = next_failure(&mut link);
         assert_eq!(failure, Some((2, "stream ended unexpectedly".into())));

@@ -7,7 +7,7 @@ use wire::peerstream::ReplicationMessage;
 use wire::peerstream::replication_message::{Payload, Response};
 use wire::type_url;
 
-use crate::catalog::{FakeCatalog, changed};
+use crate::catalog::{FakeCatalog, services_change};
 use crate::scripted::{ack, response, subscription};
 use crate::simulation::Simulation;
 
@@ -15,7 +15,7 @@ const MIB: usize = 1024 * 1024;
 
 /// Returns an acceptor link that has sent its subscriptions and whose peer has subscribed to
 /// services.
-fn subscribed(catalog: &FakeCatalog) -> Link {
+fn subscribed_link(catalog: &FakeCatalog) -> Link {
     let options = LinkOptions {
         role: Role::Acceptor,
         peer_name: "cluster-02".into(),
@@ -30,7 +30,7 @@ fn subscribed(catalog: &FakeCatalog) -> Link {
 }
 
 /// Polls all responses that can be sent now.
-fn burst(link: &mut Link, catalog: &FakeCatalog) -> Vec<Response> {
+fn drain_responses(link: &mut Link, catalog: &FakeCatalog) -> Vec<Response> {
     let frames = std::iter::from_fn(|| link.poll_transmit(0, catalog));
     frames
         .map(|frame| match frame.payload {
@@ -48,7 +48,7 @@ fn encoded_size(responses: &[Response]) -> usize {
 fn export_large(catalog: &mut FakeCatalog, service: &str, bytes: usize) {
     let mut row = NodeService::new(service.into(), service.into());
     row.tags = vec!["x".repeat(bytes).into()];
-    let row = catalog.row("node", row, &[]);
+    let row = catalog.build_instance("node", row, &[]);
     catalog.instances.insert(service.into(), vec![row]);
     catalog.exported.insert(service.into());
 }
@@ -59,19 +59,19 @@ fn at_most_32_responses_are_in_flight() {
     for number in 0..100 {
         catalog.export(&format!("service-{number:03}"), 1);
     }
-    let mut link = subscribed(&catalog);
-    let mut sent = burst(&mut link, &catalog);
+    let mut link = subscribed_link(&catalog);
+    let mut sent = drain_responses(&mut link, &catalog);
     assert_eq!(sent.len(), 32);
     assert_eq!((link.status().unacknowledged, link.status().unsent), (32, 69));
     // Each ACK frees one slot; an unknown nonce frees none.
     link.handle(Event::Frame(ack(type_url::EXPORTED_SERVICE, "0000ffff")), 0);
-    assert!(burst(&mut link, &catalog).is_empty());
+    assert!(drain_responses(&mut link, &catalog).is_empty());
     let mut acked = 0;
     while acked < sent.len() {
         let nonce = sent[acked].nonce.clone();
         link.handle(Event::Frame(ack(type_url::EXPORTED_SERVICE, &nonce)), 0);
         acked += 1;
-        let more = burst(&mut link, &catalog);
+        let more = drain_responses(&mut link, &catalog);
         assert!(more.len() <= 1);
         sent.extend(more);
     }
@@ -86,8 +86,8 @@ fn at_most_one_mebibyte_is_in_flight() {
     for number in 0..20 {
         export_large(&mut catalog, &format!("service-{number:02}"), 300 * 1024);
     }
-    let mut link = subscribed(&catalog);
-    let sent = burst(&mut link, &catalog);
+    let mut link = subscribed_link(&catalog);
+    let sent = drain_responses(&mut link, &catalog);
     assert_eq!(sent.len(), 3);
     assert!(encoded_size(&sent) <= MIB);
 }
@@ -98,14 +98,14 @@ fn service_larger_than_window_is_sent_alone() {
     catalog.export("a", 1);
     export_large(&mut catalog, "b", 3 * MIB);
     catalog.export("c", 1);
-    let mut link = subscribed(&catalog);
-    let first = burst(&mut link, &catalog);
+    let mut link = subscribed_link(&catalog);
+    let first = drain_responses(&mut link, &catalog);
     assert_eq!(first.iter().map(|response| &*response.resource_id).collect::<Vec<_>>(), ["a"]);
     link.handle(Event::Frame(ack(type_url::EXPORTED_SERVICE, &first[0].nonce)), 0);
-    let second = burst(&mut link, &catalog);
+    let second = drain_responses(&mut link, &catalog);
     assert_eq!(second.iter().map(|response| &*response.resource_id).collect::<Vec<_>>(), ["b"]);
     link.handle(Event::Frame(ack(type_url::EXPORTED_SERVICE, &second[0].nonce)), 0);
-    assert_eq!(burst(&mut link, &catalog).len(), 2);
+    assert_eq!(drain_responses(&mut link, &catalog).len(), 2);
 }
 
 /// A payload that is waiting for window space is not rebuilt on every poll.
@@ -115,8 +115,8 @@ fn blocked_payload_is_not_rebuilt() {
     for service in ["a", "b"] {
         export_large(&mut catalog, service, 700 * 1024);
     }
-    let mut link = subscribed(&catalog);
-    assert_eq!(burst(&mut link, &catalog).len(), 1);
+    let mut link = subscribed_link(&catalog);
+    assert_eq!(drain_responses(&mut link, &catalog).len(), 1);
     let built = catalog.instance_reads.get();
     for _ in 0..100 {
         assert_eq!(link.poll_transmit(0, &catalog), None);
@@ -131,15 +131,15 @@ fn oversized_service_is_reported_not_sent() {
     let mut catalog = FakeCatalog::new("west");
     export_large(&mut catalog, "big", 9 * MIB);
     catalog.export("web", 1);
-    let mut link = subscribed(&catalog);
-    let sent = burst(&mut link, &catalog);
+    let mut link = subscribed_link(&catalog);
+    let sent = drain_responses(&mut link, &catalog);
     let ids: Vec<&str> = sent.iter().map(|response| &*response.resource_id).collect();
     assert_eq!(ids, ["web", "exported-service-list"]);
     assert!(link.status().too_large["big"] > 9 * MIB);
 
     export_large(&mut catalog, "big", 100);
-    link.handle(Event::ExportsChanged(changed(false, &["big"])), 0);
-    assert_eq!(burst(&mut link, &catalog).len(), 1);
+    link.handle(Event::ExportsChanged(services_change(false, &["big"])), 0);
+    assert_eq!(drain_responses(&mut link, &catalog).len(), 1);
     assert!(link.status().too_large.is_empty());
 }
 
@@ -147,16 +147,16 @@ fn oversized_service_is_reported_not_sent() {
 fn oversized_proxy_report_clears_when_service_leaves_mesh() {
     let mut catalog = FakeCatalog::new("west");
     catalog.export("web", 1);
-    catalog.mesh("web");
-    catalog.gateway("node", (&"x".repeat(9 * MIB), 443));
-    let mut link = subscribed(&catalog);
-    burst(&mut link, &catalog);
+    catalog.add_to_mesh("web");
+    catalog.register_gateway("node", (&"x".repeat(9 * MIB), 443));
+    let mut link = subscribed_link(&catalog);
+    drain_responses(&mut link, &catalog);
     let too_large: Vec<_> = link.status().too_large.keys().map(|id| id.to_string()).collect();
     assert_eq!(too_large, ["web-sidecar-proxy"]);
 
     catalog.meshed.clear();
-    link.handle(Event::ExportsChanged(changed(true, &[])), 0);
-    burst(&mut link, &catalog);
+    link.handle(Event::ExportsChanged(services_change(true, &[])), 0);
+    drain_responses(&mut link, &catalog);
     assert!(link.status().too_large.is_empty());
 }
 
@@ -167,27 +167,27 @@ fn resends_instance_that_returns_from_another_service() {
     let mut catalog = FakeCatalog::new("west");
     catalog.export("a", 1);
     catalog.export("b", 1);
-    let mut link = subscribed(&catalog);
-    burst(&mut link, &catalog);
+    let mut link = subscribed_link(&catalog);
+    drain_responses(&mut link, &catalog);
     let original = catalog.instances["a"].clone();
-    let moved = |link: &mut Link| {
+    let notify_moved = |link: &mut Link| {
         let membership_changed = ["a".into(), "b".into()].into();
         link.handle(
             Event::ExportsChanged(ExportsChanged {
                 membership_changed,
-                ..changed(true, &["a", "b"])
+                ..services_change(true, &["a", "b"])
             }),
             0,
         );
     };
     catalog.instances.insert("a".into(), Vec::new());
-    moved(&mut link);
+    notify_moved(&mut link);
     catalog.instances.insert("a".into(), original);
-    moved(&mut link);
+    notify_moved(&mut link);
     for nonce in 1..=3 {
         link.handle(Event::Frame(ack(type_url::EXPORTED_SERVICE, &format!("{nonce:08x}"))), 0);
     }
-    let resent = burst(&mut link, &catalog);
+    let resent = drain_responses(&mut link, &catalog);
     assert!(resent.iter().any(|response| response.resource_id == "a"), "{resent:?}");
 }
 
@@ -218,8 +218,8 @@ fn heartbeats_and_acks_bypass_full_window() {
     for number in 0..500 {
         export_large(&mut catalog, &format!("service-{number:03}"), 200 * 1024);
     }
-    let mut link = subscribed(&catalog);
-    assert!(encoded_size(&burst(&mut link, &catalog)) <= MIB);
+    let mut link = subscribed_link(&catalog);
+    assert!(encoded_size(&drain_responses(&mut link, &catalog)) <= MIB);
     link.handle(Event::Frame(response(type_url::EXPORTED_SERVICE, "", "")), 14_000);
     let kinds: Vec<&str> = std::iter::from_fn(|| link.poll_transmit(15_000, &catalog))
         .map(|ReplicationMessage { payload }| match payload {
@@ -256,7 +256,7 @@ fn stalled_store_applies_backpressure() {
 #[test]
 fn pauses_reading_while_imports_are_pending() {
     let catalog = FakeCatalog::new("west");
-    let mut link = subscribed(&catalog);
+    let mut link = subscribed_link(&catalog);
     let mut tickets = Vec::new();
     let mut received = 0u32;
     while link.is_ready() {

@@ -3,18 +3,18 @@
 use crate::catalog::{FakeCatalog, list_change};
 use crate::simulation::Simulation;
 
-const LIST: &str = "exported-service-list";
+const LIST_ID: &str = "exported-service-list";
 /// Maximum number of responses in flight.
-const WINDOW: usize = 32;
+const WINDOW_FRAMES: usize = 32;
 
 /// Returns a simulation in which the dialer has imported `count` services, each with its proxy.
-fn synced(count: usize) -> Simulation {
+fn synced_simulation(count: usize) -> Simulation {
     let mut catalog = FakeCatalog::new("west");
     for name in (0..count).map(|number| format!("old-{number}")) {
         catalog.export(&name, 1);
-        catalog.mesh(&name);
+        catalog.add_to_mesh(&name);
     }
-    catalog.gateway("west-node", ("203.0.113.7", 8443));
+    catalog.register_gateway("west-node", ("203.0.113.7", 8443));
     let mut sim = Simulation::new(FakeCatalog::new("east"), catalog, 20);
     sim.run_until(1_000);
     assert_eq!(sim.dialer.services.len(), 2 * count);
@@ -24,12 +24,12 @@ fn synced(count: usize) -> Simulation {
 #[test]
 fn new_export_does_not_reread_other_services() {
     let proxy_lookups = |count: usize| {
-        let mut sim = synced(count);
+        let mut sim = synced_simulation(count);
         let before = sim.acceptor.sent.len();
         sim.acceptor.catalog.proxy_lookups.set(0);
         sim.change_acceptor_exports(|catalog| catalog.export("new", 1));
         sim.run_until(2_000);
-        assert_eq!(sim.acceptor.sent_ids(before), ["new", LIST]);
+        assert_eq!(sim.acceptor.sent_ids(before), ["new", LIST_ID]);
         assert_eq!(sim.dialer.link.status().imported.display_names().len(), count + 1);
         sim.acceptor.catalog.proxy_lookups.get()
     };
@@ -39,7 +39,7 @@ fn new_export_does_not_reread_other_services() {
 /// The list that removes the service equals the last one sent, but must be sent anyway.
 #[test]
 fn removes_service_added_and_dropped_between_lists() {
-    let mut sim = synced(1);
+    let mut sim = synced_simulation(1);
     sim.change_acceptor_exports(|catalog| catalog.export("new", 1));
     sim.run_until(1_001);
     sim.change_acceptor_exports(|catalog| catalog.export("brief", 1));
@@ -54,13 +54,13 @@ fn removes_service_added_and_dropped_between_lists() {
 #[test]
 fn retries_rejected_withdrawal_on_next_list_change() {
     let proxy = "old-0-sidecar-proxy";
-    let mut sim = synced(1);
-    sim.dialer.rejects = Some((proxy.into(), "not now".to_owned()));
+    let mut sim = synced_simulation(1);
+    sim.dialer.rejected_import = Some((proxy.into(), "not now".to_owned()));
     sim.acceptor.catalog.meshed.clear();
     sim.change_acceptor_exports(|_| list_change("old-0"));
     sim.run_until(2_000);
     assert!(sim.dialer.services.contains_key(proxy));
-    sim.dialer.rejects = None;
+    sim.dialer.rejected_import = None;
     sim.change_acceptor_exports(|catalog| catalog.export("new", 1));
     sim.run_until(3_000);
     assert!(!sim.dialer.services.contains_key(proxy));
@@ -69,29 +69,29 @@ fn retries_rejected_withdrawal_on_next_list_change() {
 
 #[test]
 fn retried_withdrawal_keeps_proxy_of_later_case_variant() {
-    let mut sim = synced(1);
-    sim.dialer.rejects = Some(("old-0-sidecar-proxy".into(), "not now".to_owned()));
+    let mut sim = synced_simulation(1);
+    sim.dialer.rejected_import = Some(("old-0-sidecar-proxy".into(), "not now".to_owned()));
     sim.change_acceptor_exports(|catalog| catalog.unexport("old-0"));
     sim.run_until(2_000);
     let before = sim.acceptor.sent.len();
-    sim.dialer.rejects = None;
-    sim.acceptor.catalog.mesh("OLD-0");
+    sim.dialer.rejected_import = None;
+    sim.acceptor.catalog.add_to_mesh("OLD-0");
     sim.change_acceptor_exports(|catalog| catalog.export("OLD-0", 1));
     sim.run_until(3_000);
     let sent = sim.acceptor.sent_ids(before);
-    assert_eq!(sent, ["old-0-sidecar-proxy", "OLD-0-sidecar-proxy", "OLD-0", LIST]);
+    assert_eq!(sent, ["old-0-sidecar-proxy", "OLD-0-sidecar-proxy", "OLD-0", LIST_ID]);
     assert!(sim.dialer.services.contains_key("OLD-0-sidecar-proxy"));
     assert!(sim.acceptor.link.status().sent_all);
 }
 
 #[test]
 fn respelled_proxy_is_sent_before_new_services() {
-    let mut sim = synced(1);
+    let mut sim = synced_simulation(1);
     let before = sim.acceptor.sent.len();
-    sim.acceptor.catalog.mesh("OLD-0");
+    sim.acceptor.catalog.add_to_mesh("OLD-0");
     sim.change_acceptor_exports(|catalog| catalog.unexport("old-0"));
     sim.change_acceptor_exports(|catalog| catalog.export("OLD-0", 1));
-    for number in 0..3 * WINDOW {
+    for number in 0..3 * WINDOW_FRAMES {
         sim.change_acceptor_exports(|catalog| catalog.export(&format!("new-{number}"), 1));
     }
     sim.run_until(3_000);
@@ -105,8 +105,8 @@ fn respelled_proxy_is_sent_before_new_services() {
 /// behind it.
 #[test]
 fn resends_proxy_removed_by_list_when_service_returns() {
-    let mut sim = synced(1);
-    for number in 0..2 * WINDOW - 1 {
+    let mut sim = synced_simulation(1);
+    for number in 0..2 * WINDOW_FRAMES - 1 {
         sim.change_acceptor_exports(|catalog| catalog.export(&format!("new-{number}"), 1));
     }
     sim.run_until(1_001);
@@ -123,9 +123,9 @@ fn resends_proxy_removed_by_list_when_service_returns() {
 
 #[test]
 fn queue_stays_bounded_under_churn_with_stalled_peer() {
-    let mut sim = synced(1);
+    let mut sim = synced_simulation(1);
     sim.dialer.store_stalled = true;
-    for name in (0..10 * WINDOW).map(|number| format!("brief-{number}")) {
+    for name in (0..10 * WINDOW_FRAMES).map(|number| format!("brief-{number}")) {
         sim.change_acceptor_exports(|catalog| catalog.export(&name, 1));
         sim.run_until(sim.now + 1);
         sim.change_acceptor_exports(|catalog| catalog.unexport(&name));

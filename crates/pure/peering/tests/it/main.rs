@@ -4,12 +4,12 @@
 mod catalog;
 mod ending;
 mod flow;
-mod leftovers;
 mod lists;
 mod namespaces;
 mod oversized;
 mod proofs;
 mod random;
+mod regressions;
 mod rules;
 mod scripted;
 mod simulation;

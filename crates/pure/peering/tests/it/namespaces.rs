@@ -21,11 +21,11 @@ fn catalog() -> FakeCatalog {
     catalog.export("web", 1);
     let row =
         NodeService { namespace: "team".into(), ..NodeService::new("web-1".into(), "web".into()) };
-    let row = catalog.row("west-node", row, &[("check", "passing")]);
+    let row = catalog.build_instance("west-node", row, &[("check", "passing")]);
     catalog.instances.insert(TEAM_WEB.into(), vec![row]);
     catalog.exported.insert(TEAM_WEB.into());
-    catalog.mesh(TEAM_WEB);
-    catalog.gateway("west-node", ("203.0.113.7", 8443));
+    catalog.add_to_mesh(TEAM_WEB);
+    catalog.register_gateway("west-node", ("203.0.113.7", 8443));
     catalog
 }
 

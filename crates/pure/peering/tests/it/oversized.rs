@@ -5,11 +5,11 @@ use model::NodeService;
 use peering::Event;
 use wire::peerstream::replication_message::{Heartbeat, Oversized, Payload};
 
-use crate::catalog::{FakeCatalog, changed};
+use crate::catalog::{FakeCatalog, services_change};
 use crate::scripted::frame;
 use crate::simulation::Simulation;
 
-fn world() -> Simulation {
+fn new_simulation() -> Simulation {
     let mut acceptor = FakeCatalog::new("west");
     acceptor.export("web", 1);
     acceptor.export("huge", 1);
@@ -26,22 +26,22 @@ fn responds_to_proof_request(sim: &mut Simulation, now: u64) -> bool {
 
 #[test]
 fn reports_oversized_service_to_importer_until_it_fits() {
-    let mut sim = world();
+    let mut sim = new_simulation();
     sim.run_until(1_000);
     let small = sim.acceptor.catalog.instances["huge"].clone();
     sim.change_acceptor_exports(|catalog| {
         let mut row = NodeService::new("huge".into(), "huge".into());
         row.tags = vec!["x".repeat(9 << 20).into()];
-        let row = catalog.row("node", row, &[]);
+        let row = catalog.build_instance("node", row, &[]);
         catalog.instances.insert("huge".into(), vec![row]);
-        changed(false, &["huge"])
+        services_change(false, &["huge"])
     });
     sim.run_until(2_000);
     assert!(sim.dialer.link.status().too_large_at_peer["huge"] > 9 << 20);
     assert!(responds_to_proof_request(&mut sim, 2_000));
     sim.change_acceptor_exports(|catalog| {
         catalog.instances.insert("huge".into(), small);
-        changed(false, &["huge"])
+        services_change(false, &["huge"])
     });
     sim.run_until(4_000);
     let status = sim.dialer.link.status();
@@ -50,15 +50,15 @@ fn reports_oversized_service_to_importer_until_it_fits() {
 
 #[test]
 fn exporter_responds_to_proof_request_after_nack() {
-    let mut sim = world();
-    sim.dialer.rejects = Some(("huge".into(), "no space".to_owned()));
+    let mut sim = new_simulation();
+    sim.dialer.rejected_import = Some(("huge".into(), "no space".to_owned()));
     sim.run_until(2_000);
     assert!(responds_to_proof_request(&mut sim, 2_000));
 }
 
 #[test]
 fn received_oversized_list_is_bounded() {
-    let mut link = world().dialer.link;
+    let mut link = new_simulation().dialer.link;
     let long = |number| Oversized { resource_id: format!("{number:x<9999}"), bytes: 1 };
     let heartbeat = Heartbeat { oversized: (0..100).map(long).collect(), ..Heartbeat::default() };
     link.handle(Event::Frame(frame(Payload::Heartbeat(heartbeat))), 1);

@@ -4,22 +4,22 @@ use peering::{Effect, Event, Link, LinkOptions, Role};
 use wire::peerstream::replication_message::{Heartbeat, Payload, Proof};
 use wire::type_url;
 
-use crate::catalog::{FakeCatalog, changed};
+use crate::catalog::{FakeCatalog, services_change};
 use crate::scripted::{ack, frame, response, subscription};
 use crate::simulation::Simulation;
 
-fn world() -> Simulation {
+fn new_simulation() -> Simulation {
     let mut acceptor = FakeCatalog::new("west");
     acceptor.export("web", 1);
     acceptor.export("api", 1);
-    acceptor.mesh("web");
-    acceptor.gateway("west-node", ("203.0.113.7", 8443));
+    acceptor.add_to_mesh("web");
+    acceptor.register_gateway("west-node", ("203.0.113.7", 8443));
     Simulation::new(FakeCatalog::new("east"), acceptor, 20)
 }
 
 #[test]
 fn proof_follows_initial_sync_and_each_heartbeat() {
-    let mut sim = world();
+    let mut sim = new_simulation();
     sim.run_until(1_000);
     let verified = sim.dialer.link.status().verified.expect("a proof");
     assert!(verified.at < 500, "expected a proof before the first heartbeat: {verified:?}");
@@ -34,7 +34,7 @@ fn proof_follows_initial_sync_and_each_heartbeat() {
 
 #[test]
 fn proof_carries_index_of_last_change() {
-    let mut sim = world();
+    let mut sim = new_simulation();
     sim.run_until(1_000);
     sim.change_acceptor_exports(|catalog| {
         let mut change = catalog.set_status("web", 1, "critical");
@@ -48,7 +48,7 @@ fn proof_carries_index_of_last_change() {
     assert!(verified.at >= 1_000);
     // A change that does not affect this peer is covered by the next heartbeat's proof.
     sim.change_acceptor_exports(|_| {
-        let mut change = changed(false, &[]);
+        let mut change = services_change(false, &[]);
         change.index = 80;
         change
     });
@@ -58,11 +58,11 @@ fn proof_carries_index_of_last_change() {
 
 #[test]
 fn proof_covers_unexports_and_withdrawn_proxies() {
-    let mut sim = world();
+    let mut sim = new_simulation();
     sim.run_until(1_000);
     sim.change_acceptor_exports(|catalog| {
         catalog.meshed.clear();
-        changed(true, &["web"])
+        services_change(true, &["web"])
     });
     sim.run_until(2_000);
     sim.change_acceptor_exports(|catalog| catalog.unexport("api"));
@@ -73,7 +73,7 @@ fn proof_covers_unexports_and_withdrawn_proxies() {
 }
 
 /// Returns a dialer link that has imported an empty service list.
-fn importer() -> Link {
+fn importing_link() -> Link {
     let role = Role::Dialer {
         remote_id: "id".into(),
         secret: model::Secret::new("secret".to_owned()),
@@ -90,7 +90,7 @@ fn importer() -> Link {
 
 #[test]
 fn mismatched_proof_ends_stream() {
-    let mut link = importer();
+    let mut link = importing_link();
     let proof = Proof { index: 9, digest: vec![7; 16], answers: 0 };
     link.handle(
         Event::Frame(frame(Payload::Heartbeat(Heartbeat {
@@ -108,7 +108,7 @@ fn mismatched_proof_ends_stream() {
 
 #[test]
 fn heartbeat_without_proof_verifies_nothing() {
-    let mut link = importer();
+    let mut link = importing_link();
     link.handle(Event::Frame(frame(Payload::Heartbeat(Heartbeat::default()))), 3);
     assert_eq!(link.poll_effect(), None);
     assert_eq!(link.status().verified, None);
@@ -150,7 +150,7 @@ fn sends_no_proofs_to_peer_without_support() {
 
 #[test]
 fn proof_request_is_served_immediately() {
-    let mut sim = world();
+    let mut sim = new_simulation();
     sim.run_until(1_000);
     sim.dialer.link.handle(Event::RequestProof { number: 3 }, sim.now);
     sim.run_until(1_100);

@@ -10,14 +10,14 @@ use wire::status::Status;
 use wire::{Any, type_url};
 
 use crate::catalog::FakeCatalog;
-use crate::rules::{acceptor, dialer};
+use crate::rules::{acceptor_link, dialer_link};
 use crate::scripted::{ack, heartbeat, nack, response, subscription, terminated, upsert};
 
 /// One operation on a link.
 #[derive(Clone, Debug)]
 enum Step {
     Frame(ReplicationMessage),
-    Exports(ExportsChanged),
+    ChangeExports(ExportsChanged),
     Imported { index: usize, ok: bool },
     LocalDelete,
     PeerEof,
@@ -89,7 +89,7 @@ fn step() -> impl Strategy<Value = Step> {
     let exports = (any::<bool>(), names, any::<bool>(), any::<bool>()).prop_map(
         |(list, names, gateways, other)| {
             let names: BTreeSet<_> = names.into_iter().map(|name| name.as_str().into()).collect();
-            Step::Exports(ExportsChanged {
+            Step::ChangeExports(ExportsChanged {
                 index: 0,
                 list,
                 list_names: names.clone(),
@@ -115,7 +115,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// A link under a random walk, with its clock and export source.
-struct Walk {
+struct RandomWalk {
     link: Link,
     catalog: FakeCatalog,
     now: u64,
@@ -123,21 +123,21 @@ struct Walk {
     ended: bool,
 }
 
-impl Walk {
+impl RandomWalk {
     fn apply(&mut self, step: Step) {
         match step {
             Step::Frame(frame) => self.link.handle(Event::Frame(frame), self.now),
-            Step::Exports(change) => {
+            Step::ChangeExports(change) => {
                 // The catalog changes with the event, sometimes in ways that the event does not
                 // report.
                 for name in &change.names {
                     if !self.catalog.exported.remove(name) {
                         self.catalog.export(name, 1);
-                        self.catalog.mesh(name);
+                        self.catalog.add_to_mesh(name);
                     }
                 }
                 if change.gateways {
-                    self.catalog.gateway("node", ("203.0.113.7", 1));
+                    self.catalog.register_gateway("node", ("203.0.113.7", 1));
                 }
                 self.link.handle(Event::ExportsChanged(change), self.now);
             }
@@ -183,9 +183,9 @@ proptest! {
         is_dialer in any::<bool>(),
         steps in proptest::collection::vec(step(), 0..120),
     ) {
-        let link = if is_dialer { dialer(0) } else { acceptor(0) };
+        let link = if is_dialer { dialer_link(0) } else { acceptor_link(0) };
         let mut walk =
-            Walk { link, catalog: FakeCatalog::new("east"), now: 0, tickets: Vec::new(), ended: false };
+            RandomWalk { link, catalog: FakeCatalog::new("east"), now: 0, tickets: Vec::new(), ended: false };
         walk.catalog.export("a", 1);
         for step in steps {
             walk.apply(step);
@@ -210,38 +210,38 @@ fn failed_with_resource_exhausted(link: &mut Link) -> bool {
     matches!(effects.as_slice(), [Effect::Fail { code: peering::Code::ResourceExhausted, .. }])
 }
 
-const LIMIT: usize = 256 * 1024 * 1024;
+const MAX_BACKLOG_BYTES: usize = 256 * 1024 * 1024;
 
 #[test]
 fn a_flood_of_small_responses_ends_the_stream() {
-    let mut link = acceptor(0);
+    let mut link = acceptor_link(0);
     let frame = |number| service_response(&format!("{number:08x}"), "web");
-    assert!(flood(&mut link, frame, 200_000) <= LIMIT);
+    assert!(flood(&mut link, frame, 200_000) <= MAX_BACKLOG_BYTES);
     assert!(failed_with_resource_exhausted(&mut link));
     assert_eq!(link.backlog_bytes(), 0);
 }
 
 #[test]
 fn a_flood_of_large_responses_ends_the_stream() {
-    let mut link = acceptor(0);
+    let mut link = acceptor_link(0);
     let names = ExportedServiceList { services: vec!["x".repeat(1024); 8 * 1024] };
     let list = upsert(type_url::EXPORTED_SERVICE_LIST, "00000001", "", &names);
-    assert!(flood(&mut link, |_| list.clone(), 40) <= LIMIT);
+    assert!(flood(&mut link, |_| list.clone(), 40) <= MAX_BACKLOG_BYTES);
     assert!(failed_with_resource_exhausted(&mut link));
 }
 
 /// The queue of NACKs for rejected responses is bounded too.
 #[test]
 fn a_flood_of_bad_responses_ends_the_stream() {
-    let mut link = acceptor(0);
+    let mut link = acceptor_link(0);
     let frame = |number| response("unknown", &format!("{number:08x}"), "web");
-    assert!(flood(&mut link, frame, 200_000) <= LIMIT);
+    assert!(flood(&mut link, frame, 200_000) <= MAX_BACKLOG_BYTES);
     assert!(failed_with_resource_exhausted(&mut link));
 }
 
 #[test]
 fn flood_of_nacks_uses_bounded_memory() {
-    let mut link = acceptor(0);
+    let mut link = acceptor_link(0);
     link.handle(Event::Frame(subscription(type_url::EXPORTED_SERVICE)), 0);
     let long = "x".repeat(10_000);
     let frame = |number| nack(type_url::EXPORTED_SERVICE, &format!("{number:08x}"), &long);

@@ -23,7 +23,7 @@ enum Packet {
 
 /// Outcome of one side's stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum StreamEnd {
     Clean,
     Failed(String),
     /// The other side failed.
@@ -39,12 +39,12 @@ pub(crate) struct Side {
     pub(crate) bundle: Option<TrustBundle>,
     pub(crate) addresses: Option<Vec<Str>>,
     /// A service whose imports the store rejects, and the error message.
-    pub(crate) rejects: Option<(Str, String)>,
+    pub(crate) rejected_import: Option<(Str, String)>,
     /// While `true`, imports are queued instead of committed.
     pub(crate) store_stalled: bool,
     pending_imports: VecDeque<(Ticket, ImportRequest)>,
     pub(crate) terminated: bool,
-    pub(crate) end: Option<End>,
+    pub(crate) end: Option<StreamEnd>,
     /// Sent frames with their timestamps.
     pub(crate) sent: Vec<(u64, ReplicationMessage)>,
     inbox: VecDeque<(u64, Packet)>,
@@ -61,7 +61,7 @@ impl Side {
             list: None,
             bundle: None,
             addresses: None,
-            rejects: None,
+            rejected_import: None,
             store_stalled: false,
             pending_imports: VecDeque::new(),
             terminated: false,
@@ -92,7 +92,7 @@ impl Side {
                 let ImportedService { namespace, name, .. } = &service;
                 let name = QualifiedName { namespace: namespace.clone(), name: name.clone() };
                 let text = Str::from(name.to_string());
-                if let Some((name, cause)) = &self.rejects
+                if let Some((name, cause)) = &self.rejected_import
                     && *name == text
                 {
                     return Err(cause.clone());
@@ -162,7 +162,7 @@ impl Simulation {
     /// Runs the simulation up to time `until`.
     pub(crate) fn run_until(&mut self, until: u64) {
         for _ in 0..1_000_000 {
-            while self.pump() {}
+            while self.run_round() {}
             let next = [&self.dialer, &self.acceptor].into_iter().filter_map(|side| {
                 let arrival = side.inbox.front().map(|(at, _)| *at);
                 let timer = side.link.next_timeout().filter(|_| side.end.is_none());
@@ -180,7 +180,7 @@ impl Simulation {
     }
 
     /// Runs one round at the current time. Returns `true` if there was progress.
-    fn pump(&mut self) -> bool {
+    fn run_round(&mut self) -> bool {
         let Self { now, latency, partitioned, dialer, acceptor } = self;
         let at = *now + *latency;
         let first = step_side(dialer, acceptor, *now, at, *partitioned);
@@ -207,7 +207,7 @@ fn step_side(side: &mut Side, other: &mut Side, now: u64, at: u64, partitioned: 
             Some((_, Packet::Frame(frame))) => side.link.handle(Event::Frame(frame), now),
             Some((_, Packet::Eof)) => side.link.handle(Event::PeerEof, now),
             _ => {
-                side.end = Some(End::Broken);
+                side.end = Some(StreamEnd::Broken);
                 return true;
             }
         }
@@ -227,11 +227,11 @@ fn step_side(side: &mut Side, other: &mut Side, now: u64, at: u64, partitioned: 
             Effect::Terminated => side.terminated = true,
             Effect::HalfClose => send(Packet::Eof),
             Effect::Ended => {
-                side.end = Some(End::Clean);
+                side.end = Some(StreamEnd::Clean);
                 send(Packet::Eof);
             }
             Effect::Fail { code, message } => {
-                side.end = Some(End::Failed(format!("{} {message}", code.number())));
+                side.end = Some(StreamEnd::Failed(format!("{} {message}", code.number())));
                 send(Packet::Broken);
             }
         }

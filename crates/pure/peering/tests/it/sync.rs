@@ -2,31 +2,31 @@
 
 use peering::ExportsChanged;
 
-use crate::catalog::{FakeCatalog, changed};
+use crate::catalog::{FakeCatalog, services_change};
 use crate::simulation::Simulation;
 
 /// Returns a simulation in which the acceptor exports `web` (two instances, in the mesh, one
 /// gateway) and the dialer exports `api`.
-fn world() -> Simulation {
+fn new_simulation() -> Simulation {
     let mut dialer = FakeCatalog::new("east");
     dialer.export("api", 1);
     let mut acceptor = FakeCatalog::new("west");
     acceptor.export("web", 1);
     acceptor.export("web", 2);
-    acceptor.mesh("web");
-    acceptor.gateway("west-node", ("203.0.113.7", 8443));
+    acceptor.add_to_mesh("web");
+    acceptor.register_gateway("west-node", ("203.0.113.7", 8443));
     Simulation::new(dialer, acceptor, 20)
 }
 
-fn synced() -> Simulation {
-    let mut sim = world();
+fn synced_simulation() -> Simulation {
+    let mut sim = new_simulation();
     sim.run_until(1_000);
     sim
 }
 
 #[test]
 fn initial_sync_replicates_all_resources() {
-    let sim = synced();
+    let sim = synced_simulation();
     let dialer = &sim.dialer;
     assert_eq!(
         dialer.services.keys().map(|name| &**name).collect::<Vec<_>>(),
@@ -57,7 +57,7 @@ fn initial_sync_replicates_all_resources() {
 
 #[test]
 fn proxy_points_at_mesh_gateway() {
-    let sim = synced();
+    let sim = synced_simulation();
     let row = &sim.dialer.services["web-sidecar-proxy"][0];
     assert_eq!(&*row.service.kind, "connect-proxy");
     assert_eq!(&*row.service.tagged_addresses["wan"].address, "203.0.113.7");
@@ -68,7 +68,7 @@ fn proxy_points_at_mesh_gateway() {
 
 #[test]
 fn a_change_sends_the_service_and_nothing_else() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| catalog.set_status("web", 2, "critical"));
     sim.run_until(2_000);
@@ -81,7 +81,7 @@ fn a_change_sends_the_service_and_nothing_else() {
 
 #[test]
 fn a_change_without_effect_sends_nothing() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|_| ExportsChanged {
         index: 0,
@@ -100,7 +100,7 @@ fn a_change_without_effect_sends_nothing() {
 /// peering/T-32
 #[test]
 fn removing_last_instance_sends_empty_service() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| {
         catalog.deregister("web", 1);
@@ -115,7 +115,7 @@ fn removing_last_instance_sends_empty_service() {
 /// The proxy is withdrawn before the shorter list is sent. peering/I-11
 #[test]
 fn unexporting_empties_the_proxy_and_shortens_the_list() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| catalog.unexport("web"));
     sim.run_until(2_000);
@@ -128,7 +128,7 @@ fn unexporting_empties_the_proxy_and_shortens_the_list() {
 /// A service that changes while being unexported must not be sent after the list. peering/T-13
 #[test]
 fn service_is_never_sent_after_list_that_omits_it() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
     // The first change is in flight and the second awaits its ACK when the service is unexported.
     sim.change_acceptor_exports(|catalog| catalog.set_status("web", 1, "warning"));
@@ -146,13 +146,13 @@ fn service_is_never_sent_after_list_that_omits_it() {
 /// peering/I-10
 #[test]
 fn exporting_again_sends_everything_again() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     sim.change_acceptor_exports(|catalog| catalog.unexport("web"));
     sim.run_until(2_000);
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| {
         catalog.exported.insert("web".into());
-        changed(true, &[])
+        services_change(true, &[])
     });
     sim.run_until(3_000);
     let mut sent = sim.acceptor.sent_ids(before);
@@ -163,7 +163,7 @@ fn exporting_again_sends_everything_again() {
 
 #[test]
 fn new_service_is_sent_with_updated_list() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| catalog.export("db", 1));
     sim.run_until(2_000);
@@ -175,7 +175,7 @@ fn new_service_is_sent_with_updated_list() {
 fn proxies_wait_until_gateways_are_known() {
     let mut acceptor = FakeCatalog::new("west");
     acceptor.export("web", 1);
-    acceptor.mesh("web");
+    acceptor.add_to_mesh("web");
     acceptor.gateways = None;
     let mut sim = Simulation::new(FakeCatalog::new("east"), acceptor, 20);
     sim.run_until(1_000);
@@ -191,7 +191,9 @@ fn proxies_wait_until_gateways_are_known() {
     assert_eq!(sim.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
 
     let before = sim.acceptor.sent.len();
-    sim.change_acceptor_exports(|catalog| catalog.gateway("west-node", ("203.0.113.7", 8443)));
+    sim.change_acceptor_exports(|catalog| {
+        catalog.register_gateway("west-node", ("203.0.113.7", 8443))
+    });
     sim.run_until(3_000);
     assert_eq!(sim.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
     assert_eq!(sim.dialer.statuses("web-sidecar-proxy").len(), 1);
@@ -199,11 +201,11 @@ fn proxies_wait_until_gateways_are_known() {
 
 #[test]
 fn a_new_protocol_resends_the_proxy_only() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| {
         catalog.protocols.insert("web".into(), "http".into());
-        changed(false, &["web"])
+        services_change(false, &["web"])
     });
     sim.run_until(2_000);
     assert_eq!(sim.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
@@ -213,11 +215,11 @@ fn a_new_protocol_resends_the_proxy_only() {
 
 #[test]
 fn a_service_that_leaves_the_mesh_loses_its_proxy() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| {
         catalog.meshed.clear();
-        changed(false, &["web"])
+        services_change(false, &["web"])
     });
     sim.run_until(2_000);
     assert_eq!(sim.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
@@ -228,7 +230,7 @@ fn a_service_that_leaves_the_mesh_loses_its_proxy() {
 /// peering/I-8
 #[test]
 fn replicates_new_roots_and_server_addresses() {
-    let mut sim = synced();
+    let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| {
         catalog.roots.push("second root\n".into());
@@ -253,8 +255,8 @@ fn replicates_new_roots_and_server_addresses() {
 /// peering/T-35
 #[test]
 fn rejected_import_is_reported_and_resent_on_change() {
-    let mut sim = world();
-    sim.dialer.rejects = Some(("web".into(), "no space left".into()));
+    let mut sim = new_simulation();
+    sim.dialer.rejected_import = Some(("web".into(), "no space left".into()));
     sim.run_until(1_000);
     let text = "upsert error, ResourceURL: \"type.googleapis.com/hashicorp.consul.internal.\
                 peerstream.ExportedService\", ResourceID: \"web\": no space left";
@@ -268,8 +270,8 @@ fn rejected_import_is_reported_and_resent_on_change() {
     let before = sim.acceptor.sent.len();
     sim.run_until(10_000);
     assert!(sim.acceptor.sent_ids(before).is_empty(), "nothing is retried automatically");
-    sim.dialer.rejects = None;
-    sim.change_acceptor_exports(|_| changed(false, &["web"]));
+    sim.dialer.rejected_import = None;
+    sim.change_acceptor_exports(|_| services_change(false, &["web"]));
     sim.run_until(11_000);
     assert_eq!(sim.acceptor.sent_ids(before), ["web"]);
     assert_eq!(sim.dialer.statuses("web").len(), 2);

@@ -19,7 +19,7 @@ use wire::transcript::{
     DIALER_DELETES, Direction, Event as Recorded, EventKind, GENERATOR_DELETES, Phase, Transcript,
 };
 
-use crate::catalog::{FakeCatalog, changed};
+use crate::catalog::{FakeCatalog, services_change};
 
 /// A known deviation: recording, role, phase, the extra output, and the reason.
 type Difference = (&'static str, ReplayRole, &'static str, ExtraOutput, &'static str);
@@ -44,7 +44,7 @@ enum ExtraOutput {
 }
 
 const HALF_CLOSE: &str = "half-close";
-const ENDED: &str = "end of the stream, status OK";
+const END_OF_STREAM: &str = "end of the stream, status OK";
 
 /// peering/I-40
 #[test]
@@ -65,7 +65,7 @@ fn replay(name: &str, text: &str, side: ReplayRole) {
     let mut replayer = Replayer::new(&transcript, side);
     let mut sent = 0;
     for phase in &transcript.phases {
-        let actual = replayer.play(phase);
+        let actual = replayer.replay_phase(phase);
         let mut expected: Vec<Output> = stream_events(phase)
             .filter(|event| event.direction == side.send_direction())
             .filter_map(|event| output(&replayer, event))
@@ -111,17 +111,17 @@ fn output(replayer: &Replayer, event: &Recorded) -> Option<Output> {
         EventKind::End => Some(Output::Signal(HALF_CLOSE)),
         EventKind::Headers { end: true, fields } => {
             assert!(fields.contains(&("grpc-status".into(), "0".into())));
-            Some(Output::Signal(ENDED))
+            Some(Output::Signal(END_OF_STREAM))
         }
         _ => {
             let frame = event.frame()?.expect("a recorded frame");
-            (!replayer.precedes_link(&frame)).then(|| canonical(frame))
+            (!replayer.is_handled_by_server(&frame)).then(|| normalize_frame(frame))
         }
     }
 }
 
 /// Normalizes a frame by clearing its nonce and Proconsul extensions and re-encoding its payload.
-fn canonical(mut frame: ReplicationMessage) -> Output {
+fn normalize_frame(mut frame: ReplicationMessage) -> Output {
     fn reencode<M: Message + Default>(bytes: &[u8]) -> Vec<u8> {
         M::decode(bytes).expect("a payload").encode_to_vec()
     }
@@ -186,18 +186,18 @@ impl Replayer {
     }
 
     /// Returns `true` for the Open, which the server handles before an acceptor's link starts.
-    fn precedes_link(&self, frame: &ReplicationMessage) -> bool {
+    fn is_handled_by_server(&self, frame: &ReplicationMessage) -> bool {
         self.side == ReplayRole::Acceptor && matches!(frame.payload, Some(Payload::Open(_)))
     }
 
     /// Replays one phase and returns the link's output.
-    fn play(&mut self, phase: &Phase) -> Vec<Output> {
+    fn replay_phase(&mut self, phase: &Phase) -> Vec<Output> {
         let mut output = Vec::new();
-        if let Some(event) = self.step(phase) {
+        if let Some(event) = self.repeat_recorded_action(phase) {
             self.advance(phase.start_ms, &mut output);
             self.link.handle(event, self.now);
         }
-        self.settle(&mut output);
+        self.drain_link(&mut output);
         let arriving =
             stream_events(phase).filter(|event| event.direction != self.side.send_direction());
         for recorded in arriving.cloned().collect::<Vec<_>>() {
@@ -208,12 +208,12 @@ impl Replayer {
                 _ => continue,
             };
             if let Event::Frame(frame) = &event
-                && self.precedes_link(frame)
+                && self.is_handled_by_server(frame)
             {
                 continue;
             }
             self.link.handle(event, self.now);
-            self.settle(&mut output);
+            self.drain_link(&mut output);
         }
         output
     }
@@ -223,16 +223,16 @@ impl Replayer {
         while let Some(due) = self.link.next_timeout().filter(|due| *due <= until) {
             self.now = self.now.max(due);
             self.link.handle(Event::Timer, self.now);
-            self.settle(output);
+            self.drain_link(output);
         }
         self.now = self.now.max(until);
     }
 
-    fn settle(&mut self, output: &mut Vec<Output>) {
+    fn drain_link(&mut self, output: &mut Vec<Output>) {
         let mut progressed = true;
         while std::mem::take(&mut progressed) {
             while let Some(frame) = self.link.poll_transmit(self.now, &self.catalog) {
-                output.push(canonical(frame));
+                output.push(normalize_frame(frame));
             }
             while let Some(effect) = self.link.poll_effect() {
                 progressed = true;
@@ -244,7 +244,7 @@ impl Replayer {
                     Effect::HalfClose => output.push(Output::Signal(HALF_CLOSE)),
                     // A Consul dialer sends nothing after the stream has ended.
                     Effect::Ended if self.side == ReplayRole::Dialer => {}
-                    Effect::Ended => output.push(Output::Signal(ENDED)),
+                    Effect::Ended => output.push(Output::Signal(END_OF_STREAM)),
                     Effect::Terminated => {}
                     Effect::Fail { message, .. } => panic!("failed: {message}"),
                 }
@@ -254,7 +254,7 @@ impl Replayer {
 
     /// Repeats the action that the recorder took at the start of the phase, if it affected the
     /// replayed cluster.
-    fn step(&mut self, phase: &Phase) -> Option<Event> {
+    fn repeat_recorded_action(&mut self, phase: &Phase) -> Option<Event> {
         let is_exporter = self.side == ReplayRole::Acceptor;
         let change: ExportsChanged = match phase.title.as_str() {
             "establish" | "idle until heartbeats" => return None,
@@ -272,7 +272,7 @@ impl Replayer {
             "exporter: un-export all" => self.catalog.unexport("backend"),
             "exporter: export again" => {
                 self.catalog.exported.insert("backend".into());
-                changed(true, &[])
+                services_change(true, &[])
             }
             other => panic!("unknown phase {other}"),
         };
@@ -333,7 +333,7 @@ fn recorded_catalog(transcript: &Transcript, side: ReplayRole) -> FakeCatalog {
         let status = if number == "2" { "critical" } else { "passing" };
         let service_check = (&*format!("check-{number}"), status);
         let checks = [("serfHealth", "passing"), service_check];
-        row.checks = catalog.row(&row.node.node, (*row.service).clone(), &checks).checks;
+        row.checks = catalog.build_instance(&row.node.node, (*row.service).clone(), &checks).checks;
         row
     });
     let rows = rows.collect();
@@ -341,7 +341,7 @@ fn recorded_catalog(transcript: &Transcript, side: ReplayRole) -> FakeCatalog {
     if side == ReplayRole::Acceptor {
         catalog.meshed.insert(service.into());
         let proxies = local_rows("backend-sidecar-proxy", decoded("backend-sidecar-proxy"));
-        let gateways = proxies.into_iter().map(|proxy| as_gateway(&catalog, &proxy));
+        let gateways = proxies.into_iter().map(|proxy| gateway_from_proxy(&catalog, &proxy));
         catalog.gateways = Some(gateways.collect());
     }
     catalog
@@ -350,12 +350,12 @@ fn recorded_catalog(transcript: &Transcript, side: ReplayRole) -> FakeCatalog {
 /// Converts a payload back to the exporter's local rows.
 fn local_rows(service: &str, payload: &[u8]) -> Vec<CheckServiceNode> {
     let local = LocalNames { peer_name: "".into(), partition: "default".into() };
-    import::service(service, payload, &local).expect("sound").instances
+    import::decode_service(service, payload, &local).expect("sound").instances
 }
 
 /// Reconstructs the gateway behind a synthetic proxy: same node and addresses, but its own name,
 /// tags and metadata.
-fn as_gateway(catalog: &FakeCatalog, proxy: &CheckServiceNode) -> CheckServiceNode {
+fn gateway_from_proxy(catalog: &FakeCatalog, proxy: &CheckServiceNode) -> CheckServiceNode {
     let mut gateway = NodeService::new("mesh-gateway".into(), "mesh-gateway".into());
     gateway.kind = "mesh-gateway".into();
     gateway.port = proxy.service.port;
@@ -363,7 +363,7 @@ fn as_gateway(catalog: &FakeCatalog, proxy: &CheckServiceNode) -> CheckServiceNo
     gateway.tags = vec!["not exported".into()];
     gateway.meta.insert("not".into(), "exported".into());
     let checks = [("serfHealth", "passing"), ("service:mesh-gateway", "passing")];
-    let mut row = catalog.row(&proxy.node.node, gateway, &checks);
+    let mut row = catalog.build_instance(&proxy.node.node, gateway, &checks);
     row.node = Arc::clone(&proxy.node);
     row
 }

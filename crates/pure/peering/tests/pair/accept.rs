@@ -9,7 +9,7 @@ use state::{ApplyError, Command, Reply};
 use wire::peerstream::ReplicationMessage;
 use wire::peerstream::replication_message::{Open, Payload, Terminated};
 
-use crate::process::{Accepting, Waiter};
+use crate::process::{IncomingCall, Waiter};
 use crate::pump::Pump;
 use crate::simulation::Simulation;
 use crate::wire_model::Packet;
@@ -20,11 +20,11 @@ const TARPIT_MS: u64 = 250;
 impl Simulation {
     /// Advances incoming calls that have not become streams yet. Returns `true` if there was
     /// progress.
-    pub(crate) fn accept(&mut self, side: usize) -> bool {
+    pub(crate) fn advance_incoming_calls(&mut self, side: usize) -> bool {
         let mut progressed = false;
-        for number in self.wires.keys().copied().collect::<Vec<_>>() {
-            let Some(wire) = self.wires.get_mut(&number) else { continue };
-            if wire.dialer == side || !wire.to[side].due(self.now) || wire.closed[side] {
+        for number in self.connections.keys().copied().collect::<Vec<_>>() {
+            let Some(wire) = self.connections.get_mut(&number) else { continue };
+            if wire.dialer == side || !wire.to[side].has_due_packet(self.now) || wire.closed[side] {
                 continue;
             }
             let now = self.now;
@@ -59,7 +59,7 @@ impl Simulation {
 
     fn on_open(&mut self, side: usize, wire: u32, open: &Open) {
         let store = self.sides[side].store.clone();
-        let Some(row) = store.peering_with_id(&open.peer_id) else {
+        let Some(row) = store.peering_by_id(&open.peer_id) else {
             return self.reject(side, wire, 3);
         };
         if !row.peering.state.is_live() {
@@ -70,10 +70,10 @@ impl Simulation {
         };
         let presented = Secret::new(open.stream_secret_id.clone());
         let matches_presented = |stored: &Option<Secret<String>>| {
-            stored.as_ref().is_some_and(|stored| stored.matches(&presented))
+            stored.as_ref().is_some_and(|stored| stored.constant_time_eq(&presented))
         };
         if matches_presented(&secrets.active) {
-            return self.begin_accepted(side, wire, row.peering.id.clone());
+            return self.propose_import_begin(side, wire, row.peering.id.clone());
         }
         if !matches_presented(&secrets.pending) {
             return self.reject(side, wire, 7);
@@ -86,15 +86,15 @@ impl Simulation {
         };
         self.propose(side, command, Waiter::Promote(wire));
         if let Some(process) = self.process(side) {
-            process.accepting.insert(wire, Accepting::Promoting(id));
+            process.accepting.insert(wire, IncomingCall::Promoting(id));
         }
     }
 
-    fn begin_accepted(&mut self, side: usize, wire: u32, id: Str) {
+    fn propose_import_begin(&mut self, side: usize, wire: u32, id: Str) {
         let command = Command::ImportBegin { id: id.clone(), peer_id: None };
-        self.propose(side, command, Waiter::BeginAccepted(wire));
+        self.propose(side, command, Waiter::AcceptorImportBegin(wire));
         if let Some(process) = self.process(side) {
-            process.accepting.insert(wire, Accepting::Beginning(id));
+            process.accepting.insert(wire, IncomingCall::Beginning(id));
         }
     }
 
@@ -103,16 +103,16 @@ impl Simulation {
         if let Some(process) = self.process(side) {
             process
                 .accepting
-                .insert(wire, Accepting::Tarpit { until, code, send_terminated: None });
+                .insert(wire, IncomingCall::Tarpit { until, code, send_terminated: None });
         }
     }
 
     fn reject_deleted(&mut self, side: usize, wire: u32, id: &str) {
-        let row = self.sides[side].store.peering_with_id(id);
+        let row = self.sides[side].store.peering_by_id(id);
         let deleting = row.is_some_and(|row| row.peering.state == PeeringState::Deleting);
         let until = self.now + TARPIT_MS;
         if let Some(process) = self.process(side) {
-            let tarpit = Accepting::Tarpit { until, code: 10, send_terminated: Some(deleting) };
+            let tarpit = IncomingCall::Tarpit { until, code: 10, send_terminated: Some(deleting) };
             process.accepting.insert(wire, tarpit);
         }
     }
@@ -121,10 +121,10 @@ impl Simulation {
     pub(crate) fn flush_tarpit(&mut self, side: usize) -> bool {
         let now = self.now;
         let Some(process) = self.process(side) else { return false };
-        let due = |accepting: &Accepting| matches!(accepting, Accepting::Tarpit { until, .. } if *until <= now);
+        let due = |accepting: &IncomingCall| matches!(accepting, IncomingCall::Tarpit { until, .. } if *until <= now);
         let found = process.accepting.iter().find(|(_, accepting)| due(accepting));
         let Some(number) = found.map(|(number, _)| *number) else { return false };
-        let Some(Accepting::Tarpit { code, send_terminated, .. }) =
+        let Some(IncomingCall::Tarpit { code, send_terminated, .. }) =
             process.accepting.remove(&number)
         else {
             return false;
@@ -144,26 +144,31 @@ impl Simulation {
     /// Handles the result of promoting the pending secret to active.
     pub(crate) fn on_promoted(&mut self, side: usize, wire: u32, reply: Option<&Reply>) {
         let Some(process) = self.process(side) else { return };
-        let Some(Accepting::Promoting(id)) = process.accepting.remove(&wire) else { return };
+        let Some(IncomingCall::Promoting(id)) = process.accepting.remove(&wire) else { return };
         match reply {
-            Some(Reply::Rejected(ApplyError::StreamSecret)) => self.reject(side, wire, 7),
+            Some(Reply::Rejected(ApplyError::InvalidStreamSecret)) => self.reject(side, wire, 7),
             Some(Reply::Rejected(_)) | None => self.reject(side, wire, 13),
-            Some(_) => self.begin_accepted(side, wire, id),
+            Some(_) => self.propose_import_begin(side, wire, id),
         }
     }
 
     /// Handles the result of `ImportBegin`, which assigns the stream's epoch.
-    pub(crate) fn on_accepted_begin(&mut self, side: usize, wire: u32, reply: Option<&Reply>) {
-        let (now, names) = (self.now, self.names(side));
+    pub(crate) fn on_acceptor_import_begin(
+        &mut self,
+        side: usize,
+        wire: u32,
+        reply: Option<&Reply>,
+    ) {
+        let (now, names) = (self.now, self.peer_name_and_partition(side));
         let index = self.sides[side].store.index();
         let Some(process) = self.process(side) else { return };
-        let Some(Accepting::Beginning(id)) = process.accepting.remove(&wire) else { return };
+        let Some(IncomingCall::Beginning(id)) = process.accepting.remove(&wire) else { return };
         match reply {
             Some(Reply::Index(epoch)) => {
                 let (peer_name, partition) = names.clone();
                 let options = LinkOptions { role: Role::Acceptor, peer_name, partition };
                 let pump = Pump::new(Link::new(options, now), id, names, *epoch, None);
-                process.begin(wire, pump, index, now);
+                process.begin_stream(wire, pump, index, now);
                 self.send(wire, 1 - side, Packet::Headers);
             }
             Some(Reply::Rejected(
@@ -175,7 +180,7 @@ impl Simulation {
         }
     }
 
-    pub(crate) fn names(&self, side: usize) -> (Str, Str) {
+    pub(crate) fn peer_name_and_partition(&self, side: usize) -> (Str, Str) {
         let side = &self.sides[side];
         (side.peer_name.clone(), side.partition.clone())
     }

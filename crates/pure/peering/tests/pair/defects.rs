@@ -1,7 +1,7 @@
 //! Injected defects, which the randomized scenarios must detect. This validates the simulation
 //! itself.
 
-use crate::scenario::{STEPS, Scenario};
+use crate::scenario::{DEFAULT_STEPS, Scenario};
 use crate::simulation::{Defect, Simulation};
 
 const SEEDS: u64 = 200;
@@ -11,7 +11,7 @@ const SEEDS: u64 = 200;
 fn run_seed(seed: u64, defect: Option<Defect>, with_proofs: bool) -> (bool, usize) {
     let mut sim = Simulation::new(seed);
     sim.with_proofs = with_proofs;
-    let outcome = sim.run_scenario(Scenario { steps: STEPS, defect });
+    let outcome = sim.run_scenario(Scenario { steps: DEFAULT_STEPS, defect });
     (outcome.is_ok(), sim.failed_proofs())
 }
 

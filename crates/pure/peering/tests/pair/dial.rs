@@ -7,8 +7,8 @@ use model::{PeeringState, Str};
 use peering::{Backoff, Link, LinkOptions, Role};
 use state::{Command, Reply};
 
-use crate::process::{DialLoop, DialParams, Stage, Waiter};
-use crate::pump::{Control, End, Pump};
+use crate::process::{DialLoop, DialParams, DialStage, Waiter};
+use crate::pump::{Control, Pump, StreamEnd};
 use crate::simulation::Simulation;
 use crate::wire_model::Packet;
 
@@ -22,26 +22,26 @@ impl Simulation {
         let (now, store) = (self.now, self.sides[side].store.clone());
         let rows = store.all_peerings();
         let Some(process) = self.process(side) else { return false };
-        if !std::mem::take(&mut process.reconcile) {
+        if !std::mem::take(&mut process.needs_reconcile) {
             return false;
         }
         let mut desired: BTreeMap<Str, DialParams> = BTreeMap::new();
         for row in &rows {
-            if let Some(dial) = DialParams::for_peering(&store, row) {
-                desired.insert(dial.id.clone(), dial);
+            if let Some(params) = DialParams::for_peering(&store, row) {
+                desired.insert(params.id.clone(), params);
             }
         }
         let mut numbers: Vec<u32> = process.dials.keys().copied().collect();
         numbers.retain(|number| !process.dials[number].stopped);
         for number in numbers {
-            let dial = &process.dials[&number].dial;
-            let running = process.is_running(&dial.id);
-            let keep = running || desired.get(&dial.id).is_some_and(|desired| desired == dial);
-            let id = dial.id.clone();
+            let params = &process.dials[&number].params;
+            let running = process.is_running(&params.id);
+            let keep = running || desired.get(&params.id).is_some_and(|desired| desired == params);
+            let id = params.id.clone();
             if keep {
                 desired.remove(&id);
-            } else if let Some(dialing) = process.dials.get_mut(&number) {
-                dialing.stopped = true;
+            } else if let Some(dial_loop) = process.dials.get_mut(&number) {
+                dial_loop.stopped = true;
             }
         }
         let ended: Vec<Str> = process
@@ -49,30 +49,31 @@ impl Simulation {
             .iter()
             .filter(|(_, stream)| stream.running.is_some())
             .filter(|(id, _)| {
-                store.peering_with_id(id).is_none_or(|row| !row.peering.state.is_live())
+                store.peering_by_id(id).is_none_or(|row| !row.peering.state.is_live())
             })
             .map(|(id, _)| id.clone())
             .collect();
         for id in &ended {
             process.send_control(id, Control::Delete);
         }
-        let dead = rows.iter().filter(|row| !row.peering.state.is_live());
-        let dead: Vec<_> = dead.map(|row| (row.peering.id.clone(), row.peering.state)).collect();
-        process.cleaned.retain(|id| dead.iter().any(|(dead, _)| dead == id));
-        let dirty = dead
+        let inactive = rows.iter().filter(|row| !row.peering.state.is_live());
+        let inactive: Vec<_> =
+            inactive.map(|row| (row.peering.id.clone(), row.peering.state)).collect();
+        process.cleaned.retain(|id| inactive.iter().any(|(inactive, _)| inactive == id));
+        let needs_cleanup = inactive
             .iter()
             .find(|(id, state)| *state == PeeringState::Deleting || !process.cleaned.contains(id));
-        let clean = dirty.filter(|_| !process.cleaning).map(|(id, _)| id.clone());
-        process.cleaning |= clean.is_some();
-        for dial in desired.into_values() {
-            let number = self.number();
-            let stage = Stage::Waiting { until: now + FIRST_DIAL_DELAY_MS };
-            let dialing = DialLoop { dial, backoff: Backoff::default(), stopped: false, stage };
+        let cleanup_id = needs_cleanup.filter(|_| !process.cleaning).map(|(id, _)| id.clone());
+        process.cleaning |= cleanup_id.is_some();
+        for params in desired.into_values() {
+            let number = self.next_number();
+            let stage = DialStage::Waiting { until: now + FIRST_DIAL_DELAY_MS };
+            let dial_loop = DialLoop { params, backoff: Backoff::default(), stopped: false, stage };
             if let Some(process) = self.process(side) {
-                process.dials.insert(number, dialing);
+                process.dials.insert(number, dial_loop);
             }
         }
-        if let Some(id) = clean {
+        if let Some(id) = cleanup_id {
             self.propose(side, Command::PeeringCleanup { id: id.clone() }, Waiter::Cleanup(id));
         }
         true
@@ -84,18 +85,18 @@ impl Simulation {
             let command = Command::PeeringCleanup { id: id.clone() };
             return self.propose(side, command, Waiter::Cleanup(id));
         }
-        let row = self.sides[side].store.peering_with_id(&id);
+        let row = self.sides[side].store.peering_by_id(&id);
         let Some(process) = self.process(side) else { return };
         process.cleaning = false;
-        process.reconcile = true;
+        process.needs_reconcile = true;
         match row {
             Some(_) => _ = process.cleaned.insert(id),
-            None => process.forget(&id),
+            None => process.remove_stream(&id),
         }
     }
 
     /// Advances each dial loop. Returns `true` if any made progress.
-    pub(crate) fn dial(&mut self, side: usize) -> bool {
+    pub(crate) fn advance_dial_loops(&mut self, side: usize) -> bool {
         let numbers: Vec<u32> = self.sides[side]
             .process
             .iter()
@@ -104,24 +105,24 @@ impl Simulation {
             .collect();
         let mut progressed = false;
         for number in numbers {
-            progressed |= self.dial_step(side, number);
+            progressed |= self.advance_dial_loop(side, number);
         }
         progressed
     }
 
-    fn dial_step(&mut self, side: usize, number: u32) -> bool {
+    fn advance_dial_loop(&mut self, side: usize, number: u32) -> bool {
         let now = self.now;
         let Some(process) = self.process(side) else { return false };
-        let Some(dialing) = process.dials.get_mut(&number) else { return false };
-        match &mut dialing.stage {
-            Stage::Waiting { .. } if dialing.stopped => self.exit_dial_loop(side, number),
-            Stage::Waiting { until } if *until <= now => self.open(side, number),
-            Stage::Opening { wire, .. } if dialing.stopped => {
+        let Some(dial_loop) = process.dials.get_mut(&number) else { return false };
+        match &mut dial_loop.stage {
+            DialStage::Waiting { .. } if dial_loop.stopped => self.exit_dial_loop(side, number),
+            DialStage::Waiting { until } if *until <= now => self.open_stream(side, number),
+            DialStage::Opening { wire, .. } if dial_loop.stopped => {
                 let wire = *wire;
-                self.hang_up(side, wire);
+                self.cancel_call(side, wire);
                 self.exit_dial_loop(side, number)
             }
-            Stage::Opening { wire, link, until } => {
+            DialStage::Opening { wire, link, until } => {
                 let (wire_number, timed_out) = (*wire, *until <= now);
                 let placeholder = LinkOptions {
                     role: Role::Acceptor,
@@ -138,38 +139,39 @@ impl Simulation {
     fn exit_dial_loop(&mut self, side: usize, number: u32) -> bool {
         if let Some(process) = self.process(side) {
             process.dials.remove(&number);
-            process.reconcile = true;
+            process.needs_reconcile = true;
         }
         true
     }
 
-    pub(crate) fn hang_up(&mut self, side: usize, wire: u32) {
+    pub(crate) fn cancel_call(&mut self, side: usize, wire: u32) {
         self.send(wire, 1 - side, Packet::Error(1));
         self.close(wire, side);
     }
 
     /// Opens a stream using the peering's current row.
-    fn open(&mut self, side: usize, number: u32) -> bool {
+    fn open_stream(&mut self, side: usize, number: u32) -> bool {
         let (now, store) = (self.now, self.sides[side].store.clone());
-        let (peer_name, partition) = self.names(side);
-        let Some(dialing) = self.process(side).and_then(|process| process.dials.get_mut(&number))
+        let (peer_name, partition) = self.peer_name_and_partition(side);
+        let Some(dial_loop) = self.process(side).and_then(|process| process.dials.get_mut(&number))
         else {
             return false;
         };
-        let row = store.peering_with_id(&dialing.dial.id);
+        let row = store.peering_by_id(&dial_loop.params.id);
         let Some(dial) = row.and_then(|row| DialParams::for_peering(&store, &row)) else {
             return self.exit_dial_loop(side, number);
         };
-        dialing.dial = dial.clone();
+        dial_loop.params = dial.clone();
         let role =
             Role::Dialer { remote_id: dial.remote_id, secret: dial.secret, datacenter: "".into() };
         let mut link = Link::new(LinkOptions { role, peer_name, partition }, now);
-        let open = link.poll_transmit(now, &*self.sides[side].source()).expect("an Open");
+        let open = link.poll_transmit(now, &*self.sides[side].export_source()).expect("an Open");
         let wire = self.connect(side);
-        if let Some(dialing) = self.process(side).and_then(|process| process.dials.get_mut(&number))
+        if let Some(dial_loop) =
+            self.process(side).and_then(|process| process.dials.get_mut(&number))
         {
             let until = now + OPEN_TIMEOUT_MS;
-            dialing.stage = Stage::Opening { wire, link: Box::new(link), until };
+            dial_loop.stage = DialStage::Opening { wire, link: Box::new(link), until };
         }
         self.send(wire, 1 - side, Packet::Frame(open));
         true
@@ -186,33 +188,34 @@ impl Simulation {
         timed_out: bool,
     ) -> bool {
         let now = self.now;
-        let packet = self.wires.get_mut(&wire).and_then(|wire| wire.to[side].pop(now));
-        let Some(dialing) = self.process(side).and_then(|process| process.dials.get_mut(&number))
+        let packet = self.connections.get_mut(&wire).and_then(|wire| wire.to[side].pop(now));
+        let Some(dial_loop) = self.process(side).and_then(|process| process.dials.get_mut(&number))
         else {
             return false;
         };
         match packet {
             Some(Packet::Headers) => {
                 let link = Some(Box::new(link));
-                dialing.stage = Stage::Beginning { wire, link };
-                let (id, peer_id) = (dialing.dial.id.clone(), dialing.dial.remote_id.clone());
+                dial_loop.stage = DialStage::Beginning { wire, link };
+                let (id, peer_id) =
+                    (dial_loop.params.id.clone(), dial_loop.params.remote_id.clone());
                 let command = Command::ImportBegin { id, peer_id: Some(peer_id) };
-                self.propose(side, command, Waiter::BeginDialed(number));
+                self.propose(side, command, Waiter::DialerImportBegin(number));
                 true
             }
             Some(Packet::Error(code)) => {
                 self.close(wire, side);
-                self.dial_failed(side, number, code);
+                self.on_dial_failed(side, number, code);
                 true
             }
             Some(other) => panic!("unexpected first response from the acceptor: {other:?}"),
             None if timed_out => {
-                self.hang_up(side, wire);
-                self.dial_failed(side, number, 4);
+                self.cancel_call(side, wire);
+                self.on_dial_failed(side, number, 4);
                 true
             }
             None => {
-                if let Stage::Opening { link: waiting, .. } = &mut dialing.stage {
+                if let DialStage::Opening { link: waiting, .. } = &mut dial_loop.stage {
                     **waiting = link;
                 }
                 false
@@ -220,52 +223,59 @@ impl Simulation {
         }
     }
 
-    pub(crate) fn on_dialed_begin(&mut self, side: usize, number: u32, reply: Option<&Reply>) {
-        let (now, index, names) = (self.now, self.sides[side].store.index(), self.names(side));
+    pub(crate) fn on_dialer_import_begin(
+        &mut self,
+        side: usize,
+        number: u32,
+        reply: Option<&Reply>,
+    ) {
+        let (now, index, names) =
+            (self.now, self.sides[side].store.index(), self.peer_name_and_partition(side));
         let Some(process) = self.process(side) else { return };
-        let Some(dialing) = process.dials.get_mut(&number) else { return };
-        let Stage::Beginning { wire, link } = &mut dialing.stage else { return };
+        let Some(dial_loop) = process.dials.get_mut(&number) else { return };
+        let DialStage::Beginning { wire, link } = &mut dial_loop.stage else { return };
         let (wire, link) = (*wire, link.take());
         match (reply, link) {
             (Some(Reply::Index(epoch)), Some(link)) => {
-                dialing.stage = Stage::Pumping { since: now };
-                let id = dialing.dial.id.clone();
+                dial_loop.stage = DialStage::Streaming { since: now };
+                let id = dial_loop.params.id.clone();
                 let pump = Pump::new(*link, id, names, *epoch, Some(number));
-                process.begin(wire, pump, index, now);
+                process.begin_stream(wire, pump, index, now);
             }
             _ => {
-                self.hang_up(side, wire);
-                self.dial_failed(side, number, 10);
+                self.cancel_call(side, wire);
+                self.on_dial_failed(side, number, 10);
             }
         }
     }
 
-    fn dial_failed(&mut self, side: usize, number: u32, code: i32) {
+    fn on_dial_failed(&mut self, side: usize, number: u32, code: i32) {
         let now = self.now;
-        if let Some(dialing) = self.process(side).and_then(|process| process.dials.get_mut(&number))
+        if let Some(dial_loop) =
+            self.process(side).and_then(|process| process.dials.get_mut(&number))
         {
-            let until = now + dialing.backoff.on_failure(Some(code));
-            dialing.stage = Stage::Waiting { until };
+            let until = now + dial_loop.backoff.on_failure(Some(code));
+            dial_loop.stage = DialStage::Waiting { until };
         }
         self.log_trace(|_| format!("side {side}: dial {number} failed with {code}"));
     }
 
     /// Handles the end of a dial loop's stream.
-    pub(crate) fn on_dialed_stream_end(&mut self, side: usize, number: u32, end: &End) {
+    pub(crate) fn on_dialed_stream_end(&mut self, side: usize, number: u32, end: &StreamEnd) {
         let now = self.now;
-        let Some(dialing) = self.process(side).and_then(|process| process.dials.get_mut(&number))
+        let Some(dial_loop) = self.process(side).and_then(|process| process.dials.get_mut(&number))
         else {
             return;
         };
-        let End::Broken { code, .. } = end else {
+        let StreamEnd::Broken { code, .. } = end else {
             self.exit_dial_loop(side, number);
             return;
         };
-        if let Stage::Pumping { since } = dialing.stage
+        if let DialStage::Streaming { since } = dial_loop.stage
             && now - since >= BACKOFF_RESET_MS
         {
-            dialing.backoff.on_success();
+            dial_loop.backoff.on_success();
         }
-        self.dial_failed(side, number, *code);
+        self.on_dial_failed(side, number, *code);
     }
 }

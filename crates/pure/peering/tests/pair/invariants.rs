@@ -20,13 +20,17 @@ impl Simulation {
     ///
     /// # Errors
     /// Describes the first violation, with the rows that differ.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check_invariants(&self) -> Result<(), String> {
         for (exporter, importer) in [(0, 1), (1, 0)] {
             let (from, to) = (&self.sides[exporter], &self.sides[importer]);
             let title = format!("imported by {} from {}", to.datacenter, from.datacenter);
             compare_rows(&title, &exported_rows(from), &imported_rows(to))?;
-            compare_rows(&format!("nodes {title}"), &exported_nodes(from), &nodes(to, &scope(to)))?;
-            let checks = checks(&to.store, &scope(to)).len();
+            compare_rows(
+                &format!("nodes {title}"),
+                &exported_nodes(from),
+                &node_rows(to, &import_scope(to)),
+            )?;
+            let checks = checks(&to.store, &import_scope(to)).len();
             let with_check =
                 imported_rows(to).values().filter(|row| !row.ends_with("check=None")).count();
             if checks != with_check {
@@ -41,8 +45,8 @@ impl Simulation {
     }
 
     fn check_status(&self, exporter: usize, importer: usize) -> Result<(), String> {
-        if self.reported(importer) != Some(PeeringState::Active) {
-            return Err(format!("side {importer} reports {:?}", self.reported(importer)));
+        if self.reported_state(importer) != Some(PeeringState::Active) {
+            return Err(format!("side {importer} reports {:?}", self.reported_state(importer)));
         }
         let status = |side: usize| {
             let process = self.sides[side].process.as_ref()?;
@@ -54,7 +58,7 @@ impl Simulation {
         if let Some(nack) = sent.last_nack.or(received.last_rejection) {
             return Err(format!("a resource was rejected: {}", nack.message));
         }
-        let source = self.sides[exporter].exports();
+        let source = self.sides[exporter].store_exports();
         let mut by_lowercase = BTreeMap::new();
         for name in peering::ExportSource::services(&source) {
             if !name.ends_with("-sidecar-proxy") {
@@ -74,7 +78,7 @@ impl Simulation {
                 received.imported
             ));
         }
-        let bundle = self.sides[importer].bundle();
+        let bundle = self.sides[importer].trusted_roots();
         let expected = format!("root of {}\n", self.sides[exporter].datacenter);
         if bundle.as_deref() != Some(&[expected]) {
             return Err(format!("side {importer} trusts {bundle:?}"));
@@ -94,14 +98,18 @@ impl Simulation {
         }
         let scope = Scope::local(&side.partition);
         let title = format!("local rows of {}", side.datacenter);
-        compare_rows(&title, &instances(&replay.store, &scope), &instances(&side.store, &scope))?;
-        compare_rows(&title, &nodes(&replay, &scope), &nodes(side, &scope))?;
+        compare_rows(
+            &title,
+            &instance_rows(&replay.store, &scope),
+            &instance_rows(&side.store, &scope),
+        )?;
+        compare_rows(&title, &node_rows(&replay, &scope), &node_rows(side, &scope))?;
         compare_rows(&title, &checks(&replay.store, &scope), &checks(&side.store, &scope))
     }
 }
 
 impl Side {
-    fn bundle(&self) -> Option<Vec<String>> {
+    fn trusted_roots(&self) -> Option<Vec<String>> {
         let query = query::TrustBundleGet {
             partition: self.partition.clone(),
             peer: self.peer_name.clone(),
@@ -111,7 +119,7 @@ impl Side {
 }
 
 /// Returns the scope in which a side stores its imports.
-fn scope(side: &Side) -> Scope {
+fn import_scope(side: &Side) -> Scope {
     Scope::peer(&side.partition, &side.peer_name)
 }
 
@@ -135,24 +143,27 @@ fn compare_rows(title: &str, expected: &Rows, actual: &Rows) -> Result<(), Strin
     Err(text)
 }
 
-fn key(service: &NodeService, node: &Node) -> String {
+fn instance_key(service: &NodeService, node: &Node) -> String {
     let NodeService { namespace, service: name, id, .. } = service;
     format!("{namespace} {name} on {} as {id}", node.node).to_lowercase()
 }
 
-fn instances(store: &Store, scope: &Scope) -> Rows {
+fn instance_rows(store: &Store, scope: &Scope) -> Rows {
     let query = query::InstanceList { scope: scope.clone(), namespace: ALL_NAMESPACES.into() };
     let rows = store.query(&query);
     let row = |row: &CheckServiceNode| {
         let checks: Vec<String> =
             row.checks.iter().map(|check| format!("{}={}", check.check_id, check.status)).collect();
-        (key(&row.service, &row.node), format!("{} checks {checks:?}", text(&row.service)))
+        (
+            instance_key(&row.service, &row.node),
+            format!("{} checks {checks:?}", format_service(&row.service)),
+        )
     };
     rows.iter().map(row).collect()
 }
 
 fn imported_rows(side: &Side) -> Rows {
-    let query = query::InstanceList { scope: scope(side), namespace: ALL_NAMESPACES.into() };
+    let query = query::InstanceList { scope: import_scope(side), namespace: ALL_NAMESPACES.into() };
     let rows = side.store.query(&query);
     let row = |row: &CheckServiceNode| {
         let check = match row.checks.as_slice() {
@@ -160,7 +171,10 @@ fn imported_rows(side: &Side) -> Rows {
             [check] => Some((check.check_id.to_string(), check.status.to_string())),
             many => Some((format!("{} checks", many.len()), String::new())),
         };
-        (key(&row.service, &row.node), format!("{} check={check:?}", text(&row.service)))
+        (
+            instance_key(&row.service, &row.node),
+            format!("{} check={check:?}", format_service(&row.service)),
+        )
     };
     rows.iter().map(row).collect()
 }
@@ -169,16 +183,19 @@ fn imported_rows(side: &Side) -> Rows {
 fn exported_rows(side: &Side) -> Rows {
     let reader = Reader::new(&side.store);
     let mut rows = Rows::new();
-    let names = side.exported();
+    let names = side.exported_names();
     for name in &names {
         for instance in reader.exported_instances(&side.partition, name) {
             let id = &instance.service.id;
-            let text =
-                format!("{} check={:?}", text(&instance.service), overall_check(&instance, id));
-            rows.insert(key(&instance.service, &instance.node), text);
+            let text = format!(
+                "{} check={:?}",
+                format_service(&instance.service),
+                overall_check(&instance, id)
+            );
+            rows.insert(instance_key(&instance.service, &instance.node), text);
         }
     }
-    for (name, index, gateway) in proxies(side, &names) {
+    for (name, index, gateway) in proxy_instances(side, &names) {
         let QualifiedName { namespace, name } = name;
         let mut service = NodeService::clone(&gateway.service);
         service.kind = "connect-proxy".into();
@@ -190,14 +207,20 @@ fn exported_rows(side: &Side) -> Rows {
         service.proxy.destination_service_name = name.clone();
         service.proxy.destination_service_id = format!("{name}-instance-{index}").into();
         let check = overall_check(&gateway, &service.id);
-        rows.insert(key(&service, &gateway.node), format!("{} check={check:?}", text(&service)));
+        rows.insert(
+            instance_key(&service, &gateway.node),
+            format!("{} check={check:?}", format_service(&service)),
+        );
     }
     rows
 }
 
 /// Returns one entry per synthetic proxy instance: the service name, the instance number, and the
 /// gateway or, without gateways, the sidecar.
-fn proxies(side: &Side, names: &[QualifiedName]) -> Vec<(QualifiedName, usize, CheckServiceNode)> {
+fn proxy_instances(
+    side: &Side,
+    names: &[QualifiedName],
+) -> Vec<(QualifiedName, usize, CheckServiceNode)> {
     if !side.connect {
         return Vec::new();
     }
@@ -224,14 +247,14 @@ fn proxies(side: &Side, names: &[QualifiedName]) -> Vec<(QualifiedName, usize, C
 
 fn exported_nodes(side: &Side) -> Rows {
     let reader = Reader::new(&side.store);
-    let names = side.exported();
+    let names = side.exported_names();
     let service_rows =
         names.iter().flat_map(|name| reader.exported_instances(&side.partition, name));
-    let proxy_rows = proxies(side, &names).into_iter().map(|(_, _, gateway)| gateway);
+    let proxy_rows = proxy_instances(side, &names).into_iter().map(|(_, _, gateway)| gateway);
     service_rows.chain(proxy_rows).map(|row| node_row(&row.node)).collect()
 }
 
-fn nodes(side: &Side, scope: &Scope) -> Rows {
+fn node_rows(side: &Side, scope: &Scope) -> Rows {
     side.store.query(&query::NodeList { scope: scope.clone() }).iter().map(node_row).collect()
 }
 
@@ -256,7 +279,7 @@ fn checks(store: &Store, scope: &Scope) -> Rows {
     checks.iter().map(row).collect()
 }
 
-fn text(service: &NodeService) -> String {
+fn format_service(service: &NodeService) -> String {
     let NodeService { kind, id, tags, address, port, meta, weights, .. } = service;
     let (meta, proxy) = (&**meta, &service.proxy);
     let destination = (&proxy.destination_service_name, &proxy.destination_service_id);

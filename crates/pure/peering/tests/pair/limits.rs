@@ -12,11 +12,11 @@ use state::Command;
 use crate::side::parse_command;
 use crate::simulation::Simulation;
 
-const FRESH_MS: u64 = 45_000;
-const TIMEOUT_MS: u64 = 120_000;
+const ACTIVE_WINDOW_MS: u64 = 45_000;
+const RECEIVE_TIMEOUT_MS: u64 = 120_000;
 
 /// Returns two idle clusters with an established stream.
-fn peered() -> Simulation {
+fn peered_simulation() -> Simulation {
     let mut sim = Simulation::new(1);
     sim.run_until_quiet(60_000).expect("a stream");
     sim.run_until(40_000);
@@ -24,7 +24,7 @@ fn peered() -> Simulation {
 }
 
 fn reported_states(sim: &Simulation) -> [Option<PeeringState>; 2] {
-    [sim.reported(0), sim.reported(1)]
+    [sim.reported_state(0), sim.reported_state(1)]
 }
 
 fn last_frame_time(sim: &Simulation, side: usize) -> u64 {
@@ -35,7 +35,7 @@ fn last_frame_time(sim: &Simulation, side: usize) -> u64 {
 
 #[test]
 fn silent_peering_fails_after_45_s_and_redials_after_120_s() {
-    let mut sim = peered();
+    let mut sim = peered_simulation();
     assert_eq!(reported_states(&sim), [Some(Active); 2]);
     let (first, last) = {
         let last_frame_time = [last_frame_time(&sim, 0), last_frame_time(&sim, 1)];
@@ -44,43 +44,46 @@ fn silent_peering_fails_after_45_s_and_redials_after_120_s() {
     let dials = sim.dialed_at.len();
     sim.partition(0);
     sim.partition(1);
-    sim.run_until(first + FRESH_MS);
+    sim.run_until(first + ACTIVE_WINDOW_MS);
     assert_eq!(reported_states(&sim), [Some(Active); 2]);
-    sim.run_until(last + FRESH_MS + 1);
+    sim.run_until(last + ACTIVE_WINDOW_MS + 1);
     assert_eq!(reported_states(&sim), [Some(Failing); 2]);
 
-    sim.run_until(first + TIMEOUT_MS - 1);
-    assert_eq!((sim.ended.len(), sim.dialed_at.len()), (0, dials));
-    sim.run_until(last + TIMEOUT_MS);
-    assert_eq!(sim.ended.len(), 2, "{:?}", sim.ended);
-    assert!(sim.ended.iter().all(|(_, _, text)| text.contains("heartbeat timeout")));
+    sim.run_until(first + RECEIVE_TIMEOUT_MS - 1);
+    assert_eq!((sim.ended_streams.len(), sim.dialed_at.len()), (0, dials));
+    sim.run_until(last + RECEIVE_TIMEOUT_MS);
+    assert_eq!(sim.ended_streams.len(), 2, "{:?}", sim.ended_streams);
+    assert!(sim.ended_streams.iter().all(|(_, _, text)| text.contains("heartbeat timeout")));
     // The first backoff delay is 2 s.
-    sim.run_until(last + TIMEOUT_MS + 2_000);
+    sim.run_until(last + RECEIVE_TIMEOUT_MS + 2_000);
     assert_eq!(sim.dialed_at.len(), dials + 1);
     assert_eq!(reported_states(&sim), [Some(Failing); 2]);
 
-    sim.heal();
+    sim.heal_network();
     sim.run_until_quiet(120_000).expect("a new stream");
     assert_eq!(reported_states(&sim), [Some(Active); 2]);
-    assert_eq!(sim.check(), Ok(()));
+    assert_eq!(sim.check_invariants(), Ok(()));
 }
 
 /// The side that still receives frames stays active until the other one times out.
 #[test]
 fn one_way_partition_fails_on_receiving_side() {
     for receiver in [0, 1] {
-        let mut sim = peered();
+        let mut sim = peered_simulation();
         let last = last_frame_time(&sim, receiver);
         sim.partition(receiver);
-        sim.run_until(last + FRESH_MS + 1);
-        assert_eq!(sim.reported(receiver), Some(Failing));
-        assert_eq!(sim.reported(1 - receiver), Some(Active));
-        sim.run_until(last + TIMEOUT_MS - 1);
-        assert_eq!(sim.ended, []);
-        sim.run_until(last + TIMEOUT_MS + 1_000);
-        assert_eq!(sim.ended.len(), 2, "{:?}", sim.ended);
-        assert_eq!((sim.ended[0].0, sim.ended[0].1), (last + TIMEOUT_MS, receiver));
-        sim.heal();
+        sim.run_until(last + ACTIVE_WINDOW_MS + 1);
+        assert_eq!(sim.reported_state(receiver), Some(Failing));
+        assert_eq!(sim.reported_state(1 - receiver), Some(Active));
+        sim.run_until(last + RECEIVE_TIMEOUT_MS - 1);
+        assert_eq!(sim.ended_streams, []);
+        sim.run_until(last + RECEIVE_TIMEOUT_MS + 1_000);
+        assert_eq!(sim.ended_streams.len(), 2, "{:?}", sim.ended_streams);
+        assert_eq!(
+            (sim.ended_streams[0].0, sim.ended_streams[0].1),
+            (last + RECEIVE_TIMEOUT_MS, receiver)
+        );
+        sim.heal_network();
         sim.run_until_quiet(120_000).expect("a new stream");
         assert_eq!(reported_states(&sim), [Some(Active); 2]);
     }
@@ -89,7 +92,7 @@ fn one_way_partition_fails_on_receiving_side() {
 /// Delayed frames restore the active state on arrival, without a redial.
 #[test]
 fn recovers_from_one_minute_stall_without_redial() {
-    let mut sim = peered();
+    let mut sim = peered_simulation();
     let (last, dials) =
         (last_frame_time(&sim, 0).max(last_frame_time(&sim, 1)), sim.dialed_at.len());
     let until = last + 60_000;
@@ -99,7 +102,7 @@ fn recovers_from_one_minute_stall_without_redial() {
     assert_eq!(reported_states(&sim), [Some(Failing); 2]);
     sim.run_until(until + 1_000);
     assert_eq!(reported_states(&sim), [Some(Active); 2]);
-    assert_eq!((sim.ended.len(), sim.dialed_at.len()), (0, dials));
+    assert_eq!((sim.ended_streams.len(), sim.dialed_at.len()), (0, dials));
 }
 
 fn service(number: u64, bytes: usize) -> Command {
@@ -120,7 +123,7 @@ fn service(number: u64, bytes: usize) -> Command {
 /// Exports many services over a high-latency connection with a large buffer. Returns the peak
 /// backlog ahead of a heartbeat, in frames and bytes.
 fn peak_heartbeat_backlog(count: u64, bytes: usize) -> (usize, usize) {
-    let mut sim = peered();
+    let mut sim = peered_simulation();
     sim.net.capacity = 10_000;
     sim.net.latency = [20_000; 2];
     for number in 0..count {
@@ -136,8 +139,8 @@ fn peak_heartbeat_backlog(count: u64, bytes: usize) -> (usize, usize) {
         now,
     );
     sim.run_until_quiet(3_600_000).expect("replication completes");
-    assert_eq!(sim.check(), Ok(()));
-    assert_eq!(sim.ended, []);
+    assert_eq!(sim.check_invariants(), Ok(()));
+    assert_eq!(sim.ended_streams, []);
     assert_eq!(Arc::strong_count(&sim.sides[0].store), 1);
     sim.peak_heartbeat_backlog
 }

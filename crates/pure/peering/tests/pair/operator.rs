@@ -52,10 +52,9 @@ impl Operator {
             && dialer.is_dialer()
             && !acceptor.is_dialer()
             && dialer.peering.peer_id == acceptor.peering.id
-            && dialer_entry
-                .active
-                .as_ref()
-                .is_some_and(|dialer_entry| accepted.into_iter().any(|s| s.matches(dialer_entry)))
+            && dialer_entry.active.as_ref().is_some_and(|dialer_entry| {
+                accepted.into_iter().any(|s| s.constant_time_eq(dialer_entry))
+            })
     }
 }
 
@@ -66,7 +65,7 @@ fn row(sim: &Simulation, side: usize) -> Option<Arc<StoredPeering>> {
 
 impl Simulation {
     /// Runs the operator's check and repair, if due.
-    pub(crate) fn operate(&mut self) -> bool {
+    pub(crate) fn run_operator(&mut self) -> bool {
         if self.operator.next_check > self.now {
             return false;
         }
@@ -86,30 +85,30 @@ impl Simulation {
         if wrong_role(&acceptor_entry, false)
             || state(&acceptor_entry) == Some(PeeringState::Terminated)
         {
-            self.delete(1 - dialer);
+            self.delete_peering(1 - dialer);
         } else if wrong_role(&dialer_entry, true) || (dialer_entry.is_some() && self.rng.one_in(4))
         {
-            self.delete(dialer);
+            self.delete_peering(dialer);
         } else {
-            self.peer();
+            self.establish_peering();
         }
         true
     }
 
-    pub(crate) fn delete(&mut self, side: usize) {
+    pub(crate) fn delete_peering(&mut self, side: usize) {
         self.log_trace(|_| format!("side {side}: operator deletes the peering"));
-        let (now, (name, partition)) = (self.now, self.names(side));
+        let (now, (name, partition)) = (self.now, self.peer_name_and_partition(side));
         self.sides[side].apply(Command::PeeringDelete { partition, name }, now);
         self.last_activity = now;
     }
 
     /// Generates a token and, if the network allows, establishes the peering with it.
-    pub(crate) fn peer(&mut self) {
+    pub(crate) fn establish_peering(&mut self) {
         let (now, dialer) = (self.now, self.operator.dialer);
         let acceptor = 1 - dialer;
         let serial = self.operator.next_serial();
         let secret = |kind: &str| Secret::new(format!("{kind} {serial}"));
-        let peering = self.new_row(acceptor, serial, json!({}));
+        let peering = self.new_peering_row(acceptor, serial, json!({}));
         let establishment = secret("establishment");
         let command = Command::PeeringGenerate { peering, establishment: establishment.clone() };
         self.last_activity = now;
@@ -135,12 +134,17 @@ impl Simulation {
         }
         self.log_trace(|_| format!("side {dialer}: operator establishes with a new token"));
         let fields = json!({"PeerID": &*id, "PeerServerAddresses": ["192.0.2.7:8503"]});
-        let peering = self.new_row(dialer, serial + 1_000_000, fields);
+        let peering = self.new_peering_row(dialer, serial + 1_000_000, fields);
         self.sides[dialer].apply(Command::PeeringEstablish { peering, active: pending }, now);
     }
 
-    fn new_row(&self, side: usize, number: u64, fields: serde_json::Value) -> StoredPeering {
-        let (name, partition) = self.names(side);
+    fn new_peering_row(
+        &self,
+        side: usize,
+        number: u64,
+        fields: serde_json::Value,
+    ) -> StoredPeering {
+        let (name, partition) = self.peer_name_and_partition(side);
         let mut row = json!({
             "ID": format!("00000000-0000-4000-8000-{number:012}"), "Name": &*name,
             "Partition": &*partition,

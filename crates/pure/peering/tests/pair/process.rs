@@ -14,7 +14,7 @@ use crate::pump::{Control, Pump};
 pub(crate) struct Process {
     /// Running streams by connection number.
     pub(crate) pumps: BTreeMap<u32, Pump>,
-    pub(crate) accepting: BTreeMap<u32, Accepting>,
+    pub(crate) accepting: BTreeMap<u32, IncomingCall>,
     pub(crate) dials: BTreeMap<u32, DialLoop>,
     /// Stream records by local peering ID.
     pub(crate) streams: BTreeMap<Str, Stream>,
@@ -23,11 +23,11 @@ pub(crate) struct Process {
     pub(crate) cleaned: BTreeSet<Str>,
     pub(crate) cleaning: bool,
     /// Set when peerings or streams have changed and dial loops need reconciling.
-    pub(crate) reconcile: bool,
+    pub(crate) needs_reconcile: bool,
 }
 
 /// An incoming call that has not become a stream yet.
-pub(crate) enum Accepting {
+pub(crate) enum IncomingCall {
     Promoting(Str),
     Beginning(Str),
     /// A delayed rejection. If `send_terminated` is set, headers are sent first, followed by a Terminated
@@ -45,7 +45,7 @@ pub(crate) struct Stream {
     pub(crate) record: StreamRecord,
     /// Epoch and connection number of the running stream.
     pub(crate) running: Option<(u64, u32)>,
-    pub(crate) forgotten: bool,
+    pub(crate) is_removed: bool,
 }
 
 /// A proposed command that has not been committed yet.
@@ -61,8 +61,8 @@ pub(crate) enum Waiter {
     Import(u32),
     Terminate(u32),
     Promote(u32),
-    BeginAccepted(u32),
-    BeginDialed(u32),
+    AcceptorImportBegin(u32),
+    DialerImportBegin(u32),
     Cleanup(Str),
 }
 
@@ -86,18 +86,18 @@ impl DialParams {
 
 /// State of a dial loop.
 pub(crate) struct DialLoop {
-    pub(crate) dial: DialParams,
+    pub(crate) params: DialParams,
     pub(crate) backoff: Backoff,
     /// `true` if the loop must exit at its next step. A replacement may already be running.
     pub(crate) stopped: bool,
-    pub(crate) stage: Stage,
+    pub(crate) stage: DialStage,
 }
 
-pub(crate) enum Stage {
+pub(crate) enum DialStage {
     Waiting { until: u64 },
     Opening { wire: u32, link: Box<Link>, until: u64 },
     Beginning { wire: u32, link: Option<Box<Link>> },
-    Pumping { since: u64 },
+    Streaming { since: u64 },
 }
 
 impl Process {
@@ -108,7 +108,7 @@ impl Process {
 
     /// Registers a new stream. If the peering already has one, the stream with the older epoch is
     /// replaced. Changes after `index` are delivered incrementally.
-    pub(crate) fn begin(&mut self, wire: u32, mut pump: Pump, index: u64, now: u64) {
+    pub(crate) fn begin_stream(&mut self, wire: u32, mut pump: Pump, index: u64, now: u64) {
         let baseline = ExportsChanged { index, ..ExportsChanged::default() };
         pump.link.handle(Event::ExportsChanged(baseline), now);
         let stream = self.streams.entry(pump.id.clone()).or_default();
@@ -123,10 +123,10 @@ impl Process {
             None => stream.running = Some((pump.epoch, wire)),
         }
         self.pumps.insert(wire, pump);
-        self.reconcile = true;
+        self.needs_reconcile = true;
     }
 
-    pub(crate) fn update(&mut self, pump: &Pump) {
+    pub(crate) fn update_stream_record(&mut self, pump: &Pump) {
         if let Some(stream) = self.streams.get_mut(&pump.id)
             && stream.running.is_some_and(|(epoch, _)| epoch == pump.epoch)
         {
@@ -134,22 +134,22 @@ impl Process {
         }
     }
 
-    pub(crate) fn end(&mut self, pump: &Pump, error: Option<String>, now: u64) {
+    pub(crate) fn end_stream(&mut self, pump: &Pump, error: Option<String>, now: u64) {
         if let Some(stream) = self.streams.get_mut(&pump.id)
             && stream.running.is_some_and(|(epoch, _)| epoch == pump.epoch)
         {
             stream.running = None;
             stream.record.on_stream_end(error, now);
         }
-        self.streams.retain(|_, stream| !stream.forgotten || stream.running.is_some());
-        self.reconcile = true;
+        self.streams.retain(|_, stream| !stream.is_removed || stream.running.is_some());
+        self.needs_reconcile = true;
     }
 
-    pub(crate) fn forget(&mut self, id: &Str) {
+    pub(crate) fn remove_stream(&mut self, id: &Str) {
         if let Some(stream) = self.streams.get_mut(id) {
-            stream.forgotten = true;
+            stream.is_removed = true;
         }
-        self.streams.retain(|_, stream| !stream.forgotten || stream.running.is_some());
+        self.streams.retain(|_, stream| !stream.is_removed || stream.running.is_some());
     }
 
     pub(crate) fn send_control(&mut self, id: &Str, control: Control) {
@@ -168,12 +168,12 @@ impl Process {
 
     /// Iterates over the deadlines of all pending timers.
     pub(crate) fn timers(&self) -> impl Iterator<Item = u64> {
-        let dials = self.dials.values().filter_map(|dialing| match &dialing.stage {
-            Stage::Waiting { until } | Stage::Opening { until, .. } => Some(*until),
-            Stage::Beginning { .. } | Stage::Pumping { .. } => None,
+        let dials = self.dials.values().filter_map(|dial_loop| match &dial_loop.stage {
+            DialStage::Waiting { until } | DialStage::Opening { until, .. } => Some(*until),
+            DialStage::Beginning { .. } | DialStage::Streaming { .. } => None,
         });
         let tarpits = self.accepting.values().filter_map(|accepting| match accepting {
-            Accepting::Tarpit { until, .. } => Some(*until),
+            IncomingCall::Tarpit { until, .. } => Some(*until),
             _ => None,
         });
         let pumps = self.pumps.values().filter(|pump| !pump.terminating);

@@ -15,13 +15,13 @@ pub(crate) enum Control {
 
 /// Outcome of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum StreamEnd {
     Done,
     Replaced,
     Broken { code: i32, message: String },
 }
 
-impl End {
+impl StreamEnd {
     pub(crate) fn broken(code: i32, message: &str) -> Self {
         Self::Broken { code, message: message.to_owned() }
     }
@@ -78,7 +78,7 @@ impl Pump {
         }
     }
 
-    pub(crate) fn changed(&mut self, change: ExportsChanged, now: u64) {
+    pub(crate) fn queue_change(&mut self, change: ExportsChanged, now: u64) {
         // Notifications are delayed, and their queue is bounded.
         if self.changes.len() >= 12 {
             self.changes.clear();
@@ -89,11 +89,11 @@ impl Pump {
 
     /// Drains the writer's steps. Returns the next command to commit, if any, and `true` if there
     /// was any step.
-    pub(crate) fn import(
+    pub(crate) fn drain_import_steps(
         &mut self,
         store: &Store,
         now: u64,
-    ) -> Result<(Option<Command>, bool), End> {
+    ) -> Result<(Option<Command>, bool), StreamEnd> {
         let (mut command, mut progressed) = (None, false);
         while let Some(step) = self.writer.next_step(store) {
             progressed = true;
@@ -101,7 +101,7 @@ impl Pump {
                 ImportStep::Write(attempt) => command = Some(attempt.command),
                 ImportStep::Notify(event) => self.link.handle(event, now),
                 ImportStep::End { code, message } => {
-                    return Err(End::broken(code.number(), &message));
+                    return Err(StreamEnd::broken(code.number(), &message));
                 }
             }
         }

@@ -30,7 +30,7 @@ impl SplitMix64 {
         self.below(odds) == 0
     }
 
-    pub(crate) fn side(&mut self) -> usize {
+    pub(crate) fn pick_side(&mut self) -> usize {
         usize::from(self.one_in(2))
     }
 

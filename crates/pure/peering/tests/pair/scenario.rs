@@ -15,7 +15,7 @@ const NAMESPACES: &[&str] = &["default", "default", "team"];
 const STATUSES: &[&str] = &["passing", "passing", "warning", "critical"];
 
 /// Default number of steps in a scenario.
-pub(crate) const STEPS: u64 = 32;
+pub(crate) const DEFAULT_STEPS: u64 = 32;
 
 /// Parameters of a randomized scenario.
 #[derive(Clone, Copy, Debug)]
@@ -37,8 +37,8 @@ impl Simulation {
             }
             // Some scenarios stop injecting faults early, so that a reconnect cannot mask lost
             // updates.
-            let no_faults = self.numbers.is_multiple_of(3) && step > scenario.steps / 2;
-            self.step(no_faults);
+            let no_faults = self.last_number.is_multiple_of(3) && step > scenario.steps / 2;
+            self.run_random_step(no_faults);
             let pause = match self.rng.below(20) {
                 0..=6 => 0,
                 7..=14 => self.rng.below(60),
@@ -49,10 +49,10 @@ impl Simulation {
             self.run_until(until);
         }
         self.log_trace(|_| "the network heals".to_owned());
-        self.heal();
-        self.flaky = None;
+        self.heal_network();
+        self.import_failure_odds = None;
         self.run_until_quiet(1_200_000)?;
-        self.check()
+        self.check_invariants()
     }
 
     fn inject_defect(&mut self, defect: Option<Defect>) {
@@ -60,30 +60,30 @@ impl Simulation {
         self.sides[0].skip_unexport = defect == Some(Defect::SkipUnexport);
     }
 
-    fn step(&mut self, no_faults: bool) {
-        let side = self.rng.side();
+    fn run_random_step(&mut self, no_faults: bool) {
+        let side = self.rng.pick_side();
         match self.rng.below(100) {
-            0..=61 => self.catalog(side),
-            62..=75 => self.exports(side),
-            76..=93 if !no_faults => self.fault(side),
-            94..=99 if !no_faults => self.peering(side),
-            _ => self.catalog(side),
+            0..=61 => self.mutate_catalog(side),
+            62..=75 => self.mutate_exports(side),
+            76..=93 if !no_faults => self.inject_random_fault(side),
+            94..=99 if !no_faults => self.run_random_peering_operation(side),
+            _ => self.mutate_catalog(side),
         }
     }
 
-    fn peering(&mut self, side: usize) {
+    fn run_random_peering_operation(&mut self, side: usize) {
         match self.rng.below(6) {
-            0..=2 => self.delete(side),
-            3 | 4 => self.peer(),
+            0..=2 => self.delete_peering(side),
+            3 | 4 => self.establish_peering(),
             _ => {
-                self.delete(0);
-                self.delete(1);
+                self.delete_peering(0);
+                self.delete_peering(1);
                 self.operator.dialer = 1 - self.operator.dialer;
             }
         }
     }
 
-    fn fault(&mut self, side: usize) {
+    fn inject_random_fault(&mut self, side: usize) {
         let now = self.now;
         let duration = match self.rng.below(3) {
             0 => self.rng.below(500),
@@ -96,11 +96,14 @@ impl Simulation {
             0..=2 => self.stall(side, now + duration.min(30_000)),
             3 => self.partition(side),
             4 => [0, 1].into_iter().for_each(|side| self.partition(side)),
-            5 => self.heal(),
-            6 => self.reset(),
+            5 => self.heal_network(),
+            6 => self.reset_connections(),
             7 => self.crash(side, now + duration, false),
             8 => self.crash(side, now + duration, true),
-            _ => self.flaky = if self.flaky.is_some() { None } else { Some(4) },
+            _ => {
+                self.import_failure_odds =
+                    if self.import_failure_odds.is_some() { None } else { Some(4) }
+            }
         }
     }
 
@@ -111,33 +114,33 @@ impl Simulation {
         self.last_activity = now;
     }
 
-    fn catalog(&mut self, side: usize) {
+    fn mutate_catalog(&mut self, side: usize) {
         let partition = self.sides[side].partition.clone();
         let datacenter = self.sides[side].datacenter.clone();
         let rng = &mut self.rng;
         let command = match rng.below(14) {
-            0..=6 => register(rng, &partition, &datacenter),
-            7 => gateway(rng, &partition, &datacenter),
-            8 => proxy(rng, &partition, &datacenter),
-            9 => node_check(rng, &partition, &datacenter),
+            0..=6 => random_service_registration(rng, &partition, &datacenter),
+            7 => random_gateway_registration(rng, &partition, &datacenter),
+            8 => random_proxy_registration(rng, &partition, &datacenter),
+            9 => random_node_check_registration(rng, &partition, &datacenter),
             10 | 11 => {
                 let name = rng.pick(SERVICES);
-                let service_id = id(rng, name);
-                deregister(rng, &partition, service_id, "".into())
+                let service_id = random_instance_id(rng, name);
+                random_deregistration(rng, &partition, service_id, "".into())
             }
             12 => {
                 let check_id = Str::from(rng.pick(&["serfHealth", "c-1", "_node_maintenance"]));
-                deregister(rng, &partition, "".into(), check_id)
+                random_deregistration(rng, &partition, "".into(), check_id)
             }
-            _ => deregister(rng, &partition, "".into(), "".into()),
+            _ => random_deregistration(rng, &partition, "".into(), "".into()),
         };
         self.write_local(side, command);
     }
 
-    fn exports(&mut self, side: usize) {
+    fn mutate_exports(&mut self, side: usize) {
         // Make it likely that a service changes just as it is unexported.
         for _ in 0..self.rng.below(4) {
-            self.catalog(side);
+            self.mutate_catalog(side);
         }
         let partition = self.sides[side].partition.clone();
         let peer = self.sides[side].peer_name.clone();
@@ -168,7 +171,7 @@ impl Simulation {
     }
 }
 
-fn node(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Node {
+fn random_node(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Node {
     let name = rng.pick(NODES);
     let meta: Value = if rng.one_in(4) { json!({"rack": "2"}) } else { json!({}) };
     let node = json!({
@@ -180,7 +183,7 @@ fn node(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Node {
 
 /// Picks an instance ID. Some differ only in case, and one is shared so that instances move between
 /// services.
-fn id(rng: &mut SplitMix64, service: &str) -> Str {
+fn random_instance_id(rng: &mut SplitMix64, service: &str) -> Str {
     match rng.below(8) {
         0 => "shared".into(),
         1 => format!("{}-1", service.to_uppercase()).into(),
@@ -188,14 +191,14 @@ fn id(rng: &mut SplitMix64, service: &str) -> Str {
     }
 }
 
-fn registration(
+fn random_registration(
     rng: &mut SplitMix64,
     partition: &str,
     datacenter: &str,
     service: Option<NodeService>,
     checks: Vec<HealthCheck>,
 ) -> Command {
-    let node = node(rng, partition, datacenter);
+    let node = random_node(rng, partition, datacenter);
     let checks = checks.into_iter().map(|mut check| {
         check.node = node.node.clone();
         check.status = rng.pick(STATUSES).into();
@@ -211,9 +214,9 @@ fn registration(
     })
 }
 
-fn register(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command {
+fn random_service_registration(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command {
     let name = rng.pick(SERVICES);
-    let mut service = NodeService::new(id(rng, name), name.into());
+    let mut service = NodeService::new(random_instance_id(rng, name), name.into());
     service.namespace = rng.pick(NAMESPACES).into();
     service.port = 8_000 + rng.below(2) as u16;
     service.connect.native = rng.one_in(6);
@@ -231,34 +234,43 @@ fn register(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command 
         check.namespace = service.namespace.clone();
         checks.push(check);
     }
-    registration(rng, partition, datacenter, Some(service), checks)
+    random_registration(rng, partition, datacenter, Some(service), checks)
 }
 
-fn gateway(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command {
+fn random_gateway_registration(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command {
     let id = rng.pick(&["gateway-1", "gateway-2"]);
     let mut service = NodeService::new(id.into(), "mesh-gateway".into());
     service.kind = "mesh-gateway".into();
     service.port = 9_000 + rng.below(2) as u16;
-    registration(rng, partition, datacenter, Some(service), Vec::new())
+    random_registration(rng, partition, datacenter, Some(service), Vec::new())
 }
 
-fn proxy(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command {
+fn random_proxy_registration(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command {
     let name = rng.pick(SERVICES);
-    let proxy = format!("{name}-sidecar-proxy");
-    let mut service = NodeService::new(format!("{proxy}-1").into(), proxy.into());
+    let proxy_name = format!("{name}-sidecar-proxy");
+    let mut service = NodeService::new(format!("{proxy_name}-1").into(), proxy_name.into());
     service.kind = "connect-proxy".into();
     service.namespace = rng.pick(NAMESPACES).into();
     service.proxy.destination_service_name = name.into();
-    registration(rng, partition, datacenter, Some(service), Vec::new())
+    random_registration(rng, partition, datacenter, Some(service), Vec::new())
 }
 
-fn node_check(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Command {
+fn random_node_check_registration(
+    rng: &mut SplitMix64,
+    partition: &str,
+    datacenter: &str,
+) -> Command {
     let id = if rng.one_in(6) { "_node_maintenance" } else { "serfHealth" };
     let check = HealthCheck::new("".into(), id.into());
-    registration(rng, partition, datacenter, None, vec![check])
+    random_registration(rng, partition, datacenter, None, vec![check])
 }
 
-fn deregister(rng: &mut SplitMix64, partition: &str, service_id: Str, check_id: Str) -> Command {
+fn random_deregistration(
+    rng: &mut SplitMix64,
+    partition: &str,
+    service_id: Str,
+    check_id: Str,
+) -> Command {
     Command::Deregister(Deregistration {
         scope: Scope::local(partition),
         node: rng.pick(NODES).into(),

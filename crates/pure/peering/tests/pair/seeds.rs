@@ -6,22 +6,22 @@
 )]
 #![allow(clippy::print_stderr, reason = "one_seed prints its trace")]
 
-use crate::scenario::{STEPS, Scenario};
+use crate::scenario::{DEFAULT_STEPS, Scenario};
 use crate::simulation::Simulation;
 
 /// Number of seeds for each of the four tests, which run in parallel.
-const SEEDS: u64 = 500;
+const SEEDS_PER_TEST: u64 = 500;
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|text| text.parse().ok())
 }
 
 /// Runs one quarter of the seeds.
-fn run(quarter: u64) {
-    let count = number("PAIR_SEEDS").map_or(SEEDS, |seeds| seeds.div_ceil(4));
+fn run_seeds(quarter: u64) {
+    let count = env_number("PAIR_SEEDS").map_or(SEEDS_PER_TEST, |seeds| seeds.div_ceil(4));
     for seed in (0..count).map(|number| number * 4 + quarter) {
         let mut sim = Simulation::new(seed);
-        let outcome = sim.run_scenario(Scenario { steps: STEPS, defect: None });
+        let outcome = sim.run_scenario(Scenario { steps: DEFAULT_STEPS, defect: None });
         let outcome = outcome.and_then(|()| match sim.failed_proofs() {
             0 => Ok(()),
             failed => Err(format!("{failed} streams ended with a proof mismatch")),
@@ -37,31 +37,31 @@ fn run(quarter: u64) {
 /// peering/I-11, peering/I-12
 #[test]
 fn random_scenarios_converge_1() {
-    run(0);
+    run_seeds(0);
 }
 
 #[test]
 fn random_scenarios_converge_2() {
-    run(1);
+    run_seeds(1);
 }
 
 #[test]
 fn random_scenarios_converge_3() {
-    run(2);
+    run_seeds(2);
 }
 
 #[test]
 fn random_scenarios_converge_4() {
-    run(3);
+    run_seeds(3);
 }
 
 #[test]
 fn one_seed_is_deterministic() {
-    let seed = number("PAIR_SEED");
+    let seed = env_number("PAIR_SEED");
     let run_traced = |seed| {
         let mut sim = Simulation::new(seed);
         sim.trace = Some(Vec::new());
-        let outcome = sim.run_scenario(Scenario { steps: STEPS, defect: None });
+        let outcome = sim.run_scenario(Scenario { steps: DEFAULT_STEPS, defect: None });
         (sim.trace.unwrap_or_default(), outcome)
     };
     let (trace, outcome) = run_traced(seed.unwrap_or(7));

@@ -26,7 +26,7 @@ pub(crate) struct Side {
     request_count: u64,
     /// Injected defect: the first service that is unexported stays exported.
     pub(crate) skip_unexport: bool,
-    stuck: Option<QualifiedName>,
+    stale_export: Option<QualifiedName>,
 }
 
 impl Side {
@@ -42,7 +42,7 @@ impl Side {
             local_write: Vec::new(),
             request_count: 0,
             skip_unexport: false,
-            stuck: None,
+            stale_export: None,
         };
         let root = json!({
             "ID": "aa", "Name": "root", "SerialNumber": 1, "SigningKeyID": "bb",
@@ -71,7 +71,7 @@ impl Side {
     pub(crate) fn apply(&mut self, command: Command, now: u64) -> Reply {
         self.request_count += 1;
         let is_import = matches!(command, Command::ReplaceImported { .. });
-        let before = if self.skip_unexport { self.exported() } else { Vec::new() };
+        let before = if self.skip_unexport { self.exported_names() } else { Vec::new() };
         let envelope =
             Envelope { format: FORMAT, now, request_id: RequestId(self.request_count, 1), command };
         let store = Arc::make_mut(&mut self.store);
@@ -80,7 +80,7 @@ impl Side {
         if touched.is_empty() {
             return reply;
         }
-        let about_peerings = |table| matches!(table, TableId::Peerings | TableId::Secrets);
+        let is_peering_table = |table| matches!(table, TableId::Peerings | TableId::Secrets);
         if is_import {
             // Per-peer accounting tables are keyed by peering ID rather than peer name.
             let is_accounting = |table| matches!(table, TableId::Imports | TableId::ImportBytes);
@@ -93,30 +93,32 @@ impl Side {
                 );
             }
         }
-        if self.skip_unexport && self.stuck.is_none() {
-            let now = self.exported();
-            self.stuck = before.into_iter().find(|name| !now.contains(name));
+        if self.skip_unexport && self.stale_export.is_none() {
+            let now = self.exported_names();
+            self.stale_export = before.into_iter().find(|name| !now.contains(name));
         }
-        let affected = Affected::by(&self.store, &self.partition, &touched);
+        let affected = Affected::from_touched(&self.store, &self.partition, &touched);
         let changed = ExportsChanged::from_affected(&self.partition, index, affected);
         if let Some(process) = &mut self.process {
-            process.reconcile |= touched.iter().any(|row| about_peerings(row.table));
+            process.needs_reconcile |= touched.iter().any(|row| is_peering_table(row.table));
             for pump in process.pumps.values_mut() {
-                pump.changed(changed.clone(), now);
+                pump.queue_change(changed.clone(), now);
             }
         }
         reply
     }
 
     /// Returns the export source for this side's links.
-    pub(crate) fn source(&self) -> Box<dyn ExportSource + '_> {
-        match &self.stuck {
-            None => Box::new(self.exports()),
-            Some(stuck) => Box::new(StaleExports { exports: self.exports(), stuck }),
+    pub(crate) fn export_source(&self) -> Box<dyn ExportSource + '_> {
+        match &self.stale_export {
+            None => Box::new(self.store_exports()),
+            Some(stale_export) => {
+                Box::new(StaleExports { exports: self.store_exports(), stale_export })
+            }
         }
     }
 
-    pub(crate) fn exports(&self) -> StoreExports<'_> {
+    pub(crate) fn store_exports(&self) -> StoreExports<'_> {
         StoreExports {
             store: self.store.clone(),
             datacenter: &self.datacenter,
@@ -128,7 +130,7 @@ impl Side {
         }
     }
 
-    pub(crate) fn exported(&self) -> Vec<QualifiedName> {
+    pub(crate) fn exported_names(&self) -> Vec<QualifiedName> {
         state::Reader::new(&self.store).exports_to(&self.partition, &self.peer_name)
     }
 }
@@ -136,15 +138,16 @@ impl Side {
 /// A faulty export source that keeps listing one unexported service.
 struct StaleExports<'s> {
     exports: StoreExports<'s>,
-    stuck: &'s QualifiedName,
+    stale_export: &'s QualifiedName,
 }
 
 impl ExportSource for StaleExports<'_> {
     fn services(&self) -> Vec<Str> {
-        let QualifiedName { namespace, name } = self.stuck.clone();
-        let stuck = ServiceName { partition: self.exports.partition.into(), namespace, name };
+        let QualifiedName { namespace, name } = self.stale_export.clone();
+        let stale_export =
+            ServiceName { partition: self.exports.partition.into(), namespace, name };
         let mut names = self.exports.services();
-        names.push(stuck.to_string().into());
+        names.push(stale_export.to_string().into());
         names
     }
 

@@ -11,7 +11,7 @@ use crate::operator::Operator;
 use crate::process::Process;
 use crate::rng::SplitMix64;
 use crate::side::Side;
-use crate::wire_model::{Direction, Net, Packet, Wire};
+use crate::wire_model::{Connection, Direction, Network, Packet};
 
 /// Limits of a link's send window, in frames and bytes.
 const WINDOW_FRAMES: usize = 32;
@@ -32,22 +32,22 @@ pub(crate) struct Simulation {
     pub(crate) now: u64,
     pub(crate) rng: SplitMix64,
     pub(crate) sides: [Side; 2],
-    pub(crate) net: Net,
-    pub(crate) wires: BTreeMap<u32, Wire>,
+    pub(crate) net: Network,
+    pub(crate) connections: BTreeMap<u32, Connection>,
     pub(crate) operator: Operator,
     /// Last number assigned to a connection or dial loop.
-    pub(crate) numbers: u32,
+    pub(crate) last_number: u32,
     /// Time of each attempt to open a stream.
     pub(crate) dialed_at: Vec<u64>,
     /// Time, side and reason of each stream that ended.
-    pub(crate) ended: Vec<(u64, usize, String)>,
+    pub(crate) ended_streams: Vec<(u64, usize, String)>,
     /// Time of the last event other than a heartbeat.
     pub(crate) last_activity: u64,
     pub(crate) defect: Option<Defect>,
     /// If `false`, heartbeats are stripped to the empty ones that Consul sends.
     pub(crate) with_proofs: bool,
     /// If set to `n`, one import in `n` fails for lack of a quorum.
-    pub(crate) flaky: Option<u64>,
+    pub(crate) import_failure_odds: Option<u64>,
     /// Peak backlog of resources ahead of a heartbeat, in frames and bytes.
     pub(crate) peak_heartbeat_backlog: (usize, usize),
     pub(crate) trace: Option<Vec<String>>,
@@ -61,20 +61,20 @@ impl Simulation {
         let west = Side::new("west", partition, "to-east");
         east.connect = !rng.one_in(8);
         let latency = [rng.between(1, 80), rng.between(1, 80)];
-        let dialer = rng.side();
+        let dialer = rng.pick_side();
         Self {
             now: 0,
             sides: [east, west],
-            net: Net { latency, stalled_until: [0; 2], partitioned: [false; 2], capacity: 16 },
-            wires: BTreeMap::new(),
+            net: Network { latency, stalled_until: [0; 2], partitioned: [false; 2], capacity: 16 },
+            connections: BTreeMap::new(),
             operator: Operator::new(dialer),
-            numbers: 0,
+            last_number: 0,
             dialed_at: Vec::new(),
-            ended: Vec::new(),
+            ended_streams: Vec::new(),
             last_activity: 0,
             defect: None,
             with_proofs: true,
-            flaky: None,
+            import_failure_odds: None,
             peak_heartbeat_backlog: (0, 0),
             trace: None,
             rng,
@@ -92,15 +92,15 @@ impl Simulation {
         self.sides[side].process.as_mut()
     }
 
-    pub(crate) fn number(&mut self) -> u32 {
-        self.numbers += 1;
-        self.numbers
+    pub(crate) fn next_number(&mut self) -> u32 {
+        self.last_number += 1;
+        self.last_number
     }
 
     /// Runs the simulation up to time `until`.
     pub(crate) fn run_until(&mut self, until: u64) {
         for _ in 0..2_000_000 {
-            while self.turn() {}
+            while self.run_round() {}
             match self.next_event() {
                 Some(next) if next <= until => self.now = next,
                 _ => {
@@ -116,7 +116,7 @@ impl Simulation {
     pub(crate) fn run_until_quiet(&mut self, timeout_ms: u64) -> Result<(), String> {
         let deadline = self.now + timeout_ms;
         while self.now < deadline {
-            while self.turn() {}
+            while self.run_round() {}
             let next = self.next_event().unwrap_or(deadline);
             if self.is_settled() && next > self.last_activity + 3_000 {
                 self.now = self.now.max(self.last_activity + 3_000);
@@ -128,7 +128,7 @@ impl Simulation {
     }
 
     pub(crate) fn next_event(&self) -> Option<u64> {
-        let arrivals = self.wires.values().flat_map(|wire| wire.to.iter());
+        let arrivals = self.connections.values().flat_map(|wire| wire.to.iter());
         let arrivals = arrivals.filter_map(|to| to.queue.front().map(|(due, _)| *due));
         let timers = self.sides.iter().flat_map(|side| {
             let starts = side.process.is_none().then_some(side.starts_at);
@@ -142,7 +142,8 @@ impl Simulation {
     fn is_settled(&self) -> bool {
         let mut running = self.sides.iter().map(|side| {
             let process = side.process.as_ref()?;
-            let idle = process.proposals.is_empty() && !process.reconcile && !process.cleaning;
+            let idle =
+                process.proposals.is_empty() && !process.needs_reconcile && !process.cleaning;
             let mut streams = process.streams.values().filter_map(|stream| stream.running);
             let (_, wire) = streams.next().filter(|_| idle && streams.next().is_none())?;
             (process.pumps.len() == 1 && process.pumps.get(&wire)?.is_idle()).then_some(wire)
@@ -150,18 +151,18 @@ impl Simulation {
         let (Some(Some(east)), Some(Some(west))) = (running.next(), running.next()) else {
             return false;
         };
-        let is_healthy = |wire: &Wire| {
+        let is_healthy = |wire: &Connection| {
             wire.to.iter().all(|to| {
                 !to.blackholed && to.queue.iter().all(|(_, packet)| packet.is_heartbeat())
             })
         };
         east == west
             && self.operator.is_peered(self)
-            && self.wires.get(&east).is_some_and(is_healthy)
+            && self.connections.get(&east).is_some_and(is_healthy)
     }
 
     /// Returns the peering state that `side` reports.
-    pub(crate) fn reported(&self, side: usize) -> Option<model::PeeringState> {
+    pub(crate) fn reported_state(&self, side: usize) -> Option<model::PeeringState> {
         let side = &self.sides[side];
         let row = side.store.all_peerings().into_iter().next()?;
         let record = side
@@ -170,18 +171,18 @@ impl Simulation {
             .and_then(|process| process.streams.get(&row.peering.id))
             .map(|stream| stream.record.clone())
             .unwrap_or_default();
-        let had_stream = state::peering::had_stream(&side.store, &row.peering);
+        let had_stream = state::peering::has_ever_connected(&side.store, &row.peering);
         Some(reported_state(row.peering.state, &record, had_stream, self.now))
     }
 
     /// Returns the number of streams that ended with a proof mismatch.
     pub(crate) fn failed_proofs(&self) -> usize {
         let failed = |text: &str| text.contains("does not match the peer's exports");
-        self.ended.iter().filter(|(_, _, text)| failed(text)).count()
+        self.ended_streams.iter().filter(|(_, _, text)| failed(text)).count()
     }
 
     pub(crate) fn has_capacity(&self, wire: u32, to: usize) -> bool {
-        self.wires.get(&wire).is_some_and(|wire| wire.to[to].has_capacity(self.net.capacity))
+        self.connections.get(&wire).is_some_and(|wire| wire.to[to].has_capacity(self.net.capacity))
     }
 
     pub(crate) fn send(&mut self, wire: u32, to: usize, mut packet: Packet) {
@@ -193,13 +194,16 @@ impl Simulation {
         }
         let due = (self.now + self.net.latency[to]).max(self.net.stalled_until[to]);
         self.last_activity = if packet.is_heartbeat() { self.last_activity } else { self.now };
-        let Some(wire) = self.wires.get_mut(&wire) else { return };
+        let Some(wire) = self.connections.get_mut(&wire) else { return };
         if packet.is_heartbeat() {
-            let (frames, bytes) = wire.to[to].resources();
+            let (frames, bytes) = wire.to[to].resources_in_flight();
             let peak = &mut self.peak_heartbeat_backlog;
             *peak = (peak.0.max(frames), peak.1.max(bytes));
             assert!(frames <= WINDOW_FRAMES, "a heartbeat was queued behind {frames} resources");
-            assert!(frames <= 1 || bytes <= WINDOW_BYTES, "a heartbeat was queued behind {bytes} bytes");
+            assert!(
+                frames <= 1 || bytes <= WINDOW_BYTES,
+                "a heartbeat was queued behind {bytes} bytes"
+            );
         }
         if let Some(defect) = self.defect
             && let Packet::Frame(frame) = &packet
@@ -216,23 +220,23 @@ impl Simulation {
 
     /// Opens a connection. Traffic to a partitioned side is dropped.
     pub(crate) fn connect(&mut self, dialer: usize) -> u32 {
-        let number = self.number();
+        let number = self.next_number();
         let to = [0, 1].map(|side| Direction {
             blackholed: self.net.partitioned[side],
             ..Direction::default()
         });
-        self.wires.insert(number, Wire { dialer, to, closed: [false; 2] });
+        self.connections.insert(number, Connection { dialer, to, closed: [false; 2] });
         self.dialed_at.push(self.now);
         number
     }
 
     /// Closes one end of a connection, and removes it once both are closed.
     pub(crate) fn close(&mut self, number: u32, side: usize) {
-        if let Some(wire) = self.wires.get_mut(&number) {
+        if let Some(wire) = self.connections.get_mut(&number) {
             wire.closed[side] = true;
             wire.to[side].queue.clear();
             if wire.closed == [true; 2] {
-                self.wires.remove(&number);
+                self.connections.remove(&number);
             }
         }
     }
@@ -240,7 +244,7 @@ impl Simulation {
     /// Drops all traffic to `side`, including packets in flight.
     pub(crate) fn partition(&mut self, side: usize) {
         self.net.partitioned[side] = true;
-        for wire in self.wires.values_mut() {
+        for wire in self.connections.values_mut() {
             let to = &mut wire.to[side];
             to.blackholed = true;
             to.dropped += to.queue.len();
@@ -249,14 +253,14 @@ impl Simulation {
     }
 
     /// Ends the network partition for new connections. Existing connections keep dropping traffic.
-    pub(crate) fn heal(&mut self) {
+    pub(crate) fn heal_network(&mut self) {
         self.net.partitioned = [false; 2];
     }
 
     /// Delays all traffic to `side` until `until`.
     pub(crate) fn stall(&mut self, side: usize, until: u64) {
         self.net.stalled_until[side] = until;
-        for wire in self.wires.values_mut() {
+        for wire in self.connections.values_mut() {
             for (due, _) in &mut wire.to[side].queue {
                 *due = until.max(*due);
             }
@@ -264,9 +268,9 @@ impl Simulation {
     }
 
     /// Resets every connection at both ends.
-    pub(crate) fn reset(&mut self) {
+    pub(crate) fn reset_connections(&mut self) {
         let now = self.now;
-        for wire in self.wires.values_mut() {
+        for wire in self.connections.values_mut() {
             for to in &mut wire.to {
                 to.reset(now, 14);
             }
@@ -284,8 +288,8 @@ impl Simulation {
             self.sides[side].apply(proposal.command, self.now);
         }
         let due = self.now + 1;
-        for number in self.wires.keys().copied().collect::<Vec<_>>() {
-            if let Some(wire) = self.wires.get_mut(&number) {
+        for number in self.connections.keys().copied().collect::<Vec<_>>() {
+            if let Some(wire) = self.connections.get_mut(&number) {
                 let to = &mut wire.to[1 - side];
                 if silently {
                     to.blackholed = true;

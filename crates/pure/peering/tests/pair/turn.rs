@@ -5,27 +5,27 @@ use peering::{Effect, Event, ExportsChanged};
 use state::Command;
 
 use crate::process::{Process, Waiter};
-use crate::pump::{Control, End, Pump};
+use crate::pump::{Control, Pump, StreamEnd};
 use crate::simulation::Simulation;
 use crate::wire_model::Packet;
 
 impl Simulation {
     /// Runs one round. Returns `true` if there was progress.
-    pub(crate) fn turn(&mut self) -> bool {
-        let mut progressed = self.operate();
+    pub(crate) fn run_round(&mut self) -> bool {
+        let mut progressed = self.run_operator();
         for side in [0, 1] {
             if self.sides[side].process.is_none() && self.sides[side].starts_at <= self.now {
-                let process = Process { reconcile: true, ..Process::default() };
+                let process = Process { needs_reconcile: true, ..Process::default() };
                 self.sides[side].process = Some(process);
                 self.log_trace(|_| format!("side {side}: started"));
                 progressed = true;
             }
             progressed |= self.reset_dead_connections(side);
-            progressed |= self.commit(side);
+            progressed |= self.commit_next_proposal(side);
             progressed |= self.reconcile(side);
-            progressed |= self.accept(side);
+            progressed |= self.advance_incoming_calls(side);
             progressed |= self.flush_tarpit(side);
-            progressed |= self.dial(side);
+            progressed |= self.advance_dial_loops(side);
             let wires: Vec<u32> = self.sides[side]
                 .process
                 .iter()
@@ -33,7 +33,7 @@ impl Simulation {
                 .copied()
                 .collect();
             for wire in wires {
-                progressed |= self.pump(side, wire);
+                progressed |= self.pump_stream(side, wire);
             }
         }
         progressed
@@ -44,9 +44,9 @@ impl Simulation {
         let now = self.now;
         let dead = self.sides[side].process.is_none();
         let mut resets = Vec::new();
-        for (number, wire) in &mut self.wires {
+        for (number, wire) in &mut self.connections {
             let should_reset = wire.closed[side] || (dead && wire.dialer != side);
-            if should_reset && wire.to[side].due(now) {
+            if should_reset && wire.to[side].has_due_packet(now) {
                 wire.to[side].queue.clear();
                 resets.push(*number);
             }
@@ -59,7 +59,7 @@ impl Simulation {
     }
 
     /// Commits the next proposal that is due.
-    fn commit(&mut self, side: usize) -> bool {
+    fn commit_next_proposal(&mut self, side: usize) -> bool {
         let now = self.now;
         let Some(process) = self.process(side) else { return false };
         if process.proposals.front().is_none_or(|proposal| proposal.due > now) {
@@ -68,27 +68,31 @@ impl Simulation {
         let Some(proposal) = process.proposals.pop_front() else { return false };
         self.last_activity = now;
         let is_import = matches!(proposal.waiter, Waiter::Import(_));
-        let fails = is_import && self.flaky.is_some_and(|odds| self.rng.one_in(odds));
+        let fails = is_import && self.import_failure_odds.is_some_and(|odds| self.rng.one_in(odds));
         // A proposal that gets no reply may or may not have been committed.
         let lost = fails && self.rng.one_in(2);
         let reply = (!lost).then(|| self.sides[side].apply(proposal.command, now));
         let reply = reply.filter(|_| !fails);
         match proposal.waiter {
-            Waiter::Import(wire) => self.import_written(side, wire, reply.as_ref()),
+            Waiter::Import(wire) => self.on_import_written(side, wire, reply.as_ref()),
             Waiter::Terminate(wire) => {
                 if let Some(pump) = self.process(side).and_then(|p| p.pumps.get_mut(&wire)) {
                     pump.terminating = false;
                 }
             }
             Waiter::Promote(wire) => self.on_promoted(side, wire, reply.as_ref()),
-            Waiter::BeginAccepted(wire) => self.on_accepted_begin(side, wire, reply.as_ref()),
-            Waiter::BeginDialed(number) => self.on_dialed_begin(side, number, reply.as_ref()),
+            Waiter::AcceptorImportBegin(wire) => {
+                self.on_acceptor_import_begin(side, wire, reply.as_ref())
+            }
+            Waiter::DialerImportBegin(number) => {
+                self.on_dialer_import_begin(side, number, reply.as_ref())
+            }
             Waiter::Cleanup(id) => self.on_cleanup(side, id, reply.as_ref()),
         }
         true
     }
 
-    fn import_written(&mut self, side: usize, wire: u32, reply: Option<&state::Reply>) {
+    fn on_import_written(&mut self, side: usize, wire: u32, reply: Option<&state::Reply>) {
         let store = self.sides[side].store.clone();
         if let Some(pump) = self.process(side).and_then(|process| process.pumps.get_mut(&wire)) {
             pump.on_write_result(reply, &store);
@@ -96,7 +100,7 @@ impl Simulation {
     }
 
     /// Flushes one stream and handles one of its events. Returns `true` if there was progress.
-    fn pump(&mut self, side: usize, wire: u32) -> bool {
+    fn pump_stream(&mut self, side: usize, wire: u32) -> bool {
         let mut pump = match self.process(side).and_then(|process| process.pumps.remove(&wire)) {
             Some(pump) if !pump.terminating => pump,
             Some(pump) => {
@@ -108,38 +112,45 @@ impl Simulation {
         let outcome = self.pump_once(side, wire, &mut pump);
         self.store_pump(side, wire, pump);
         outcome.unwrap_or_else(|end| {
-            self.end(side, wire, &end);
+            self.end_stream(side, wire, &end);
             true
         })
     }
 
-    fn pump_once(&mut self, side: usize, wire: u32, pump: &mut Pump) -> Result<bool, End> {
+    fn pump_once(&mut self, side: usize, wire: u32, pump: &mut Pump) -> Result<bool, StreamEnd> {
         let flushed = self.flush(side, wire, pump)?;
         if pump.terminating {
             return Ok(flushed);
         }
-        let (command, imported) = pump.import(&self.sides[side].store, self.now)?;
+        let (command, imported) = pump.drain_import_steps(&self.sides[side].store, self.now)?;
         if let Some(command) = command {
             self.propose(side, command, Waiter::Import(wire));
         }
-        let Some(event) = self.event(side, wire, pump)? else { return Ok(flushed || imported) };
+        let Some(event) = self.next_stream_event(side, wire, pump)? else {
+            return Ok(flushed || imported);
+        };
         pump.link.handle(event, self.now);
         Ok(true)
     }
 
     fn store_pump(&mut self, side: usize, wire: u32, pump: Pump) {
         if let Some(process) = self.process(side) {
-            process.update(&pump);
+            process.update_stream_record(&pump);
             process.pumps.insert(wire, pump);
         }
     }
 
     /// Returns the stream's next event. The priority among event kinds is arbitrary.
-    fn event(&mut self, side: usize, wire: u32, pump: &mut Pump) -> Result<Option<Event>, End> {
+    fn next_stream_event(
+        &mut self,
+        side: usize,
+        wire: u32,
+        pump: &mut Pump,
+    ) -> Result<Option<Event>, StreamEnd> {
         let now = self.now;
         match pump.control.pop_front() {
             Some(Control::Delete) => return Ok(Some(Event::LocalDelete)),
-            Some(Control::Replaced) => return Err(End::Replaced),
+            Some(Control::Replaced) => return Err(StreamEnd::Replaced),
             None => {}
         }
         if std::mem::take(&mut pump.lagged) {
@@ -149,7 +160,7 @@ impl Simulation {
         }
         if pump.peer_open
             && pump.link.is_ready()
-            && let Some(packet) = self.wires.get_mut(&wire).and_then(|w| w.to[side].pop(now))
+            && let Some(packet) = self.connections.get_mut(&wire).and_then(|w| w.to[side].pop(now))
         {
             if !packet.is_heartbeat() {
                 self.last_activity = now;
@@ -160,7 +171,7 @@ impl Simulation {
                     pump.peer_open = false;
                     Ok(Some(Event::PeerEof))
                 }
-                Packet::Error(code) => Err(End::broken(code, "transport error")),
+                Packet::Error(code) => Err(StreamEnd::broken(code, "transport error")),
                 Packet::Headers => Ok(None),
             };
         }
@@ -172,7 +183,7 @@ impl Simulation {
     }
 
     /// Performs effects and sends frames until none are left or the connection is full.
-    fn flush(&mut self, side: usize, wire: u32, pump: &mut Pump) -> Result<bool, End> {
+    fn flush(&mut self, side: usize, wire: u32, pump: &mut Pump) -> Result<bool, StreamEnd> {
         let mut progressed = false;
         loop {
             while let Some(effect) = pump.link.poll_effect() {
@@ -192,16 +203,16 @@ impl Simulation {
                         pump.may_send = false;
                         self.send(wire, 1 - side, Packet::Eof);
                     }
-                    Effect::Ended => return Err(End::Done),
+                    Effect::Ended => return Err(StreamEnd::Done),
                     Effect::Fail { code, message } => {
-                        return Err(End::broken(code.number(), &message));
+                        return Err(StreamEnd::broken(code.number(), &message));
                     }
                 }
             }
             if !pump.may_send || !self.has_capacity(wire, 1 - side) {
                 return Ok(progressed);
             }
-            let source = self.sides[side].source();
+            let source = self.sides[side].export_source();
             let Some(frame) = pump.link.poll_transmit(self.now, &*source) else {
                 return Ok(progressed);
             };
@@ -212,21 +223,21 @@ impl Simulation {
     }
 
     /// Ends a stream on one side and notifies the other, if the network allows.
-    pub(crate) fn end(&mut self, side: usize, wire: u32, end: &End) {
+    pub(crate) fn end_stream(&mut self, side: usize, wire: u32, end: &StreamEnd) {
         let now = self.now;
         let Some(process) = self.process(side) else { return };
         let Some(pump) = process.pumps.remove(&wire) else { return };
         let error = match end {
-            End::Broken { message, .. } => Some(message.clone()),
-            End::Done | End::Replaced => None,
+            StreamEnd::Broken { message, .. } => Some(message.clone()),
+            StreamEnd::Done | StreamEnd::Replaced => None,
         };
-        process.end(&pump, error, now);
+        process.end_stream(&pump, error, now);
         self.log_trace(|_| format!("side {side}: stream {wire} ended: {end:?}"));
-        self.ended.push((self.now, side, format!("{end:?}")));
+        self.ended_streams.push((self.now, side, format!("{end:?}")));
         self.last_activity = self.now;
         match (pump.dialed_by, end) {
-            (Some(_), _) => self.hang_up(side, wire),
-            (None, End::Broken { code, message }) if message != "transport error" => {
+            (Some(_), _) => self.cancel_call(side, wire),
+            (None, StreamEnd::Broken { code, message }) if message != "transport error" => {
                 self.send(wire, 1 - side, Packet::Error(*code));
                 self.close(wire, side);
             }

@@ -63,16 +63,20 @@ impl Direction {
         self.queue.len() + self.dropped < capacity
     }
 
-    pub(crate) fn due(&self, now: u64) -> bool {
+    pub(crate) fn has_due_packet(&self, now: u64) -> bool {
         self.queue.front().is_some_and(|(due, _)| *due <= now)
     }
 
     pub(crate) fn pop(&mut self, now: u64) -> Option<Packet> {
-        if self.due(now) { self.queue.pop_front().map(|(_, packet)| packet) } else { None }
+        if self.has_due_packet(now) {
+            self.queue.pop_front().map(|(_, packet)| packet)
+        } else {
+            None
+        }
     }
 
     /// Returns the number and total size of the resources in flight.
-    pub(crate) fn resources(&self) -> (usize, usize) {
+    pub(crate) fn resources_in_flight(&self) -> (usize, usize) {
         let sizes = self.queue.iter().filter_map(|(_, packet)| packet.resource_bytes());
         sizes.fold((0, 0), |(count, bytes), size| (count + 1, bytes + size))
     }
@@ -85,7 +89,7 @@ impl Direction {
 
 /// One connection between the two sides.
 #[derive(Debug)]
-pub(crate) struct Wire {
+pub(crate) struct Connection {
     pub(crate) dialer: usize,
     /// The two directions, indexed by receiving side.
     pub(crate) to: [Direction; 2],
@@ -95,7 +99,7 @@ pub(crate) struct Wire {
 
 /// Network conditions shared by all connections.
 #[derive(Debug)]
-pub(crate) struct Net {
+pub(crate) struct Network {
     /// Latency in milliseconds, indexed by receiving side.
     pub(crate) latency: [u64; 2],
     /// Time until which delivery is delayed, indexed by receiving side.

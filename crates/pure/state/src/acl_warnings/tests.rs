@@ -5,17 +5,17 @@ use serde_json::{Value, from_value, json};
 
 use crate::{AclCommand, Command, Envelope, FORMAT, RequestId, Store};
 
-fn method(name: &str, kind: &str, config: &Value) -> Command {
-    let method = from_value(json!({"Name": name, "Type": kind, "Config": config})).unwrap();
-    Command::Acl(AclCommand::AuthMethodPut(method))
+fn put_method(name: &str, kind: &str, config: &Value) -> Command {
+    let auth_method = from_value(json!({"Name": name, "Type": kind, "Config": config})).unwrap();
+    Command::Acl(AclCommand::AuthMethodPut(auth_method))
 }
 
-fn rule(id: &str, selector: &str, name: &str) -> Command {
-    let rule = json!({
+fn put_rule(id: &str, selector: &str, name: &str) -> Command {
+    let binding_rule = json!({
         "ID": id, "AuthMethod": "Good", "Selector": selector, "BindType": "policy", "BindName": name,
     });
-    let rule = from_value(rule).unwrap();
-    Command::Acl(AclCommand::BindingRulePut { rule, create: true })
+    let binding_rule = from_value(binding_rule).unwrap();
+    Command::Acl(AclCommand::BindingRulePut { rule: binding_rule, create: true })
 }
 
 #[test]
@@ -29,12 +29,12 @@ fn warns_about_invalid_methods_rules_and_namespaces() {
     let acls = from_value(json!({"PolicyDefault": [{"Name": "denies"}]})).unwrap();
     let namespace = Namespace { name: "team".into(), acls, ..Namespace::builtin("default") };
     let commands = [
-        method("Good", "jwt", &jwt),
-        method("aws", "aws-iam", &aws),
-        method("k8s", "kubernetes", &k8s),
-        rule("r1", "value.a matches `^a+$`", "web"),
-        rule("r2", "value.a matches `(?x) \u{e4}`", "web"),
-        rule("r3", "", "team/admin"),
+        put_method("Good", "jwt", &jwt),
+        put_method("aws", "aws-iam", &aws),
+        put_method("k8s", "kubernetes", &k8s),
+        put_rule("r1", "value.a matches `^a+$`", "web"),
+        put_rule("r2", "value.a matches `(?x) \u{e4}`", "web"),
+        put_rule("r3", "", "team/admin"),
         Command::NamespacePut { namespace, create: true },
     ];
     let mut store = Store::default();

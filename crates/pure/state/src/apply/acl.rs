@@ -12,13 +12,13 @@ use model::{
 use self::links::LinkTarget;
 use super::{tenancy, transaction::Transaction};
 use crate::{
-    AclApplyError, AclCommand, ApplyError, Key, Reply, Store, apply_error::conflict, keys::acl_key,
-    table::Table,
+    AclApplyError, AclCommand, ApplyError, Key, Reply, Store, apply_error::acl_conflict,
+    keys::acl_key, table::Table,
 };
 
 pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Reply, ApplyError> {
     match command {
-        AclCommand::PolicyPut { policy, create } => policy_put(tx, policy, *create),
+        AclCommand::PolicyPut { policy, create } => put_policy(tx, policy, *create),
         AclCommand::PolicyDelete { tenancy, id } => {
             let key = acl_key(tenancy, id);
             if let Some(policy) = tx.store.acl_policies.get(&key)
@@ -26,13 +26,13 @@ pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Re
             {
                 let name = &policy.name;
                 let text = format!("Delete operation not permitted on the builtin {name} policy");
-                return conflict(text);
+                return acl_conflict(text);
             }
-            policy_delete(tx, &key).map(|()| Reply::Done)
+            delete_policy(tx, &key).map(|()| Reply::Done)
         }
-        AclCommand::RolePut { role, create } => role_put(tx, role, *create),
+        AclCommand::RolePut { role, create } => put_role(tx, role, *create),
         AclCommand::RoleDelete { tenancy, id } => {
-            role_delete(tx, &acl_key(tenancy, id)).map(|()| Reply::Done)
+            delete_role(tx, &acl_key(tenancy, id)).map(|()| Reply::Done)
         }
         AclCommand::TokenPut { token, create } => tokens::put(tx, token, *create),
         AclCommand::TokenDelete { tenancy, accessor, caller_fingerprint } => {
@@ -41,20 +41,20 @@ pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Re
         AclCommand::Logout { secret } => tokens::log_out(tx, secret),
         AclCommand::Bootstrap { token, reset } => tokens::bootstrap(tx, token, *reset),
         AclCommand::Expire => Ok(tokens::expire(tx)),
-        AclCommand::AuthMethodPut(method) => login_methods::auth_method_put(tx, method),
+        AclCommand::AuthMethodPut(method) => login_methods::put_auth_method(tx, method),
         AclCommand::AuthMethodDelete { tenancy, name } => {
-            login_methods::auth_method_delete(tx, tenancy, name)
+            login_methods::delete_auth_method(tx, tenancy, name)
         }
         AclCommand::BindingRulePut { rule, create } => {
-            login_methods::binding_rule_put(tx, rule, *create)
+            login_methods::put_binding_rule(tx, rule, *create)
         }
         AclCommand::BindingRuleDelete { tenancy, id } => {
-            login_methods::binding_rule_delete(tx, &acl_key(tenancy, id))
+            login_methods::delete_binding_rule(tx, &acl_key(tenancy, id))
         }
     }
 }
 
-fn policy_put(
+fn put_policy(
     tx: &mut Transaction<'_>,
     policy: &Policy,
     create: bool,
@@ -65,7 +65,7 @@ fn policy_put(
     let current_name =
         tx.store.acl_policies.get(&key).map(|current_name| current_name.name.clone());
     if !create && current_name.is_none() {
-        return conflict(format!("cannot find policy {}", policy.id));
+        return acl_conflict(format!("cannot find policy {}", policy.id));
     }
     let name =
         NameIndex { table: |store| &mut store.acl_policy_names, type_name: "Policy", current_name };
@@ -74,7 +74,7 @@ fn policy_put(
     Ok(Reply::Done)
 }
 
-pub(super) fn policy_delete(tx: &mut Transaction<'_>, key: &Key) -> Result<(), ApplyError> {
+pub(super) fn delete_policy(tx: &mut Transaction<'_>, key: &Key) -> Result<(), ApplyError> {
     let removed = tx.remove(|store| &mut store.acl_policies, key);
     let policy = removed.ok_or(ApplyError::Acl(AclApplyError::NotFound))?;
     let name = acl_key(&policy.tenancy(), &policy.name.to_lowercase());
@@ -82,13 +82,13 @@ pub(super) fn policy_delete(tx: &mut Transaction<'_>, key: &Key) -> Result<(), A
     Ok(())
 }
 
-fn role_put(tx: &mut Transaction<'_>, role: &Role, create: bool) -> Result<Reply, ApplyError> {
+fn put_role(tx: &mut Transaction<'_>, role: &Role, create: bool) -> Result<Reply, ApplyError> {
     let tenancy = role.tenancy();
     tenancy::require_tenancy(tx.store, &tenancy)?;
     let key = acl_key(&tenancy, &role.id);
     let current_name = tx.store.acl_roles.get(&key).map(|current_name| current_name.name.clone());
     if !create && current_name.is_none() {
-        return conflict(format!("cannot find role {}", role.id));
+        return acl_conflict(format!("cannot find role {}", role.id));
     }
     let name =
         NameIndex { table: |store| &mut store.acl_role_names, type_name: "Role", current_name };
@@ -100,7 +100,7 @@ fn role_put(tx: &mut Transaction<'_>, role: &Role, create: bool) -> Result<Reply
     Ok(Reply::Done)
 }
 
-pub(super) fn role_delete(tx: &mut Transaction<'_>, key: &Key) -> Result<(), ApplyError> {
+pub(super) fn delete_role(tx: &mut Transaction<'_>, key: &Key) -> Result<(), ApplyError> {
     let removed = tx.remove(|store| &mut store.acl_roles, key);
     let role = removed.ok_or(ApplyError::Acl(AclApplyError::NotFound))?;
     let name = acl_key(&role.tenancy(), &role.name.to_lowercase());
@@ -121,7 +121,7 @@ fn claim_name(
         Some(holder) if **holder == *id => return Ok(()),
         Some(_) => {
             let type_name = names.type_name;
-            return conflict(format!(
+            return acl_conflict(format!(
                 "Invalid {type_name}: A {type_name} with Name {name:?} already exists"
             ));
         }

@@ -38,19 +38,22 @@ struct SnapshotImport<'b> {
 
 /// Imports the `state.bin` of an archive taken at `index`. Uses two passes, so that the catalog, KV
 /// entries and tokens are never buffered in encoded form.
-pub(crate) fn adopt(index: u64, state: &dyn ArchiveSource) -> Result<Restored, ArchiveError> {
+pub(crate) fn import_consul_snapshot(
+    index: u64,
+    state: &dyn ArchiveSource,
+) -> Result<Restored, ArchiveError> {
     let mut deferred: Vec<(u8, Vec<u8>)> = Vec::new();
     let mut records = Records::open(state)?;
     let last_index = records.last_index;
     let mut import = SnapshotImport { last_index, ..SnapshotImport::default() };
     while let Some((kind, encoded)) = records.read_next()? {
-        match rank(kind) {
+        match import_rank(kind) {
             0 => import.import_encoded(kind, encoded)?,
             LAST_RANK => {}
             _ => deferred.push((kind, encoded.to_vec())),
         }
     }
-    deferred.sort_by_key(|(kind, _)| rank(*kind));
+    deferred.sort_by_key(|(kind, _)| import_rank(*kind));
     for (kind, encoded) in &deferred {
         match *kind {
             kinds::CA_ROOT | kinds::CA_PROVIDER | kinds::CA_CONFIG => {
@@ -61,7 +64,7 @@ pub(crate) fn adopt(index: u64, state: &dyn ArchiveSource) -> Result<Restored, A
     }
     let mut records = Records::open(state)?;
     while let Some((kind, encoded)) = records.read_next()? {
-        if rank(kind) == LAST_RANK {
+        if import_rank(kind) == LAST_RANK {
             import.import_encoded(kind, encoded)?;
         }
     }
@@ -83,7 +86,7 @@ const LAST_RANK: u8 = 4;
 
 /// Returns the import order of a record type. Referenced records come first; in the file, tokens
 /// precede their policies.
-const fn rank(kind: u8) -> u8 {
+const fn import_rank(kind: u8) -> u8 {
     match kind {
         kinds::REGISTER => 0,
         kinds::SESSION => 1,
@@ -97,7 +100,7 @@ const fn rank(kind: u8) -> u8 {
 impl SnapshotImport<'_> {
     fn import_encoded(&mut self, kind: u8, encoded: &[u8]) -> Result<(), ArchiveError> {
         let value = consul_snapshot::decode(encoded)?;
-        if !self.accepts_text(kind, &value) {
+        if !self.check_utf8(kind, &value) {
             return Ok(());
         }
         self.import_record(kind, &value).map_err(|reason| {
@@ -108,24 +111,24 @@ impl SnapshotImport<'_> {
 
     fn import_record(&mut self, kind: u8, value: &Value<'_>) -> Result<(), String> {
         let description = match kind {
-            kinds::REGISTER => return self.register(value),
-            kinds::SESSION => return self.session(value),
-            kinds::KEY => return self.key(value),
-            kinds::COORDINATES => return self.coordinates(value),
-            kinds::PREPARED_QUERY => return self.prepared_query(value),
-            kinds::ACL_POLICY => return self.policy(value),
-            kinds::ACL_ROLE => return self.role(value),
-            kinds::ACL_AUTH_METHOD => return self.auth_method(value),
-            kinds::ACL_BINDING_RULE => return self.binding_rule(value),
-            kinds::ACL_TOKEN => return self.token(value),
-            kinds::CONFIG_ENTRY => return self.config_entry(value),
-            kinds::VIRTUAL_ADDRESS => return self.virtual_address(value),
-            kinds::PEERING => return self.peering(value),
-            kinds::PEERING_BUNDLE => return self.bundle(value),
-            kinds::PEERING_SECRETS => return self.secrets(value),
-            kinds::AUTOPILOT => return self.autopilot(value),
+            kinds::REGISTER => return self.import_registration(value),
+            kinds::SESSION => return self.import_session(value),
+            kinds::KEY => return self.import_kv_entry(value),
+            kinds::COORDINATES => return self.import_coordinates(value),
+            kinds::PREPARED_QUERY => return self.import_prepared_query(value),
+            kinds::ACL_POLICY => return self.import_policy(value),
+            kinds::ACL_ROLE => return self.import_role(value),
+            kinds::ACL_AUTH_METHOD => return self.import_auth_method(value),
+            kinds::ACL_BINDING_RULE => return self.import_binding_rule(value),
+            kinds::ACL_TOKEN => return self.import_token(value),
+            kinds::CONFIG_ENTRY => return self.import_config_entry(value),
+            kinds::VIRTUAL_ADDRESS => return self.import_virtual_ip(value),
+            kinds::PEERING => return self.import_peering(value),
+            kinds::PEERING_BUNDLE => return self.import_trust_bundle(value),
+            kinds::PEERING_SECRETS => return self.import_peering_secrets(value),
+            kinds::AUTOPILOT => return self.import_autopilot(value),
             kinds::INDEX => {
-                self.index(value);
+                self.import_bootstrap_index(value);
                 return Ok(());
             }
             // Internal to Consul servers: tombstones, chunked writes, federation states, system
@@ -158,8 +161,8 @@ impl SnapshotImport<'_> {
 }
 
 /// Deserializes a row from a record with the same fields. Errors never include field values.
-fn row<T: DeserializeOwned>(json: serde_json::Value) -> Result<T, String> {
-    serde_json::from_value(json).map_err(|error| {
+fn decode_row<T: DeserializeOwned>(fields_json: serde_json::Value) -> Result<T, String> {
+    serde_json::from_value(fields_json).map_err(|error| {
         let text = error.to_string();
         match text.starts_with("missing field") {
             true => text,
@@ -168,22 +171,22 @@ fn row<T: DeserializeOwned>(json: serde_json::Value) -> Result<T, String> {
     })
 }
 
-fn json(value: &Value<'_>) -> serde_json::Value {
+fn to_json(value: &Value<'_>) -> serde_json::Value {
     value.json().unwrap_or_default()
 }
 
 /// Returns the record as a JSON object. The archive is untrusted, so it may hold any other type.
-fn fields(value: &Value<'_>) -> Result<serde_json::Value, String> {
-    let fields = json(value);
-    if fields.is_object() { Ok(fields) } else { Err("it is not a map".into()) }
+fn object_fields(value: &Value<'_>) -> Result<serde_json::Value, String> {
+    let object = to_json(value);
+    if object.is_object() { Ok(object) } else { Err("it is not a map".into()) }
 }
 
 /// Restores the original `CreateIndex` of a row that was just written.
 fn set_create_index<V: Indexed>(table: &mut Table<V>, key: &Key, create: u64) {
-    if let Some(row) = table.rows.get_mut(key) {
-        let mut value = V::clone(&row.value);
+    if let Some(stored) = table.rows.get_mut(key) {
+        let mut value = V::clone(&stored.value);
         value.set_indexes(create, value.indexes().1);
-        row.value = value.into();
+        stored.value = value.into();
     }
 }
 

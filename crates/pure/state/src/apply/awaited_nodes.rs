@@ -3,7 +3,7 @@
 
 use model::{
     Scope, Str,
-    catalog::{CONSUL, SERF_HEALTH},
+    catalog::{CONSUL_SERVICE_NAME, SERF_HEALTH},
     tenancy::DEFAULT,
 };
 
@@ -15,14 +15,14 @@ use crate::{
 };
 
 /// Maximum number of nodes removed by one command, so that other writes can interleave.
-const BATCH: usize = 16;
+const EXPIRY_BATCH_SIZE: usize = 16;
 
 /// Starts a grace period of `grace` milliseconds for the agents of restored nodes.
-pub(super) fn await_agents(tx: &mut Transaction<'_>, grace: u64) {
+pub(super) fn start_grace_period(tx: &mut Transaction<'_>, grace: u64) {
     // Discard stale deadlines from an archive that was itself taken during a grace period.
     tx.store.awaited_nodes = Table::new(TableId::AwaitedNodes);
     let deadline = tx.store.now.saturating_add(grace);
-    for node in nodes_of_absent_agents(tx.store) {
+    for node in client_agent_nodes(tx.store) {
         tx.put(|store| &mut store.awaited_nodes, node, deadline);
     }
 }
@@ -32,7 +32,7 @@ pub(super) fn expire(tx: &mut Transaction<'_>) -> Reply {
     let now = tx.store.now;
     let rows = tx.store.awaited_nodes.rows.iter();
     let mut overdue = rows.filter(|(_, row)| *row.value <= now).map(|(node, _)| node.clone());
-    let batch: Vec<Key> = overdue.by_ref().take(BATCH).collect();
+    let batch: Vec<Key> = overdue.by_ref().take(EXPIRY_BATCH_SIZE).collect();
     let has_more = overdue.next().is_some();
     for key in batch {
         tx.remove(|store| &mut store.awaited_nodes, &key);
@@ -65,20 +65,20 @@ pub fn overdue_nodes(store: &Store, now: u64) -> Vec<Str> {
 }
 
 /// Returns the local non-server nodes that have a `serfHealth` check.
-pub(super) fn nodes_of_absent_agents(store: &Store) -> Vec<Key> {
-    let servers = servers(store);
+pub(super) fn client_agent_nodes(store: &Store) -> Vec<Key> {
+    let server_names = server_node_names(store);
     let has_agent = |key: &Key| {
         let Some([partition, peer, node]) = key.parts_exact::<3>() else { return false };
         let health = check_key(&Scope::local(&partition), &node, DEFAULT, SERF_HEALTH);
-        let is_server = partition == DEFAULT && servers.contains(&node);
+        let is_server = partition == DEFAULT && server_names.contains(&node);
         peer.is_empty() && !is_server && store.checks.get(&health).is_some()
     };
     store.nodes.rows.keys().filter(|key| has_agent(key)).cloned().collect()
 }
 
 /// Returns the lowercase names of the server nodes.
-pub(super) fn servers(store: &Store) -> Vec<String> {
-    let instances = name_prefix(&Scope::default(), DEFAULT, CONSUL);
+pub(super) fn server_node_names(store: &Store) -> Vec<String> {
+    let instances = name_prefix(&Scope::default(), DEFAULT, CONSUL_SERVICE_NAME);
     let rows = store.services_by_name.range(&instances);
     rows.filter_map(|(key, _)| key.parts_exact::<6>()).map(|[_, _, _, _, node, _]| node).collect()
 }

@@ -2,7 +2,7 @@
 
 use model::connect::CaState;
 
-use super::transaction::{Transaction, stamp};
+use super::transaction::{Transaction, assign_indexes};
 use crate::{Key, Reply};
 
 pub(super) fn initialise(tx: &mut Transaction<'_>, ca: &CaState) -> Reply {
@@ -28,7 +28,7 @@ fn put(tx: &mut Transaction<'_>, ca: &CaState) -> Reply {
     for root in &mut ca.roots {
         let mut previous = stored.iter().flat_map(|stored| &stored.roots);
         let previous = previous.find(|previous| previous.id == root.id);
-        stamp(root, previous, index);
+        assign_indexes(root, previous, index);
     }
     tx.put(|store| &mut store.ca, Key::of(&[]), ca);
     Reply::Bool(true)

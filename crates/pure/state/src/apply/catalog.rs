@@ -8,16 +8,16 @@ use model::{
 };
 
 use super::{
-    checks::{self, is_critical, unknown_service},
+    checks::{self, is_critical, unknown_service_error},
     coordinates, derived_indexes, node_ids, session, tenancy,
-    transaction::{Transaction, Written},
+    transaction::{RowChange, Transaction},
     virtual_addresses,
 };
 use crate::{
     ApplyError, Key, Reply, Store,
     keys::{
-        IndexKeys, check_key, check_key_of_index, checks_of_instance, destination, index_keys,
-        node_key, service_key,
+        IndexKeys, check_key, check_key_from_instance_index, index_keys, instance_checks_prefix,
+        mesh_destination, node_key, service_key,
     },
 };
 
@@ -69,7 +69,7 @@ fn reject_unknown_services(
     for check in checks.iter().filter(|check| !check.service_id.is_empty()) {
         let key = service_key(scope, node, &check.namespace, &check.service_id);
         if new.as_ref() != Some(&key) && store.services.get(&key).is_none() {
-            return Err(unknown_service(check));
+            return Err(unknown_service_error(check));
         }
     }
     Ok(())
@@ -100,7 +100,8 @@ pub(super) fn reject_taken_name(
         return Ok(());
     };
     // A live node without an ID may be given one, but not that of another node.
-    let gains_id = stored.id.is_empty() && node_ids::renamed_by(store, scope, node).is_empty();
+    let gains_id =
+        stored.id.is_empty() && node_ids::nodes_removed_by_rename(store, scope, node).is_empty();
     if gains_id || node.id.is_empty() || stored.id == node.id {
         return Ok(());
     }
@@ -125,15 +126,15 @@ pub(super) fn reject_taken_name(
 
 pub(super) fn put_node(tx: &mut Transaction<'_>, scope: &Scope, node: Node) {
     let key = node_key(scope, &node.node);
-    if let Some(Written { before, now }) = tx.put_row(|store| &mut store.nodes, key, node) {
-        node_ids::index_node_id(tx, scope, before.as_deref(), Some(&now));
+    if let Some(RowChange { before, after }) = tx.put_row(|store| &mut store.nodes, key, node) {
+        node_ids::index_node_id(tx, scope, before.as_deref(), Some(&after));
     }
 }
 
 /// Writes a local node. Its row under a former name is removed, with its services, checks and
 /// sessions.
 pub(super) fn put_or_rename_node(tx: &mut Transaction<'_>, scope: &Scope, node: Node) {
-    for former in node_ids::renamed_by(tx.store, scope, &node) {
+    for former in node_ids::nodes_removed_by_rename(tx.store, scope, &node) {
         remove_node(tx, scope, &former.node);
     }
     put_node(tx, scope, node);
@@ -149,17 +150,17 @@ pub(super) fn put_service(
     virtual_addresses::tag_virtual_addresses(tx, scope, &mut service);
     let key = service_key(scope, node, &service.namespace, &service.id);
     let written = tx.put_row(|store| &mut store.services, key, service);
-    let Some(Written { before, now: service }) = written else { return };
+    let Some(RowChange { before, after: service }) = written else { return };
     let keys = index_keys(scope, node, &service);
     let renamed = before.clone().filter(|before| before.service != service.service);
     let superseded = before.clone().filter(|before| {
-        before.service != service.service || destination(before) != destination(&service)
+        before.service != service.service || mesh_destination(before) != mesh_destination(&service)
     });
     if let Some(before) = before {
         // Remove only obsolete index rows, so that the others keep their Raft index.
         remove_service_indexes(tx, &index_keys(scope, node, &before), Some(&keys));
         if before.service != service.service || before.tags != service.tags {
-            relabel_checks(tx, scope, node, &service);
+            update_check_service_fields(tx, scope, node, &service);
         }
         if differs_only_in_case(&before.service, &service.service) {
             // The key is case-insensitive, but listings and exports show the original casing, so
@@ -209,7 +210,12 @@ fn remove_service_indexes(tx: &mut Transaction<'_>, old: &IndexKeys, next: Optio
 }
 
 /// Updates the service name and tags that are denormalized into an instance's checks.
-fn relabel_checks(tx: &mut Transaction<'_>, scope: &Scope, node: &str, service: &NodeService) {
+fn update_check_service_fields(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    node: &str,
+    service: &NodeService,
+) {
     for key in instance_check_keys(tx.store, scope, node, &service.namespace, &service.id) {
         let Some(check) = tx.store.checks.get(&key) else { continue };
         let mut check = HealthCheck::clone(check);
@@ -227,7 +233,7 @@ pub(super) fn put_check(
     check: HealthCheck,
 ) -> Result<(), ApplyError> {
     if let Some(check) = checks::write(tx, scope, node, check)?.filter(|check| is_critical(check)) {
-        session::end_sessions_of_check(tx, scope, node, &check);
+        session::invalidate_check_sessions(tx, scope, node, &check);
     }
     Ok(())
 }
@@ -235,7 +241,7 @@ pub(super) fn put_check(
 /// Deletes a check and invalidates the sessions that depend on it.
 pub(super) fn remove_check(tx: &mut Transaction<'_>, scope: &Scope, node: &str, key: &Key) {
     if let Some(check) = checks::delete(tx, scope, node, key) {
-        session::end_sessions_of_check(tx, scope, node, &check);
+        session::invalidate_check_sessions(tx, scope, node, &check);
     }
 }
 
@@ -257,8 +263,8 @@ pub(super) fn remove_service(
 }
 
 pub(super) fn remove_node(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
-    session::end_sessions_of_node(tx, scope, node);
-    let services: Vec<Arc<NodeService>> = services_on(tx.store, scope, node);
+    session::invalidate_node_sessions(tx, scope, node);
+    let services: Vec<Arc<NodeService>> = services_on_node(tx.store, scope, node);
     for service in services {
         remove_service(tx, scope, node, &service.namespace, &service.id);
     }
@@ -277,7 +283,7 @@ fn differs_only_in_case(old: &str, new: &str) -> bool {
 }
 
 /// Returns the service instances on a node.
-pub(crate) fn services_on(store: &Store, scope: &Scope, node: &str) -> Vec<Arc<NodeService>> {
+pub(crate) fn services_on_node(store: &Store, scope: &Scope, node: &str) -> Vec<Arc<NodeService>> {
     store.services.range(&node_key(scope, node)).map(|(_, row)| row.value.clone()).collect()
 }
 
@@ -291,7 +297,7 @@ pub(crate) fn instance_check_keys(
 ) -> Vec<Key> {
     store
         .checks_by_instance
-        .range(&checks_of_instance(scope, node, namespace, service_id))
-        .filter_map(|(key, _)| check_key_of_index(key))
+        .range(&instance_checks_prefix(scope, node, namespace, service_id))
+        .filter_map(|(key, _)| check_key_from_instance_index(key))
         .collect()
 }

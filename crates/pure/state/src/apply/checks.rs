@@ -7,7 +7,7 @@ use model::{CheckStatus, HealthCheck, Scope, catalog::SERF_HEALTH, tenancy::defa
 
 use super::{
     derived_indexes,
-    transaction::{Transaction, Written},
+    transaction::{RowChange, Transaction},
 };
 use crate::{
     ApplyError, Key,
@@ -26,17 +26,18 @@ pub(super) fn write(
         check.namespace = default_name();
     }
     if &*check.check_id == SERF_HEALTH && !is_critical(&check) {
-        stop_awaiting(tx, scope, node);
+        end_grace_period(tx, scope, node);
     }
     let key = check_key(scope, node, &check.namespace, &check.check_id);
     if !check.service_id.is_empty() {
         let service = service_key(scope, node, &check.namespace, &check.service_id);
-        let service = tx.store.services.get(&service).ok_or_else(|| unknown_service(&check))?;
+        let service =
+            tx.store.services.get(&service).ok_or_else(|| unknown_service_error(&check))?;
         check.service_name = service.service.clone();
         check.service_tags = service.tags.clone();
     }
     let written = tx.put_row(|store| &mut store.checks, key, check);
-    let Some(Written { before, now: check }) = written else { return Ok(None) };
+    let Some(RowChange { before, after: check }) = written else { return Ok(None) };
     let instance = instance_check_key(scope, node, &check);
     if let Some(before) = &before {
         let old = instance_check_key(scope, node, before);
@@ -62,14 +63,14 @@ pub(super) fn delete(
     tx.remove(|store| &mut store.checks_by_instance, &instance);
     derived_indexes::index_check_status(tx, scope, node, Some(&check), None);
     if &*check.check_id == SERF_HEALTH {
-        stop_awaiting(tx, scope, node);
+        end_grace_period(tx, scope, node);
     }
     Some(check)
 }
 
 /// Ends a restored node's grace period, because its agent rejoined or its `serfHealth` check was
 /// removed.
-fn stop_awaiting(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
+fn end_grace_period(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
     tx.remove(|store| &mut store.awaited_nodes, &node_key(scope, node));
 }
 
@@ -77,6 +78,6 @@ pub(super) fn is_critical(check: &HealthCheck) -> bool {
     &*check.status == CheckStatus::Critical.as_str()
 }
 
-pub(super) fn unknown_service(check: &HealthCheck) -> ApplyError {
+pub(super) fn unknown_service_error(check: &HealthCheck) -> ApplyError {
     ApplyError::UnknownService { service: check.service_id.clone(), check: check.check_id.clone() }
 }

@@ -7,10 +7,10 @@ use model::{ConfigEntry, Indexed, Str, Tenancy, mesh::config_graph};
 
 use super::{
     config_validation, tenancy,
-    transaction::{Transaction, Written, cas_matches},
+    transaction::{RowChange, Transaction, cas_matches},
     virtual_address_sync,
 };
-use crate::{ApplyError, Key, Reply, apply_version::GATEWAYS, keys::config_key};
+use crate::{ApplyError, Key, Reply, apply_version::GATEWAY_STATUS_VERSION, keys::config_key};
 
 pub(super) fn write(
     tx: &mut Transaction<'_>,
@@ -38,9 +38,9 @@ pub(super) fn write(
     let (kind, name) = (entry.kind(), entry.name().clone());
     let written = put_row(tx, &key, entry);
     config_validation::check_config_change(tx.store, &before, tenancy, kind, &name)?;
-    if let Some(Written { before, now }) = written {
-        virtual_address_sync::on_config_change(tx, before.as_deref(), Some(&now));
-        reconcile_gateways_after(tx, &now);
+    if let Some(RowChange { before, after }) = written {
+        virtual_address_sync::on_config_change(tx, before.as_deref(), Some(&after));
+        reconcile_gateways_if_affected(tx, &after);
     }
     Ok(Reply::Bool(true))
 }
@@ -50,7 +50,7 @@ fn put_row(
     tx: &mut Transaction<'_>,
     key: &Key,
     entry: ConfigEntry,
-) -> Option<Written<ConfigEntry>> {
+) -> Option<RowChange<ConfigEntry>> {
     tx.store.config_index.refresh(&tx.store.config);
     let written = tx.put_row(|store| &mut store.config, key.clone(), entry);
     tx.store.config_index.update(&tx.store.config, key);
@@ -65,7 +65,7 @@ pub(super) fn remove_row(tx: &mut Transaction<'_>, key: &Key) -> Option<Arc<Conf
     removed
 }
 
-fn reconcile_gateways_after(tx: &mut Transaction<'_>, changed: &ConfigEntry) {
+fn reconcile_gateways_if_affected(tx: &mut Transaction<'_>, changed: &ConfigEntry) {
     if config_graph::reaches_gateway_route(changed, &config_validation::config_view(tx.store)) {
         reconcile_gateways(tx);
     }
@@ -74,7 +74,7 @@ fn reconcile_gateways_after(tx: &mut Transaction<'_>, changed: &ConfigEntry) {
 /// Updates the status of API gateways and their routes after a change to an entry that
 /// [affects](ConfigEntry::concerns_gateways) them.
 pub(super) fn reconcile_gateways(tx: &mut Transaction<'_>) {
-    if tx.store.apply_version < GATEWAYS {
+    if tx.store.apply_version < GATEWAY_STATUS_VERSION {
         return;
     }
     let updated =
@@ -104,7 +104,7 @@ pub(super) fn remove(
     if let Some(removed) = remove_row(tx, &key) {
         config_validation::check_config_change(tx.store, &before, tenancy, kind, name)?;
         virtual_address_sync::on_config_change(tx, Some(&removed), None);
-        reconcile_gateways_after(tx, &removed);
+        reconcile_gateways_if_affected(tx, &removed);
     }
     Ok(Reply::Bool(true))
 }

@@ -5,14 +5,14 @@ use model::{
     ConfigEntry, Str, Tenancy,
     config_entry::{ChainBudget, Entries, InvalidEntry},
     mesh::{
-        config_graph::{Links, check_change, check_ingress},
+        config_graph::{ReverseLookup, check_change, check_ingress},
         discovery_chain::ServiceId,
     },
 };
 
 use crate::{
     ApplyError, Key, Store,
-    apply_version::{CHAIN_DETOURS, GATEWAYS},
+    apply_version::{CHAIN_LIMITS_VERSION, GATEWAY_STATUS_VERSION},
     config_index::ConfigIndex,
     keys::config_key,
     table::Table,
@@ -27,11 +27,11 @@ pub(super) fn check_config_change(
     name: &Str,
 ) -> Result<(), ApplyError> {
     let spent = ChainBudget::default();
-    let budget = (store.apply_version >= CHAIN_DETOURS).then_some(&spent);
+    let budget = (store.apply_version >= CHAIN_LIMITS_VERSION).then_some(&spent);
     let after = &ConfigView { budget, ..config_view(store) };
     let before = &ConfigView { table: before, index: None, ..*after };
     let mut result = check_change(before, after, tenancy, kind, name);
-    if store.apply_version >= GATEWAYS {
+    if store.apply_version >= GATEWAY_STATUS_VERSION {
         result = result.and_then(|()| check_ingress(before, after, tenancy, kind, name));
     }
     // Check the budget first: validation treats a chain it could not compile as already broken.
@@ -61,8 +61,12 @@ impl Entries for ConfigView<'_> {
         self.index.map_or_else(|| self.table.entries(kind), |index| index.of_kind(kind))
     }
 
-    fn max_chain_detours(&self) -> usize {
-        if self.apply_version < CHAIN_DETOURS { usize::MAX } else { self.table.max_chain_detours() }
+    fn max_failovers_and_redirects(&self) -> usize {
+        if self.apply_version < CHAIN_LIMITS_VERSION {
+            usize::MAX
+        } else {
+            self.table.max_failovers_and_redirects()
+        }
     }
 
     fn chain_budget(&self) -> Option<&ChainBudget> {
@@ -70,16 +74,16 @@ impl Entries for ConfigView<'_> {
     }
 }
 
-impl Links for ConfigView<'_> {
-    fn leading_to(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
+impl ReverseLookup for ConfigView<'_> {
+    fn entries_referencing(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
         match self.index {
             Some(index) => index.leading_to(kind, service),
-            None => self.table.leading_to(kind, service),
+            None => self.table.entries_referencing(kind, service),
         }
     }
 }
 
-impl Links for Table<ConfigEntry> {}
+impl ReverseLookup for Table<ConfigEntry> {}
 
 impl Entries for Table<ConfigEntry> {
     fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {

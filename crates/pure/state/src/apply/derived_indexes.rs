@@ -5,7 +5,7 @@ use model::{HealthCheck, NodeService, Scope};
 
 use super::transaction::Transaction;
 use crate::{
-    backfill::typical_name,
+    backfill::typical_service_name,
     keys::{name_prefix, status_key},
 };
 
@@ -39,7 +39,7 @@ pub(super) fn index_service_name(tx: &mut Transaction<'_>, scope: &Scope, change
     if indexed.is_none() && !changed.kind.is_empty() {
         return;
     }
-    let name = typical_name(tx.store, &key);
+    let name = typical_service_name(tx.store, &key);
     if indexed.map(|indexed| &**indexed) == name.as_ref() {
         return;
     }

@@ -22,7 +22,7 @@ pub(super) fn begin(
     id: &Str,
     peer_id: Option<&Str>,
 ) -> Result<Reply, ApplyError> {
-    let peering = peering::by_id(tx.store, id)?.peering;
+    let peering = peering::get_by_id(tx.store, id)?.peering;
     if !peering.state.is_live() {
         return Err(ApplyError::MarkedForDeletion);
     }
@@ -60,7 +60,7 @@ pub(super) fn retain_imported(
     let list: ServiceList = services.iter().collect();
     let stored = tx.store.imported_names(&peering.partition, &peering.name);
     for QualifiedName { namespace, name } in stored {
-        if list.retains(&namespace, &name) {
+        if list.should_retain(&namespace, &name) {
             continue;
         }
         for instance in stored_instances(tx.store, &name_prefix(&scope, &namespace, &name)) {
@@ -80,7 +80,7 @@ fn replace_service(
     service: &ImportedService,
 ) -> Result<(), ApplyError> {
     for instance in &service.instances {
-        put_imported(tx, scope, peer_name, service, instance)?;
+        put_imported_instance(tx, scope, peer_name, service, instance)?;
     }
     remove_stale_node_checks(tx, scope, service);
     let written: BTreeSet<(String, String)> = service
@@ -114,7 +114,7 @@ fn remove_stale_node_checks(tx: &mut Transaction<'_>, scope: &Scope, service: &I
     }
 }
 
-fn put_imported(
+fn put_imported_instance(
     tx: &mut Transaction<'_>,
     scope: &Scope,
     peer_name: &Str,

@@ -6,11 +6,11 @@ use model::{KvEntry, Str, Tenancy};
 
 use super::{
     tenancy,
-    transaction::{Transaction, Written, cas_matches},
+    transaction::{RowChange, Transaction, cas_matches},
 };
 use crate::{
     ApplyError, Key, Reply, Store, TableId, Touched,
-    apply_version::ONE_TOMBSTONE,
+    apply_version::PREFIX_TOMBSTONE_VERSION,
     keys::{kv_key, kv_prefix, lock_key, session_key},
 };
 
@@ -41,7 +41,7 @@ pub(super) fn acquire(tx: &mut Transaction<'_>, entry: &KvEntry) -> Result<Reply
         return Err(ApplyError::MissingSession);
     }
     let key = kv_key(&tenancy, &entry.key);
-    if is_delayed(tx.store, &key) {
+    if has_lock_delay(tx.store, &key) {
         return Ok(Reply::Bool(false));
     }
     let session = tx.store.sessions.get(&session_key(&tenancy, &entry.session));
@@ -96,7 +96,7 @@ pub(super) fn delete(
 }
 
 /// Returns `true` if a lock delay is in effect for the key.
-pub(super) fn is_delayed(store: &Store, key: &Key) -> bool {
+pub(super) fn has_lock_delay(store: &Store, key: &Key) -> bool {
     store.lock_delays.get(key).is_some_and(|until| **until > store.now)
 }
 
@@ -104,8 +104,8 @@ pub(super) fn is_delayed(store: &Store, key: &Key) -> bool {
 pub(super) fn put_entry(tx: &mut Transaction<'_>, entry: KvEntry) {
     let key = kv_key(&entry.tenancy(), &entry.key);
     let written = tx.put_row(|store| &mut store.kv, key, entry);
-    let Some(Written { before, now }) = written else { return };
-    let [old, new] = [before.as_deref(), Some(&*now)].map(|entry| entry.and_then(lock_key));
+    let Some(RowChange { before, after }) = written else { return };
+    let [old, new] = [before.as_deref(), Some(&*after)].map(|entry| entry.and_then(lock_key));
     if old == new {
         return;
     }
@@ -126,7 +126,7 @@ pub(super) fn remove_entry(tx: &mut Transaction<'_>, key: &Key) -> Option<Arc<Kv
 }
 
 fn remove_entries(tx: &mut Transaction<'_>, prefix: &Key) {
-    if tx.store.apply_version < ONE_TOMBSTONE {
+    if tx.store.apply_version < PREFIX_TOMBSTONE_VERSION {
         let keys: Vec<Key> = tx.store.kv.range(prefix).map(|(key, _)| key.clone()).collect();
         keys.iter().for_each(|key| drop(remove_entry(tx, key)));
         return;

@@ -10,8 +10,8 @@ use model::{Node, Scope, Str};
 use super::transaction::Transaction;
 use crate::{
     Store,
-    apply_version::NODE_RENAMES,
-    keys::{fold, node_id_key, node_id_prefix, node_key, node_of_id_index},
+    apply_version::NODE_RENAMES_VERSION,
+    keys::{fold_case, node_id_key, node_id_prefix, node_key, node_key_from_id_index},
 };
 
 /// Updates `nodes_by_id` when a node changes from `before` to `now`; `None` is absent.
@@ -35,11 +35,11 @@ pub(super) fn index_node_id(
 }
 
 /// Returns the nodes that writing `node` removes under the current apply version.
-pub(super) fn renamed_by(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
-    if store.apply_version < NODE_RENAMES {
+pub(super) fn nodes_removed_by_rename(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
+    if store.apply_version < NODE_RENAMES_VERSION {
         return Vec::new();
     }
-    replaced_by(store, scope, node)
+    nodes_replaced_by(store, scope, node)
 }
 
 /// Returns the nodes that have the ID of `node` under another name.
@@ -47,15 +47,15 @@ pub fn other_nodes_with_id(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc
     if node_id_key(scope, &node.id, &node.node).is_none() {
         return Vec::new();
     }
-    let (prefix, own_key) = (node_id_prefix(scope, &node.id), node_key(scope, &node.node));
-    let keys = store.nodes_by_id.range(&prefix).filter_map(|(key, _)| node_of_id_index(key));
-    keys.filter(|key| *key != own_key).filter_map(|key| store.nodes.get(&key).cloned()).collect()
+    let (prefix, this_key) = (node_id_prefix(scope, &node.id), node_key(scope, &node.node));
+    let keys = store.nodes_by_id.range(&prefix).filter_map(|(key, _)| node_key_from_id_index(key));
+    keys.filter(|key| *key != this_key).filter_map(|key| store.nodes.get(&key).cloned()).collect()
 }
 
 /// Returns the nodes that `node` replaces: those with its ID, unless its name already has that ID.
-pub(crate) fn replaced_by(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
+pub(crate) fn nodes_replaced_by(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
     let stored = store.nodes.get(&node_key(scope, &node.node));
-    if stored.is_some_and(|stored| fold(&stored.id) == fold(&node.id)) {
+    if stored.is_some_and(|stored| fold_case(&stored.id) == fold_case(&node.id)) {
         return Vec::new();
     }
     other_nodes_with_id(store, scope, node)
@@ -66,7 +66,7 @@ pub fn duplicate_node_ids(store: &Store) -> BTreeMap<(Str, Str), Vec<Str>> {
     let mut names: BTreeMap<(Str, Str), Vec<Str>> = BTreeMap::new();
     let nodes = store.nodes.rows.values().map(|row| &row.value);
     for node in nodes.filter(|node| node.peer_name.is_empty() && !node.id.is_empty()) {
-        let id = (node.partition.clone(), Str::from(&*fold(&node.id)));
+        let id = (node.partition.clone(), Str::from(&*fold_case(&node.id)));
         names.entry(id).or_default().push(node.node.clone());
     }
     names.retain(|_, names| names.len() > 1);

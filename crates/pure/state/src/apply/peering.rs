@@ -8,14 +8,14 @@ use model::{
 use super::{catalog, import_budget, peering_tombstones, transaction::Transaction};
 use crate::{
     ApplyError, Key, Reply, Store,
-    apply_version::PEERING_TOMBSTONES,
+    apply_version::PEERING_TOMBSTONES_VERSION,
     keys::{peering_key, scope_prefix},
 };
 
 /// Maximum number of nodes removed by one cleanup command.
-const CLEANUP_NODES: usize = 128;
+const CLEANUP_BATCH_SIZE: usize = 128;
 
-pub(super) fn by_id(store: &Store, id: &Str) -> Result<StoredPeering, ApplyError> {
+pub(super) fn get_by_id(store: &Store, id: &Str) -> Result<StoredPeering, ApplyError> {
     store
         .peerings_by_id
         .get(&Key::of(&[id]))
@@ -30,7 +30,7 @@ pub(super) fn require_epoch(
     id: &Str,
     epoch: u64,
 ) -> Result<StoredPeering, ApplyError> {
-    let peering = by_id(store, id)?;
+    let peering = get_by_id(store, id)?;
     let current = store.imports.get(&Key::of(&[id])).map(|import| import.epoch);
     if current != Some(epoch) || !peering.peering.state.is_live() {
         return Err(ApplyError::StaleEpoch);
@@ -57,13 +57,13 @@ pub(super) fn put_peering(tx: &mut Transaction<'_>, mut row: StoredPeering) {
     tx.put(|store| &mut store.peerings, key, row);
 }
 
-pub(super) fn generate(
+pub(super) fn generate_token(
     tx: &mut Transaction<'_>,
     row: &StoredPeering,
     establishment: &Secret<String>,
 ) -> Result<Reply, ApplyError> {
     tx.store.require_partition(&row.peering.partition)?;
-    may_generate(tx.store, &row.peering.partition, &row.peering.name)?;
+    check_can_generate(tx.store, &row.peering.partition, &row.peering.name)?;
     let key = peering_key(&row.peering.partition, &row.peering.name);
     let id = match tx.store.peerings.get(&key).cloned() {
         Some(stored) if stored.peering.state.is_live() => stored.peering.id.clone(),
@@ -79,35 +79,36 @@ pub(super) fn generate(
     Ok(Reply::Done)
 }
 
-pub(super) fn exchange(
+pub(super) fn exchange_secret(
     tx: &mut Transaction<'_>,
     id: &Str,
     establishment: &Secret<String>,
     pending: &Secret<String>,
 ) -> Result<Reply, ApplyError> {
     let mut secrets = secrets(tx.store, id);
-    let is_valid = secrets.establishment.take().is_some_and(|stored| stored.matches(establishment));
+    let is_valid =
+        secrets.establishment.take().is_some_and(|stored| stored.constant_time_eq(establishment));
     if !is_valid || establishment.expose().is_empty() {
-        return Err(ApplyError::EstablishmentSecret);
+        return Err(ApplyError::InvalidEstablishmentSecret);
     }
     secrets.pending = Some(pending.clone());
     tx.put(|store| &mut store.secrets, Key::of(&[id]), secrets);
     Ok(Reply::Done)
 }
 
-pub(super) fn promote(
+pub(super) fn promote_secret(
     tx: &mut Transaction<'_>,
     id: &Str,
     pending: &Secret<String>,
     remote: &RemoteInfo,
 ) -> Result<Reply, ApplyError> {
-    let mut row = by_id(tx.store, id)?;
+    let mut row = get_by_id(tx.store, id)?;
     if !row.peering.state.is_live() {
         return Err(ApplyError::MarkedForDeletion);
     }
     let mut secrets = secrets(tx.store, id);
-    if !secrets.pending.take().is_some_and(|stored| stored.matches(pending)) {
-        return Err(ApplyError::StreamSecret);
+    if !secrets.pending.take().is_some_and(|stored| stored.constant_time_eq(pending)) {
+        return Err(ApplyError::InvalidStreamSecret);
     }
     secrets.active = Some(pending.clone());
     tx.put(|store| &mut store.secrets, Key::of(&[id]), secrets);
@@ -122,7 +123,7 @@ pub(super) fn establish(
     active: &Secret<String>,
 ) -> Result<Reply, ApplyError> {
     tx.store.require_partition(&row.peering.partition)?;
-    may_establish(tx.store, &row.peering.partition, &row.peering.name)?;
+    check_can_establish(tx.store, &row.peering.partition, &row.peering.name)?;
     let mut next = row.clone();
     next.peering.state = PeeringState::Establishing;
     let key = peering_key(&row.peering.partition, &row.peering.name);
@@ -195,7 +196,7 @@ pub(super) fn terminate(tx: &mut Transaction<'_>, id: &Str, epoch: Option<u64>) 
     if epoch.is_none() && peering_tombstones::remove(tx, id) {
         return Reply::Bool(true);
     }
-    let Ok(mut row) = by_id(tx.store, id) else { return Reply::Bool(false) };
+    let Ok(mut row) = get_by_id(tx.store, id) else { return Reply::Bool(false) };
     let current = tx.store.imports.get(&Key::of(&[id])).map(|import| import.epoch);
     if !row.peering.state.is_live() || (epoch.is_some() && epoch != current) {
         return Reply::Bool(false);
@@ -213,7 +214,7 @@ fn revoke_stream(tx: &mut Transaction<'_>, id: &Str) {
 }
 
 pub(super) fn cleanup(tx: &mut Transaction<'_>, id: &Str) -> Reply {
-    let Ok(row) = by_id(tx.store, id) else { return Reply::Bool(false) };
+    let Ok(row) = get_by_id(tx.store, id) else { return Reply::Bool(false) };
     let peering = &row.peering;
     if peering.state.is_live() {
         return Reply::Bool(false);
@@ -227,13 +228,13 @@ pub(super) fn cleanup(tx: &mut Transaction<'_>, id: &Str) -> Reply {
         .store
         .nodes
         .range(&prefix)
-        .take(CLEANUP_NODES)
+        .take(CLEANUP_BATCH_SIZE)
         .map(|(_, row)| row.value.node.to_string())
         .collect();
     for node in &nodes {
         catalog::remove_node(tx, &scope, node);
     }
-    if nodes.len() == CLEANUP_NODES {
+    if nodes.len() == CLEANUP_BATCH_SIZE {
         return Reply::Bool(true);
     }
     let key = peering_key(&peering.partition, &peering.name);
@@ -249,7 +250,7 @@ pub(super) fn cleanup(tx: &mut Transaction<'_>, id: &Str) -> Reply {
     Reply::Bool(false)
 }
 
-pub(super) fn trust_bundle_put(
+pub(super) fn put_trust_bundle(
     tx: &mut Transaction<'_>,
     id: &Str,
     epoch: u64,
@@ -291,11 +292,11 @@ pub(super) fn put_addresses(
 }
 
 /// Checks that a token can be generated for this peering name.
-fn may_generate(store: &Store, partition: &str, name: &str) -> Result<(), ApplyError> {
+fn check_can_generate(store: &Store, partition: &str, name: &str) -> Result<(), ApplyError> {
     let Some(stored) = store.peerings.get(&peering_key(partition, name)) else { return Ok(()) };
     match stored.peering.state {
         PeeringState::Deleting => Err(ApplyError::MarkedForDeletion),
-        PeeringState::Terminated if store.apply_version >= PEERING_TOMBSTONES => Ok(()),
+        PeeringState::Terminated if store.apply_version >= PEERING_TOMBSTONES_VERSION => Ok(()),
         PeeringState::Terminated => Err(ApplyError::Terminated(stored.peering.name.clone())),
         _ if stored.is_dialer() => Err(ApplyError::IsDialer(stored.peering.name.clone())),
         _ => Ok(()),
@@ -306,11 +307,11 @@ fn may_generate(store: &Store, partition: &str, name: &str) -> Result<(), ApplyE
 ///
 /// # Errors
 /// Fails if the name belongs to an acceptor or to a peering that is being deleted.
-pub fn may_establish(store: &Store, partition: &str, name: &str) -> Result<(), ApplyError> {
+pub fn check_can_establish(store: &Store, partition: &str, name: &str) -> Result<(), ApplyError> {
     let Some(stored) = store.peerings.get(&peering_key(partition, name)) else { return Ok(()) };
     match stored.peering.state {
         PeeringState::Deleting => Err(ApplyError::MarkedForDeletion),
-        PeeringState::Terminated if store.apply_version >= PEERING_TOMBSTONES => Ok(()),
+        PeeringState::Terminated if store.apply_version >= PEERING_TOMBSTONES_VERSION => Ok(()),
         _ if stored.is_dialer() => Ok(()),
         _ => Err(ApplyError::IsAcceptor(stored.peering.name.clone())),
     }
@@ -318,12 +319,12 @@ pub fn may_establish(store: &Store, partition: &str, name: &str) -> Result<(), A
 
 /// Returns `true` if a terminated peering still holds CA certificates that cleanup should remove.
 fn has_leftover_roots(store: &Store, row: &StoredPeering) -> bool {
-    store.apply_version >= PEERING_TOMBSTONES && !row.peering.peer_ca_pems.is_empty()
+    store.apply_version >= PEERING_TOMBSTONES_VERSION && !row.peering.peer_ca_pems.is_empty()
 }
 
 /// Returns `true` if this peer ever connected. A missing stream then counts as a failure, even on a
 /// server that has just started.
-pub fn had_stream(store: &Store, peering: &Peering) -> bool {
+pub fn has_ever_connected(store: &Store, peering: &Peering) -> bool {
     let key = peering_key(&peering.partition, &peering.name);
     // A dialer's trust bundle may come from a cluster it dialed earlier. For an acceptor the bundle
     // suffices: a Consul archive has no other trace of a stream.

@@ -6,7 +6,7 @@ use model::{
 };
 
 use super::transaction::Transaction;
-use crate::{Key, Store, apply_version::PEERING_TOMBSTONES};
+use crate::{Key, Store, apply_version::PEERING_TOMBSTONES_VERSION};
 
 /// Maximum age of a tombstone, in nanoseconds: 30 days.
 const RETENTION_NANOS: i64 = 30 * 24 * 60 * 60 * 1_000_000_000;
@@ -17,7 +17,7 @@ const MAX_TOMBSTONES: usize = 1_024;
 /// the peer terminated the peering: an earlier dialer, since replaced by another cluster with a
 /// newer token, may still connect.
 pub(super) fn create(tx: &mut Transaction<'_>, row: &StoredPeering) {
-    if tx.store.apply_version < PEERING_TOMBSTONES {
+    if tx.store.apply_version < PEERING_TOMBSTONES_VERSION {
         return;
     }
     let id = Key::of(&[&row.peering.id]);

@@ -5,7 +5,7 @@ use model::{PreparedQuery, Session, Tenancy, acl::is_uuid};
 use super::{tenancy, transaction::Transaction};
 use crate::{
     ApplyError, Key, Reply, Store,
-    keys::{QueryKeys, queries_of_session, query_key, query_of_session_index},
+    keys::{QueryKeys, query_key, query_key_from_session_index, session_queries_prefix},
 };
 
 pub(super) fn put(
@@ -106,9 +106,9 @@ fn remove_query_indexes(tx: &mut Transaction<'_>, keys: &QueryKeys) {
 }
 
 pub(super) fn delete_session_queries(tx: &mut Transaction<'_>, session: &Session) {
-    let prefix = queries_of_session(session);
+    let prefix = session_queries_prefix(session);
     let rows = tx.store.prepared_queries_by_session.range(&prefix);
-    let bound: Vec<Key> = rows.filter_map(|(key, _)| query_of_session_index(key)).collect();
+    let bound: Vec<Key> = rows.filter_map(|(key, _)| query_key_from_session_index(key)).collect();
     for key in &bound {
         remove_prepared_query(tx, key);
     }

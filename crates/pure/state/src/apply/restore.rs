@@ -3,7 +3,7 @@
 
 use model::{
     Scope, Secret, Str, Tenancy,
-    catalog::{CONSUL, Registration, SERF_HEALTH},
+    catalog::{CONSUL_SERVICE_NAME, Registration, SERF_HEALTH},
     tenancy::DEFAULT,
 };
 use serde_bytes::ByteBuf;
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     ApplyError, Key, Reply, Store, TableId,
-    keys::{node_key, sessions_of_node},
+    keys::{node_key, node_sessions_prefix},
     restored::unpack_from_log,
     table::Table,
 };
@@ -54,8 +54,8 @@ pub(super) fn restore(
         return Err(ApplyError::Restore("another restore started in the meantime".into()));
     }
     let restored = unpack_from_log(&received);
-    replace_with(tx, restored.map_err(|error| ApplyError::Restore(error.to_string()))?)?;
-    awaited_nodes::await_agents(tx, node_grace);
+    replace_store(tx, restored.map_err(|error| ApplyError::Restore(error.to_string()))?)?;
+    awaited_nodes::start_grace_period(tx, node_grace);
     Ok(Reply::Index(tx.index()))
 }
 
@@ -66,7 +66,7 @@ fn discard_parts(tx: &mut Transaction<'_>) {
 
 /// Replaces all rows, keeping the clock, the reply cache and the apply version. The index rises
 /// above any that either cluster has returned, so that every blocking query wakes.
-fn replace_with(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyError> {
+fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyError> {
     if restored.index >= INDEX_LIMIT {
         return Err(ApplyError::Restore(format!("its index {} is out of range", restored.index)));
     }
@@ -94,7 +94,7 @@ fn replace_with(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyEr
 }
 
 /// Returns `true` if archive parts are staged. The restore may have been abandoned.
-pub fn is_being_restored(store: &Store) -> bool {
+pub fn has_staged_restore(store: &Store) -> bool {
     !store.restores.rows.is_empty()
 }
 
@@ -105,7 +105,7 @@ pub fn discard_ca(store: &mut Store) {
 
 /// Returns the nodes registered as servers, except `local_node`.
 pub fn servers_other_than(store: &Store, local_node: &str) -> Vec<String> {
-    awaited_nodes::servers(store)
+    awaited_nodes::server_node_names(store)
         .into_iter()
         .filter(|node| !node.eq_ignore_ascii_case(local_node))
         .collect()
@@ -117,9 +117,9 @@ pub fn replace_servers(store: &mut Store, mut registration: Registration) -> usi
     store.index = store.index.saturating_add(1);
     let scope = Scope::default();
     let tx = &mut Transaction::new(store);
-    for node in awaited_nodes::servers(tx.store) {
-        catalog::remove_service(tx, &scope, &node, DEFAULT, CONSUL);
-        if !is_used(tx.store, &scope, &node) {
+    for node in awaited_nodes::server_node_names(tx.store) {
+        catalog::remove_service(tx, &scope, &node, DEFAULT, CONSUL_SERVICE_NAME);
+        if !is_node_in_use(tx.store, &scope, &node) {
             catalog::remove_node(tx, &scope, &node);
         }
     }
@@ -134,13 +134,13 @@ pub fn replace_servers(store: &mut Store, mut registration: Registration) -> usi
         // Cannot fail for a node-level check.
         let _ = catalog::put_check(tx, &scope, &name, check);
     }
-    awaited_nodes::nodes_of_absent_agents(store).len()
+    awaited_nodes::client_agent_nodes(store).len()
 }
 
 /// Returns `true` if the node has services, sessions, or checks other than `serfHealth`.
-fn is_used(store: &Store, scope: &Scope, node: &str) -> bool {
+fn is_node_in_use(store: &Store, scope: &Scope, node: &str) -> bool {
     let prefix = node_key(scope, node);
-    let sessions = sessions_of_node(&Tenancy::all_namespaces(&scope.partition), node);
+    let sessions = node_sessions_prefix(&Tenancy::all_namespaces(&scope.partition), node);
     store.services.range(&prefix).next().is_some()
         || store.sessions_by_node.range(&sessions).next().is_some()
         || store.checks.range(&prefix).any(|(_, row)| &*row.value.check_id != SERF_HEALTH)

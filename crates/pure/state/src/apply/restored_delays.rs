@@ -1,18 +1,18 @@
 //! Caps restored lock delays, which were measured on another cluster's clock.
 
 use super::transaction::Transaction;
-use crate::{Key, apply_version::WALL_CLOCK};
+use crate::{Key, apply_version::WALL_CLOCK_VERSION};
 
 /// The maximum `LockDelay` of a session, in milliseconds.
-const MAX_LOCK_DELAY: u64 = 60_000;
+const MAX_LOCK_DELAY_MS: u64 = 60_000;
 
-/// Caps every lock delay at [`MAX_LOCK_DELAY`] from now. Otherwise a snapshot taken while the clock
+/// Caps every lock delay at [`MAX_LOCK_DELAY_MS`] from now. Otherwise a snapshot taken while the clock
 /// was days ahead would block its keys for days.
 pub(super) fn limit_lock_delays(tx: &mut Transaction<'_>) {
-    if tx.store.apply_version < WALL_CLOCK {
+    if tx.store.apply_version < WALL_CLOCK_VERSION {
         return;
     }
-    let (index, limit) = (tx.index(), tx.store.now.saturating_add(MAX_LOCK_DELAY));
+    let (index, limit) = (tx.index(), tx.store.now.saturating_add(MAX_LOCK_DELAY_MS));
     let rows = tx.store.lock_delays.rows.iter();
     let late: Vec<Key> =
         rows.filter(|(_, row)| *row.value > limit).map(|(key, _)| key.clone()).collect();

@@ -13,9 +13,9 @@ use super::{
 use crate::{
     ApplyError, Key, Reply, Store, TableId, Touched,
     keys::{
-        SessionKeys, check_key, locked_key, node_key, session_key, session_keys,
-        session_locks_prefix, session_of_check_index, session_of_node_index, sessions_of_check,
-        sessions_of_node,
+        SessionKeys, check_key, check_sessions_prefix, kv_key_from_lock_index, node_key,
+        node_sessions_prefix, session_key, session_key_from_check_index,
+        session_key_from_node_index, session_keys, session_locks_prefix,
     },
 };
 
@@ -53,33 +53,34 @@ pub(super) fn insert_session(tx: &mut Transaction<'_>, session: &Session) {
 }
 
 pub(super) fn destroy(tx: &mut Transaction<'_>, tenancy: &Tenancy, id: &str) -> Reply {
-    end_session(tx, &session_key(tenancy, id));
+    invalidate_session(tx, &session_key(tenancy, id));
     Reply::Bool(true)
 }
 
 pub(super) fn expire(tx: &mut Transaction<'_>, sessions: &[(Tenancy, Str)]) -> Reply {
     for (tenancy, id) in sessions {
-        end_session(tx, &session_key(tenancy, id));
+        invalidate_session(tx, &session_key(tenancy, id));
     }
     Reply::Done
 }
 
-pub(super) fn end_sessions_of_node(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
+pub(super) fn invalidate_node_sessions(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
     if scope.is_local() {
-        let prefix = sessions_of_node(&Tenancy::all_namespaces(&scope.partition), node);
+        let prefix = node_sessions_prefix(&Tenancy::all_namespaces(&scope.partition), node);
         let rows = tx.store.sessions_by_node.range(&prefix);
-        let ended: Vec<Key> = rows.filter_map(|(key, _)| session_of_node_index(key)).collect();
-        ended.iter().for_each(|session| end_session(tx, session));
+        let ended: Vec<Key> =
+            rows.filter_map(|(key, _)| session_key_from_node_index(key)).collect();
+        ended.iter().for_each(|session| invalidate_session(tx, session));
     }
 }
 
-pub(super) fn end_sessions_of_check(
+pub(super) fn invalidate_check_sessions(
     tx: &mut Transaction<'_>,
     scope: &Scope,
     node: &str,
     check: &HealthCheck,
 ) {
-    detach_from_check(tx, scope, node, check, end_session);
+    detach_from_check(tx, scope, node, check, invalidate_session);
 }
 
 /// Unlinks each session that depends on `check`, and passes its key to `end`.
@@ -91,14 +92,14 @@ fn detach_from_check(
     mut end: impl FnMut(&mut Transaction<'_>, &Key),
 ) {
     if scope.is_local() {
-        let prefix = sessions_of_check(scope, node, &check.namespace, &check.check_id);
+        let prefix = check_sessions_prefix(scope, node, &check.namespace, &check.check_id);
         let rows = tx.store.sessions_by_check.range(&prefix);
         let rows: Vec<Key> = rows.map(|(key, _)| key.clone()).collect();
         for row in rows {
             // Removing the index row ensures that the session is queued only once, however often
             // the check fails meanwhile.
             tx.store.sessions_by_check.remove_untracked(&row);
-            if let Some(session) = session_of_check_index(&row) {
+            if let Some(session) = session_key_from_check_index(&row) {
                 end(tx, &session);
             }
         }
@@ -107,24 +108,24 @@ fn detach_from_check(
 
 /// Invalidates a session and its dependents. Invalidation can fail a check that other sessions
 /// depend on, so a queue is used to keep long chains from overflowing the stack.
-pub(super) fn end_session(tx: &mut Transaction<'_>, key: &Key) {
+pub(super) fn invalidate_session(tx: &mut Transaction<'_>, key: &Key) {
     let mut queue = VecDeque::from([key.clone()]);
     while let Some(next) = queue.pop_front() {
-        end_one_session(tx, &next, &mut queue);
+        invalidate_one_session(tx, &next, &mut queue);
     }
 }
 
 /// Removes a session, if it still exists, and releases its locks.
-fn end_one_session(tx: &mut Transaction<'_>, key: &Key, queue: &mut VecDeque<Key>) {
+fn invalidate_one_session(tx: &mut Transaction<'_>, key: &Key, queue: &mut VecDeque<Key>) {
     let Some(session) = tx.remove(|store| &mut store.sessions, key) else { return };
     let SessionKeys { by_node, by_check, .. } = session_keys(&session);
-    let (index, group) = (tx.index(), sessions_of_node(&session.tenancy(), &session.node));
+    let (index, group) = (tx.index(), node_sessions_prefix(&session.tenancy(), &session.node));
     tx.store.sessions_by_node.remove_from_group(index, &by_node, &group);
     tx.touched.push(Touched { table: TableId::SessionsByNode, key: by_node });
     by_check.iter().for_each(|key| tx.store.sessions_by_check.remove_untracked(key));
     let locks = session_locks_prefix(&session);
     let rows = tx.store.locks.range(&locks);
-    let held: Vec<Key> = rows.filter_map(|(key, _)| locked_key(key)).collect();
+    let held: Vec<Key> = rows.filter_map(|(key, _)| kv_key_from_lock_index(key)).collect();
     for key in &held {
         release_lock(tx, key, &session);
     }

@@ -16,35 +16,35 @@ pub(super) fn require_tenancy(store: &Store, tenancy: &Tenancy) -> Result<(), Ap
     require_namespace(store, &tenancy.partition, &tenancy.namespace)
 }
 
-pub(super) fn partition_put(
+pub(super) fn put_partition(
     tx: &mut Transaction<'_>,
     partition: &Partition,
     create: bool,
 ) -> Result<Reply, ApplyError> {
-    partition.validate().map_err(invalid)?;
+    partition.validate().map_err(invalid_name_error)?;
     put_tenancy(tx, Partition { deleted_at: None, ..partition.clone() }, create)
 }
 
-pub(super) fn partition_delete(tx: &mut Transaction<'_>, name: &Str) -> Result<Reply, ApplyError> {
-    mark_tenancy::<Partition>(tx, &Key::of(&[name]), name)
+pub(super) fn delete_partition(tx: &mut Transaction<'_>, name: &Str) -> Result<Reply, ApplyError> {
+    mark_for_deletion::<Partition>(tx, &Key::of(&[name]), name)
 }
 
-pub(super) fn namespace_put(
+pub(super) fn put_namespace(
     tx: &mut Transaction<'_>,
     namespace: &Namespace,
     create: bool,
 ) -> Result<Reply, ApplyError> {
-    namespace.validate().map_err(invalid)?;
+    namespace.validate().map_err(invalid_name_error)?;
     tx.store.require_partition(&namespace.partition)?;
     put_tenancy(tx, Namespace { deleted_at: None, ..namespace.clone() }, create)
 }
 
-pub(super) fn namespace_delete(
+pub(super) fn delete_namespace(
     tx: &mut Transaction<'_>,
     tenancy: &Tenancy,
 ) -> Result<Reply, ApplyError> {
     let key = Key::of(&[&tenancy.partition, &tenancy.namespace]);
-    mark_tenancy::<Namespace>(tx, &key, &tenancy.namespace)
+    mark_for_deletion::<Namespace>(tx, &key, &tenancy.namespace)
 }
 
 fn put_tenancy<R: TenancyRow>(
@@ -60,7 +60,7 @@ fn put_tenancy<R: TenancyRow>(
     Ok(Reply::Done)
 }
 
-fn mark_tenancy<R: TenancyRow>(
+fn mark_for_deletion<R: TenancyRow>(
     tx: &mut Transaction<'_>,
     key: &Key,
     name: &str,
@@ -71,7 +71,7 @@ fn mark_tenancy<R: TenancyRow>(
     let now = tx.now();
     let Some(stored) = (R::TABLE)(tx.store).get(key) else { return Ok(Reply::Bool(false)) };
     if stored.deleted_at().is_none() {
-        let marked = stored.marked(now);
+        let marked = stored.marked_for_deletion(now);
         tx.put_row(R::TABLE, key.clone(), marked);
     }
     Ok(Reply::Bool(true))
@@ -87,7 +87,7 @@ trait TenancyRow: Indexed {
     fn name(&self) -> &str;
     fn deleted_at(&self) -> Option<Timestamp>;
     /// Returns a copy marked for deletion at `now`.
-    fn marked(&self, now: Timestamp) -> Self;
+    fn marked_for_deletion(&self, now: Timestamp) -> Self;
 }
 
 impl TenancyRow for Partition {
@@ -106,7 +106,7 @@ impl TenancyRow for Partition {
         self.deleted_at
     }
 
-    fn marked(&self, now: Timestamp) -> Self {
+    fn marked_for_deletion(&self, now: Timestamp) -> Self {
         Self { deleted_at: Some(now), ..self.clone() }
     }
 }
@@ -127,7 +127,7 @@ impl TenancyRow for Namespace {
         self.deleted_at
     }
 
-    fn marked(&self, now: Timestamp) -> Self {
+    fn marked_for_deletion(&self, now: Timestamp) -> Self {
         Self { deleted_at: Some(now), ..self.clone() }
     }
 }
@@ -146,20 +146,22 @@ pub(super) fn require_namespace(
             partition: partition.into(),
             namespace: namespace.into(),
         }),
-        Some(row) if row.deleted_at.is_some() => Err(deleting(Namespace::TYPE_NAME, namespace)),
+        Some(row) if row.deleted_at.is_some() => {
+            Err(deleting_error(Namespace::TYPE_NAME, namespace))
+        }
         Some(_) => Ok(()),
     }
 }
 
 /// Returns the partitions marked for deletion.
-pub fn marked_partitions(store: &Store) -> Vec<Str> {
+pub fn partitions_pending_deletion(store: &Store) -> Vec<Str> {
     let marked = |row: &&Arc<Partition>| row.deleted_at.is_some();
     let rows = store.partitions.rows.values().map(|row| &row.value);
     rows.filter(marked).map(|row| row.name.clone()).collect()
 }
 
 /// Returns the namespaces marked for deletion.
-pub fn marked_namespaces(store: &Store) -> Vec<Tenancy> {
+pub fn namespaces_pending_deletion(store: &Store) -> Vec<Tenancy> {
     let marked = |row: &&Arc<Namespace>| row.deleted_at.is_some();
     let tenancy = |row: &Arc<Namespace>| Tenancy {
         partition: row.partition.clone(),
@@ -180,7 +182,9 @@ impl Store {
         }
         match self.partitions.get(&Key::of(&[partition])) {
             None => Err(ApplyError::UnknownPartition(partition.into())),
-            Some(row) if row.deleted_at.is_some() => Err(deleting(Partition::TYPE_NAME, partition)),
+            Some(row) if row.deleted_at.is_some() => {
+                Err(deleting_error(Partition::TYPE_NAME, partition))
+            }
             Some(_) => Ok(()),
         }
     }
@@ -206,22 +210,22 @@ fn check_put(
     create: bool,
 ) -> Result<(), ApplyError> {
     match is_marked {
-        _ if name == DEFAULT && create => Err(exists(type_name, name)),
+        _ if name == DEFAULT && create => Err(exists_error(type_name, name)),
         _ if name == DEFAULT => Err(ApplyError::TenancyBuiltin(type_name.into())),
-        Some(true) => Err(deleting(type_name, name)),
-        Some(false) if create => Err(exists(type_name, name)),
+        Some(true) => Err(deleting_error(type_name, name)),
+        Some(false) if create => Err(exists_error(type_name, name)),
         _ => Ok(()),
     }
 }
 
-fn exists(type_name: &str, name: &str) -> ApplyError {
+fn exists_error(type_name: &str, name: &str) -> ApplyError {
     ApplyError::TenancyExists { kind: type_name.into(), name: name.into() }
 }
 
-fn deleting(type_name: &str, name: &str) -> ApplyError {
+fn deleting_error(type_name: &str, name: &str) -> ApplyError {
     ApplyError::TenancyDeleting { kind: type_name.into(), name: name.into() }
 }
 
-fn invalid(error: InvalidTenancyName) -> ApplyError {
+fn invalid_name_error(error: InvalidTenancyName) -> ApplyError {
     ApplyError::TenancyName(error.to_string())
 }

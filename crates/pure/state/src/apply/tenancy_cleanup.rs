@@ -13,18 +13,22 @@ use crate::{
 };
 
 /// Maximum number of rows that one cleanup command removes from each table.
-const CLEANUP_ROWS: usize = 256;
+const CLEANUP_BATCH_SIZE: usize = 256;
 
 /// Runs one cleanup step. Unmarked tenancies are ignored, so a late command is harmless.
-pub(super) fn step(tx: &mut Transaction<'_>, partition: &str, namespace: Option<&str>) -> Reply {
+pub(super) fn run_step(
+    tx: &mut Transaction<'_>,
+    partition: &str,
+    namespace: Option<&str>,
+) -> Reply {
     let has_more = match namespace {
-        Some(namespace) => namespace_cleanup(tx, partition, namespace),
-        None => partition_cleanup(tx, partition),
+        Some(namespace) => clean_up_namespace(tx, partition, namespace),
+        None => clean_up_partition(tx, partition),
     };
     Reply::Bool(has_more)
 }
 
-fn namespace_cleanup(tx: &mut Transaction<'_>, partition: &str, namespace: &str) -> bool {
+fn clean_up_namespace(tx: &mut Transaction<'_>, partition: &str, namespace: &str) -> bool {
     let key = Key::of(&[partition, namespace]);
     if tx.store.namespaces.get(&key).is_none_or(|row| row.deleted_at.is_none()) {
         return false;
@@ -37,7 +41,7 @@ fn namespace_cleanup(tx: &mut Transaction<'_>, partition: &str, namespace: &str)
     false
 }
 
-fn partition_cleanup(tx: &mut Transaction<'_>, partition: &str) -> bool {
+fn clean_up_partition(tx: &mut Transaction<'_>, partition: &str) -> bool {
     let key = Key::of(&[partition]);
     if tx.store.partitions.get(&key).is_none_or(|row| row.deleted_at.is_none()) {
         return false;
@@ -47,7 +51,7 @@ fn partition_cleanup(tx: &mut Transaction<'_>, partition: &str) -> bool {
         .store
         .nodes
         .range(&scope_prefix(&scope))
-        .take(CLEANUP_ROWS)
+        .take(CLEANUP_BATCH_SIZE)
         .map(|(_, row)| row.value.node.clone())
         .collect();
     for node in &nodes {
@@ -97,7 +101,7 @@ fn remove_rows(tx: &mut Transaction<'_>, prefix: &Key) -> bool {
     let has_more = remove_acl_rows(tx, prefix);
     let sessions = next_batch(&tx.store.sessions, prefix);
     for key in &sessions {
-        session::end_session(tx, key);
+        session::invalidate_session(tx, key);
     }
     has_more || [keys, entries, exports, sessions].iter().any(|removed| !removed.is_empty())
 }
@@ -114,10 +118,10 @@ fn remove_acl_rows(tx: &mut Transaction<'_>, prefix: &Key) -> bool {
     }
     for key in &policies {
         // Cannot fail: the key was just listed.
-        let _ = acl::policy_delete(tx, key);
+        let _ = acl::delete_policy(tx, key);
     }
     for key in &roles {
-        let _ = acl::role_delete(tx, key);
+        let _ = acl::delete_role(tx, key);
     }
     for key in &methods {
         tx.remove(|store| &mut store.acl_auth_methods, key);
@@ -145,7 +149,7 @@ fn remove_instances(tx: &mut Transaction<'_>, partition: &str, namespace: &str) 
         .store
         .services_by_name
         .range(&namespace_prefix(&scope, namespace))
-        .take(CLEANUP_ROWS)
+        .take(CLEANUP_BATCH_SIZE)
         .filter_map(|(key, _)| {
             let [_, _, _, _, node, id] = key.parts_exact::<6>()?;
             Some((node, id))
@@ -159,5 +163,5 @@ fn remove_instances(tx: &mut Transaction<'_>, partition: &str, namespace: &str) 
 
 /// Returns the keys that one step removes from `table`.
 fn next_batch<V>(table: &Table<V>, prefix: &Key) -> Vec<Key> {
-    table.range(prefix).take(CLEANUP_ROWS).map(|(key, _)| key.clone()).collect()
+    table.range(prefix).take(CLEANUP_BATCH_SIZE).map(|(key, _)| key.clone()).collect()
 }

@@ -89,15 +89,15 @@ fn secret(text: &str) -> Secret<String> {
     Secret::new(text.to_owned())
 }
 
-fn generate(store: &mut Store, name: &str, id: &str, token: &str) -> Reply {
+fn generate_token(store: &mut Store, name: &str, id: &str, token: &str) -> Reply {
     let command =
         Command::PeeringGenerate { peering: peering(name, id), establishment: secret(token) };
     apply(store, command).reply
 }
 
 /// Creates a peering with a running stream and returns its epoch.
-fn peered(store: &mut Store, name: &str, id: &str) -> u64 {
-    generate(store, name, id, "token");
+fn start_peering(store: &mut Store, name: &str, id: &str) -> u64 {
+    generate_token(store, name, id, "token");
     match apply(store, Command::ImportBegin { id: id.into(), peer_id: None }).reply {
         Reply::Index(epoch) => epoch,
         other => panic!("{other:?}"),
@@ -161,9 +161,9 @@ fn secrets_are_used_once_and_superseded() {
         establishment: secret(with),
         pending: secret(pending),
     };
-    generate(&mut store, "beta", "id-1", "first");
-    generate(&mut store, "beta", "id-ignored", "second");
-    let rejected = Reply::Rejected(ApplyError::EstablishmentSecret);
+    generate_token(&mut store, "beta", "id-1", "first");
+    generate_token(&mut store, "beta", "id-ignored", "second");
+    let rejected = Reply::Rejected(ApplyError::InvalidEstablishmentSecret);
     assert_eq!(apply(&mut store, exchange("first", "p")).reply, rejected, "superseded");
     assert_eq!(apply(&mut store, exchange("second", "p")).reply, Reply::Done);
     assert_eq!(apply(&mut store, exchange("second", "q")).reply, rejected, "used");
@@ -174,11 +174,17 @@ fn secrets_are_used_once_and_superseded() {
         pending: secret(pending),
         remote: RemoteInfo { partition: "".into(), datacenter: "dc2".into() },
     };
-    assert_eq!(apply(&mut store, promote("q")).reply, Reply::Rejected(ApplyError::StreamSecret));
+    assert_eq!(
+        apply(&mut store, promote("q")).reply,
+        Reply::Rejected(ApplyError::InvalidStreamSecret)
+    );
     assert_eq!(apply(&mut store, promote("p")).reply, Reply::Done);
     let secrets = store.peering_secrets("id-1").unwrap();
-    assert!(secrets.active.as_ref().unwrap().matches(&secret("p")) && secrets.pending.is_none());
-    assert_eq!(&*store.peering_with_id("id-1").unwrap().peering.remote.datacenter, "dc2");
+    assert!(
+        secrets.active.as_ref().unwrap().constant_time_eq(&secret("p"))
+            && secrets.pending.is_none()
+    );
+    assert_eq!(&*store.peering_by_id("id-1").unwrap().peering.remote.datacenter, "dc2");
 }
 
 /// Covers peering/T-11.
@@ -192,15 +198,15 @@ fn rejects_role_change_and_token_for_terminated_acceptor() {
         active: secret("a"),
     };
     assert_eq!(apply(&mut store, establish(&dialer)).reply, Reply::Done);
-    let rejected = generate(&mut store, "beta", "id-3", "t");
+    let rejected = generate_token(&mut store, "beta", "id-3", "t");
     assert_eq!(rejected, Reply::Rejected(ApplyError::IsDialer("beta".into())));
 
-    generate(&mut store, "gamma", "id-4", "t");
+    generate_token(&mut store, "gamma", "id-4", "t");
     dialer.peering.name = "gamma".into();
     let rejected = apply(&mut store, establish(&dialer)).reply;
     assert_eq!(rejected, Reply::Rejected(ApplyError::IsAcceptor("gamma".into())));
     apply(&mut store, Command::PeeringTerminate { id: "id-4".into(), epoch: None });
-    let rejected = generate(&mut store, "gamma", "id-5", "t");
+    let rejected = generate_token(&mut store, "gamma", "id-5", "t");
     assert_eq!(rejected, Reply::Rejected(ApplyError::Terminated("gamma".into())));
 }
 
@@ -209,7 +215,7 @@ fn rejects_role_change_and_token_for_terminated_acceptor() {
 fn import_is_diffed_and_isolated_from_local_rows() {
     let mut store = Store::default();
     apply(&mut store, register("n1", "web", "web-1", "passing"));
-    let epoch = peered(&mut store, "beta", "id-1");
+    let epoch = start_peering(&mut store, "beta", "id-1");
     let two =
         vec![instance("n1", "web", "web-1", "critical"), instance("n2", "web", "web-2", "passing")];
     apply(&mut store, import("id-1", epoch, "web", two));
@@ -238,7 +244,7 @@ fn import_is_diffed_and_isolated_from_local_rows() {
 #[test]
 fn removes_imported_node_check_no_longer_sent() {
     let mut store = Store::default();
-    let epoch = peered(&mut store, "beta", "id-1");
+    let epoch = start_peering(&mut store, "beta", "id-1");
     let with_disk = |checked: bool| {
         let mut row = instance("n", "web", "web-1", "passing");
         if checked {
@@ -258,7 +264,7 @@ fn removes_imported_node_check_no_longer_sent() {
 #[test]
 fn partial_import_replaces_only_its_range() {
     let mut store = Store::default();
-    let epoch = peered(&mut store, "beta", "id-1");
+    let epoch = start_peering(&mut store, "beta", "id-1");
     let rows = |ids: &[&str]| ids.iter().map(|id| instance("n", "web", id, "passing")).collect();
     apply(&mut store, import("id-1", epoch, "web", rows(&["a", "b", "c", "d"])));
     let middle = Some(("n".into(), "c".into()));
@@ -320,32 +326,36 @@ fn rejects_stream_to_previous_peer_cluster() {
 #[test]
 fn rejects_stale_epoch_and_deletes_imports_with_peering() {
     let mut store = Store::default();
-    let old = peered(&mut store, "beta", "id-1");
-    let epoch = peered(&mut store, "beta", "id-1");
+    let old = start_peering(&mut store, "beta", "id-1");
+    let epoch = start_peering(&mut store, "beta", "id-1");
     let stale = Reply::Rejected(ApplyError::StaleEpoch);
     let rows = || vec![instance("n1", "web", "web-1", "passing")];
     assert_eq!(apply(&mut store, import("id-1", old, "web", rows())).reply, stale);
     apply(&mut store, import("id-1", epoch, "web", rows()));
     let bundle = TrustBundle { root_pems: vec!["PEM".into()], ..TrustBundle::default() };
     apply(&mut store, Command::TrustBundlePut { id: "id-1".into(), epoch, bundle });
-    assert_eq!(store.peering_with_id("id-1").unwrap().peering.peer_ca_pems, ["PEM\n"]);
+    assert_eq!(store.peering_by_id("id-1").unwrap().peering.peer_ca_pems, ["PEM\n"]);
 
     let delete = Command::PeeringDelete { partition: "default".into(), name: "BETA".into() };
     assert_eq!(apply(&mut store, delete).reply, Reply::Bool(true));
-    let row = store.peering_with_id("id-1").unwrap();
+    let row = store.peering_by_id("id-1").unwrap();
     assert_eq!(row.peering.state, PeeringState::Deleting);
     assert!(row.peering.deleted_at.is_some() && store.peering_secrets("id-1").is_none());
     assert_eq!(apply(&mut store, import("id-1", epoch, "web", rows())).reply, stale);
     assert_eq!(
-        generate(&mut store, "beta", "id-9", "t"),
+        generate_token(&mut store, "beta", "id-9", "t"),
         Reply::Rejected(ApplyError::MarkedForDeletion)
     );
 
     let cleanup = Command::PeeringCleanup { id: "id-1".into() };
     assert_eq!(apply(&mut store, cleanup).reply, Reply::Bool(false));
-    assert!(store.peering_with_id("id-1").is_none());
+    assert!(store.peering_by_id("id-1").is_none());
     assert_eq!(instances(&store, Scope::peer("default", "beta"), "web"), []);
-    assert_eq!(generate(&mut store, "beta", "id-9", "t"), Reply::Done, "the name is free again");
+    assert_eq!(
+        generate_token(&mut store, "beta", "id-9", "t"),
+        Reply::Done,
+        "the name is free again"
+    );
 }
 
 /// Peering names are lowercase, so a consumer with uppercase letters matches no peer
@@ -353,7 +363,7 @@ fn rejects_stale_epoch_and_deletes_imports_with_peering() {
 #[test]
 fn export_consumer_match_is_case_sensitive() {
     let mut store = Store::default();
-    peered(&mut store, "beta", "id-1");
+    start_peering(&mut store, "beta", "id-1");
     apply(&mut store, register("n1", "web", "web-1", "passing"));
     for (consumer, exported) in [("Beta", 0), ("beta", 1)] {
         let json = json!({"Kind": "exported-services", "Services": [
@@ -371,7 +381,7 @@ fn export_consumer_match_is_case_sensitive() {
 #[test]
 fn enforces_per_peer_import_budget() {
     let mut store = Store::default();
-    let epoch = peered(&mut store, "beta", "id-1");
+    let epoch = start_peering(&mut store, "beta", "id-1");
     let large_import = |name: &str, bytes: usize| {
         let mut row = instance("n", name, name, "passing");
         let mut service = NodeService::clone(&row.service);
@@ -431,7 +441,7 @@ fn interrupted_cleanup_releases_import_budget() {
     }
     apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });
     let needs_cleanup =
-        |store: &Store| peering::needs_cleanup(store, &store.peering_with_id("id-1").unwrap());
+        |store: &Store| peering::needs_cleanup(store, &store.peering_by_id("id-1").unwrap());
     let cleanup = || Command::PeeringCleanup { id: "id-1".into() };
     assert!(needs_cleanup(&store));
     assert_eq!(apply(&mut store, cleanup()).reply, Reply::Bool(true), "there is more to do");

@@ -65,26 +65,26 @@ impl<'s> Transaction<'s> {
         table: fn(&mut Store) -> &mut Table<V>,
         key: Key,
         mut row: V,
-    ) -> Option<Written<V>> {
+    ) -> Option<RowChange<V>> {
         let before = table(self.store).get(&key).cloned();
-        if !stamp(&mut row, before.as_deref(), self.index()) {
+        if !assign_indexes(&mut row, before.as_deref(), self.index()) {
             return None;
         }
-        let now = Arc::new(row);
-        self.put(table, key, now.clone());
-        Some(Written { before, now })
+        let after = Arc::new(row);
+        self.put(table, key, after.clone());
+        Some(RowChange { before, after })
     }
 }
 
 /// Previous and new value of a row written by [`Transaction::put_row`].
-pub(super) struct Written<V> {
+pub(super) struct RowChange<V> {
     pub(super) before: Option<Arc<V>>,
-    pub(super) now: Arc<V>,
+    pub(super) after: Arc<V>,
 }
 
 /// Sets the create and modify indexes of `row` for a write at `index` over `stored`. Returns
 /// `false` if the content is unchanged.
-pub(super) fn stamp<V: Indexed>(row: &mut V, stored: Option<&V>, index: u64) -> bool {
+pub(super) fn assign_indexes<V: Indexed>(row: &mut V, stored: Option<&V>, index: u64) -> bool {
     let Some(stored) = stored else {
         row.set_indexes(index, index);
         return true;

@@ -49,7 +49,7 @@ fn apply_operation(tx: &mut Transaction<'_>, operation: &TxnOperation) -> Operat
             catalog::apply_service(tx, *verb, node, service)
         }
         TxnOperation::Check(verb, check) => catalog::apply_check(tx, *verb, check),
-        TxnOperation::EndSession(tenancy, id) => {
+        TxnOperation::DestroySession(tenancy, id) => {
             session::destroy(tx, tenancy, id);
             Ok(Vec::new())
         }

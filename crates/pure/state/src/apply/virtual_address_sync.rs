@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     Key,
-    apply_version::VIRTUAL_ADDRESSES,
-    keys::{destination, instance_of_name_index, name_prefix},
+    apply_version::VIRTUAL_IPS_VERSION,
+    keys::{mesh_destination, name_prefix, service_key_from_name_index},
 };
 
 /// Updates virtual IPs after a config entry changes from `before` to `now`; `None` means absent.
@@ -24,7 +24,7 @@ pub(super) fn on_config_change(
     before: Option<&ConfigEntry>,
     now: Option<&ConfigEntry>,
 ) {
-    if tx.store.apply_version < VIRTUAL_ADDRESSES {
+    if tx.store.apply_version < VIRTUAL_IPS_VERSION {
         return;
     }
     let Some(entry) = now.or(before) else { return };
@@ -33,7 +33,7 @@ pub(super) fn on_config_change(
         virtual_addresses::get_or_allocate_local(tx, &service);
     }
     if entry.kind() == TERMINATING_GATEWAY {
-        retag(tx, &Scope::local(&id.tenancy.partition), &id);
+        refresh_tagged_addresses(tx, &Scope::local(&id.tenancy.partition), &id);
     }
     for ServiceId { tenancy, name } in before.into_iter().flat_map(referenced_services) {
         let scope = Scope::local(&tenancy.partition);
@@ -42,11 +42,15 @@ pub(super) fn on_config_change(
 }
 
 /// Rewrites a service's instances to refresh their tagged addresses.
-fn retag(tx: &mut Transaction<'_>, scope: &Scope, ServiceId { tenancy, name }: &ServiceId) {
+fn refresh_tagged_addresses(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    ServiceId { tenancy, name }: &ServiceId,
+) {
     let prefix = name_prefix(scope, &tenancy.namespace, name);
     let instances = tx.store.services_by_name.range(&prefix);
     let rows = instances.filter_map(|(key, _)| {
-        let instance = instance_of_name_index(key)?;
+        let instance = service_key_from_name_index(key)?;
         let row = tx.store.services.get(&instance)?.clone();
         Some((instance, row))
     });
@@ -64,11 +68,11 @@ fn rewrite_instances(tx: &mut Transaction<'_>, rows: Vec<(Key, Arc<NodeService>)
 
 /// Allocates all missing virtual IPs, after an upgrade or a restore.
 pub(super) fn allocate_all(tx: &mut Transaction<'_>) {
-    if tx.store.apply_version < VIRTUAL_ADDRESSES {
+    if tx.store.apply_version < VIRTUAL_IPS_VERSION {
         return;
     }
     let is_tagged = |service: &NodeService| {
-        destination(service).is_some() || &*service.kind == TERMINATING_GATEWAY
+        mesh_destination(service).is_some() || &*service.kind == TERMINATING_GATEWAY
     };
     let rows = tx.store.services.rows.iter().filter(|(_, row)| is_tagged(&row.value));
     let rows = rows.map(|(key, row)| (key.clone(), row.value.clone())).collect();

@@ -6,11 +6,11 @@ use std::net::Ipv4Addr;
 use model::{
     ConfigEntry, NodeService, Scope, Str, Tenancy,
     catalog::{
-        PeeredName, ServiceAddress, ServiceName, TERMINATING_GATEWAY, VIRTUAL_ADDRESS,
+        PeeredName, ServiceAddress, ServiceName, TERMINATING_GATEWAY, VIRTUAL_IP_TAG,
         VirtualAddress,
     },
     mesh::{
-        config_graph::Links,
+        config_graph::ReverseLookup,
         discovery_chain::ServiceId,
         gateway_service::{ANY_SERVICE, gateway_service_ids},
     },
@@ -20,8 +20,8 @@ use model::{
 use super::{config_validation, transaction::Transaction};
 use crate::{
     ApplyError, Key, Reply, Store,
-    apply_version::VIRTUAL_ADDRESSES,
-    keys::{config_key, destination, name_prefix},
+    apply_version::VIRTUAL_IPS_VERSION,
+    keys::{config_key, mesh_destination, name_prefix},
 };
 
 /// Config entry kinds that allocate a virtual IP for the service they are named after.
@@ -71,7 +71,7 @@ fn allocate_number(tx: &mut Transaction<'_>) -> Option<u32> {
         return key.parts().first()?.parse().ok();
     }
     let last = tx.store.last_virtual_address.get(&all).map_or(0, |last| **last);
-    let next = (last < VirtualAddress::COUNT).then_some(last + 1)?;
+    let next = (last < VirtualAddress::POOL_SIZE).then_some(last + 1)?;
     tx.put(|store| &mut store.last_virtual_address, all, next);
     Some(next)
 }
@@ -83,17 +83,17 @@ pub(super) fn tag_virtual_addresses(
     scope: &Scope,
     service: &mut NodeService,
 ) {
-    if tx.store.apply_version < VIRTUAL_ADDRESSES {
+    if tx.store.apply_version < VIRTUAL_IPS_VERSION {
         return;
     }
-    if let Some(name) = destination(service).filter(|name| !name.is_empty()).cloned() {
+    if let Some(name) = mesh_destination(service).filter(|name| !name.is_empty()).cloned() {
         if let Some(address) = get_or_allocate(tx, scope, &service.namespace, &name) {
             let address = address.to_string().into();
             let address = ServiceAddress { address, port: service.port };
-            service.tagged_addresses.insert(VIRTUAL_ADDRESS.into(), address);
+            service.tagged_addresses.insert(VIRTUAL_IP_TAG.into(), address);
         }
     } else if &*service.kind == TERMINATING_GATEWAY && scope.is_local() {
-        let is_other = |tag: &Str| !tag.starts_with(&format!("{VIRTUAL_ADDRESS}:"));
+        let is_other = |tag: &Str| !tag.starts_with(&format!("{VIRTUAL_IP_TAG}:"));
         service.tagged_addresses.retain(|tag, _| is_other(tag));
         let (partition, namespace) = (scope.partition.clone(), service.namespace.clone());
         let tenancy = Tenancy { partition, namespace };
@@ -102,7 +102,7 @@ pub(super) fn tag_virtual_addresses(
         for linked_service in
             entry.iter().flat_map(|entry| linked_services(entry)).collect::<Vec<_>>()
         {
-            let tag = format!("{VIRTUAL_ADDRESS}:{linked_service}").into();
+            let tag = format!("{VIRTUAL_IP_TAG}:{linked_service}").into();
             if let Some(address) = get_or_allocate_local(tx, &linked_service) {
                 let address = address.to_string().into();
                 service.tagged_addresses.insert(tag, ServiceAddress { address, port: 0 });
@@ -127,7 +127,7 @@ pub(super) fn import_virtual_address(tx: &mut Transaction<'_>, row: VirtualAddre
     let key = name_prefix(&scope, namespace, name);
     let all = Key::of(&[]);
     let last = tx.store.last_virtual_address.get(&all).map_or(0, |last| **last);
-    if (1..=VirtualAddress::COUNT).contains(&row.number) {
+    if (1..=VirtualAddress::POOL_SIZE).contains(&row.number) {
         tx.put(|store| &mut store.last_virtual_address, all, last.max(row.number));
         tx.put_row(|store| &mut store.virtual_addresses, key, row);
     }
@@ -139,7 +139,7 @@ pub(super) fn free_instance_addresses(
     scope: &Scope,
     removed: &NodeService,
 ) {
-    let names = [Some(&removed.service), destination(removed)];
+    let names = [Some(&removed.service), mesh_destination(removed)];
     for name in names.into_iter().flatten() {
         free_virtual_address(tx, scope, &removed.namespace, name);
     }
@@ -207,7 +207,7 @@ fn needs_virtual_address(store: &Store, scope: &Scope, namespace: &Str, name: &S
     let is_linked = || {
         let service = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
         let config = config_validation::config_view(store);
-        let gateways = config.leading_to(TERMINATING_GATEWAY, &service).into_iter();
+        let gateways = config.entries_referencing(TERMINATING_GATEWAY, &service).into_iter();
         let mut linked_services = gateways.flat_map(gateway_service_ids);
         linked_services.any(|item| item.tenancy == tenancy && item.name.eq_ignore_ascii_case(name))
     };

@@ -18,7 +18,7 @@ impl Checksum {
     }
 
     /// Returns the digest in the format of `sha256sum`.
-    pub(super) fn hex(self) -> String {
+    pub(super) fn into_hex(self) -> String {
         hex::encode(self.hash.finalize())
     }
 }

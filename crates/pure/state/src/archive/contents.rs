@@ -29,13 +29,12 @@ impl Record {
         let stored = crate::msgpack::write(Vec::new(), &(key, row.index, &row.value));
         let parts = key.parts();
         // Secrets fail to serialize to human-readable formats.
-        let displayable =
-            serde_json::to_value(&row.value).unwrap_or_else(|_| json!("has a secret"));
+        let redacted = serde_json::to_value(&row.value).unwrap_or_else(|_| json!("has a secret"));
         Self {
             kind,
             size: stored.map_or(0, |bytes| bytes.len() as u64),
             key: if kind == "kv" { parts.last().cloned() } else { None },
-            data: json!({"Key": parts, "Index": row.index, "Row": displayable}),
+            data: json!({"Key": parts, "Index": row.index, "Row": redacted}),
         }
     }
 }
@@ -55,7 +54,7 @@ macro_rules! records {
 tables!(records);
 
 /// Converts a Consul record to JSON, redacting secrets.
-fn displayable(kind: u8, value: &consul_snapshot::Value<'_>) -> Value {
+fn to_redacted_json(kind: u8, value: &consul_snapshot::Value<'_>) -> Value {
     let message = || consul_snapshot::Message::read(value.bytes()?).ok();
     match kind {
         kinds::PEERING => message().map(|row| json!({"ID": row.text(1), "Name": row.text(2)})),
@@ -87,7 +86,12 @@ impl Archive {
             let key = key.filter(|_| kind == kinds::KEY);
             let key = key.map(|key| String::from_utf8_lossy(key).into_owned());
             let size = 1 + encoded.len() as u64 + std::mem::take(&mut header);
-            visit(Record { kind: kinds::name(kind), size, key, data: displayable(kind, &value) });
+            visit(Record {
+                kind: kinds::name(kind),
+                size,
+                key,
+                data: to_redacted_json(kind, &value),
+            });
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::io;
 use super::Record;
 use crate::{
     APPLY_VERSION, ArchiveError, ArchiveSource, FORMAT, Store, consul_snapshot::Value,
-    framing::Values, tables::tables,
+    framing::ValueReader, tables::tables,
 };
 
 /// Size at which a batch of rows is decoded, in bytes.
@@ -24,9 +24,9 @@ pub(super) fn each_record(
     state: &dyn ArchiveSource,
     visit: &mut dyn FnMut(Record),
 ) -> Result<(), ArchiveError> {
-    let mut values = Values::new(state.open().map_err(unreadable)?);
-    for _ in 0..values.enter_map().map_err(unreadable)? {
-        let field = field_name(&mut values)?;
+    let mut values = ValueReader::new(state.open().map_err(row_error)?);
+    for _ in 0..values.enter_map().map_err(row_error)? {
+        let field = read_field_name(&mut values)?;
         let max_supported = match &*field {
             "format" => u64::from(FORMAT),
             "apply_version" => u64::from(APPLY_VERSION),
@@ -35,32 +35,32 @@ pub(super) fn each_record(
                 continue;
             }
             _ => {
-                values.skip().map_err(unreadable)?;
+                values.skip().map_err(row_error)?;
                 continue;
             }
         };
-        if scalar(&mut values, |value| value.number())? > max_supported {
-            return Err(ArchiveError::Newer);
+        if read_scalar(&mut values, |value| value.number())? > max_supported {
+            return Err(ArchiveError::NewerRelease);
         }
     }
     Ok(())
 }
 
 fn each_table_record(
-    values: &mut Values<'_>,
+    values: &mut ValueReader<'_>,
     table: &str,
     visit: &mut dyn FnMut(Record),
 ) -> Result<(), ArchiveError> {
-    for _ in 0..values.enter_map().map_err(unreadable)? {
-        if field_name(values)? != "rows" {
-            values.skip().map_err(unreadable)?;
+    for _ in 0..values.enter_map().map_err(row_error)? {
+        if read_field_name(values)? != "rows" {
+            values.skip().map_err(row_error)?;
             continue;
         }
-        let mut remaining = values.enter_array().map_err(unreadable)?;
+        let mut remaining = values.enter_array().map_err(row_error)?;
         while remaining > 0 {
             let (mut rows, mut count) = (Vec::new(), 0);
             while remaining > 0 && rows.len() < BATCH_BYTES {
-                values.copy(&mut rows, u64::MAX).map_err(unreadable)?;
+                values.copy(&mut rows, u64::MAX).map_err(row_error)?;
                 remaining -= 1;
                 count += 1;
             }
@@ -89,21 +89,21 @@ fn decode_batch(table: &str, count: u32, rows: &[u8]) -> Result<Store, ArchiveEr
     Store::read_snapshot(&snapshot.concat()).map_err(ArchiveError::from_snapshot_error)
 }
 
-fn field_name(values: &mut Values<'_>) -> Result<String, ArchiveError> {
-    scalar(values, |value| Some(String::from_utf8_lossy(value.bytes()?).into_owned()))
+fn read_field_name(values: &mut ValueReader<'_>) -> Result<String, ArchiveError> {
+    read_scalar(values, |value| Some(String::from_utf8_lossy(value.bytes()?).into_owned()))
 }
 
 /// Reads a value that is neither an array nor a map.
-fn scalar<T>(
-    values: &mut Values<'_>,
+fn read_scalar<T>(
+    values: &mut ValueReader<'_>,
     convert: impl FnOnce(&Value<'_>) -> Option<T>,
 ) -> Result<T, ArchiveError> {
     let mut encoded = Vec::new();
-    values.copy(&mut encoded, 1).map_err(unreadable)?;
+    values.copy(&mut encoded, 1).map_err(row_error)?;
     let value = Value::read(&mut &encoded[..]).ok();
-    value.as_ref().and_then(convert).ok_or_else(ArchiveError::bad_rows)
+    value.as_ref().and_then(convert).ok_or_else(ArchiveError::unreadable_rows)
 }
 
-fn unreadable(error: io::Error) -> ArchiveError {
+fn row_error(error: io::Error) -> ArchiveError {
     ArchiveError::from_row_error(&error)
 }

@@ -10,7 +10,7 @@ use std::io::{self, Read, Write};
 use tar::{EntryType, Header};
 
 /// Size of a tar block, in bytes.
-const BLOCK: usize = 512;
+const BLOCK_SIZE: usize = 512;
 
 /// Parsed header of a tar member.
 pub(super) struct MemberHeader {
@@ -21,10 +21,10 @@ pub(super) struct MemberHeader {
 }
 
 /// Reads the next member's header. Returns `None` at the end marker.
-pub(super) fn next(from: &mut impl Read) -> io::Result<Option<MemberHeader>> {
-    let mut block = [0; BLOCK];
+pub(super) fn read_header(from: &mut impl Read) -> io::Result<Option<MemberHeader>> {
+    let mut block = [0; BLOCK_SIZE];
     from.read_exact(&mut block)?;
-    if block == [0; BLOCK] {
+    if block == [0; BLOCK_SIZE] {
         return Ok(None);
     }
     let header = Header::from_byte_slice(&block);
@@ -57,13 +57,13 @@ fn copy_exactly(from: &mut impl Read, bytes: u64, to: &mut dyn Write) -> io::Res
 
 /// Writes a member.
 pub(super) fn write(to: &mut impl Write, name: &str, content: &[u8]) -> io::Result<()> {
-    begin(to, name, content.len() as u64)?;
+    begin_member(to, name, content.len() as u64)?;
     to.write_all(content)?;
-    end(to, content.len() as u64)
+    end_member(to, content.len() as u64)
 }
 
-/// Writes a member's header. The caller then writes the content and calls [`end`].
-pub(super) fn begin(to: &mut impl Write, name: &str, size: u64) -> io::Result<()> {
+/// Writes a member's header. The caller then writes the content and calls [`end_member`].
+pub(super) fn begin_member(to: &mut impl Write, name: &str, size: u64) -> io::Result<()> {
     let mut header = Header::new_ustar();
     // `set_path` would normalize the name.
     header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
@@ -78,15 +78,15 @@ pub(super) fn begin(to: &mut impl Write, name: &str, size: u64) -> io::Result<()
 }
 
 /// Pads a member of `size` bytes to a block boundary.
-pub(super) fn end(to: &mut impl Write, size: u64) -> io::Result<()> {
-    to.write_all(&[0; BLOCK][..padding(size)])
+pub(super) fn end_member(to: &mut impl Write, size: u64) -> io::Result<()> {
+    to.write_all(&[0; BLOCK_SIZE][..padding(size)])
 }
 
 /// Writes the end-of-archive marker.
 pub(super) fn finish(to: &mut impl Write) -> io::Result<()> {
-    to.write_all(&[0; 2 * BLOCK])
+    to.write_all(&[0; 2 * BLOCK_SIZE])
 }
 
 const fn padding(size: u64) -> usize {
-    (BLOCK - (size % BLOCK as u64) as usize) % BLOCK
+    (BLOCK_SIZE - (size % BLOCK_SIZE as u64) as usize) % BLOCK_SIZE
 }

@@ -42,9 +42,9 @@ fn keys(store: &Store) -> (Vec<String>, u64) {
 
 /// Restores `from` into `store` through the log, in parts of `size` bytes.
 fn restore(store: &mut Store, index: u64, from: &Store, size: usize) -> Reply {
-    let packed = pack_for_log(from).unwrap();
+    let encoded = pack_for_log(from).unwrap();
     let mut parts = 0;
-    for bytes in packed.chunks(size) {
+    for bytes in encoded.chunks(size) {
         let bytes = model::Secret::new(bytes.to_vec().into());
         let part = Command::RestorePart { restore: "r".into(), number: parts, bytes };
         assert_eq!(apply(store, index + u64::from(parts), part), Reply::Done);
@@ -55,7 +55,7 @@ fn restore(store: &mut Store, index: u64, from: &Store, size: usize) -> Reply {
 }
 
 /// Packs files as the `tar` command would.
-fn packed(files: &[(&str, &[u8])]) -> Vec<u8> {
+fn pack_files(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut to = GzEncoder::new(Vec::new(), Compression::default());
     for (name, content) in files {
         tar::write(&mut to, name, content).unwrap();
@@ -72,7 +72,7 @@ fn archive_round_trips() {
     let read = Archive::read(&archive(&saved)).unwrap();
     let meta = read.meta();
     assert_eq!((meta.version, &*meta.id, meta.index, meta.term), (2, "3-9-1700", 9, 3));
-    assert_eq!(keys(&read.restored().unwrap().store), keys(&saved));
+    assert_eq!(keys(&read.to_store().unwrap().store), keys(&saved));
 }
 
 #[test]
@@ -100,7 +100,9 @@ fn restore_with_missing_parts_changes_nothing() {
     let mut target = store(5, "old");
     let before = keys(&target);
     let command = Command::Restore { restore: "r".into(), parts: 3, node_grace: 0 };
-    let Reply::Rejected(error) = apply(&mut target, 6, command) else { panic!("the restore was not rejected") };
+    let Reply::Rejected(error) = apply(&mut target, 6, command) else {
+        panic!("the restore was not rejected")
+    };
     assert_eq!(error.to_string(), "nothing was restored: another restore started in the meantime");
     assert_eq!(keys(&target), before);
 }
@@ -108,18 +110,19 @@ fn restore_with_missing_parts_changes_nothing() {
 #[test]
 fn invalid_archives_give_one_line_errors() {
     let error_text = |bytes: &[u8]| Archive::read(bytes).unwrap_err().to_string();
-    let whole = archive(&store(1, "a"));
+    let intact = archive(&store(1, "a"));
     assert_eq!(error_text(b""), "not a snapshot archive: it is empty");
     assert_eq!(error_text(b"nope"), "not a snapshot archive: it is not compressed with gzip");
     let truncated = "the archive is truncated: copy or save it again";
-    assert_eq!(error_text(&whole[..whole.len() - 1]), truncated);
-    assert_eq!(error_text(&whole[..40]), truncated);
+    assert_eq!(error_text(&intact[..intact.len() - 1]), truncated);
+    assert_eq!(error_text(&intact[..40]), truncated);
     let foreign = "not a snapshot archive: unexpected file \"etc/passwd\" in it";
-    assert_eq!(error_text(&packed(&[("etc/passwd", b"x")])), foreign);
+    assert_eq!(error_text(&pack_files(&[("etc/passwd", b"x")])), foreign);
     let wrong = [("meta.json", &b"{}"[..]), ("state.bin", b""), ("SHA256SUMS", b"0  meta.json\n")];
-    let damaged = "the archive is damaged: meta.json does not match its checksum; copy or save it again";
-    assert_eq!(error_text(&packed(&wrong)), damaged);
-    assert_eq!(error_text(&packed(&wrong[..0])), "not a snapshot archive: it has no meta.json");
+    let damaged =
+        "the archive is damaged: meta.json does not match its checksum; copy or save it again";
+    assert_eq!(error_text(&pack_files(&wrong)), damaged);
+    assert_eq!(error_text(&pack_files(&wrong[..0])), "not a snapshot archive: it has no meta.json");
 }
 
 #[test]
@@ -127,22 +130,22 @@ fn accepts_manually_repacked_archive() {
     let mut plain = Vec::new();
     GzDecoder::new(&archive(&store(1, "a"))[..]).read_to_end(&mut plain).unwrap();
     let mut rest = &plain[..];
-    let [meta, state, sums] = [META, STATE, SUMS].map(|name| {
-        let (head, mut content) = (tar::next(&mut rest).unwrap().unwrap(), Vec::new());
+    let [meta, state, sums] = [META_FILE, STATE_FILE, SUMS_FILE].map(|name| {
+        let (head, mut content) = (tar::read_header(&mut rest).unwrap().unwrap(), Vec::new());
         assert_eq!(head.name, name);
         tar::copy(&mut rest, head.size, &mut content).unwrap();
         content
     });
     let repacked =
-        packed(&[("./SHA256SUMS", &sums), ("./state.bin", &state), ("./meta.json", &meta)]);
-    assert_eq!(keys(&Archive::read(&repacked).unwrap().restored().unwrap().store).0, ["a"]);
+        pack_files(&[("./SHA256SUMS", &sums), ("./state.bin", &state), ("./meta.json", &meta)]);
+    assert_eq!(keys(&Archive::read(&repacked).unwrap().to_store().unwrap().store).0, ["a"]);
 }
 
 #[test]
 fn oversized_archive_is_rejected_for_restore_only() {
     let with_declared_size = |size| {
         let mut to = GzEncoder::new(Vec::new(), Compression::best());
-        tar::begin(&mut to, STATE, size).unwrap();
+        tar::begin_member(&mut to, STATE_FILE, size).unwrap();
         to.finish().unwrap()
     };
     let (largest, larger) =
@@ -154,18 +157,15 @@ fn oversized_archive_is_rejected_for_restore_only() {
 
 #[test]
 fn metadata_and_padding_are_limited_too() {
-    let error = Archive::read(&packed(&[(META, &vec![b' '; (1 << 20) + 1])])).unwrap_err();
-    assert_eq!(
-        error,
-        ArchiveError::NotAnArchive("its meta.json exceeds 1048576 bytes".into())
-    );
+    let error = Archive::read(&pack_files(&[(META_FILE, &vec![b' '; (1 << 20) + 1])])).unwrap_err();
+    assert_eq!(error, ArchiveError::NotAnArchive("its meta.json exceeds 1048576 bytes".into()));
     let limits = Limits { state: 1_000, unpacked: 2_000 };
-    let error = verify::verify(&mut &packed(&[])[..], limits).unwrap_err();
+    let error = verify::verify(&mut &pack_files(&[])[..], limits).unwrap_err();
     assert_eq!(error, ArchiveError::TooLarge(1_000));
 }
 
 /// Builds a store with `count` values of 100 kB that compress almost a thousandfold.
-fn repetitive(count: u64) -> Store {
+fn compressible_store(count: u64) -> Store {
     let mut store = Store::default();
     for index in 1..=count {
         apply(&mut store, index, put(&format!("{index:03}"), &"a".repeat(100_000)));
@@ -175,12 +175,12 @@ fn repetitive(count: u64) -> Store {
 
 #[test]
 fn highly_compressible_data_are_restored() {
-    let saved = repetitive(30);
+    let saved = compressible_store(30);
     let bytes = archive(&saved);
     let read = Archive::read(&bytes).unwrap();
     assert!(read.meta().size > 300 * bytes.len() as u64, "{read:?} in {} bytes", bytes.len());
     let mut target = Store::default();
-    restore(&mut target, 1, &read.restored().unwrap().store, 1_000);
+    restore(&mut target, 1, &read.to_store().unwrap().store, 1_000);
     assert_eq!(keys(&target).0, keys(&saved).0);
     assert!(target.kv.rows.values().all(|row| row.value.value == [b'a'; 100_000]));
 }
@@ -188,25 +188,25 @@ fn highly_compressible_data_are_restored() {
 #[test]
 fn inspection_streams_rows() {
     /// Counts the bytes that have been read in the current pass.
-    struct Counted(Vec<u8>, std::rc::Rc<std::cell::Cell<usize>>);
-    impl Read for &Counted {
+    struct CountingSource(Vec<u8>, std::rc::Rc<std::cell::Cell<usize>>);
+    impl Read for &CountingSource {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
             let length = (&self.0[self.1.get()..]).read(buffer)?;
             self.1.set(self.1.get() + length);
             Ok(length)
         }
     }
-    impl ArchiveSource for Counted {
+    impl ArchiveSource for CountingSource {
         fn open(&self) -> io::Result<Box<dyn Read + '_>> {
             self.1.set(0);
             Ok(Box::new(self))
         }
     }
-    let store = repetitive(30);
+    let store = compressible_store(30);
     let (state, position) = (store.write_snapshot().unwrap(), std::rc::Rc::default());
     let meta = json!({"Version": NATIVE_VERSION, "Size": state.len()}).to_string();
     let archive =
-        Archive::from_parts(meta.as_bytes(), Counted(state, std::rc::Rc::clone(&position)));
+        Archive::from_parts(meta.as_bytes(), CountingSource(state, std::rc::Rc::clone(&position)));
     let (mut records, mut expected) = (Vec::new(), Vec::new());
     let visit = |record| {
         assert!(position.get() < records.len() * 100_100 + 500_000, "read too far ahead");
@@ -220,7 +220,7 @@ fn inspection_streams_rows() {
 #[test]
 fn inspection_matches_store_for_every_table() {
     let consul = include_bytes!("../../tests/archives/1.22-accepts.snap");
-    let store = Archive::read(consul).unwrap().restored().unwrap().store;
+    let store = Archive::read(consul).unwrap().to_store().unwrap().store;
     let (mut records, mut expected) = (Vec::new(), Vec::new());
     Archive::read(&archive(&store)).unwrap().each_record(|record| records.push(record)).unwrap();
     store.each_record(|record| expected.push(record));
@@ -232,14 +232,14 @@ fn rejects_archive_from_newer_release() {
     let mut store = store(1, "a");
     store.apply_version = APPLY_VERSION + 1;
     let read = Archive::read(&archive(&store)).unwrap();
-    assert_eq!(read.restored().unwrap_err(), ArchiveError::Newer);
-    assert_eq!(read.each_record(drop), Err(ArchiveError::Newer));
+    assert_eq!(read.to_store().unwrap_err(), ArchiveError::NewerRelease);
+    assert_eq!(read.each_record(drop), Err(ArchiveError::NewerRelease));
     // An archive in a newer format is reported as such even if its rows cannot be decoded.
     let state = rmp_serde::to_vec_named(&json!({"format": FORMAT + 1, "nodes": 7})).unwrap();
     let meta = json!({"Version": NATIVE_VERSION, "Size": state.len()}).to_string();
     let read = Archive::from_parts(meta.as_bytes(), state).unwrap();
-    assert_eq!(read.restored().unwrap_err(), ArchiveError::Newer);
-    assert_eq!(read.each_record(drop), Err(ArchiveError::Newer));
+    assert_eq!(read.to_store().unwrap_err(), ArchiveError::NewerRelease);
+    assert_eq!(read.each_record(drop), Err(ArchiveError::NewerRelease));
 }
 
 #[test]
@@ -267,11 +267,11 @@ fn inspection_redacts_secrets() {
 proptest! {
     #[test]
     fn a_flipped_byte_is_an_error_or_changes_nothing(at: prop::sample::Index, mask in 1..=255_u8) {
-        let whole = archive(&store(1, "a"));
-        let mut flipped = whole.clone();
-        flipped[at.index(whole.len())] ^= mask;
+        let intact = archive(&store(1, "a"));
+        let mut flipped = intact.clone();
+        flipped[at.index(intact.len())] ^= mask;
         if let Ok(read) = Archive::read(&flipped) {
-            prop_assert_eq!(keys(&read.restored().unwrap().store).0, ["a"]);
+            prop_assert_eq!(keys(&read.to_store().unwrap().store).0, ["a"]);
         }
     }
 }

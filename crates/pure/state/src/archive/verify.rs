@@ -8,7 +8,7 @@ use std::{
 use flate2::read::GzDecoder;
 
 use super::{
-    ArchiveMeta, META, STATE, SUMS,
+    ArchiveMeta, META_FILE, STATE_FILE, SUMS_FILE,
     checksum::Checksum,
     limits::{Limits, MAX_METADATA_BYTES},
     tar,
@@ -27,9 +27,9 @@ struct Members {
 
 /// Checks the structure and the checksums of an archive, and returns its metadata.
 pub(super) fn verify(packed: &mut dyn Read, limits: Limits) -> Result<ArchiveMeta, ArchiveError> {
-    let broken = |error: io::Error| ArchiveError::from_io(&error);
+    let io_error = |error: io::Error| ArchiveError::from_io(&error);
     let mut magic = Vec::new();
-    (&mut *packed).take(2).read_to_end(&mut magic).map_err(broken)?;
+    (&mut *packed).take(2).read_to_end(&mut magic).map_err(io_error)?;
     if magic.is_empty() {
         return Err(ArchiveError::NotAnArchive("it is empty".into()));
     }
@@ -47,7 +47,7 @@ pub(super) fn verify(packed: &mut dyn Read, limits: Limits) -> Result<ArchiveMet
     if plain.limit() == 0 {
         return Err(ArchiveError::TooLarge(limits.state));
     }
-    drained.map_err(broken)?;
+    drained.map_err(io_error)?;
     members?.check()
 }
 
@@ -55,36 +55,38 @@ impl Members {
     /// Reads to the end of the tar stream. Rejects files other than `meta.json`, `state.bin` and
     /// `SHA256SUMS`.
     fn read(from: &mut impl Read, max_state: u64) -> Result<Self, ArchiveError> {
-        let broken = |error: io::Error| ArchiveError::from_io(&error);
+        let io_error = |error: io::Error| ArchiveError::from_io(&error);
         let mut members = Self::default();
-        while let Some(head) = tar::next(from).map_err(broken)? {
+        while let Some(head) = tar::read_header(from).map_err(io_error)? {
             if !head.is_file {
-                tar::skip(from, head.size).map_err(broken)?;
+                tar::skip(from, head.size).map_err(io_error)?;
                 continue;
             }
-            let Some(name) = [META, STATE, SUMS].into_iter().find(|name| *name == head.name) else {
+            let Some(name) =
+                [META_FILE, STATE_FILE, SUMS_FILE].into_iter().find(|name| *name == head.name)
+            else {
                 let name: String = head.name.escape_debug().take(60).collect();
                 return Err(ArchiveError::NotAnArchive(format!(
                     "unexpected file \"{name}\" in it"
                 )));
             };
             let mut checksum = Checksum::default();
-            if name == STATE {
+            if name == STATE_FILE {
                 // Consul writes a size of 8 GiB or more to an extended header, which is skipped.
                 let announced = serde_json::from_slice::<ArchiveMeta>(&members.meta);
                 if head.size.max(announced.map_or(0, |meta| meta.size)) > max_state {
                     return Err(ArchiveError::TooLarge(max_state));
                 }
-                tar::copy(from, head.size, &mut checksum).map_err(broken)?;
+                tar::copy(from, head.size, &mut checksum).map_err(io_error)?;
             } else {
                 if head.size > MAX_METADATA_BYTES {
                     let reason = format!("its {name} exceeds {MAX_METADATA_BYTES} bytes");
                     return Err(ArchiveError::NotAnArchive(reason));
                 }
                 let mut content = Vec::new();
-                tar::copy(from, head.size, &mut content).map_err(broken)?;
+                tar::copy(from, head.size, &mut content).map_err(io_error)?;
                 checksum = Checksum::of(&content);
-                *(if name == META { &mut members.meta } else { &mut members.sums }) = content;
+                *(if name == META_FILE { &mut members.meta } else { &mut members.sums }) = content;
             }
             if members.checksums.insert(name, checksum).is_some() {
                 return Err(ArchiveError::NotAnArchive(format!("it contains {name} twice")));
@@ -98,7 +100,7 @@ impl Members {
         let mut verified_size = |name: &str| {
             let missing = || ArchiveError::NotAnArchive(format!("it has no {name}"));
             let checksum = self.checksums.remove(name).ok_or_else(missing)?;
-            let (size, hex) = (checksum.size, checksum.hex());
+            let (size, hex) = (checksum.size, checksum.into_hex());
             let matches = sums.lines().any(|line| {
                 line.split_once(char::is_whitespace)
                     .is_some_and(|(listed, of)| listed == hex && of.trim() == name)
@@ -108,7 +110,7 @@ impl Members {
                 false => Err(ArchiveError::Damaged(format!("{name} does not match its checksum"))),
             }
         };
-        verified_size(META)?;
-        ArchiveMeta::read(&self.meta, verified_size(STATE)?)
+        verified_size(META_FILE)?;
+        ArchiveMeta::read(&self.meta, verified_size(STATE_FILE)?)
     }
 }

@@ -4,7 +4,9 @@ use std::io::{self, Write};
 
 use flate2::{Compression, write::GzEncoder};
 
-use super::{ArchiveMeta, META, NATIVE_VERSION, STATE, SUMS, checksum::Checksum, tar};
+use super::{
+    ArchiveMeta, META_FILE, NATIVE_VERSION, STATE_FILE, SUMS_FILE, checksum::Checksum, tar,
+};
 use crate::{Store, TableId, table::Table};
 
 /// A version of the store whose size and checksum are known, ready to be written as an archive.
@@ -36,7 +38,7 @@ impl Store {
             term,
             size,
         };
-        Ok(PreparedArchive { store, meta, state_checksum: checksum.hex() })
+        Ok(PreparedArchive { store, meta, state_checksum: checksum.into_hex() })
     }
 
     /// Prepares an archive and writes it to `to`.
@@ -54,14 +56,14 @@ impl PreparedArchive {
     pub fn write_to(&self, to: &mut dyn Write) -> io::Result<()> {
         let mut meta = serde_json::to_vec(&self.meta)?;
         meta.push(b'\n');
-        let meta_checksum = Checksum::of(&meta).hex();
-        let sums = format!("{meta_checksum}  {META}\n{}  {STATE}\n", self.state_checksum);
+        let meta_checksum = Checksum::of(&meta).into_hex();
+        let sums = format!("{meta_checksum}  {META_FILE}\n{}  {STATE_FILE}\n", self.state_checksum);
         let mut to = GzEncoder::new(to, Compression::default());
-        tar::write(&mut to, META, &meta)?;
-        tar::begin(&mut to, STATE, self.meta.size)?;
+        tar::write(&mut to, META_FILE, &meta)?;
+        tar::begin_member(&mut to, STATE_FILE, self.meta.size)?;
         self.store.write_snapshot_to(&mut to)?;
-        tar::end(&mut to, self.meta.size)?;
-        tar::write(&mut to, SUMS, sums.as_bytes())?;
+        tar::end_member(&mut to, self.meta.size)?;
+        tar::write(&mut to, SUMS_FILE, sums.as_bytes())?;
         tar::finish(&mut to)?;
         to.finish()?.flush()
     }

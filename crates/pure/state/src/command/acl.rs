@@ -85,7 +85,7 @@ pub enum AclCommand {
 impl AclCommand {
     /// Returns the required permission. Deletes need `acl:write`; writes are internal, proposed
     /// only by operations that validate them.
-    pub(crate) fn requires(&self) -> Required {
+    pub(crate) fn required_permissions(&self) -> Required {
         match self {
             Self::PolicyDelete { tenancy, .. }
             | Self::RoleDelete { tenancy, .. }

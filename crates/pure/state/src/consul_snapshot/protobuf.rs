@@ -1,6 +1,6 @@
 //! Minimal protobuf decoder for Consul's peering records. Fields are accessed by number.
 
-use super::InvalidMsgpack;
+use super::InvalidEncoding;
 
 /// A decoded message: its varint and length-delimited fields, in wire order.
 #[derive(Clone, Debug, Default)]
@@ -10,7 +10,7 @@ pub(crate) struct Message<'b> {
 }
 
 impl<'b> Message<'b> {
-    pub(crate) fn read(mut from: &'b [u8]) -> Result<Self, InvalidMsgpack> {
+    pub(crate) fn read(mut from: &'b [u8]) -> Result<Self, InvalidEncoding> {
         let mut message = Self::default();
         while !from.is_empty() {
             let key = number(&mut from)?;
@@ -18,12 +18,13 @@ impl<'b> Message<'b> {
             match key & 7 {
                 0 => message.numbers.push((field, number(&mut from)?)),
                 2 => {
-                    let length = usize::try_from(number(&mut from)?).map_err(|_| InvalidMsgpack)?;
-                    message.bytes.push((field, skip(&mut from, length)?));
+                    let length =
+                        usize::try_from(number(&mut from)?).map_err(|_| InvalidEncoding)?;
+                    message.bytes.push((field, take_bytes(&mut from, length)?));
                 }
-                1 => drop(skip(&mut from, 8)?),
-                5 => drop(skip(&mut from, 4)?),
-                _ => return Err(InvalidMsgpack),
+                1 => drop(take_bytes(&mut from, 8)?),
+                5 => drop(take_bytes(&mut from, 4)?),
+                _ => return Err(InvalidEncoding),
             }
         }
         Ok(message)
@@ -40,47 +41,47 @@ impl<'b> Message<'b> {
     }
 
     pub(crate) fn texts(&self, field: u64) -> impl Iterator<Item = &'b str> {
-        self.all(field).map(|bytes| std::str::from_utf8(bytes).unwrap_or_default())
+        self.field_values(field).map(|bytes| std::str::from_utf8(bytes).unwrap_or_default())
     }
 
     /// Returns a nested message, or an empty one if absent.
-    pub(crate) fn message(&self, field: u64) -> Result<Self, InvalidMsgpack> {
-        self.all(field).last().map_or_else(|| Ok(Self::default()), Self::read)
+    pub(crate) fn message(&self, field: u64) -> Result<Self, InvalidEncoding> {
+        self.field_values(field).last().map_or_else(|| Ok(Self::default()), Self::read)
     }
 
     /// Returns the entries of a `map<string, string>` field.
-    pub(crate) fn pairs<T: FromIterator<(model::Str, model::Str)>>(
+    pub(crate) fn string_map<T: FromIterator<(model::Str, model::Str)>>(
         &self,
         field: u64,
-    ) -> Result<T, InvalidMsgpack> {
+    ) -> Result<T, InvalidEncoding> {
         let pair = |bytes| Self::read(bytes).map(|pair| (pair.text(1).into(), pair.text(2).into()));
-        self.all(field).map(pair).collect()
+        self.field_values(field).map(pair).collect()
     }
 
     /// Returns `true` if the length-delimited field is present.
     pub(crate) fn has(&self, field: u64) -> bool {
-        self.all(field).next().is_some()
+        self.field_values(field).next().is_some()
     }
 
-    fn all(&self, field: u64) -> impl Iterator<Item = &'b [u8]> {
+    fn field_values(&self, field: u64) -> impl Iterator<Item = &'b [u8]> {
         self.bytes.iter().filter(move |(number, _)| *number == field).map(|(_, bytes)| *bytes)
     }
 }
 
-fn number(from: &mut &[u8]) -> Result<u64, InvalidMsgpack> {
+fn number(from: &mut &[u8]) -> Result<u64, InvalidEncoding> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
-        let byte = skip(from, 1)?[0];
+        let byte = take_bytes(from, 1)?[0];
         number |= u64::from(byte & 127) << shift;
         if byte < 128 {
             return Ok(number);
         }
     }
-    Err(InvalidMsgpack)
+    Err(InvalidEncoding)
 }
 
-fn skip<'b>(from: &mut &'b [u8], length: usize) -> Result<&'b [u8], InvalidMsgpack> {
-    let (taken, rest) = from.split_at_checked(length).ok_or(InvalidMsgpack)?;
+fn take_bytes<'b>(from: &mut &'b [u8], length: usize) -> Result<&'b [u8], InvalidEncoding> {
+    let (taken, rest) = from.split_at_checked(length).ok_or(InvalidEncoding)?;
     *from = rest;
     Ok(taken)
 }

@@ -5,7 +5,7 @@ use serde_json::{Map, Number, json};
 
 /// The input is not valid msgpack or protobuf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct InvalidMsgpack;
+pub(crate) struct InvalidEncoding;
 
 /// Maximum nesting depth. Consul's values nest about 20 levels deep.
 const MAX_DEPTH: usize = 64;
@@ -30,20 +30,20 @@ pub(crate) enum Value<'b> {
 
 impl<'b> Value<'b> {
     /// Decodes one value from the front of `input` and advances it.
-    pub(crate) fn read(input: &mut &'b [u8]) -> Result<Self, InvalidMsgpack> {
+    pub(crate) fn read(input: &mut &'b [u8]) -> Result<Self, InvalidEncoding> {
         Self::read_nested(input, 0)
     }
 
-    fn read_nested(input: &mut &'b [u8], depth: usize) -> Result<Self, InvalidMsgpack> {
+    fn read_nested(input: &mut &'b [u8], depth: usize) -> Result<Self, InvalidEncoding> {
         if depth > MAX_DEPTH {
-            return Err(InvalidMsgpack);
+            return Err(InvalidEncoding);
         }
-        let [head] = *take(input, 1)? else { return Err(InvalidMsgpack) };
+        let [head] = *take(input, 1)? else { return Err(InvalidEncoding) };
         let bytes = |input: &mut &'b [u8], length| take(input, length).map(Self::Bytes);
         Ok(match head {
             0x00..=0x7f => Self::Number(head.into()),
-            0x80..=0x8f => Self::map(input, usize::from(head & 15), depth)?,
-            0x90..=0x9f => Self::list(input, usize::from(head & 15), depth)?,
+            0x80..=0x8f => Self::read_map(input, usize::from(head & 15), depth)?,
+            0x90..=0x9f => Self::read_list(input, usize::from(head & 15), depth)?,
             0xa0..=0xbf => bytes(input, usize::from(head & 31))?,
             0xc0 => Self::Nil,
             0xc2 | 0xc3 => Self::Bool(head == 0xc3),
@@ -59,29 +59,33 @@ impl<'b> Value<'b> {
                 let length = length(input, 4)?;
                 bytes(input, length)?
             }
-            0xca => Self::Float(f32::from_bits(unsigned(input, 4)? as u32).into()),
-            0xcb => Self::Float(f64::from_bits(unsigned(input, 8)?)),
-            0xcc..=0xcf => Self::Number(unsigned(input, 1 << (head - 0xcc))?.into()),
+            0xca => Self::Float(f32::from_bits(read_unsigned(input, 4)? as u32).into()),
+            0xcb => Self::Float(f64::from_bits(read_unsigned(input, 8)?)),
+            0xcc..=0xcf => Self::Number(read_unsigned(input, 1 << (head - 0xcc))?.into()),
             0xd0..=0xd3 => {
                 let size = 1 << (head - 0xd0);
                 let unused = 64 - 8 * size as u32;
                 // Sign-extend from the highest bit.
-                Self::Number(((unsigned(input, size)? << unused) as i64 >> unused).into())
+                Self::Number(((read_unsigned(input, size)? << unused) as i64 >> unused).into())
             }
             0xdc | 0xdd => {
                 let length = length(input, if head == 0xdc { 2 } else { 4 })?;
-                Self::list(input, length, depth)?
+                Self::read_list(input, length, depth)?
             }
             0xde | 0xdf => {
                 let length = length(input, if head == 0xde { 2 } else { 4 })?;
-                Self::map(input, length, depth)?
+                Self::read_map(input, length, depth)?
             }
             0xe0..=0xff => Self::Number((head as i8).into()),
-            _ => return Err(InvalidMsgpack),
+            _ => return Err(InvalidEncoding),
         })
     }
 
-    fn list(input: &mut &'b [u8], length: usize, depth: usize) -> Result<Self, InvalidMsgpack> {
+    fn read_list(
+        input: &mut &'b [u8],
+        length: usize,
+        depth: usize,
+    ) -> Result<Self, InvalidEncoding> {
         // Each item takes at least one byte, so a forged length cannot force a large allocation.
         let mut items = Vec::with_capacity(length.min(input.len()).min(1_024));
         for _ in 0..length {
@@ -90,7 +94,11 @@ impl<'b> Value<'b> {
         Ok(Self::List(items))
     }
 
-    fn map(input: &mut &'b [u8], length: usize, depth: usize) -> Result<Self, InvalidMsgpack> {
+    fn read_map(
+        input: &mut &'b [u8],
+        length: usize,
+        depth: usize,
+    ) -> Result<Self, InvalidEncoding> {
         let mut items = Vec::with_capacity(length.min(input.len()).min(1_024));
         for _ in 0..length {
             let key = match Self::read_nested(input, depth + 1)? {
@@ -151,7 +159,8 @@ impl<'b> Value<'b> {
 
     /// Returns `true` for bytes that are neither UTF-8 nor a time.
     fn is_binary(&self) -> bool {
-        let is_binary = |bytes| time(bytes).is_none() && std::str::from_utf8(bytes).is_err();
+        let is_binary =
+            |bytes| parse_go_time(bytes).is_none() && std::str::from_utf8(bytes).is_err();
         self.bytes().is_some_and(is_binary)
     }
 
@@ -176,8 +185,8 @@ impl<'b> Value<'b> {
                 json!(*float as i64)
             }
             Self::Float(float) => Number::from_f64(*float)?.into(),
-            Self::Bytes(bytes) => match time(bytes) {
-                Some(time) => json!(time?),
+            Self::Bytes(bytes) => match parse_go_time(bytes) {
+                Some(timestamp) => json!(timestamp?),
                 None => json!(String::from_utf8_lossy(bytes)),
             },
             Self::List(items) => {
@@ -203,7 +212,7 @@ impl<'b> Value<'b> {
 
 /// Parses a time in Go's binary encoding. Returns `None` if the bytes are not a time, and
 /// `Some(None)` for the zero time, which means "never".
-fn time(bytes: &[u8]) -> Option<Option<model::Timestamp>> {
+fn parse_go_time(bytes: &[u8]) -> Option<Option<model::Timestamp>> {
     // Version 2 has one more byte, for the seconds of a zone's offset.
     if !matches!((bytes, bytes.len()), ([1, 0, ..], 15) | ([2, 0, ..], 16)) {
         return None;
@@ -216,18 +225,18 @@ fn time(bytes: &[u8]) -> Option<Option<model::Timestamp>> {
     }))
 }
 
-fn take<'b>(input: &mut &'b [u8], length: usize) -> Result<&'b [u8], InvalidMsgpack> {
-    let (taken, rest) = input.split_at_checked(length).ok_or(InvalidMsgpack)?;
+fn take<'b>(input: &mut &'b [u8], length: usize) -> Result<&'b [u8], InvalidEncoding> {
+    let (taken, rest) = input.split_at_checked(length).ok_or(InvalidEncoding)?;
     *input = rest;
     Ok(taken)
 }
 
-fn unsigned(input: &mut &[u8], size: usize) -> Result<u64, InvalidMsgpack> {
+fn read_unsigned(input: &mut &[u8], size: usize) -> Result<u64, InvalidEncoding> {
     Ok(take(input, size)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
 }
 
-fn length(input: &mut &[u8], size: usize) -> Result<usize, InvalidMsgpack> {
-    unsigned(input, size)?.try_into().map_err(|_| InvalidMsgpack)
+fn length(input: &mut &[u8], size: usize) -> Result<usize, InvalidEncoding> {
+    read_unsigned(input, size)?.try_into().map_err(|_| InvalidEncoding)
 }
 
 #[cfg(test)]
@@ -252,10 +261,10 @@ mod tests {
         );
         assert_eq!(read(b"\xda\x00\x02hi"), Some(json!("hi")));
         assert_eq!(read(b"\xa2\xff\xfe"), None, "binary data is omitted");
-        let time = b"\xaf\x01\0\0\0\x0e\x77\x91\xf7\x01\0\0\0\0\xff\xff";
-        assert_eq!(read(time), Some(json!("1970-01-01T00:00:01Z")));
-        let time = b"\xb0\x02\0\0\0\x0e\x77\x91\xf7\x01\0\0\0\0\0\x01\x1e";
-        assert_eq!(read(time), Some(json!("1970-01-01T00:00:01Z")));
+        let encoded_time = b"\xaf\x01\0\0\0\x0e\x77\x91\xf7\x01\0\0\0\0\xff\xff";
+        assert_eq!(read(encoded_time), Some(json!("1970-01-01T00:00:01Z")));
+        let encoded_time = b"\xb0\x02\0\0\0\x0e\x77\x91\xf7\x01\0\0\0\0\0\x01\x1e";
+        assert_eq!(read(encoded_time), Some(json!("1970-01-01T00:00:01Z")));
         assert_eq!(read(b"\xaf\x01\0\0\0\0\0\0\0\0\0\0\0\0\xff\xff"), None, "never");
     }
 

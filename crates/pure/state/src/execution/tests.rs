@@ -28,7 +28,7 @@ fn register(store: &mut Store, node: &str, peer: &str, status: &str, extra: &Val
     );
 }
 
-fn prepare(store: &mut Store, name: &str, service: Value) {
+fn put_query(store: &mut Store, name: &str, service: Value) {
     let id = format!("4f3e2d1c-0b9a-4887-9665-{:012}", store.index());
     let mut criteria = json!({"Service": "web"});
     criteria.as_object_mut().unwrap().extend(service.as_object().unwrap().clone());
@@ -36,8 +36,8 @@ fn prepare(store: &mut Store, name: &str, service: Value) {
     apply(store, json!({"PreparedQueryPut": {"query": query, "create": true}}));
 }
 
-fn execution(name: &str) -> Execution {
-    Execution {
+fn execution(name: &str) -> ExecuteRequest {
+    ExecuteRequest {
         partition: "default".into(),
         query: name.into(),
         limit: 0,
@@ -49,14 +49,14 @@ fn execution(name: &str) -> Execution {
     }
 }
 
-fn nodes(found: &Executed) -> Vec<&str> {
+fn node_names(found: &Executed) -> Vec<&str> {
     found.nodes.iter().map(|instance| &*instance.node.node).collect()
 }
 
 /// Returns the resulting node names, sorted.
-fn found(store: &Store, execution: &Execution) -> Vec<String> {
+fn found(store: &Store, execution: &ExecuteRequest) -> Vec<String> {
     let executed = Reader::new(store).execute(execution, &|_| true).unwrap();
-    let mut names: Vec<String> = nodes(&executed).into_iter().map(str::to_owned).collect();
+    let mut names: Vec<String> = node_names(&executed).into_iter().map(str::to_owned).collect();
     names.sort();
     names
 }
@@ -81,10 +81,10 @@ fn instances_are_chosen_by_health_tags_and_metadata() {
     .enumerate()
     {
         let name = format!("q{number}");
-        prepare(&mut store, &name, service.clone());
+        put_query(&mut store, &name, service.clone());
         assert_eq!(found(&store, &execution(&name)), expected, "{service}");
     }
-    assert_eq!(found(&store, &Execution { limit: 1, ..execution("q0") }).len(), 1);
+    assert_eq!(found(&store, &ExecuteRequest { limit: 1, ..execution("q0") }).len(), 1);
     let unknown = Reader::new(&store).execute(&execution("nobody"), &|_| true);
     assert_eq!(unknown, Err(QueryLookupError::Unknown));
 }
@@ -98,22 +98,25 @@ fn the_nearest_instances_come_first() {
         apply(&mut store, json!({"CoordinatesPut": [{"Node": node, "Coord": coordinate}]}));
     }
     register(&mut store, "dddd", "", "passing", &json!({}));
-    prepare(&mut store, "far", json!({"Near": "bb"}));
-    prepare(&mut store, "own", json!({"Near": "_agent"}));
-    prepare(&mut store, "client", json!({"Near": "_ip"}));
-    let order = |execution: &Execution| {
+    put_query(&mut store, "far", json!({"Near": "bb"}));
+    put_query(&mut store, "own", json!({"Near": "_agent"}));
+    put_query(&mut store, "client", json!({"Near": "_ip"}));
+    let order = |execution: &ExecuteRequest| {
         let found = Reader::new(&store).execute(execution, &|_| true).unwrap();
-        nodes(&found).join(" ")
+        node_names(&found).join(" ")
     };
     for seed in 0..20 {
-        let execution = |name: &str| Execution { seed, ..execution(name) };
+        let execution = |name: &str| ExecuteRequest { seed, ..execution(name) };
         assert_eq!(order(&execution("far")), "bb ccc a dddd");
         assert_eq!(order(&execution("own")), "a ccc bb dddd");
-        assert_eq!(order(&Execution { near: "ccc".into(), ..execution("own") }), "ccc a bb dddd");
+        assert_eq!(
+            order(&ExecuteRequest { near: "ccc".into(), ..execution("own") }),
+            "ccc a bb dddd"
+        );
         let address = Some([10, 0, 0, 3].into());
-        assert_eq!(order(&Execution { address, ..execution("client") }), "ccc a bb dddd");
+        assert_eq!(order(&ExecuteRequest { address, ..execution("client") }), "ccc a bb dddd");
         // The node has no coordinate, but its own instances still come first.
-        let near = Execution { near: "dddd".into(), ..execution("own") };
+        let near = ExecuteRequest { near: "dddd".into(), ..execution("own") };
         assert!(order(&near).starts_with("dddd"));
     }
 }
@@ -135,7 +138,7 @@ fn execution_cost_scales_with_results() {
         let query =
             json!({"ID": "x", "Service": {"Service": "web", "Near": "a"}, "Template": template});
         apply(&mut store, json!({"PreparedQueryPut": {"query": query, "create": true}}));
-        visits::of(|| assert_eq!(found(&store, &execution("shop")), ["a", "b"]))
+        visits::count_during(|| assert_eq!(found(&store, &execution("shop")), ["a", "b"]))
     };
     // The unrelated coordinates, nodes and templates add 600 rows, which must not be visited.
     assert!(visited(200) < 200);
@@ -147,11 +150,11 @@ fn fails_over_to_healthy_peers_first() {
     register(&mut store, "e", "east", "passing", &json!({}));
     register(&mut store, "w", "west", "passing", &json!({}));
     let targets = json!([{"Datacenter": "dc9"}, {"Peer": "east"}, {"Peer": "West"}]);
-    prepare(&mut store, "web", json!({"Failover": {"Targets": targets}}));
+    put_query(&mut store, "web", json!({"Failover": {"Targets": targets}}));
     let execute = |store: &Store, is_healthy: &dyn Fn(&Scope) -> bool| {
         let found = Reader::new(store).execute(&execution("web"), is_healthy).unwrap();
         assert_eq!(found.ttl(), Some(Duration::from_secs(7)));
-        (nodes(&found).join(" "), found.scope.peer.to_string(), found.failovers)
+        (node_names(&found).join(" "), found.scope.peer.to_string(), found.failovers)
     };
     let outcome = |node: &str, peer: &str, failovers| (node.to_owned(), peer.to_owned(), failovers);
     assert_eq!(execute(&store, &|_| true), outcome("e", "east", 1));
@@ -170,7 +173,7 @@ fn results_are_filtered_by_acls() {
     use model::acl::{Authorizer, DefaultPolicy, Rules};
     let mut store = Store::default();
     register(&mut store, "a", "", "passing", &json!({}));
-    prepare(&mut store, "web", json!({}));
+    put_query(&mut store, "web", json!({}));
     let execute = |rules: &str| {
         let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
         let reader = Reader::with_authorizer(&store, &authorizer);

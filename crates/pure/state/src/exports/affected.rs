@@ -8,7 +8,7 @@ use model::{NodeService, QualifiedName, Scope};
 use super::MESH_GATEWAY;
 use crate::{
     Key, Store, TableId, Touched,
-    apply::catalog::services_on,
+    apply::catalog::services_on_node,
     keys::{scope_prefix, service_key},
 };
 
@@ -18,14 +18,14 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Affected {
     /// `true` if the `exported-services` entry changed, which may change any peer's export list.
-    pub list: bool,
+    pub export_list: bool,
     /// Lowercase names of services that appeared, disappeared, changed case, gained their first
     /// proxy or lost their last.
-    pub relisted: BTreeSet<QualifiedName>,
+    pub listing_changed: BTreeSet<QualifiedName>,
     /// Lowercase names of services whose instances, nodes or checks changed.
     pub services: BTreeSet<QualifiedName>,
     /// The subset of [`Self::services`] that gained or lost an instance.
-    pub regrouped: BTreeSet<QualifiedName>,
+    pub membership_changed: BTreeSet<QualifiedName>,
     /// The mesh gateways changed.
     pub gateways: bool,
     /// The local CA roots changed.
@@ -38,7 +38,7 @@ impl Affected {
     /// Marks everything as affected, for a new or lagging stream.
     pub fn everything(services: BTreeSet<QualifiedName>) -> Self {
         Self {
-            list: true,
+            export_list: true,
             services,
             gateways: true,
             roots: true,
@@ -48,12 +48,12 @@ impl Affected {
     }
 
     /// Computes the effects of `touched`. `store` must be the version after those changes.
-    pub fn by(store: &Store, partition: &str, touched: &[Touched]) -> Self {
+    pub fn from_touched(store: &Store, partition: &str, touched: &[Touched]) -> Self {
         let mut affected = Self::default();
         for row in touched {
             affected.add(store, partition, row);
         }
-        affected.relisted.extend(gained_or_lost_proxies(store, partition, touched));
+        affected.listing_changed.extend(gained_or_lost_proxies(store, partition, touched));
         affected
     }
 
@@ -71,7 +71,7 @@ impl Affected {
             return;
         }
         if touched.table == TableId::Config {
-            self.list |= part(2) == "exported-services";
+            self.export_list |= part(2) == "exported-services";
             return;
         }
         if !part(1).is_empty() {
@@ -85,11 +85,11 @@ impl Affected {
                 }
             }
             // A name appeared, disappeared or changed case, which changes the expansion of `*`.
-            TableId::ServiceNames => self.relisted.extend(service_from_key(&touched.key)),
+            TableId::ServiceNames => self.listing_changed.extend(service_from_key(&touched.key)),
             TableId::ServicesByName => {
                 self.add_name(part(2), part(3));
                 let (namespace, name) = (part(2).into(), part(3).to_lowercase().into());
-                self.regrouped.insert(QualifiedName { namespace, name });
+                self.membership_changed.insert(QualifiedName { namespace, name });
             }
             TableId::ServicesByDestination => self.add_name(part(2), part(3)),
             TableId::ServicesByKind => self.gateways |= part(2) == MESH_GATEWAY,
@@ -117,7 +117,7 @@ impl Affected {
 
     fn add_name(&mut self, namespace: &str, name: &str) {
         let name = name.to_lowercase();
-        self.addresses |= name == super::CONSUL;
+        self.addresses |= name == super::CONSUL_SERVICE_NAME;
         self.services.insert(QualifiedName { namespace: namespace.into(), name: name.into() });
     }
 
@@ -141,7 +141,7 @@ impl Affected {
     }
 
     fn add_node(&mut self, store: &Store, partition: &str, node: &str) {
-        for service in services_on(store, &Scope::local(partition), node) {
+        for service in services_on_node(store, &Scope::local(partition), node) {
             self.add_instance(&service);
         }
     }

@@ -2,16 +2,16 @@
 
 use model::{PreparedQuery, Session};
 
-use super::fold;
+use super::fold_case;
 use crate::Key;
 
 pub(crate) fn query_key(partition: &str, id: &str) -> Key {
-    Key::of(&[partition, &fold(id)])
+    Key::of(&[partition, &fold_case(id)])
 }
 
 /// Returns the key of a query or template in the name indexes.
 pub(crate) fn query_name_key(partition: &str, name: &str) -> Key {
-    Key::of(&[partition, &fold(name)])
+    Key::of(&[partition, &fold_case(name)])
 }
 
 /// Primary and secondary index keys of a prepared query.
@@ -31,17 +31,17 @@ impl QueryKeys {
             by_name: (!name.is_empty()).then(by_name),
             template: query.is_template().then(by_name),
             by_session: (!session.is_empty())
-                .then(|| Key::of(&[partition, &fold(session), &fold(id)])),
+                .then(|| Key::of(&[partition, &fold_case(session), &fold_case(id)])),
         }
     }
 }
 
 /// Returns the index prefix of the queries bound to a session.
-pub(crate) fn queries_of_session(session: &Session) -> Key {
-    Key::of(&[&session.partition, &fold(&session.id)])
+pub(crate) fn session_queries_prefix(session: &Session) -> Key {
+    Key::of(&[&session.partition, &fold_case(&session.id)])
 }
 
 /// Converts a `prepared_queries_by_session` key to the query's key.
-pub(crate) fn query_of_session_index(index: &Key) -> Option<Key> {
+pub(crate) fn query_key_from_session_index(index: &Key) -> Option<Key> {
     index.pick::<3>(&[0, 2])
 }

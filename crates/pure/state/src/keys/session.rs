@@ -2,11 +2,11 @@
 
 use model::{KvEntry, Scope, Session, Tenancy, tenancy::ALL_NAMESPACES};
 
-use super::fold;
+use super::fold_case;
 use crate::Key;
 
 pub(crate) fn session_key(tenancy: &Tenancy, id: &str) -> Key {
-    Key::of(&[&tenancy.partition, &tenancy.namespace, &fold(id)])
+    Key::of(&[&tenancy.partition, &tenancy.namespace, &fold_case(id)])
 }
 
 /// Returns the prefix of a namespace's sessions, or with [`ALL_NAMESPACES`] of the partition's.
@@ -26,9 +26,9 @@ pub(crate) struct SessionKeys {
 
 pub(crate) fn session_keys(session: &Session) -> SessionKeys {
     let Session { id, node, partition, namespace, .. } = session;
-    let (id, node) = (fold(id), fold(node));
+    let (id, node) = (fold_case(id), fold_case(node));
     let check_index_key = |(check_namespace, check): (model::Str, &model::Str)| {
-        Key::of(&[partition, &node, &check_namespace, &fold(check), namespace, &id])
+        Key::of(&[partition, &node, &check_namespace, &fold_case(check), namespace, &id])
     };
     SessionKeys {
         primary: session_key(&session.tenancy(), &id),
@@ -39,40 +39,40 @@ pub(crate) fn session_keys(session: &Session) -> SessionKeys {
 
 /// Returns the index prefix of a node's sessions in one namespace, or with [`ALL_NAMESPACES`] in
 /// all.
-pub(crate) fn sessions_of_node(tenancy: &Tenancy, node: &str) -> Key {
+pub(crate) fn node_sessions_prefix(tenancy: &Tenancy, node: &str) -> Key {
     match &*tenancy.namespace {
-        ALL_NAMESPACES => Key::of(&[&tenancy.partition, &fold(node)]),
-        namespace => Key::of(&[&tenancy.partition, &fold(node), namespace]),
+        ALL_NAMESPACES => Key::of(&[&tenancy.partition, &fold_case(node)]),
+        namespace => Key::of(&[&tenancy.partition, &fold_case(node), namespace]),
     }
 }
 
 /// Converts a `sessions_by_node` key to the session's key.
-pub(crate) fn session_of_node_index(index: &Key) -> Option<Key> {
+pub(crate) fn session_key_from_node_index(index: &Key) -> Option<Key> {
     index.pick::<4>(&[0, 2, 3])
 }
 
 /// Returns the index prefix of the sessions that depend on a check.
-pub(crate) fn sessions_of_check(scope: &Scope, node: &str, namespace: &str, id: &str) -> Key {
-    Key::of(&[&scope.partition, &fold(node), namespace, &fold(id)])
+pub(crate) fn check_sessions_prefix(scope: &Scope, node: &str, namespace: &str, id: &str) -> Key {
+    Key::of(&[&scope.partition, &fold_case(node), namespace, &fold_case(id)])
 }
 
 /// Converts a `sessions_by_check` key to the session's key.
-pub(crate) fn session_of_check_index(index: &Key) -> Option<Key> {
+pub(crate) fn session_key_from_check_index(index: &Key) -> Option<Key> {
     index.pick::<6>(&[0, 4, 5])
 }
 
 /// Returns the entry's key in the lock index, or `None` if it is not locked.
 pub(crate) fn lock_key(entry: &KvEntry) -> Option<Key> {
     let KvEntry { session, key, partition, namespace, .. } = entry;
-    (!session.is_empty()).then(|| Key::of(&[partition, namespace, &fold(session), key]))
+    (!session.is_empty()).then(|| Key::of(&[partition, namespace, &fold_case(session), key]))
 }
 
 /// Returns the index prefix of the locks that a session holds.
 pub(crate) fn session_locks_prefix(session: &Session) -> Key {
-    Key::of(&[&session.partition, &session.namespace, &fold(&session.id)])
+    Key::of(&[&session.partition, &session.namespace, &fold_case(&session.id)])
 }
 
 /// Returns the KV row key that a lock index row points to.
-pub(crate) fn locked_key(index: &Key) -> Option<Key> {
+pub(crate) fn kv_key_from_lock_index(index: &Key) -> Option<Key> {
     index.pick::<4>(&[0, 1, 3])
 }

@@ -33,29 +33,29 @@ impl<'a> Decoder<'a> {
         Ok(Items { decoder: self, remaining })
     }
 
-    fn array(&mut self) -> Result<Items<'_, 'a>, Error> {
+    fn enter_array(&mut self) -> Result<Items<'_, 'a>, Error> {
         match self.tokens.next()? {
             Token::Array(length) => self.enter(length),
-            _ => Err(mismatch("an array")),
+            _ => Err(mismatch_error("an array")),
         }
     }
 
-    fn map(&mut self) -> Result<Items<'_, 'a>, Error> {
+    fn enter_map(&mut self) -> Result<Items<'_, 'a>, Error> {
         match self.tokens.next()? {
             Token::Map(length) => self.enter(length),
-            _ => Err(mismatch("a map")),
+            _ => Err(mismatch_error("a map")),
         }
     }
 
-    fn str(&mut self) -> Result<&str, Error> {
+    fn read_str(&mut self) -> Result<&str, Error> {
         match self.tokens.next()? {
             Token::Str(text) => Ok(text),
-            _ => Err(mismatch("a string")),
+            _ => Err(mismatch_error("a string")),
         }
     }
 
     /// Consumes the next token if it has this marker.
-    fn skip(&mut self, marker: Marker) -> Result<bool, Error> {
+    fn consume_if(&mut self, marker: Marker) -> Result<bool, Error> {
         let found = self.tokens.peek()? == marker;
         if found {
             self.tokens.next()?;
@@ -64,13 +64,13 @@ impl<'a> Decoder<'a> {
     }
 
     /// Enters an enum variant, encoded as its name or as a map from its name to its data.
-    fn variant(&mut self) -> Result<Items<'_, 'a>, Error> {
-        let has_data = self.skip(Marker::FixMap(1))?;
+    fn enter_variant(&mut self) -> Result<Items<'_, 'a>, Error> {
+        let has_data = self.consume_if(Marker::FixMap(1))?;
         self.enter(has_data.into())
     }
 }
 
-fn mismatch(expected: &str) -> Error {
+fn mismatch_error(expected: &str) -> Error {
     Error::Syntax(format!("expected {expected}"))
 }
 
@@ -97,7 +97,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        if self.skip(Marker::Null)? { visitor.visit_none() } else { visitor.visit_some(self) }
+        if self.consume_if(Marker::Null)? { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
     fn deserialize_unit_struct<V: Visitor<'de>>(
@@ -105,7 +105,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
         _: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.array()?.read(|_| visitor.visit_unit())
+        self.enter_array()?.read(|_| visitor.visit_unit())
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -117,7 +117,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.array()?.read(|items| visitor.visit_seq(items))
+        self.enter_array()?.read(|items| visitor.visit_seq(items))
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
@@ -134,7 +134,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.map()?.read(|items| visitor.visit_map(items))
+        self.enter_map()?.read(|items| visitor.visit_map(items))
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -152,11 +152,11 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.variant()?.read(|items| visitor.visit_enum(items))
+        self.enter_variant()?.read(|items| visitor.visit_enum(items))
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_str(self.str()?)
+        visitor.visit_str(self.read_str()?)
     }
 
     serde::forward_to_deserialize_any! {
@@ -176,7 +176,11 @@ impl<'a> Items<'_, 'a> {
     fn read<T>(mut self, visit: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         let value = visit(&mut self);
         self.decoder.depth -= 1;
-        if self.remaining > 0 && value.is_ok() { Err(mismatch("fewer values")) } else { value }
+        if self.remaining > 0 && value.is_ok() {
+            Err(mismatch_error("fewer values"))
+        } else {
+            value
+        }
     }
 
     fn advance(&mut self) -> Option<&mut Decoder<'a>> {
@@ -184,8 +188,8 @@ impl<'a> Items<'_, 'a> {
         Some(self.decoder)
     }
 
-    fn data(&mut self) -> Result<&mut Decoder<'a>, Error> {
-        self.advance().ok_or_else(|| mismatch("a variant with data"))
+    fn variant_data(&mut self) -> Result<&mut Decoder<'a>, Error> {
+        self.advance().ok_or_else(|| mismatch_error("a variant with data"))
     }
 }
 
@@ -241,11 +245,11 @@ impl<'de> de::VariantAccess<'de> for &mut Items<'_, '_> {
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Error> {
-        seed.deserialize(self.data()?)
+        seed.deserialize(self.variant_data()?)
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
-        self.data()?.deserialize_seq(visitor)
+        self.variant_data()?.deserialize_seq(visitor)
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -253,6 +257,6 @@ impl<'de> de::VariantAccess<'de> for &mut Items<'_, '_> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.data()?.deserialize_map(visitor)
+        self.variant_data()?.deserialize_map(visitor)
     }
 }

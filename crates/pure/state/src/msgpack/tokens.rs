@@ -7,7 +7,7 @@ use rmp::Marker;
 use rmp_serde::decode::Error;
 
 /// Minimum number of bytes that are requested from a stream at a time.
-const BLOCK: usize = 256 << 10;
+const MIN_READ_BYTES: usize = 256 << 10;
 
 /// A scalar, or the header of a container.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -34,23 +34,23 @@ pub(super) struct Tokens<'a> {
 }
 
 impl<'a> Tokens<'a> {
-    pub(super) fn of_bytes(bytes: &'a [u8]) -> Self {
+    pub(super) fn from_bytes(bytes: &'a [u8]) -> Self {
         Self { window: Cow::Borrowed(bytes), position: 0, stream: None }
     }
 
-    pub(super) fn of_stream(stream: &'a mut dyn Read) -> Self {
+    pub(super) fn from_stream(stream: &'a mut dyn Read) -> Self {
         Self { window: Cow::Owned(Vec::new()), position: 0, stream: Some(stream) }
     }
 
     /// Returns the marker of the next token without consuming it.
     pub(super) fn peek(&mut self) -> Result<Marker, Error> {
-        let [byte] = self.array()?;
+        let [byte] = self.take_array()?;
         self.position -= 1;
         Ok(Marker::from_u8(byte))
     }
 
     pub(super) fn next(&mut self) -> Result<Token<'_>, Error> {
-        let [byte] = self.array()?;
+        let [byte] = self.take_array()?;
         Ok(match Marker::from_u8(byte) {
             Marker::Null => Token::Nil,
             Marker::True => Token::Bool(true),
@@ -60,13 +60,13 @@ impl<'a> Tokens<'a> {
             Marker::U8 => Token::Unsigned(self.u8()?.into()),
             Marker::U16 => Token::Unsigned(self.u16()?.into()),
             Marker::U32 => Token::Unsigned(self.u32()?.into()),
-            Marker::U64 => Token::Unsigned(u64::from_be_bytes(self.array()?)),
-            Marker::I8 => Token::Signed(i8::from_be_bytes(self.array()?).into()),
-            Marker::I16 => Token::Signed(i16::from_be_bytes(self.array()?).into()),
-            Marker::I32 => Token::Signed(i32::from_be_bytes(self.array()?).into()),
-            Marker::I64 => Token::Signed(i64::from_be_bytes(self.array()?)),
-            Marker::F32 => Token::F32(f32::from_be_bytes(self.array()?)),
-            Marker::F64 => Token::F64(f64::from_be_bytes(self.array()?)),
+            Marker::U64 => Token::Unsigned(u64::from_be_bytes(self.take_array()?)),
+            Marker::I8 => Token::Signed(i8::from_be_bytes(self.take_array()?).into()),
+            Marker::I16 => Token::Signed(i16::from_be_bytes(self.take_array()?).into()),
+            Marker::I32 => Token::Signed(i32::from_be_bytes(self.take_array()?).into()),
+            Marker::I64 => Token::Signed(i64::from_be_bytes(self.take_array()?)),
+            Marker::F32 => Token::F32(f32::from_be_bytes(self.take_array()?)),
+            Marker::F64 => Token::F64(f64::from_be_bytes(self.take_array()?)),
             Marker::FixStr(length) => self.str(|_| Ok(length.into()))?,
             Marker::Str8 => self.str(Self::u8)?,
             Marker::Str16 => self.str(Self::u16)?,
@@ -86,15 +86,15 @@ impl<'a> Tokens<'a> {
     }
 
     fn u8(&mut self) -> Result<u32, Error> {
-        Ok(u8::from_be_bytes(self.array()?).into())
+        Ok(u8::from_be_bytes(self.take_array()?).into())
     }
 
     fn u16(&mut self) -> Result<u32, Error> {
-        Ok(u16::from_be_bytes(self.array()?).into())
+        Ok(u16::from_be_bytes(self.take_array()?).into())
     }
 
     fn u32(&mut self) -> Result<u32, Error> {
-        Ok(u32::from_be_bytes(self.array()?))
+        Ok(u32::from_be_bytes(self.take_array()?))
     }
 
     fn str(
@@ -112,8 +112,8 @@ impl<'a> Tokens<'a> {
         self.take(length as usize)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
-        self.take(N)?.try_into().map_err(|_| truncated())
+    fn take_array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
+        self.take(N)?.try_into().map_err(|_| truncated_error())
     }
 
     fn take(&mut self, length: usize) -> Result<&[u8], Error> {
@@ -122,22 +122,22 @@ impl<'a> Tokens<'a> {
         }
         let start = self.position;
         self.position += length;
-        self.window.get(start..self.position).ok_or_else(truncated)
+        self.window.get(start..self.position).ok_or_else(truncated_error)
     }
 
     /// Reads more of the stream. The window grows with the bytes received, not with an untrusted
     /// declared length.
     #[cold]
     fn refill(&mut self, length: usize) -> Result<(), Error> {
-        let stream = self.stream.as_mut().ok_or_else(truncated)?;
+        let stream = self.stream.as_mut().ok_or_else(truncated_error)?;
         let window = self.window.to_mut();
         window.drain(..std::mem::take(&mut self.position));
-        let wanted = length.max(BLOCK) - window.len();
-        stream.take(wanted as u64).read_to_end(window).map_err(Error::InvalidDataRead)?;
-        if window.len() < length { Err(truncated()) } else { Ok(()) }
+        let missing = length.max(MIN_READ_BYTES) - window.len();
+        stream.take(missing as u64).read_to_end(window).map_err(Error::InvalidDataRead)?;
+        if window.len() < length { Err(truncated_error()) } else { Ok(()) }
     }
 }
 
-fn truncated() -> Error {
+fn truncated_error() -> Error {
     Error::InvalidDataRead(io::ErrorKind::UnexpectedEof.into())
 }

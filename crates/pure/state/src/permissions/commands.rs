@@ -5,7 +5,7 @@ use model::{
     Tenancy,
     acl::{Access::Write, Permission, Required, Resource},
     catalog::{Deregistration, Registration, ReservedCheckId},
-    config_entry::permissions::{to_delete, to_write},
+    config_entry::permissions::{required_to_delete, required_to_write},
     tenancy::DEFAULT,
 };
 
@@ -18,10 +18,10 @@ use crate::{
 impl Command {
     /// Returns the permissions that the command requires, given the current `store`. Overwriting a
     /// service under a new name requires permission on both names.
-    pub fn requires(&self, store: &Store) -> Required {
+    pub fn required_permissions(&self, store: &Store) -> Required {
         match self {
-            Self::Register(registration) => to_register(registration, store),
-            Self::Deregister(deregistration) => to_deregister(deregistration, store),
+            Self::Register(registration) => register_permissions(registration, store),
+            Self::Deregister(deregistration) => deregister_permissions(deregistration, store),
             Self::KvPut { entry, .. } | Self::KvAcquire { entry } | Self::KvRelease { entry } => {
                 Permission::named(Resource::Key, Write, &entry.tenancy(), &entry.key)
             }
@@ -34,12 +34,15 @@ impl Command {
             Self::SessionCreate(session) => {
                 Permission::named(Resource::Session, Write, &session.tenancy(), &session.node)
             }
-            Self::SessionDestroy { tenancy, id } => to_end_session(tenancy, id, store),
-            Self::PreparedQueryDelete { partition, id } => to_change_query(partition, id, store),
+            Self::SessionDestroy { tenancy, id } => session_destroy_permission(tenancy, id, store),
+            Self::PreparedQueryDelete { partition, id } => {
+                stored_query_permission(partition, id, store)
+            }
             Self::CoordinatesPut(rows) => {
-                let to_write =
-                    |row: &NodeCoordinate| to_write_node(&Scope::local(&row.partition), &row.node);
-                Required::All(rows.iter().map(to_write).collect())
+                let row_permission = |row: &NodeCoordinate| {
+                    node_write_permission(&Scope::local(&row.partition), &row.node)
+                };
+                Required::All(rows.iter().map(row_permission).collect())
             }
             Self::Txn(operations) => Required::All(
                 operations
@@ -47,8 +50,10 @@ impl Command {
                     .map(|operation| operation_permissions(operation, store))
                     .collect(),
             ),
-            Self::ConfigPut { tenancy, entry, .. } => to_write(tenancy, entry),
-            Self::ConfigDelete { tenancy, kind, name, .. } => to_delete(tenancy, kind, name),
+            Self::ConfigPut { tenancy, entry, .. } => required_to_write(tenancy, entry),
+            Self::ConfigDelete { tenancy, kind, name, .. } => {
+                required_to_delete(tenancy, kind, name)
+            }
             Self::PartitionPut { .. }
             | Self::PartitionDelete { .. }
             | Self::AutopilotPut { .. } => {
@@ -56,7 +61,7 @@ impl Command {
             }
             Self::NodeForceLeave { partition, .. } => operator_write(partition),
             Self::NamespacePut { namespace, .. }
-                if !namespace.acls.is_empty() || has_defaults(namespace, store) =>
+                if !namespace.acls.is_empty() || has_acl_defaults(namespace, store) =>
             {
                 // ACL defaults grant permissions to every token in the namespace, and removing them
                 // can lift a deny rule.
@@ -75,13 +80,13 @@ impl Command {
                 &Tenancy::of_partition(&tenancy.partition),
             ),
             Self::ServiceExportPut { export, .. } => {
-                let stored = to_change_exports(&export.tenancy(), &export.name, store);
-                Required::All(vec![to_export(export), stored])
+                let stored = stored_export_permissions(&export.tenancy(), &export.name, store);
+                Required::All(vec![export_permissions(export), stored])
             }
             Self::ServiceExportDelete { tenancy, name, .. } => {
-                to_change_exports(tenancy, name, store)
+                stored_export_permissions(tenancy, name, store)
             }
-            Self::Acl(command) => command.requires(),
+            Self::Acl(command) => command.required_permissions(),
             // Only servers propose these, from RPC operations and leader tasks.
             Self::SessionsExpire { .. }
             | Self::PreparedQueryPut { .. }
@@ -109,46 +114,46 @@ impl Command {
 }
 
 /// Returns `true` if the stored namespace has default policies or roles.
-fn has_defaults(namespace: &Namespace, store: &Store) -> bool {
+fn has_acl_defaults(namespace: &Namespace, store: &Store) -> bool {
     let stored = store.namespaces.get(&Key::of(&[&namespace.partition, &namespace.name]));
     stored.is_some_and(|stored| !stored.acls.is_empty())
 }
 
 /// Requires `service:write` on every exported service.
-fn to_export(export: &ServiceExport) -> Required {
+fn export_permissions(export: &ServiceExport) -> Required {
     let tenancy = export.tenancy();
     let service = |name: &Str| Permission::named(Resource::Service, Write, &tenancy, name);
     Required::All(export.services.iter().map(service).collect())
 }
 
 /// Requires `service:write` on every service of the stored export, if there is one.
-fn to_change_exports(tenancy: &Tenancy, name: &str, store: &Store) -> Required {
+fn stored_export_permissions(tenancy: &Tenancy, name: &str, store: &Store) -> Required {
     let stored = store.service_exports.get(&service_export_key(tenancy, name));
-    stored.map_or(Required::Nothing, |export| to_export(export))
+    stored.map_or(Required::Nothing, |export| export_permissions(export))
 }
 
 fn operator_write(partition: &str) -> Required {
     Permission::unnamed(Resource::Operator, Write, &Tenancy::of_partition(partition))
 }
 
-pub(super) fn to_write_node(scope: &Scope, node: &Str) -> Required {
+pub(super) fn node_write_permission(scope: &Scope, node: &Str) -> Required {
     Permission::named(Resource::Node, Write, &Tenancy::of_partition(&scope.partition), node)
 }
 
-pub(super) fn to_write_service(scope: &Scope, namespace: &Str, name: &Str) -> Required {
+pub(super) fn service_write_permission(scope: &Scope, namespace: &Str, name: &Str) -> Required {
     let tenancy = Tenancy { partition: scope.partition.clone(), namespace: namespace.clone() };
     Permission::named(Resource::Service, Write, &tenancy, name)
 }
 
 /// Requires `session:write` on the session's node, or nothing if the session does not exist.
-pub(super) fn to_end_session(tenancy: &Tenancy, id: &str, store: &Store) -> Required {
+pub(super) fn session_destroy_permission(tenancy: &Tenancy, id: &str, store: &Store) -> Required {
     store.session(tenancy, id).map_or(Required::Nothing, |session| {
         Permission::named(Resource::Session, Write, tenancy, &session.node)
     })
 }
 
 /// Requires `query:write` on the name. For an unnamed query, knowing the ID is sufficient.
-pub(super) fn to_write_query(query: &PreparedQuery) -> Required {
+pub(super) fn query_write_permission(query: &PreparedQuery) -> Required {
     match query.is_named() {
         true => Permission::named(
             Resource::Query,
@@ -161,56 +166,57 @@ pub(super) fn to_write_query(query: &PreparedQuery) -> Required {
 }
 
 /// Requires write access to the stored query, or nothing if it does not exist.
-fn to_change_query(partition: &str, id: &str, store: &Store) -> Required {
+fn stored_query_permission(partition: &str, id: &str, store: &Store) -> Required {
     let stored = store.prepared_queries.get(&query_key(partition, id));
-    stored.map_or(Required::Nothing, |query| to_write_query(query))
+    stored.map_or(Required::Nothing, |query| query_write_permission(query))
 }
 
 impl Store {
     /// Returns the permissions required to write a prepared query: on its new name and on its
     /// stored one.
-    pub fn required_for_query(&self, query: &PreparedQuery) -> Required {
-        let stored = to_change_query(&query.partition, &query.id, self);
-        Required::All(vec![to_write_query(query), stored])
+    pub fn prepared_query_permissions(&self, query: &PreparedQuery) -> Required {
+        let stored = stored_query_permission(&query.partition, &query.id, self);
+        Required::All(vec![query_write_permission(query), stored])
     }
 }
 
 /// Returns the permissions for a registration. An unchanged node needs none. A rename deletes the
 /// old node, so it requires `node:write` on both names.
-fn to_register(registration: &Registration, store: &Store) -> Required {
+fn register_permissions(registration: &Registration, store: &Store) -> Required {
     let Registration { scope, node, skip_node_update, service, checks } = registration;
     let mut required = Vec::new();
     let stored = store.nodes.get(&node_key(scope, &node.node));
     if stored.is_none_or(|stored| !skip_node_update && !stored.is_unchanged_by(node)) {
-        required.push(to_write_node(scope, &node.node));
-        let replaced = crate::node_ids::replaced_by(store, scope, node);
-        required.extend(replaced.iter().map(|former| to_write_node(scope, &former.node)));
+        required.push(node_write_permission(scope, &node.node));
+        let replaced = crate::node_ids::nodes_replaced_by(store, scope, node);
+        required.extend(replaced.iter().map(|former| node_write_permission(scope, &former.node)));
     }
     if let Some(service) = service {
-        required.push(to_write_service(scope, &service.namespace, &service.service));
+        required.push(service_write_permission(scope, &service.namespace, &service.service));
         let destination = &service.proxy.destination_service_name;
         if !destination.is_empty() {
-            required.push(to_write_service(scope, &service.namespace, destination));
+            required.push(service_write_permission(scope, &service.namespace, destination));
         }
         let stored =
             service_row(store, scope, &node.node, &service.namespace, service.effective_id());
         if let Some(replaced_service) = stored.filter(|stored| stored.service != service.service) {
-            required.push(to_write_service(
+            required.push(service_write_permission(
                 scope,
                 &replaced_service.namespace,
                 &replaced_service.service,
             ));
         }
     }
-    let check_requirement =
-        |check: &HealthCheck| to_write_check(store, scope, &node.node, check, service.as_ref());
+    let check_requirement = |check: &HealthCheck| {
+        check_write_permissions(store, scope, &node.node, check, service.as_ref())
+    };
     required.extend(checks.iter().map(check_requirement));
     Required::All(required)
 }
 
 /// Requires write access to the check's service, or to the node for a node check. Replacing a check
 /// with the same ID also requires access to that one. `service` is registered along with the check.
-pub(super) fn to_write_check(
+pub(super) fn check_write_permissions(
     store: &Store,
     scope: &Scope,
     node: &Str,
@@ -218,20 +224,20 @@ pub(super) fn to_write_check(
     service: Option<&NodeService>,
 ) -> Required {
     let key = |namespace: &str, id: &str| service_key(scope, node, namespace, id);
-    let to_write_subject = |check: &HealthCheck| {
+    let subject_permission = |check: &HealthCheck| {
         if check.service_id.is_empty() {
-            return to_write_node(scope, node);
+            return node_write_permission(scope, node);
         }
         let target_key = key(&check.namespace, &check.service_id);
         let stored = store.services.get(&target_key).map(|row| &**row);
         let registered =
             service.filter(|service| key(&service.namespace, service.effective_id()) == target_key);
         let name = registered.or(stored).map_or(&check.service_name, |service| &service.service);
-        to_write_service(scope, &check.namespace, name)
+        service_write_permission(scope, &check.namespace, name)
     };
-    let mut required = vec![to_write_subject(check)];
-    if ReservedCheckId::is_foreign(check.effective_id(), &check.service_id) {
-        required.push(to_write_node(scope, node));
+    let mut required = vec![subject_permission(check)];
+    if ReservedCheckId::requires_node_write(check.effective_id(), &check.service_id) {
+        required.push(node_write_permission(scope, node));
     }
     // Node checks are stored in the default namespace, regardless of the request.
     for namespace in [&*check.namespace, DEFAULT] {
@@ -239,23 +245,26 @@ pub(super) fn to_write_check(
         let stored = store.checks.get(&check_key(scope, node, namespace, check.effective_id()));
         if let Some(stored) = stored.filter(|_| is_target) {
             // `node:write` covers everything on the node.
-            required
-                .push(Required::Any(vec![to_write_node(scope, node), to_write_subject(stored)]));
+            required.push(Required::Any(vec![
+                node_write_permission(scope, node),
+                subject_permission(stored),
+            ]));
         }
     }
     Required::All(required)
 }
 
 /// Requires write access to the service or to the node; `node:write` covers everything on the node.
-fn to_deregister(deregistration: &Deregistration, store: &Store) -> Required {
+fn deregister_permissions(deregistration: &Deregistration, store: &Store) -> Required {
     let Deregistration { scope, node, namespace, service_id, check_id } = deregistration;
-    let node_write = to_write_node(scope, node);
+    let node_write = node_write_permission(scope, node);
     let check = store.checks.get(&check_key(scope, node, namespace, check_id));
     let check_service_id = check.map(|check| &check.service_id).filter(|_| service_id.is_empty());
     match service_row(store, scope, node, namespace, check_service_id.unwrap_or(service_id)) {
-        Some(service) => {
-            Required::Any(vec![node_write, to_write_service(scope, namespace, &service.service)])
-        }
+        Some(service) => Required::Any(vec![
+            node_write,
+            service_write_permission(scope, namespace, &service.service),
+        ]),
         None => node_write,
     }
 }

@@ -23,7 +23,7 @@ fn registration(service: &str) -> Registration {
     }
 }
 
-fn store_with(service: &str) -> Store {
+fn store_with_service(service: &str) -> Store {
     let mut store = Store::default();
     let command = Command::Register(registration(service));
     store.apply(2, &Envelope { format: FORMAT, now: 1, request_id: RequestId(1, 1), command });
@@ -39,7 +39,7 @@ fn is_allowed(writable: &[&str], command: &Command, store: &Store) -> bool {
         }
         _ => false,
     };
-    command.requires(store).is_met(&Caller::ANONYMOUS, &allows)
+    command.required_permissions(store).is_met(&Caller::ANONYMOUS, &allows)
 }
 
 #[test]
@@ -47,13 +47,13 @@ fn unchanged_node_needs_no_permission() {
     let register = Command::Register(registration("web"));
     assert!(is_allowed(&["node n", "service web"], &register, &Store::default()));
     assert!(!is_allowed(&["service web"], &register, &Store::default()));
-    assert!(is_allowed(&["service web"], &register, &store_with("web")));
+    assert!(is_allowed(&["service web"], &register, &store_with_service("web")));
 }
 
 #[test]
 fn overwriting_instance_requires_write_on_old_name() {
     let register = Command::Register(registration("shop"));
-    let store = store_with("web");
+    let store = store_with_service("web");
     assert!(!is_allowed(&["service shop"], &register, &store));
     assert!(is_allowed(&["service shop", "service web"], &register, &store));
 }
@@ -61,7 +61,7 @@ fn overwriting_instance_requires_write_on_old_name() {
 #[test]
 fn overwriting_check_requires_write_on_existing_check() {
     // The id "alive" belongs to a check of "web", and the instance "2" is "mine".
-    let mut store = store_with("web");
+    let mut store = store_with_service("web");
     let mut other = registration("mine");
     other.service = Some(NodeService::new("2".into(), "mine".into()));
     other.checks = Vec::new();
@@ -109,7 +109,7 @@ fn node_write_allows_deregistering_its_services_and_checks() {
             check_id: check_id.into(),
         })
     };
-    let store = store_with("web");
+    let store = store_with_service("web");
     for command in [deregister("1", ""), deregister("", "alive")] {
         assert!(
             is_allowed(&["node n"], &command, &store)
@@ -117,13 +117,18 @@ fn node_write_allows_deregistering_its_services_and_checks() {
         );
         assert!(!is_allowed(&["service shop"], &command, &store));
     }
-    assert!(!is_allowed(&["service web"], &deregister("", ""), &store), "deregistering the node requires node:write");
+    assert!(
+        !is_allowed(&["service web"], &deregister("", ""), &store),
+        "deregistering the node requires node:write"
+    );
 }
 
 /// Returns `true` if a token with these rules may send the command.
 fn is_allowed_by_rules(rules: &str, command: &Command, store: &Store) -> bool {
     let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
-    command.requires(store).is_met(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission))
+    command
+        .required_permissions(store)
+        .is_met(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission))
 }
 
 /// Covers acl/A-5 and acl/A-6.
@@ -200,6 +205,6 @@ fn internal_commands_are_server_only() {
     let id: Str = "1".into();
     let command = Command::PeeringCleanup { id };
     let store = Store::default();
-    assert!(!command.requires(&store).is_met(&Caller::ANONYMOUS, &|_| true));
-    assert!(command.requires(&store).is_met(&Caller::Server, &|_| true));
+    assert!(!command.required_permissions(&store).is_met(&Caller::ANONYMOUS, &|_| true));
+    assert!(command.required_permissions(&store).is_met(&Caller::Server, &|_| true));
 }

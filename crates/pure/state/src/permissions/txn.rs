@@ -10,7 +10,8 @@ use model::{
 };
 
 use super::commands::{
-    service_row, to_end_session, to_write_check, to_write_node, to_write_service,
+    check_write_permissions, node_write_permission, service_row, service_write_permission,
+    session_destroy_permission,
 };
 use crate::query::AclVisible;
 use crate::{
@@ -54,9 +55,11 @@ pub(super) fn operation_permissions(operation: &TxnOperation, store: &Store) -> 
             let scope = Scope::local(&node.partition);
             let others = crate::node_ids::other_nodes_with_id(store, &scope, node);
             let names = std::iter::once(&node.node).chain(others.iter().map(|other| &other.node));
-            Required::All(names.map(|name| to_write_node(&scope, name)).collect())
+            Required::All(names.map(|name| node_write_permission(&scope, name)).collect())
         }
-        TxnOperation::Node(_, node) => to_write_node(&Scope::local(&node.partition), &node.node),
+        TxnOperation::Node(_, node) => {
+            node_write_permission(&Scope::local(&node.partition), &node.node)
+        }
         TxnOperation::Service(_, node, service) => {
             let scope = Scope::local(&service.partition);
             let stored =
@@ -65,13 +68,19 @@ pub(super) fn operation_permissions(operation: &TxnOperation, store: &Store) -> 
             let names = [Some(&service.service), Some(destination), stored.map(|row| &row.service)];
             let named = names.into_iter().flatten().filter(|name| !name.is_empty());
             Required::All(
-                named.map(|name| to_write_service(&scope, &service.namespace, name)).collect(),
+                named
+                    .map(|name| service_write_permission(&scope, &service.namespace, name))
+                    .collect(),
             )
         }
-        TxnOperation::Check(_, check) => {
-            to_write_check(store, &Scope::local(&check.partition), &check.node, check, None)
-        }
-        TxnOperation::EndSession(tenancy, id) => to_end_session(tenancy, id, store),
+        TxnOperation::Check(_, check) => check_write_permissions(
+            store,
+            &Scope::local(&check.partition),
+            &check.node,
+            check,
+            None,
+        ),
+        TxnOperation::DestroySession(tenancy, id) => session_destroy_permission(tenancy, id, store),
     }
 }
 
@@ -134,7 +143,7 @@ impl Store {
     }
 
     /// Returns the permissions that a transaction operation requires in the current state.
-    pub fn required_for(&self, operation: &TxnOperation) -> Required {
+    pub fn txn_operation_permissions(&self, operation: &TxnOperation) -> Required {
         operation_permissions(operation, self)
     }
 }

@@ -40,7 +40,7 @@ impl StoreQuery for PolicyList {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.objects(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_objects(rows))
     }
 }
 
@@ -65,7 +65,7 @@ impl StoreQuery for PolicyGet {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_object(rows))
     }
 }
 
@@ -82,7 +82,7 @@ impl StoreQuery for PolicyGetByName {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        read::policy_named(reader, &self.tenancy, &self.name)
+        read::policy_by_name(reader, &self.tenancy, &self.name)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -90,7 +90,7 @@ impl StoreQuery for PolicyGetByName {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_object(rows))
     }
 }
 
@@ -116,7 +116,7 @@ impl StoreQuery for RoleList {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.objects(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_objects(rows))
     }
 }
 
@@ -141,7 +141,7 @@ impl StoreQuery for RoleGet {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_object(rows))
     }
 }
 
@@ -158,7 +158,7 @@ impl StoreQuery for RoleGetByName {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        read::role_named(reader, &self.tenancy, &self.name)
+        read::role_by_name(reader, &self.tenancy, &self.name)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -166,7 +166,7 @@ impl StoreQuery for RoleGetByName {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_object(rows))
     }
 }
 
@@ -191,7 +191,7 @@ impl StoreQuery for TokenList {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.objects(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_objects(rows))
     }
 }
 
@@ -216,7 +216,7 @@ impl StoreQuery for TokenGet {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_object(rows))
     }
 }
 
@@ -295,7 +295,7 @@ impl StoreQuery for AuthMethodList {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.objects(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_objects(rows))
     }
 }
 
@@ -321,7 +321,7 @@ impl StoreQuery for AuthMethodGet {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_object(rows))
     }
 }
 
@@ -351,7 +351,7 @@ impl StoreQuery for BindingRuleList {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.objects(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_objects(rows))
     }
 }
 
@@ -376,7 +376,7 @@ impl StoreQuery for BindingRuleGet {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.object(rows))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_object(rows))
     }
 }
 
@@ -467,12 +467,12 @@ impl AclFilter<'_> {
         self.authorizer.allows(&Permission { resource, access, names, tenancy })
     }
 
-    fn objects<T: AclObject>(&self, rows: Vec<Arc<T>>) -> Vec<Arc<T>> {
+    fn filter_objects<T: AclObject>(&self, rows: Vec<Arc<T>>) -> Vec<Arc<T>> {
         let visible = self.retain(rows, |row| self.has_acl_access(Read, row.object_tenancy()));
         visible.into_iter().map(|row| self.redact(row)).collect()
     }
 
-    fn object<T: AclObject>(&self, row: Option<Arc<T>>) -> Option<Arc<T>> {
+    fn filter_object<T: AclObject>(&self, row: Option<Arc<T>>) -> Option<Arc<T>> {
         self.retain_one(row, |row| self.has_acl_access(Read, row.object_tenancy()))
             .map(|row| self.redact(row))
     }

@@ -17,8 +17,8 @@ macro_rules! tuple_query {
                 ($(self.$at.run(reader, leader),)+)
             }
 
-            fn required_permissions(&self, key_list: KeyListPolicy) -> Required {
-                Required::All(vec![$(self.$at.required_permissions(key_list)),+])
+            fn required_permissions(&self, key_list_policy: KeyListPolicy) -> Required {
+                Required::All(vec![$(self.$at.required_permissions(key_list_policy)),+])
             }
 
             fn is_filtered(&self) -> bool {
@@ -51,8 +51,10 @@ macro_rules! container_query {
                 $map(self.iter().map(|part| part.run(reader, leader)))
             }
 
-            fn required_permissions(&self, key_list: KeyListPolicy) -> Required {
-                Required::All(self.iter().map(|part| part.required_permissions(key_list)).collect())
+            fn required_permissions(&self, key_list_policy: KeyListPolicy) -> Required {
+                Required::All(
+                    self.iter().map(|part| part.required_permissions(key_list_policy)).collect(),
+                )
             }
 
             fn is_filtered(&self) -> bool {

@@ -86,7 +86,7 @@ impl StoreQuery for ServiceList {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|query, rows, acl| acl.service_names(query, rows))
+        Filter::<Self>::with(|query, rows, acl| acl.filter_service_names(query, rows))
     }
 }
 
@@ -112,7 +112,7 @@ impl StoreQuery for NodeServices {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.node(rows?))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_node(rows?))
     }
 
     fn size(rows: &Self::Rows) -> usize {
@@ -143,7 +143,7 @@ impl StoreQuery for NodeServicesByNameOrId {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| acl.node(rows?))
+        Filter::<Self>::with(|_, rows, acl| acl.filter_node(rows?))
     }
 
     fn size(rows: &Self::Rows) -> usize {
@@ -239,7 +239,7 @@ impl StoreQuery for ImportedInstances {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.imported(&self.partition, &self.namespace, &self.peer)
+        reader.imported_instances(&self.partition, &self.namespace, &self.peer)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -247,7 +247,7 @@ impl StoreQuery for ImportedInstances {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::<Self>::with(|_, rows, acl| rows.map(|rows| acl.visible(rows)))
+        Filter::<Self>::with(|_, rows, acl| rows.map(|rows| acl.retain_visible(rows)))
     }
 
     fn size(rows: &Self::Rows) -> usize {
@@ -335,13 +335,13 @@ impl StoreQuery for ChecksInState {
 }
 
 impl AclFilter<'_> {
-    fn node(&self, (node, services): NodeWithServices) -> Option<NodeWithServices> {
+    fn filter_node(&self, (node, services): NodeWithServices) -> Option<NodeWithServices> {
         let node = self.retain_one(Some(node), |node| node.is_visible_to(self.authorizer))?;
-        Some((node, self.visible(services)))
+        Some((node, self.retain_visible(services)))
     }
 
     /// Keeps the services that have a visible instance, with the tags of those instances only.
-    fn service_names(
+    fn filter_service_names(
         &self,
         ServiceList { scope, namespace }: &ServiceList,
         mut names: BTreeMap<Str, Vec<Str>>,
@@ -352,7 +352,7 @@ impl AclFilter<'_> {
             names.retain(|name, _| self.authorizer.can_read_service(scope, namespace, name));
         } else {
             names.clear();
-            for row in self.visible(self.reader.all_instances(scope, namespace)) {
+            for row in self.retain_visible(self.reader.all_instances(scope, namespace)) {
                 let tags = names.entry(row.service.service.clone()).or_default();
                 tags.extend(row.service.tags.iter().cloned());
             }

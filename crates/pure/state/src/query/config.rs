@@ -8,7 +8,7 @@ use model::{
         Access::{Read, Write},
         Permission, Required, Resource,
     },
-    config_entry::{EntryKind, ServiceIntentions, permissions::to_read as to_read_entry},
+    config_entry::{EntryKind, ServiceIntentions, permissions::required_to_read as to_read_entry},
     intention::Service,
     tenancy::ALL_NAMESPACES,
 };
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{AclFilter, Filter, KeyListPolicy, StoreQuery, visibility::read_permission};
 use crate::{
     Key, Reader,
-    exports::Exported,
+    exports::ResolvedExport,
     keys::{config_key, config_prefix, service_export_key},
 };
 
@@ -94,7 +94,7 @@ impl StoreQuery for IntentionList {
 
     fn filter(&self) -> Filter<Self> {
         Filter::<Self>::with(|_, rows, acl| {
-            rows.into_iter().filter_map(|row| acl.intentions(row)).collect()
+            rows.into_iter().filter_map(|row| acl.filter_intentions(row)).collect()
         })
     }
 }
@@ -120,7 +120,7 @@ impl StoreQuery for IntentionsTo {
 
     fn filter(&self) -> Filter<Self> {
         Filter::<Self>::with(|_, rows, acl| {
-            rows.into_iter().filter_map(|row| acl.intentions(row)).collect()
+            rows.into_iter().filter_map(|row| acl.filter_intentions(row)).collect()
         })
     }
 }
@@ -132,12 +132,12 @@ pub struct ExportedServices {
 }
 
 impl StoreQuery for ExportedServices {
-    type Rows = Vec<Exported>;
+    type Rows = Vec<ResolvedExport>;
 
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.exported(&self.partition)
+        reader.resolved_exports(&self.partition)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -157,12 +157,12 @@ pub struct ExportedToPeer {
 }
 
 impl StoreQuery for ExportedToPeer {
-    type Rows = Vec<Exported>;
+    type Rows = Vec<ResolvedExport>;
 
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        let mut exported = reader.exported(&self.partition);
+        let mut exported = reader.resolved_exports(&self.partition);
         exported.retain(|service| service.consumers.peers.contains(&self.peer));
         exported
     }
@@ -215,7 +215,7 @@ impl AclFilter<'_> {
         self.allows(&to_read_entry(&tenancy, entry.kind(), entry.name()))
     }
 
-    fn is_exported_service_visible(&self, row: &Exported) -> bool {
+    fn is_exported_service_visible(&self, row: &ResolvedExport) -> bool {
         let tenancy = Tenancy::of_partition(&row.partition);
         self.allows(&Permission::unnamed(Resource::Mesh, Write, &tenancy))
             || self.authorizer.can_read_service(
@@ -233,7 +233,7 @@ impl AclFilter<'_> {
     }
 
     /// Keeps the entire entry if its destination is readable, else only the readable local sources.
-    fn intentions(&self, row: Arc<ConfigEntry>) -> Option<Arc<ConfigEntry>> {
+    fn filter_intentions(&self, row: Arc<ConfigEntry>) -> Option<Arc<ConfigEntry>> {
         let entry = ServiceIntentions::of(&row)?;
         let may_read = |partition: &Str, namespace: &Str, name: &Str| {
             self.authorizer.allows(&read_permission(

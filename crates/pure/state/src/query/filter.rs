@@ -8,12 +8,12 @@ use model::{
 use super::{AclVisible, StoreQuery};
 use crate::Reader;
 
-type Apply<Q> = fn(&Q, <Q as StoreQuery>::Rows, &AclFilter<'_>) -> <Q as StoreQuery>::Rows;
+type FilterFn<Q> = fn(&Q, <Q as StoreQuery>::Rows, &AclFilter<'_>) -> <Q as StoreQuery>::Rows;
 
 /// The rule by which a query's result is reduced to the part that a token may read.
 #[derive(Debug)]
 pub struct Filter<Q: StoreQuery> {
-    apply: Option<Apply<Q>>,
+    apply: Option<FilterFn<Q>>,
     keeps_all: fn(&Q::Rows, &Authorizer) -> bool,
 }
 
@@ -25,7 +25,7 @@ impl<Q: StoreQuery> Filter<Q> {
     }
 
     /// Removes or redacts rows with `apply`.
-    pub(super) fn with(apply: Apply<Q>) -> Self {
+    pub(super) fn with(apply: FilterFn<Q>) -> Self {
         Self { apply: Some(apply), keeps_all: |_, _| false }
     }
 
@@ -35,13 +35,16 @@ impl<Q: StoreQuery> Filter<Q> {
         Q: StoreQuery<Rows = Vec<T>>,
     {
         Self {
-            apply: Some(|_, rows, acl| acl.visible(rows)),
+            apply: Some(|_, rows, acl| acl.retain_visible(rows)),
             keeps_all: |rows, authorizer| rows.iter().all(|row| row.is_visible_to(authorizer)),
         }
     }
 
     /// Adapts the filter to a query that wraps `Q`. `apply` must delegate to this filter.
-    pub(super) fn wrapped<W: StoreQuery<Rows = Q::Rows>>(self, apply: Apply<W>) -> Filter<W> {
+    pub(super) fn for_wrapper<W: StoreQuery<Rows = Q::Rows>>(
+        self,
+        apply: FilterFn<W>,
+    ) -> Filter<W> {
         Filter { apply: self.apply.and(Some(apply)), keeps_all: self.keeps_all }
     }
 
@@ -72,7 +75,7 @@ pub struct AclFilter<'r> {
 impl<'r> AclFilter<'r> {
     /// Creates a filter from the reader's permissions, or returns `None` if the reader is
     /// unrestricted.
-    pub(super) fn of(reader: &'r Reader<'r>) -> Option<Self> {
+    pub(super) fn from_reader(reader: &'r Reader<'r>) -> Option<Self> {
         Some(Self { reader, authorizer: reader.authorizer? })
     }
 
@@ -98,7 +101,7 @@ impl<'r> AclFilter<'r> {
         row.filter(|_| !is_hidden)
     }
 
-    pub(super) fn visible<T: AclVisible>(&self, rows: Vec<T>) -> Vec<T> {
+    pub(super) fn retain_visible<T: AclVisible>(&self, rows: Vec<T>) -> Vec<T> {
         self.retain(rows, |row| row.is_visible_to(self.authorizer))
     }
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use model::{
     CheckServiceNode, ConfigEntry, GatewayService, Scope, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
-    catalog::{CONSUL, INGRESS_GATEWAY, ServiceName, TERMINATING_GATEWAY},
+    catalog::{CONSUL_SERVICE_NAME, INGRESS_GATEWAY, ServiceName, TERMINATING_GATEWAY},
     config_entry::Entries,
     mesh::{
         discovery_chain::{ServiceId, protocol},
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{AclFilter, Filter, KeyListPolicy, StoreQuery};
 use crate::{
     Reader, ServiceQuery,
-    keys::{instance_of_name_index, name_prefix, namespace_prefix},
+    keys::{name_prefix, namespace_prefix, service_key_from_name_index},
 };
 
 /// The services linked to a gateway.
@@ -86,7 +86,7 @@ impl StoreQuery for IngressInstances {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.gateways_to(INGRESS_GATEWAY, &self.tenancy, &self.service)
+        reader.gateway_instances_for(INGRESS_GATEWAY, &self.tenancy, &self.service)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -106,9 +106,9 @@ impl AclFilter<'_> {
 }
 
 /// `ServiceKind` of a service with catalog instances.
-const SERVICE: &str = "service";
+const SERVICE_KIND: &str = "service";
 /// `ServiceKind` of an external destination defined in `service-defaults`.
-const DESTINATION: &str = "destination";
+const DESTINATION_KIND: &str = "destination";
 
 impl Reader<'_> {
     /// Returns the services linked to a gateway, sorted by name and port.
@@ -124,7 +124,7 @@ impl Reader<'_> {
         let mut rows: BTreeMap<_, GatewayService> = BTreeMap::new();
         for mut row in explicit {
             if &*row.gateway_kind == TERMINATING_GATEWAY {
-                row.service_kind = self.kind_behind_gateway(&row.service.clone().into()).into();
+                row.service_kind = self.linked_service_kind(&row.service.clone().into()).into();
             }
             rows.insert(key(&row), row);
         }
@@ -152,13 +152,13 @@ impl Reader<'_> {
         gateways.iter().flat_map(|id| self.gateway_services(&id.tenancy, &id.name)).collect()
     }
 
-    fn kind_behind_gateway(&self, service: &ServiceId) -> &'static str {
+    fn linked_service_kind(&self, service: &ServiceId) -> &'static str {
         let ServiceId { tenancy, name } = service;
         let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
         if !self.range(&self.store.services_by_name, &key).is_empty() {
-            return SERVICE;
+            return SERVICE_KIND;
         }
-        if is_external(self, service) { DESTINATION } else { "" }
+        if is_external(self, service) { DESTINATION_KIND } else { "" }
     }
 
     /// Returns the instances of a service. A mesh lookup includes the terminating gateways in front
@@ -168,13 +168,13 @@ impl Reader<'_> {
         if query.connect && query.scope.is_local() {
             let (partition, namespace) = (query.scope.partition.clone(), query.namespace.clone());
             let tenancy = Tenancy { partition, namespace };
-            found.extend(self.gateways_to(TERMINATING_GATEWAY, &tenancy, &query.name));
+            found.extend(self.gateway_instances_for(TERMINATING_GATEWAY, &tenancy, &query.name));
         }
         found
     }
 
     /// Returns the instances of all gateways of a kind that route to a service.
-    pub(super) fn gateways_to(
+    pub(super) fn gateway_instances_for(
         &self,
         kind: &str,
         tenancy: &Tenancy,
@@ -226,10 +226,10 @@ fn expand_wildcard(reader: &Reader<'_>, wildcard: &GatewayService) -> Vec<Gatewa
     let in_catalog = names
         .map(|name| ServiceId { tenancy: tenancy.clone(), name })
         .filter(|service| matches_wildcard(reader, &wildcard.gateway_kind, service))
-        .map(|service| (service.name, SERVICE));
+        .map(|service| (service.name, SERVICE_KIND));
     let defaults = reader.entries(&tenancy, "service-defaults");
     let external = defaults.iter().filter(|entry| is_destination(entry));
-    let external = external.map(|entry| (entry.name().clone(), DESTINATION));
+    let external = external.map(|entry| (entry.name().clone(), DESTINATION_KIND));
     let all = in_catalog.chain(external).filter(|(name, _)| {
         &*wildcard.gateway_kind != INGRESS_GATEWAY
             || service_protocol(reader, &tenancy, name) == *wildcard.protocol
@@ -245,7 +245,7 @@ fn expand_wildcard(reader: &Reader<'_>, wildcard: &GatewayService) -> Vec<Gatewa
 /// in the mesh; a terminating one matches services with an instance outside it.
 fn matches_wildcard(reader: &Reader<'_>, gateway_kind: &str, service: &ServiceId) -> bool {
     let ServiceId { tenancy, name } = service;
-    if &**name == CONSUL {
+    if &**name == CONSUL_SERVICE_NAME {
         return false;
     }
     let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
@@ -253,7 +253,7 @@ fn matches_wildcard(reader: &Reader<'_>, gateway_kind: &str, service: &ServiceId
         return !reader.range(&reader.store.services_by_destination, &key).is_empty();
     }
     let instances = reader.range(&reader.store.services_by_name, &key).into_iter();
-    let mut instances = instances.filter_map(|(key, _)| instance_of_name_index(key));
+    let mut instances = instances.filter_map(|(key, _)| service_key_from_name_index(key));
     instances.any(|key| {
         let service = reader.get(&reader.store.services, &key);
         service.is_some_and(|service| service.kind.is_empty() && !service.connect.native)

@@ -82,7 +82,7 @@ impl StoreQuery for KvListKeys {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        listing(reader, &self.tenancy, &self.prefix, &self.separator)
+        list_keys(reader, &self.tenancy, &self.prefix, &self.separator)
     }
 
     fn permissions(&self, key_list: KeyListPolicy) -> Required {
@@ -92,8 +92,8 @@ impl StoreQuery for KvListKeys {
     fn filter(&self) -> Filter<Self> {
         // A folder is visible if any key in it is.
         Filter::<Self>::with(|query, _, acl| {
-            let keys = acl.visible(keys(acl.reader, &query.tenancy, &query.prefix));
-            listed(keys, &query.prefix, &query.separator)
+            let keys = acl.retain_visible(keys(acl.reader, &query.tenancy, &query.prefix));
+            group_by_folder(keys, &query.prefix, &query.separator)
         })
     }
 }
@@ -124,7 +124,7 @@ fn keys(reader: &Reader<'_>, tenancy: &Tenancy, prefix: &str) -> Vec<Arc<KvEntry
 }
 
 /// Returns the keys and folders directly below `prefix`, in key order.
-fn listing(
+fn list_keys(
     reader: &Reader<'_>,
     tenancy: &Tenancy,
     prefix: &str,
@@ -132,40 +132,40 @@ fn listing(
 ) -> Vec<KvListItem> {
     let (table, all) = (&reader.store.kv, kv_prefix(tenancy, prefix));
     reader.watch(table, &all);
-    let mut listed = Vec::new();
+    let mut items = Vec::new();
     let mut rows = table.range_from(&all, all.clone()).peekable();
     while let Some((_, row)) = rows.next() {
         let Some(name) = folder(&row.value.key, prefix, separator) else {
-            listed.push(KvListItem { name: row.value.key.clone(), entry: Some(row.value.clone()) });
+            items.push(KvListItem { name: row.value.key.clone(), entry: Some(row.value.clone()) });
             continue;
         };
-        listed.push(KvListItem { name: name.into(), entry: None });
+        items.push(KvListItem { name: name.into(), entry: None });
         let folder = kv_prefix(tenancy, name);
         let mut steps = 0;
         while rows.next_if(|(key, _)| key.starts_with(&folder)).is_some() {
             steps += 1;
             if steps == MAX_STEPS_BEFORE_SEEK {
-                let Some(successor) = folder.prefix_end() else { return listed };
+                let Some(successor) = folder.prefix_end() else { return items };
                 rows = table.range_from(&all, successor).peekable();
                 break;
             }
         }
     }
-    listed
+    items
 }
 
 /// Groups sorted entries into the keys and folders directly below `prefix`.
-fn listed(entries: Vec<Arc<KvEntry>>, prefix: &str, separator: &str) -> Vec<KvListItem> {
-    let mut listed: Vec<KvListItem> = Vec::new();
+fn group_by_folder(entries: Vec<Arc<KvEntry>>, prefix: &str, separator: &str) -> Vec<KvListItem> {
+    let mut items: Vec<KvListItem> = Vec::new();
     for entry in entries {
         let name = folder(&entry.key, prefix, separator).map(Str::from);
         match name {
-            None => listed.push(KvListItem { name: entry.key.clone(), entry: Some(entry) }),
-            Some(name) if listed.last().is_some_and(|last| last.name == name) => {}
-            Some(name) => listed.push(KvListItem { name, entry: None }),
+            None => items.push(KvListItem { name: entry.key.clone(), entry: Some(entry) }),
+            Some(name) if items.last().is_some_and(|last| last.name == name) => {}
+            Some(name) => items.push(KvListItem { name, entry: None }),
         }
     }
-    listed
+    items
 }
 
 /// Returns the key up to and including the first separator after the prefix.
@@ -194,8 +194,8 @@ mod tests {
     fn names(store: &Store, prefix: &str, separator: &str) -> (Vec<String>, u64) {
         let (prefix, separator) = (prefix.into(), separator.into());
         let query = KvListKeys { tenancy: Tenancy::default(), prefix, separator };
-        let (listed, index, _) = store.query_tracked(&query);
-        (listed.into_iter().map(|row| row.name.to_string()).collect(), index)
+        let (items, index, _) = store.query_tracked(&query);
+        (items.into_iter().map(|row| row.name.to_string()).collect(), index)
     }
 
     #[test]

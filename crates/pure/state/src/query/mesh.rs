@@ -8,7 +8,7 @@ use model::{
     catalog::VirtualAddress,
     config_entry::Entries,
     mesh::{
-        central_config::merged,
+        central_config::merge_central_config,
         discovery_chain::{Chain, ChainError, ChainRequest, ServiceId},
     },
 };
@@ -40,7 +40,7 @@ impl StoreQuery for ChainRequest {
 
 impl Rows for Result<Chain, ChainError> {
     fn denied() -> Self {
-        Err(ChainError::Hidden)
+        Err(ChainError::PermissionDenied)
     }
 
     fn size(&self) -> usize {
@@ -87,7 +87,7 @@ impl<Q: StoreQuery<Rows: ServiceRows>> StoreQuery for MergeCentralConfig<Q> {
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
         let mut rows = self.0.read(reader);
         for service in rows.services_mut() {
-            if let Some(proxy) = merged(reader, service) {
+            if let Some(proxy) = merge_central_config(reader, service) {
                 *service = Arc::new(proxy);
             }
         }
@@ -101,7 +101,7 @@ impl<Q: StoreQuery<Rows: ServiceRows>> StoreQuery for MergeCentralConfig<Q> {
     fn filter(&self) -> Filter<Self> {
         self.0
             .filter()
-            .wrapped::<Self>(|Self(query), rows, acl| query.filter().apply(query, rows, acl))
+            .for_wrapper::<Self>(|Self(query), rows, acl| query.filter().apply(query, rows, acl))
     }
 
     fn size(rows: &Self::Rows) -> usize {
@@ -140,7 +140,7 @@ impl Entries for Reader<'_> {
 
 impl Reader<'_> {
     pub(super) fn chain(&self, request: &ChainRequest) -> Result<Chain, ChainError> {
-        let ca = self.ca().ok_or(ChainError::NoAuthority)?;
+        let ca = self.ca().ok_or(ChainError::CaNotInitialized)?;
         let mut chain = request.compile(self, &ca.trust_domain().into())?;
         let ServiceId { tenancy, name } = &request.service;
         let scope = Scope::local(&tenancy.partition);

@@ -164,7 +164,7 @@ impl StoreQuery for CaRootsGet {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.ca().map(|ca| ca.public())
+        reader.ca().map(|ca| ca.public_roots())
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -250,12 +250,12 @@ impl Store {
     }
 
     /// Looks a peering up by its local ID.
-    pub fn peering_with_id(&self, id: &str) -> Option<Arc<StoredPeering>> {
+    pub fn peering_by_id(&self, id: &str) -> Option<Arc<StoredPeering>> {
         self.peerings.get(self.peerings_by_id.get(&Key::of(&[id]))?).cloned()
     }
 
     /// Returns the services imported from a peer, excluding proxies and gateways.
-    pub fn imported_from(&self, partition: &str, peer: &str) -> BTreeSet<QualifiedName> {
+    pub fn imported_services(&self, partition: &str, peer: &str) -> BTreeSet<QualifiedName> {
         let prefix = scope_prefix(&Scope::peer(partition, peer));
         let typical = self.services.range(&prefix).filter(|(_, row)| row.value.kind.is_empty());
         typical

@@ -1,4 +1,4 @@
-//! Lookups of prepared query definitions. See [`crate::Execution`] for executing one.
+//! Lookups of prepared query definitions. See [`crate::ExecuteRequest`] for executing one.
 
 use std::sync::Arc;
 
@@ -122,16 +122,16 @@ impl AclFilter<'_> {
         let tenancy = Tenancy::of_partition(&query.partition);
         let names = Names::One(query.name.clone());
         let permission = Permission { resource: Resource::Query, access: Read, names, tenancy };
-        query.is_named() && self.authorizer.allows(&permission) || self.manages_queries(query)
+        query.is_named() && self.authorizer.allows(&permission) || self.can_manage_query(query)
     }
 
-    fn manages_queries(&self, query: &PreparedQuery) -> bool {
+    fn can_manage_query(&self, query: &PreparedQuery) -> bool {
         self.has_acl_access(Write, Tenancy::of_partition(&query.partition))
     }
 
     /// Hides the query's token from callers without `acl:write`.
     fn redact_query(&self, query: Arc<PreparedQuery>) -> Arc<PreparedQuery> {
-        match query.token.expose().is_empty() || self.manages_queries(&query) {
+        match query.token.expose().is_empty() || self.can_manage_query(&query) {
             true => query,
             false => Arc::new(query.redacted()),
         }
@@ -198,18 +198,20 @@ impl Reader<'_> {
         let names = &self.store.prepared_query_names;
         let id = match self.get(names, &query_name_key(partition, name)) {
             Some(id) => id.clone(),
-            None => template_for(self, partition, name).ok_or(QueryLookupError::Unknown)?,
+            None => {
+                longest_matching_template(self, partition, name).ok_or(QueryLookupError::Unknown)?
+            }
         };
         let query = self.prepared_query(partition, &id)?;
         match query.is_template() {
-            true => Ok(Arc::new(query.rendered(name)?)),
+            true => Ok(Arc::new(query.render(name)?)),
             false => Ok(query),
         }
     }
 }
 
 /// Returns the ID of the template whose name is the longest prefix of `name`.
-fn template_for(reader: &Reader<'_>, partition: &str, name: &str) -> Option<Arc<Str>> {
+fn longest_matching_template(reader: &Reader<'_>, partition: &str, name: &str) -> Option<Arc<Str>> {
     let templates = &reader.store.prepared_query_templates;
     // Any new template could become the longest match.
     reader.watch(templates, &Key::of(&[partition]));

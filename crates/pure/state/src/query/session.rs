@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{AclVisible, Filter, KeyListPolicy, StoreQuery};
 use crate::{
     Reader,
-    keys::{session_key, session_of_node_index, session_prefix, sessions_of_node},
+    keys::{node_sessions_prefix, session_key, session_key_from_node_index, session_prefix},
 };
 
 /// One session.
@@ -76,10 +76,10 @@ impl StoreQuery for NodeSessions {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        let prefix = sessions_of_node(&self.tenancy, &self.node);
+        let prefix = node_sessions_prefix(&self.tenancy, &self.node);
         let rows = reader.range(&reader.store.sessions_by_node, &prefix);
         // Sessions are immutable, so depending on the index rows is enough.
-        let sessions = rows.into_iter().filter_map(|(key, _)| session_of_node_index(key));
+        let sessions = rows.into_iter().filter_map(|(key, _)| session_key_from_node_index(key));
         sessions.filter_map(|key| reader.store.sessions.get(&key).cloned()).collect()
     }
 

@@ -6,30 +6,30 @@ use proptest::prelude::*;
 use super::*;
 use crate::{Command, Envelope, FORMAT, Store};
 
-fn request(number: u64) -> RequestId {
+fn request_id_for(number: u64) -> RequestId {
     RequestId(number, 7)
 }
 
 #[test]
 fn replies_expire_after_five_minutes_of_leader_time() {
     let mut replies = ReplyCache::default();
-    replies.remember(1, 1_000, request(1), Reply::Bool(false));
-    replies.remember(2, 1_000 + TTL_MILLIS - 1, request(2), Reply::Done);
-    assert_eq!(replies.get(request(1)), Some(&Reply::Bool(false)));
-    replies.remember(3, 1_000 + TTL_MILLIS, request(3), Reply::Done);
-    assert_eq!(replies.get(request(1)), None);
-    assert_eq!(replies.get(request(2)), Some(&Reply::Done));
+    replies.put(1, 1_000, request_id_for(1), Reply::Bool(false));
+    replies.put(2, 1_000 + TTL_MILLIS - 1, request_id_for(2), Reply::Done);
+    assert_eq!(replies.get(request_id_for(1)), Some(&Reply::Bool(false)));
+    replies.put(3, 1_000 + TTL_MILLIS, request_id_for(3), Reply::Done);
+    assert_eq!(replies.get(request_id_for(1)), None);
+    assert_eq!(replies.get(request_id_for(2)), Some(&Reply::Done));
 }
 
 #[test]
 fn evicts_oldest_reply_above_max_count() {
     let mut replies = ReplyCache::default();
     for index in 0..MAX_REPLIES as u64 + 10 {
-        replies.remember(index, 0, request(index), Reply::Done);
+        replies.put(index, 0, request_id_for(index), Reply::Done);
     }
     assert_eq!(replies.iter().count(), MAX_REPLIES);
-    assert_eq!(replies.get(request(9)), None);
-    assert!(replies.get(request(10)).is_some());
+    assert_eq!(replies.get(request_id_for(9)), None);
+    assert!(replies.get(request_id_for(10)).is_some());
     assert_eq!(replies.index_of.len(), MAX_REPLIES);
 }
 
@@ -38,7 +38,7 @@ fn long_errors_count_towards_byte_limit() {
     let mut replies = ReplyCache::default();
     for index in 0..50 {
         let error = ApplyError::Registration("x".repeat(100_000));
-        replies.remember(index, 0, request(index), Reply::Rejected(error));
+        replies.put(index, 0, request_id_for(index), Reply::Rejected(error));
     }
     assert_eq!(replies.iter().count(), MAX_BYTES / 100_000);
     assert!(replies.bytes <= MAX_BYTES);
@@ -47,7 +47,7 @@ fn long_errors_count_towards_byte_limit() {
 }
 
 /// Serializes the store without its log index and clock.
-fn content(store: &Store) -> Vec<u8> {
+fn normalized_snapshot(store: &Store) -> Vec<u8> {
     let mut normalized = store.clone();
     normalized.index = 0;
     normalized.now = 0;
@@ -96,17 +96,17 @@ proptest! {
         for (number, (command, delay)) in writes.iter().enumerate() {
             index += 1;
             now += delay;
-            let request_id = request(number as u64);
+            let request_id = request_id_for(number as u64);
             let envelope = Envelope { format: FORMAT, now, request_id, command: command.clone() };
             first_replies.push((envelope.clone(), store.apply(index, &envelope).reply));
         }
         let (envelope, reply) = &first_replies[retried.index(first_replies.len())];
         let restored = Store::read_snapshot(&store.write_snapshot().unwrap()).unwrap();
         for mut store in [store, restored] {
-            let before = content(&store);
+            let before = normalized_snapshot(&store);
             let again = store.apply(index + 1, envelope);
             prop_assert_eq!((&again.reply, again.touched.len()), (reply, 0));
-            prop_assert!(content(&store) == before, "bytes changed");
+            prop_assert!(normalized_snapshot(&store) == before, "bytes changed");
             prop_assert_eq!(store.index(), index + 1);
         }
     }

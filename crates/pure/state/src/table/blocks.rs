@@ -16,15 +16,15 @@ pub(super) const BLOCK_SIZE: usize = if cfg!(test) { 8 } else { 512 };
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Block {
-    newest: u64,
+    max_index: u64,
     /// Number of changes since the block was counted.
     changes: usize,
 }
 
 impl Block {
-    fn of(changes: &[(&Key, u64)]) -> Self {
-        let newest = changes.iter().map(|(_, index)| *index).max().unwrap_or(0);
-        Self { newest, changes: 0 }
+    fn from_changes(changes: &[(&Key, u64)]) -> Self {
+        let max_index = changes.iter().map(|(_, index)| *index).max().unwrap_or(0);
+        Self { max_index, changes: 0 }
     }
 }
 
@@ -34,12 +34,12 @@ pub(super) struct Blocks(OrdMap<Key, Block>);
 
 impl Blocks {
     /// Builds blocks from sorted keys.
-    pub(super) fn of<'k>(changes: impl Iterator<Item = (&'k Key, u64)>) -> Self {
+    pub(super) fn from_sorted<'k>(changes: impl Iterator<Item = (&'k Key, u64)>) -> Self {
         let mut blocks = Self::default();
         let (mut changes, mut first) = (changes.peekable(), Key::of(&[]));
         while changes.peek().is_some() {
             let chunk: Vec<(&Key, u64)> = changes.by_ref().take(BLOCK_SIZE / 2).collect();
-            blocks.0.insert(first, Block::of(&chunk));
+            blocks.0.insert(first, Block::from_changes(&chunk));
             let Some((next, _)) = changes.peek() else { break };
             first = Key::clone(next);
         }
@@ -57,7 +57,7 @@ impl Blocks {
             Some((first, block)) => (first.clone(), *block),
             None => (Key::of(&[]), Block::default()),
         };
-        let block = Block { newest: block.newest.max(index), changes: block.changes + 1 };
+        let block = Block { max_index: block.max_index.max(index), changes: block.changes + 1 };
         self.0.insert(first.clone(), block);
         if block.changes < BLOCK_SIZE {
             return None;
@@ -77,16 +77,16 @@ impl Blocks {
                 (low, high.first().map(|(key, _)| (Key::clone(key), high)))
             }
         };
-        self.0.insert(first, Block::of(low));
+        self.0.insert(first, Block::from_changes(low));
         if let Some((first, high)) = high {
-            self.0.insert(first, Block::of(high));
+            self.0.insert(first, Block::from_changes(high));
         }
     }
 
     /// Yields the first key and highest index of each block that starts under `prefix`. Only the
     /// last may extend beyond the prefix.
     pub(super) fn below<'b>(&'b self, prefix: &'b Key) -> impl Iterator<Item = (&'b Key, u64)> {
-        let blocks = self.0.range(prefix.clone()..).map(|(first, block)| (first, block.newest));
+        let blocks = self.0.range(prefix.clone()..).map(|(first, block)| (first, block.max_index));
         blocks.take_while(move |(first, _)| first.starts_with(prefix))
     }
 }

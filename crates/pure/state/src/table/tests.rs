@@ -36,7 +36,7 @@ fn change(table: &mut Table<u64>, index: u64, change: &Change) {
 }
 
 /// Reference implementation of `max_index_below`, without blocks.
-fn newest(table: &Table<u64>, prefix: &Key) -> u64 {
+fn max_index_by_scan(table: &Table<u64>, prefix: &Key) -> u64 {
     let rows = table.rows.iter().map(|(key, row)| (key, row.index));
     let tombstones = table.tombstones.iter().map(|(key, index)| (key, *index));
     let below = rows.chain(tombstones).filter(|(key, _)| key.starts_with(prefix));
@@ -54,14 +54,14 @@ proptest! {
             change(&mut table, index, next);
         }
         let (rows, tombstones) = (table.rows.clone(), table.tombstones.clone());
-        let read = Table::with(table.id, rows, tombstones, table.floor);
+        let read = Table::from_parts(table.id, rows, tombstones, table.floor);
         for prefix in ["", "a", "b", "c", "ab", "bc", "cc", "abc", "bca", "cccc", "d"] {
             let prefix = Key::with_partial(&["p"], prefix);
-            let expected = newest(&table, &prefix);
+            let expected = max_index_by_scan(&table, &prefix);
             prop_assert_eq!(table.max_index_below(&prefix), expected);
             prop_assert_eq!(read.max_index_below(&prefix), expected, "after a snapshot");
             let rows = table.range(&prefix).map(|(_, row)| row.index).max().unwrap_or(0);
-            prop_assert_eq!(rows.max(table.deleted_below(&prefix)), expected);
+            prop_assert_eq!(rows.max(table.max_deletion_index_below(&prefix)), expected);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use Senders::{Anonymous, Servers, With};
+use Senders::{Anonymous, Servers, WithRules};
 use model::{
     Caller, Tenancy,
     acl::{Authorizer, DefaultPolicy, Rules},
@@ -17,26 +17,32 @@ enum Senders {
     /// No token is needed.
     Anonymous,
     /// These rules are enough for the samples.
-    With(&'static str),
+    WithRules(&'static str),
     /// Only servers; no token is sufficient.
     Servers,
 }
 
 /// Command names with their permitted senders. `Acl` covers several commands: see [`senders`].
-const TABLE: &[(&str, Senders)] = &[
-    ("Register", With(r#"node "node-1" { policy = "write" } service "web" { policy = "write" }"#)),
-    ("Deregister CoordinatesPut", With(r#"node "node-1" { policy = "write" }"#)),
-    ("KvPut KvDelete KvAcquire KvRelease", With(r#"key_prefix "app/" { policy = "write" }"#)),
-    ("SessionCreate SessionDestroy", With(r#"session "node-1" { policy = "write" }"#)),
-    ("Txn", With(r#"key "app/txn" { policy = "write" } service "web" { policy = "write" }"#)),
-    ("PreparedQueryDelete", With(r#"query_prefix "4f3e" { policy = "write" }"#)),
-    ("ConfigPut", With(r#"mesh = "write" service_prefix "" { policy = "write" }"#)),
-    ("ConfigDelete", With(r#"service_prefix "" { policy = "write" }"#)),
-    ("ServiceExportPut ServiceExportDelete", With(r#"service "shop" { policy = "write" }"#)),
-    ("VirtualAddressesPut", With(r#"mesh = "write""#)),
-    ("PeeringDelete", With(r#"peering = "write""#)),
-    ("PartitionPut PartitionDelete AutopilotPut NodeForceLeave", With(r#"operator = "write""#)),
-    ("NamespacePut NamespaceDelete", With(r#"partition "team-1" { operator = "write" }"#)),
+const COMMAND_SENDERS: &[(&str, Senders)] = &[
+    (
+        "Register",
+        WithRules(r#"node "node-1" { policy = "write" } service "web" { policy = "write" }"#),
+    ),
+    ("Deregister CoordinatesPut", WithRules(r#"node "node-1" { policy = "write" }"#)),
+    ("KvPut KvDelete KvAcquire KvRelease", WithRules(r#"key_prefix "app/" { policy = "write" }"#)),
+    ("SessionCreate SessionDestroy", WithRules(r#"session "node-1" { policy = "write" }"#)),
+    ("Txn", WithRules(r#"key "app/txn" { policy = "write" } service "web" { policy = "write" }"#)),
+    ("PreparedQueryDelete", WithRules(r#"query_prefix "4f3e" { policy = "write" }"#)),
+    ("ConfigPut", WithRules(r#"mesh = "write" service_prefix "" { policy = "write" }"#)),
+    ("ConfigDelete", WithRules(r#"service_prefix "" { policy = "write" }"#)),
+    ("ServiceExportPut ServiceExportDelete", WithRules(r#"service "shop" { policy = "write" }"#)),
+    ("VirtualAddressesPut", WithRules(r#"mesh = "write""#)),
+    ("PeeringDelete", WithRules(r#"peering = "write""#)),
+    (
+        "PartitionPut PartitionDelete AutopilotPut NodeForceLeave",
+        WithRules(r#"operator = "write""#),
+    ),
+    ("NamespacePut NamespaceDelete", WithRules(r#"partition "team-1" { operator = "write" }"#)),
     ("CaInitialise CaReplace PreparedQueryPut RestorePart Restore RaiseApplyVersion", Servers),
     ("PeeringGenerate PeeringExchange PeeringPromote PeeringEstablish PeeringTerminate", Servers),
     ("ImportBegin TrustBundlePut PeeringAddresses ReplaceImported RetainImported", Servers),
@@ -46,7 +52,7 @@ const TABLE: &[(&str, Senders)] = &[
 fn senders(command: &Command) -> Senders {
     let Command::Acl(command) = command else {
         let has = |names: &str| names.split(' ').any(|name| name == command.name());
-        let row = TABLE.iter().find(|(names, _)| has(names));
+        let row = COMMAND_SENDERS.iter().find(|(names, _)| has(names));
         return row.unwrap_or_else(|| panic!("{} has no row", command.name())).1;
     };
     match command {
@@ -54,7 +60,7 @@ fn senders(command: &Command) -> Senders {
         | AclCommand::RoleDelete { .. }
         | AclCommand::TokenDelete { .. }
         | AclCommand::AuthMethodDelete { .. }
-        | AclCommand::BindingRuleDelete { .. } => With(r#"acl = "write""#),
+        | AclCommand::BindingRuleDelete { .. } => WithRules(r#"acl = "write""#),
         AclCommand::Logout { .. } => Anonymous,
         AclCommand::PolicyPut { .. }
         | AclCommand::RolePut { .. }
@@ -67,7 +73,7 @@ fn senders(command: &Command) -> Senders {
 }
 
 /// Returns rules that grant every permission at this level in one partition.
-fn all(level: &str, partition: &str) -> Rules {
+fn rules_granting_all(level: &str, partition: &str) -> Rules {
     let plain = ["acl", "keyring", "mesh", "operator", "peering"];
     let plain = plain.map(|resource| format!("{resource} = {level:?}\n"));
     let named = ["agent", "event", "key", "node", "query", "service", "session"];
@@ -76,16 +82,16 @@ fn all(level: &str, partition: &str) -> Rules {
     Rules::parse_in(&text, &Tenancy::of_partition(partition)).unwrap()
 }
 
-fn check(command: &Command, store: &Store) {
-    let (required, senders) = (command.requires(store), senders(command));
+fn assert_permissions(command: &Command, store: &Store) {
+    let (required, senders) = (command.required_permissions(store), senders(command));
     let (is_open, is_for_clients) = (matches!(senders, Anonymous), !matches!(senders, Servers));
     let mut tokens = vec![
         ("anonymous", Rules::default(), is_open),
-        ("read-only", all("read", "default").everywhere(), is_open),
-        ("wrong partition", all("write", "other"), is_open),
-        ("management", all("write", "default").everywhere(), is_for_clients),
+        ("read-only", rules_granting_all("read", "default").for_all_tenancies(), is_open),
+        ("wrong partition", rules_granting_all("write", "other"), is_open),
+        ("management", rules_granting_all("write", "default").for_all_tenancies(), is_for_clients),
     ];
-    if let With(rules) = senders {
+    if let WithRules(rules) = senders {
         tokens.push(("right", Rules::parse(rules).unwrap(), true));
     }
     for (name, rules, expected) in tokens {
@@ -99,7 +105,7 @@ fn check(command: &Command, store: &Store) {
 
 #[test]
 fn table_covers_every_command() {
-    let rows = TABLE.iter().flat_map(|(names, _)| names.split(' '));
+    let rows = COMMAND_SENDERS.iter().flat_map(|(names, _)| names.split(' '));
     let rows: BTreeSet<&str> = rows.chain(["Acl"]).collect();
     assert_eq!(rows, Command::NAMES.iter().copied().collect());
 }
@@ -111,9 +117,9 @@ fn every_command_requires_its_listed_permissions() {
         let mut candidate = command.clone();
         // The sample destroys a nonexistent session, which needs no permission.
         if let Command::SessionDestroy { id, .. } = &mut candidate {
-            *id = samples::SESSION.into();
+            *id = samples::SESSION_ID.into();
         }
-        check(&candidate, &store);
+        assert_permissions(&candidate, &store);
         store.apply(position as u64 + 2, &samples::envelope(position, command));
     }
     // These commands have no samples.
@@ -126,6 +132,6 @@ fn every_command_requires_its_listed_permissions() {
         json!({"BindingRuleDelete": {"tenancy": tenancy, "id": "x"}}),
         json!({"Logout": {"secret": "x"}}),
     ] {
-        check(&samples::command(&json!({"Acl": command})), &store);
+        assert_permissions(&samples::command(&json!({"Acl": command})), &store);
     }
 }

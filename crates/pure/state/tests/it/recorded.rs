@@ -15,21 +15,21 @@ use state::{Command, Envelope, Store};
 
 use super::samples;
 
-fn data() -> PathBuf {
+fn fixtures_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data")
 }
 
 /// Returns the fixture directory of this release, `release-<major>.<minor>`.
-fn this_release() -> PathBuf {
+fn current_release_dir() -> PathBuf {
     let version = [env!("CARGO_PKG_VERSION_MAJOR"), env!("CARGO_PKG_VERSION_MINOR")].join(".");
-    data().join(format!("release-{version}"))
+    fixtures_dir().join(format!("release-{version}"))
 }
 
-fn releases() -> Vec<PathBuf> {
-    let mut releases: Vec<PathBuf> =
-        data().read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
-    releases.sort();
-    releases
+fn release_dirs() -> Vec<PathBuf> {
+    let mut directories: Vec<PathBuf> =
+        fixtures_dir().read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
+    directories.sort();
+    directories
 }
 
 /// Returns the file name of a sample.
@@ -40,7 +40,7 @@ fn name(position: usize, command: &Command) -> String {
 #[test]
 #[ignore = "writes the bytes of a new release"]
 fn record() {
-    let directory = this_release();
+    let directory = current_release_dir();
     if directory.is_dir() {
         fs::remove_dir_all(&directory).unwrap();
     }
@@ -70,9 +70,9 @@ fn every_command_has_a_sample_under_its_stored_name() {
 
 #[test]
 fn decodes_log_entries_of_every_release() {
-    assert!(releases().contains(&data().join("release-0.1")));
+    assert!(release_dirs().contains(&fixtures_dir().join("release-0.1")));
     let samples = samples::commands();
-    for directory in releases() {
+    for directory in release_dirs() {
         let mut read = 0;
         for (position, command) in samples.iter().enumerate() {
             let path = directory.join(name(position, command));
@@ -94,34 +94,34 @@ fn decodes_log_entries_of_every_release() {
 #[test]
 fn this_release_has_recorded_every_command() {
     for (position, command) in samples::commands().iter().enumerate() {
-        let path = this_release().join(name(position, command));
+        let path = current_release_dir().join(name(position, command));
         assert!(path.is_file(), "{} is missing; see the top of this file", path.display());
     }
 }
 
 /// Returns the store's serialized fields, except secondary indexes that the first release lacked:
 /// their tombstones cannot be reconstructed.
-fn parts(store: &Store) -> Vec<(rmpv::Value, rmpv::Value)> {
+fn snapshot_fields(store: &Store) -> Vec<(rmpv::Value, rmpv::Value)> {
     let bytes = store.write_snapshot().unwrap();
-    let rmpv::Value::Map(mut parts) = rmpv::decode::read_value(&mut &bytes[..]).unwrap() else {
+    let rmpv::Value::Map(mut fields) = rmpv::decode::read_value(&mut &bytes[..]).unwrap() else {
         panic!("a snapshot is a map")
     };
-    let count = parts.len();
-    parts.retain(|(name, _)| {
+    let count = fields.len();
+    fields.retain(|(name, _)| {
         !["checks_by_status", "service_names", "nodes_by_id"].contains(&name.as_str().unwrap())
     });
-    assert_eq!(parts.len(), count - 3);
-    parts
+    assert_eq!(fields.len(), count - 3);
+    fields
 }
 
 /// Compares rows, indexes, tombstones and replies.
 #[test]
 fn decodes_snapshot_of_every_release() {
-    let today = parts(&samples::store());
-    for directory in releases() {
+    let expected = snapshot_fields(&samples::store());
+    for directory in release_dirs() {
         let path = directory.join("snapshot.msgpack");
         let read = Store::read_snapshot(&fs::read(&path).unwrap()).unwrap();
-        assert!(parts(&read) == today, "{}", path.display());
+        assert!(snapshot_fields(&read) == expected, "{}", path.display());
     }
     let usage = samples::store().usage();
     let counts = [usage.nodes, usage.services, usage.kv_entries, usage.peerings];
@@ -132,7 +132,8 @@ fn decodes_snapshot_of_every_release() {
 #[test]
 fn retry_after_snapshot_uses_cached_reply() {
     let mut store =
-        Store::read_snapshot(&fs::read(this_release().join("snapshot.msgpack")).unwrap()).unwrap();
+        Store::read_snapshot(&fs::read(current_release_dir().join("snapshot.msgpack")).unwrap())
+            .unwrap();
     let next = store.index() + 1;
     for (position, command) in samples::commands().into_iter().enumerate() {
         let again = store.apply(next + position as u64, &samples::envelope(position, command));

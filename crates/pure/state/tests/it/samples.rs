@@ -7,8 +7,8 @@ use state::{Command, Envelope, FORMAT, Reply, RequestId, Store};
 pub(crate) const SECRET: &str = "hunter2";
 
 const ID: &str = "1b7d6ac2-94b3-4a35-9b34-2a2b2ff9f0c1";
-pub(crate) const SESSION: &str = "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
-const POLICY: &str = "8d7c6b5a-4938-4271-a06f-5e4d3c2b1a0f";
+pub(crate) const SESSION_ID: &str = "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
+const POLICY_ID: &str = "8d7c6b5a-4938-4271-a06f-5e4d3c2b1a0f";
 /// Import epoch: the index at which the `ImportBegin` sample is applied.
 const EPOCH: u64 = 18;
 
@@ -87,7 +87,7 @@ fn replaced_ca() -> Value {
     ca
 }
 
-fn exported() -> Value {
+fn exported_services_entry() -> Value {
     json!({
         "Kind": "exported-services", "Name": "default",
         "Services": [{"Name": "web", "Consumers": [{"Peer": "beta"}]}], "Meta": {"by": "ops"},
@@ -101,7 +101,7 @@ fn resolver(name: &str) -> Value {
 fn export(name: &str) -> Value {
     json!({
         "Name": name, "Partition": "default", "Namespace": "default", "Services": ["shop"],
-        "Consumers": [{"Peer": "beta"}], "Metadata": {"by": "ops"}, "Uid": ID, "Generation": POLICY,
+        "Consumers": [{"Peer": "beta"}], "Metadata": {"by": "ops"}, "Uid": ID, "Generation": POLICY_ID,
     })
 }
 
@@ -111,22 +111,22 @@ fn secret(label: &str) -> String {
 
 fn session() -> Value {
     json!({
-        "ID": SESSION, "Name": "leader of app", "Node": "node-1", "LockDelay": 5_000_000_000_u64,
+        "ID": SESSION_ID, "Name": "leader of app", "Node": "node-1", "LockDelay": 5_000_000_000_u64,
         "Behavior": "delete", "TTL": "30s", "NodeChecks": [], "Checks": [],
         "ServiceChecks": [{"ID": "web-1:http", "Namespace": "default"}],
     })
 }
 
-fn locked(key: &str) -> Value {
+fn locked_entry(key: &str) -> Value {
     json!({
-        "LockIndex": 0, "Key": key, "Flags": 42, "Value": "aGVsbG8=", "Session": SESSION,
+        "LockIndex": 0, "Key": key, "Flags": 42, "Value": "aGVsbG8=", "Session": SESSION_ID,
         "Partition": "default", "Namespace": "default", "CreateIndex": 0, "ModifyIndex": 0,
     })
 }
 
 fn policy() -> Value {
     json!({
-        "ID": POLICY, "Name": "readers", "Description": "who only looks", "Rules": "key_prefix \"\" { policy = \"read\" }",
+        "ID": POLICY_ID, "Name": "readers", "Description": "who only looks", "Rules": "key_prefix \"\" { policy = \"read\" }",
         "Datacenters": ["dc1"],
     })
 }
@@ -134,7 +134,7 @@ fn policy() -> Value {
 fn role() -> Value {
     json!({
         "ID": "7c6b5a49-3827-4160-9f5e-4d3c2b1a0f9e", "Name": "operators",
-        "Policies": [{"ID": POLICY, "Name": "readers"}], "ServiceIdentities": [{"ServiceName": "web"}],
+        "Policies": [{"ID": POLICY_ID, "Name": "readers"}], "ServiceIdentities": [{"ServiceName": "web"}],
         "NodeIdentities": [{"NodeName": "node-1", "Datacenter": "dc1"}],
     })
 }
@@ -143,13 +143,13 @@ fn token(name: &str) -> Value {
     let accessor = if name == "first" { 1 } else { 2 };
     json!({
         "accessor_id": format!("5e4d3c2b-1a0f-4e9d-8c7b-6a594837261{accessor}"), "secret_id": secret(name),
-        "description": name, "grants": {"Policies": [{"ID": POLICY, "Name": "readers"}]},
+        "description": name, "grants": {"Policies": [{"ID": POLICY_ID, "Name": "readers"}]},
     })
 }
 
 fn prepared_query(id: &str) -> Value {
     json!({
-        "ID": id, "Name": id.replace("-4", "-x"), "Session": SESSION, "Token": secret("query"),
+        "ID": id, "Name": id.replace("-4", "-x"), "Session": SESSION_ID, "Token": secret("query"),
         "Template": {"Type": "name_prefix_match", "Regexp": "^(.*)$", "RemoveEmptyTags": true},
         "Service": {
             "Service": "${match(1)}", "SamenessGroup": "",
@@ -162,7 +162,7 @@ fn prepared_query(id: &str) -> Value {
     })
 }
 
-fn imported() -> Value {
+fn imported_service() -> Value {
     json!({
         "namespace": "default", "name": "web", "instances": [{"Node": node(), "Service": service(), "Checks": [check()]}],
         "from": ["node-1", "web-1"], "until": ["node-9", ""],
@@ -207,14 +207,14 @@ pub(crate) fn commands() -> Vec<Command> {
             "id": ID, "pending": secret("pending"), "remote": {"Partition": "default", "Datacenter": "dc2"},
         }}),
         json!({"PeeringEstablish": {"peering": dialer(), "active": secret("active")}}),
-        json!({"ConfigPut": {"tenancy": tenancy(), "entry": exported(), "cas": 0}}),
+        json!({"ConfigPut": {"tenancy": tenancy(), "entry": exported_services_entry(), "cas": 0}}),
         json!({"ConfigDelete": {
             "tenancy": tenancy(), "kind": "service-defaults", "name": "web", "cas": null,
         }}),
         json!({"ImportBegin": {"id": ID, "peer_id": null}}),
         json!({"TrustBundlePut": {"id": ID, "epoch": EPOCH, "bundle": bundle}}),
         json!({"PeeringAddresses": {"id": ID, "epoch": EPOCH, "addresses": ["192.0.2.7:8503"]}}),
-        json!({"ReplaceImported": {"id": ID, "epoch": EPOCH, "services": [imported()]}}),
+        json!({"ReplaceImported": {"id": ID, "epoch": EPOCH, "services": [imported_service()]}}),
         json!({"RetainImported": {"id": ID, "epoch": EPOCH, "services": [{"namespace": "default", "name": "web"}]}}),
         json!({"PeeringDelete": {"partition": "default", "name": "unknown"}}),
         json!({"PeeringTerminate": {"id": "unknown"}}),
@@ -227,9 +227,9 @@ pub(crate) fn commands() -> Vec<Command> {
         json!({"RaiseApplyVersion": {"version": 1}}),
         json!({"CaReplace": {"ca": replaced_ca(), "index": 7}}),
         json!({"SessionCreate": session()}),
-        json!({"KvAcquire": {"entry": locked("app/leader")}}),
-        json!({"KvAcquire": {"entry": locked("app/once")}}),
-        json!({"KvRelease": {"entry": locked("app/once")}}),
+        json!({"KvAcquire": {"entry": locked_entry("app/leader")}}),
+        json!({"KvAcquire": {"entry": locked_entry("app/once")}}),
+        json!({"KvRelease": {"entry": locked_entry("app/once")}}),
         json!({"SessionDestroy": {"tenancy": tenancy(), "id": "unknown"}}),
         json!({"SessionsExpire": {"sessions": [[tenancy(), "unknown"]]}}),
         json!({"Txn": [

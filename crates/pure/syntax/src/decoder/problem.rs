@@ -10,16 +10,16 @@ use crate::{duration::DurationError, multierror::format_errors, sanitize::escape
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
     /// An unknown key.
-    #[error("invalid config key \"{}\"{}", escaped(.path), proposed(.meant))]
-    Unknown {
+    #[error("invalid config key \"{}\"{}", escaped(.path), proposed(.suggestion))]
+    UnknownKey {
         /// Path of the key, as the user spelled it.
         path: String,
         /// A known key with a similar spelling.
-        meant: Option<&'static str>,
+        suggestion: Option<&'static str>,
     },
     /// A type mismatch.
     #[error("{}expected {expected}, got {got}", named(.path))]
-    Kind {
+    TypeMismatch {
         /// Path such as `Services[0].Name`. Empty for the root.
         path: String,
         expected: &'static str,
@@ -56,7 +56,7 @@ fn proposed(meant: &Option<&str>) -> String {
 
 impl Problem {
     /// Creates a type mismatch for the value at `path`.
-    pub fn kind(path: &str, expected: &'static str, value: &Value) -> Self {
+    pub fn type_mismatch(path: &str, expected: &'static str, value: &Value) -> Self {
         let got = match value {
             Value::Null => "null",
             Value::Bool(_) => "a boolean",
@@ -65,15 +65,15 @@ impl Problem {
             Value::Array(_) => "a list",
             Value::Object(_) => "an object",
         };
-        Self::Kind { path: path.to_owned(), expected, got: got.into() }
+        Self::TypeMismatch { path: path.to_owned(), expected, got: got.into() }
     }
 
     /// Creates a type mismatch for a value that is not a valid `N`. A numeric value is included in
     /// the message, since it cannot be a secret.
-    pub(crate) fn number<N: FromStr>(path: &str, value: &Value) -> Self {
-        match (Self::kind(path, describe_number::<N>(), value), value) {
-            (Self::Kind { path, expected, .. }, Value::Number(number)) => {
-                Self::Kind { path, expected, got: number.to_string().into() }
+    pub(crate) fn invalid_number<N: FromStr>(path: &str, value: &Value) -> Self {
+        match (Self::type_mismatch(path, describe_number::<N>(), value), value) {
+            (Self::TypeMismatch { path, expected, .. }, Value::Number(number)) => {
+                Self::TypeMismatch { path, expected, got: number.to_string().into() }
             }
             (problem, _) => problem,
         }

@@ -19,19 +19,19 @@ const PROBES: [(&str, Probe); 8] = [
 ];
 
 /// Returns the result of each reader that accepts `value`.
-fn accepted(value: &Value, read: impl Fn(&Value, Probe) -> Option<String>) -> String {
+fn accepting_readers(value: &Value, read: impl Fn(&Value, Probe) -> Option<String>) -> String {
     let body = json!({"X": value});
     let results =
         PROBES.iter().filter_map(|(kind, probe)| Some(format!("{kind} {}", read(&body, *probe)?)));
     results.collect::<Vec<_>>().join(", ")
 }
 
-fn strict(value: Value) -> String {
-    accepted(&value, |body, probe| decode(body, probe).ok())
+fn read_strictly(value: Value) -> String {
+    accepting_readers(&value, |body, probe| decode(body, probe).ok())
 }
 
-fn weak(value: Value) -> String {
-    accepted(&value, |body, probe| {
+fn read_weakly(value: Value) -> String {
+    accepting_readers(&value, |body, probe| {
         let mut problems = Vec::new();
         let read = read_object("", body, &mut problems, probe);
         problems.is_empty().then_some(read)
@@ -40,32 +40,35 @@ fn weak(value: Value) -> String {
 
 #[test]
 fn bodies_and_definitions_are_strictly_typed() {
-    assert_eq!(strict(json!("7")), "text 7");
-    assert_eq!(strict(json!(7)), "number 7, duration 7ns");
-    assert_eq!(strict(json!(7.5)), "duration 7ns");
-    assert_eq!(strict(json!(true)), "flag true");
-    assert_eq!(strict(json!(["a"])), r#"texts ["a"]"#);
-    assert_eq!(strict(json!([null])), r#"texts [""], objects [""]"#);
-    assert_eq!(strict(json!([{"A": "a"}])), r#"objects ["a"]"#);
-    assert_eq!(strict(json!({"A": "a"})), r#"map {"A": "a"}, object a"#);
-    assert_eq!(strict(json!({"A": 1})), "");
+    assert_eq!(read_strictly(json!("7")), "text 7");
+    assert_eq!(read_strictly(json!(7)), "number 7, duration 7ns");
+    assert_eq!(read_strictly(json!(7.5)), "duration 7ns");
+    assert_eq!(read_strictly(json!(true)), "flag true");
+    assert_eq!(read_strictly(json!(["a"])), r#"texts ["a"]"#);
+    assert_eq!(read_strictly(json!([null])), r#"texts [""], objects [""]"#);
+    assert_eq!(read_strictly(json!([{"A": "a"}])), r#"objects ["a"]"#);
+    assert_eq!(read_strictly(json!({"A": "a"})), r#"map {"A": "a"}, object a"#);
+    assert_eq!(read_strictly(json!({"A": 1})), "");
     let defaults =
         r#"text , number 0, flag false, duration 0s, texts [], map {}, object , objects []"#;
-    assert_eq!(strict(json!(null)), defaults);
+    assert_eq!(read_strictly(json!(null)), defaults);
 }
 
 #[test]
 fn config_entries_are_weakly_typed() {
-    assert_eq!(weak(json!("7")), r#"text 7, number 7, texts ["7"]"#);
-    assert_eq!(weak(json!("")), r#"text , number 0, flag false, duration 0s, texts [""]"#);
-    assert_eq!(weak(json!(7)), r#"text 7, number 7, flag true, duration 7ns, texts ["7"]"#);
-    assert_eq!(weak(json!(7.5)), r#"text 7.5, number 7, flag true, duration 7ns, texts ["7.5"]"#);
-    assert_eq!(weak(json!(true)), r#"text 1, number 1, flag true, texts ["1"]"#);
-    assert_eq!(weak(json!(["a"])), r#"text a, texts ["a"]"#);
-    assert_eq!(weak(json!([])), "texts [], map {}, objects []");
-    assert_eq!(weak(json!([{"A": "a"}])), r#"map {"A": "a"}, object a, objects ["a"]"#);
-    assert_eq!(weak(json!({"A": 1})), r#"map {"A": "1"}, object 1, objects ["1"]"#);
-    assert_eq!(weak(json!({})), "texts [], map {}, object , objects []");
+    assert_eq!(read_weakly(json!("7")), r#"text 7, number 7, texts ["7"]"#);
+    assert_eq!(read_weakly(json!("")), r#"text , number 0, flag false, duration 0s, texts [""]"#);
+    assert_eq!(read_weakly(json!(7)), r#"text 7, number 7, flag true, duration 7ns, texts ["7"]"#);
+    assert_eq!(
+        read_weakly(json!(7.5)),
+        r#"text 7.5, number 7, flag true, duration 7ns, texts ["7.5"]"#
+    );
+    assert_eq!(read_weakly(json!(true)), r#"text 1, number 1, flag true, texts ["1"]"#);
+    assert_eq!(read_weakly(json!(["a"])), r#"text a, texts ["a"]"#);
+    assert_eq!(read_weakly(json!([])), "texts [], map {}, objects []");
+    assert_eq!(read_weakly(json!([{"A": "a"}])), r#"map {"A": "a"}, object a, objects ["a"]"#);
+    assert_eq!(read_weakly(json!({"A": 1})), r#"map {"A": "1"}, object 1, objects ["1"]"#);
+    assert_eq!(read_weakly(json!({})), "texts [], map {}, object , objects []");
 }
 
 #[test]

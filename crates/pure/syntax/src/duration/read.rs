@@ -1,7 +1,7 @@
 //! Duration parser.
 
 use super::{DurationError, GoDuration, HOUR, MICROSECOND, MILLISECOND, MINUTE, SECOND};
-use crate::strconv::signed;
+use crate::strconv::apply_sign;
 
 /// Magnitude of the most negative duration, one more than the largest positive one.
 const MAX_MAGNITUDE: u64 = 1 << 63;
@@ -36,7 +36,7 @@ pub fn parse(text: &str) -> Result<GoDuration, DurationError> {
         let part = number.to_nanos(unit).ok_or_else(invalid)?;
         total = total.checked_add(part).filter(|sum| *sum <= MAX_MAGNITUDE).ok_or_else(invalid)?;
     }
-    signed(negative, total).map(GoDuration).ok_or_else(invalid)
+    apply_sign(negative, total).map(GoDuration).ok_or_else(invalid)
 }
 
 /// A decimal number, represented as `whole + fraction / scale`.

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-const NANOSECONDS: [(&str, i64); 24] = [
+const PARSE_CASES: [(&str, i64); 24] = [
     ("0", 0),
     ("+0", 0),
     ("-0", 0),
@@ -33,7 +33,7 @@ const NANOSECONDS: [(&str, i64); 24] = [
 
 #[test]
 fn parses_like_go() {
-    for (text, nanoseconds) in NANOSECONDS {
+    for (text, nanoseconds) in PARSE_CASES {
         assert_eq!(parse(text), Ok(GoDuration(nanoseconds)), "{text}");
     }
 }

@@ -20,7 +20,7 @@ fn over_budget_selector_never_matches_even_when_negated() {
         let filter = Filter::new(text, &ROW).unwrap();
         assert_eq!(filter.matches(&short), matches_short, "{text}");
         assert!(!filter.matches(&long), "{text}");
-        assert_eq!(filter.evaluate(&long, 1_000), Err(TooCostly(1_000)), "{text}");
+        assert_eq!(filter.evaluate(&long, 1_000), Err(BudgetExceeded(1_000)), "{text}");
     }
 }
 
@@ -29,7 +29,7 @@ fn plain_comparisons_consume_budget() {
     let filter = Filter::new(&vec!["x in Tags"; 100].join(" or "), &ROW).unwrap();
     let row = json!({"Tags": vec!["a"; 100]});
     assert_eq!(filter.evaluate(&row, 20_000), Ok(false));
-    assert_eq!(filter.evaluate(&row, 5_000), Err(TooCostly(5_000)));
+    assert_eq!(filter.evaluate(&row, 5_000), Err(BudgetExceeded(5_000)));
 }
 
 #[test]

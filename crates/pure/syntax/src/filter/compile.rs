@@ -2,7 +2,7 @@
 
 use super::{
     Field, Kind, MAX_PATTERNS, Problem,
-    expression::{Expression, Match, Operator, Verb},
+    expression::{Expression, Match, Operator, OperatorKind},
     literal,
 };
 use crate::{
@@ -45,47 +45,54 @@ pub(super) fn compile(
     row: &'static [Field],
     regexps: pattern::Compiler,
 ) -> Result<Predicate, Problem> {
-    Compiler { row, patterns: 0, regexps }.predicate(expression)
+    Compiler { row, pattern_count: 0, regexps }.compile_predicate(expression)
 }
 
 struct Compiler {
     row: &'static [Field],
-    patterns: usize,
+    pattern_count: usize,
     regexps: pattern::Compiler,
 }
 
 impl Compiler {
-    fn predicate(&mut self, expression: Expression) -> Result<Predicate, Problem> {
+    fn compile_predicate(&mut self, expression: Expression) -> Result<Predicate, Problem> {
         Ok(match expression {
-            Expression::Not(operand) => Predicate::Not(Box::new(self.predicate(*operand)?)),
-            Expression::All(operands) => Predicate::All(self.predicates(operands)?),
-            Expression::Any(operands) => Predicate::Any(self.predicates(operands)?),
-            Expression::Match(comparison) => Predicate::Compare(self.comparison(comparison)?),
+            Expression::Not(operand) => Predicate::Not(Box::new(self.compile_predicate(*operand)?)),
+            Expression::All(operands) => Predicate::All(self.compile_predicates(operands)?),
+            Expression::Any(operands) => Predicate::Any(self.compile_predicates(operands)?),
+            Expression::Match(comparison) => {
+                Predicate::Compare(self.compile_comparison(comparison)?)
+            }
         })
     }
 
-    fn predicates(&mut self, expressions: Vec<Expression>) -> Result<Vec<Predicate>, Problem> {
-        expressions.into_iter().map(|expression| self.predicate(expression)).collect()
+    fn compile_predicates(
+        &mut self,
+        expressions: Vec<Expression>,
+    ) -> Result<Vec<Predicate>, Problem> {
+        expressions.into_iter().map(|expression| self.compile_predicate(expression)).collect()
     }
 
-    fn comparison(&mut self, comparison: Match) -> Result<Comparison, Problem> {
+    fn compile_comparison(&mut self, comparison: Match) -> Result<Comparison, Problem> {
         let Match { selector, operator, value } = comparison;
-        let kind = resolve(Kind::Object(self.row), &selector)?;
-        if !supports_verb(kind, operator.verb) {
+        let kind = resolve_selector(Kind::Object(self.row), &selector)?;
+        if !supports_verb(kind, operator.kind) {
             let selector = selector.join(".");
             return Err(Problem::Operator { operator: operator.name(), selector });
         }
         let operand = match value {
             None => Operand::Absent,
-            Some(value) if operator.verb == Verb::Matches => self.pattern(value, &selector)?,
+            Some(value) if operator.kind == OperatorKind::Matches => {
+                self.compile_pattern(value, &selector)?
+            }
             Some(value) => operand(kind, value, &selector)?,
         };
         Ok(Comparison { row: self.row, selector, operator, operand })
     }
 
-    fn pattern(&mut self, value: String, selector: &[String]) -> Result<Operand, Problem> {
-        self.patterns += 1;
-        if self.patterns > MAX_PATTERNS {
+    fn compile_pattern(&mut self, value: String, selector: &[String]) -> Result<Operand, Problem> {
+        self.pattern_count += 1;
+        if self.pattern_count > MAX_PATTERNS {
             return Err(Problem::TooManyPatterns);
         }
         self.regexps.compile(&value).map(Operand::Pattern).map_err(|error| Problem::Pattern {
@@ -97,7 +104,7 @@ impl Compiler {
 }
 
 /// Resolves a selector to the type of its field.
-fn resolve(row: Kind, selector: &[String]) -> Result<Kind, Problem> {
+fn resolve_selector(row: Kind, selector: &[String]) -> Result<Kind, Problem> {
     let mut kind = row;
     for (index, name) in selector.iter().enumerate() {
         let mut container = kind;
@@ -121,12 +128,12 @@ fn resolve(row: Kind, selector: &[String]) -> Result<Kind, Problem> {
     Ok(kind)
 }
 
-fn supports_verb(kind: Kind, verb: Verb) -> bool {
+fn supports_verb(kind: Kind, verb: OperatorKind) -> bool {
     match verb {
-        Verb::Equal => kind.is_scalar(),
-        Verb::Matches => kind == Kind::String,
-        Verb::IsEmpty => matches!(kind, Kind::List(_) | Kind::Map(_)),
-        Verb::In => match kind {
+        OperatorKind::Equal => kind.is_scalar(),
+        OperatorKind::Matches => kind == Kind::String,
+        OperatorKind::IsEmpty => matches!(kind, Kind::List(_) | Kind::Map(_)),
+        OperatorKind::In => match kind {
             Kind::String | Kind::Map(_) => true,
             Kind::List(element) => element.is_scalar(),
             _ => false,
@@ -139,7 +146,7 @@ fn operand(kind: Kind, value: String, selector: &[String]) -> Result<Operand, Pr
     let scalar = if let Kind::List(element) = kind { *element } else { kind };
     let (operand, expected) = match scalar {
         Kind::Bool => (parse_bool(&value).map(Operand::Bool), "boolean"),
-        Kind::Int => (literal::int(&value).map(Operand::Int), "integer"),
+        Kind::Int => (literal::parse_int(&value).map(Operand::Int), "integer"),
         Kind::Float => (value.parse().ok().map(Operand::Float), "number"),
         _ => return Ok(Operand::Text(value)),
     };

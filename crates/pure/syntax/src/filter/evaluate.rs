@@ -5,9 +5,9 @@ use serde_json::Value;
 use super::{
     Kind,
     compile::{Comparison, Operand, Predicate},
-    expression::Verb,
+    expression::OperatorKind,
 };
-use crate::pattern::{Budget, TooCostly};
+use crate::pattern::{Budget, BudgetExceeded};
 
 /// Number of bytes that a plain string comparison processes per budget step.
 const BYTES_PER_STEP: usize = 16;
@@ -15,22 +15,29 @@ const BYTES_PER_STEP: usize = 16;
 impl Predicate {
     /// Evaluates the predicate. An exhausted budget aborts the whole evaluation, so `not` cannot
     /// turn it into a match.
-    pub(super) fn evaluate(&self, row: &Value, budget: &mut Budget) -> Result<bool, TooCostly> {
+    pub(super) fn evaluate(
+        &self,
+        row: &Value,
+        budget: &mut Budget,
+    ) -> Result<bool, BudgetExceeded> {
         match self {
             Self::Not(operand) => Ok(!operand.evaluate(row, budget)?),
-            Self::All(operands) => Ok(!any(operands, |item| Ok(!item.evaluate(row, budget)?))?),
-            Self::Any(operands) => any(operands, |item| item.evaluate(row, budget)),
-            Self::Compare(comparison) => {
-                comparison.walk(Kind::Object(comparison.row), row, &comparison.selector, budget)
-            }
+            Self::All(operands) => Ok(!try_any(operands, |item| Ok(!item.evaluate(row, budget)?))?),
+            Self::Any(operands) => try_any(operands, |item| item.evaluate(row, budget)),
+            Self::Compare(comparison) => comparison.evaluate_at(
+                Kind::Object(comparison.row),
+                row,
+                &comparison.selector,
+                budget,
+            ),
         }
     }
 }
 
-fn any<T>(
+fn try_any<T>(
     items: impl IntoIterator<Item = T>,
-    mut predicate: impl FnMut(T) -> Result<bool, TooCostly>,
-) -> Result<bool, TooCostly> {
+    mut predicate: impl FnMut(T) -> Result<bool, BudgetExceeded>,
+) -> Result<bool, BudgetExceeded> {
     for item in items {
         if predicate(item)? {
             return Ok(true);
@@ -41,13 +48,13 @@ fn any<T>(
 
 impl Comparison {
     /// Follows the remaining selector to its field and applies the comparison.
-    fn walk(
+    fn evaluate_at(
         &self,
         kind: Kind,
         value: &Value,
         selector: &[String],
         budget: &mut Budget,
-    ) -> Result<bool, TooCostly> {
+    ) -> Result<bool, BudgetExceeded> {
         let Some((name, rest)) = selector.split_first() else {
             budget.spend(self.operand.cost(value))?;
             return Ok(self.compare(kind, value));
@@ -58,15 +65,20 @@ impl Comparison {
                 let Some(field) = fields.iter().find(|field| field.name == name) else {
                     return Ok(false);
                 };
-                self.walk(field.kind, value.get(field.name).unwrap_or(&Value::Null), rest, budget)
+                self.evaluate_at(
+                    field.kind,
+                    value.get(field.name).unwrap_or(&Value::Null),
+                    rest,
+                    budget,
+                )
             }
             Kind::Map(element) => match value.get(name) {
-                Some(member) => self.walk(*element, member, rest, budget),
+                Some(member) => self.evaluate_at(*element, member, rest, budget),
                 None => Ok(self.missing_key_result()),
             },
             Kind::List(element) => {
                 let elements = value.as_array().into_iter().flatten();
-                any(elements, |item| self.walk(*element, item, selector, budget))
+                try_any(elements, |item| self.evaluate_at(*element, item, selector, budget))
             }
             _ => Ok(false),
         }
@@ -74,23 +86,23 @@ impl Comparison {
 
     /// Returns the result for a missing map key. `matches` yields `true`, as in go-bexpr 0.1.2.
     fn missing_key_result(&self) -> bool {
-        match self.operator.verb {
-            Verb::Equal | Verb::In => self.operator.negated,
-            Verb::IsEmpty => !self.operator.negated,
-            Verb::Matches => true,
+        match self.operator.kind {
+            OperatorKind::Equal | OperatorKind::In => self.operator.negated,
+            OperatorKind::IsEmpty => !self.operator.negated,
+            OperatorKind::Matches => true,
         }
     }
 
     fn compare(&self, kind: Kind, value: &Value) -> bool {
-        let result = match self.operator.verb {
-            Verb::Equal => self.operand.equals(value),
-            Verb::In => self.operand.is_in(kind, value),
-            Verb::IsEmpty => match value {
+        let result = match self.operator.kind {
+            OperatorKind::Equal => self.operand.equals(value),
+            OperatorKind::In => self.operand.is_in(kind, value),
+            OperatorKind::IsEmpty => match value {
                 Value::Array(list) => list.is_empty(),
                 Value::Object(map) => map.is_empty(),
                 _ => true,
             },
-            Verb::Matches => self.operand.matches(text(value)),
+            OperatorKind::Matches => self.operand.matches(str_or_empty(value)),
         };
         result != self.operator.negated
     }
@@ -100,16 +112,16 @@ impl Operand {
     /// Returns an upper bound on the steps needed to compare with `value`.
     fn cost(&self, value: &Value) -> u64 {
         match (self, value) {
-            (Self::Pattern(pattern), _) => pattern.cost(text(value)),
-            (_, Value::Array(list)) => list.iter().map(|item| scan_cost(text(item))).sum(),
-            (Self::Text(expected), _) => scan_cost(expected) + scan_cost(text(value)),
+            (Self::Pattern(pattern), _) => pattern.cost(str_or_empty(value)),
+            (_, Value::Array(list)) => list.iter().map(|item| scan_cost(str_or_empty(item))).sum(),
+            (Self::Text(expected), _) => scan_cost(expected) + scan_cost(str_or_empty(value)),
             _ => 1,
         }
     }
 
     fn equals(&self, value: &Value) -> bool {
         match self {
-            Self::Text(expected) => text(value) == expected,
+            Self::Text(expected) => str_or_empty(value) == expected,
             Self::Bool(expected) => value.as_bool().unwrap_or_default() == *expected,
             Self::Int(expected) if value.is_number() => value.as_i64() == Some(*expected),
             Self::Int(expected) => *expected == 0,
@@ -124,7 +136,7 @@ impl Operand {
                 value.as_array().into_iter().flatten().any(|element| self.equals(element))
             }
             (Kind::Map(_), Self::Text(key)) => value.get(key).is_some(),
-            (_, Self::Text(part)) => text(value).contains(part.as_str()),
+            (_, Self::Text(part)) => str_or_empty(value).contains(part.as_str()),
             _ => false,
         }
     }
@@ -134,7 +146,7 @@ impl Operand {
     }
 }
 
-fn text(value: &Value) -> &str {
+fn str_or_empty(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 

@@ -23,13 +23,13 @@ pub(super) struct Match {
 /// A comparison operator, optionally negated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Operator {
-    pub(super) verb: Verb,
+    pub(super) kind: OperatorKind,
     pub(super) negated: bool,
 }
 
 /// The kind of comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verb {
+pub(super) enum OperatorKind {
     Equal,
     /// `in`, or `contains` with the operands swapped.
     In,
@@ -40,15 +40,15 @@ pub(super) enum Verb {
 impl Operator {
     /// Returns the operator's name for error messages.
     pub(super) const fn name(self) -> &'static str {
-        match (self.verb, self.negated) {
-            (Verb::Equal, false) => "==",
-            (Verb::Equal, true) => "!=",
-            (Verb::In, false) => "in",
-            (Verb::In, true) => "not in",
-            (Verb::IsEmpty, false) => "is empty",
-            (Verb::IsEmpty, true) => "is not empty",
-            (Verb::Matches, false) => "matches",
-            (Verb::Matches, true) => "not matches",
+        match (self.kind, self.negated) {
+            (OperatorKind::Equal, false) => "==",
+            (OperatorKind::Equal, true) => "!=",
+            (OperatorKind::In, false) => "in",
+            (OperatorKind::In, true) => "not in",
+            (OperatorKind::IsEmpty, false) => "is empty",
+            (OperatorKind::IsEmpty, true) => "is not empty",
+            (OperatorKind::Matches, false) => "matches",
+            (OperatorKind::Matches, true) => "not matches",
         }
     }
 }

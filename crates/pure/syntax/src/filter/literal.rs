@@ -1,7 +1,7 @@
 //! String and number literals in filter expressions, parsed as in Go.
 
 use crate::escape::{self, Escaped};
-use crate::strconv::signed;
+use crate::strconv::apply_sign;
 
 /// Returns `true` for a valid number literal: no leading zeros, and digits on both sides of a
 /// decimal point.
@@ -22,14 +22,16 @@ pub(super) fn unquote(contents: &str) -> Option<String> {
         match next {
             '\n' => return None,
             '\\' => {
-                let (escaped, length) = escape::read(rest).ok()?;
+                let (escaped, length) = escape::decode_escape(rest).ok()?;
                 rest = rest.get(length..)?;
                 match escaped {
                     Escaped::Byte(byte) => bytes.push(byte),
-                    Escaped::CodePoint(code) => escape::push(&mut bytes, char::from_u32(code)?),
+                    Escaped::CodePoint(code) => {
+                        escape::push_utf8(&mut bytes, char::from_u32(code)?)
+                    }
                 }
             }
-            other => escape::push(&mut bytes, other),
+            other => escape::push_utf8(&mut bytes, other),
         }
     }
     String::from_utf8(bytes).ok()
@@ -37,7 +39,7 @@ pub(super) fn unquote(contents: &str) -> Option<String> {
 
 /// Parses an integer: decimal, `0x1f`, `0o17`, `017` or `0b11`, with optional underscores between
 /// digits.
-pub(super) fn int(text: &str) -> Option<i64> {
+pub(super) fn parse_int(text: &str) -> Option<i64> {
     let (negative, magnitude) = match text.as_bytes().first()? {
         b'-' => (true, text.get(1..)?),
         b'+' => (false, text.get(1..)?),
@@ -56,5 +58,5 @@ pub(super) fn int(text: &str) -> Option<i64> {
     if !groups.split('_').all(is_digits) {
         return None;
     }
-    signed(negative, u64::from_str_radix(&groups.replace('_', ""), radix).ok()?)
+    apply_sign(negative, u64::from_str_radix(&groups.replace('_', ""), radix).ok()?)
 }

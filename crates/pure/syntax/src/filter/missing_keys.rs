@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{
     Filter, Kind,
     compile::{Comparison, Operand, Predicate},
-    expression::{Operator, Verb},
+    expression::{Operator, OperatorKind},
 };
 use crate::pattern::Budget;
 
@@ -17,8 +17,8 @@ impl Filter {
     /// comparison only if the empty string would too. The result never accepts a row that `self`
     /// rejects.
     #[must_use]
-    pub fn requiring_matched_keys(mut self) -> Self {
-        self.predicate = self.predicate.map(|predicate| restrict(predicate, true));
+    pub fn with_strict_missing_keys(mut self) -> Self {
+        self.predicate = self.predicate.map(|predicate| add_presence_guards(predicate, true));
         self
     }
 }
@@ -28,16 +28,18 @@ impl Filter {
 /// `positive` is `true` if the predicate is under an even number of `not`s. A guard must only make
 /// the whole expression stricter, so it forces a positive predicate to false and a negated one to
 /// true.
-fn restrict(predicate: Predicate, positive: bool) -> Predicate {
+fn add_presence_guards(predicate: Predicate, positive: bool) -> Predicate {
     let restrict_all = |predicates: Vec<Predicate>| -> Vec<Predicate> {
-        predicates.into_iter().map(|predicate| restrict(predicate, positive)).collect()
+        predicates.into_iter().map(|predicate| add_presence_guards(predicate, positive)).collect()
     };
     match predicate {
-        Predicate::Not(operand) => Predicate::Not(Box::new(restrict(*operand, !positive))),
+        Predicate::Not(operand) => {
+            Predicate::Not(Box::new(add_presence_guards(*operand, !positive)))
+        }
         Predicate::All(operands) => Predicate::All(restrict_all(operands)),
         Predicate::Any(operands) => Predicate::Any(restrict_all(operands)),
         Predicate::Compare(comparison) => {
-            match guard(&comparison, positive).map(Predicate::Compare) {
+            match presence_guard(&comparison, positive).map(Predicate::Compare) {
                 Some(is_present) if positive => {
                     Predicate::All(vec![is_present, Predicate::Compare(comparison)])
                 }
@@ -52,7 +54,7 @@ fn restrict(predicate: Predicate, positive: bool) -> Predicate {
 
 /// Returns the guard `"key" in field` (`not in` unless `positive`) if a missing key would match
 /// where the empty string would not.
-fn guard(comparison: &Comparison, positive: bool) -> Option<Comparison> {
+fn presence_guard(comparison: &Comparison, positive: bool) -> Option<Comparison> {
     let [map, key] = &comparison.selector[..] else { return None };
     let field = comparison.row.iter().find(|field| field.name == map)?;
     if !matches!(field.kind, Kind::Map(Kind::String)) {
@@ -66,7 +68,7 @@ fn guard(comparison: &Comparison, positive: bool) -> Option<Comparison> {
     (accepts(json!({})) && !accepts(json!({ key: "" }))).then(|| Comparison {
         row: comparison.row,
         selector: vec![map.clone()],
-        operator: Operator { verb: Verb::In, negated: !positive },
+        operator: Operator { kind: OperatorKind::In, negated: !positive },
         operand: Operand::Text(key.clone()),
     })
 }

@@ -2,16 +2,16 @@
 
 use super::{
     MAX_DEPTH, MAX_LENGTH, Problem,
-    expression::{Expression, Match, Operator, Verb},
+    expression::{Expression, Match, Operator, OperatorKind},
     scanner::Scanner,
 };
 
 /// Keyword operators that appear between a selector and a value.
 const KEYWORD_OPERATORS: [(&[&str], Operator); 4] = [
-    (&["contains"], Operator { verb: Verb::In, negated: false }),
-    (&["not", "contains"], Operator { verb: Verb::In, negated: true }),
-    (&["matches"], Operator { verb: Verb::Matches, negated: false }),
-    (&["not", "matches"], Operator { verb: Verb::Matches, negated: true }),
+    (&["contains"], Operator { kind: OperatorKind::In, negated: false }),
+    (&["not", "contains"], Operator { kind: OperatorKind::In, negated: true }),
+    (&["matches"], Operator { kind: OperatorKind::Matches, negated: false }),
+    (&["not", "matches"], Operator { kind: OperatorKind::Matches, negated: true }),
 ];
 
 pub(super) fn parse(text: &str) -> Result<Expression, Problem> {
@@ -20,7 +20,7 @@ pub(super) fn parse(text: &str) -> Result<Expression, Problem> {
     }
     let mut parser = Parser { scanner: Scanner::new(text), depth: 0 };
     parser.scanner.skip_whitespace();
-    let expression = parser.disjunction()?;
+    let expression = parser.parse_or()?;
     parser.scanner.skip_whitespace();
     let rest = parser.scanner.rest();
     if rest.is_empty() {
@@ -38,27 +38,27 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    fn disjunction(&mut self) -> Result<Expression, Problem> {
-        self.joined("or", Self::conjunction, Expression::Any)
+    fn parse_or(&mut self) -> Result<Expression, Problem> {
+        self.parse_joined("or", Self::parse_and, Expression::Any)
     }
 
-    fn conjunction(&mut self) -> Result<Expression, Problem> {
-        self.joined("and", Self::negation, Expression::All)
+    fn parse_and(&mut self) -> Result<Expression, Problem> {
+        self.parse_joined("and", Self::parse_not, Expression::All)
     }
 
     /// Parses one or more operands separated by the keyword `word`.
-    fn joined(
+    fn parse_joined(
         &mut self,
         word: &str,
         operand: fn(&mut Self) -> Result<Expression, Problem>,
         join: fn(Vec<Expression>) -> Expression,
     ) -> Result<Expression, Problem> {
         let first = operand(self)?;
-        if !self.scanner.words_then_whitespace(&[word]) {
+        if !self.scanner.eat_keywords_and_whitespace(&[word]) {
             return Ok(first);
         }
         let mut operands = vec![first, operand(self)?];
-        while self.scanner.words_then_whitespace(&[word]) {
+        while self.scanner.eat_keywords_and_whitespace(&[word]) {
             operands.push(operand(self)?);
         }
         Ok(join(operands))
@@ -66,13 +66,13 @@ impl Parser<'_> {
 
     /// Parses `not` and its operand. `not` may also be a field name or a value, as in `not in
     /// Tags`.
-    fn negation(&mut self) -> Result<Expression, Problem> {
+    fn parse_not(&mut self) -> Result<Expression, Problem> {
         let start = self.scanner;
         if !(self.scanner.eat("not") && self.scanner.skip_whitespace()) {
             self.scanner = start;
-            return self.grouping();
+            return self.parse_group();
         }
-        let problem = match self.nested(Self::negation) {
+        let problem = match self.parse_nested(Self::parse_not) {
             Ok(operand) => return Ok(Expression::Not(Box::new(operand))),
             Err(Problem::TooDeep) => return Err(Problem::TooDeep),
             Err(problem) => problem,
@@ -81,12 +81,12 @@ impl Parser<'_> {
         self.comparison().map_err(|_| problem)
     }
 
-    fn grouping(&mut self) -> Result<Expression, Problem> {
+    fn parse_group(&mut self) -> Result<Expression, Problem> {
         if !self.scanner.eat("(") {
             return self.comparison();
         }
         self.scanner.skip_whitespace();
-        let expression = self.nested(Self::disjunction)?;
+        let expression = self.parse_nested(Self::parse_or)?;
         self.scanner.skip_whitespace();
         if !self.scanner.eat(")") {
             return Err(self.scanner.error("expected a closing parenthesis"));
@@ -98,50 +98,50 @@ impl Parser<'_> {
     fn comparison(&mut self) -> Result<Expression, Problem> {
         let start = self.scanner;
         if let Some(selector) = self.selector()? {
-            if let Some(operator) = self.operator_before_value() {
+            if let Some(operator) = self.eat_binary_operator() {
                 let value = Some(self.value()?);
                 return Ok(Expression::Match(Match { selector, operator, value }));
             }
-            if let Some(operator) = self.is_empty_operator() {
+            if let Some(operator) = self.eat_is_empty_operator() {
                 return Ok(Expression::Match(Match { selector, operator, value: None }));
             }
         }
         self.scanner = start;
         let value = Some(self.value()?);
-        let negated = self.scanner.words_then_whitespace(&["not", "in"]);
-        if !negated && !self.scanner.words_then_whitespace(&["in"]) {
+        let negated = self.scanner.eat_keywords_and_whitespace(&["not", "in"]);
+        if !negated && !self.scanner.eat_keywords_and_whitespace(&["in"]) {
             return Err(self.scanner.error(
                 "expected an operator: ==, !=, in, contains, matches, is empty, or a negated \
                  form",
             ));
         }
-        let operator = Operator { verb: Verb::In, negated };
+        let operator = Operator { kind: OperatorKind::In, negated };
         match self.selector()? {
             Some(selector) => Ok(Expression::Match(Match { selector, operator, value })),
             None => Err(self.scanner.error("expected a field name")),
         }
     }
 
-    fn operator_before_value(&mut self) -> Option<Operator> {
+    fn eat_binary_operator(&mut self) -> Option<Operator> {
         let mut lookahead = self.scanner;
         lookahead.skip_whitespace();
         for (sign, negated) in [("==", false), ("!=", true)] {
             if lookahead.eat(sign) {
                 lookahead.skip_whitespace();
                 self.scanner = lookahead;
-                return Some(Operator { verb: Verb::Equal, negated });
+                return Some(Operator { kind: OperatorKind::Equal, negated });
             }
         }
         let found = KEYWORD_OPERATORS
             .iter()
-            .find(|(words, _)| self.scanner.words_then_whitespace(words))?;
+            .find(|(words, _)| self.scanner.eat_keywords_and_whitespace(words))?;
         Some(found.1)
     }
 
-    fn is_empty_operator(&mut self) -> Option<Operator> {
-        let negated = self.scanner.words(&["is", "not", "empty"]);
-        (negated || self.scanner.words(&["is", "empty"]))
-            .then_some(Operator { verb: Verb::IsEmpty, negated })
+    fn eat_is_empty_operator(&mut self) -> Option<Operator> {
+        let negated = self.scanner.eat_keywords(&["is", "not", "empty"]);
+        (negated || self.scanner.eat_keywords(&["is", "empty"]))
+            .then_some(Operator { kind: OperatorKind::IsEmpty, negated })
     }
 
     /// Parses a bare word (which may look like a selector), a number or a string.
@@ -185,7 +185,7 @@ impl Parser<'_> {
     }
 
     /// Runs `read` one nesting level deeper, enforcing the depth limit.
-    fn nested(
+    fn parse_nested(
         &mut self,
         read: fn(&mut Self) -> Result<Expression, Problem>,
     ) -> Result<Expression, Problem> {

@@ -45,7 +45,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Consumes the keywords, each preceded by whitespace, or nothing if any is missing.
-    pub(super) fn words(&mut self, words: &[&str]) -> bool {
+    pub(super) fn eat_keywords(&mut self, words: &[&str]) -> bool {
         let mut lookahead = *self;
         let found = words.iter().all(|word| lookahead.skip_whitespace() && lookahead.eat(word));
         if found {
@@ -54,10 +54,10 @@ impl<'a> Scanner<'a> {
         found
     }
 
-    /// Like [`Self::words`], but also requires and consumes trailing whitespace.
-    pub(super) fn words_then_whitespace(&mut self, words: &[&str]) -> bool {
+    /// Like [`Self::eat_keywords`], but also requires and consumes trailing whitespace.
+    pub(super) fn eat_keywords_and_whitespace(&mut self, words: &[&str]) -> bool {
         let mut lookahead = *self;
-        let found = lookahead.words(words) && lookahead.skip_whitespace();
+        let found = lookahead.eat_keywords(words) && lookahead.skip_whitespace();
         if found {
             *self = lookahead;
         }

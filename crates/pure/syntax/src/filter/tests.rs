@@ -44,7 +44,7 @@ fn error_message(text: &str) -> String {
     error.strip_prefix(prefix).unwrap_or_else(|| panic!("{error}")).to_owned()
 }
 
-fn check(cases: &[(&str, bool)], row: &Value) {
+fn assert_matches_row(cases: &[(&str, bool)], row: &Value) {
     for (text, expected) in cases {
         let filter = Filter::new(text, &ROW).unwrap_or_else(|error| panic!("{text}: {error}"));
         assert_eq!(filter.matches(row), *expected, "{text}");
@@ -53,7 +53,7 @@ fn check(cases: &[(&str, bool)], row: &Value) {
 
 #[test]
 fn compares_scalars() {
-    check(
+    assert_matches_row(
         &[
             ("", true),
             (r#"Node == "web-1""#, true),
@@ -79,7 +79,7 @@ fn compares_scalars() {
 
 #[test]
 fn traverses_lists_and_maps() {
-    check(
+    assert_matches_row(
         &[
             ("Checks.Status == passing", true),
             ("Checks.Status != passing", true),
@@ -108,7 +108,7 @@ fn traverses_lists_and_maps() {
 
 #[test]
 fn missing_map_key_matches_go_bexpr() {
-    check(
+    assert_matches_row(
         &[
             ("Meta.x == y", false),
             ("Meta.x != y", true),
@@ -128,7 +128,7 @@ fn missing_field_is_zero_value() {
     for row in
         [json!({}), json!(null), json!({ "Node": null, "Port": "x", "Tags": {}, "Meta": [] })]
     {
-        check(
+        assert_matches_row(
             &[
                 (r#"Node == """#, true),
                 ("Port == 0", true),
@@ -150,7 +150,7 @@ fn missing_field_is_zero_value() {
 
 #[test]
 fn respects_precedence_and_parentheses() {
-    check(
+    assert_matches_row(
         &[
             ("Port == 1 and Port == 2 or Port == 8080", true),
             ("Port == 8080 or Port == 1 and Port == 2", true),
@@ -174,7 +174,8 @@ fn reports_syntax_errors() {
              word or number, and combine conditions with \"and\" or \"or\""
         )
     };
-    let operator = "expected an operator: ==, !=, in, contains, matches, is empty, or a negated form";
+    let operator =
+        "expected an operator: ==, !=, in, contains, matches, is empty, or a negated form";
     for (text, expected) in [
         ("Node == invalid-value", word(16, "-value")),
         ("(Node == a)or(Node == b)", word(12, "or(Node")),
@@ -253,7 +254,10 @@ fn size_and_depth_are_bounded() {
     let heavy = error_message(r"Node matches `(\w{500}){500}`");
     assert!(heavy.contains("is not a valid regular expression"), "{heavy}");
     let at_limit = format!("{}Port == 8080{}", "(".repeat(MAX_DEPTH), ")".repeat(MAX_DEPTH));
-    check(&[(&at_limit, true), (&vec!["Port == 1"; 5_000].join(" or "), false)], &row());
+    assert_matches_row(
+        &[(&at_limit, true), (&vec!["Port == 1"; 5_000].join(" or "), false)],
+        &row(),
+    );
 }
 
 #[test]
@@ -282,7 +286,7 @@ fn parses_integers_like_go() {
         ("1.0", None),
         ("é", None),
     ] {
-        assert_eq!(literal::int(text), expected, "{text}");
+        assert_eq!(literal::parse_int(text), expected, "{text}");
     }
 }
 

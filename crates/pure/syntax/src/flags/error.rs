@@ -13,7 +13,7 @@ pub enum FlagError {
     },
     /// The flag requires a value but is the last argument.
     #[error("flag needs an argument: -{0}")]
-    NoArgument(String),
+    MissingArgument(String),
     /// A malformed flag such as `---x` or `-=x`.
     #[error("bad flag syntax: {0}")]
     Syntax(String),

@@ -9,7 +9,7 @@ use calendar::SECONDS_PER_DAY;
 pub(super) fn parse(text: &str) -> Result<GoTime, TimeError> {
     let syntax = || TimeError::Syntax(text.to_owned());
     let fields = Fields::read(text).ok_or_else(syntax)?;
-    fields.instant().map_err(|part| TimeError::OutOfRange { part, text: text.to_owned() })
+    fields.to_time().map_err(|part| TimeError::OutOfRange { part, text: text.to_owned() })
 }
 
 /// Timestamp components, before range validation.
@@ -63,7 +63,7 @@ impl Fields {
         reader.rest.is_empty().then_some(fields)
     }
 
-    fn instant(&self) -> Result<GoTime, &'static str> {
+    fn to_time(&self) -> Result<GoTime, &'static str> {
         let date = calendar::date(self.year, self.month, self.day)?;
         let checks = [
             ("hour", self.hour < 24),

@@ -55,7 +55,7 @@ fn merge_objects(list: &[Value]) -> Option<Cow<'_, Map<String, Value>>> {
         let target = result.to_mut();
         for (key, value) in object? {
             match target.get_mut(key) {
-                Some(earlier) => fold::combine(earlier, value.clone()),
+                Some(earlier) => fold::merge_repeated_value(earlier, value.clone()),
                 None => {
                     target.insert(key.clone(), value.clone());
                 }

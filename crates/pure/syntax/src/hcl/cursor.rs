@@ -75,11 +75,11 @@ impl<'a> Cursor<'a> {
         while self.peek().is_some_and(&predicate) {
             self.bump();
         }
-        self.since(start)
+        self.consumed_since(start)
     }
 
     /// Returns the input consumed since `start`, an earlier value of [`Self::rest`].
-    pub(super) fn since(&self, start: &'a str) -> &'a str {
+    pub(super) fn consumed_since(&self, start: &'a str) -> &'a str {
         start.get(..start.len().saturating_sub(self.rest.len())).unwrap_or_default()
     }
 

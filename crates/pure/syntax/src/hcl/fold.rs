@@ -15,7 +15,7 @@ pub(super) struct Item {
 }
 
 /// Adds an item to an object, merging it with any existing value for the key.
-pub(super) fn add(object: &mut Map<String, Value>, item: Item) -> Result<(), HclError> {
+pub(super) fn insert_item(object: &mut Map<String, Value>, item: Item) -> Result<(), HclError> {
     let value = match item.value {
         Value::Object(_) => Value::Array(vec![nest_labels(item.labels, item.value)]),
         other => other,
@@ -27,7 +27,7 @@ pub(super) fn add(object: &mut Map<String, Value>, item: Item) -> Result<(), Hcl
         }
         Entry::Occupied(mut entry) => {
             if entry.get().is_array() == value.is_array() {
-                combine(entry.get_mut(), value);
+                merge_repeated_value(entry.get_mut(), value);
                 return Ok(());
             }
             let key = entry.key();
@@ -39,7 +39,7 @@ pub(super) fn add(object: &mut Map<String, Value>, item: Item) -> Result<(), Hcl
 }
 
 /// Merges a later value for the same key: lists are concatenated, and anything else is replaced.
-pub(super) fn combine(earlier: &mut Value, later: Value) {
+pub(super) fn merge_repeated_value(earlier: &mut Value, later: Value) {
     match (earlier, later) {
         (Value::Array(list), Value::Array(more)) => list.extend(more),
         (earlier, later) => *earlier = later,

@@ -26,11 +26,11 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
 
     let body = cursor.rest();
     loop {
-        let lines = cursor.since(body);
+        let lines = cursor.consumed_since(body);
         let line = cursor.take_while(|c| c != '\n');
-        if let Some(margin) = closing_margin(line, name) {
+        if let Some(margin) = closing_indent(line, name) {
             return Ok(if indented {
-                without_margin(lines, margin)
+                strip_indent(lines, margin)
             } else {
                 lines.to_owned() + margin
             });
@@ -42,13 +42,13 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
 }
 
 /// Returns the indentation before the anchor if `line` is the closing line.
-fn closing_margin<'a>(line: &'a str, name: &str) -> Option<&'a str> {
+fn closing_indent<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     let margin = line.trim_end_matches('\r').strip_suffix(name)?;
     let blank = |c: char| c.is_ascii_whitespace() || c == '\u{b}';
     margin.chars().all(blank).then_some(margin)
 }
 
-fn without_margin(lines: &str, margin: &str) -> String {
+fn strip_indent(lines: &str, margin: &str) -> String {
     let stripped: Option<String> =
         lines.split_inclusive('\n').map(|line| line.strip_prefix(margin)).collect();
     stripped.unwrap_or_else(|| lines.to_owned())

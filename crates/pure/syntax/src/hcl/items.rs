@@ -82,10 +82,10 @@ pub fn parse(text: &str) -> Result<Document, HclError> {
     }
 }
 
-fn too_many_keys(position: Position) -> HclError {
+fn too_many_keys_error(position: Position) -> HclError {
     position.error(format!("more than {MAX_KEYS} consecutive keys and labels"))
 }
 
-fn too_deep(position: Position) -> HclError {
+fn too_deep_error(position: Position) -> HclError {
     position.error(format!("nested deeper than {} levels", super::MAX_DEPTH))
 }

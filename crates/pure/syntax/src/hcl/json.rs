@@ -12,7 +12,7 @@ pub fn parse(text: &str) -> Result<(Value, KeyPositions), HclError> {
     let text = &*crate::json_escapes::without_lone_surrogates(text);
     let mut positions = KeyPositions::default();
     let mut json = serde_json::Deserializer::from_str(text);
-    let seed = PositionSeed { cursor: &mut Cursor::new(text), places: &mut positions };
+    let seed = PositionSeed { cursor: &mut Cursor::new(text), positions: &mut positions };
     let value = seed.deserialize(&mut json).and_then(|value| json.end().map(|()| value));
     value.map(|value| (value, positions)).map_err(|error| {
         let (line, column) = (error.line(), error.column());
@@ -27,13 +27,13 @@ pub fn parse(text: &str) -> Result<(Value, KeyPositions), HclError> {
 /// are not wrapped.
 pub(super) fn to_hcl_shape(value: Value) -> Value {
     match value {
-        Value::Object(object) => Value::Object(members(object)),
+        Value::Object(object) => Value::Object(wrap_members(object)),
         Value::Array(list) => Value::Array(list.into_iter().map(to_hcl_shape).collect()),
         other => other,
     }
 }
 
-fn members(object: Map<String, Value>) -> Map<String, Value> {
+fn wrap_members(object: Map<String, Value>) -> Map<String, Value> {
     let wrap = |value: Value| match value {
         Value::Object(_) => Value::Array(vec![to_hcl_shape(value)]),
         other => to_hcl_shape(other),
@@ -45,7 +45,7 @@ fn members(object: Map<String, Value>) -> Map<String, Value> {
 struct PositionSeed<'t, 'p> {
     /// Advanced to each key as the parser reaches it.
     cursor: &'p mut Cursor<'t>,
-    places: &'p mut KeyPositions,
+    positions: &'p mut KeyPositions,
 }
 
 /// An object key. It is owned if it contains escapes, in which case its position is unknown.
@@ -93,10 +93,8 @@ impl<'t> Visitor<'t> for PositionSeed<'t, '_> {
 
     fn visit_seq<A: SeqAccess<'t>>(self, mut list: A) -> Result<Value, A::Error> {
         let mut values = Vec::new();
-        let Self { cursor, places: positions } = self;
-        while let Some(value) =
-            list.next_element_seed(PositionSeed { cursor, places: positions })?
-        {
+        let Self { cursor, positions } = self;
+        while let Some(value) = list.next_element_seed(PositionSeed { cursor, positions })? {
             values.push(value);
         }
         Ok(Value::Array(values))
@@ -104,14 +102,14 @@ impl<'t> Visitor<'t> for PositionSeed<'t, '_> {
 
     fn visit_map<A: MapAccess<'t>>(self, mut object: A) -> Result<Value, A::Error> {
         let mut members = Map::new();
-        let Self { cursor, places: positions } = self;
+        let Self { cursor, positions } = self;
         while let Some(Key(key)) = object.next_key()? {
             let position = match &key {
-                Cow::Borrowed(text) => Some(quote_before(text, cursor)),
+                Cow::Borrowed(text) => Some(opening_quote_position(text, cursor)),
                 Cow::Owned(_) => None,
             };
             let positions = positions.record(&key, position);
-            let value = object.next_value_seed(PositionSeed { cursor, places: positions })?;
+            let value = object.next_value_seed(PositionSeed { cursor, positions })?;
             members.insert(key.into_owned(), value);
         }
         Ok(Value::Object(members))
@@ -119,7 +117,7 @@ impl<'t> Visitor<'t> for PositionSeed<'t, '_> {
 }
 
 /// Returns the position of a key's opening quote.
-fn quote_before(key: &str, cursor: &mut Cursor<'_>) -> Position {
+fn opening_quote_position(key: &str, cursor: &mut Cursor<'_>) -> Position {
     cursor.advance_to(key);
     let Position { line, column } = cursor.position();
     Position { line, column: column.saturating_sub(1) }

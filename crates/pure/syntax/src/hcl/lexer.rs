@@ -44,15 +44,15 @@ fn scan<'a>(cursor: &mut Cursor<'a>) -> Result<Token<'a>, HclError> {
         None => Kind::EndOfFile,
         Some('"') => Kind::String(quoted::read(cursor)?),
         Some('<') => Kind::Heredoc(heredoc::read(cursor)?),
-        Some(_) if number::starts(start) => number::read(cursor)?,
-        Some(first) if starts_identifier(first) => identifier(cursor),
+        Some(_) if number::starts_with_number(start) => number::read(cursor)?,
+        Some(first) if starts_identifier(first) => scan_identifier(cursor),
         Some(first) => {
-            let kind = punctuation(first).ok_or_else(|| illegal_char_message(first, position))?;
+            let kind = punctuation(first).ok_or_else(|| illegal_char_error(first, position))?;
             cursor.bump();
             kind
         }
     };
-    Ok(Token { kind, position, text: cursor.since(start) })
+    Ok(Token { kind, position, text: cursor.consumed_since(start) })
 }
 
 fn skip_whitespace_and_comments(cursor: &mut Cursor<'_>) -> Result<(), HclError> {
@@ -94,7 +94,7 @@ fn skip_block_comment(cursor: &mut Cursor<'_>) -> Result<(), HclError> {
     }
 }
 
-fn identifier(cursor: &mut Cursor<'_>) -> Kind {
+fn scan_identifier(cursor: &mut Cursor<'_>) -> Kind {
     match cursor.take_while(|c| starts_identifier(c) || c.is_numeric() || matches!(c, '-' | '.')) {
         "true" => Kind::Bool(true),
         "false" => Kind::Bool(false),
@@ -108,7 +108,7 @@ fn starts_identifier(c: char) -> bool {
 
 /// Returns the error for an illegal character, with a hint for typographic quotes and no-break
 /// spaces.
-fn illegal_char_message(c: char, position: Position) -> HclError {
+fn illegal_char_error(c: char, position: Position) -> HclError {
     let advice = match c {
         '\0' => return position.error("unexpected null character (0x00)"),
         '\u{a0}' => "illegal char: no-break space; use a regular space",

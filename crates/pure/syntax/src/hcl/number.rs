@@ -3,13 +3,13 @@
 use serde_json::Number;
 
 use super::{HclError, HclErrorKind, Position, cursor::Cursor, token::Kind};
-use crate::strconv::signed;
+use crate::strconv::apply_sign;
 
 /// Integral floats below this magnitude are stored as integers, because they print identically.
 const MAX_INTEGRAL_FLOAT: f64 = 1e15;
 
 /// Returns `true` if `text` starts with a digit, optionally after `-` or `.`.
-pub(super) fn starts(text: &str) -> bool {
+pub(super) fn starts_with_number(text: &str) -> bool {
     text.strip_prefix(['-', '.']).unwrap_or(text).starts_with(|c: char| c.is_ascii_digit())
 }
 
@@ -24,7 +24,7 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<Kind, HclError> {
         }
         previous = cursor.bump();
     }
-    value(cursor.since(start), position)
+    value(cursor.consumed_since(start), position)
 }
 
 fn value(text: &str, position: Position) -> Result<Kind, HclError> {
@@ -34,35 +34,35 @@ fn value(text: &str, position: Position) -> Result<Kind, HclError> {
         None => (false, text),
     };
     if let Some(digits) = magnitude.strip_prefix("0x").or_else(|| magnitude.strip_prefix("0X")) {
-        return integer(negative, digits, 16, "illegal hexadecimal number").map_err(error);
+        return parse_integer(negative, digits, 16, "illegal hexadecimal number").map_err(error);
     }
     if magnitude.bytes().all(|byte| byte.is_ascii_digit()) {
         return match magnitude.strip_prefix('0') {
             Some(digits) if !digits.is_empty() => {
-                integer(negative, digits, 8, "illegal octal number")
+                parse_integer(negative, digits, 8, "illegal octal number")
             }
-            _ => integer(negative, magnitude, 10, "illegal number"),
+            _ => parse_integer(negative, magnitude, 10, "illegal number"),
         }
         .map_err(error);
     }
-    float(text).ok_or_else(|| {
+    parse_float(text).ok_or_else(|| {
         error(format!("illegal number {text}: quote it if it has a unit"))
             .with_kind(HclErrorKind::NotAValue)
     })
 }
 
-fn integer(negative: bool, digits: &str, radix: u32, illegal: &str) -> Result<Kind, String> {
+fn parse_integer(negative: bool, digits: &str, radix: u32, illegal: &str) -> Result<Kind, String> {
     if digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
         return Err(illegal.to_owned());
     }
     let magnitude = u64::from_str_radix(digits, radix).ok();
     magnitude
-        .and_then(|magnitude| signed(negative, magnitude))
+        .and_then(|magnitude| apply_sign(negative, magnitude))
         .map(|value| Kind::Integer(value.into()))
         .ok_or_else(|| "number out of range: it must fit in a signed 64-bit integer".to_owned())
 }
 
-fn float(text: &str) -> Option<Kind> {
+fn parse_float(text: &str) -> Option<Kind> {
     let is_float_char = |c: char| c.is_ascii_digit() || matches!(c, '.' | 'e' | 'E' | '+' | '-');
     let value: f64 = text.chars().all(is_float_char).then(|| text.parse().ok())??;
     if value.fract() == 0.0 && value.abs() < MAX_INTEGRAL_FLOAT {

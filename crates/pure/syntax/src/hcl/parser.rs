@@ -13,7 +13,7 @@ use super::{
 pub(super) fn parse(text: &str) -> Result<(Value, KeyPositions), HclError> {
     let mut parser = Parser { lexer: Lexer::new(text), depth: 0 };
     let mut positions = KeyPositions::default();
-    let object = parser.items(false, &mut positions)?;
+    let object = parser.parse_items(false, &mut positions)?;
     Ok((Value::Object(object), positions))
 }
 
@@ -26,7 +26,7 @@ struct Parser<'a> {
 impl Parser<'_> {
     /// Parses assignments and blocks, with optional commas, until the end of input or a closing
     /// brace.
-    fn items(
+    fn parse_items(
         &mut self,
         in_braces: bool,
         positions: &mut KeyPositions,
@@ -36,7 +36,7 @@ impl Parser<'_> {
             match self.lexer.peek()?.kind {
                 Kind::EndOfFile => return Ok(object),
                 Kind::RightBrace if in_braces => return Ok(object),
-                _ => self.item(&mut object, positions)?,
+                _ => self.parse_item(&mut object, positions)?,
             }
             if self.lexer.peek()?.kind == Kind::Comma {
                 self.lexer.next()?;
@@ -45,7 +45,7 @@ impl Parser<'_> {
     }
 
     /// Parses one `key = value`, `key { … }` or `key "label" { … }` into `object`.
-    fn item(
+    fn parse_item(
         &mut self,
         object: &mut Map<String, Value>,
         positions: &mut KeyPositions,
@@ -62,24 +62,24 @@ impl Parser<'_> {
             names.push(name);
         }
         let value = match token.kind {
-            Kind::Assign => self.value(scope)?,
-            _ => self.nested(&token, scope, Self::block)?,
+            Kind::Assign => self.parse_value(scope)?,
+            _ => self.parse_nested(&token, scope, Self::parse_block)?,
         };
         self.depth -= labels;
         let mut names = names.into_iter();
         let key = names.next().unwrap_or_default();
         let item = Item { key, labels: names.collect(), value, position: token.position };
-        fold::add(object, item)
+        fold::insert_item(object, item)
     }
 
     /// Parses the value after `=`.
-    fn value(&mut self, positions: &mut KeyPositions) -> Result<Value, HclError> {
+    fn parse_value(&mut self, positions: &mut KeyPositions) -> Result<Value, HclError> {
         let token = self.lexer.next()?;
         match token.kind {
-            Kind::LeftBrace => self.nested(&token, positions, Self::block),
-            Kind::LeftBracket => self.nested(&token, positions, Self::list),
+            Kind::LeftBrace => self.parse_nested(&token, positions, Self::parse_block),
+            Kind::LeftBracket => self.parse_nested(&token, positions, Self::parse_list),
             Kind::EndOfFile => Err(token.error("value expected after '=', got: EOF")),
-            kind => literal(kind).map_err(|kind| {
+            kind => literal_value(kind).map_err(|kind| {
                 let (Position { line, column }, name) = (token.position, kind.name());
                 token
                     .position
@@ -90,8 +90,8 @@ impl Parser<'_> {
     }
 
     /// Parses a block, after its opening brace.
-    fn block(&mut self, positions: &mut KeyPositions) -> Result<Value, HclError> {
-        let object = self.items(true, positions)?;
+    fn parse_block(&mut self, positions: &mut KeyPositions) -> Result<Value, HclError> {
+        let object = self.parse_items(true, positions)?;
         let end = self.lexer.next()?;
         if end.kind != Kind::RightBrace {
             let name = end.kind.name();
@@ -102,7 +102,7 @@ impl Parser<'_> {
 
     /// Parses a list, after its opening bracket. Extra commas are allowed, as is a missing one
     /// after a nested list.
-    fn list(&mut self, positions: &mut KeyPositions) -> Result<Value, HclError> {
+    fn parse_list(&mut self, positions: &mut KeyPositions) -> Result<Value, HclError> {
         let mut list = Vec::new();
         let mut needs_comma = false;
         loop {
@@ -116,13 +116,15 @@ impl Parser<'_> {
                         "error parsing list, expected comma or list end, got: {name}"
                     )));
                 }
-                Kind::LeftBracket => list.push(self.nested(&token, positions, Self::list)?),
+                Kind::LeftBracket => {
+                    list.push(self.parse_nested(&token, positions, Self::parse_list)?)
+                }
                 Kind::LeftBrace => {
-                    list.push(self.nested(&token, positions, Self::block)?);
+                    list.push(self.parse_nested(&token, positions, Self::parse_block)?);
                     needs_comma = true;
                 }
                 kind => {
-                    list.push(literal(kind).map_err(|kind| {
+                    list.push(literal_value(kind).map_err(|kind| {
                         let name = kind.name();
                         let message = format!("unexpected token while parsing list: {name}");
                         token.position.error(message).with_kind(HclErrorKind::NotAValue)
@@ -134,7 +136,7 @@ impl Parser<'_> {
     }
 
     /// Parses a block or list one nesting level deeper.
-    fn nested(
+    fn parse_nested(
         &mut self,
         opening: &Token<'_>,
         positions: &mut KeyPositions,
@@ -187,7 +189,7 @@ pub(super) fn keys<'a>(lexer: &mut Lexer<'a>) -> Result<(Vec<Token<'a>>, Token<'
 }
 
 /// Converts a literal token to its value. Returns any other token as the error.
-fn literal(kind: Kind) -> Result<Value, Kind> {
+fn literal_value(kind: Kind) -> Result<Value, Kind> {
     match kind {
         Kind::Bool(value) => Ok(Value::Bool(value)),
         Kind::Integer(value) | Kind::Float(value) => Ok(Value::Number(value)),

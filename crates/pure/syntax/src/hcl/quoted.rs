@@ -35,25 +35,29 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
             }
             Some(_) => {}
         }
-        bytes.extend_from_slice(cursor.since(rest).as_bytes());
+        bytes.extend_from_slice(cursor.consumed_since(rest).as_bytes());
     }
-    String::from_utf8(bytes).map_err(|_| start.error("the escapes in this string do not form valid UTF-8"))
+    String::from_utf8(bytes)
+        .map_err(|_| start.error("the escapes in this string do not form valid UTF-8"))
 }
 
 /// Decodes the escape after a backslash and appends it to `bytes`.
 fn unescape(cursor: &mut Cursor<'_>, bytes: &mut Vec<u8>) -> Result<(), HclError> {
-    const ILLEGAL: &str = "illegal char escape";
+    const ILLEGAL_ESCAPE: &str = "illegal char escape";
     let start = cursor.position();
-    let (escaped, length) = escape::read(cursor.rest()).map_err(|valid_len| {
+    let (escaped, length) = escape::decode_escape(cursor.rest()).map_err(|valid_len| {
         (0..valid_len).for_each(|_| _ = cursor.bump());
-        cursor.error(ILLEGAL)
+        cursor.error(ILLEGAL_ESCAPE)
     })?;
     (0..length).for_each(|_| _ = cursor.bump());
     match escaped {
         Escaped::Byte(byte) => bytes.push(byte),
-        Escaped::CodePoint(0xD800..0xE000) => escape::push(bytes, char::REPLACEMENT_CHARACTER),
+        Escaped::CodePoint(0xD800..0xE000) => escape::push_utf8(bytes, char::REPLACEMENT_CHARACTER),
         Escaped::CodePoint(code) => {
-            escape::push(bytes, char::from_u32(code).ok_or_else(|| start.error(ILLEGAL))?);
+            escape::push_utf8(
+                bytes,
+                char::from_u32(code).ok_or_else(|| start.error(ILLEGAL_ESCAPE))?,
+            );
         }
     }
     Ok(())

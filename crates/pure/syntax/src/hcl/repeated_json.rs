@@ -11,7 +11,7 @@ use super::{HclError, HclErrorKind, KeyPositions, json};
 /// repeated scalars, the last one wins.
 pub fn parse(text: &str) -> Result<(Value, KeyPositions), HclError> {
     let (_, positions) = json::parse(text)?;
-    let Joined(value) = serde_json::from_str(text).map_err(|error| HclError {
+    let MergedValue(value) = serde_json::from_str(text).map_err(|error| HclError {
         line: error.line(),
         column: error.column().max(1),
         message: error.to_string(),
@@ -20,17 +20,17 @@ pub fn parse(text: &str) -> Result<(Value, KeyPositions), HclError> {
     Ok((value, positions))
 }
 
-struct Joined(Value);
+struct MergedValue(Value);
 
-impl<'t> Deserialize<'t> for Joined {
+impl<'t> Deserialize<'t> for MergedValue {
     fn deserialize<D: Deserializer<'t>>(json: D) -> Result<Self, D::Error> {
-        json.deserialize_any(JoinVisitor).map(Self)
+        json.deserialize_any(MergeVisitor).map(Self)
     }
 }
 
-struct JoinVisitor;
+struct MergeVisitor;
 
-impl<'t> Visitor<'t> for JoinVisitor {
+impl<'t> Visitor<'t> for MergeVisitor {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -63,7 +63,7 @@ impl<'t> Visitor<'t> for JoinVisitor {
 
     fn visit_seq<A: SeqAccess<'t>>(self, mut list: A) -> Result<Value, A::Error> {
         let mut values = Vec::new();
-        while let Some(Joined(value)) = list.next_element()? {
+        while let Some(MergedValue(value)) = list.next_element()? {
             values.push(value);
         }
         Ok(Value::Array(values))
@@ -71,15 +71,15 @@ impl<'t> Visitor<'t> for JoinVisitor {
 
     fn visit_map<A: MapAccess<'t>>(self, mut object: A) -> Result<Value, A::Error> {
         let mut members = Map::new();
-        while let Some((key, Joined(later))) = object.next_entry::<String, _>()? {
+        while let Some((key, MergedValue(later))) = object.next_entry::<String, _>()? {
             let slot = members.entry(key).or_insert(Value::Null);
-            *slot = join(slot.take(), later);
+            *slot = merge_repeated(slot.take(), later);
         }
         Ok(Value::Object(members))
     }
 }
 
-fn join(earlier: Value, later: Value) -> Value {
+fn merge_repeated(earlier: Value, later: Value) -> Value {
     let mut list = match earlier {
         Value::Array(list) => list,
         Value::Object(_) if later.is_null() => return earlier,

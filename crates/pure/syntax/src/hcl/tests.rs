@@ -11,7 +11,7 @@ fn value(text: &str) -> Value {
     parse(text).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
-fn message(text: &str) -> String {
+fn parse_error(text: &str) -> String {
     match parse(text) {
         Ok(value) => panic!("{text}: {value}"),
         Err(error) => error.to_string(),
@@ -67,8 +67,8 @@ fn repeated_key_replaces_scalars_and_extends_lists() {
     assert_eq!(value("a = [1]\na = [2]"), json!({ "a": [1, 2] }));
     assert_eq!(value("a { x = 1 }\na = [{ y = 2 }]"), json!({ "a": [{ "x": 1 }, { "y": 2 }] }));
     let mixed = "key 'a' is set both as a single value and as a list or block: remove one";
-    assert_eq!(message("a = 1\na {}"), format!("At 2:3: {mixed}"));
-    assert_eq!(message("a {}\na = 1"), format!("At 2:3: {mixed}"));
+    assert_eq!(parse_error("a = 1\na {}"), format!("At 2:3: {mixed}"));
+    assert_eq!(parse_error("a {}\na = 1"), format!("At 2:3: {mixed}"));
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn numbers() {
         ("1e999", "illegal number 1e999: quote it if it has a unit"),
         ("9223372036854775808", "number out of range: it must fit in a signed 64-bit integer"),
     ] {
-        assert_eq!(message(&format!("a = {text}")), format!("At 1:5: {expected}"), "{text}");
+        assert_eq!(parse_error(&format!("a = {text}")), format!("At 1:5: {expected}"), "{text}");
     }
 }
 
@@ -144,10 +144,10 @@ fn strings_and_their_escapes() {
         (r#""${\q}""#, 9),
     ] {
         let expected = format!("At 1:{column}: illegal char escape");
-        assert_eq!(message(&format!("a = {text}")), expected, "{text}");
+        assert_eq!(parse_error(&format!("a = {text}")), expected, "{text}");
     }
     let invalid = "At 1:5: the escapes in this string do not form valid UTF-8";
-    assert_eq!(message(r#"a = "\x80""#), invalid);
+    assert_eq!(parse_error(r#"a = "\x80""#), invalid);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn heredocs() {
         ("a = <<\n\n", "At 1:7: zero-length heredoc anchor"),
         ("a = <x", "At 1:6: heredoc expected second '<', didn't see it"),
     ] {
-        assert_eq!(message(text), expected, "{text}");
+        assert_eq!(parse_error(text), expected, "{text}");
     }
 }
 
@@ -209,7 +209,7 @@ fn errors_match_upstream_message_and_position() {
         ("/a", "At 1:1: expected '/' for comment"),
         ("/* x", "At 1:5: comment not terminated"),
     ] {
-        assert_eq!(message(text), expected, "{text}");
+        assert_eq!(parse_error(text), expected, "{text}");
     }
 }
 
@@ -222,9 +222,9 @@ fn json_gets_the_same_shape() {
         "acl": [{ "tokens": [{}] }],
     });
     assert_eq!(value(text), expected);
-    assert_eq!(message("{\n \"a\": }"), "At 2:7: expected value");
-    assert_eq!(message("{} x"), "At 1:4: trailing characters");
-    assert_eq!(message("{"), "At 1:1: EOF while parsing an object");
+    assert_eq!(parse_error("{\n \"a\": }"), "At 2:7: expected value");
+    assert_eq!(parse_error("{} x"), "At 1:4: trailing characters");
+    assert_eq!(parse_error("{"), "At 1:1: EOF while parsing an object");
 }
 
 #[test]
@@ -251,11 +251,11 @@ fn as_list_accepts_lists_scalars_and_null() {
 #[test]
 fn nesting_is_bounded() {
     let deep = |open: &str, count: usize| format!("a = {}", open.repeat(count));
-    assert_eq!(message(&deep("[", 100_000)), "At 1:105: nested deeper than 100 levels");
-    assert_eq!(message(&"a {".repeat(100_000)), "At 1:303: nested deeper than 100 levels");
+    assert_eq!(parse_error(&deep("[", 100_000)), "At 1:105: nested deeper than 100 levels");
+    assert_eq!(parse_error(&"a {".repeat(100_000)), "At 1:303: nested deeper than 100 levels");
     let labels = format!("a {} {{}}", "\"b\" ".repeat(100_000));
-    assert!(message(&labels).ends_with("nested deeper than 100 levels"));
-    assert!(message(&"{\"a\":".repeat(100_000)).contains("recursion limit exceeded"));
+    assert!(parse_error(&labels).ends_with("nested deeper than 100 levels"));
+    assert!(parse_error(&"{\"a\":".repeat(100_000)).contains("recursion limit exceeded"));
     let at_limit = format!("a = {}{}", "[".repeat(MAX_DEPTH), "]".repeat(MAX_DEPTH));
     assert!(parse(&at_limit).is_ok());
 }

@@ -3,7 +3,7 @@
 use super::{HclError, HclErrorKind};
 
 /// Replaces `error` with a quoting hint if an unquoted string caused it.
-pub(super) fn explain(text: &str, error: HclError) -> HclError {
+pub(super) fn with_quoting_hint(text: &str, error: HclError) -> HclError {
     if error.kind != HclErrorKind::NotAValue {
         return error;
     }

@@ -22,24 +22,28 @@ impl<'t, 'n> Parser<'t, 'n> {
     }
 
     pub(super) fn run(mut self) -> Result<String, Problem> {
-        self.text(false)
+        self.interpolate_text(false)
     }
 
     /// Interpolates until the end of input or, if `in_quotes`, the closing quote.
-    fn text(&mut self, in_quotes: bool) -> Result<String, Problem> {
+    fn interpolate_text(&mut self, in_quotes: bool) -> Result<String, Problem> {
         let mut output = String::new();
         loop {
             if let Some(rest) = self.rest.strip_prefix("$${") {
                 output.push_str("${");
                 self.rest = rest;
             } else if self.eat("${") {
-                output.push_str(&self.nested(Self::conditional)?.to_string());
+                output.push_str(&self.nested(Self::eval_conditional)?.to_string());
                 self.expect("}", "\"}\"")?;
             } else if in_quotes && self.eat("\"") {
                 return Ok(output);
             } else {
                 let Some(ch) = self.next_char() else {
-                    return if in_quotes { Err(self.unexpected("a closing quote")) } else { Ok(output) };
+                    return if in_quotes {
+                        Err(self.unexpected("a closing quote"))
+                    } else {
+                        Ok(output)
+                    };
                 };
                 output.push(match ch {
                     '\\' if in_quotes => match self.next_char() {
@@ -55,50 +59,50 @@ impl<'t, 'n> Parser<'t, 'n> {
     }
 
     /// Evaluates `condition ? a : b`, or a plain expression.
-    fn conditional(&mut self) -> Result<Value, Problem> {
-        let value = self.binary(0)?;
+    fn eval_conditional(&mut self) -> Result<Value, Problem> {
+        let value = self.eval_binary(0)?;
         if !self.eat_token("?") {
             return Ok(value);
         }
         let Value::Bool(condition) = value else {
-            return Err(Problem::Calculation("a conditional with a non-boolean condition"));
+            return Err(Problem::InvalidOperation("a conditional with a non-boolean condition"));
         };
-        let first = self.nested(Self::conditional)?;
+        let first = self.nested(Self::eval_conditional)?;
         self.expect(":", "\":\"")?;
-        let second = self.nested(Self::conditional)?;
+        let second = self.nested(Self::eval_conditional)?;
         Ok(if condition { first } else { second })
     }
 
-    fn binary(&mut self, level: usize) -> Result<Value, Problem> {
-        let Some(operators) = PRECEDENCE.get(level) else { return self.unary() };
-        let mut left = self.binary(level + 1)?;
+    fn eval_binary(&mut self, level: usize) -> Result<Value, Problem> {
+        let Some(operators) = PRECEDENCE.get(level) else { return self.eval_unary() };
+        let mut left = self.eval_binary(level + 1)?;
         while let Some(operator) = operators.iter().find(|operator| self.eat_token(operator)) {
-            let right = self.binary(level + 1)?;
+            let right = self.eval_binary(level + 1)?;
             left = apply_operator(operator, &left, &right)?;
         }
         Ok(left)
     }
 
-    fn unary(&mut self) -> Result<Value, Problem> {
+    fn eval_unary(&mut self) -> Result<Value, Problem> {
         if self.eat_token("!") {
-            return match self.nested(Self::unary)? {
+            return match self.nested(Self::eval_unary)? {
                 Value::Bool(flag) => Ok(Value::Bool(!flag)),
-                _ => Err(Problem::Calculation("the negation of a non-boolean")),
+                _ => Err(Problem::InvalidOperation("the negation of a non-boolean")),
             };
         }
         if self.eat_token("-") {
-            let value = self.nested(Self::unary)?;
+            let value = self.nested(Self::eval_unary)?;
             return apply_operator("-", &Value::Number(0), &value);
         }
-        self.value()
+        self.eval_primary()
     }
 
-    fn value(&mut self) -> Result<Value, Problem> {
+    fn eval_primary(&mut self) -> Result<Value, Problem> {
         if self.eat_token("\"") {
-            return Ok(Value::Text(self.nested(|parser| parser.text(true))?));
+            return Ok(Value::Text(self.nested(|parser| parser.interpolate_text(true))?));
         }
         if self.eat_token("(") {
-            let value = self.nested(Self::conditional)?;
+            let value = self.nested(Self::eval_conditional)?;
             self.expect(")", "\")\"")?;
             return Ok(value);
         }
@@ -119,13 +123,15 @@ impl<'t, 'n> Parser<'t, 'n> {
             return Ok(Value::Bool(flag));
         }
         if self.eat_token("(") {
-            let argument = self.nested(Self::conditional)?;
+            let argument = self.nested(Self::eval_conditional)?;
             self.expect(")", "\")\"")?;
             let result = self.scope.call(word, &argument);
-            return result.map(Value::Text).ok_or_else(|| Problem::Function(word.to_owned()));
+            return result
+                .map(Value::Text)
+                .ok_or_else(|| Problem::UnknownFunction(word.to_owned()));
         }
         let value = self.scope.variable(word);
-        value.map(Value::Text).ok_or_else(|| Problem::Variable(word.to_owned()))
+        value.map(Value::Text).ok_or_else(|| Problem::UnknownVariable(word.to_owned()))
     }
 
     fn nested<T>(
@@ -133,7 +139,7 @@ impl<'t, 'n> Parser<'t, 'n> {
         read: impl FnOnce(&mut Self) -> Result<T, Problem>,
     ) -> Result<T, Problem> {
         if self.depth == MAX_DEPTH {
-            return Err(Problem::Depth);
+            return Err(Problem::TooDeep);
         }
         self.depth += 1;
         let read = read(self);
@@ -178,7 +184,7 @@ fn apply_operator(operator: &str, left: &Value, right: &Value) -> Result<Value, 
             (Number(left), Number(right)) => calculate(*left, *right).map(Number),
             _ => None,
         }
-        .ok_or(Problem::Calculation(description))
+        .ok_or(Problem::InvalidOperation(description))
     };
     match (operator, left, right) {
         ("||", Bool(left), Bool(right)) => Ok(Bool(*left || *right)),
@@ -195,6 +201,6 @@ fn apply_operator(operator: &str, left: &Value, right: &Value) -> Result<Value, 
         ("*", ..) => arithmetic(i64::checked_mul, "a multiplication"),
         ("/", ..) => arithmetic(i64::checked_div, "a division"),
         ("%", ..) => arithmetic(i64::checked_rem, "a modulo operation"),
-        _ => Err(Problem::Calculation("an operation on incompatible types")),
+        _ => Err(Problem::InvalidOperation("an operation on incompatible types")),
     }
 }

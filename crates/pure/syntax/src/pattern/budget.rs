@@ -11,7 +11,7 @@ pub struct Budget {
 /// The work would exceed a [`Budget`] of this many steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("matching takes more than {0} steps; use fewer or simpler patterns, or shorter values")]
-pub struct TooCostly(pub u64);
+pub struct BudgetExceeded(pub u64);
 
 impl Budget {
     pub const fn new(limit: u64) -> Self {
@@ -27,8 +27,8 @@ impl Budget {
     ///
     /// # Errors
     /// Fails if the budget is insufficient, in which case the work must be skipped.
-    pub fn spend(&mut self, steps: u64) -> Result<(), TooCostly> {
-        self.remaining = self.remaining.checked_sub(steps).ok_or(TooCostly(self.limit))?;
+    pub fn spend(&mut self, steps: u64) -> Result<(), BudgetExceeded> {
+        self.remaining = self.remaining.checked_sub(steps).ok_or(BudgetExceeded(self.limit))?;
         Ok(())
     }
 }

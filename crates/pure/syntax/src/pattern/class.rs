@@ -7,15 +7,15 @@ use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
 use super::{Budget, PatternError, escape};
 
-const UNCLOSED: PatternError = PatternError::Syntax("unclosed character class");
-const UNKNOWN: PatternError = PatternError::Syntax("unknown character class name");
+const UNCLOSED_CLASS: PatternError = PatternError::Syntax("unclosed character class");
+const UNKNOWN_CLASS: PatternError = PatternError::Syntax("unknown character class name");
 
 /// Size of one range of a class, in bytes.
 const RANGE_BYTES: u64 = 8;
 
 const DIGIT: &[(char, char)] = &[('0', '9')];
 const WORD: &[(char, char)] = &[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')];
-const POSIX: [(&str, &[(char, char)]); 14] = [
+const POSIX_CLASSES: [(&str, &[(char, char)]); 14] = [
     ("alnum", &[('0', '9'), ('A', 'Z'), ('a', 'z')]),
     ("alpha", &[('A', 'Z'), ('a', 'z')]),
     ("ascii", &[('\0', '\x7f')]),
@@ -34,7 +34,7 @@ const POSIX: [(&str, &[(char, char)]); 14] = [
 
 /// A superset of the few thousand characters that have case variants. Case-folding only these is
 /// about a hundred times cheaper than folding a wide class.
-static CASED: LazyLock<ClassUnicode> = LazyLock::new(|| {
+static CASED_CHARS: LazyLock<ClassUnicode> = LazyLock::new(|| {
     from_tables(r"[\p{Cased}\p{Changes_When_Casemapped}]").unwrap_or_else(ClassUnicode::empty)
 });
 
@@ -47,14 +47,14 @@ pub(super) struct ClassParser<'t, 'p> {
 
 impl ClassParser<'_, '_> {
     /// Parses what follows `[`, up to and including `]`.
-    pub(super) fn bracketed(&mut self) -> Result<ClassUnicode, PatternError> {
-        let is_negated = self.take("^");
+    pub(super) fn parse_bracketed(&mut self) -> Result<ClassUnicode, PatternError> {
+        let is_negated = self.eat("^");
         let (mut explicit, mut named) = (Vec::new(), Vec::new());
         let (mut is_first, mut may_have_posix) = (true, true);
         // A `]` at the start is a literal.
-        while std::mem::take(&mut is_first) || !self.take("]") {
+        while std::mem::take(&mut is_first) || !self.eat("]") {
             if may_have_posix && self.rest.starts_with("[:") {
-                match self.posix()? {
+                match self.parse_posix_class()? {
                     Some(class) => {
                         named.extend_from_slice(class.ranges());
                         continue;
@@ -63,7 +63,7 @@ impl ClassParser<'_, '_> {
                     None => may_have_posix = false,
                 }
             }
-            match self.escaped()? {
+            match self.parse_class_escape()? {
                 Some(class) => named.extend_from_slice(class.ranges()),
                 None => explicit.extend(self.range()?),
             }
@@ -77,7 +77,7 @@ impl ClassParser<'_, '_> {
     }
 
     /// Parses a class escape such as `\d`, `\pL` or `\P{Greek}`, if one is next.
-    pub(super) fn escaped(&mut self) -> Result<Option<ClassUnicode>, PatternError> {
+    pub(super) fn parse_class_escape(&mut self) -> Result<Option<ClassUnicode>, PatternError> {
         let Some((head, rest)) = self.rest.split_at_checked(2) else { return Ok(None) };
         let mut is_negated = head.ends_with(|letter: char| letter.is_ascii_uppercase());
         let (class, rest) = match head {
@@ -89,9 +89,9 @@ impl ClassParser<'_, '_> {
                     Some(braced) => braced.split_once('}'),
                     None => rest.split_at_checked(1),
                 };
-                let (name, rest) = split.ok_or(UNKNOWN)?;
+                let (name, rest) = split.ok_or(UNKNOWN_CLASS)?;
                 is_negated ^= name.starts_with('^');
-                (unicode(name.strip_prefix('^').unwrap_or(name)).ok_or(UNKNOWN)?, rest)
+                (unicode_class(name.strip_prefix('^').unwrap_or(name)).ok_or(UNKNOWN_CLASS)?, rest)
             }
             _ => return Ok(None),
         };
@@ -100,8 +100,11 @@ impl ClassParser<'_, '_> {
     }
 
     /// Returns the class for one code point; empty for a surrogate, which cannot occur in a string.
-    pub(super) fn single(&mut self, code_point: u32) -> Result<ClassUnicode, PatternError> {
-        let mut class = ClassUnicode::new(characters(code_point, code_point));
+    pub(super) fn single_code_point(
+        &mut self,
+        code_point: u32,
+    ) -> Result<ClassUnicode, PatternError> {
+        let mut class = ClassUnicode::new(char_range(code_point, code_point));
         if self.ignore_case {
             class.case_fold_simple();
         }
@@ -110,29 +113,32 @@ impl ClassParser<'_, '_> {
     }
 
     /// Parses `[:alpha:]` or `[:^alpha:]`. Returns `None` if no `:]` follows.
-    fn posix(&mut self) -> Result<Option<ClassUnicode>, PatternError> {
+    fn parse_posix_class(&mut self) -> Result<Option<ClassUnicode>, PatternError> {
         let found = self.rest.strip_prefix("[:").and_then(|rest| rest.split_once(":]"));
         let Some((name, rest)) = found else { return Ok(None) };
         let plain = name.strip_prefix('^').unwrap_or(name);
-        let (_, ranges) = POSIX.iter().find(|(known, _)| *known == plain).ok_or(UNKNOWN)?;
+        let (_, ranges) =
+            POSIX_CLASSES.iter().find(|(known, _)| *known == plain).ok_or(UNKNOWN_CLASS)?;
         *self.rest = rest;
         self.finish(from_ranges(ranges), name.starts_with('^')).map(Some)
     }
 
     fn range(&mut self) -> Result<Option<ClassUnicodeRange>, PatternError> {
         let low = self.code_point()?;
-        let is_range = !self.rest.starts_with("-]") && self.take("-");
+        let is_range = !self.rest.starts_with("-]") && self.eat("-");
         let high = if is_range { self.code_point()? } else { low };
         if high < low {
-            return Err(PatternError::Syntax("invalid character class range: the end is before the start"));
+            return Err(PatternError::Syntax(
+                "invalid character class range: the end is before the start",
+            ));
         }
-        Ok(characters(low, high))
+        Ok(char_range(low, high))
     }
 
     fn code_point(&mut self) -> Result<u32, PatternError> {
         let mut chars = self.rest.chars();
-        let (code_point, rest) = match chars.next().ok_or(UNCLOSED)? {
-            '\\' => escape::code_point(chars.as_str())?,
+        let (code_point, rest) = match chars.next().ok_or(UNCLOSED_CLASS)? {
+            '\\' => escape::parse_escape(chars.as_str())?,
             other => (other.into(), chars.as_str()),
         };
         *self.rest = rest;
@@ -148,10 +154,10 @@ impl ClassParser<'_, '_> {
     ) -> Result<ClassUnicode, PatternError> {
         self.charge(class.ranges().len())?;
         if self.ignore_case {
-            let mut cased = CASED.clone();
+            let mut cased = CASED_CHARS.clone();
             cased.intersect(&class);
             self.charge(
-                CASED.ranges().len() + cased.iter().map(|range| range.len()).sum::<usize>(),
+                CASED_CHARS.ranges().len() + cased.iter().map(|range| range.len()).sum::<usize>(),
             )?;
             cased.case_fold_simple();
             class.union(&cased);
@@ -166,13 +172,13 @@ impl ClassParser<'_, '_> {
         self.memory.spend(RANGE_BYTES * ranges as u64).map_err(|_| PatternError::TooLarge)
     }
 
-    fn take(&mut self, prefix: &str) -> bool {
+    fn eat(&mut self, prefix: &str) -> bool {
         self.rest.strip_prefix(prefix).map(|rest| *self.rest = rest).is_some()
     }
 }
 
 /// Returns the range between two code points, excluding surrogates.
-fn characters(low: u32, high: u32) -> Option<ClassUnicodeRange> {
+fn char_range(low: u32, high: u32) -> Option<ClassUnicodeRange> {
     let low = char::from_u32(low).unwrap_or('\u{e000}');
     let high = char::from_u32(high).unwrap_or('\u{d7ff}');
     (low <= high).then(|| ClassUnicodeRange::new(low, high))
@@ -183,7 +189,7 @@ fn from_ranges(ranges: &[(char, char)]) -> ClassUnicode {
 }
 
 /// Looks up a general category or script, the only Unicode properties that Go supports.
-fn unicode(name: &str) -> Option<ClassUnicode> {
+fn unicode_class(name: &str) -> Option<ClassUnicode> {
     if !name.bytes().all(|byte| byte.is_ascii_alphabetic() || b"_- ".contains(&byte)) {
         return None;
     }

@@ -1,6 +1,6 @@
 //! Regular expression errors.
 
-use super::{MAX_DEPTH, TooCostly};
+use super::{BudgetExceeded, MAX_DEPTH};
 
 /// An error compiling or matching a pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,5 +17,5 @@ pub enum PatternError {
     TooLarge,
     /// Matching the given input would exceed the step budget.
     #[error(transparent)]
-    TooCostly(#[from] TooCostly),
+    TooCostly(#[from] BudgetExceeded),
 }

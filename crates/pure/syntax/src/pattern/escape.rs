@@ -2,17 +2,17 @@
 
 use super::PatternError;
 
-const INVALID: PatternError = PatternError::Syntax("invalid escape sequence");
+const INVALID_ESCAPE: PatternError = PatternError::Syntax("invalid escape sequence");
 
 /// Decodes the escape after a backslash. Returns the code point, which may be a surrogate, and the
 /// remaining input.
-pub(super) fn code_point(text: &str) -> Result<(u32, &str), PatternError> {
+pub(super) fn parse_escape(text: &str) -> Result<(u32, &str), PatternError> {
     let mut chars = text.chars();
     let first = chars.next().ok_or(PatternError::Syntax("the pattern ends with a backslash"))?;
     let rest = chars.as_str();
     let simple = match first {
-        '0'..='7' => return octal(text).ok_or(INVALID),
-        'x' => return hexadecimal(rest).ok_or(INVALID),
+        '0'..='7' => return parse_octal(text).ok_or(INVALID_ESCAPE),
+        'x' => return parse_hex(rest).ok_or(INVALID_ESCAPE),
         'a' => '\x07',
         'f' => '\x0c',
         'n' => '\n',
@@ -20,12 +20,12 @@ pub(super) fn code_point(text: &str) -> Result<(u32, &str), PatternError> {
         't' => '\t',
         'v' => '\x0b',
         other if other.is_ascii() && !other.is_ascii_alphanumeric() => other,
-        _ => return Err(INVALID),
+        _ => return Err(INVALID_ESCAPE),
     };
     Ok((simple.into(), rest))
 }
 
-fn octal(text: &str) -> Option<(u32, &str)> {
+fn parse_octal(text: &str) -> Option<(u32, &str)> {
     let length = text.bytes().take(3).take_while(|byte| matches!(byte, b'0'..=b'7')).count();
     let (digits, rest) = text.split_at_checked(length)?;
     // A single digit other than 0 would be a backreference, which Go does not support.
@@ -35,7 +35,7 @@ fn octal(text: &str) -> Option<(u32, &str)> {
     Some((u32::from_str_radix(digits, 8).ok()?, rest))
 }
 
-fn hexadecimal(text: &str) -> Option<(u32, &str)> {
+fn parse_hex(text: &str) -> Option<(u32, &str)> {
     let (digits, rest) = match text.strip_prefix('{') {
         Some(braced) => braced.split_once('}')?,
         None => text.split_at_checked(2)?,

@@ -11,17 +11,23 @@ const NODE_BYTES: u64 = 16;
 /// Index of the capture group that wraps the whole pattern.
 const FIRST_GROUP: u32 = 1;
 
-const BAD_COUNT: PatternError =
-    PatternError::Syntax("invalid repeat count: the maximum is 1000, which also applies to the product of nested \
-         counts");
-const BAD_GROUP: PatternError = PatternError::Syntax(
+const INVALID_REPEAT_COUNT: PatternError = PatternError::Syntax(
+    "invalid repeat count: the maximum is 1000, which also applies to the product of nested \
+         counts",
+);
+const INVALID_GROUP_FLAGS: PatternError = PatternError::Syntax(
     "invalid flags after `(?`: use i, m, s or U; lookahead and lookbehind are not supported",
 );
 
 /// Parses a whole pattern, and charges the work to `memory`.
 pub(super) fn parse(text: &str, memory: &mut Budget) -> Result<Parsed, PatternError> {
-    let mut parser =
-        Parser { rest: text, memory, flags: Flags::default(), last_group: FIRST_GROUP, open: 0 };
+    let mut parser = Parser {
+        rest: text,
+        memory,
+        flags: Flags::default(),
+        last_group: FIRST_GROUP,
+        open_groups: 0,
+    };
     let whole = parser.alternation()?;
     if !parser.rest.is_empty() {
         return Err(PatternError::Syntax("unmatched closing parenthesis"));
@@ -79,13 +85,13 @@ struct Parser<'t, 'm> {
     flags: Flags,
     last_group: u32,
     /// Number of currently open groups.
-    open: u32,
+    open_groups: u32,
 }
 
 impl<'t> Parser<'t, '_> {
     fn alternation(&mut self) -> Result<Node, PatternError> {
         let mut branches = vec![self.sequence()?];
-        while self.take("|") {
+        while self.eat("|") {
             self.charge(NODE_BYTES)?;
             branches.push(self.sequence()?);
         }
@@ -102,13 +108,15 @@ impl<'t> Parser<'t, '_> {
         let (mut items, mut follows_repetition) = (Vec::new(), false);
         while !self.rest.is_empty() && !self.rest.starts_with(['|', ')']) {
             self.charge(NODE_BYTES)?;
-            let Some(counts) = self.counts()? else {
+            let Some(counts) = self.parse_repeat_counts()? else {
                 self.item(&mut items)?;
                 follows_repetition = false;
                 continue;
             };
             if std::mem::replace(&mut follows_repetition, true) {
-                return Err(PatternError::Syntax("invalid nested repetition operator: wrap the inner repetition in a group"));
+                return Err(PatternError::Syntax(
+                    "invalid nested repetition operator: wrap the inner repetition in a group",
+                ));
             }
             let missing = PatternError::Syntax("repetition operator missing expression");
             let repeated = self.repetition(items.pop().ok_or(missing)?, counts)?;
@@ -118,16 +126,20 @@ impl<'t> Parser<'t, '_> {
     }
 
     /// Parses a repetition operator, if one is next, into its minimum and maximum.
-    fn counts(&mut self) -> Result<Option<(u32, Option<u32>)>, PatternError> {
+    fn parse_repeat_counts(&mut self) -> Result<Option<(u32, Option<u32>)>, PatternError> {
         for (operator, min, max) in [("*", 0, None), ("+", 1, None), ("?", 0, Some(1))] {
-            if self.take(operator) {
+            if self.eat(operator) {
                 return Ok(Some((min, max)));
             }
         }
-        let Some((min, max, rest)) = braced_counts(self.rest) else { return Ok(None) };
+        let Some((min, max, rest)) = parse_braced_counts(self.rest) else { return Ok(None) };
         self.rest = rest;
         let largest = max.unwrap_or(min);
-        if largest < min || largest > MAX_REPEAT { Err(BAD_COUNT) } else { Ok(Some((min, max))) }
+        if largest < min || largest > MAX_REPEAT {
+            Err(INVALID_REPEAT_COUNT)
+        } else {
+            Ok(Some((min, max)))
+        }
     }
 
     fn repetition(
@@ -135,10 +147,10 @@ impl<'t> Parser<'t, '_> {
         item: Node,
         (min, max): (u32, Option<u32>),
     ) -> Result<Node, PatternError> {
-        let greedy = self.take("?") == self.flags.swap_greed;
+        let greedy = self.eat("?") == self.flags.swap_greed;
         let repeats = if max == Some(0) { 1 } else { item.repeats * max.unwrap_or(min).max(1) };
         if repeats > MAX_REPEAT {
-            return Err(BAD_COUNT);
+            return Err(INVALID_REPEAT_COUNT);
         }
         let repeat = |sub| Hir::repetition(Repetition { min, max, greedy, sub: Box::new(sub) });
         Node { repeats, ..item }.wrapped(repeat)
@@ -146,9 +158,9 @@ impl<'t> Parser<'t, '_> {
 
     /// Parses anything but an operator. Flags add no item; `\Q…\E` adds one per character.
     fn item(&mut self, items: &mut Vec<Node>) -> Result<(), PatternError> {
-        if self.take("(") {
+        if self.eat("(") {
             items.extend(self.group()?);
-        } else if self.take(r"\Q") {
+        } else if self.eat(r"\Q") {
             let (quoted, rest) = self.rest.split_once(r"\E").unwrap_or((self.rest, ""));
             self.rest = rest;
             for character in quoted.chars() {
@@ -170,26 +182,26 @@ impl<'t> Parser<'t, '_> {
             (r"\b", Look::WordAscii),
             (r"\B", Look::WordAsciiNegate),
         ] {
-            if self.take(token) {
+            if self.eat(token) {
                 return Ok(Hir::look(look));
             }
         }
-        if self.take(".") {
+        if self.eat(".") {
             return Ok(Hir::dot(if dot_matches_newline {
                 Dot::AnyChar
             } else {
                 Dot::AnyCharExceptLF
             }));
         }
-        if self.take("[") {
-            return Ok(Hir::class(Class::Unicode(self.classes().bracketed()?)));
+        if self.eat("[") {
+            return Ok(Hir::class(Class::Unicode(self.class_parser().parse_bracketed()?)));
         }
-        if let Some(class) = self.classes().escaped()? {
+        if let Some(class) = self.class_parser().parse_class_escape()? {
             return Ok(Hir::class(Class::Unicode(class)));
         }
         let mut chars = self.rest.chars();
         let (code_point, rest) = match chars.next().unwrap_or_default() {
-            '\\' => escape::code_point(chars.as_str())?,
+            '\\' => escape::parse_escape(chars.as_str())?,
             other => (other.into(), chars.as_str()),
         };
         self.rest = rest;
@@ -197,37 +209,37 @@ impl<'t> Parser<'t, '_> {
     }
 
     fn literal(&mut self, code_point: u32) -> Result<Hir, PatternError> {
-        Ok(Hir::class(Class::Unicode(self.classes().single(code_point)?)))
+        Ok(Hir::class(Class::Unicode(self.class_parser().single_code_point(code_point)?)))
     }
 
     /// Parses what follows `(`. Returns `None` for `(?flags)`, which applies until the enclosing
     /// group ends.
     fn group(&mut self) -> Result<Option<Node>, PatternError> {
         let outer = self.flags;
-        let is_named = self.take("?P<") || self.take("?<");
-        let captures = is_named || !self.take("?");
+        let is_named = self.eat("?P<") || self.eat("?<");
+        let captures = is_named || !self.eat("?");
         if is_named {
-            self.group_name()?;
+            self.skip_group_name()?;
         } else if !captures && self.read_flags()? == ')' {
             return Ok(None);
         }
         self.last_group += u32::from(captures);
         let index = self.last_group;
-        self.open += 1;
-        if self.open > MAX_DEPTH {
+        self.open_groups += 1;
+        if self.open_groups > MAX_DEPTH {
             return Err(PatternError::TooDeep);
         }
         let inner = self.alternation()?;
-        if !self.take(")") {
+        if !self.eat(")") {
             return Err(PatternError::Syntax("unclosed group"));
         }
-        self.open -= 1;
+        self.open_groups -= 1;
         self.flags = outer;
         if captures { inner.wrapped(|sub| capture(index, sub)).map(Some) } else { Ok(Some(inner)) }
     }
 
     /// Skips `name>`. Groups are only referenced by number, and Go allows duplicate names.
-    fn group_name(&mut self) -> Result<(), PatternError> {
+    fn skip_group_name(&mut self) -> Result<(), PatternError> {
         let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
         let split = self.rest.split_once('>');
         let valid = split.filter(|(name, _)| !name.is_empty() && name.bytes().all(is_word));
@@ -240,7 +252,7 @@ impl<'t> Parser<'t, '_> {
     fn read_flags(&mut self) -> Result<char, PatternError> {
         let (mut enable, mut previous, mut chars) = (true, '?', self.rest.chars());
         loop {
-            let letter = chars.next().ok_or(BAD_GROUP)?;
+            let letter = chars.next().ok_or(INVALID_GROUP_FLAGS)?;
             match letter {
                 'i' => self.flags.ignore_case = enable,
                 'm' => self.flags.multi_line = enable,
@@ -251,13 +263,13 @@ impl<'t> Parser<'t, '_> {
                     self.rest = chars.as_str();
                     return Ok(letter);
                 }
-                _ => return Err(BAD_GROUP),
+                _ => return Err(INVALID_GROUP_FLAGS),
             }
             previous = letter;
         }
     }
 
-    fn classes(&mut self) -> ClassParser<'t, '_> {
+    fn class_parser(&mut self) -> ClassParser<'t, '_> {
         ClassParser {
             rest: &mut self.rest,
             memory: self.memory,
@@ -269,7 +281,7 @@ impl<'t> Parser<'t, '_> {
         self.memory.spend(bytes).map_err(|_| PatternError::TooLarge)
     }
 
-    fn take(&mut self, prefix: &str) -> bool {
+    fn eat(&mut self, prefix: &str) -> bool {
         self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
     }
 }
@@ -279,18 +291,18 @@ fn capture(index: u32, sub: Hir) -> Hir {
 }
 
 /// Parses `{2}`, `{2,}` or `{2,5}` and returns the remaining input too. Any other `{` is a literal.
-fn braced_counts(text: &str) -> Option<(u32, Option<u32>, &str)> {
-    let (min, rest) = count(text.strip_prefix('{')?)?;
+fn parse_braced_counts(text: &str) -> Option<(u32, Option<u32>, &str)> {
+    let (min, rest) = parse_count(text.strip_prefix('{')?)?;
     let (max, rest) = match rest.strip_prefix(',') {
         None => (Some(min), rest),
         Some(rest) if rest.starts_with('}') => (None, rest),
-        Some(rest) => count(rest).map(|(max, rest)| (Some(max), rest))?,
+        Some(rest) => parse_count(rest).map(|(max, rest)| (Some(max), rest))?,
     };
     Some((min, max, rest.strip_prefix('}')?))
 }
 
 /// Parses a decimal number without leading zeros.
-fn count(text: &str) -> Option<(u32, &str)> {
+fn parse_count(text: &str) -> Option<(u32, &str)> {
     let length = text.bytes().take_while(u8::is_ascii_digit).count();
     let (digits, rest) = text.split_at_checked(length)?;
     let is_number = length == 1 || (length > 1 && !digits.starts_with('0'));

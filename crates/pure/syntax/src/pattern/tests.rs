@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::*;
 
 fn compile_go(text: &str) -> Result<Pattern, PatternError> {
-    Compiler::new(Dialect::Go, 2 * MAX_SIZE).compile(text)
+    Compiler::new(Dialect::Go, 2 * MAX_AUTOMATON_BYTES).compile(text)
 }
 
 #[test]
@@ -100,10 +100,10 @@ fn rejects_invalid_and_deeply_nested_patterns() {
 
 #[test]
 fn patterns_share_one_budget() {
-    let mut compiler = Compiler::new(Dialect::Go, 2 * MAX_SIZE);
+    let mut compiler = Compiler::new(Dialect::Go, 2 * MAX_AUTOMATON_BYTES);
     let compiled = (0..32).take_while(|_| compiler.compile(r"\pL{10}").is_ok()).count();
     assert!((1..8).contains(&compiled), "{compiled}");
-    let mut compiler = Compiler::new(Dialect::Go, 2 * MAX_SIZE);
+    let mut compiler = Compiler::new(Dialect::Go, 2 * MAX_AUTOMATON_BYTES);
     assert!((0..32).all(|_| compiler.compile(r"(?i)^web-[\w.]{1,63}$").is_ok()));
 }
 

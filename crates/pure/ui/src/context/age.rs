@@ -14,31 +14,31 @@ const MONTHS: [&str; 12] =
 pub(crate) struct Age {
     pub(super) at: Timestamp,
     pub(super) now: Option<Timestamp>,
-    pub(super) ago: bool,
+    pub(super) with_ago_suffix: bool,
 }
 
 /// A time of day such as `10:41:07`, in UTC until the script converts it to the browser's time
 /// zone.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock(pub(crate) Timestamp);
+pub(crate) struct TimeOfDay(pub(crate) Timestamp);
 
 impl fmt::Display for Age {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let full = self.at.to_string();
         let (date, time) = (full.get(..10).unwrap_or(""), full.get(11..19).unwrap_or(""));
-        let kind = if self.ago { "ago" } else { "" };
+        let kind = if self.with_ago_suffix { "ago" } else { "" };
         write!(
             f,
             r#"<time datetime="{date}T{time}Z" title="{date} {time} UTC" data-age="{kind}">"#
         )?;
         if let Some(now) = self.now {
-            f.write_str(&format_age(self.at, now, self.ago))?;
+            f.write_str(&format_age(self.at, now, self.with_ago_suffix))?;
         }
         f.write_str("</time>")
     }
 }
 
-impl fmt::Display for Clock {
+impl fmt::Display for TimeOfDay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let full = self.0.to_string();
         let (date, time) = (full.get(..10).unwrap_or(""), full.get(11..19).unwrap_or(""));
@@ -56,13 +56,13 @@ fn format_age(at: Timestamp, now: Timestamp, ago: bool) -> String {
         60..600 => format!("{} min {} s", seconds / 60, seconds % 60),
         600..3_600 => format!("{} min", seconds / 60),
         3_600..86_400 => format!("{} h", seconds / 3_600),
-        _ => return date(at, now),
+        _ => return format_date(at, now),
     };
     if ago { age + " ago" } else { age }
 }
 
 /// Formats a date as `9 Dec`, adding the year unless it is the current one.
-fn date(at: Timestamp, now: Timestamp) -> String {
+fn format_date(at: Timestamp, now: Timestamp) -> String {
     let (text, today) = (at.to_string(), now.to_string());
     let number = |range| text.get(range).and_then(|digits: &str| digits.parse::<usize>().ok());
     let (day, month) = (number(8..10).unwrap_or(0), number(5..7).unwrap_or(0));
@@ -73,7 +73,7 @@ fn date(at: Timestamp, now: Timestamp) -> String {
 
 /// Ages and clock times render only digits and fixed text, so they need no escaping.
 impl HtmlSafe for Age {}
-impl HtmlSafe for Clock {}
+impl HtmlSafe for TimeOfDay {}
 
 impl FastWritable for Age {
     fn write_into(&self, dest: &mut dyn fmt::Write, _: &dyn Values) -> askama::Result<()> {
@@ -85,7 +85,7 @@ impl FastWritable for Age {
 mod tests {
     use super::*;
 
-    fn after(seconds: u64, ago: bool) -> String {
+    fn format_elapsed(seconds: u64, ago: bool) -> String {
         // 2026-12-18T10:41:07Z
         let now = 1_797_590_467_000;
         format_age(Timestamp::from_millis(now - seconds * 1_000), Timestamp::from_millis(now), ago)
@@ -93,12 +93,12 @@ mod tests {
 
     #[test]
     fn precision_decreases_with_age() {
-        assert_eq!(after(4, false), "4 s");
-        assert_eq!(after(192, false), "3 min 12 s");
-        assert_eq!(after(1_560, true), "26 min ago");
-        assert_eq!(after(7_300, true), "2 h ago");
-        assert_eq!(after(9 * 86_400, true), "9 Dec");
-        assert_eq!(after(365 * 86_400, false), "18 Dec 2025");
+        assert_eq!(format_elapsed(4, false), "4 s");
+        assert_eq!(format_elapsed(192, false), "3 min 12 s");
+        assert_eq!(format_elapsed(1_560, true), "26 min ago");
+        assert_eq!(format_elapsed(7_300, true), "2 h ago");
+        assert_eq!(format_elapsed(9 * 86_400, true), "9 Dec");
+        assert_eq!(format_elapsed(365 * 86_400, false), "18 Dec 2025");
     }
 
     #[test]

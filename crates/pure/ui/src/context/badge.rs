@@ -45,7 +45,7 @@ impl Tone {
     }
 
     /// Returns the sort key that puts the most severe status first.
-    pub(crate) const fn urgency(self) -> u8 {
+    pub(crate) const fn sort_key(self) -> u8 {
         match self {
             Self::Bad => 0,
             Self::Warn => 1,

@@ -13,12 +13,12 @@ use state::{
     query::{self, TokenFilter},
 };
 
-use crate::page::{Acl, AclKind, AclView};
+use crate::page::{AclKind, AclPage, AclView};
 
 /// Data of an ACL list or a single ACL object. Where the object is `None`, the page shows the form
 /// that creates one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Acls {
+pub enum AclData {
     Tokens(Vec<TokenRow>),
     Policies(Vec<Arc<Policy>>),
     Roles(Vec<Arc<Role>>),
@@ -66,19 +66,19 @@ pub struct UsedBy {
 
 /// An OIDC provider offered on the login page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Provider {
+pub struct OidcProvider {
     /// The name of its auth method.
     pub method: Str,
     /// Display name.
     pub name: Str,
 }
 
-impl Acls {
+impl AclData {
     /// Reads the page's data, or returns `None` if the object does not exist.
     pub(super) fn read(
         reader: &Reader<'_>,
         tenancy: &Tenancy,
-        acl: &Acl,
+        acl: &AclPage,
         now: Timestamp,
     ) -> Option<Self> {
         Some(match (acl.kind, &acl.open) {
@@ -90,7 +90,7 @@ impl Acls {
             (AclKind::Tokens, AclView::New) => {
                 Self::Token(None, LinkChoices::read(reader, tenancy))
             }
-            (AclKind::Tokens, AclView::One(id)) => {
+            (AclKind::Tokens, AclView::Detail(id)) => {
                 let token = tokens(
                     reader
                         .query(&query::TokenGet { tenancy: tenancy.clone(), accessor: id.clone() }),
@@ -101,33 +101,33 @@ impl Acls {
             }
             (AclKind::Policies, AclView::List) => Self::Policies(policies(reader, tenancy)),
             (AclKind::Policies, AclView::New) => Self::Policy(None, UsedBy::default()),
-            (AclKind::Policies, AclView::One(id)) => {
+            (AclKind::Policies, AclView::Detail(id)) => {
                 let policy =
                     reader.query(&query::PolicyGet { tenancy: tenancy.clone(), id: id.clone() });
-                let holders = UsedBy {
+                let used_by = UsedBy {
                     roles: links(&roles(reader, tenancy, id)),
-                    tokens: holders(reader, tenancy, id, &"".into(), now),
+                    tokens: linked_tokens(reader, tenancy, id, &"".into(), now),
                 };
-                Self::Policy(Some(policy?), holders)
+                Self::Policy(Some(policy?), used_by)
             }
             (AclKind::Roles, AclView::List) => Self::Roles(roles(reader, tenancy, &"".into())),
             (AclKind::Roles, AclView::New) => {
                 Self::Role(None, LinkChoices::read(reader, tenancy), UsedBy::default())
             }
-            (AclKind::Roles, AclView::One(id)) => {
+            (AclKind::Roles, AclView::Detail(id)) => {
                 let role =
                     reader.query(&query::RoleGet { tenancy: tenancy.clone(), id: id.clone() });
-                let tokens = holders(reader, tenancy, &"".into(), id, now);
-                let holders = UsedBy { tokens, roles: Vec::new() };
-                Self::Role(Some(role?), LinkChoices::read(reader, tenancy), holders)
+                let tokens = linked_tokens(reader, tenancy, &"".into(), id, now);
+                let used_by = UsedBy { tokens, roles: Vec::new() };
+                Self::Role(Some(role?), LinkChoices::read(reader, tenancy), used_by)
             }
             (AclKind::AuthMethods, AclView::List | AclView::New) => {
-                Self::AuthMethods(methods(reader.query(&all_methods(tenancy))))
+                Self::AuthMethods(redact_methods(reader.query(&auth_method_query(tenancy))))
             }
-            (AclKind::AuthMethods, AclView::One(name)) => {
+            (AclKind::AuthMethods, AclView::Detail(name)) => {
                 let found = reader
                     .query(&query::AuthMethodGet { tenancy: tenancy.clone(), name: name.clone() });
-                let method = methods(found).pop()?;
+                let method = redact_methods(found).pop()?;
                 let (tenancy, method_name) = (tenancy.clone(), method.name.clone());
                 let rules = query::BindingRuleList { tenancy, method: method_name };
                 Self::AuthMethod(method, reader.query(&rules))
@@ -142,18 +142,19 @@ impl LinkChoices {
         Self {
             policies: policies(reader, tenancy)
                 .iter()
-                .map(|one| link(&one.id, &one.name))
+                .map(|item| link(&item.id, &item.name))
                 .collect(),
             roles: links(&roles(reader, tenancy, &"".into())),
         }
     }
 }
 
-impl Provider {
+impl OidcProvider {
     /// Lists OIDC providers without ACL filtering, because users need them before they have a
     /// token.
-    pub(super) fn all(reader: &Reader<'_>, tenancy: &Tenancy) -> Vec<Self> {
-        let methods = methods(reader.query_unfiltered(&all_methods(tenancy))).into_iter();
+    pub(super) fn list(reader: &Reader<'_>, tenancy: &Tenancy) -> Vec<Self> {
+        let methods =
+            redact_methods(reader.query_unfiltered(&auth_method_query(tenancy))).into_iter();
         let to_provider = |method: Arc<AuthMethod>| Self {
             name: match &*method.display_name {
                 "" => method.name.clone(),
@@ -206,7 +207,7 @@ fn links(roles: &[Arc<Role>]) -> Vec<Link> {
 }
 
 /// Lists the tokens that link to a policy or role.
-fn holders(
+fn linked_tokens(
     reader: &Reader<'_>,
     tenancy: &Tenancy,
     policy: &Str,
@@ -218,11 +219,11 @@ fn holders(
     tokens(reader.query(&query::TokenList { tenancy: tenancy.clone(), filter }), now)
 }
 
-fn all_methods(tenancy: &Tenancy) -> query::AuthMethodList {
+fn auth_method_query(tenancy: &Tenancy) -> query::AuthMethodList {
     query::AuthMethodList { tenancy: tenancy.clone() }
 }
 
 /// Extracts the auth methods from a query result and redacts their secrets.
-fn methods(methods: impl IntoIterator<Item = Arc<AuthMethod>>) -> Vec<Arc<AuthMethod>> {
+fn redact_methods(methods: impl IntoIterator<Item = Arc<AuthMethod>>) -> Vec<Arc<AuthMethod>> {
     methods.into_iter().map(|method| Arc::new(method.redacted())).collect()
 }

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use model::{
     ConfigEntry, Str, Tenancy,
     acl::{Access, Permission, Resource},
-    config_entry::permissions::to_read,
-    intention::{Caller, Intention, Service, sorted, unsorted},
+    config_entry::permissions::required_to_read,
+    intention::{Caller, Intention, Service, iter_intentions, sort_intentions},
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
@@ -14,7 +14,7 @@ use state::{Reader, query};
 use super::{Effect, Rule};
 
 /// The wildcard for names and namespaces.
-const ANY: &str = "*";
+const WILDCARD: &str = "*";
 
 /// The intentions that match one destination, with their effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,35 +56,36 @@ pub enum Decision {
 impl Callers {
     pub(super) fn read(reader: &Reader<'_>, service: &Service) -> Self {
         let Service { name, tenancy } = service;
-        let entries = entries_to(reader, service);
-        let all = matching(&entries, service);
-        let may_check = Permission::named(Resource::Service, Access::Read, tenancy, name);
-        let is_decided = reader.missing_permission(&may_check).is_none();
+        let entries = intention_entries(reader, service);
+        let all = matching_intentions(&entries, service);
+        let check_permission = Permission::named(Resource::Service, Access::Read, tenancy, name);
+        let is_decided = reader.missing_permission(&check_permission).is_none();
         let peers = importing_peers(reader, service);
-        let decision = |one: &Intention<'_>, decider: Option<&Intention<'_>>| {
-            let peer = &one.source.peer;
+        let decision = |intention: &Intention<'_>, overrider: Option<&Intention<'_>>| {
+            let peer = &intention.source.peer;
             if !peer.is_empty() && !peers.iter().any(|name| name.eq_ignore_ascii_case(peer)) {
                 return Decision::NotExported;
             }
-            decider.map_or(Decision::Applies, |by| Decision::OverriddenBy(Box::new(Rule::new(by))))
+            overrider
+                .map_or(Decision::Applies, |by| Decision::OverriddenBy(Box::new(Rule::new(by))))
         };
         let rows: Vec<CallerRow> = all
             .iter()
-            .zip(overriding(&all))
-            .filter(|(one, _)| may_read(reader, &one.destination()))
-            .map(|(one, decider)| CallerRow {
-                rule: Rule::new(one),
-                decision: is_decided.then(|| decision(one, decider)),
+            .zip(find_overriders(&all))
+            .filter(|(intention, _)| can_read_intentions(reader, &intention.destination()))
+            .map(|(intention, overrider)| CallerRow {
+                rule: Rule::new(intention),
+                decision: is_decided.then(|| decision(intention, overrider)),
             })
             .collect();
         if !is_decided {
             return Self { rows, ..Self::default() };
         }
-        let wildcard = Service { name: ANY.into(), tenancy: tenancy.clone() };
+        let wildcard = Service { name: WILDCARD.into(), tenancy: tenancy.clone() };
         Self {
             is_decided,
             has_hidden: rows.len() < all.len(),
-            has_wildcard: all.iter().any(|one| one.is_from(&wildcard)),
+            has_wildcard: all.iter().any(|intention| intention.matches_source(&wildcard)),
             is_exported: !peers.is_empty(),
             rows,
         }
@@ -104,45 +105,56 @@ pub struct PeerCallers {
 impl PeerCallers {
     /// Reads the peer's effective intentions, or returns `None` if ACLs may hide one.
     pub(super) fn read(reader: &Reader<'_>, service: &Service, peer: &str) -> Option<Self> {
-        let entries = entries_to(reader, service);
-        let is_from_peer = |one: &Intention<'_>| one.source.peer.eq_ignore_ascii_case(peer);
-        let all = matching(&entries, service).into_iter().filter(is_from_peer).collect::<Vec<_>>();
+        let entries = intention_entries(reader, service);
+        let is_from_peer =
+            |intention: &Intention<'_>| intention.source.peer.eq_ignore_ascii_case(peer);
+        let all = matching_intentions(&entries, service)
+            .into_iter()
+            .filter(is_from_peer)
+            .collect::<Vec<_>>();
         let mut destinations = all.iter().map(Intention::destination).chain([service.clone()]);
-        if !destinations.all(|destination| may_read(reader, &destination)) {
+        if !destinations.all(|destination| can_read_intentions(reader, &destination)) {
             return None;
         }
-        let effective = all.iter().zip(overriding(&all)).filter(|(_, by)| by.is_none());
+        let effective = all.iter().zip(find_overriders(&all)).filter(|(_, by)| by.is_none());
         let mut rules: Vec<(Str, Effect)> = Vec::new();
         let mut has_wildcard = false;
-        for rule in effective.map(|(one, _)| Rule::new(one)) {
+        for rule in effective.map(|(intention, _)| Rule::new(intention)) {
             // `*/*` stands for all callers, unless the default namespace has a wildcard of its own.
-            let is_wildcard = &*rule.source_namespace == ANY && !has_wildcard;
+            let is_wildcard = &*rule.source_namespace == WILDCARD && !has_wildcard;
             let name = if is_wildcard { rule.source.clone() } else { rule.source_name().into() };
-            has_wildcard |= &*name == ANY;
+            has_wildcard |= &*name == WILDCARD;
             rules.push((name, rule.effect));
         }
-        let covers_all_namespaces = all.iter().any(|one| &*one.source.namespace == ANY);
+        let covers_all_namespaces =
+            all.iter().any(|intention| &*intention.source.namespace == WILDCARD);
         Some(Self { rules, covers_all_namespaces })
     }
 
     /// Returns the effect on callers that no intention names, or `None` if the default policy
     /// decides.
     pub(crate) fn wildcard(&self) -> Option<Effect> {
-        self.rules.iter().find(|(name, _)| &**name == ANY).map(|(_, effect)| *effect)
+        self.rules.iter().find(|(name, _)| &**name == WILDCARD).map(|(_, effect)| *effect)
     }
 }
 
 /// Returns the config entries that may match a destination, not filtered by ACLs.
-fn entries_to(reader: &Reader<'_>, service: &Service) -> Vec<Arc<ConfigEntry>> {
+fn intention_entries(reader: &Reader<'_>, service: &Service) -> Vec<Arc<ConfigEntry>> {
     reader.query_unfiltered(&query::IntentionsTo { services: vec![service.clone()] })
 }
 
-fn matching<'e>(entries: &'e [Arc<ConfigEntry>], service: &Service) -> Vec<Intention<'e>> {
-    sorted(unsorted(entries.iter().map(|entry| &**entry)).filter(|one| one.is_to(service)))
+fn matching_intentions<'e>(
+    entries: &'e [Arc<ConfigEntry>],
+    service: &Service,
+) -> Vec<Intention<'e>> {
+    sort_intentions(
+        iter_intentions(entries.iter().map(|entry| &**entry))
+            .filter(|intention| intention.matches_destination(service)),
+    )
 }
 
-fn may_read(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> bool {
-    reader.missing_permission(&to_read(tenancy, "service-intentions", name)).is_none()
+fn can_read_intentions(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> bool {
+    reader.missing_permission(&required_to_read(tenancy, "service-intentions", name)).is_none()
 }
 
 /// Returns the peers that a service is exported to, not filtered by ACLs.
@@ -150,23 +162,30 @@ fn importing_peers(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> 
     let query = query::ExportedServices { partition: tenancy.partition.clone() };
     let all = reader.query_unfiltered(&query);
     all.into_iter()
-        .filter(|one| one.namespace == tenancy.namespace && one.service.eq_ignore_ascii_case(name))
-        .flat_map(|one| one.consumers.peers)
+        .filter(|intention| {
+            intention.namespace == tenancy.namespace && intention.service.eq_ignore_ascii_case(name)
+        })
+        .flat_map(|intention| intention.consumers.peers)
         .collect()
 }
 
 /// Returns, for each intention, the first earlier one that matches all of its callers. `sorted`
 /// must be in precedence order and match a single destination.
-fn overriding<'a, 'e>(sorted: &'a [Intention<'e>]) -> Vec<Option<&'a Intention<'e>>> {
+fn find_overriders<'a, 'e>(sorted: &'a [Intention<'e>]) -> Vec<Option<&'a Intention<'e>>> {
     let mut first: BTreeMap<[String; 4], usize> = BTreeMap::new();
     let mut found = Vec::with_capacity(sorted.len());
-    for (index, one) in sorted.iter().enumerate() {
-        let Caller { peer, service: Service { name, tenancy } } = one.caller();
+    for (index, intention) in sorted.iter().enumerate() {
+        let Caller { peer, service: Service { name, tenancy } } = intention.caller();
         let Tenancy { partition, namespace } = &tenancy;
         let key = |namespace: &str, name: &str| {
             [peer.to_lowercase(), partition.to_string(), namespace.to_owned(), name.to_lowercase()]
         };
-        let patterns = [key(namespace, &name), key(namespace, ANY), key(ANY, &name), key(ANY, ANY)];
+        let patterns = [
+            key(namespace, &name),
+            key(namespace, WILDCARD),
+            key(WILDCARD, &name),
+            key(WILDCARD, WILDCARD),
+        ];
         let earlier = patterns.iter().filter_map(|pattern| first.get(pattern)).min();
         found.push(earlier.and_then(|earlier| sorted.get(*earlier)));
         first.entry(key(namespace, &name)).or_insert(index);

@@ -25,7 +25,7 @@ pub struct NodeRow {
     /// Number of service instances.
     pub instances: usize,
     /// Number of instances with a failing service or node check.
-    pub failing: usize,
+    pub failing_count: usize,
     /// Name of the worst node check, if it is failing.
     pub trouble: Option<Str>,
 }
@@ -39,7 +39,7 @@ impl NodeRow {
 
 /// Returns the scopes that a list covers: the local cluster and every peer, unless the URL selects
 /// one.
-fn scopes(page: &Page, peers: &[PeerRow]) -> Vec<Scope> {
+fn selected_scopes(page: &Page, peers: &[PeerRow]) -> Vec<Scope> {
     let (partition, filter) = (&page.location.tenancy.partition, &page.list.peer);
     let selected = if page.location.peer.is_empty() { filter } else { &page.location.peer };
     match &**selected {
@@ -58,9 +58,9 @@ fn instances(reader: &Reader<'_>, scope: Scope, namespace: &Str) -> Vec<CheckSer
 
 /// Lists the page's services, local ones first.
 pub(super) fn services(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<ServiceRow> {
-    let exported = consumers(reader, &page.location.tenancy);
+    let exported = export_consumers(reader, &page.location.tenancy);
     let mut all = Vec::new();
-    for scope in scopes(page, peers) {
+    for scope in selected_scopes(page, peers) {
         let is_local = scope.is_local();
         let instances = instances(reader, scope, &page.location.tenancy.namespace);
         let mut rows = ServiceRow::summarize(&instances);
@@ -73,7 +73,10 @@ pub(super) fn services(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> V
 }
 
 /// Maps each exported service of the namespace to the peers that it is exported to.
-pub(super) fn consumers(reader: &Reader<'_>, tenancy: &Tenancy) -> BTreeMap<Str, BTreeSet<Str>> {
+pub(super) fn export_consumers(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+) -> BTreeMap<Str, BTreeSet<Str>> {
     reader
         .query(&query::ExportedServices { partition: tenancy.partition.clone() })
         .into_iter()
@@ -85,14 +88,14 @@ pub(super) fn consumers(reader: &Reader<'_>, tenancy: &Tenancy) -> BTreeMap<Str,
 /// Lists the page's nodes, local ones first.
 pub(super) fn nodes(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<NodeRow> {
     let mut all = Vec::new();
-    for scope in scopes(page, peers) {
+    for scope in selected_scopes(page, peers) {
         let namespace = &page.location.tenancy.namespace;
         let nodes = reader.query(&query::NodeList { scope: scope.clone() });
         let mut counts: BTreeMap<Str, (usize, usize)> = BTreeMap::new();
         for instance in instances(reader, scope.clone(), namespace) {
-            let (all, failing) = counts.entry(instance.node.node.clone()).or_default();
+            let (all, failing_count) = counts.entry(instance.node.node.clone()).or_default();
             *all += 1;
-            *failing += usize::from(Health::worst(&instance.checks).is_failing());
+            *failing_count += usize::from(Health::worst(&instance.checks).is_failing());
         }
         let (namespace, state) = (namespace.clone(), "any".into());
         let mut worst: BTreeMap<Str, (Health, Str)> = BTreeMap::new();
@@ -109,14 +112,14 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<
                 Some((status, check)) => (status, Some(check)),
                 None => (Health::Unchecked, None),
             };
-            let (instances, failing) = counts.remove(&node.node).unwrap_or_default();
+            let (instances, failing_count) = counts.remove(&node.node).unwrap_or_default();
             NodeRow {
                 name: node.node.clone(),
                 peer: node.peer_name.clone(),
                 address: node.address.clone(),
                 status,
                 instances,
-                failing,
+                failing_count,
                 trouble: check.filter(|_| status.is_failing()),
             }
         }));

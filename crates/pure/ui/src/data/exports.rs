@@ -47,16 +47,16 @@ impl Exports {
     /// case-sensitively.
     pub(super) fn read(reader: &Reader<'_>, location: &PageLocation, peer: &Str) -> Self {
         let Tenancy { partition, namespace } = &location.tenancy;
-        let known = service_names(reader, location, Scope::local(partition));
+        let registered = service_names(reader, location, Scope::local(partition));
         let mut choices: BTreeMap<(Str, Str), ExportChoice> = BTreeMap::new();
         let choice = |namespace: &Str, name: &Str| ExportChoice {
             name: name.clone(),
             namespace: namespace.clone(),
             is_chosen: false,
             others: Vec::new(),
-            exists: &**name == "*" || known.contains(name),
+            exists: &**name == "*" || registered.contains(name),
         };
-        for name in [Str::from("*")].iter().chain(&known) {
+        for name in [Str::from("*")].iter().chain(&registered) {
             choices.insert((namespace.clone(), name.clone()), choice(namespace, name));
         }
         let query = query::ConfigEntryGet {

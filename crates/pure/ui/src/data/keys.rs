@@ -9,7 +9,7 @@ use state::{
     query::{self, KvListItem},
 };
 
-use crate::{location::PageLocation, page::Topic};
+use crate::{location::PageLocation, page::PageKind};
 
 /// A folder listing with an optional selected key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub struct KeyRow {
 /// The content of the editor pane next to the folder listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeySelection {
-    Nothing,
+    Empty,
     /// The form for a new key.
     New,
     /// An existing key, and the session that holds its lock.
@@ -46,16 +46,19 @@ impl Keys {
     pub(super) fn read(
         reader: &Reader<'_>,
         location: &PageLocation,
-        topic: &Topic,
+        topic: &PageKind,
     ) -> Option<Self> {
         let (folder, open) = match topic {
-            Topic::Key { key } => {
+            PageKind::Key { key } => {
                 let query = query::KvGet { tenancy: location.tenancy.clone(), key: key.clone() };
                 let entry = &reader.query(&query)?;
-                (parent_folder(key).into(), KeySelection::Key(entry.clone(), holder(reader, entry)))
+                (
+                    parent_folder(key).into(),
+                    KeySelection::Key(entry.clone(), lock_holder(reader, entry)),
+                )
             }
-            Topic::NewKey { folder } => (folder.clone(), KeySelection::New),
-            Topic::Keys { folder } => (folder.clone(), KeySelection::Nothing),
+            PageKind::NewKey { folder } => (folder.clone(), KeySelection::New),
+            PageKind::Keys { folder } => (folder.clone(), KeySelection::Empty),
             _ => return None,
         };
         let query = query::KvListKeys {
@@ -68,7 +71,7 @@ impl Keys {
     }
 }
 
-fn holder(reader: &Reader<'_>, entry: &KvEntry) -> Option<Arc<Session>> {
+fn lock_holder(reader: &Reader<'_>, entry: &KvEntry) -> Option<Arc<Session>> {
     let id = Some(&entry.session).filter(|id| !id.is_empty())?.clone();
     reader.query(&query::SessionGet { tenancy: entry.tenancy(), id })
 }
@@ -99,8 +102,8 @@ mod tests {
         );
         let listed = [("a/", Some(key)), ("a/c/", None)];
         let rows = rows(listed.map(|(name, entry)| KvListItem { name: name.into(), entry }).into());
-        let shown: Vec<_> = rows.iter().map(|row| (&*row.key, row.size)).collect();
-        assert_eq!(shown, [("a/c/", None), ("a/", Some(2))]);
+        let actual: Vec<_> = rows.iter().map(|row| (&*row.key, row.size)).collect();
+        assert_eq!(actual, [("a/c/", None), ("a/", Some(2))]);
     }
 
     #[test]

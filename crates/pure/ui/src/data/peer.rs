@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use model::{Scope, Str, Timestamp, intention::Service, tenancy::ALL_NAMESPACES};
 use serde::{Deserialize, Serialize};
-use state::{Reader, exports::Exported, query};
+use state::{Reader, exports::ResolvedExport, query};
 
-use super::{PeerCallers, service_row::ServiceRow, sidecars::mesh_endpoints};
+use super::{PeerCallers, service_row::ServiceRow, sidecars::mesh_endpoints_query};
 use crate::{live::LivePeerings, location::PageLocation, url::element_id};
 
 /// The details of a peer beyond those in its list row.
@@ -79,12 +79,12 @@ impl Peer {
 fn exported(reader: &Reader<'_>, location: &PageLocation, peer: &Str) -> Vec<ExportRow> {
     let partition = location.tenancy.partition.clone();
     let all = reader.query(&query::ExportedServices { partition });
-    let is_in_mesh = |service: &Exported| {
+    let is_in_mesh = |service: &ResolvedExport| {
         let scope = Scope::local(&location.tenancy.partition);
-        let query = mesh_endpoints(scope, &service.namespace, &service.service);
+        let query = mesh_endpoints_query(scope, &service.namespace, &service.service);
         !reader.query_unfiltered(&query).is_empty()
     };
-    let callers = |service: &Exported| {
+    let callers = |service: &ResolvedExport| {
         let mut tenancy = location.tenancy.clone();
         tenancy.namespace = service.namespace.clone();
         let destination = Service { name: service.service.clone(), tenancy };

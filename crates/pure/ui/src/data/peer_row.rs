@@ -16,7 +16,7 @@ pub struct PeerRow {
     /// The state according to the leader.
     pub state: PeeringState,
     /// `true` if this cluster is the dialer.
-    pub dials: bool,
+    pub is_dialer: bool,
     /// The peer's datacenter; empty until the peer reports it.
     pub datacenter: Str,
     /// Time of the last message from the peer.
@@ -39,14 +39,14 @@ impl PeerRow {
         let status = &peering.stream_status;
         let freshness = live.and_then(|live| live.freshness);
         let confirmed_at = freshness.map(|known| match known {
-            Freshness::Heard { at } | Freshness::Verified { at, .. } => at,
+            Freshness::Unverified { at } | Freshness::Verified { at, .. } => at,
         });
         let count = |names: &Vec<Str>| live.is_some().then_some(names.len());
         Self {
             name: peering.name.clone(),
             id: peering.id.clone(),
             state: peering.state,
-            dials: row.is_dialer(),
+            is_dialer: row.is_dialer(),
             datacenter: peering.remote.datacenter.clone(),
             last_contact: [status.last_heartbeat, status.last_receive, confirmed_at]
                 .into_iter()

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use model::{
     Str, Tenancy,
     acl::{Access, MissingPermission, Names, Permission, Required, Resource},
-    config_entry::permissions::to_delete,
+    config_entry::permissions::required_to_delete,
 };
 use serde::{Deserialize, Serialize};
 use state::Reader;
 
-use crate::page::{Page, Topic};
+use crate::page::{Page, PageKind};
 
 /// A write action that a page offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ impl PagePermissions {
     pub(super) fn read(reader: &Reader<'_>, page: &Page) -> Self {
         let tenancy = &page.location.tenancy;
         let read_permission = |resource, names| {
-            let names = if has_names(resource) { names } else { Names::Unnamed };
+            let names = if is_named_resource(resource) { names } else { Names::Unnamed };
             permission(resource, Access::Read, names, tenancy)
         };
         let resources = page.topic.resources().iter();
@@ -52,7 +52,10 @@ impl PagePermissions {
             .map(|resource| format!("{}:read", resource.as_str()).into());
         let actions = page.topic.actions().iter();
         let missing_permission = actions.filter_map(|action| {
-            Some((*action, describe_missing(reader.missing_permission(&action.requires(page))?)))
+            Some((
+                *action,
+                describe_missing(reader.missing_permission(&action.required_permissions(page))?),
+            ))
         });
         Self {
             missing_reads: missing_reads.collect(),
@@ -65,7 +68,7 @@ impl PagePermissions {
 }
 
 impl UiAction {
-    fn requires(self, page: &Page) -> Required {
+    fn required_permissions(self, page: &Page) -> Required {
         let tenancy = &page.location.tenancy;
         let any = |resource| permission(resource, Access::Write, Names::Any, tenancy);
         match (self, &page.topic) {
@@ -74,13 +77,13 @@ impl UiAction {
                 Permission::unnamed(Resource::Peering, Access::Write, &partition)
             }
             (Self::ExportServices, _) => {
-                to_delete(tenancy, "exported-services", &tenancy.partition)
+                required_to_delete(tenancy, "exported-services", &tenancy.partition)
             }
-            (Self::WriteIntentions, Topic::Service { name }) => {
+            (Self::WriteIntentions, PageKind::Service { name }) => {
                 Permission::named(Resource::Intention, Access::Write, tenancy, name)
             }
             (Self::WriteIntentions, _) => any(Resource::Intention),
-            (Self::WriteKeys, Topic::Key { key }) => {
+            (Self::WriteKeys, PageKind::Key { key }) => {
                 Permission::named(Resource::Key, Access::Write, tenancy, key)
             }
             // The key is not known yet, so write access to any key suffices.
@@ -90,7 +93,7 @@ impl UiAction {
     }
 }
 
-impl Topic {
+impl PageKind {
     /// Returns the resource types that the page displays. The page is empty unless the caller can
     /// read each of them.
     const fn resources(&self) -> &'static [Resource] {
@@ -119,7 +122,7 @@ impl Topic {
     }
 }
 
-const fn has_names(resource: Resource) -> bool {
+const fn is_named_resource(resource: Resource) -> bool {
     !matches!(resource, Resource::Acl | Resource::Peering)
 }
 

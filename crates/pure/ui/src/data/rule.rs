@@ -47,19 +47,22 @@ impl Rule {
     /// Returns the intentions of `entries`, highest precedence first.
     pub(super) fn from_entries(reader: &Reader<'_>, entries: &[Arc<ConfigEntry>]) -> Vec<Self> {
         let all = by_precedence(entries.iter().map(|entry| &**entry));
-        let with_permission = |one: &Intention<'_>| {
-            let Service { name, tenancy } = one.destination();
-            let to_write = Permission::named(Resource::Intention, Access::Write, &tenancy, &name);
+        let with_permission = |intention: &Intention<'_>| {
+            let Service { name, tenancy } = intention.destination();
+            let write_permission =
+                Permission::named(Resource::Intention, Access::Write, &tenancy, &name);
             Self {
-                missing_permission: reader.missing_permission(&to_write).map(describe_missing),
-                ..Self::new(one)
+                missing_permission: reader
+                    .missing_permission(&write_permission)
+                    .map(describe_missing),
+                ..Self::new(intention)
             }
         };
         all.iter().map(with_permission).collect()
     }
 
-    pub(super) fn new(one: &Intention<'_>) -> Self {
-        let (caller, destination) = (one.caller(), one.destination());
+    pub(super) fn new(intention: &Intention<'_>) -> Self {
+        let (caller, destination) = (intention.caller(), intention.destination());
         let partition = caller.service.tenancy.partition;
         let is_same_partition =
             !caller.peer.is_empty() || partition == destination.tenancy.partition;
@@ -70,12 +73,12 @@ impl Rule {
             source_namespace: caller.service.tenancy.namespace,
             destination: destination.name,
             namespace: destination.tenancy.namespace,
-            effect: match (one.allows(), one.source.permissions.is_empty()) {
+            effect: match (intention.allows(), intention.source.permissions.is_empty()) {
                 (true, _) => Effect::Allow,
                 (false, true) => Effect::Deny,
                 (false, false) => Effect::L7,
             },
-            description: one.source.description.clone(),
+            description: intention.source.description.clone(),
             missing_permission: None,
         }
     }
@@ -98,7 +101,7 @@ impl Rule {
     /// Formats the source without its peer: `web`, `team/web` or `finance/team/web`.
     pub(crate) fn source_name(&self) -> String {
         match &*self.source_partition {
-            "" => full_name(&self.source_namespace, &self.source),
+            "" => qualified_name(&self.source_namespace, &self.source),
             partition => format!("{partition}/{}/{}", self.source_namespace, self.source),
         }
     }
@@ -114,10 +117,10 @@ impl Rule {
 
     /// Formats the API's `destination` parameter.
     pub(crate) fn destination_name(&self) -> String {
-        full_name(&self.namespace, &self.destination)
+        qualified_name(&self.namespace, &self.destination)
     }
 }
 
-fn full_name(namespace: &str, name: &str) -> String {
+fn qualified_name(namespace: &str, name: &str) -> String {
     if namespace == DEFAULT { name.to_owned() } else { format!("{namespace}/{name}") }
 }

@@ -8,8 +8,8 @@ use state::{Reader, ServiceQuery};
 
 use super::{
     Callers,
-    catalog::consumers,
-    sidecars::{is_sidecar, mesh_endpoints},
+    catalog::export_consumers,
+    sidecars::{is_sidecar, mesh_endpoints_query},
 };
 use crate::location::PageLocation;
 
@@ -41,7 +41,7 @@ impl Service {
         };
         let instances = reader.query(&query);
         let exported_to = match location.peer.is_empty() {
-            true => consumers(reader, &location.tenancy).remove(name).unwrap_or_default(),
+            true => export_consumers(reader, &location.tenancy).remove(name).unwrap_or_default(),
             false => BTreeSet::new(),
         };
         let destination = Called { name: name.clone(), tenancy: location.tenancy.clone() };
@@ -49,13 +49,13 @@ impl Service {
             true => Callers::read(reader, &destination),
             false => Callers::default(),
         };
-        let query = mesh_endpoints(location.scope(), &location.tenancy.namespace, name);
+        let query = mesh_endpoints_query(location.scope(), &location.tenancy.namespace, name);
         let mut sidecars = reader.query(&query);
         let is_in_mesh = !sidecars.is_empty()
             || !instances.is_empty() && !reader.query_unfiltered(&query).is_empty();
         sidecars.retain(is_sidecar);
-        let is_known = !(instances.is_empty() && exported_to.is_empty() && callers.rows.is_empty());
+        let exists = !(instances.is_empty() && exported_to.is_empty() && callers.rows.is_empty());
         let name = instances.first().map_or(name, |instance| &instance.service.service).clone();
-        is_known.then_some(Self { name, instances, exported_to, sidecars, is_in_mesh, callers })
+        exists.then_some(Self { name, instances, exported_to, sidecars, is_in_mesh, callers })
     }
 }

@@ -85,16 +85,16 @@ impl ServiceRow {
     /// Groups one cluster's instances by service, sorted by name. Sidecars get no row; their checks
     /// count toward their destination service.
     pub(super) fn summarize(instances: &[CheckServiceNode]) -> Vec<Self> {
-        let sidecars = Sidecars::index_from(instances);
+        let sidecars = Sidecars::from_instances(instances);
         let mut rows: BTreeMap<(&Str, &Str), Self> = BTreeMap::new();
-        for instance in instances.iter().filter(|one| !is_sidecar(one)) {
+        for instance in instances.iter().filter(|candidate| !is_sidecar(candidate)) {
             let service = &instance.service;
             let key = (&service.service, &service.namespace);
             let row = rows.entry(key).or_insert_with(|| Self::empty(instance));
-            row.add(instance, &sidecars.for_instance(instance));
+            row.add_instance(instance, &sidecars.for_instance(instance));
         }
         let mut by_destination: BTreeMap<_, Vec<&CheckServiceNode>> = BTreeMap::new();
-        for proxy in instances.iter().filter(|one| is_sidecar(one)) {
+        for proxy in instances.iter().filter(|candidate| is_sidecar(candidate)) {
             let destination = proxy.service.proxy.destination_service_name.to_lowercase();
             let key = (destination, proxy.service.namespace.clone());
             by_destination.entry(key).or_default().push(proxy);
@@ -140,8 +140,9 @@ impl ServiceRow {
         }
     }
 
-    fn add(&mut self, instance: &CheckServiceNode, sidecars: &[&CheckServiceNode]) {
-        let checks = instance.checks.iter().chain(sidecars.iter().flat_map(|one| &one.checks));
+    fn add_instance(&mut self, instance: &CheckServiceNode, sidecars: &[&CheckServiceNode]) {
+        let checks =
+            instance.checks.iter().chain(sidecars.iter().flat_map(|candidate| &candidate.checks));
         self.instances += 1;
         self.passing += usize::from(!Health::worst(checks).is_failing());
         self.is_in_mesh |= instance.service.connect.native;

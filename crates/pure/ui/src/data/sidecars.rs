@@ -11,11 +11,11 @@ pub(crate) struct Sidecars<'a>(BTreeMap<[String; 3], Vec<&'a CheckServiceNode>>)
 
 impl<'a> Sidecars<'a> {
     /// Indexes the sidecars among `instances`.
-    pub(crate) fn index_from(instances: &'a [CheckServiceNode]) -> Self {
+    pub(crate) fn from_instances(instances: &'a [CheckServiceNode]) -> Self {
         let mut index: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for proxy in instances.iter().filter(|one| is_sidecar(one)) {
+        for proxy in instances.iter().filter(|instance| is_sidecar(instance)) {
             let destination = &proxy.service.proxy.destination_service_name;
-            index.entry(key(proxy, destination)).or_default().push(proxy);
+            index.entry(index_key(proxy, destination)).or_default().push(proxy);
         }
         Self(index)
     }
@@ -23,7 +23,7 @@ impl<'a> Sidecars<'a> {
     /// Returns the sidecars of an instance: those on its node whose destination ID is its ID or
     /// empty.
     pub(crate) fn for_instance(&self, instance: &CheckServiceNode) -> Vec<&'a CheckServiceNode> {
-        let on_node = self.0.get(&key(instance, &instance.service.service));
+        let on_node = self.0.get(&index_key(instance, &instance.service.service));
         let matches_instance = |proxy: &&CheckServiceNode| {
             let id = &proxy.service.proxy.destination_service_id;
             id.is_empty() || id.eq_ignore_ascii_case(&instance.service.id)
@@ -32,7 +32,7 @@ impl<'a> Sidecars<'a> {
     }
 }
 
-fn key(instance: &CheckServiceNode, service: &str) -> [String; 3] {
+fn index_key(instance: &CheckServiceNode, service: &str) -> [String; 3] {
     [&*instance.service.namespace, service, &*instance.node.node].map(str::to_lowercase)
 }
 
@@ -42,7 +42,7 @@ pub(super) fn is_sidecar(instance: &CheckServiceNode) -> bool {
 
 /// Builds the query for everything that accepts mesh connections for a service: sidecars, native
 /// instances and terminating gateways.
-pub(super) fn mesh_endpoints(scope: Scope, namespace: &Str, name: &Str) -> ServiceQuery {
+pub(super) fn mesh_endpoints_query(scope: Scope, namespace: &Str, name: &Str) -> ServiceQuery {
     let (namespace, name) = (namespace.clone(), name.clone());
     ServiceQuery { scope, namespace, name, connect: true, tags: Vec::new() }
 }

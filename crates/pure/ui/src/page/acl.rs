@@ -7,7 +7,7 @@ use crate::url;
 
 /// An ACL list page, or the page of one ACL object.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Acl {
+pub struct AclPage {
     pub kind: AclKind,
     pub open: AclView,
 }
@@ -28,7 +28,7 @@ pub enum AclView {
     /// The form that creates an object.
     New,
     /// The object with this ID, accessor ID or name.
-    One(Str),
+    Detail(Str),
 }
 
 impl AclKind {
@@ -57,7 +57,7 @@ impl AclKind {
     }
 }
 
-impl Acl {
+impl AclPage {
     /// Parses the path segments after `acls`.
     pub(super) fn parse(parts: &[&str]) -> Option<Self> {
         let Some((first, rest)) = parts.split_first().filter(|(first, _)| !first.is_empty()) else {
@@ -67,7 +67,7 @@ impl Acl {
         let open = match rest.first() {
             None | Some(&"") => AclView::List,
             Some(&"create") if kind != AclKind::AuthMethods => AclView::New,
-            Some(name) => AclView::One((*name).into()),
+            Some(name) => AclView::Detail((*name).into()),
         };
         Some(Self { kind, open })
     }
@@ -78,7 +78,7 @@ impl Acl {
         match &self.open {
             AclView::List => list,
             AclView::New => list + "/create",
-            AclView::One(name) => format!("{list}/{}", url::segment(name)),
+            AclView::Detail(name) => format!("{list}/{}", url::encode_segment(name)),
         }
     }
 }

@@ -25,7 +25,7 @@ pub enum Dialog {
 }
 
 impl Dialog {
-    pub(super) fn read(pairs: &[(String, String)]) -> Option<Self> {
+    pub(super) fn from_query(pairs: &[(String, String)]) -> Option<Self> {
         let value = |key: &str| pairs.iter().find(|(name, _)| name == key).map(|pair| &*pair.1);
         let name: Str = value("name").unwrap_or_default().into();
         let non_empty_value = |key: &str| value(key).filter(|name| !name.is_empty()).map(Str::from);
@@ -42,13 +42,13 @@ impl Dialog {
     pub(crate) fn query(&self) -> String {
         let add_query = |add: &str, name: &str| match name {
             "" => format!("?add={add}"),
-            name => format!("?add={add}&name={}", url::segment(name)),
+            name => format!("?add={add}&name={}", url::encode_segment(name)),
         };
         match self {
             Self::Generate { name } => add_query("generate", name),
             Self::Establish { name } => add_query("establish", name),
-            Self::Delete(name) => format!("?delete={}", url::segment(name)),
-            Self::Clone(name) => format!("?clone={}", url::segment(name)),
+            Self::Delete(name) => format!("?delete={}", url::encode_segment(name)),
+            Self::Clone(name) => format!("?clone={}", url::encode_segment(name)),
         }
     }
 }

@@ -28,7 +28,7 @@ pub struct ListOptions {
 pub enum Sort {
     /// By severity, then by name.
     #[default]
-    Attention,
+    Severity,
     Name,
 }
 
@@ -36,7 +36,7 @@ pub enum Sort {
 pub(crate) const LOCAL_CLUSTER: &str = ".";
 
 impl ListOptions {
-    pub(super) fn read(pairs: &[(String, String)]) -> Self {
+    pub(super) fn from_query(pairs: &[(String, String)]) -> Self {
         let mut list = Self::default();
         for (name, value) in pairs {
             match name.as_str() {
@@ -65,7 +65,7 @@ impl ListOptions {
         let mut query = String::new();
         for (name, value) in pairs.into_iter().filter(|(_, value)| !value.is_empty()) {
             query.push(if query.is_empty() { '?' } else { '&' });
-            query.push_str(&format!("{name}={}", url::segment(value)));
+            query.push_str(&format!("{name}={}", url::encode_segment(value)));
         }
         query
     }
@@ -88,7 +88,7 @@ impl ListOptions {
     }
 
     /// Returns `true` if `status` passes the status filter.
-    pub(crate) fn has_status(&self, status: &str) -> bool {
+    pub(crate) fn matches_status(&self, status: &str) -> bool {
         self.status.is_empty() || self.status.eq_ignore_ascii_case(status)
     }
 
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     fn read(query: &str) -> ListOptions {
-        ListOptions::read(&url::pairs(query).collect::<Vec<_>>())
+        ListOptions::from_query(&url::query_pairs(query).collect::<Vec<_>>())
     }
 
     #[test]

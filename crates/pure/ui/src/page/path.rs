@@ -1,34 +1,34 @@
 //! Formats a page as a path relative to the UI's base path.
 
-use super::{IntentionDraft, Page, Topic};
+use super::{IntentionDraft, Page, PageKind};
 use crate::url;
 
 impl Page {
     /// Returns the path and query, such as `dc1/services?status=critical`. This is the inverse of
     /// [`Page::parse`], except that it omits the dialog.
     pub fn path(&self) -> String {
-        let named = |path: &str, name: &str| format!("{path}/{}", url::segment(name));
-        let folder = |folder: &str, end: &str| format!("kv/{}{end}", url::path(folder));
+        let named = |path: &str, name: &str| format!("{path}/{}", url::encode_segment(name));
+        let folder = |folder: &str, end: &str| format!("kv/{}{end}", url::encode_path(folder));
         let path = match &self.topic {
-            Topic::Peers => "peers".to_owned(),
-            Topic::Peer { name, tab } => {
+            PageKind::Peers => "peers".to_owned(),
+            PageKind::Peer { name, tab } => {
                 format!("{}/{}", named("peers", name), tab.path()).trim_end_matches('/').to_owned()
             }
-            Topic::Exports { peer } => named("peers", peer) + "/export",
-            Topic::Services => "services".to_owned(),
-            Topic::Service { name } => named("services", name),
-            Topic::Nodes => "nodes".to_owned(),
-            Topic::Node { name } => named("nodes", name),
-            Topic::Intentions(draft) => {
+            PageKind::Exports { peer } => named("peers", peer) + "/export",
+            PageKind::Services => "services".to_owned(),
+            PageKind::Service { name } => named("services", name),
+            PageKind::Nodes => "nodes".to_owned(),
+            PageKind::Node { name } => named("nodes", name),
+            PageKind::Intentions(draft) => {
                 let query = self.list.query();
                 let separator = if query.is_empty() { "?" } else { "&" };
                 return self.with_prefix(&format!("intentions{query}{}", draft.query(separator)));
             }
-            Topic::Keys { folder: name } => folder(name, ""),
-            Topic::Key { key } => folder(key, "/edit"),
-            Topic::NewKey { folder: name } => folder(name, "create"),
-            Topic::Acl(acl) => acl.path(),
-            Topic::Login => "login".to_owned(),
+            PageKind::Keys { folder: name } => folder(name, ""),
+            PageKind::Key { key } => folder(key, "/edit"),
+            PageKind::NewKey { folder: name } => folder(name, "create"),
+            PageKind::Acl(acl) => acl.path(),
+            PageKind::Login => "login".to_owned(),
         };
         self.with_prefix(&(path + &self.list.query()))
     }
@@ -49,7 +49,7 @@ impl IntentionDraft {
         ];
         let filled = fields.iter().filter(|(_, value)| !value.is_empty());
         let pairs: Vec<String> =
-            filled.map(|(name, value)| format!("{name}={}", url::segment(value))).collect();
+            filled.map(|(name, value)| format!("{name}={}", url::encode_segment(value))).collect();
         if pairs.is_empty() { String::new() } else { format!("{separator}{}", pairs.join("&")) }
     }
 }

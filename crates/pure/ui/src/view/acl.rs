@@ -14,29 +14,29 @@ use askama::Template;
 use super::{ICONS, render_template};
 use crate::{
     context::RenderContext,
-    data::Acls,
-    page::{Acl, AclKind, AclView},
+    data::AclData,
+    page::{AclKind, AclPage, AclView},
 };
 
 /// Renders an ACL list or the page of one object.
-pub(super) fn render(context: &RenderContext<'_>, acls: &Acls) -> String {
+pub(super) fn render(context: &RenderContext<'_>, acls: &AclData) -> String {
     if !context.acls_enabled() {
         return render_template(&DisabledView { context, icons: ICONS });
     }
     match acls {
-        Acls::Tokens(_) | Acls::Policies(_) | Acls::Roles(_) | Acls::AuthMethods(_) => {
+        AclData::Tokens(_) | AclData::Policies(_) | AclData::Roles(_) | AclData::AuthMethods(_) => {
             render_template(&list::View::new(context, acls))
         }
-        Acls::Token(token, choices) => {
+        AclData::Token(token, choices) => {
             render_template(&token::View::new(context, token.as_ref(), choices))
         }
-        Acls::Policy(policy, holders) => {
-            render_template(&policy::View::new(context, policy.as_deref(), holders))
+        AclData::Policy(policy, used_by) => {
+            render_template(&policy::View::new(context, policy.as_deref(), used_by))
         }
-        Acls::Role(role, choices, holders) => {
-            render_template(&role::View::new(context, role.as_deref(), choices, holders))
+        AclData::Role(role, choices, used_by) => {
+            render_template(&role::View::new(context, role.as_deref(), choices, used_by))
         }
-        Acls::AuthMethod(method, rules) => {
+        AclData::AuthMethod(method, rules) => {
             render_template(&method::View::new(context, method, rules))
         }
     }
@@ -51,11 +51,11 @@ struct DisabledView<'a> {
 }
 
 /// Returns the URL of an ACL list.
-fn to_list(context: &RenderContext<'_>, kind: AclKind) -> String {
-    context.to(&Acl { kind, open: AclView::List }.path())
+fn list_url(context: &RenderContext<'_>, kind: AclKind) -> String {
+    context.href(&AclPage { kind, open: AclView::List }.path())
 }
 
 /// Returns the URL of an ACL object.
-fn to_object(context: &RenderContext<'_>, kind: AclKind, id: &str) -> String {
-    context.to(&Acl { kind, open: AclView::One(id.into()) }.path())
+fn object_url(context: &RenderContext<'_>, kind: AclKind, id: &str) -> String {
+    context.href(&AclPage { kind, open: AclView::Detail(id.into()) }.path())
 }

@@ -18,28 +18,28 @@ pub(super) struct FilterBar {
     text: String,
     /// The list's URL without the search text.
     search: String,
-    facets: Vec<Facet>,
-    clusters: Vec<Cluster>,
+    facets: Vec<StatusFilter>,
+    clusters: Vec<ClusterFilter>,
     pub(super) by_name: String,
-    pub(super) by_attention: String,
+    pub(super) by_severity: String,
     sort: Sort,
 }
 
 impl HtmlSafe for FilterBar {}
 
 #[derive(Clone, Debug)]
-struct Facet {
+struct StatusFilter {
     word: &'static str,
     tone: &'static str,
     count: usize,
-    to: String,
+    href: String,
     is_current: bool,
 }
 
 #[derive(Clone, Debug)]
-struct Cluster {
+struct ClusterFilter {
     word: String,
-    to: String,
+    href: String,
     is_current: bool,
 }
 
@@ -53,40 +53,40 @@ impl FilterBar {
         statuses: &[(&'static str, Tone)],
     ) -> Self {
         let list = &context.data.page.list;
-        let to = |change: &dyn Fn(&mut ListOptions)| {
+        let href = |change: &dyn Fn(&mut ListOptions)| {
             let mut other = list.clone();
             change(&mut other);
-            context.to_list(path, &other)
+            context.list_url(path, &other)
         };
-        let all = Facet {
+        let all = StatusFilter {
             word: "All",
             tone: "",
             count: statuses.len(),
-            to: to(&|list| list.status = "".into()),
+            href: href(&|list| list.status = "".into()),
             is_current: list.status.is_empty(),
         };
         let mut facets = vec![all];
         let mut words = statuses.to_vec();
-        words.sort_by_key(|(word, tone)| (tone.urgency(), *word));
+        words.sort_by_key(|(word, tone)| (tone.sort_key(), *word));
         words.dedup();
         for (word, tone) in words {
             let status = word.to_ascii_lowercase();
-            facets.push(Facet {
+            facets.push(StatusFilter {
                 word,
-                tone: if tone.urgency() < 2 { tone.as_str() } else { "" },
+                tone: if tone.sort_key() < 2 { tone.as_str() } else { "" },
                 count: statuses.iter().filter(|(other, _)| *other == word).count(),
                 is_current: *list.status == status,
-                to: to(&|list| list.status = status.as_str().into()),
+                href: href(&|list| list.status = status.as_str().into()),
             });
         }
         Self {
             label,
             text: list.text.to_string(),
-            search: to(&|list| list.text = "".into()),
+            search: href(&|list| list.text = "".into()),
             facets,
             clusters: Vec::new(),
-            by_name: to(&|list| list.sort = Sort::Name),
-            by_attention: to(&|list| list.sort = Sort::Attention),
+            by_name: href(&|list| list.sort = Sort::Name),
+            by_severity: href(&|list| list.sort = Sort::Severity),
             sort: list.sort,
         }
     }
@@ -95,8 +95,8 @@ impl FilterBar {
     pub(super) fn with_clusters(mut self, context: &RenderContext<'_>, path: &str) -> Self {
         let list = &context.data.page.list;
         let cluster = |word: String, peer: &str| {
-            let to = context.to_list(path, &ListOptions { peer: peer.into(), ..list.clone() });
-            Cluster { word, to, is_current: *list.peer == *peer }
+            let href = context.list_url(path, &ListOptions { peer: peer.into(), ..list.clone() });
+            ClusterFilter { word, href, is_current: *list.peer == *peer }
         };
         self.clusters = vec![cluster("All clusters".to_owned(), "")];
         if !context.data.peers.is_empty() {
@@ -111,7 +111,7 @@ impl FilterBar {
         Safe(if self.sort == Sort::Name { r#" aria-sort="ascending""# } else { "" })
     }
 
-    pub(super) fn sorted_by_attention(&self) -> Safe<&'static str> {
-        Safe(if self.sort == Sort::Attention { r#" aria-sort="descending""# } else { "" })
+    pub(super) fn sorted_by_severity(&self) -> Safe<&'static str> {
+        Safe(if self.sort == Sort::Severity { r#" aria-sort="descending""# } else { "" })
     }
 }

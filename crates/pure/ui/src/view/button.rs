@@ -10,10 +10,10 @@ use crate::url::element_id;
 pub(super) struct Button {
     text: &'static str,
     /// Target URL; empty for a submit button.
-    to: String,
+    href: String,
     opens_dialog: bool,
     /// `true` for the page's primary action.
-    is_main: bool,
+    is_primary: bool,
     missing_permission: Option<String>,
     /// HTML `id` of the missing-permission hint.
     id: String,
@@ -23,26 +23,30 @@ impl HtmlSafe for Button {}
 
 impl Button {
     /// Creates a link to a page.
-    pub(super) fn link(text: &'static str, to: String, missing_permission: Option<String>) -> Self {
+    pub(super) fn link(
+        text: &'static str,
+        href: String,
+        missing_permission: Option<String>,
+    ) -> Self {
         let id = element_id("needs", &[text]);
-        Self { text, to, opens_dialog: false, is_main: false, missing_permission, id }
+        Self { text, href, opens_dialog: false, is_primary: false, missing_permission, id }
     }
 
     /// Creates a link that opens a dialog.
     pub(super) fn dialog(
         text: &'static str,
-        to: String,
+        href: String,
         missing_permission: Option<String>,
     ) -> Self {
-        Self { opens_dialog: true, ..Self::link(text, to, missing_permission) }
+        Self { opens_dialog: true, ..Self::link(text, href, missing_permission) }
     }
 
     /// Creates a submit button.
     pub(super) fn submit(text: &'static str, missing_permission: Option<String>) -> Self {
-        Self { is_main: true, ..Self::link(text, String::new(), missing_permission) }
+        Self { is_primary: true, ..Self::link(text, String::new(), missing_permission) }
     }
 
-    pub(super) fn main(self, is_main: bool) -> Self {
-        Self { is_main, ..self }
+    pub(super) fn main(self, is_primary: bool) -> Self {
+        Self { is_primary, ..self }
     }
 }

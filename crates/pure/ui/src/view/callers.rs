@@ -4,14 +4,14 @@ use askama::{Template, filters::HtmlSafe};
 
 use super::{
     cluster::ClusterLabel,
-    rule::{caller, effect},
+    rule::{display_name, effect_badge},
 };
 use crate::{
     context::{Badge, RenderContext, Tone},
     data::{CallerRow, Callers, Decision, Effect, Rule},
 };
 
-const UNKNOWN: Badge = Badge::small(Tone::None, "unknown", "Unknown");
+const UNKNOWN_BADGE: Badge = Badge::small(Tone::None, "unknown", "Unknown");
 
 /// The table of decisions.
 #[derive(Clone, Debug, Template)]
@@ -37,16 +37,17 @@ struct Row {
 
 impl CallerTable {
     pub(super) fn new(context: &RenderContext<'_>, callers: &Callers) -> Self {
-        let mut rows: Vec<Row> = callers.rows.iter().map(|one| row(context, one)).collect();
+        let mut rows: Vec<Row> =
+            callers.rows.iter().map(|item| caller_row(context, item)).collect();
         let policy = context.shell.intention_policy;
         let default = |id: &str, caller: &str, cluster, allows: bool, reason: &str| Row {
             id: id.to_owned(),
             caller: caller.to_owned(),
             cluster,
             mark: match (callers.is_decided, allows) {
-                (false, _) => UNKNOWN,
-                (true, true) => effect(Effect::Allow),
-                (true, false) => effect(Effect::Deny),
+                (false, _) => UNKNOWN_BADGE,
+                (true, true) => effect_badge(Effect::Allow),
+                (true, false) => effect_badge(Effect::Deny),
             },
             reason: reason.to_owned(),
             description: String::new(),
@@ -74,27 +75,33 @@ impl CallerTable {
     }
 }
 
-fn row(context: &RenderContext<'_>, CallerRow { rule, decision }: &CallerRow) -> Row {
+fn caller_row(context: &RenderContext<'_>, CallerRow { rule, decision }: &CallerRow) -> Row {
     let (mark, reason) = match decision {
-        None => (UNKNOWN, summary(rule)),
+        None => (UNKNOWN_BADGE, format_intention(rule)),
         Some(Decision::Applies) if rule.effect == Effect::L7 => {
             let reason = "L7 permissions; the built-in proxy denies these connections";
-            (effect(rule.effect), reason.to_owned())
+            (effect_badge(rule.effect), reason.to_owned())
         }
-        Some(Decision::Applies) => (effect(rule.effect), summary(rule)),
-        Some(Decision::OverriddenBy(other)) => {
-            (effect(other.effect), format!("{} is overridden by {}", summary(rule), summary(other)))
-        }
+        Some(Decision::Applies) => (effect_badge(rule.effect), format_intention(rule)),
+        Some(Decision::OverriddenBy(other)) => (
+            effect_badge(other.effect),
+            format!("{} is overridden by {}", format_intention(rule), format_intention(other)),
+        ),
         Some(Decision::NotExported) => {
-            let reason = format!("Not exported to {}; {} has no effect", rule.peer, summary(rule));
-            (effect(Effect::Deny), reason)
+            let reason =
+                format!("Not exported to {}; {} has no effect", rule.peer, format_intention(rule));
+            (effect_badge(Effect::Deny), reason)
         }
     };
     let is_same_tenancy = rule.source_namespace == context.data.page.location.tenancy.namespace
         && rule.source_partition.is_empty();
     Row {
         id: rule.element_id(),
-        caller: if is_same_tenancy { caller(&rule.source) } else { caller(&rule.source_name()) },
+        caller: if is_same_tenancy {
+            display_name(&rule.source)
+        } else {
+            display_name(&rule.source_name())
+        },
         cluster: Some(ClusterLabel::new(context, &rule.peer)),
         mark,
         reason,
@@ -103,7 +110,7 @@ fn row(context: &RenderContext<'_>, CallerRow { rule, decision }: &CallerRow) ->
 }
 
 /// Formats an intention as `web → db (allow)`.
-fn summary(rule: &Rule) -> String {
+fn format_intention(rule: &Rule) -> String {
     let action = match rule.effect {
         Effect::Allow => "allow",
         Effect::Deny => "deny",

@@ -8,11 +8,11 @@ use crate::{context::Badge, data::Health, url::element_id};
 /// The checks of a node, or of all instances of a service.
 #[derive(Clone, Debug, Template)]
 #[template(path = "checks.html")]
-pub(super) struct Checks<'a> {
+pub(super) struct CheckTable<'a> {
     rows: Vec<Row<'a>>,
 }
 
-impl HtmlSafe for Checks<'_> {}
+impl HtmlSafe for CheckTable<'_> {}
 
 #[derive(Clone, Debug)]
 struct Row<'a> {
@@ -21,24 +21,24 @@ struct Row<'a> {
     name: &'a str,
     mark: Badge,
     /// The instance or node that the check applies to.
-    of: String,
+    subject: String,
 }
 
-impl<'a> Checks<'a> {
+impl<'a> CheckTable<'a> {
     /// Builds the table. If `is_stale`, every status is shown as unknown.
     pub(super) fn new(checks: impl IntoIterator<Item = &'a HealthCheck>, is_stale: bool) -> Self {
         let row = |check: &'a HealthCheck| Row {
             id: element_id("c", &[&check.node, &check.namespace, &check.check_id]),
             name: if check.name.is_empty() { &check.check_id } else { &check.name },
             mark: Badge::health((!is_stale).then(|| Health::from_status(&check.status))),
-            of: match &*check.service_id {
+            subject: match &*check.service_id {
                 "" => check.node.to_string(),
                 service => format!("{service} on {}", check.node),
             },
             check,
         };
         let mut rows: Vec<Row<'a>> = checks.into_iter().map(row).collect();
-        rows.sort_by(|a, b| (a.mark.tone.urgency(), &a.id).cmp(&(b.mark.tone.urgency(), &b.id)));
+        rows.sort_by(|a, b| (a.mark.tone.sort_key(), &a.id).cmp(&(b.mark.tone.sort_key(), &b.id)));
         // A node check is repeated for each instance on that node.
         rows.dedup_by(|a, b| a.id == b.id);
         Self { rows }

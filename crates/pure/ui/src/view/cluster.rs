@@ -17,7 +17,7 @@ use crate::{
 )]
 pub(super) struct ClusterLabel {
     name: String,
-    to: String,
+    href: String,
 }
 
 impl HtmlSafe for ClusterLabel {}
@@ -26,20 +26,20 @@ impl ClusterLabel {
     pub(super) fn new(context: &RenderContext<'_>, peer: &str) -> Self {
         match context.data.peer(peer) {
             Some(peer) => {
-                let to = context.to_peer(&peer.name, Tab::Overview);
-                Self { name: peer.name.to_string(), to }
+                let href = context.peer_url(&peer.name, Tab::Overview);
+                Self { name: peer.name.to_string(), href }
             }
             None if peer.is_empty() => {
-                Self { name: context.local_name().to_string(), to: String::new() }
+                Self { name: context.local_name().to_string(), href: String::new() }
             }
-            None => Self { name: peer.to_owned(), to: String::new() },
+            None => Self { name: peer.to_owned(), href: String::new() },
         }
     }
 }
 
 /// Returns the health badge and note of a row. Rows imported from a disconnected peer are shown as
 /// unknown.
-pub(super) fn health(
+pub(super) fn health_with_note(
     context: &RenderContext<'_>,
     peer: &str,
     status: Health,

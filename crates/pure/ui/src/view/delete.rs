@@ -15,9 +15,9 @@ pub(super) struct DeleteDialog {
     /// Side effects of the deletion.
     pub(super) consequences: Vec<String>,
     /// API path of the `DELETE` request.
-    pub(super) call: String,
+    pub(super) api_path: String,
     /// URL of the page behind the dialog.
-    pub(super) back: String,
+    pub(super) back_url: String,
     /// URL to open after the deletion.
     pub(super) then: String,
     /// Notification shown on success.

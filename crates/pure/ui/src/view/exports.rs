@@ -21,9 +21,9 @@ pub(super) struct View<'a> {
     context: &'a RenderContext<'a>,
     icons: &'static str,
     exports: &'a Exports,
-    to_peer: String,
-    to_exported: String,
-    call: String,
+    peer_url: String,
+    exported_url: String,
+    api_path: String,
     /// JSON of the entry without its services.
     entry: String,
     /// JSON of the current entry, for the preview.
@@ -40,9 +40,9 @@ struct Row<'a> {
     name: String,
     note: String,
     /// JSON of the service with this peer as a consumer.
-    chosen: String,
+    json_with_peer: String,
     /// JSON of the service without this peer; empty if it has no other consumers.
-    unchosen: String,
+    json_without_peer: String,
 }
 
 impl<'a> View<'a> {
@@ -54,20 +54,21 @@ impl<'a> View<'a> {
         }
         let rows: Vec<Row<'a>> =
             exports.choices.iter().map(|choice| row(choice, &exports.peer)).collect();
-        let pieces = rows.iter().filter_map(|row| {
-            let piece = if row.choice.is_chosen { &row.chosen } else { &row.unchosen };
-            serde_json::from_str::<Value>(piece).ok()
+        let elements = rows.iter().filter_map(|row| {
+            let element =
+                if row.choice.is_chosen { &row.json_with_peer } else { &row.json_without_peer };
+            serde_json::from_str::<Value>(element).ok()
         });
         let mut full_entry = entry.clone();
-        full_entry["Services"] = pieces.collect();
-        let call = context.call_partition(&format!("/v1/config?cas={}", exports.index));
+        full_entry["Services"] = elements.collect();
+        let api_path = context.partition_api_path(&format!("/v1/config?cas={}", exports.index));
         let flag = context.partition_flag();
         Self {
             context,
             icons: ICONS,
             exports,
-            to_peer: context.to_peer(&exports.peer, Tab::Overview),
-            to_exported: context.to_peer(&exports.peer, Tab::Exported),
+            peer_url: context.peer_url(&exports.peer, Tab::Overview),
+            exported_url: context.peer_url(&exports.peer, Tab::Exported),
             entry: entry.to_string(),
             file: serde_json::to_string_pretty(&full_entry).unwrap_or_default(),
             rows,
@@ -77,20 +78,20 @@ impl<'a> View<'a> {
                 context.missing_permission(UiAction::ExportServices),
             ),
             commands: Commands::new(format!("consul config write{flag} exported-services.json"))
-                .and_curl(context, "--request PUT --data @exported-services.json ", &call)
+                .add_curl(context, "--request PUT --data @exported-services.json ", &api_path)
                 .with_note("Save the preview as exported-services.json, then run:"),
-            call,
+            api_path,
         }
     }
 }
 
 fn row<'a>(choice: &'a ExportChoice, peer: &str) -> Row<'a> {
-    let piece = |consumers: Vec<Consumer>| {
-        let mut piece = json!({"Name": &*choice.name, "Consumers": consumers});
+    let element = |consumers: Vec<Consumer>| {
+        let mut element = json!({"Name": &*choice.name, "Consumers": consumers});
         if &*choice.namespace != DEFAULT {
-            piece["Namespace"] = (&*choice.namespace).into();
+            element["Namespace"] = (&*choice.namespace).into();
         }
-        piece.to_string()
+        element.to_string()
     };
     let consumer = Consumer { peer: peer.into(), partition: "".into() };
     let others = &choice.others;
@@ -107,8 +108,8 @@ fn row<'a>(choice: &'a ExportChoice, peer: &str) -> Row<'a> {
             (_, true, 1) => "exported to 1 other consumer".to_owned(),
             (_, true, count) => format!("exported to {count} other consumers"),
         },
-        chosen: piece(others.iter().cloned().chain([consumer]).collect()),
-        unchosen: if others.is_empty() { String::new() } else { piece(others.clone()) },
+        json_with_peer: element(others.iter().cloned().chain([consumer]).collect()),
+        json_without_peer: if others.is_empty() { String::new() } else { element(others.clone()) },
         choice,
     }
 }

@@ -11,9 +11,9 @@ use crate::{context::RenderContext, page::ListOptions};
     ext = "html"
 )]
 pub(super) struct ListFooter {
-    shown: usize,
-    all: usize,
-    to: String,
+    visible: usize,
+    total: usize,
+    href: String,
 }
 
 impl HtmlSafe for ListFooter {}
@@ -21,9 +21,13 @@ impl HtmlSafe for ListFooter {}
 impl ListFooter {
     /// Truncates `rows` to the list's limit and returns the footer.
     pub(super) fn truncate<T>(context: &RenderContext<'_>, path: &str, rows: &mut Vec<T>) -> Self {
-        let (list, all) = (&context.data.page.list, rows.len());
-        let shown = list.visible_rows(all);
-        rows.truncate(shown);
-        Self { shown, all, to: context.to_list(path, &ListOptions { all: true, ..list.clone() }) }
+        let (list, total) = (&context.data.page.list, rows.len());
+        let visible = list.visible_rows(total);
+        rows.truncate(visible);
+        Self {
+            visible,
+            total,
+            href: context.list_url(path, &ListOptions { all: true, ..list.clone() }),
+        }
     }
 }

@@ -16,7 +16,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, Template)]
 #[template(source = "{{ label }}{% if let Some(age) = age %} {{ age }}{% endif %}", ext = "html")]
 pub(super) struct FreshnessLabel {
-    words: &'static str,
+    label: &'static str,
     age: Option<Age>,
 }
 
@@ -26,15 +26,15 @@ impl FreshnessLabel {
     pub(super) fn new(context: &RenderContext<'_>, peer: &PeerRow) -> Self {
         let verified = |at| (matches!(peer.freshness, Some(Freshness::Verified { .. })), at);
         let at = match peer.freshness {
-            Some(Freshness::Verified { at, .. } | Freshness::Heard { at }) => Some(at),
+            Some(Freshness::Verified { at, .. } | Freshness::Unverified { at }) => Some(at),
             None => peer.last_contact,
         };
-        let words = match at.map(verified) {
+        let label = match at.map(verified) {
             None => "no contact yet",
             Some((_, _)) if peer.is_stale() => "last known state, last contact",
             Some((true, _)) => "verified",
             Some((false, _)) => "last contact",
         };
-        Self { words, age: at.map(|at| context.ago(&at)) }
+        Self { label, age: at.map(|at| context.ago(&at)) }
     }
 }

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use model::service_list::is_same_service;
-use syntax::shell::{arguments, quoted};
+use syntax::shell::{quote_arguments, quoted};
 
 use super::{
     ICONS,
@@ -13,7 +13,7 @@ use super::{
     footer::ListFooter,
     form_error::FormError,
     menu::Menu,
-    rule::{caller, effect},
+    rule::{display_name, effect_badge},
 };
 use crate::{
     command::Commands,
@@ -34,13 +34,13 @@ pub(super) struct View<'a> {
     /// it; otherwise the form would write an intention for the local service of that name.
     peers: Vec<&'a str>,
     /// `true` if Deny is selected.
-    denies: bool,
+    is_deny: bool,
     description: &'a str,
     may_write: bool,
     bar: FilterBar,
     is_filtered: bool,
     rows: Vec<Row<'a>>,
-    foot: ListFooter,
+    footer: ListFooter,
     save: Button,
     commands: Commands,
     dialog: String,
@@ -68,7 +68,7 @@ impl<'a> View<'a> {
         let mut rows: Vec<Row<'a>> =
             data.rules.iter().filter(matches_search).map(|rule| row(context, rule)).collect();
         let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();
-        rows.retain(|row| list.has_status(row.mark.word));
+        rows.retain(|row| list.matches_status(row.mark.word));
         let deleted = match context.dialog() {
             Some(Dialog::Delete(id)) => {
                 let is_target =
@@ -85,16 +85,16 @@ impl<'a> View<'a> {
         });
         // The form cannot represent L7 permissions, so preselect Deny, which grants no additional
         // access.
-        let denies = edited.is_some_and(|rule| rule.effect != Effect::Allow);
+        let is_deny = edited.is_some_and(|rule| rule.effect != Effect::Allow);
         let description = edited.map_or("", |rule| &*rule.description);
-        let known = context.data.peers.iter().map(|peer| &*peer.name);
+        let peer_names = context.data.peers.iter().map(|peer| &*peer.name);
         let mut peers: Vec<&str> =
-            known.filter(|peer| !peer.eq_ignore_ascii_case(&draft.peer)).collect();
+            peer_names.filter(|peer| !peer.eq_ignore_ascii_case(&draft.peer)).collect();
         peers.extend(Some(&*draft.peer).filter(|peer| !peer.is_empty()));
         peers.sort_unstable();
         Self {
             peers,
-            denies,
+            is_deny,
             description,
             may_write: context.missing_permission(UiAction::WriteIntentions).is_none(),
             context,
@@ -104,14 +104,16 @@ impl<'a> View<'a> {
             bar: FilterBar::new(context, "intentions", "Search source or destination", &statuses)
                 .with_clusters(context, "intentions"),
             is_filtered: *list != ListOptions::default(),
-            foot: ListFooter::truncate(context, "intentions", &mut rows),
+            footer: ListFooter::truncate(context, "intentions", &mut rows),
             rows,
             save: Button::submit(
                 "Save intention",
                 context.missing_permission(UiAction::WriteIntentions),
             ),
-            commands: commands(context, draft, if denies { "deny" } else { "allow" }),
-            dialog: deleted.map(|rule| delete(context, rule).to_string()).unwrap_or_default(),
+            commands: commands(context, draft, if is_deny { "deny" } else { "allow" }),
+            dialog: deleted
+                .map(|rule| delete_dialog(context, rule).to_string())
+                .unwrap_or_default(),
         }
     }
 
@@ -131,31 +133,39 @@ fn row<'a>(context: &RenderContext<'_>, rule: &'a Rule) -> Row<'a> {
         Effect::Allow | Effect::Deny if is_editable => {
             let Rule { peer, source, destination, .. } = rule.clone();
             let draft = IntentionDraft { peer, source, destination };
-            menu.edit_link("Edit", context.to("intentions") + &draft.query("?"))
+            menu.with_edit_link("Edit", context.href("intentions") + &draft.query("?"))
         }
         _ => menu,
     };
-    let menu = menu.delete(context.to("intentions") + &Dialog::Delete(id.as_str().into()).query());
+    let menu =
+        menu.with_delete(context.href("intentions") + &Dialog::Delete(id.as_str().into()).query());
     Row {
         rule,
-        caller: if is_editable { caller(&rule.source) } else { caller(&rule.source_name()) },
+        caller: if is_editable {
+            display_name(&rule.source)
+        } else {
+            display_name(&rule.source_name())
+        },
         cluster: ClusterLabel::new(context, &rule.peer),
-        mark: effect(rule.effect),
+        mark: effect_badge(rule.effect),
         menu,
         id,
     }
 }
 
-fn delete(context: &RenderContext<'_>, rule: &Rule) -> DeleteDialog {
+fn delete_dialog(context: &RenderContext<'_>, rule: &Rule) -> DeleteDialog {
     let (source, destination) = (rule.caller(), rule.destination_name());
-    let query =
-        format!("source={}&destination={}", url::segment(&source), url::segment(&destination));
-    let call = context.call_partition(&format!("/v1/connect/intentions/exact?{query}"));
+    let query = format!(
+        "source={}&destination={}",
+        url::encode_segment(&source),
+        url::encode_segment(&destination)
+    );
+    let api_path = context.partition_api_path(&format!("/v1/connect/intentions/exact?{query}"));
     DeleteDialog {
         name: format!(
             "the intention from {} to {}",
-            caller(&rule.source),
-            caller(&rule.destination)
+            display_name(&rule.source),
+            display_name(&rule.destination)
         ),
         warning: match &*rule.peer {
             "" => "Other intentions or the default policy will then apply to these connections.",
@@ -164,16 +174,16 @@ fn delete(context: &RenderContext<'_>, rule: &Rule) -> DeleteDialog {
             }
         },
         consequences: Vec::new(),
-        back: context.to("intentions"),
-        then: context.to("intentions"),
+        back_url: context.href("intentions"),
+        then: context.href("intentions"),
         message: "Deleted the intention".to_owned(),
         commands: Commands::new(format!(
             "consul intention delete{} {}",
             context.partition_flag(),
-            arguments(&[&source, &destination])
+            quote_arguments(&[&source, &destination])
         ))
-        .and_delete(context, &call),
-        call,
+        .add_curl_delete(context, &api_path),
+        api_path,
     }
 }
 
@@ -191,23 +201,26 @@ fn commands(context: &RenderContext<'_>, draft: &IntentionDraft, action: &str) -
     if !peer.is_empty() {
         body["SourcePeer"] = peer.as_str().into();
     }
-    let query =
-        format!("source={}&destination={}", url::segment(&source), url::segment(&destination));
-    let call = context.call(&format!("/v1/connect/intentions/exact?{query}"));
+    let query = format!(
+        "source={}&destination={}",
+        url::encode_segment(&source),
+        url::encode_segment(&destination)
+    );
+    let api_path = context.api_path(&format!("/v1/connect/intentions/exact?{query}"));
     Commands::new("Kind = \"service-intentions\"\nName = ")
         .append_bound_in_file("DestinationName", &destination)
-        .then("\nSources = [\n  {\n    Name   = ")
+        .append("\nSources = [\n  {\n    Name   = ")
         .append_bound_in_file("SourceName", &source)
-        .then("\n    Peer   = ")
+        .append("\n    Peer   = ")
         .append_bound_in_file("SourcePeer", &peer)
-        .then("\n    Action = ")
+        .append("\n    Action = ")
         .append_bound_in_file("Action", action)
-        .then("\n  }\n]")
-        .and(format!("consul config write{} intentions.hcl", context.flags()))
-        .and(context.curl("--request PUT --data "))
+        .append("\n  }\n]")
+        .add_command(format!("consul config write{} intentions.hcl", context.flags()))
+        .add_command(context.curl_prefix("--request PUT --data "))
         .append_bound("body", quoted(&body.to_string()))
-        .then(" \\\n  ")
-        .append_bound("call", quoted(&context.url(&call)))
+        .append(" \\\n  ")
+        .append_bound("call", quoted(&context.url(&api_path)))
         .with_note(
             "This file replaces all intentions for the destination, so include its existing \
              sources.",

@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::HtmlSafe};
 use model::{KvEntry, Session};
-use syntax::shell::{arguments, quoted};
+use syntax::shell::{quote_arguments, quoted};
 
 use super::{button::Button, delete::DeleteDialog, form_error::FormError};
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
 /// The editor for an existing key.
 #[derive(Clone, Debug, Template)]
 #[template(path = "key.html")]
-pub(super) struct Editor<'a> {
+pub(super) struct KeyEditor<'a> {
     context: &'a RenderContext<'a>,
     key: &'a str,
     name: &'a str,
@@ -29,40 +29,40 @@ pub(super) struct Editor<'a> {
     /// The session that holds the key's lock.
     holder: Option<&'a Session>,
     index: u64,
-    call: String,
+    api_path: String,
     may_write: bool,
     save: Button,
     delete: Button,
     commands: Commands,
 }
 
-impl HtmlSafe for Editor<'_> {}
+impl HtmlSafe for KeyEditor<'_> {}
 
 /// The form for a new key.
 #[derive(Clone, Debug, Template)]
 #[template(path = "new_key.html")]
-pub(super) struct NewKey<'a> {
+pub(super) struct NewKeyForm<'a> {
     folder: &'a str,
-    call: String,
+    api_path: String,
     then: String,
     save: Button,
     commands: Commands,
 }
 
-impl HtmlSafe for NewKey<'_> {}
+impl HtmlSafe for NewKeyForm<'_> {}
 
-impl<'a> Editor<'a> {
+impl<'a> KeyEditor<'a> {
     pub(super) fn new(
         context: &'a RenderContext<'a>,
         entry: &'a KvEntry,
         holder: Option<&'a Session>,
     ) -> Self {
         let (key, index) = (&*entry.key, entry.modify_index);
-        let (text, is_crlf) = editable(&entry.value);
+        let (text, is_crlf) = editable_text(&entry.value);
         // Preserve the key's flags, which belong to the application.
         let flags = entry.flags;
-        let call =
-            context.call(&format!("/v1/kv/{}?cas={index}&flags={flags}", url::api_path(key)));
+        let api_path = context
+            .api_path(&format!("/v1/kv/{}?cas={index}&flags={flags}", url::encode_api_path(key)));
         Self {
             context,
             key,
@@ -78,42 +78,43 @@ impl<'a> Editor<'a> {
             save: Button::submit("Save", context.missing_permission(UiAction::WriteKeys)),
             delete: Button::dialog(
                 "Delete",
-                context.to(&format!("kv/{}/edit", url::path(key)))
+                context.href(&format!("kv/{}/edit", url::encode_path(key)))
                     + &Dialog::Delete(entry.key.clone()).query(),
                 context.missing_permission(UiAction::WriteKeys),
             ),
             commands: Commands::new(format!(
                 "consul kv get{} {}",
                 context.flags(),
-                arguments(&[key])
+                quote_arguments(&[key])
             ))
-            .and(format!(
+            .add_command(format!(
                 "consul kv put{} -cas -modify-index={index} -flags={flags} {}",
                 context.flags(),
-                arguments(&[key, "@value"])
+                quote_arguments(&[key, "@value"])
             ))
-            .and_curl(
+            .add_curl(
                 context,
                 &format!("{}--request PUT --data-binary @value ", path_as_is_flag(key)),
-                &call,
+                &api_path,
             ),
-            call,
+            api_path,
         }
     }
 }
 
-impl<'a> NewKey<'a> {
+impl<'a> NewKeyForm<'a> {
     pub(super) fn new(context: &RenderContext<'_>, folder: &'a str) -> Self {
-        let example = context.call(&format!("/v1/kv/{}name?cas=0", url::api_path(folder)));
+        let example =
+            context.api_path(&format!("/v1/kv/{}name?cas=0", url::encode_api_path(folder)));
         Self {
             folder,
-            call: context.call("/v1/kv/{+Key}?cas=0"),
-            then: context.to("kv/{+Key}/edit"),
+            api_path: context.api_path("/v1/kv/{+Key}?cas=0"),
+            then: context.href("kv/{+Key}/edit"),
             save: Button::submit("Save", context.missing_permission(UiAction::WriteKeys)),
             commands: Commands::new(format!("consul kv put{} ", context.flags()))
                 .append_bound("Key", quoted(&format!("{folder}name")))
-                .then(" @value")
-                .and(context.curl("--request PUT --data-binary @value "))
+                .append(" @value")
+                .add_command(context.curl_prefix("--request PUT --data-binary @value "))
                 .append_bound("call", quoted(&context.url(&example))),
         }
     }
@@ -122,21 +123,25 @@ impl<'a> NewKey<'a> {
 /// Builds the confirmation dialog for deleting a key.
 pub(super) fn delete(context: &RenderContext<'_>, entry: &KvEntry) -> DeleteDialog {
     let (key, index) = (&*entry.key, entry.modify_index);
-    let call = context.call(&format!("/v1/kv/{}?cas={index}", url::api_path(key)));
+    let api_path = context.api_path(&format!("/v1/kv/{}?cas={index}", url::encode_api_path(key)));
     DeleteDialog {
         name: key.to_owned(),
         warning: "This cannot be undone.",
         consequences: Vec::new(),
-        back: context.to(&format!("kv/{}/edit", url::path(key))),
-        then: context.to(&format!("kv/{}", url::path(parent_folder(key)))),
+        back_url: context.href(&format!("kv/{}/edit", url::encode_path(key))),
+        then: context.href(&format!("kv/{}", url::encode_path(parent_folder(key)))),
         message: format!("Deleted {key}"),
         commands: Commands::new(format!(
             "consul kv delete{} -cas -modify-index={index} {}",
             context.flags(),
-            arguments(&[key])
+            quote_arguments(&[key])
         ))
-        .and_curl(context, &format!("{}--request DELETE ", path_as_is_flag(key)), &call),
-        call,
+        .add_curl(
+            context,
+            &format!("{}--request DELETE ", path_as_is_flag(key)),
+            &api_path,
+        ),
+        api_path,
     }
 }
 
@@ -147,7 +152,7 @@ fn path_as_is_flag(key: &str) -> &'static str {
 
 /// Returns the value as text if it round-trips through a text area byte for byte, and `true` if it
 /// uses CRLF line endings, which browsers convert to LF.
-fn editable(value: &[u8]) -> (Option<String>, bool) {
+fn editable_text(value: &[u8]) -> (Option<String>, bool) {
     let Ok(text) = std::str::from_utf8(value) else { return (None, false) };
     let (line_feeds, carriage_returns) = (text.matches('\n').count(), text.matches('\r').count());
     let is_crlf = carriage_returns > 0
@@ -171,10 +176,10 @@ mod tests {
 
     #[test]
     fn only_values_that_round_trip_are_editable() {
-        assert_eq!(editable(b"a\nb"), (Some("a\nb".to_owned()), false));
-        assert_eq!(editable(b"a\r\nb"), (Some("a\r\nb".to_owned()), true));
+        assert_eq!(editable_text(b"a\nb"), (Some("a\nb".to_owned()), false));
+        assert_eq!(editable_text(b"a\r\nb"), (Some("a\r\nb".to_owned()), true));
         for value in [&b"a\rb"[..], b"a\r\nb\n", b"a\0", &[0x9f]] {
-            assert_eq!(editable(value).0, None, "{value:?}");
+            assert_eq!(editable_text(value).0, None, "{value:?}");
         }
     }
 }

@@ -7,7 +7,7 @@ use super::{
     ICONS,
     button::Button,
     footer::ListFooter,
-    key::{Editor, NewKey, delete, size},
+    key::{KeyEditor, NewKeyForm, delete, size},
 };
 use crate::{
     command::Commands,
@@ -29,7 +29,7 @@ pub(super) struct View<'a> {
     add: Button,
     search: String,
     rows: Vec<Row<'a>>,
-    foot: ListFooter,
+    footer: ListFooter,
     editor: String,
     commands: Commands,
     dialog: String,
@@ -39,7 +39,7 @@ struct Row<'a> {
     id: String,
     name: &'a str,
     /// URL of the row's page; empty if a browser would normalize it to another path.
-    to: String,
+    href: String,
     is_open: bool,
     /// Formatted size of the value; empty for a folder.
     size: String,
@@ -48,20 +48,20 @@ struct Row<'a> {
 impl<'a> View<'a> {
     pub(super) fn new(context: &'a RenderContext<'a>, keys: &'a Keys) -> Self {
         let (folder, list) = (&*keys.folder, &context.data.page.list);
-        let to_folder = |folder: &str| context.to(&format!("kv/{}", url::path(folder)));
+        let folder_url = |folder: &str| context.href(&format!("kv/{}", url::encode_path(folder)));
         let open = match &keys.open {
             KeySelection::Key(entry, _) => &*entry.key,
             _ => "",
         };
         let found = keys.rows.iter().filter(|row| list.matches("", [&*row.key]));
         let mut rows: Vec<Row<'a>> = found.map(|key| row(context, folder, open, key)).collect();
-        let mut path = parents(folder);
+        let mut path = breadcrumbs(folder);
         let title = path.pop().map(|(name, _)| name).unwrap_or_default();
         let editor = match &keys.open {
-            KeySelection::New => NewKey::new(context, folder).to_string(),
-            KeySelection::Nothing => String::new(),
+            KeySelection::New => NewKeyForm::new(context, folder).to_string(),
+            KeySelection::Empty => String::new(),
             KeySelection::Key(entry, holder) => {
-                Editor::new(context, entry, holder.as_deref()).to_string()
+                KeyEditor::new(context, entry, holder.as_deref()).to_string()
             }
         };
         let dialog = match (context.dialog(), &keys.open) {
@@ -73,10 +73,12 @@ impl<'a> View<'a> {
         let commands = match editor.is_empty() {
             true => {
                 Commands::new(format!("consul kv get{} -keys {}", context.flags(), quoted(folder)))
-                    .and_get(
+                    .add_curl_get(
                         context,
-                        &context
-                            .call(&format!("/v1/kv/{}?keys&separator=/", url::api_path(folder))),
+                        &context.api_path(&format!(
+                            "/v1/kv/{}?keys&separator=/",
+                            url::encode_api_path(folder)
+                        )),
                     )
             }
             false => Commands::default(),
@@ -88,14 +90,18 @@ impl<'a> View<'a> {
             context,
             icons: ICONS,
             title,
-            path: path.into_iter().map(|(name, folder)| (name, to_folder(folder))).collect(),
+            path: path.into_iter().map(|(name, folder)| (name, folder_url(folder))).collect(),
             add: Button::link(
                 "Add key",
-                to_folder(folder) + "create",
+                folder_url(folder) + "create",
                 context.missing_permission(UiAction::WriteKeys),
             ),
             search: format!("{}{page_path}{}", context.shell.base, text.query()),
-            foot: ListFooter::truncate(context, &format!("kv/{}", url::path(folder)), &mut rows),
+            footer: ListFooter::truncate(
+                context,
+                &format!("kv/{}", url::encode_path(folder)),
+                &mut rows,
+            ),
             rows,
             editor,
             commands,
@@ -105,7 +111,7 @@ impl<'a> View<'a> {
 }
 
 /// Returns the name and path of each folder from the root down to `folder`.
-fn parents(folder: &str) -> Vec<(&str, &str)> {
+fn breadcrumbs(folder: &str) -> Vec<(&str, &str)> {
     let ends = folder.match_indices('/').map(|(index, _)| index);
     let mut start = 0;
     ends.map(|end| {
@@ -117,7 +123,7 @@ fn parents(folder: &str) -> Vec<(&str, &str)> {
 }
 
 fn row<'a>(context: &RenderContext<'_>, folder: &str, open: &str, row: &'a KeyRow) -> Row<'a> {
-    let (key, escaped) = (&*row.key, url::path(&row.key));
+    let (key, escaped) = (&*row.key, url::encode_path(&row.key));
     let path = match row.size {
         None => format!("kv/{escaped}"),
         Some(_) => format!("kv/{escaped}/edit"),
@@ -126,7 +132,7 @@ fn row<'a>(context: &RenderContext<'_>, folder: &str, open: &str, row: &'a KeyRo
     Row {
         id: url::element_id(if row.size.is_some() { "k" } else { "f" }, &[key]),
         name: if name.is_empty() { "(this folder)" } else { name },
-        to: if url::is_normalized(key) { context.to(&path) } else { String::new() },
+        href: if url::is_normalized(key) { context.href(&path) } else { String::new() },
         is_open: key == open,
         size: row.size.map(size).unwrap_or_default(),
     }

@@ -4,7 +4,7 @@ use askama::Template;
 use serde_json::json;
 
 use super::ICONS;
-use crate::{context::RenderContext, data::Provider};
+use crate::{context::RenderContext, data::OidcProvider};
 
 #[derive(Template)]
 #[template(path = "login.html")]
@@ -16,9 +16,9 @@ pub(super) struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(context: &'a RenderContext<'a>, providers: &'a [Provider]) -> Self {
+    pub(super) fn new(context: &'a RenderContext<'a>, providers: &'a [OidcProvider]) -> Self {
         let tenancy = &context.data.page.location.tenancy;
-        let to_button = |provider: &'a Provider| {
+        let to_button = |provider: &'a OidcProvider| {
             let method = json!({
                 "AuthMethod": provider.method,
                 "Partition": tenancy.partition,

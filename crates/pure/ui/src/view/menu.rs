@@ -8,16 +8,16 @@ use askama::{Template, filters::HtmlSafe};
 pub(super) struct Menu {
     /// HTML `id` of the element that names the row's object.
     label_id: String,
-    items: Vec<Item>,
+    items: Vec<MenuItem>,
     missing_permission: Option<String>,
 }
 
 impl HtmlSafe for Menu {}
 
 #[derive(Clone, Debug)]
-struct Item {
+struct MenuItem {
     text: &'static str,
-    to: String,
+    href: String,
     opens_dialog: bool,
     /// `true` for a delete action, which is set apart from the others.
     is_destructive: bool,
@@ -36,10 +36,10 @@ impl Menu {
     }
 
     /// Adds a link to a read-only view.
-    pub(super) fn link(mut self, text: &'static str, to: String) -> Self {
-        self.items.push(Item {
+    pub(super) fn with_link(mut self, text: &'static str, href: String) -> Self {
+        self.items.push(MenuItem {
             text,
-            to,
+            href,
             opens_dialog: false,
             is_destructive: false,
             missing_permission: None,
@@ -48,27 +48,27 @@ impl Menu {
     }
 
     /// Adds a link to an edit form.
-    pub(super) fn edit_link(self, text: &'static str, to: String) -> Self {
-        self.item(text, to, false, false)
+    pub(super) fn with_edit_link(self, text: &'static str, href: String) -> Self {
+        self.item(text, href, false, false)
     }
 
-    pub(super) fn dialog(self, text: &'static str, to: String) -> Self {
-        self.item(text, to, true, false)
+    pub(super) fn with_dialog(self, text: &'static str, href: String) -> Self {
+        self.item(text, href, true, false)
     }
 
-    pub(super) fn delete(self, to: String) -> Self {
-        self.item("Delete", to, true, true)
+    pub(super) fn with_delete(self, href: String) -> Self {
+        self.item("Delete", href, true, true)
     }
 
     fn item(
         mut self,
         text: &'static str,
-        to: String,
+        href: String,
         opens_dialog: bool,
         is_destructive: bool,
     ) -> Self {
         let missing_permission = self.missing_permission.clone();
-        self.items.push(Item { text, to, opens_dialog, is_destructive, missing_permission });
+        self.items.push(MenuItem { text, href, opens_dialog, is_destructive, missing_permission });
         self
     }
 }

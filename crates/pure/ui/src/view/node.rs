@@ -6,7 +6,7 @@ use askama::Template;
 use model::{NodeService, Session};
 use syntax::shell::quoted;
 
-use super::{ICONS, checks::Checks, cluster::ClusterLabel, freshness::FreshnessLabel, joined};
+use super::{ICONS, checks::CheckTable, cluster::ClusterLabel, freshness::FreshnessLabel, joined};
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
@@ -26,8 +26,8 @@ pub(super) struct View<'a> {
     instances: Vec<(&'a NodeService, Badge)>,
     cluster: ClusterLabel,
     /// Age of the imported data; `None` for a local node.
-    fresh: Option<FreshnessLabel>,
-    checks: Checks<'a>,
+    freshness: Option<FreshnessLabel>,
+    checks: CheckTable<'a>,
     commands: Commands,
 }
 
@@ -49,7 +49,7 @@ impl<'a> View<'a> {
             let worst = by_instance.get(&key).map_or(node_health, |worst| node_health.max(*worst));
             Badge::health((!is_stale).then_some(worst))
         };
-        let instances = node.services.iter().map(|one| (&**one, health(one))).collect();
+        let instances = node.services.iter().map(|service| (&**service, health(service))).collect();
         let name = &node.node.node;
         let commands = match location.peer.is_empty() {
             true => Commands::new(format!(
@@ -61,9 +61,9 @@ impl<'a> View<'a> {
         };
         let peer_query = match &*location.peer {
             "" => String::new(),
-            peer => format!("?peer={}", url::segment(peer)),
+            peer => format!("?peer={}", url::encode_segment(peer)),
         };
-        let path = format!("/v1/catalog/node/{}{peer_query}", url::segment(name));
+        let path = format!("/v1/catalog/node/{}{peer_query}", url::encode_segment(name));
         Self {
             context,
             icons: ICONS,
@@ -71,9 +71,9 @@ impl<'a> View<'a> {
             mark: Badge::health((!is_stale).then_some(node_health)),
             instances,
             cluster: ClusterLabel::new(context, &location.peer),
-            fresh: peer.map(|peer| FreshnessLabel::new(context, peer)),
-            checks: Checks::new(node.checks.iter().map(|check| &**check), is_stale),
-            commands: commands.and_get(context, &context.call(&path)),
+            freshness: peer.map(|peer| FreshnessLabel::new(context, peer)),
+            checks: CheckTable::new(node.checks.iter().map(|check| &**check), is_stale),
+            commands: commands.add_curl_get(context, &context.api_path(&path)),
         }
     }
 

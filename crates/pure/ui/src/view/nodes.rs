@@ -5,7 +5,7 @@ use askama::Template;
 use super::{
     ICONS,
     bar::FilterBar,
-    cluster::{ClusterLabel, health},
+    cluster::{ClusterLabel, health_with_note},
     footer::ListFooter,
     note::Note,
     sources::ImportSources,
@@ -24,7 +24,7 @@ pub(super) struct View<'a> {
     icons: &'static str,
     bar: FilterBar,
     rows: Vec<Row<'a>>,
-    foot: ListFooter,
+    footer: ListFooter,
     sources: ImportSources,
     commands: Commands,
 }
@@ -44,9 +44,9 @@ impl<'a> View<'a> {
         let mut rows: Vec<Row<'a>> =
             nodes.iter().filter(matches_search).map(|node| row(context, node)).collect();
         let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();
-        rows.retain(|row| list.has_status(row.mark.word));
+        rows.retain(|row| list.matches_status(row.mark.word));
         rows.sort_by_key(|row| {
-            let urgency = if list.sort == Sort::Name { 0 } else { row.mark.tone.urgency() };
+            let urgency = if list.sort == Sort::Name { 0 } else { row.mark.tone.sort_key() };
             (urgency, &row.node.name, &row.node.peer)
         });
         Self {
@@ -54,22 +54,22 @@ impl<'a> View<'a> {
             icons: ICONS,
             bar: FilterBar::new(context, "nodes", "Search name or address", &statuses)
                 .with_clusters(context, "nodes"),
-            foot: ListFooter::truncate(context, "nodes", &mut rows),
+            footer: ListFooter::truncate(context, "nodes", &mut rows),
             rows,
             sources: ImportSources::new(context),
             commands: Commands::new(format!("consul catalog nodes{}", context.partition_flag()))
-                .and_get(context, &context.call_partition("/v1/catalog/nodes")),
+                .add_curl_get(context, &context.partition_api_path("/v1/catalog/nodes")),
         }
     }
 }
 
 fn row<'a>(context: &RenderContext<'_>, node: &'a NodeRow) -> Row<'a> {
-    let note = match (&node.trouble, node.failing) {
+    let note = match (&node.trouble, node.failing_count) {
         (Some(check), _) => Note::new(&**check),
         (None, 0) => Note::default(),
         (None, 1) => Note::new("1 failing instance"),
         (None, failing) => Note::new(format!("{failing} failing instances")),
     };
-    let (mark, note) = health(context, &node.peer, node.status, note);
+    let (mark, note) = health_with_note(context, &node.peer, node.status, note);
     Row { node, cluster: ClusterLabel::new(context, &node.peer), mark, note }
 }

@@ -21,11 +21,11 @@ impl Note {
         Self { text: text.into(), ..Self::default() }
     }
 
-    pub(super) fn with_link(self, to: String, word: &'static str) -> Self {
-        Self { step: Some((to, word)), ..self }
+    pub(super) fn with_link(self, to: String, label: &'static str) -> Self {
+        Self { step: Some((to, label)), ..self }
     }
 
-    pub(super) fn with_dialog(self, to: String, word: &'static str) -> Self {
-        Self { step: Some((to, word)), opens_dialog: true, ..self }
+    pub(super) fn with_dialog(self, to: String, label: &'static str) -> Self {
+        Self { step: Some((to, label)), opens_dialog: true, ..self }
     }
 }

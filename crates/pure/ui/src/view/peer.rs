@@ -13,16 +13,16 @@ use super::{
     freshness::FreshnessLabel,
     joined,
     menu::Menu,
-    peer_dialogs::delete,
+    peer_dialogs::delete_dialog,
     peers::menu,
-    steps::{Step, steps},
+    steps::{SetupStep, steps},
     trouble::Trouble,
 };
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
     data::{ExportRow, Peer, PeerRow, ServiceRow, UiAction},
-    page::{Dialog, Tab, Topic},
+    page::{Dialog, PageKind, Tab},
     url,
 };
 
@@ -36,10 +36,10 @@ pub(super) struct View<'a> {
     menu: Menu,
     mark: Badge,
     trouble: Option<Trouble>,
-    fresh: FreshnessLabel,
+    freshness: FreshnessLabel,
     tab: Tab,
     tabs: Vec<TabLink>,
-    steps: Vec<Step>,
+    steps: Vec<SetupStep>,
     export: Button,
     commands: Commands,
     dialog: String,
@@ -47,7 +47,7 @@ pub(super) struct View<'a> {
 
 struct TabLink {
     word: &'static str,
-    to: String,
+    href: String,
     count: Option<usize>,
     is_current: bool,
 }
@@ -55,12 +55,12 @@ struct TabLink {
 impl<'a> View<'a> {
     pub(super) fn new(context: &'a RenderContext<'a>, row: &'a PeerRow, peer: &'a Peer) -> Self {
         let tab = match context.data.page.topic {
-            Topic::Peer { tab, .. } => tab,
+            PageKind::Peer { tab, .. } => tab,
             _ => Tab::Overview,
         };
         let link = |target: Tab, word: &'static str, count: Option<usize>| TabLink {
             word,
-            to: context.to_peer(&peer.name, target),
+            href: context.peer_url(&peer.name, target),
             count,
             is_current: target == tab,
         };
@@ -69,12 +69,12 @@ impl<'a> View<'a> {
             link(Tab::Imported, "Imported services", Some(peer.imported.len())),
             link(Tab::Exported, "Exported services", Some(peer.exported.len())),
         ];
-        if row.dials {
+        if row.is_dialer {
             tabs.push(link(Tab::Addresses, "Server addresses", Some(peer.addresses.len())));
         }
         let dialog = match context.dialog() {
             Some(Dialog::Delete(_)) => {
-                delete(context, row, context.to_peer(&peer.name, tab)).to_string()
+                delete_dialog(context, row, context.peer_url(&peer.name, tab)).to_string()
             }
             _ => String::new(),
         };
@@ -86,13 +86,13 @@ impl<'a> View<'a> {
             menu: menu(context, row, "peer-title".to_owned()),
             mark: Badge::peer(row),
             trouble: Trouble::for_peer(row),
-            fresh: FreshnessLabel::new(context, row),
+            freshness: FreshnessLabel::new(context, row),
             tab,
             tabs,
             steps: steps(context, row, peer),
             export: Button::link(
                 "Export services",
-                context.to(&format!("peers/{}/export", url::segment(&peer.name))),
+                context.href(&format!("peers/{}/export", url::encode_segment(&peer.name))),
                 context.missing_permission(UiAction::ExportServices),
             )
             .main(peer.exported.is_empty()),
@@ -106,7 +106,7 @@ impl<'a> View<'a> {
         Badge::health((!self.row.is_stale()).then_some(service.status))
     }
 
-    fn lane(&self) -> Safe<&'static str> {
+    fn tone_attribute(&self) -> Safe<&'static str> {
         Safe(if self.row.is_stale() { r#" data-tone="bad""# } else { "" })
     }
 
@@ -126,15 +126,17 @@ impl<'a> View<'a> {
 /// Builds the commands equivalent to the open tab.
 fn commands(context: &RenderContext<'_>, name: &str, tab: Tab) -> Commands {
     let (flags, word) = (context.partition_flag(), quoted(name));
-    let escaped = url::segment(name);
+    let escaped = url::encode_segment(name);
     match tab {
-        Tab::Imported => Commands::default()
-            .and_get(context, &context.call(&format!("/v1/health/service/?peer={escaped}"))),
+        Tab::Imported => Commands::default().add_curl_get(
+            context,
+            &context.api_path(&format!("/v1/health/service/?peer={escaped}")),
+        ),
         Tab::Exported => {
             Commands::new(format!("consul peering exported-services -name {word}{flags}"))
-                .and_get(context, &context.call("/v1/exported-services"))
+                .add_curl_get(context, &context.api_path("/v1/exported-services"))
         }
         _ => Commands::new(format!("consul peering read -name {word}{flags}"))
-            .and_get(context, &context.call(&format!("/v1/peering/{escaped}"))),
+            .add_curl_get(context, &context.api_path(&format!("/v1/peering/{escaped}"))),
     }
 }

@@ -15,7 +15,7 @@ const NAME_PATTERN: &str = r"[a-z0-9]([a-z0-9\-]*[a-z0-9])?";
 #[template(path = "dialog_add.html")]
 pub(super) struct AddPeerDialog<'a> {
     context: &'a RenderContext<'a>,
-    establishes: bool,
+    is_establish: bool,
     name: &'a str,
     /// `true` if a token was already generated for this peer.
     is_regeneration: bool,
@@ -31,25 +31,25 @@ impl HtmlSafe for AddPeerDialog<'_> {}
 impl<'a> AddPeerDialog<'a> {
     /// Returns the dialog if the page's URL opens it.
     pub(super) fn from_url(context: &'a RenderContext<'a>) -> Option<Self> {
-        let (name, establishes) = match context.dialog()? {
+        let (name, is_establish) = match context.dialog()? {
             Dialog::Generate { name } => (name, false),
             Dialog::Establish { name } => (name, true),
             Dialog::Delete(_) | Dialog::Clone(_) => return None,
         };
-        let to = |dialog: Dialog| context.to("peers") + &dialog.query();
+        let href = |dialog: Dialog| context.href("peers") + &dialog.query();
         let example_name = if name.is_empty() { "cluster-02" } else { name };
-        let commands = if establishes {
+        let commands = if is_establish {
             establish(context, example_name)
         } else {
             generate(context, example_name)
         };
         Some(Self {
             context,
-            establishes,
+            is_establish,
             name,
-            is_regeneration: context.data.peer(name).is_some_and(|peer| !peer.dials),
-            generate: to(Dialog::Generate { name: name.clone() }),
-            establish: to(Dialog::Establish { name: name.clone() }),
+            is_regeneration: context.data.peer(name).is_some_and(|peer| !peer.is_dialer),
+            generate: href(Dialog::Generate { name: name.clone() }),
+            establish: href(Dialog::Establish { name: name.clone() }),
             commands,
             next: Commands::new(format!(
                 "consul peering establish -name {} -peering-token \"$(cat token)\"",
@@ -63,10 +63,13 @@ fn generate(context: &RenderContext<'_>, name: &str) -> Commands {
     let body = serde_json::json!({ "PeerName": name }).to_string();
     Commands::new("consul peering generate-token -name ")
         .append_bound("PeerName", quoted(name))
-        .then(context.partition_flag())
-        .and(context.curl("--request POST --data "))
+        .append(context.partition_flag())
+        .add_command(context.curl_prefix("--request POST --data "))
         .append_bound("body", quoted(&body))
-        .then(format!(" {}", quoted(&context.url(&context.call_partition("/v1/peering/token")))))
+        .append(format!(
+            " {}",
+            quoted(&context.url(&context.partition_api_path("/v1/peering/token")))
+        ))
 }
 
 /// Builds the `establish` command. It reads the token from a file to keep it out of the shell
@@ -74,12 +77,17 @@ fn generate(context: &RenderContext<'_>, name: &str) -> Commands {
 fn establish(context: &RenderContext<'_>, name: &str) -> Commands {
     Commands::new("consul peering establish -name ")
         .append_bound("PeerName", quoted(name))
-        .then(format!("{} -peering-token \"$(cat token)\"", context.partition_flag()))
+        .append(format!("{} -peering-token \"$(cat token)\"", context.partition_flag()))
 }
 
 /// Builds the confirmation dialog for deleting a peering.
-pub(super) fn delete(context: &RenderContext<'_>, peer: &PeerRow, back: String) -> DeleteDialog {
-    let (name, call) = (&*peer.name, format!("/v1/peering/{}", url::segment(&peer.name)));
+pub(super) fn delete_dialog(
+    context: &RenderContext<'_>,
+    peer: &PeerRow,
+    back_url: String,
+) -> DeleteDialog {
+    let (name, api_path) =
+        (&*peer.name, format!("/v1/peering/{}", url::encode_segment(&peer.name)));
     let count = |count: Option<usize>| count.filter(|count| *count > 0);
     let services =
         |count| if count == 1 { "1 service".to_owned() } else { format!("{count} services") };
@@ -94,15 +102,15 @@ pub(super) fn delete(context: &RenderContext<'_>, peer: &PeerRow, back: String) 
             _ => "This cannot be undone. Peering again requires a new token.",
         },
         consequences: imported.into_iter().chain(exported).collect(),
-        back,
-        then: context.to("peers"),
+        back_url,
+        then: context.href("peers"),
         message: format!("{name} is being deleted"),
         commands: Commands::new(format!(
             "consul peering delete -name {}{}",
             quoted(name),
             context.partition_flag()
         ))
-        .and_delete(context, &context.call_partition(&call)),
-        call: context.call_partition(&call),
+        .add_curl_delete(context, &context.partition_api_path(&api_path)),
+        api_path: context.partition_api_path(&api_path),
     }
 }

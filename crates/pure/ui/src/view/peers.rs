@@ -9,7 +9,7 @@ use super::{
     button::Button,
     menu::Menu,
     note::Note,
-    peer_dialogs::{AddPeerDialog, delete},
+    peer_dialogs::{AddPeerDialog, delete_dialog},
 };
 use crate::{
     command::Commands,
@@ -48,7 +48,7 @@ impl<'a> View<'a> {
         let missing_permission = context.missing_permission(UiAction::ManagePeerings);
         let add = Button::dialog(
             "Add peer connection",
-            context.to("peers?add=generate"),
+            context.href("peers?add=generate"),
             missing_permission,
         )
         .main(true);
@@ -56,14 +56,14 @@ impl<'a> View<'a> {
         let found = context.data.peers.iter().filter(|peer| list.matches("", texts(peer)));
         let mut rows: Vec<Row<'a>> = found.map(|peer| row(context, peer)).collect();
         let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();
-        rows.retain(|row| list.has_status(row.mark.word));
-        if list.sort == Sort::Attention {
-            rows.sort_by_key(|row| urgency(row.peer));
+        rows.retain(|row| list.matches_status(row.mark.word));
+        if list.sort == Sort::Severity {
+            rows.sort_by_key(|row| sort_key(row.peer));
         }
         let dialog = match context.dialog() {
             Some(Dialog::Delete(name)) => {
                 let peer = context.data.peer(name);
-                peer.map(|peer| delete(context, peer, context.to("peers")).to_string())
+                peer.map(|peer| delete_dialog(context, peer, context.href("peers")).to_string())
             }
             _ if can_add => AddPeerDialog::from_url(context).map(|dialog| dialog.to_string()),
             _ => None,
@@ -76,14 +76,14 @@ impl<'a> View<'a> {
             bar: FilterBar::new(context, "peers", "Search name or ID", &statuses),
             rows,
             commands: Commands::new(format!("consul peering list{}", context.partition_flag()))
-                .and_get(context, &context.call_partition("/v1/peerings")),
+                .add_curl_get(context, &context.partition_api_path("/v1/peerings")),
             dialog: dialog.unwrap_or_default(),
         }
     }
 }
 
 /// Returns the sort key that puts peers that need attention first.
-fn urgency(peer: &PeerRow) -> u8 {
+fn sort_key(peer: &PeerRow) -> u8 {
     match peer.state {
         PeeringState::Failing => 0,
         PeeringState::Active if peer.is_degraded() => 1,
@@ -107,26 +107,27 @@ fn row<'a>(context: &RenderContext<'_>, peer: &'a PeerRow) -> Row<'a> {
 
 /// Builds a peer's action menu. A peering that is being deleted can only be viewed.
 pub(super) fn menu(context: &RenderContext<'_>, peer: &PeerRow, label_id: String) -> Menu {
-    let to = |dialog: Dialog| context.to("peers") + &dialog.query();
+    let dialog_url = |dialog: Dialog| context.href("peers") + &dialog.query();
     let name = &peer.name;
     let menu = Menu::new(label_id)
-        .link("View", context.to_peer(name, Tab::Overview))
+        .with_link("View", context.peer_url(name, Tab::Overview))
         .with_missing_permission(context.missing_permission(UiAction::ManagePeerings));
     if peer.state == PeeringState::Deleting {
         return menu;
     }
-    let menu = match peer.dials {
+    let menu = match peer.is_dialer {
         true => menu,
-        false => menu.dialog("Regenerate token", to(Dialog::Generate { name: name.clone() })),
+        false => menu
+            .with_dialog("Regenerate token", dialog_url(Dialog::Generate { name: name.clone() })),
     };
-    menu.delete(to(Dialog::Delete(name.clone())))
+    menu.with_delete(dialog_url(Dialog::Delete(name.clone())))
 }
 
 /// Describes a peer's problem and links to the next step.
 fn note(context: &RenderContext<'_>, peer: &PeerRow) -> Note {
     let trouble = || peer.trouble.clone().unwrap_or_default();
-    let page = || context.to_peer(&peer.name, Tab::Overview);
-    let to = |dialog: Dialog| context.to("peers") + &dialog.query();
+    let page = || context.peer_url(&peer.name, Tab::Overview);
+    let dialog_url = |dialog: Dialog| context.href("peers") + &dialog.query();
     match peer.state {
         PeeringState::Failing if peer.trouble.is_some() => {
             Note::new(trouble()).with_link(page(), "Troubleshoot")
@@ -143,7 +144,7 @@ fn note(context: &RenderContext<'_>, peer: &PeerRow) -> Note {
             if context.missing_permission(UiAction::ManagePeerings).is_none() =>
         {
             Note::new("The peer deleted this peering.")
-                .with_dialog(to(Dialog::Delete(peer.name.clone())), "Delete local peering")
+                .with_dialog(dialog_url(Dialog::Delete(peer.name.clone())), "Delete local peering")
         }
         PeeringState::Terminated => Note::new("The peer deleted this peering."),
         PeeringState::Deleting | PeeringState::Active => Note::default(),

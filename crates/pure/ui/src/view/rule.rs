@@ -6,7 +6,7 @@ use crate::{
 };
 
 /// Returns the badge for an intention's effect.
-pub(super) const fn effect(effect: Effect) -> Badge {
+pub(super) const fn effect_badge(effect: Effect) -> Badge {
     match effect {
         Effect::Allow => Badge::wide(Tone::Rule, "allow", "Allow"),
         Effect::Deny => Badge::wide(Tone::Rule, "deny", "Deny"),
@@ -15,6 +15,6 @@ pub(super) const fn effect(effect: Effect) -> Badge {
 }
 
 /// Returns a service's display name, spelling out the `*` wildcard.
-pub(super) fn caller(name: &str) -> String {
+pub(super) fn display_name(name: &str) -> String {
     if name == "*" { "All services (*)".to_owned() } else { name.to_owned() }
 }

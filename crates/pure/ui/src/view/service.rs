@@ -7,7 +7,7 @@ use model::CheckServiceNode;
 use syntax::shell::quoted;
 
 use super::{
-    ICONS, button::Button, callers::CallerTable, checks::Checks, cluster::ClusterLabel,
+    ICONS, button::Button, callers::CallerTable, checks::CheckTable, cluster::ClusterLabel,
     footer::ListFooter, freshness::FreshnessLabel, joined,
 };
 use crate::{
@@ -28,13 +28,13 @@ pub(super) struct View<'a> {
     count_label: String,
     cluster: ClusterLabel,
     /// Age of the imported data; `None` for a local service.
-    fresh: Option<FreshnessLabel>,
+    freshness: Option<FreshnessLabel>,
     consumers: Vec<ClusterLabel>,
     tags: String,
     dns: String,
     rows: Vec<Row<'a>>,
-    foot: ListFooter,
-    checks: Checks<'a>,
+    footer: ListFooter,
+    checks: CheckTable<'a>,
     callers: CallerTable,
     /// `true` if the service has instances but none is in the mesh, so clients connect directly.
     is_outside_mesh: bool,
@@ -58,26 +58,26 @@ impl<'a> View<'a> {
         let location = &context.data.page.location;
         let peer = context.data.peer(&location.peer);
         let is_stale = peer.is_some_and(|peer| peer.is_stale());
-        let sidecars = Sidecars::index_from(&service.sidecars);
+        let sidecars = Sidecars::from_instances(&service.sidecars);
         let mut rows: Vec<Row<'a>> = service
             .instances
             .iter()
-            .map(|one| row(one, &sidecars.for_instance(one), is_stale))
+            .map(|item| row(item, &sidecars.for_instance(item), is_stale))
             .collect();
         rows.sort_by(|a, b| b.status.cmp(&a.status).then_with(|| a.id.cmp(&b.id)));
         let passing = rows.iter().filter(|row| !row.status.is_failing()).count();
-        let sidecar_health = Health::worst(service.sidecars.iter().flat_map(|one| &one.checks));
+        let sidecar_health = Health::worst(service.sidecars.iter().flat_map(|item| &item.checks));
         let worst = rows.iter().map(|row| row.status.max(sidecar_health)).max();
-        let is_typical = |one: &CheckServiceNode| one.service.kind.is_empty();
+        let is_typical = |item: &CheckServiceNode| item.service.kind.is_empty();
         let tags: BTreeSet<_> =
             service.instances.iter().flat_map(|instance| &instance.service.tags).cloned().collect();
         let draft =
             IntentionDraft { destination: service.name.clone(), ..IntentionDraft::default() };
-        let escaped = url::segment(&service.name);
+        let escaped = url::encode_segment(&service.name);
         let (peer_query, dns) = match &*location.peer {
             "" => (String::new(), format!("{}.service.consul", service.name)),
             peer => {
-                let peer_query = format!("?peer={}", url::segment(peer));
+                let peer_query = format!("?peer={}", url::encode_segment(peer));
                 (peer_query, format!("{}.service.{peer}.peer.consul", service.name))
             }
         };
@@ -99,7 +99,7 @@ impl<'a> View<'a> {
                 _ => format!("{passing} of {} passing", rows.len()),
             },
             cluster: ClusterLabel::new(context, &location.peer),
-            fresh: peer.map(|peer| FreshnessLabel::new(context, peer)),
+            freshness: peer.map(|peer| FreshnessLabel::new(context, peer)),
             consumers: service
                 .exported_to
                 .iter()
@@ -107,9 +107,9 @@ impl<'a> View<'a> {
                 .collect(),
             tags: joined(&tags),
             dns: if escaped == *service.name { dns } else { String::new() },
-            foot: ListFooter::truncate(context, &format!("services/{escaped}"), &mut rows),
+            footer: ListFooter::truncate(context, &format!("services/{escaped}"), &mut rows),
             rows,
-            checks: Checks::new(
+            checks: CheckTable::new(
                 service
                     .instances
                     .iter()
@@ -122,12 +122,12 @@ impl<'a> View<'a> {
             is_outside_mesh: !service.is_in_mesh && service.instances.iter().any(is_typical),
             allow: Button::link(
                 "Create intention",
-                context.to("intentions") + &draft.query("?"),
+                context.href("intentions") + &draft.query("?"),
                 context.missing_permission(UiAction::WriteIntentions),
             ),
-            commands: commands.and_get(
+            commands: commands.add_curl_get(
                 context,
-                &context.call(&format!("/v1/health/service/{escaped}{peer_query}")),
+                &context.api_path(&format!("/v1/health/service/{escaped}{peer_query}")),
             ),
         }
     }
@@ -140,11 +140,11 @@ fn row<'a>(
 ) -> Row<'a> {
     let (node, service) = (&instance.node, &instance.service);
     let health = |check: &std::sync::Arc<model::HealthCheck>| Health::from_status(&check.status);
-    let sidecar_health = Health::worst(sidecars.iter().flat_map(|one| &one.checks));
+    let sidecar_health = Health::worst(sidecars.iter().flat_map(|item| &item.checks));
     let status = Health::worst(&instance.checks).max(sidecar_health);
     // Skip the sidecars' node checks, which the instance's checks already include.
     let sidecar_checks =
-        sidecars.iter().flat_map(|one| &one.checks).filter(|one| !one.service_id.is_empty());
+        sidecars.iter().flat_map(|item| &item.checks).filter(|item| !item.service_id.is_empty());
     let checks: Vec<_> = instance.checks.iter().chain(sidecar_checks).collect();
     let passing = checks.iter().filter(|check| health(check) == Health::Passing).count();
     let host = if service.address.is_empty() { &node.address } else { &service.address };

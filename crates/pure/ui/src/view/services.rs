@@ -5,7 +5,7 @@ use askama::Template;
 use super::{
     ICONS,
     bar::FilterBar,
-    cluster::{ClusterLabel, health},
+    cluster::{ClusterLabel, health_with_note},
     footer::ListFooter,
     joined,
     note::Note,
@@ -25,7 +25,7 @@ pub(super) struct View<'a> {
     icons: &'static str,
     bar: FilterBar,
     rows: Vec<Row<'a>>,
-    foot: ListFooter,
+    footer: ListFooter,
     sources: ImportSources,
     commands: Commands,
 }
@@ -49,9 +49,9 @@ impl<'a> View<'a> {
         let mut rows: Vec<Row<'a>> =
             services.iter().filter(matches_search).map(|service| row(context, service)).collect();
         let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();
-        rows.retain(|row| list.has_status(row.mark.word));
+        rows.retain(|row| list.matches_status(row.mark.word));
         rows.sort_by_key(|row| {
-            let urgency = if list.sort == Sort::Name { 0 } else { row.mark.tone.urgency() };
+            let urgency = if list.sort == Sort::Name { 0 } else { row.mark.tone.sort_key() };
             (urgency, &row.service.name, &row.service.peer)
         });
         Self {
@@ -59,11 +59,11 @@ impl<'a> View<'a> {
             icons: ICONS,
             bar: FilterBar::new(context, "services", "Search name or tag", &statuses)
                 .with_clusters(context, "services"),
-            foot: ListFooter::truncate(context, "services", &mut rows),
+            footer: ListFooter::truncate(context, "services", &mut rows),
             rows,
             sources: ImportSources::new(context),
             commands: Commands::new(format!("consul catalog services{}", context.flags()))
-                .and_get(context, &context.call("/v1/catalog/services")),
+                .add_curl_get(context, &context.api_path("/v1/catalog/services")),
         }
     }
 }
@@ -73,7 +73,7 @@ fn row<'a>(context: &RenderContext<'_>, service: &'a ServiceRow) -> Row<'a> {
         Some((check, node)) => Note::new(format!("{check} on {node}")),
         None => Note::default(),
     };
-    let (mark, note) = health(context, &service.peer, service.status, note);
+    let (mark, note) = health_with_note(context, &service.peer, service.status, note);
     let exported_to = match service.exported_to.len() {
         0..=3 => joined(&service.exported_to),
         count => format!("{count} peers"),

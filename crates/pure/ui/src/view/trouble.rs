@@ -23,7 +23,7 @@ impl Trouble {
                 "The importing cluster keeps its previous version of that resource.".to_owned(),
             ),
             PeeringState::Active => return None,
-            PeeringState::Failing if peer.dials => (
+            PeeringState::Failing if peer.is_dialer => (
                 format!("Cannot reach any server of {name}."),
                 "Traffic still goes to the last known instances, but changes in the peer are not received. Check that its servers are running and that firewalls allow port 8503 (ports.grpc_tls).".to_owned(),
             ),

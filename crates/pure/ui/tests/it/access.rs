@@ -2,13 +2,13 @@
 
 use model::Timestamp;
 use ui::{
-    Page, PageData, Shell, Visitor,
-    data::{Body, Provider},
+    Page, PageData, Shell, UserIdentity,
+    data::{Body, OidcProvider},
 };
 
 use super::{
     rendered::PAGES,
-    sample::{SECRET, Sample, TOKEN, shell},
+    sample::{SECRET, SampleCluster, TOKEN_ACCESSOR_ID, shell},
 };
 
 /// ACL rules that allow every read and no write.
@@ -20,7 +20,7 @@ key_prefix "" { policy = "read" } session_prefix "" { policy = "read" }
 
 #[test]
 fn read_only_token_disables_actions_and_names_permissions() {
-    let sample = Sample::new();
+    let sample = SampleCluster::new();
     for path in PAGES.iter().filter(|path| **path != "fra1/login") {
         let html = sample.data_with_rules(path, READ_ONLY_RULES).html(&shell());
         let (_, html) = html.split_once("</style>").unwrap();
@@ -43,7 +43,7 @@ fn read_only_token_disables_actions_and_names_permissions() {
 
 #[test]
 fn scoped_permission_enables_only_matching_actions() {
-    let sample = Sample::new();
+    let sample = SampleCluster::new();
     let rules = r#"key_prefix "shop/" { policy = "write" }
         service "orders" { policy = "read" intentions = "write" }
         service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
@@ -57,8 +57,8 @@ fn scoped_permission_enables_only_matching_actions() {
 
 #[test]
 fn notice_reports_filtered_results_and_offers_login() {
-    let sample = Sample::new();
-    let notice_for = |rules: &str, visitor: Visitor| {
+    let sample = SampleCluster::new();
+    let notice_for = |rules: &str, visitor: UserIdentity| {
         let html =
             sample.data_with_rules("fra1/services", rules).html(&Shell { visitor, ..shell() });
         let (_, notice) = html.split_once("id=\"rights\"").unwrap();
@@ -69,43 +69,47 @@ fn notice_reports_filtered_results_and_offers_login() {
     let partial_rules =
         r#"service "orders" { policy = "read" } node_prefix "" { policy = "read" }"#;
     assert!(notice_for(partial_rules, authenticated()).contains("Some results may not be shown"));
-    let denied = notice_for("", Visitor::Anonymous);
+    let denied = notice_for("", UserIdentity::Anonymous);
     assert!(denied.contains("needs service:read and node:read"), "{denied}");
     assert!(denied.contains("/ui/fra1/login?then=fra1%2Fservices"), "{denied}");
     assert!(
-        notice_for(READ_ONLY_RULES, Visitor::InvalidToken)
+        notice_for(READ_ONLY_RULES, UserIdentity::InvalidToken)
             .contains("Your token is no longer valid")
     );
     let html = sample.data_with_rules("fra1/services/orders", "").html(&shell());
     assert!(html.contains("that your token can read"), "{html}");
     // Anonymous updates would immediately remove the invalid-token notice.
-    let invalid_token = Shell { visitor: Visitor::InvalidToken, ..shell() };
+    let invalid_token = Shell { visitor: UserIdentity::InvalidToken, ..shell() };
     let html = sample.data_with_rules("fra1/services", "").html(&invalid_token);
     assert!(html.contains("data-updates=\"\""), "{html}");
 }
 
 #[test]
 fn pages_never_contain_secrets() {
-    let sample = Sample::new();
+    let sample = SampleCluster::new();
     for path in PAGES {
         assert!(!sample.html(path).contains(SECRET), "{path}");
     }
-    let token = sample.html(&format!("fra1/acls/tokens/{TOKEN}"));
-    assert!(token.contains(&format!("data-reads=\"/v1/acl/token/{TOKEN}\"")), "{token}");
+    let token = sample.html(&format!("fra1/acls/tokens/{TOKEN_ACCESSOR_ID}"));
+    assert!(
+        token.contains(&format!("data-reads=\"/v1/acl/token/{TOKEN_ACCESSOR_ID}\"")),
+        "{token}"
+    );
 }
 
 #[test]
 fn curl_commands_send_token_only_with_acls() {
-    let html = |visitor| Sample::new().data("fra1/peers").html(&Shell { visitor, ..shell() });
+    let html =
+        |visitor| SampleCluster::new().data("fra1/peers").html(&Shell { visitor, ..shell() });
     let header = "--header &#34;X-Consul-Token: $CONSUL_HTTP_TOKEN&#34;";
-    assert!(html(Visitor::Anonymous).contains(header));
-    assert!(!html(Visitor::AclsDisabled).contains(header));
+    assert!(html(UserIdentity::Anonymous).contains(header));
+    assert!(!html(UserIdentity::AclsDisabled).contains(header));
 }
 
 #[test]
 fn disabled_acls_hide_login_and_show_instructions() {
-    let shell = Shell { visitor: Visitor::AclsDisabled, ..shell() };
-    let html = |path| Sample::new().data(path).html(&shell);
+    let shell = Shell { visitor: UserIdentity::AclsDisabled, ..shell() };
+    let html = |path| SampleCluster::new().data(path).html(&shell);
     assert!(!html("fra1/peers").contains("Log in"));
     assert!(html("fra1/acls/tokens").contains("ACLs are disabled"));
 }
@@ -113,10 +117,10 @@ fn disabled_acls_hide_login_and_show_instructions() {
 #[test]
 fn provider_button_includes_auth_method_partition() {
     let page = Page::parse("_team/fra1/login", "").unwrap();
-    let mut data = Sample::new().data_for_page(&page);
-    let method = Provider { method: "people".into(), name: "Example".into() };
+    let mut data = SampleCluster::new().data_for_page(&page);
+    let method = OidcProvider { method: "people".into(), name: "Example".into() };
     data.body = Body::Login(vec![method]);
-    let html = data.html(&Shell { visitor: Visitor::Anonymous, ..shell() });
+    let html = data.html(&Shell { visitor: UserIdentity::Anonymous, ..shell() });
     let button = html.lines().find(|line| line.contains("data-provider")).unwrap();
     assert!(button.contains("&#34;Partition&#34;:&#34;team&#34;"), "{button}");
 }
@@ -125,7 +129,7 @@ fn provider_button_includes_auth_method_partition() {
 fn error_page_shows_reason_and_has_no_updates() {
     let page = Page::parse("fra1/kv/app/edit", "").unwrap();
     let data = PageData::error(page, "Permission denied: <b>", Timestamp(0));
-    let html = data.html(&Shell { visitor: Visitor::Anonymous, ..shell() });
+    let html = data.html(&Shell { visitor: UserIdentity::Anonymous, ..shell() });
     assert!(html.contains("Permission denied: &#60;b&#62;") && html.contains("data-updates=\"\""));
     assert!(html.contains("/ui/fra1/login?then=fra1%2Fkv%2Fapp%2Fedit"), "{html}");
 }

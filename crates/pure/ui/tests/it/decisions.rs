@@ -4,38 +4,40 @@ use serde_json::{Value, json};
 use ui::{IntentionPolicy, Shell};
 
 use super::{
-    sample::{Sample, shell},
+    sample::{SampleCluster, shell},
     text::{row, rows},
 };
 
-const EXPORTED: &str = "fra1/peers/ams1/exported-services";
+const EXPORTED_PATH: &str = "fra1/peers/ams1/exported-services";
 
-fn intentions(sample: &mut Sample, name: &str, sources: &Value) {
-    sample.write(&json!({"Kind": "service-intentions", "Name": name, "Sources": sources}));
+fn write_intentions(sample: &mut SampleCluster, name: &str, sources: &Value) {
+    sample.write_config_entry(
+        &json!({"Kind": "service-intentions", "Name": name, "Sources": sources}),
+    );
 }
 
-fn with_policy(allows_local: bool, allows_peers: bool) -> Shell {
+fn shell_with_policy(allows_local: bool, allows_peers: bool) -> Shell {
     Shell { intention_policy: IntentionPolicy { allows_local, allows_peers }, ..shell() }
 }
 
-fn callers(html: &str) -> Vec<String> {
+fn caller_rows(html: &str) -> Vec<String> {
     let (_, section) = html.split_once("id=\"callers\"").unwrap();
     rows(section.split_once("</section>").unwrap().0)
 }
 
-fn form(html: &str) -> &str {
+fn intention_form(html: &str) -> &str {
     html.split_once("<form id=\"rule\"").unwrap().1.split_once("</form>").unwrap().0
 }
 
 #[test]
 fn shows_overridden_intentions_and_default_policy_last() {
-    let mut sample = Sample::empty();
+    let mut sample = SampleCluster::empty();
     sample.register("", "n1", "api", "passing");
     sample.register("", "n1", "db", "passing");
-    intentions(&mut sample, "api", &json!([{"Name": "*", "Action": "deny"}]));
-    intentions(&mut sample, "*", &json!([{"Name": "prometheus", "Action": "allow"}]));
+    write_intentions(&mut sample, "api", &json!([{"Name": "*", "Action": "deny"}]));
+    write_intentions(&mut sample, "*", &json!([{"Name": "prometheus", "Action": "allow"}]));
     assert_eq!(
-        callers(&sample.html("fra1/services/api")),
+        caller_rows(&sample.html("fra1/services/api")),
         [
             "All services (*) fra1 Deny * → api (deny)",
             "prometheus fra1 Deny prometheus → * (allow) is overridden by * → api (deny)",
@@ -43,20 +45,20 @@ fn shows_overridden_intentions_and_default_policy_last() {
         ]
     );
     for (allows, default) in [(true, "Allow"), (false, "Deny")] {
-        let html = sample.data("fra1/services/db").html(&with_policy(allows, false));
+        let html = sample.data("fra1/services/db").html(&shell_with_policy(allows, false));
         let last = format!("Any other source fra1 {default} Default policy");
-        assert_eq!(callers(&html), ["prometheus fra1 Allow prometheus → * (allow)", &last]);
+        assert_eq!(caller_rows(&html), ["prometheus fra1 Allow prometheus → * (allow)", &last]);
     }
 }
 
 #[test]
 fn denies_peer_if_service_is_not_exported() {
-    let mut sample = Sample::new();
+    let mut sample = SampleCluster::new();
     let sources = json!([{"Name": "web", "Peer": "ams1", "Action": "allow"}]);
-    intentions(&mut sample, "invoices", &sources);
-    let html = sample.data("fra1/services/invoices").html(&with_policy(true, true));
+    write_intentions(&mut sample, "invoices", &sources);
+    let html = sample.data("fra1/services/invoices").html(&shell_with_policy(true, true));
     assert_eq!(
-        callers(&html),
+        caller_rows(&html),
         [
             "web ams1 Deny Not exported to ams1; web → invoices (allow) has no effect",
             "Any other source fra1 Allow Default policy",
@@ -67,9 +69,9 @@ fn denies_peer_if_service_is_not_exported() {
 
 #[test]
 fn omits_intentions_hidden_by_acls_and_shows_notice() {
-    let mut sample = Sample::empty();
+    let mut sample = SampleCluster::empty();
     sample.register("", "n1", "api", "passing");
-    intentions(&mut sample, "api", &json!([{"Name": "intruder", "Action": "deny"}]));
+    write_intentions(&mut sample, "api", &json!([{"Name": "intruder", "Action": "deny"}]));
     let rules = r#"service "api" { policy = "read" intentions = "deny" }
         node_prefix "" { policy = "read" }"#;
     let html = sample.data_with_rules("fra1/services/api", rules).html(&shell());
@@ -78,69 +80,70 @@ fn omits_intentions_hidden_by_acls_and_shows_notice() {
 
 #[test]
 fn export_without_sidecar_is_shown_as_outside_mesh() {
-    let mut sample = Sample::new();
+    let mut sample = SampleCluster::new();
     let outside = "products Not in the mesh: intentions do not apply";
-    assert_eq!(row(&sample.html(EXPORTED), "products"), outside);
+    assert_eq!(row(&sample.html(EXPORTED_PATH), "products"), outside);
     assert!(!sample.html("fra1/peers/ams1").contains("No service in the peer may call"));
     assert!(sample.html("fra1/services/products").contains("intentions do not apply"));
     sample.register_sidecar("fra1-app-04", "products", "passing");
-    assert_eq!(row(&sample.html(EXPORTED), "products"), "products none");
+    assert_eq!(row(&sample.html(EXPORTED_PATH), "products"), "products none");
     assert!(sample.html("fra1/peers/ams1").contains("No service in the peer may call products"));
     assert!(!sample.html("fra1/services/products").contains("intentions do not apply"));
 }
 
 #[test]
 fn export_callers_follow_precedence_and_default_policy() {
-    let mut sample = Sample::new();
+    let mut sample = SampleCluster::new();
     sample.register_sidecar("fra1-app-04", "products", "passing");
     let from = |name, action| json!({"Name": name, "Peer": "ams1", "Action": action});
-    let callers_cell = |sample: &Sample, allows_peers| {
-        row(&sample.data(EXPORTED).html(&with_policy(true, allows_peers)), "products")
+    let callers_cell = |sample: &SampleCluster, allows_peers| {
+        row(&sample.data(EXPORTED_PATH).html(&shell_with_policy(true, allows_peers)), "products")
     };
     assert_eq!(callers_cell(&sample, true), "products all services");
-    intentions(&mut sample, "*", &json!([from("audit", "allow")]));
-    intentions(&mut sample, "products", &json!([from("batch", "deny")]));
+    write_intentions(&mut sample, "*", &json!([from("audit", "allow")]));
+    write_intentions(&mut sample, "products", &json!([from("batch", "deny")]));
     assert_eq!(callers_cell(&sample, false), "products audit");
     assert_eq!(callers_cell(&sample, true), "products all services except batch");
-    intentions(&mut sample, "products", &json!([from("*", "deny")]));
+    write_intentions(&mut sample, "products", &json!([from("*", "deny")]));
     assert_eq!(callers_cell(&sample, false), "products none");
     assert_eq!(callers_cell(&sample, true), "products services outside the default namespace");
     let wildcard_deny = json!([{"Name": "*", "Namespace": "*", "Peer": "ams1", "Action": "deny"}]);
-    intentions(&mut sample, "*", &json!([from("audit", "deny")]));
-    intentions(&mut sample, "products", &wildcard_deny);
+    write_intentions(&mut sample, "*", &json!([from("audit", "deny")]));
+    write_intentions(&mut sample, "products", &wildcard_deny);
     assert_eq!(callers_cell(&sample, true), "products none");
-    let html = sample.data_with_rules(EXPORTED, r#"peering = "read" mesh = "read""#).html(&shell());
+    let html =
+        sample.data_with_rules(EXPORTED_PATH, r#"peering = "read" mesh = "read""#).html(&shell());
     assert_eq!(row(&html, "products"), "products Unknown: needs intention:read");
 }
 
 #[test]
 fn form_is_prefilled_from_stored_intention() {
-    let mut sample = Sample::empty();
+    let mut sample = SampleCluster::empty();
     let sources = json!([
         {"Name": "web", "Action": "deny", "Description": "incident"},
         {"Name": "web", "Peer": "unlisted", "Action": "allow", "Description": "partner"},
     ]);
-    intentions(&mut sample, "db", &sources);
+    write_intentions(&mut sample, "db", &sources);
     let html = sample.html("fra1/intentions?source=web&destination=db");
-    let local = form(&html);
+    let local = intention_form(&html);
     assert!(local.contains(r#"value="deny" checked"#) && local.contains(r#"value="incident""#));
     assert!(!local.contains(r#"value="allow" checked"#), "{local}");
     let html = sample.html("fra1/intentions?source-peer=unlisted&source=web&destination=db");
     for field in [r#"value="allow" checked"#, r#"value="partner""#, r#"value="unlisted" selected"#]
     {
-        assert!(form(&html).contains(field), "{field}: {}", form(&html));
+        assert!(intention_form(&html).contains(field), "{field}: {}", intention_form(&html));
     }
 }
 
 #[test]
 fn intention_from_other_tenancy_is_not_editable() {
-    let mut sample = Sample::empty();
+    let mut sample = SampleCluster::empty();
     let sources = json!([
         {"Name": "own", "Action": "deny"},
         {"Name": "web", "Namespace": "team", "Action": "deny"},
         {"Name": "web", "Partition": "finance", "Action": "deny"},
     ]);
-    intentions(&mut sample, "db", &sources);
+    write_intentions(&mut sample, "db", &sources);
     let html = sample.html("fra1/intentions");
     assert!(html.contains("?source=own") && !html.contains("?source=web"), "{html}");
     let html = sample.html("fra1/intentions?delete=rp-finance-default-web-default-db");

@@ -4,7 +4,7 @@ use model::{NodeService, Scope, catalog::Registration};
 use serde_json::json;
 use state::Command;
 
-use super::{sample::Sample, text::row};
+use super::{sample::SampleCluster, text::row};
 
 fn heading(html: &str) -> &str {
     html.split_once("</h1>").unwrap().1.split_once("</header>").unwrap().0
@@ -12,7 +12,7 @@ fn heading(html: &str) -> &str {
 
 #[test]
 fn critical_sidecar_makes_service_critical() {
-    let mut sample = Sample::empty();
+    let mut sample = SampleCluster::empty();
     for node in ["n1", "n2"] {
         sample.register("", node, "web", "passing");
     }
@@ -31,7 +31,7 @@ fn critical_sidecar_makes_service_critical() {
 
 #[test]
 fn service_or_node_without_checks_is_not_passing() {
-    let mut sample = Sample::empty();
+    let mut sample = SampleCluster::empty();
     sample.apply(Command::Register(Registration {
         scope: Scope::default(),
         node: serde_json::from_value(json!({"Node": "n1", "Address": "10.0.0.1"})).unwrap(),
@@ -46,7 +46,7 @@ fn service_or_node_without_checks_is_not_passing() {
 
 #[test]
 fn failing_instance_does_not_fail_its_node() {
-    let mut sample = Sample::empty();
+    let mut sample = SampleCluster::empty();
     sample.register("", "n1", "web", "critical");
     sample.register("", "n1", "db", "passing");
     assert_eq!(

@@ -2,8 +2,8 @@
 
 mod access;
 mod decisions;
+mod escaping;
 mod health;
-mod hostile;
 mod rendered;
 mod sample;
 mod text;

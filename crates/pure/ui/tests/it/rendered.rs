@@ -5,9 +5,9 @@ use std::{fs, path::Path};
 
 use model::Timestamp;
 use serde_json::json;
-use ui::{PageData, Shell, Toggle};
+use ui::{FeatureState, PageData, Shell};
 
-use super::sample::{Sample, shell};
+use super::sample::{SampleCluster, shell};
 
 /// The paths of all pages and dialogs for the sample cluster.
 pub(crate) const PAGES: &[&str] = &[
@@ -60,7 +60,7 @@ pub(crate) const PAGES: &[&str] = &[
 
 #[test]
 fn every_page_renders_within_size_budget() {
-    let (dir, sample) = (Path::new(env!("CARGO_TARGET_TMPDIR")).join("ui"), Sample::new());
+    let (dir, sample) = (Path::new(env!("CARGO_TARGET_TMPDIR")).join("ui"), SampleCluster::new());
     fs::create_dir_all(dir.join("assets")).unwrap();
     let mut first_load = 0;
     for name in ["live.js", "icon.svg"] {
@@ -74,11 +74,11 @@ fn every_page_renders_within_size_budget() {
         assert!(html.contains("<h1") && html.ends_with("</html>"), "{path}: {html}");
         fs::write(dir.join(path.replace(['/', '?', '&', '='], "_") + ".html"), html).unwrap();
     }
-    let html = Sample::empty().data("fra1/peers").html(&shell());
+    let html = SampleCluster::empty().data("fra1/peers").html(&shell());
     fs::write(dir.join("empty.html"), html).unwrap();
     let setting = "peering { enabled = true }".into();
-    let off = Shell { peering: Toggle::Off { setting }, ..shell() };
-    let html = Sample::empty().data("fra1/peers").html(&off);
+    let off = Shell { peering: FeatureState::Off { setting }, ..shell() };
+    let html = SampleCluster::empty().data("fra1/peers").html(&off);
     assert!(html.contains("<code>peering { enabled = true }</code>"));
     assert!(!html.contains("Add peer connection"));
     fs::write(dir.join("off.html"), html).unwrap();
@@ -86,7 +86,7 @@ fn every_page_renders_within_size_budget() {
 
 #[test]
 fn elapsed_time_alone_sends_no_update() {
-    let sample = Sample::new();
+    let sample = SampleCluster::new();
     for path in PAGES {
         let data = sample.data(path);
         let later = PageData { now: Timestamp(data.now.0 + 100_000_000_000), ..data.clone() };
@@ -98,7 +98,7 @@ fn elapsed_time_alone_sends_no_update() {
 
 #[test]
 fn shows_lock_holder_on_key_and_sessions_on_node() {
-    let mut sample = Sample::empty();
+    let mut sample = SampleCluster::empty();
     sample.register("", "n1", "web", "passing");
     let parse_command = |value: serde_json::Value| serde_json::from_value(value).unwrap();
     let session = json!({"ID": "6d1f0b52", "Name": "leader of shop", "Node": "n1", "TTL": "15s"});

@@ -7,28 +7,28 @@ use model::{
     Timestamp,
     acl::{Authorizer, DefaultPolicy, Rules},
     catalog::Registration,
-    peering::{Freshness, Live as Stream, StoredPeering},
+    peering::{Freshness, LiveStatus as Stream, StoredPeering},
 };
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reply, RequestId, Store, query};
-use ui::{LivePeerings, Page, PageData, Shell, Visitor};
+use ui::{LivePeerings, Page, PageData, Shell, UserIdentity};
 
-pub(crate) const POLICY: &str = "1f0e9d8c-7b6a-4594-8372-615f4e3d2c1b";
-pub(crate) const ROLE: &str = "7c6b5a49-3827-4160-9f5e-4d3c2b1a0f9e";
-pub(crate) const TOKEN: &str = "5e4d3c2b-1a0f-4e9d-8c7b-6a5948372612";
+pub(crate) const POLICY_ID: &str = "1f0e9d8c-7b6a-4594-8372-615f4e3d2c1b";
+pub(crate) const ROLE_ID: &str = "7c6b5a49-3827-4160-9f5e-4d3c2b1a0f9e";
+pub(crate) const TOKEN_ACCESSOR_ID: &str = "5e4d3c2b-1a0f-4e9d-8c7b-6a5948372612";
 /// The value of every secret in the sample. It must not appear on any page.
 pub(crate) const SECRET: &str = "9a8b7c6d-5e4f-4a3b-8c2d-1e0f9a8b7c6d";
 
 /// Fixed current time, in milliseconds since the Unix epoch: 2026-12-18T10:41:07Z.
-const NOW: u64 = 1_797_590_467_000;
+const NOW_MS: u64 = 1_797_590_467_000;
 
 /// A store and the leader's peering stream state.
-pub(crate) struct Sample {
+pub(crate) struct SampleCluster {
     store: Store,
     live: LivePeerings,
 }
 
-impl Sample {
+impl SampleCluster {
     /// Creates an empty cluster.
     pub(crate) fn empty() -> Self {
         Self { store: Store::default(), live: LivePeerings::default() }
@@ -67,12 +67,12 @@ impl Sample {
         let page = Page::parse(path, query).unwrap_or_else(|| panic!("no page {path}"));
         let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
         let reader = state::Reader::with_authorizer(&self.store, &authorizer);
-        page.data(&reader, &self.live, Timestamp::from_millis(NOW))
+        page.data(&reader, &self.live, Timestamp::from_millis(NOW_MS))
     }
 
     pub(crate) fn data_for_page(&self, page: &Page) -> PageData {
         let reader = state::Reader::new(&self.store);
-        page.data(&reader, &self.live, Timestamp::from_millis(NOW))
+        page.data(&reader, &self.live, Timestamp::from_millis(NOW_MS))
     }
 
     pub(crate) fn html(&self, path: &str) -> String {
@@ -82,7 +82,7 @@ impl Sample {
     pub(crate) fn apply(&mut self, command: Command) {
         let index = self.store.index().max(1) + 1;
         let request_id = RequestId(index, 1);
-        let envelope = Envelope { format: FORMAT, now: NOW, request_id, command };
+        let envelope = Envelope { format: FORMAT, now: NOW_MS, request_id, command };
         let applied = self.store.apply(index, &envelope);
         assert!(!matches!(applied.reply, Reply::Rejected(_)), "{:?}", applied.reply);
     }
@@ -92,7 +92,7 @@ impl Sample {
         self.apply(Command::KvPut { entry: KvEntry { value: value.into(), ..entry }, cas: None });
     }
 
-    pub(crate) fn write(&mut self, entry: &Value) {
+    pub(crate) fn write_config_entry(&mut self, entry: &Value) {
         let mut entry = ConfigEntry::decode(entry).unwrap();
         entry.normalise().unwrap();
         self.apply(Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None });
@@ -167,7 +167,7 @@ impl Sample {
     }
 
     fn establish_peers(&mut self) {
-        let seconds_ago = |seconds: u64| Timestamp::from_millis(NOW - seconds * 1_000);
+        let seconds_ago = |seconds: u64| Timestamp::from_millis(NOW_MS - seconds * 1_000);
         let verified =
             |seconds| Some(Freshness::Verified { at: seconds_ago(seconds), index: 48_112 });
         let dial_error = "dial tcp 10.4.0.12:8503: connect: connection refused";
@@ -178,7 +178,7 @@ impl Sample {
             (
                 "billing",
                 PeeringState::Active,
-                Some(Freshness::Heard { at: seconds_ago(8) }),
+                Some(Freshness::Unverified { at: seconds_ago(8) }),
                 Some(too_large),
             ),
             ("warehouse-gdansk", PeeringState::Failing, verified(192), Some(dial_error)),
@@ -187,7 +187,7 @@ impl Sample {
         ];
         let mut rows = Vec::new();
         for (index, (name, state, freshness, trouble)) in peers.into_iter().enumerate() {
-            let mut row = self.generate(index, name);
+            let mut row = self.create_peering(index, name);
             if state == PeeringState::Terminated {
                 let id = row.peering.id.clone();
                 self.apply(Command::PeeringTerminate { id, epoch: None });
@@ -215,7 +215,7 @@ impl Sample {
 
     /// Creates a peering. This cluster is the dialer for odd indexes and the acceptor for even
     /// ones.
-    fn generate(&mut self, index: usize, name: &str) -> StoredPeering {
+    fn create_peering(&mut self, index: usize, name: &str) -> StoredPeering {
         let addresses =
             if index % 2 == 1 { vec!["10.4.0.12:8503", "10.4.0.13:8503"] } else { vec![] };
         let peering = serde_json::from_value(json!({
@@ -239,17 +239,17 @@ impl Sample {
 
     fn write_acl_objects(&mut self) {
         let acl_command = |value: Value| serde_json::from_value(json!({ "Acl": value })).unwrap();
-        let policy = json!({"ID": POLICY, "Name": "readers", "Description": "Read-only access",
+        let policy = json!({"ID": POLICY_ID, "Name": "readers", "Description": "Read-only access",
             "Rules": "key_prefix \"\" { policy = \"read\" }", "Datacenters": ["fra1"]});
         self.apply(acl_command(json!({"PolicyPut": {"policy": policy, "create": true}})));
-        let links = json!([{"ID": POLICY, "Name": "readers"}]);
-        let role = json!({"ID": ROLE, "Name": "operators", "Policies": links,
+        let links = json!([{"ID": POLICY_ID, "Name": "readers"}]);
+        let role = json!({"ID": ROLE_ID, "Name": "operators", "Policies": links,
             "ServiceIdentities": [{"ServiceName": "web"}],
             "NodeIdentities": [{"NodeName": "n1", "Datacenter": "fra1"}]});
         self.apply(acl_command(json!({"RolePut": {"role": role, "create": true}})));
-        let token = json!({"accessor_id": TOKEN, "secret_id": SECRET, "description": "deploys the shop",
+        let token = json!({"accessor_id": TOKEN_ACCESSOR_ID, "secret_id": SECRET, "description": "deploys the shop",
             "grants": {"Policies": links, "ServiceIdentities": [{"ServiceName": "shop"}]},
-            "roles": [{"ID": ROLE, "Name": "operators"}]});
+            "roles": [{"ID": ROLE_ID, "Name": "operators"}]});
         self.apply(acl_command(json!({"TokenPut": {"token": token, "create": true}})));
         self.apply(acl_command(json!({"AuthMethodPut": {"Name": "people", "Type": "oidc",
             "DisplayName": "Example SSO", "MaxTokenTTL": "1h",
@@ -261,18 +261,24 @@ impl Sample {
 
     fn write_entries(&mut self) {
         let to = |peers: &[&str]| peers.iter().map(|peer| json!({"Peer": peer})).collect::<Value>();
-        self.write(&json!({"Kind": "exported-services", "Name": "default", "Services": [
-            {"Name": "orders", "Consumers": to(&["warehouse-leipzig", "warehouse-gdansk"])},
-            {"Name": "products", "Consumers": to(&["warehouse-leipzig", "ams1"])},
-            {"Name": "customers-read", "Consumers": to(&["warehouse-leipzig"])},
-        ]}));
-        self.write(&json!({"Kind": "service-intentions", "Name": "orders", "Sources": [
-            {"Name": "picking", "Peer": "warehouse-leipzig", "Action": "allow"},
-            {"Name": "checkout", "Action": "allow", "Description": "The shop"},
-            {"Name": "*", "Action": "deny"},
-        ]}));
-        self.write(&json!({"Kind": "service-defaults", "Name": "products", "Protocol": "http"}));
-        self.write(&json!({"Kind": "service-intentions", "Name": "products", "Sources": [
+        self.write_config_entry(
+            &json!({"Kind": "exported-services", "Name": "default", "Services": [
+                {"Name": "orders", "Consumers": to(&["warehouse-leipzig", "warehouse-gdansk"])},
+                {"Name": "products", "Consumers": to(&["warehouse-leipzig", "ams1"])},
+                {"Name": "customers-read", "Consumers": to(&["warehouse-leipzig"])},
+            ]}),
+        );
+        self.write_config_entry(
+            &json!({"Kind": "service-intentions", "Name": "orders", "Sources": [
+                {"Name": "picking", "Peer": "warehouse-leipzig", "Action": "allow"},
+                {"Name": "checkout", "Action": "allow", "Description": "The shop"},
+                {"Name": "*", "Action": "deny"},
+            ]}),
+        );
+        self.write_config_entry(
+            &json!({"Kind": "service-defaults", "Name": "products", "Protocol": "http"}),
+        );
+        self.write_config_entry(&json!({"Kind": "service-intentions", "Name": "products", "Sources": [
             {"Name": "*", "Peer": "warehouse-leipzig", "Action": "allow"},
             {"Name": "web", "Permissions": [{"Action": "allow", "HTTP": {"PathPrefix": "/v1"}}]},
         ]}));
@@ -281,6 +287,7 @@ impl Sample {
 
 /// Returns a shell with ACLs enabled and a logged-in user.
 pub(crate) fn shell() -> Shell {
-    let visitor = Visitor::Authenticated { name: "Ada".into(), accessor: "5e4d3c2b-1a0f".into() };
+    let visitor =
+        UserIdentity::Authenticated { name: "Ada".into(), accessor: "5e4d3c2b-1a0f".into() };
     Shell { visitor, ..Shell::new("fra1", "0.4.0") }
 }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::StartError;
 
-const CHECKSUM: &str = "checksum";
+const CHECKSUM_KEY: &str = "checksum";
 
 type Tokens = BTreeMap<AgentTokenKind, Secret<String>>;
 
@@ -36,15 +36,15 @@ fn decode(bytes: &[u8]) -> (Tokens, Option<&'static str>) {
     let Ok(mut members) = serde_json::from_slice::<Map<String, Value>>(bytes) else {
         return (Tokens::new(), Some("the file is not a JSON object"));
     };
-    let (stored, count) = (members.remove(CHECKSUM), members.len());
+    let (stored, count) = (members.remove(CHECKSUM_KEY), members.len());
     let parse_member =
         |(name, secret): (String, Value)| match (AgentTokenKind::from_name(&name), secret) {
             (Some(token), Value::String(secret)) => Some((token, Secret::new(secret))),
             _ => None,
         };
-    let known: Vec<_> = members.into_iter().filter_map(parse_member).collect();
-    let is_complete = known.len() == count;
-    let tokens: Tokens = known.into_iter().collect();
+    let parsed: Vec<_> = members.into_iter().filter_map(parse_member).collect();
+    let is_complete = parsed.len() == count;
+    let tokens: Tokens = parsed.into_iter().collect();
     let damage = if !is_complete {
         Some("the file has a member that is not a known token")
     } else if stored.is_some_and(|stored| stored != *checksum(&tokens)) {
@@ -57,17 +57,17 @@ fn decode(bytes: &[u8]) -> (Tokens, Option<&'static str>) {
 
 pub(super) fn encode(tokens: &Tokens) -> String {
     let mut members: Map<String, Value> =
-        non_empty(tokens).map(|(name, secret)| (name.to_owned(), secret.into())).collect();
-    members.insert(CHECKSUM.to_owned(), Value::from(&*checksum(tokens)));
+        non_empty_tokens(tokens).map(|(name, secret)| (name.to_owned(), secret.into())).collect();
+    members.insert(CHECKSUM_KEY.to_owned(), Value::from(&*checksum(tokens)));
     Value::Object(members).to_string()
 }
 
 fn checksum(tokens: &Tokens) -> Str {
-    let lines = non_empty(tokens).flat_map(|(name, secret)| [name, "=", secret, "\n"]);
+    let lines = non_empty_tokens(tokens).flat_map(|(name, secret)| [name, "=", secret, "\n"]);
     fingerprint(&lines.collect::<String>())
 }
 
-fn non_empty(tokens: &Tokens) -> impl Iterator<Item = (&'static str, &str)> {
+fn non_empty_tokens(tokens: &Tokens) -> impl Iterator<Item = (&'static str, &str)> {
     let all = tokens.iter().map(|(token, secret)| (token.as_str(), secret.expose().as_str()));
     all.filter(|(_, secret)| !secret.is_empty())
 }

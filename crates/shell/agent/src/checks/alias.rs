@@ -5,7 +5,7 @@ use model::{CheckStatus, HealthCheck, agent::ScopedId};
 use super::{Outcome, truncate_output};
 
 /// Maximum output size, in bytes. Matches the default of other checks.
-const MAX_OUTPUT: usize = 4096;
+const MAX_OUTPUT_BYTES: usize = 4096;
 
 /// Computes the health of the instance `target` from `checks`, which may be all checks of the node.
 /// Considers the target's checks and node-level checks, except `alias` itself. An empty `target` ID
@@ -31,7 +31,7 @@ pub fn alias_outcome<'a>(
         if status > outcome.status {
             let output = format!("Aliased check \"{}\" failing: {}", check.name, check.output);
             // Without a limit, an alias cycle would grow the output indefinitely.
-            let output = truncate_output(output, MAX_OUTPUT);
+            let output = truncate_output(output, MAX_OUTPUT_BYTES);
             outcome = Outcome { status: status.min(CheckStatus::Critical), output };
         } else if outcome.status == CheckStatus::Passing {
             outcome = Outcome::passing("All checks passing.");

@@ -14,7 +14,7 @@ use super::tls::{self, TlsOptions};
 /// Connects to `host:port`. An empty host means `localhost`.
 pub(super) async fn dial(address: &str) -> Result<TcpStream, String> {
     let stream = connector::connect(&*with_default_host(address)).await;
-    stream.map_err(|error| format!("dial tcp {address}: {}", connect_error(&error)))
+    stream.map_err(|error| format!("dial tcp {address}: {}", describe_connect_error(&error)))
 }
 
 /// Substitutes `localhost` for an empty host in `host:port`.
@@ -39,13 +39,15 @@ pub(super) async fn tls_handshake<S: AsyncRead + AsyncWrite + Unpin>(
         .map_err(|_| format!("\"{name}\" is not a valid TLS server name"))?;
     let connector = TlsConnector::from(std::sync::Arc::new(config));
     let stream = connector.connect(server, stream).await;
-    stream.map_err(|error| format!("TLS handshake with {address}: {}", handshake_error(&error)))
+    stream.map_err(|error| {
+        format!("TLS handshake with {address}: {}", describe_handshake_error(&error))
+    })
 }
 
 const UNKNOWN_AUTHORITY: &str = "invalid peer certificate: signed by unknown authority; add its CA to the system trust store, or set tls_skip_verify";
 
 /// Describes a handshake failure, unwrapping rustls's opaque certificate errors.
-fn handshake_error(error: &io::Error) -> String {
+fn describe_handshake_error(error: &io::Error) -> String {
     use rustls::{
         CertificateError::{Other, UnknownIssuer},
         Error::InvalidCertificate,
@@ -58,7 +60,7 @@ fn handshake_error(error: &io::Error) -> String {
             UNKNOWN_AUTHORITY.to_owned()
         }
         Some(InvalidCertificate(Other(inner))) => format!("invalid peer certificate: {}", inner.0),
-        _ => reason(error),
+        _ => describe_io_error(error),
     }
 }
 
@@ -72,16 +74,16 @@ fn host_part(address: &str) -> &str {
 }
 
 /// Formats a failed connection attempt.
-pub(super) fn connect_error(error: &io::Error) -> String {
+pub(super) fn describe_connect_error(error: &io::Error) -> String {
     if error.raw_os_error().is_some() {
-        format!("connect: {}", reason(error))
+        format!("connect: {}", describe_io_error(error))
     } else {
-        reason(error)
+        describe_io_error(error)
     }
 }
 
 /// Formats an error. OS errors are lowercased and lose their code: `connection refused`.
-pub(super) fn reason(error: &io::Error) -> String {
+pub(super) fn describe_io_error(error: &io::Error) -> String {
     let text = error.to_string();
     match text.find(" (os error ") {
         Some(end) if error.raw_os_error().is_some() => text[..end].to_ascii_lowercase(),
@@ -105,7 +107,7 @@ mod tests {
     #[test]
     fn omits_os_error_code() {
         let refused = io::Error::from_raw_os_error(111);
-        assert_eq!(connect_error(&refused), "connect: connection refused");
-        assert_eq!(connect_error(&io::Error::other("No such host")), "No such host");
+        assert_eq!(describe_connect_error(&refused), "connect: connection refused");
+        assert_eq!(describe_connect_error(&io::Error::other("No such host")), "No such host");
     }
 }

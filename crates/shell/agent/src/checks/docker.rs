@@ -17,14 +17,14 @@ use tokio::{
 
 use super::{
     Outcome,
-    dial::{dial, reason},
+    dial::{describe_io_error, dial},
     output::TailBuffer,
     route::HttpStream,
-    url::COMPONENT,
+    url::COMPONENT_ENCODE_SET,
 };
 
 /// Default Docker endpoint, overridden by `DOCKER_HOST`.
-const SOCKET: &str = "unix:///var/run/docker.sock";
+const DEFAULT_DOCKER_HOST: &str = "unix:///var/run/docker.sock";
 /// Maximum size of a Docker API response, in bytes.
 const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
@@ -49,7 +49,7 @@ enum Engine {
 impl Engine {
     fn from_env() -> Result<Self, String> {
         let host = env::var("DOCKER_HOST").ok().filter(|host| !host.is_empty());
-        Self::parse(host.as_deref().unwrap_or(SOCKET))
+        Self::parse(host.as_deref().unwrap_or(DEFAULT_DOCKER_HOST))
     }
 
     fn parse(text: &str) -> Result<Self, String> {
@@ -69,7 +69,11 @@ impl Engine {
             }
             Self::Socket(path) => {
                 UnixStream::connect(&path).await.map(HttpStream::new).map_err(|error| {
-                    io::Error::other(format!("dial unix {}: {}", path.display(), reason(&error)))
+                    io::Error::other(format!(
+                        "dial unix {}: {}",
+                        path.display(),
+                        describe_io_error(&error)
+                    ))
                 })
             }
         }
@@ -91,25 +95,25 @@ impl DockerProbe {
     /// Runs the command until it exits or `timeout` elapses.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
         match Engine::from_env() {
-            Ok(engine) => self.run_at(engine, timeout).await,
+            Ok(engine) => self.run_on_engine(engine, timeout).await,
             Err(error) => Outcome::critical(error),
         }
     }
 
-    async fn run_at(&self, engine: Engine, timeout: Duration) -> Outcome {
+    async fn run_on_engine(&self, engine: Engine, timeout: Duration) -> Outcome {
         let mut tail = TailBuffer::new(self.max_output);
         let deadline = Instant::now() + timeout;
-        match timeout_at(deadline, self.exchange(&engine, &mut tail)).await {
-            Ok(Ok(0)) => Outcome::passing(tail.report()),
-            Ok(Ok(1)) => Outcome::warning(tail.report()),
-            Ok(Ok(_)) => Outcome::critical(tail.report()),
+        match timeout_at(deadline, self.exec(&engine, &mut tail)).await {
+            Ok(Ok(0)) => Outcome::passing(tail.text_with_notice()),
+            Ok(Ok(1)) => Outcome::warning(tail.text_with_notice()),
+            Ok(Ok(_)) => Outcome::critical(tail.text_with_notice()),
             Ok(Err(error)) => Outcome::critical(error),
             Err(_) => Outcome::critical(format!("Timed out ({timeout:?}) running check")),
         }
     }
 
     /// Creates and starts an exec instance, then returns its exit code.
-    async fn exchange(&self, engine: &Engine, output: &mut TailBuffer) -> Result<i64, String> {
+    async fn exec(&self, engine: &Engine, output: &mut TailBuffer) -> Result<i64, String> {
         let container = &self.container;
         let exec_config = json!({"AttachStdout": true, "AttachStderr": true, "Cmd": self.args});
         let path = format!("/containers/{}/exec", escape_segment(container));
@@ -130,7 +134,7 @@ impl DockerProbe {
         let id = created.get("Id").and_then(Value::as_str).map(escape_segment);
         let id =
             id.ok_or_else(|| exec_error("create", container, StatusCode::CREATED, &response))?;
-        let mut stream = Frames { output, header: Vec::new(), remaining: 0 };
+        let mut stream = FrameDecoder { output, header: Vec::new(), remaining: 0 };
         let start = json!({"Detach": false, "Tty": false});
         let path = format!("/exec/{id}/start");
         match send_request(engine, Method::POST, &path, Some(start), &mut stream).await? {
@@ -154,15 +158,15 @@ fn exec_error(step: &str, container: &str, status: StatusCode, response: &TailBu
 
 /// Percent-encodes a path segment.
 fn escape_segment(name: &str) -> String {
-    utf8_percent_encode(name, COMPONENT).to_string()
+    utf8_percent_encode(name, COMPONENT_ENCODE_SET).to_string()
 }
 
 /// Destination for a response body.
-trait Sink {
+trait BodySink {
     fn push(&mut self, bytes: &[u8]);
 }
 
-impl Sink for TailBuffer {
+impl BodySink for TailBuffer {
     fn push(&mut self, bytes: &[u8]) {
         Self::push(self, bytes);
     }
@@ -174,7 +178,7 @@ async fn send_request(
     method: Method,
     path: &str,
     body: Option<Value>,
-    answer: &mut impl Sink,
+    body_sink: &mut impl BodySink,
 ) -> Result<StatusCode, String> {
     let engine = engine.clone();
     let connector = tower::service_fn(move |_: Uri| Box::pin(engine.clone().open()));
@@ -188,13 +192,14 @@ async fn send_request(
         .header(header::CONTENT_TYPE, "application/json")
         .body(Full::new(Bytes::from(body)))
         .map_err(|error| error.to_string())?;
-    let response = client.request(request).await.map_err(|error| super::http::describe(&error))?;
+    let response =
+        client.request(request).await.map_err(|error| super::http::describe_root_cause(&error))?;
     let status = response.status();
     let mut body = response.into_body();
     // The engine may reset the connection once the command has exited.
     while let Some(Ok(frame)) = body.frame().await {
         if let Some(data) = frame.data_ref() {
-            answer.push(data);
+            body_sink.push(data);
         }
     }
     Ok(status)
@@ -202,14 +207,14 @@ async fn send_request(
 
 /// Decoder for Docker's multiplexed stdout/stderr stream. Each frame has an 8-byte header whose
 /// last four bytes are the payload length.
-struct Frames<'t> {
+struct FrameDecoder<'t> {
     output: &'t mut TailBuffer,
     header: Vec<u8>,
     /// Bytes remaining in the current frame.
     remaining: usize,
 }
 
-impl Sink for Frames<'_> {
+impl BodySink for FrameDecoder<'_> {
     fn push(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             if self.remaining == 0 {
@@ -275,7 +280,7 @@ mod tests {
         };
         let args = vec!["check".into(), "-a".into()];
         let probe = DockerProbe { container: "web/1".into(), args, max_output: 100 };
-        tokio::join!(probe.run_at(Engine::Tcp(address), WAIT_TIMEOUT), serving)
+        tokio::join!(probe.run_on_engine(Engine::Tcp(address), WAIT_TIMEOUT), serving)
     }
 
     #[tokio::test]

@@ -123,9 +123,9 @@ mod tests {
 
     /// Mock health service that reports on `web` and on the whole server.
     #[derive(Clone)]
-    struct Health;
+    struct MockHealthService;
 
-    impl UnaryService<HealthCheckRequest> for Health {
+    impl UnaryService<HealthCheckRequest> for MockHealthService {
         type Response = HealthCheckResponse;
         type Future = std::future::Ready<Result<tonic::Response<HealthCheckResponse>, Status>>;
 
@@ -153,7 +153,7 @@ mod tests {
                     |request: http::Request<hyper::body::Incoming>| async move {
                         assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
                         let mut grpc = tonic::server::Grpc::new(ProstCodec::default());
-                        let response = grpc.unary(Health, request.map(Body::new)).await;
+                        let response = grpc.unary(MockHealthService, request.map(Body::new)).await;
                         Ok::<_, Infallible>(response)
                     },
                 );

@@ -20,12 +20,12 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     Outcome,
-    dial::reason,
+    dial::describe_io_error,
     output::TailBuffer,
     redirect,
     route::Route,
     tls::TlsOptions,
-    url::{self, basic_credentials, host_only, without_password},
+    url::{self, basic_credentials, redact_password, redact_to_host},
 };
 
 /// Maximum number of response body bytes to read.
@@ -83,19 +83,20 @@ impl HttpProbe {
     pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
         let method = if self.method.is_empty() { "GET" } else { &self.method };
         let display_url = match self.has_secret_url {
-            true => host_only(&self.url),
-            false => without_password(&self.url),
+            true => redact_to_host(&self.url),
+            false => redact_password(&self.url),
         };
         let failed = |error: String| {
             let (first, rest) = method.split_at(method.ceil_char_boundary(1));
             Outcome::critical(format!("{first}{} \"{display_url}\": {error}", rest.to_lowercase()))
         };
         let deadline = Instant::now() + timeout;
-        let response = match timeout_at(deadline, self.exchange(method, proxy::from_env())).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(error)) => return failed(error),
-            Err(_) => return failed(format!("timed out after {timeout:?}")),
-        };
+        let response =
+            match timeout_at(deadline, self.send_with_redirects(method, proxy::from_env())).await {
+                Ok(Ok(response)) => response,
+                Ok(Err(error)) => return failed(error),
+                Err(_) => return failed(format!("timed out after {timeout:?}")),
+            };
         let status = response.status();
         let text = format!("HTTP {method} {display_url}: {} Output: ", status_text(&response));
         let mut tail = TailBuffer::new(self.max_output.saturating_sub(text.len()));
@@ -109,7 +110,7 @@ impl HttpProbe {
         }
     }
 
-    async fn exchange(
+    async fn send_with_redirects(
         &self,
         method: &str,
         proxies: &Matcher,
@@ -174,7 +175,7 @@ impl Attempt {
         *request.headers_mut() = self.headers.clone();
         *request.uri_mut() = request_uri(&self.uri, self.headers.get(header::HOST));
         let route = Route::new(&self.uri, tls, proxies)?;
-        if let Some(credentials) = route.credentials() {
+        if let Some(credentials) = route.proxy_credentials() {
             request.headers_mut().insert(header::PROXY_AUTHORIZATION, credentials.clone());
         }
         let connector = tower::service_fn(move |_: Uri| Box::pin(route.clone().open()));
@@ -186,7 +187,7 @@ impl Attempt {
             .http1_ignore_invalid_headers_in_responses(true)
             .http1_max_headers(MAX_HEADERS)
             .build::<_, Full<Bytes>>(connector);
-        client.request(request).await.map_err(|error| describe(&error))
+        client.request(request).await.map_err(|error| describe_root_cause(&error))
     }
 }
 
@@ -224,13 +225,13 @@ fn status_text(response: &Response<Incoming>) -> String {
 }
 
 /// Describes the root cause of an error.
-pub(super) fn describe(error: &hyper_util::client::legacy::Error) -> String {
+pub(super) fn describe_root_cause(error: &hyper_util::client::legacy::Error) -> String {
     let mut cause: &dyn Error = error;
     while let Some(inner) = cause.source() {
         cause = inner;
     }
     match cause.downcast_ref::<std::io::Error>() {
-        Some(io) => reason(io),
+        Some(io) => describe_io_error(io),
         None => cause.to_string(),
     }
 }

@@ -10,11 +10,11 @@ use std::{
 
 use tokio::process::Command;
 
-use super::dial::reason;
+use super::dial::describe_io_error;
 use crate::system::open_files;
 
 /// `argv[0]` that selects launcher mode. Not a user-facing command.
-pub const LAUNCHER: &str = "consul: check";
+pub const LAUNCHER_ARGV0: &str = "consul: check";
 /// Path of the running binary, valid even if its file was replaced.
 const SELF_EXE: &str = "/proc/self/exe";
 /// Exit code used when the program cannot be started. It maps to the critical status.
@@ -25,7 +25,7 @@ pub(super) fn command(program: &str) -> Command {
     match open_files::original_limit() {
         Some(limit) if Path::new(SELF_EXE).exists() => {
             let mut command = Command::new(SELF_EXE);
-            command.arg0(LAUNCHER).arg(limit.to_string()).arg(program);
+            command.arg0(LAUNCHER_ARGV0).arg(limit.to_string()).arg(program);
             command
         }
         _ => Command::new(program),
@@ -41,6 +41,6 @@ pub fn launch(mut arguments: impl Iterator<Item = OsString>) -> i32 {
         Err(std::process::Command::new(&program).args(arguments).exec());
     let Err(error) = started;
     let program = program.to_string_lossy();
-    let _ = write!(std::io::stdout(), "cannot run \"{program}\": {}", reason(&error));
+    let _ = write!(std::io::stdout(), "cannot run \"{program}\": {}", describe_io_error(&error));
     EXEC_FAILED_CODE
 }

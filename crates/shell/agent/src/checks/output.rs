@@ -36,7 +36,7 @@ impl TailBuffer {
     }
 
     /// Returns the retained text, preceded by a notice if it was truncated.
-    pub(crate) fn report(&self) -> String {
+    pub(crate) fn text_with_notice(&self) -> String {
         let captured = self.buffer.len();
         if self.total > captured as u64 {
             format!("Captured {captured} of {} bytes\n...\n{}", self.total, self.text())
@@ -70,9 +70,9 @@ mod tests {
     fn retains_tail_of_long_stream() {
         let mut tail = TailBuffer::new(4);
         tail.push(b"abc");
-        assert_eq!(tail.report(), "abc");
+        assert_eq!(tail.text_with_notice(), "abc");
         tail.push(b"def");
-        assert_eq!(tail.report(), "Captured 4 of 6 bytes\n...\ncdef");
+        assert_eq!(tail.text_with_notice(), "Captured 4 of 6 bytes\n...\ncdef");
         tail.push(b"123456789");
         assert_eq!((tail.text().as_str(), tail.total()), ("6789", 15));
     }

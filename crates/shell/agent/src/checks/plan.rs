@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::agent::{CheckDefinition, CheckKind, SIDECAR_LISTENING};
+use model::agent::{CheckDefinition, CheckKind, SIDECAR_LISTENING_CHECK_NAME};
 use syntax::duration::GoDuration;
 
 use super::{
@@ -45,7 +45,7 @@ pub struct Plan {
 
 /// Retry interval while a sidecar is not yet listening. Short, because the probe is local and the
 /// service is unreachable until it passes.
-const SIDECAR_RETRY: Duration = Duration::from_millis(500);
+const SIDECAR_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Plan {
     /// Builds the plan for a definition, or returns `None` for kinds without a probe (TTL, alias).
@@ -96,13 +96,17 @@ impl Plan {
         };
         let script = matches!(probe, Probe::Script(_) | Probe::Docker(_) | Probe::OsService(_));
         let default = if script { DEFAULT_SCRIPT_TIMEOUT } else { DEFAULT_TIMEOUT };
-        let interval = positive(definition.interval).unwrap_or_default().max(MIN_INTERVAL);
-        let is_sidecar = &*definition.name == SIDECAR_LISTENING;
+        let interval = positive_duration(definition.interval).unwrap_or_default().max(MIN_INTERVAL);
+        let is_sidecar = &*definition.name == SIDECAR_LISTENING_CHECK_NAME;
         Some(Self {
             probe,
             interval,
-            interval_after_failure: if is_sidecar { interval.min(SIDECAR_RETRY) } else { interval },
-            timeout: positive(definition.timeout).unwrap_or(default),
+            interval_after_failure: if is_sidecar {
+                interval.min(SIDECAR_RETRY_INTERVAL)
+            } else {
+                interval
+            },
+            timeout: positive_duration(definition.timeout).unwrap_or(default),
             thresholds: Thresholds::from(definition),
         })
     }
@@ -145,7 +149,7 @@ pub(crate) fn output_limit(definition: &CheckDefinition, agent_limit: usize) -> 
     }
 }
 
-fn positive(span: GoDuration) -> Option<Duration> {
+fn positive_duration(span: GoDuration) -> Option<Duration> {
     span.to_std().filter(|span| !span.is_zero())
 }
 

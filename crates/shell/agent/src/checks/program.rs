@@ -9,7 +9,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-use super::{dial::reason, launcher};
+use super::{dial::describe_io_error, launcher};
 
 /// A running child process.
 pub(crate) struct Program {
@@ -54,8 +54,9 @@ impl Program {
         args: &[Str],
         configure: impl FnOnce(&mut Command),
     ) -> Result<Self, String> {
-        let describe = |error: std::io::Error| reason(&error);
-        let (program, args) = args.split_first().ok_or_else(|| "no program specified".to_owned())?;
+        let describe = |error: std::io::Error| describe_io_error(&error);
+        let (program, args) =
+            args.split_first().ok_or_else(|| "no program specified".to_owned())?;
         let (reader, writer) = std::io::pipe().map_err(describe)?;
         let mut command = launcher::command(program);
         command

@@ -6,13 +6,13 @@ use model::agent::CheckDefinition;
 use tokio::time::Instant;
 
 /// Minimum deregistration delay. Shorter values are raised to it.
-pub const MIN_REAP_AFTER: Duration = Duration::from_secs(60);
+pub const MIN_DEREGISTRATION_DELAY: Duration = Duration::from_secs(60);
 
 /// Returns how long a check may stay critical before its service is deregistered; `None` if
 /// unlimited.
-pub fn reap_after(definition: &CheckDefinition) -> Option<Duration> {
+pub fn deregistration_delay(definition: &CheckDefinition) -> Option<Duration> {
     let configured = definition.deregister_critical_service_after.to_std()?;
-    (!configured.is_zero()).then(|| configured.max(MIN_REAP_AFTER))
+    (!configured.is_zero()).then(|| configured.max(MIN_DEREGISTRATION_DELAY))
 }
 
 /// Returns `true` if more than `after` has elapsed since the check became critical at `since`.
@@ -29,13 +29,13 @@ mod tests {
     #[test]
     fn enforces_one_minute_minimum() {
         let after = |seconds| {
-            reap_after(&CheckDefinition {
+            deregistration_delay(&CheckDefinition {
                 deregister_critical_service_after: GoDuration::from_secs(seconds),
                 ..CheckDefinition::default()
             })
         };
         assert_eq!((after(0), after(-5)), (None, None));
-        assert_eq!(after(1), Some(MIN_REAP_AFTER));
+        assert_eq!(after(1), Some(MIN_DEREGISTRATION_DELAY));
         assert_eq!(after(3600), Some(Duration::from_secs(3600)));
     }
 

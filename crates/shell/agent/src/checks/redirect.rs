@@ -5,7 +5,7 @@
 
 use http::{HeaderMap, Method, StatusCode, Uri, header};
 
-use super::url::escaped;
+use super::url::escape_url;
 
 /// Maximum number of redirects to follow.
 pub(super) const MAX_REDIRECTS: usize = 10;
@@ -41,7 +41,7 @@ pub(super) fn drop_credentials(headers: &mut HeaderMap, from: &Uri, to: &Uri) {
 
 /// Resolves `location` against `base`. Returns `None` if it is invalid.
 pub fn resolve(base: &Uri, location: &str) -> Option<Uri> {
-    let location = escaped(location.split('#').next().unwrap_or_default());
+    let location = escape_url(location.split('#').next().unwrap_or_default());
     let location = &*location;
     if let Some(rest) = location.strip_prefix("//") {
         return format!("{}://{rest}", base.scheme_str()?).parse().ok();

@@ -61,7 +61,7 @@ impl Route {
     }
 
     /// Returns the `Proxy-Authorization` value for requests that are not tunneled.
-    pub(super) fn credentials(&self) -> Option<&HeaderValue> {
+    pub(super) fn proxy_credentials(&self) -> Option<&HeaderValue> {
         self.proxy.as_ref().filter(|_| self.tls.is_none())?.basic_auth()
     }
 

@@ -103,9 +103,9 @@ mod tests {
 
     use super::*;
 
-    struct Channel(mpsc::Sender<(ScopedId, Generation, CheckStatus)>);
+    struct ChannelSink(mpsc::Sender<(ScopedId, Generation, CheckStatus)>);
 
-    impl Sink for Channel {
+    impl Sink for ChannelSink {
         fn report(&self, id: &ScopedId, generation: Generation, outcome: Outcome) {
             let _ = self.0.try_send((id.clone(), generation, outcome.status));
         }
@@ -124,7 +124,7 @@ mod tests {
     async fn runs_repeat_until_stopped() {
         let (sender, mut results) = mpsc::channel(64);
         let runners = Runners::default();
-        let sink = Arc::new(Channel(sender));
+        let sink = Arc::new(ChannelSink(sender));
         let id = ScopedId::in_default_namespace("c");
         let start = Instant::now();
         runners.start(&id, 7, plan(&failing_check()), sink);
@@ -145,13 +145,13 @@ mod tests {
         let (sender, mut results) = mpsc::channel(64);
         let runners = Runners::default();
         let mut check = failing_check();
-        check["Name"] = json!(model::agent::SIDECAR_LISTENING);
+        check["Name"] = json!(model::agent::SIDECAR_LISTENING_CHECK_NAME);
         let start = Instant::now();
         runners.start(
             &ScopedId::in_default_namespace("c"),
             1,
             plan(&check),
-            Arc::new(Channel(sender)),
+            Arc::new(ChannelSink(sender)),
         );
         for _ in 0..5 {
             assert_eq!(results.recv().await.unwrap().2, CheckStatus::Critical);
@@ -164,7 +164,7 @@ mod tests {
     async fn new_runner_replaces_old_one() {
         let (sender, mut results) = mpsc::channel(64);
         let runners = Runners::default();
-        let sink: Arc<dyn Sink> = Arc::new(Channel(sender));
+        let sink: Arc<dyn Sink> = Arc::new(ChannelSink(sender));
         runners.start(
             &ScopedId::in_default_namespace("c"),
             1,
@@ -182,7 +182,7 @@ mod tests {
     async fn drain_stops_all_runners() {
         let (sender, mut results) = mpsc::channel(64);
         let runners = Runners::default();
-        let sink: Arc<dyn Sink> = Arc::new(Channel(sender));
+        let sink: Arc<dyn Sink> = Arc::new(ChannelSink(sender));
         for id in ["a", "b", "c"] {
             runners.start(
                 &ScopedId::in_default_namespace(id),
@@ -206,7 +206,7 @@ mod tests {
             &ScopedId::in_default_namespace("c"),
             1,
             plan(&failing_check()),
-            Arc::new(Channel(sender)),
+            Arc::new(ChannelSink(sender)),
         );
         assert_eq!(results.recv().await, None);
     }

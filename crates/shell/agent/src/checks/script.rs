@@ -33,15 +33,16 @@ impl ScriptProbe {
             }
         };
         let mut tail = TailBuffer::new(self.max_output);
-        let Ok(exit) = timeout_at(deadline, finish(&mut child, &mut output, &mut tail)).await
+        let Ok(exit) =
+            timeout_at(deadline, wait_with_output(&mut child, &mut output, &mut tail)).await
         else {
             drop(group);
             // Wait for the exit, so that the next run cannot overlap with this one.
             let _ = child.wait().await;
-            return timed_out(timeout, &tail);
+            return timeout_outcome(timeout, &tail);
         };
         group.disarm();
-        let text = tail.report();
+        let text = tail.text_with_notice();
         match exit {
             Some(0) => Outcome::passing(text),
             Some(1) => Outcome::warning(text),
@@ -51,7 +52,7 @@ impl ScriptProbe {
 }
 
 /// Reads until the pipe is closed and the program has ended. Returns its exit code.
-async fn finish(
+async fn wait_with_output(
     child: &mut Child,
     output: &mut pipe::Receiver,
     tail: &mut TailBuffer,
@@ -63,9 +64,9 @@ async fn finish(
     child.wait().await.ok()?.code()
 }
 
-fn timed_out(timeout: Duration, tail: &TailBuffer) -> Outcome {
+fn timeout_outcome(timeout: Duration, tail: &TailBuffer) -> Outcome {
     let mut text = format!("Timed out ({}) running check", GoDuration::from_std(timeout));
-    let report = tail.report();
+    let report = tail.text_with_notice();
     if !report.is_empty() {
         text.push_str("\n\n");
         text.push_str(&report);
@@ -107,8 +108,9 @@ mod tests {
     async fn a_timeout_kills_the_whole_group() {
         // The grandchild holds the pipe open until the whole group is killed.
         let run = run("echo begun; sleep 1000 & sleep 1000", Duration::from_secs(3));
-        let outcome =
-            timeout_at(Instant::now() + WAIT_TIMEOUT, run).await.expect("the process group was not killed");
+        let outcome = timeout_at(Instant::now() + WAIT_TIMEOUT, run)
+            .await
+            .expect("the process group was not killed");
         let expected = "Timed out (3s) running check\n\nbegun\n";
         assert_eq!(outcome, Outcome::critical(expected));
     }

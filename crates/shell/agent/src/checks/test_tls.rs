@@ -18,24 +18,26 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-const CLUSTER: &str = "11111111-1111-1111-1111-111111111111";
+const CLUSTER_ID: &str = "11111111-1111-1111-1111-111111111111";
 
-fn config(alpn: &[&[u8]]) -> Arc<ServerConfig> {
+fn server_config(alpn: &[&[u8]]) -> Arc<ServerConfig> {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let now = since.unwrap().as_secs();
-    let root = pki::new_root(CLUSTER, &CaSettings::default(), now).unwrap();
-    let domain = format!("{CLUSTER}.consul");
+    let root = pki::new_root(CLUSTER_ID, &CaSettings::default(), now).unwrap();
+    let domain = format!("{CLUSTER_ID}.consul");
     let day = Duration::from_secs(86_400);
-    let leaf = pki::issue_server(&root.root, &root.private_key, "dc1", &domain, now, day).unwrap();
+    let leaf =
+        pki::issue_server_leaf(&root.root, &root.private_key, "dc1", &domain, now, day).unwrap();
     let key = PrivateKeyDer::from_pem_slice(leaf.private_key.expose().as_bytes()).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(leaf.chain, key);
-    let mut config = config.unwrap();
-    config.alpn_protocols = alpn.iter().map(|protocol| protocol.to_vec()).collect();
-    Arc::new(config)
+    let server_config =
+        ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(leaf.chain, key);
+    let mut server_config = server_config.unwrap();
+    server_config.alpn_protocols = alpn.iter().map(|protocol| protocol.to_vec()).collect();
+    Arc::new(server_config)
 }
 
 /// Responds to one HTTP/2 request with 200. Returns the address and a receiver for the request URI.
@@ -45,7 +47,7 @@ pub(super) async fn serve_http2() -> (String, oneshot::Receiver<String>) {
     let (sender, requested_uri) = oneshot::channel();
     tokio::spawn(async move {
         let (stream, _) = listener.accept().await.unwrap();
-        let stream = TlsAcceptor::from(config(&[b"h2"])).accept(stream).await.unwrap();
+        let stream = TlsAcceptor::from(server_config(&[b"h2"])).accept(stream).await.unwrap();
         let mut connection = h2::server::handshake(stream).await.unwrap();
         let (request, mut respond) = connection.accept().await.unwrap().unwrap();
         respond.send_response(http::Response::new(()), true).unwrap();
@@ -59,7 +61,7 @@ pub(super) async fn serve_http2() -> (String, oneshot::Receiver<String>) {
 pub(super) async fn serve(response: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let acceptor = TlsAcceptor::from(config(&[]));
+    let acceptor = TlsAcceptor::from(server_config(&[]));
     tokio::spawn(async move {
         loop {
             let (stream, _) = listener.accept().await.unwrap();

@@ -68,7 +68,10 @@ mod tests {
     use super::*;
     use CheckStatus::{Critical, Passing, Warning};
 
-    fn run(thresholds: (u64, u64, u64), results: &[CheckStatus]) -> Vec<Option<CheckStatus>> {
+    fn record_all(
+        thresholds: (u64, u64, u64),
+        results: &[CheckStatus],
+    ) -> Vec<Option<CheckStatus>> {
         let mut streak = Streak::new(Thresholds {
             success_before_passing: thresholds.0,
             failures_before_warning: thresholds.1,
@@ -80,27 +83,27 @@ mod tests {
     #[test]
     fn without_thresholds_every_result_counts() {
         let results = [Passing, Critical, Warning, Passing];
-        assert_eq!(run((0, 0, 0), &results), results.map(Some));
+        assert_eq!(record_all((0, 0, 0), &results), results.map(Some));
     }
 
     #[test]
     fn first_result_bypasses_thresholds() {
-        assert_eq!(run((3, 3, 3), &[Passing]), [Some(Passing)]);
-        assert_eq!(run((3, 3, 3), &[Critical]), [Some(Critical)]);
+        assert_eq!(record_all((3, 3, 3), &[Passing]), [Some(Passing)]);
+        assert_eq!(record_all((3, 3, 3), &[Critical]), [Some(Critical)]);
     }
 
     #[test]
     fn failures_go_through_warning() {
         let results = [Passing, Critical, Critical, Critical, Passing];
         let expected = [Some(Passing), None, Some(Warning), Some(Critical), Some(Passing)];
-        assert_eq!(run((0, 2, 3), &results), expected);
+        assert_eq!(record_all((0, 2, 3), &results), expected);
     }
 
     #[test]
     fn successes_must_be_consecutive() {
         let results = [Critical, Passing, Critical, Passing, Passing];
         let expected = [Some(Critical), None, Some(Critical), None, Some(Passing)];
-        assert_eq!(run((2, 0, 0), &results), expected);
+        assert_eq!(record_all((2, 0, 0), &results), expected);
     }
 
     #[test]

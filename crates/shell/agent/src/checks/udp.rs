@@ -12,7 +12,7 @@ use tokio::net::{UdpSocket, lookup_host};
 
 use super::{
     Outcome,
-    dial::{reason, with_default_host},
+    dial::{describe_io_error, with_default_host},
 };
 
 /// Time to wait for an ICMP port-unreachable error from the target host.
@@ -42,7 +42,9 @@ impl UdpProbe {
             Err(error) => Err(error),
         };
         match result {
-            Err(error) => Outcome::critical(format!("udp {address}: {}", reason(&error))),
+            Err(error) => {
+                Outcome::critical(format!("udp {address}: {}", describe_io_error(&error)))
+            }
             Ok(()) => Outcome::passing(format!("UDP connect {address}: Success")),
         }
     }

@@ -9,11 +9,11 @@ use percent_encoding::{
 };
 
 /// Characters to escape in a URL component: all but the unreserved ones (RFC 3986, 2.3).
-pub(crate) const COMPONENT: &AsciiSet =
+pub(crate) const COMPONENT_ENCODE_SET: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 /// Characters that are invalid in a request target. Excludes `%`, so existing escapes are
 /// preserved.
-const TARGET: &AsciiSet = &CONTROLS
+const TARGET_ENCODE_SET: &AsciiSet = &CONTROLS
     .add(b' ')
     .add(b'"')
     .add(b'<')
@@ -31,9 +31,9 @@ const TARGET: &AsciiSet = &CONTROLS
 /// Fails if the URL is malformed or its scheme is not `http` or `https`.
 pub(super) fn parse(text: &str) -> Result<Uri, String> {
     if !text.is_empty() && !text.contains("://") {
-        return Err(format!("the URL has no scheme; use http://{}", without_password(text)));
+        return Err(format!("the URL has no scheme; use http://{}", redact_password(text)));
     }
-    let uri: Uri = escaped(text).parse().map_err(|error| format!("{error}"))?;
+    let uri: Uri = escape_url(text).parse().map_err(|error| format!("{error}"))?;
     match uri.scheme_str() {
         Some("http" | "https") => Ok(uri),
         other => Err(format!("unsupported protocol scheme \"{}\"", other.unwrap_or_default())),
@@ -42,12 +42,12 @@ pub(super) fn parse(text: &str) -> Result<Uri, String> {
 
 /// Percent-encodes characters that are invalid in a request target, as browsers do. The host is
 /// unchanged.
-pub(super) fn escaped(url: &str) -> Cow<'_, str> {
+pub(super) fn escape_url(url: &str) -> Cow<'_, str> {
     let start = url.find("://").map_or(0, |scheme| scheme + 3);
     let rest = url.get(start..).unwrap_or_default();
     let path = start + rest.find(['/', '?', '#']).unwrap_or(rest.len());
     let (host, path) = url.split_at(path);
-    match utf8_percent_encode(path, TARGET).into() {
+    match utf8_percent_encode(path, TARGET_ENCODE_SET).into() {
         Cow::Borrowed(same) if same == path => Cow::Borrowed(url),
         path => Cow::Owned(format!("{host}{path}")),
     }
@@ -67,7 +67,7 @@ pub(super) fn basic_credentials(uri: &Uri) -> Option<HeaderValue> {
 }
 
 /// Masks the URL's password for display.
-pub(super) fn without_password(url: &str) -> String {
+pub(super) fn redact_password(url: &str) -> String {
     let start = url.find("://").map_or(0, |scheme| scheme + 3);
     let (scheme, rest) = url.split_at(start);
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
@@ -85,7 +85,7 @@ pub(super) fn without_password(url: &str) -> String {
 }
 
 /// Redacts a secret URL to `https://host:port/…`.
-pub(super) fn host_only(url: &str) -> String {
+pub(super) fn redact_to_host(url: &str) -> String {
     let Ok(uri) = parse(url) else { return "…".to_owned() };
     let host = uri
         .authority()

@@ -19,22 +19,22 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_DEPTH: usize = 16;
 
 /// Version of each existing file: inode, size, and ctime in seconds and nanoseconds.
-type Versions = BTreeMap<PathBuf, (u64, u64, i64, i64)>;
+type FileVersions = BTreeMap<PathBuf, (u64, u64, i64, i64)>;
 
 /// Watches the files that a reload reads.
 #[derive(Debug)]
 pub(crate) struct FileWatcher {
     args: AgentArgs,
     /// File versions at the last reported change.
-    reported: Versions,
+    reported: FileVersions,
     /// File versions at the last poll.
-    seen: Versions,
+    seen: FileVersions,
 }
 
 impl FileWatcher {
     /// Records the current file versions as the baseline. Performs blocking I/O.
     pub(crate) fn new(args: &AgentArgs, tls: &TlsConfig) -> Self {
-        let seen = versions(args, tls);
+        let seen = read_file_versions(args, tls);
         Self { args: args.clone(), reported: seen.clone(), seen }
     }
 
@@ -42,14 +42,14 @@ impl FileWatcher {
     pub(crate) async fn poll(&mut self, tls: TlsConfig) -> bool {
         tokio::time::sleep(POLL_INTERVAL).await;
         let args = self.args.clone();
-        let now = tokio::task::spawn_blocking(move || versions(&args, &tls)).await;
+        let now = tokio::task::spawn_blocking(move || read_file_versions(&args, &tls)).await;
         now.is_ok_and(|now| self.observe(now))
     }
 
     /// Records a poll and returns `true` if a reload is due. A change is reported only after the
     /// files have been stable for one interval, because a certificate and its key are not replaced
     /// atomically.
-    fn observe(&mut self, now: Versions) -> bool {
+    fn observe(&mut self, now: FileVersions) -> bool {
         let is_due = now == self.seen && now != self.reported;
         if is_due {
             self.reported.clone_from(&now);
@@ -59,14 +59,14 @@ impl FileWatcher {
     }
 }
 
-fn versions(args: &AgentArgs, tls: &TlsConfig) -> Versions {
+fn read_file_versions(args: &AgentArgs, tls: &TlsConfig) -> FileVersions {
     let mut paths = Vec::new();
     for source in &args.sources {
         let (SourceRef::File(path) | SourceRef::Directory(path)) = source else { continue };
         let is_read = |entry: &PathBuf| {
             Format::detect(&entry.to_string_lossy(), args.config_format).is_some()
         };
-        paths.extend(entries(Path::new(path)).filter(is_read));
+        paths.extend(list_directory(Path::new(path)).filter(is_read));
         paths.push(PathBuf::from(path));
     }
     for section in [&tls.https, &tls.grpc, &tls.internal_rpc] {
@@ -84,7 +84,7 @@ fn versions(args: &AgentArgs, tls: &TlsConfig) -> Versions {
 }
 
 /// Lists a directory. Yields nothing for a file.
-fn entries(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+fn list_directory(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
@@ -92,7 +92,7 @@ fn collect_tree(path: PathBuf, depth: usize, paths: &mut Vec<PathBuf>) {
     if let Some(depth) = depth.checked_sub(1) {
         // A reload does not follow links to directories either; they may form a cycle.
         let is_read = |entry: &PathBuf| !(entry.is_symlink() && entry.is_dir());
-        entries(&path).filter(is_read).for_each(|entry| collect_tree(entry, depth, paths));
+        list_directory(&path).filter(is_read).for_each(|entry| collect_tree(entry, depth, paths));
     }
     paths.push(path);
 }
@@ -113,7 +113,7 @@ mod tests {
         let args = config::parse_args(&["-dev", "-config-dir", root, "-hcl", &hcl]).unwrap();
         let tls = crate::load(&args).unwrap().0.tls;
         let mut watcher = FileWatcher::new(&args, &tls);
-        let mut polls = || [(); 3].map(|()| watcher.observe(versions(&args, &tls)));
+        let mut polls = || [(); 3].map(|()| watcher.observe(read_file_versions(&args, &tls)));
         for name in ["c.pem", "k.pem", "ca/old/a.pem", "a.hcl"] {
             for text in ["1", "22"] {
                 fs::write(dir.path().join(name), text).unwrap();

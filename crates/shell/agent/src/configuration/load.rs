@@ -69,10 +69,10 @@ pub fn load(args: &AgentArgs) -> Result<(AgentConfig, Vec<Warning>), LoadError> 
         .iter()
         .map(|file| SourceText { name: &file.path, text: &file.text, format: file.format })
         .collect();
-    let (settings, more) = assemble(args, &texts)?;
-    warnings.extend(more);
-    let (config, more) = AgentConfig::build(settings, &environment())?;
-    warnings.extend(more);
+    let (settings, new_warnings) = assemble(args, &texts)?;
+    warnings.extend(new_warnings);
+    let (config, new_warnings) = AgentConfig::build(settings, &detect_environment())?;
+    warnings.extend(new_warnings);
     Ok((config, warnings))
 }
 
@@ -111,8 +111,13 @@ fn read_file(path: String, format: Format) -> Result<FileText, LoadError> {
     Ok(FileText { path, text, format })
 }
 
-fn environment() -> Environment {
+fn detect_environment() -> Environment {
     let hostname = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let node_id_candidate = Uuid::new_v4().to_string();
-    Environment { hostname, node_id_candidate, interfaces: interfaces::all(), is_example: false }
+    Environment {
+        hostname,
+        node_id_candidate,
+        interfaces: interfaces::list_interfaces(),
+        is_example: false,
+    }
 }

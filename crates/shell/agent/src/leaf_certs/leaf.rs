@@ -54,14 +54,20 @@ impl Leaf {
     /// Returns the renewal time: at 60 to 90 % of the lifetime, or soon after the active `root` was
     /// first seen if it is not the issuer. Returns `now` if the certificate is not yet valid, which
     /// means that the clock was set back.
-    pub(super) fn renew_at(&self, root: &str, since: Timestamp, now: Timestamp) -> Timestamp {
+    pub(super) fn renew_at(
+        &self,
+        root: &str,
+        root_seen_at: Timestamp,
+        now: Timestamp,
+    ) -> Timestamp {
         if now < self.not_before {
             return now;
         }
         let lifetime = self.not_after.0.saturating_sub(self.not_before.0);
         let by_age =
             self.not_before.0.saturating_add(scale_nanos(lifetime, 0.6 + 0.3 * self.jitter));
-        let by_root = since.0.saturating_add(scale_nanos(ROTATION_SPREAD_NANOS, self.jitter));
+        let by_root =
+            root_seen_at.0.saturating_add(scale_nanos(ROTATION_SPREAD_NANOS, self.jitter));
         Timestamp(if self.root_id == root { by_age } else { by_age.min(by_root) })
     }
 }
@@ -96,18 +102,23 @@ mod tests {
 
     #[test]
     fn renews_before_expiry_and_after_root_rotation() {
-        let since = Timestamp(10 * HOUR);
-        let hours = |jitter, root| (leaf(jitter).renew_at(root, since, since).0 + HOUR / 2) / HOUR;
+        let root_seen_at = Timestamp(10 * HOUR);
+        let hours = |jitter, root| {
+            (leaf(jitter).renew_at(root, root_seen_at, root_seen_at).0 + HOUR / 2) / HOUR
+        };
         assert_eq!((hours(0.0, "old"), hours(1.0, "old")), (60, 90));
         assert_eq!((hours(0.0, "new"), hours(1.0, "new")), (10, 10));
-        assert_eq!(leaf(1.0).renew_at("new", since, since).0 - since.0, ROTATION_SPREAD_NANOS);
-        assert_eq!(leaf(0.0).renew_at("new", Timestamp(99 * HOUR), since).0 / HOUR, 60);
+        assert_eq!(
+            leaf(1.0).renew_at("new", root_seen_at, root_seen_at).0 - root_seen_at.0,
+            ROTATION_SPREAD_NANOS
+        );
+        assert_eq!(leaf(0.0).renew_at("new", Timestamp(99 * HOUR), root_seen_at).0 / HOUR, 60);
     }
 
     #[test]
     fn renews_not_yet_valid_certificate_immediately() {
-        let (since, now) = (Timestamp(10 * HOUR), Timestamp(-HOUR));
-        assert_eq!(leaf(0.0).renew_at("old", since, now), now);
+        let (root_seen_at, now) = (Timestamp(10 * HOUR), Timestamp(-HOUR));
+        assert_eq!(leaf(0.0).renew_at("old", root_seen_at, now), now);
     }
 
     #[test]

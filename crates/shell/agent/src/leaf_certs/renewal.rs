@@ -63,7 +63,7 @@ async fn renew_due(
     for slot in slots {
         let due = |slot: &Slot| slot.current().map(|leaf| leaf.renew_at(&root.0, root.1, now()));
         if due(&slot).is_some_and(|due| due <= now()) {
-            let _guard = slot.signing.lock().await;
+            let _guard = slot.signing_lock.lock().await;
             // A caller may have renewed it while we waited for the lock.
             if due(&slot).is_some_and(|due| due <= now()) {
                 cache.renew(&slot, &roots).await?;

@@ -9,7 +9,7 @@ use crate::checks::{Outcome, alias_outcome};
 impl Registry {
     /// Updates the aliases that target `service`. An empty ID means the node, whose health affects
     /// every service.
-    pub(super) fn refresh_aliases(&mut self, service: &ScopedId, moment: ChangeTime) {
+    pub(super) fn refresh_aliases(&mut self, service: &ScopedId, change_time: ChangeTime) {
         let total: usize = self.aliases.values().map(|ids| ids.len()).sum();
         // Changes propagate along chains of aliases. A cycle might never converge, so the number of
         // steps is capped at what the longest chain could need.
@@ -21,14 +21,14 @@ impl Registry {
                     return;
                 }
                 budget -= 1;
-                changed.extend(self.update_alias(&alias, moment));
+                changed.extend(self.update_alias(&alias, change_time));
             }
         }
     }
 
     /// Initializes a new alias from its target's health.
-    pub(super) fn refresh_alias(&mut self, id: &ScopedId, moment: ChangeTime) {
-        self.update_alias(id, moment);
+    pub(super) fn refresh_alias(&mut self, id: &ScopedId, change_time: ChangeTime) {
+        self.update_alias(id, change_time);
     }
 
     fn aliases_targeting(&self, service: &ScopedId) -> Vec<ScopedId> {
@@ -40,9 +40,9 @@ impl Registry {
     }
 
     /// Updates an alias. Returns the service that it belongs to, if that service's health changed.
-    fn update_alias(&mut self, id: &ScopedId, moment: ChangeTime) -> Option<ScopedId> {
+    fn update_alias(&mut self, id: &ScopedId, change_time: ChangeTime) -> Option<ScopedId> {
         let outcome = self.alias_outcome(id, self.checks.get(id)?)?;
-        self.set_status_without_aliases(id, outcome, moment)
+        self.set_status_without_aliases(id, outcome, change_time)
     }
 
     /// Computes an alias's outcome. Returns `None` if the check is not an alias.

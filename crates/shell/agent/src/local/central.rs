@@ -6,8 +6,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use model::{
     NodeService, Str,
     agent::AgentService,
-    catalog::{CONNECT_PROXY, GATEWAYS},
-    mesh::central_config::merged,
+    catalog::{CONNECT_PROXY, GATEWAY_KINDS},
+    mesh::central_config::merge_central_config,
 };
 use tokio::time::sleep;
 
@@ -23,7 +23,7 @@ impl Registry {
     /// Returns the partitions of local proxies and their upstreams, whose config entries apply.
     fn proxy_partitions(&self) -> BTreeSet<Str> {
         let is_proxy =
-            |row: &&NodeService| *row.kind == *CONNECT_PROXY || GATEWAYS.contains(&&*row.kind);
+            |row: &&NodeService| *row.kind == *CONNECT_PROXY || GATEWAY_KINDS.contains(&&*row.kind);
         let proxies = self.services.values().map(|entry| &*entry.row).filter(is_proxy);
         let partitions = proxies.flat_map(|row| {
             let upstream_partitions =
@@ -35,7 +35,8 @@ impl Registry {
 
     /// Returns the instance with central config merged in.
     pub(super) fn effective_service(&self, entry: &ServiceEntry) -> Arc<NodeService> {
-        let merged = self.central.as_ref().and_then(|entries| merged(entries, &entry.row));
+        let merged =
+            self.central.as_ref().and_then(|entries| merge_central_config(entries, &entry.row));
         merged.map_or_else(|| Arc::clone(&entry.row), Arc::new)
     }
 

@@ -18,7 +18,7 @@ use super::{DesiredCheck, DesiredState};
 /// Prefix of tagged addresses that the catalog manages.
 const CATALOG_ADDRESS_PREFIX: &str = "consul-";
 /// Maximum number of checks per command, to keep Raft log entries small.
-const CHECKS_PER_COMMAND: usize = 64;
+const MAX_CHECKS_PER_COMMAND: usize = 64;
 
 /// A node's current rows in the catalog.
 #[derive(Clone, Debug, Default)]
@@ -42,7 +42,7 @@ pub struct Plan {
 
 /// Namespace and lowercased ID. IDs are unique per node and namespace, and the catalog compares
 /// them case-insensitively.
-type Id<'a> = (&'a str, String);
+type CatalogKey<'a> = (&'a str, String);
 
 /// Compares `desired` with `rows`. Ignores server-managed data: the `consul` service, the
 /// `serfHealth` check and `consul-` tagged addresses.
@@ -81,13 +81,11 @@ pub fn leave_partition_commands(node: &Node, partition: &str, rows: &CatalogRows
 /// overwrite each other on every sync.
 fn dedup_ids(desired: &DesiredState) -> DesiredState {
     let mut desired = desired.clone();
-    let mut last_index = BTreeSet::new();
-    desired
-        .services
-        .retain(|row| last_index.insert((row.namespace.clone(), row.id.to_lowercase())));
-    last_index.clear();
+    let mut seen_ids = BTreeSet::new();
+    desired.services.retain(|row| seen_ids.insert((row.namespace.clone(), row.id.to_lowercase())));
+    seen_ids.clear();
     desired.checks.retain(|DesiredCheck { row, .. }| {
-        last_index.insert((row.namespace.clone(), row.check_id.to_lowercase()))
+        seen_ids.insert((row.namespace.clone(), row.check_id.to_lowercase()))
     });
     desired
 }
@@ -103,23 +101,23 @@ pub(super) fn node_command(node: &Node) -> Command {
     })
 }
 
-fn service_id(row: &NodeService) -> Id<'_> {
+fn service_id(row: &NodeService) -> CatalogKey<'_> {
     (&row.namespace, row.id.to_lowercase())
 }
 
-fn check_id(row: &HealthCheck) -> Id<'_> {
+fn check_id(row: &HealthCheck) -> CatalogKey<'_> {
     (&row.namespace, row.check_id.to_lowercase())
 }
 
-fn owning_service_id(row: &HealthCheck) -> Id<'_> {
+fn owning_service_id(row: &HealthCheck) -> CatalogKey<'_> {
     (&row.namespace, row.service_id.to_lowercase())
 }
 
 struct Diff<'a> {
     desired: &'a DesiredState,
     scope: Scope,
-    services: BTreeMap<Id<'a>, &'a NodeService>,
-    checks: BTreeMap<Id<'a>, &'a HealthCheck>,
+    services: BTreeMap<CatalogKey<'a>, &'a NodeService>,
+    checks: BTreeMap<CatalogKey<'a>, &'a HealthCheck>,
     plan: Plan,
 }
 
@@ -135,13 +133,13 @@ impl<'a> Diff<'a> {
         let remaining: Vec<HealthCheck> = stale.into_values().flatten().collect();
         // Use one namespace per command: a namespace that is being deleted rejects writes and must
         // not block the others.
-        for checks in remaining.chunk_by(|one, two| one.namespace == two.namespace) {
-            for checks in checks.chunks(CHECKS_PER_COMMAND) {
+        for checks in remaining.chunk_by(|left, right| left.namespace == right.namespace) {
+            for checks in checks.chunks(MAX_CHECKS_PER_COMMAND) {
                 let registration = self.registration(None, checks.to_vec());
                 self.plan.commands.push(Command::Register(registration));
             }
         }
-        self.remove();
+        self.deregister_undesired();
         self.plan
     }
 
@@ -156,23 +154,23 @@ impl<'a> Diff<'a> {
     }
 
     /// Returns the checks that must be written, grouped by service.
-    fn stale_checks(&mut self) -> BTreeMap<Id<'a>, Vec<HealthCheck>> {
+    fn stale_checks(&mut self) -> BTreeMap<CatalogKey<'a>, Vec<HealthCheck>> {
         let tags = self.overridden_tags();
-        let mut stale: BTreeMap<Id<'a>, Vec<HealthCheck>> = BTreeMap::new();
+        let mut stale: BTreeMap<CatalogKey<'a>, Vec<HealthCheck>> = BTreeMap::new();
         for check in &self.desired.checks {
             let service = owning_service_id(&check.row);
             let mut row = HealthCheck::clone(&check.row);
             if let Some(tags) = tags.get(&service) {
                 row.service_tags.clone_from(tags);
             }
-            if !self.catalog_has(check, &row) {
+            if !self.is_check_in_sync(check, &row) {
                 stale.entry(service).or_default().push(row);
             }
         }
         stale
     }
 
-    fn catalog_has(&self, check: &DesiredCheck, row: &HealthCheck) -> bool {
+    fn is_check_in_sync(&self, check: &DesiredCheck, row: &HealthCheck) -> bool {
         let Some(stored) = self.checks.get(&check_id(row)) else { return false };
         if check.output_deferred && stored.output != row.output {
             let row = HealthCheck { output: stored.output.clone(), ..row.clone() };
@@ -182,7 +180,7 @@ impl<'a> Diff<'a> {
     }
 
     /// Returns the catalog's tags for instances with `enable_tag_override`.
-    fn overridden_tags(&mut self) -> BTreeMap<Id<'a>, Vec<Str>> {
+    fn overridden_tags(&mut self) -> BTreeMap<CatalogKey<'a>, Vec<Str>> {
         let mut tags = BTreeMap::new();
         let desired = self.desired;
         for service in
@@ -203,7 +201,7 @@ impl<'a> Diff<'a> {
     fn put_service(
         &mut self,
         service: &'a NodeService,
-        stale: &mut BTreeMap<Id<'a>, Vec<HealthCheck>>,
+        stale: &mut BTreeMap<CatalogKey<'a>, Vec<HealthCheck>>,
     ) {
         let stored = self.services.get(&service_id(service)).copied();
         let is_server = self.is_server(service);
@@ -218,7 +216,9 @@ impl<'a> Diff<'a> {
             Some(stored) if is_server => {
                 NodeService { tags: service.tags.clone(), ..stored.clone() }
             }
-            Some(stored) => merged(service, stored, self.desired.follows_catalog_tags(service)),
+            Some(stored) => {
+                merge_catalog_fields(service, stored, self.desired.follows_catalog_tags(service))
+            }
         };
         if stored.is_some_and(|stored| stored.same_content(&service_row)) {
             return;
@@ -232,18 +232,19 @@ impl<'a> Diff<'a> {
     /// tags and checks, because peers and clients use the other fields to find the server.
     fn is_server(&self, service: &NodeService) -> bool {
         *self.desired.node.partition == *DEFAULT
-            && service_id(service) == (DEFAULT, model::catalog::CONSUL.to_owned())
+            && service_id(service) == (DEFAULT, model::catalog::CONSUL_SERVICE_NAME.to_owned())
     }
 
     /// Deregisters rows that are no longer desired. Deregistering an instance also removes its
     /// checks.
-    fn remove(&mut self) {
-        let desired: BTreeSet<Id<'_>> =
+    fn deregister_undesired(&mut self) {
+        let desired: BTreeSet<CatalogKey<'_>> =
             self.desired.services.iter().map(|row| service_id(row)).collect();
-        let desired_checks: BTreeSet<Id<'_>> =
+        let desired_checks: BTreeSet<CatalogKey<'_>> =
             self.desired.checks.iter().map(|check| check_id(&check.row)).collect();
-        let is_removed = |id: &Id<'_>| {
-            !desired.contains(id) && *id != (DEFAULT, model::catalog::CONSUL.to_owned())
+        let is_removed = |id: &CatalogKey<'_>| {
+            !desired.contains(id)
+                && *id != (DEFAULT, model::catalog::CONSUL_SERVICE_NAME.to_owned())
         };
         for row in self.services.iter().filter(|(id, _)| is_removed(id)).map(|(_, row)| row) {
             self.plan.commands.push(self.deregistration(&row.namespace, &row.id, ""));
@@ -270,7 +271,11 @@ impl<'a> Diff<'a> {
 }
 
 /// Returns the desired instance, with externally managed fields taken from the catalog.
-fn merged(desired: &NodeService, stored: &NodeService, keeps_tags: bool) -> NodeService {
+fn merge_catalog_fields(
+    desired: &NodeService,
+    stored: &NodeService,
+    keeps_tags: bool,
+) -> NodeService {
     let mut row = desired.clone();
     if keeps_tags {
         row.tags.clone_from(&stored.tags);

@@ -19,15 +19,15 @@ pub enum LocalError {
     Check(#[from] CheckRegistrationError),
     /// The definition names a partition other than the agent's; 400.
     #[error(
-        "partition \"{given}\" does not match the agent's partition \"{own}\"; omit it, or register with an agent in that partition"
+        "partition \"{requested}\" does not match the agent's partition \"{agent_partition}\"; omit it, or register with an agent in that partition"
     )]
-    OtherPartition { given: Str, own: Str },
+    PartitionMismatch { requested: Str, agent_partition: Str },
     /// A service other than `consul` uses the ID of the server's instance; 400.
     #[error("service ID {0:?} is reserved for the server's own instance; choose another ID")]
     ReservedServiceId(Str),
     /// The check refers to an unregistered service; 404.
     #[error("ServiceID \"{0}\" does not exist")]
-    CheckOfUnknownService(ScopedId),
+    CheckServiceNotFound(ScopedId),
     /// Script checks are disabled; 500.
     #[error(
         "Scripts are disabled on this agent; to enable, configure 'enable_script_checks' or 'enable_local_script_checks' to true"

@@ -26,30 +26,30 @@ impl Local {
     /// Registers the definitions from configuration files and removes those no longer defined.
     /// Returns the failures, which do not affect other definitions. Services go first, because
     /// checks may refer to them.
-    pub async fn load_files(
+    pub async fn register_file_definitions(
         &self,
         services: Vec<ServiceDefinition>,
         checks: Vec<CheckDefinition>,
     ) -> Vec<FileRegistrationError> {
-        let mut problems = Vec::new();
+        let mut errors = Vec::new();
         let options = RegisterOptions { source: Source::File, replace_existing_checks: false };
         let (mut service_ids, mut check_ids) = (BTreeSet::new(), BTreeSet::new());
         for definition in services {
             let subject = format!("service '{}'", definition.name);
             self.collect_ids(&definition, &mut service_ids, &mut check_ids);
             if let Err(error) = self.register_service(definition, options).await {
-                problems.push(FileRegistrationError { subject, error });
+                errors.push(FileRegistrationError { subject, error });
             }
         }
         for definition in checks {
             let subject = format!("check '{}'", definition.name);
             check_ids.insert(definition.row_id());
             if let Err(error) = self.register_check(definition, Source::File).await {
-                problems.push(FileRegistrationError { subject, error });
+                errors.push(FileRegistrationError { subject, error });
             }
         }
-        problems.extend(self.drop_undefined(&service_ids, &check_ids).await);
-        problems
+        errors.extend(self.deregister_removed_definitions(&service_ids, &check_ids).await);
+        errors
     }
 
     fn collect_ids(
@@ -59,15 +59,16 @@ impl Local {
         checks: &mut BTreeSet<ScopedId>,
     ) {
         let options = RegisterOptions { source: Source::File, replace_existing_checks: false };
-        let planned =
-            self.shared.with_registry(|state| self.shared.plan(state, definition, options));
+        let planned = self
+            .shared
+            .with_registry(|state| self.shared.plan_registration(state, definition, options));
         for planned in planned.into_iter().flatten() {
             services.insert(ScopedId::from_service(&planned.row));
             checks.extend(planned.checks.iter().map(|check| ScopedId::from_check(&check.row)));
         }
     }
 
-    async fn drop_undefined(
+    async fn deregister_removed_definitions(
         &self,
         services: &BTreeSet<ScopedId>,
         checks: &BTreeSet<ScopedId>,
@@ -82,23 +83,24 @@ impl Local {
             });
             (old_services, old.map(|(id, _)| id.clone()).collect::<Vec<ScopedId>>())
         });
-        let mut problems = Vec::new();
+        let mut errors = Vec::new();
         for id in old_services {
             match self.deregister_service(&id.namespace, &id.id).await {
                 // A sidecar may already have been removed with its parent service.
                 Ok(()) | Err(LocalError::UnknownService(_)) => {}
-                Err(error) => problems
-                    .push(FileRegistrationError { subject: format!("service '{id}'"), error }),
+                Err(error) => {
+                    errors.push(FileRegistrationError { subject: format!("service '{id}'"), error })
+                }
             }
         }
         for id in old_checks {
             match self.deregister_check(&id.namespace, &id.id).await {
                 Ok(()) | Err(LocalError::UnknownCheck(_)) => {}
                 Err(error) => {
-                    problems.push(FileRegistrationError { subject: format!("check '{id}'"), error })
+                    errors.push(FileRegistrationError { subject: format!("check '{id}'"), error })
                 }
             }
         }
-        problems
+        errors
     }
 }

@@ -6,7 +6,9 @@ use super::Local;
 
 /// The sync did not finish before the deadline. It continues in the background.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("registered locally, but timed out syncing to the catalog; check that the cluster has a leader")]
+#[error(
+    "registered locally, but timed out syncing to the catalog; check that the cluster has a leader"
+)]
 pub struct FlushTimeout;
 
 impl Local {

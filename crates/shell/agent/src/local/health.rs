@@ -13,7 +13,7 @@ use super::{
 
 impl Local {
     /// Returns the health of an instance, or `None` if it is not registered.
-    pub fn status_by_id(&self, namespace: &str, id: &str) -> Option<AgentServiceHealth> {
+    pub fn service_health_by_id(&self, namespace: &str, id: &str) -> Option<AgentServiceHealth> {
         let id = ScopedId::new(namespace, id);
         self.shared
             .with_registry(|state| Some(self.service_health(state, state.services.get(&id)?)))
@@ -21,7 +21,7 @@ impl Local {
 
     /// Returns the health of all instances of `name` in a namespace (or in
     /// [all](model::tenancy::ALL_NAMESPACES)), ordered by ID.
-    pub fn status_by_name(&self, namespace: &str, name: &str) -> Vec<AgentServiceHealth> {
+    pub fn service_health_by_name(&self, namespace: &str, name: &str) -> Vec<AgentServiceHealth> {
         self.shared.with_registry(|state| {
             let matching = state.services.values().filter(|entry| {
                 &*entry.row.service == name && namespace_matches(namespace, &entry.row.namespace)

@@ -27,7 +27,7 @@ impl Local {
         reason: &str,
     ) -> Result<(), LocalError> {
         let (id, reason) = (ScopedId::new(namespace, id), reason.to_owned());
-        self.change(move |shared, disk| {
+        self.run_change(move |shared, disk| {
             let service =
                 shared.with_registry(|state| Some(Arc::clone(&state.services.get(&id)?.row)));
             let service = service.ok_or_else(|| LocalError::UnknownService(id.clone()))?;
@@ -44,7 +44,7 @@ impl Local {
     /// Fails if the change cannot be persisted.
     pub async fn set_node_maintenance(&self, enable: bool, reason: &str) -> Result<(), LocalError> {
         let reason = reason.to_owned();
-        self.change(move |shared, disk| {
+        self.run_change(move |shared, disk| {
             shared.set_maintenance(
                 disk,
                 &ScopedId::in_default_namespace(NODE_MAINTENANCE),

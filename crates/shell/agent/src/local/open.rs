@@ -7,7 +7,7 @@ use model::{CheckStatus, agent::ScopedId};
 use super::{
     Local, Settings, StoreError,
     registry::{NewCheck, ServiceEntry},
-    registry_files::{Loaded, RegistryFiles},
+    registry_files::{LoadedRegistry, RegistryFiles},
     report::unix_now,
     shared::{Disk, Shared},
     stored::{StoredCheck, StoredService},
@@ -29,13 +29,13 @@ impl Local {
         let store = settings.data_dir.as_deref().map(RegistryFiles::open).transpose()?;
         let loaded = match &store {
             Some(store) => store.load(unix_now())?,
-            None => Loaded::default(),
+            None => LoadedRegistry::default(),
         };
         for file in &loaded.damaged {
             tracing::warn!("{file}");
         }
-        let Loaded { services, checks, states: reports, .. } = loaded;
-        let mut disk = Disk { store, reports, orphaned_checks: Vec::new() };
+        let LoadedRegistry { services, checks, states: ttl_states, .. } = loaded;
+        let mut disk = Disk { store, ttl_states, orphaned_checks: Vec::new() };
         let shared = Arc::new(Shared::new(settings));
         shared.restore(&mut disk, services, checks);
         Ok(Self::from_parts(shared, disk))
@@ -50,7 +50,7 @@ impl Shared {
         services: Vec<StoredService>,
         checks: Vec<StoredCheck>,
     ) {
-        let moment = self.change_time();
+        let change_time = self.change_time();
         let tag_overrides = self.settings.data_dir.as_deref().map(TagOverrides::load);
         let started = self.with_registry(|state| {
             state.tag_overrides = tag_overrides.unwrap_or_default();
@@ -60,7 +60,7 @@ impl Shared {
                 let row = Arc::new(row);
                 state.put_service(
                     ServiceEntry { row: Arc::clone(&row), source, sidecar, has_empty_tags },
-                    moment,
+                    change_time,
                 );
                 let version = state.version();
                 state.tag_overrides.register(&row, version, false);
@@ -73,7 +73,7 @@ impl Shared {
             disk.orphaned_checks = waiting;
             let ready: Vec<StoredCheck> = ready;
             let ready = ready.into_iter().map(|check| self.restore_check(check)).collect();
-            self.put_checks(state, disk, ready, moment)
+            self.put_checks(state, disk, ready, change_time)
         });
         self.start_runners(started);
         self.with_registry(|state| state.warn_of_reserved_ids());

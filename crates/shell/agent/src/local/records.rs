@@ -35,11 +35,11 @@ pub struct Record {
 ///
 /// # Errors
 /// Returns the reason why the agent would skip the file.
-pub fn rewritten(kind: RecordKind, bytes: &[u8]) -> Result<Record, String> {
-    record(kind, bytes).map_err(|error| error.to_string())
+pub fn reencode(kind: RecordKind, bytes: &[u8]) -> Result<Record, String> {
+    try_reencode(kind, bytes).map_err(|error| error.to_string())
 }
 
-fn record(kind: RecordKind, bytes: &[u8]) -> Result<Record, DecodeError> {
+fn try_reencode(kind: RecordKind, bytes: &[u8]) -> Result<Record, DecodeError> {
     let (id, content) = match kind {
         RecordKind::Service => {
             let service = StoredService::decode(bytes)?;

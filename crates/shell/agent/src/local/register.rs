@@ -46,7 +46,7 @@ impl Local {
         mut definition: ServiceDefinition,
         options: RegisterOptions,
     ) -> Result<(), LocalError> {
-        self.shared.require_own_partition(&definition)?;
+        self.shared.validate_partitions(&definition)?;
         // Proxy validation compares this partition with those of the upstreams.
         definition.partition = self.node().partition.clone();
         definition.validate()?;
@@ -57,7 +57,7 @@ impl Local {
             let service = &definition.name;
             tracing::warn!(%service, "service will not be discoverable through DNS: names must be 1 to 63 letters, digits or dashes");
         }
-        self.change(move |shared, disk| shared.register(disk, &definition, options)).await
+        self.run_change(move |shared, disk| shared.register(disk, &definition, options)).await
     }
 
     /// Deregisters an instance, its checks and the sidecar registered with it.
@@ -66,7 +66,7 @@ impl Local {
     /// Fails if the instance is not registered or the change cannot be persisted.
     pub async fn deregister_service(&self, namespace: &str, id: &str) -> Result<(), LocalError> {
         let id = ScopedId::new(namespace, id);
-        self.change(move |shared, disk| shared.deregister(disk, &id)).await
+        self.run_change(move |shared, disk| shared.deregister(disk, &id)).await
     }
 }
 
@@ -77,40 +77,41 @@ impl Shared {
         definition: &ServiceDefinition,
         options: RegisterOptions,
     ) -> Result<(), LocalError> {
-        let planned = self.with_registry(|state| self.plan(state, definition, options))?;
+        let planned =
+            self.with_registry(|state| self.plan_registration(state, definition, options))?;
         for check in planned.iter().flat_map(|planned| &planned.checks) {
-            self.allow_script(&check.definition, options.source)?;
+            self.require_script_allowed(&check.definition, options.source)?;
         }
-        let changes: Vec<Change> =
-            planned.iter().flat_map(|planned| planned.changes(options.source)).collect();
+        let file_changes: Vec<Change> =
+            planned.iter().flat_map(|planned| planned.file_changes(options.source)).collect();
         if let Some(store) = &disk.store {
-            store.commit(&changes)?;
+            store.commit(&file_changes)?;
         }
         for planned in planned {
-            self.put(disk, planned, options.source);
+            self.apply_planned_service(disk, planned, options.source);
         }
         Ok(())
     }
 
     /// Rejects a definition that names another partition, including in its checks or sidecar.
-    fn require_own_partition(&self, definition: &ServiceDefinition) -> Result<(), LocalError> {
+    fn validate_partitions(&self, definition: &ServiceDefinition) -> Result<(), LocalError> {
         self.require_agent_partition(&definition.partition)?;
         definition
             .checks
             .iter()
             .try_for_each(|check| self.require_agent_partition(&check.partition))?;
         let sidecar = definition.connect.sidecar_service.as_deref();
-        sidecar.map_or(Ok(()), |sidecar| self.require_own_partition(sidecar))
+        sidecar.map_or(Ok(()), |sidecar| self.validate_partitions(sidecar))
     }
 
     /// Returns the instance and its sidecar, with defaults filled in.
-    pub(super) fn plan(
+    pub(super) fn plan_registration(
         &self,
         state: &Registry,
         definition: &ServiceDefinition,
         options: RegisterOptions,
     ) -> Result<Vec<PlannedService>, LocalError> {
-        let mut planned = vec![self.plan_one(state, definition, false, options)];
+        let mut planned = vec![self.plan_instance(state, definition, false, options)];
         if let Some(mut sidecar) = definition.sidecar() {
             if sidecar.port == 0 {
                 let id = ScopedId::from_service(&sidecar.instance());
@@ -119,12 +120,12 @@ impl Shared {
             if sidecar.checks.is_empty() {
                 sidecar.checks = default_sidecar_checks(&sidecar.instance());
             }
-            planned.push(self.plan_one(state, &sidecar, true, options));
+            planned.push(self.plan_instance(state, &sidecar, true, options));
         }
         Ok(planned)
     }
 
-    fn plan_one(
+    fn plan_instance(
         &self,
         state: &Registry,
         definition: &ServiceDefinition,
@@ -164,9 +165,14 @@ impl Shared {
         free.next().ok_or(LocalError::NoSidecarPort { first, last })
     }
 
-    fn put(self: &Arc<Self>, disk: &mut Disk, planned: PlannedService, source: Source) {
+    fn apply_planned_service(
+        self: &Arc<Self>,
+        disk: &mut Disk,
+        planned: PlannedService,
+        source: Source,
+    ) {
         let PlannedService { row, checks, sidecar, has_empty_tags, replaced } = planned;
-        let moment = self.change_time();
+        let change_time = self.change_time();
         let entry = ServiceEntry { row: Arc::new(row), source, sidecar, has_empty_tags };
         let new = |check: PlannedCheck| NewCheck {
             row: check.row,
@@ -190,7 +196,7 @@ impl Shared {
             // Tag override was disabled until now, so the catalog's tags are not an override.
             let override_was_disabled =
                 state.services.get(&id).is_some_and(|old| !old.row.enable_tag_override);
-            state.put_service(entry, moment);
+            state.put_service(entry, change_time);
             let version = state.version();
             state.tag_overrides.register(
                 &row,
@@ -198,9 +204,9 @@ impl Shared {
                 source == Source::Api || override_was_disabled,
             );
             for id in &replaced {
-                state.remove_check(id, moment);
+                state.remove_check(id, change_time);
             }
-            self.put_checks(state, disk, checks, moment)
+            self.put_checks(state, disk, checks, change_time)
         });
         for id in &replaced {
             self.runners.stop(id);
@@ -218,10 +224,10 @@ impl Shared {
             return Err(LocalError::UnknownService(id.clone()));
         }
         if let Some(store) = &disk.store {
-            store.commit(&removals(&removal))?;
+            store.commit(&removal_changes(&removal))?;
         }
-        let moment = self.change_time();
-        self.with_registry(|state| state.remove_service(id, moment));
+        let change_time = self.change_time();
+        self.with_registry(|state| state.remove_service(id, change_time));
         removal.checks.iter().for_each(|check| self.runners.stop(check));
         Ok(())
     }
@@ -232,7 +238,7 @@ fn is_dns_label(name: &str) -> bool {
     (1..=63).contains(&name.len()) && name.bytes().all(allowed)
 }
 
-fn removals(removal: &Removal) -> Vec<Change> {
+fn removal_changes(removal: &Removal) -> Vec<Change> {
     let services = removal.services.iter().cloned().map(Change::RemoveService);
     services.chain(removal.checks.iter().cloned().map(Change::RemoveCheck)).collect()
 }
@@ -241,18 +247,18 @@ impl PlannedService {
     /// Returns the file changes. Definitions from configuration files are not persisted, and an
     /// earlier registration with the same ID is removed so that it cannot reappear once the file is
     /// gone.
-    fn changes(&self, source: Source) -> Vec<Change> {
-        let mut changes: Vec<Change> =
+    fn file_changes(&self, source: Source) -> Vec<Change> {
+        let mut file_changes: Vec<Change> =
             self.replaced.iter().cloned().map(Change::RemoveCheck).collect();
         match source {
             Source::Api => {
-                changes.push(Change::PutService(Box::new(StoredService {
+                file_changes.push(Change::PutService(Box::new(StoredService {
                     row: self.row.clone(),
                     source,
                     sidecar: self.sidecar,
                     has_empty_tags: self.has_empty_tags,
                 })));
-                changes.extend(self.checks.iter().map(|check| {
+                file_changes.extend(self.checks.iter().map(|check| {
                     Change::PutCheck(Box::new(StoredCheck {
                         row: check.row.clone(),
                         definition: Some(check.definition.clone()),
@@ -261,11 +267,11 @@ impl PlannedService {
                 }));
             }
             Source::File => {
-                changes.push(Change::RemoveService(ScopedId::from_service(&self.row)));
+                file_changes.push(Change::RemoveService(ScopedId::from_service(&self.row)));
                 let ids = self.checks.iter().map(|check| ScopedId::from_check(&check.row));
-                changes.extend(ids.map(Change::ForgetCheck));
+                file_changes.extend(ids.map(Change::RemoveCheckKeepState));
             }
         }
-        changes
+        file_changes
     }
 }

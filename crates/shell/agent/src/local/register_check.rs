@@ -38,7 +38,7 @@ impl Local {
     ) -> Result<(), LocalError> {
         self.shared.require_agent_partition(&definition.partition)?;
         definition.validate_registration()?;
-        self.change(move |shared, disk| shared.register_check(disk, definition, source)).await
+        self.run_change(move |shared, disk| shared.register_check(disk, definition, source)).await
     }
 
     /// Deregisters a check of `namespace` or of the node.
@@ -47,7 +47,7 @@ impl Local {
     /// Fails if the check is not registered or the change cannot be persisted.
     pub async fn deregister_check(&self, namespace: &str, id: &str) -> Result<(), LocalError> {
         let requested_id = ScopedId::new(namespace, id);
-        self.change(move |shared, disk| {
+        self.run_change(move |shared, disk| {
             let id = shared.with_registry(|state| {
                 state.resolve_check_id(&requested_id.namespace, &requested_id.id)
             });
@@ -64,11 +64,11 @@ impl Shared {
         definition: CheckDefinition,
         source: Source,
     ) -> Result<(), LocalError> {
-        self.allow_script(&definition, source)?;
+        self.require_script_allowed(&definition, source)?;
         let id = definition.service_row_id();
         let service = self.with_registry(|state| Some(Arc::clone(&state.services.get(&id)?.row)));
         if service.is_none() && !id.id.is_empty() {
-            return Err(LocalError::CheckOfUnknownService(id));
+            return Err(LocalError::CheckServiceNotFound(id));
         }
         let mut row = definition.row(&self.node.node, service.as_deref());
         row.partition = self.node.partition.clone();
@@ -86,7 +86,7 @@ impl Shared {
                 // Checks from configuration files are not persisted. Maintenance checks have no
                 // definition and must survive a restart.
                 Source::File if check.definition.is_some() => {
-                    Change::ForgetCheck(ScopedId::from_check(&check.row))
+                    Change::RemoveCheckKeepState(ScopedId::from_check(&check.row))
                 }
                 _ => Change::PutCheck(Box::new(StoredCheck {
                     row: check.row.clone(),
@@ -95,8 +95,9 @@ impl Shared {
                 })),
             }])?;
         }
-        let moment = self.change_time();
-        let runners = self.with_registry(|state| self.put_checks(state, disk, vec![check], moment));
+        let change_time = self.change_time();
+        let runners =
+            self.with_registry(|state| self.put_checks(state, disk, vec![check], change_time));
         self.start_runners(runners);
         Ok(())
     }
@@ -108,8 +109,8 @@ impl Shared {
         if let Some(store) = &disk.store {
             store.commit(&[Change::RemoveCheck(id.clone())])?;
         }
-        let moment = self.change_time();
-        self.with_registry(|state| state.remove_check(id, moment));
+        let change_time = self.change_time();
+        self.with_registry(|state| state.remove_check(id, change_time));
         self.runners.stop(id);
         Ok(())
     }
@@ -120,16 +121,16 @@ impl Shared {
         state: &mut Registry,
         disk: &mut Disk,
         checks: Vec<NewCheck>,
-        moment: ChangeTime,
+        change_time: ChangeTime,
     ) -> Vec<PendingRunner> {
         let mut runners = Vec::new();
         for check in checks {
             let (id, source) = (ScopedId::from_check(&check.row), check.source);
             let definition = check.definition.clone();
-            let report = disk.reports.remove(&id).map(|report| (report.status, report.output));
+            let report = disk.ttl_states.remove(&id).map(|report| (report.status, report.output));
             let is_ttl = |d: &CheckDefinition| d.kind() == Some(model::agent::CheckKind::Ttl);
             let report = report.filter(|_| definition.as_ref().is_some_and(is_ttl));
-            let generation = state.put_check(check, report, moment);
+            let generation = state.put_check(check, report, change_time);
             if let (Some(generation), Some(definition)) = (generation, definition) {
                 runners.push(PendingRunner { id, generation, definition, source });
             }
@@ -146,13 +147,13 @@ impl Shared {
                 self.runners.stop(&id);
                 continue;
             };
-            if let Err(error) = self.allow_script(&definition, source) {
+            if let Err(error) = self.require_script_allowed(&definition, source) {
                 // Scripts have been disabled since the check was registered. It cannot run, so it
                 // must not stay passing.
                 self.runners.stop(&id);
-                let moment = self.change_time();
+                let change_time = self.change_time();
                 let outcome = Outcome::critical(error.to_string());
-                self.with_registry(|state| state.set_status(&id, outcome, moment));
+                self.with_registry(|state| state.set_status(&id, outcome, change_time));
                 continue;
             }
             self.runners.start(&id, generation, plan, RegistrySink::new(self));
@@ -165,12 +166,15 @@ impl Shared {
         if partition.is_empty() || partition == agent_partition {
             return Ok(());
         }
-        Err(LocalError::OtherPartition { given: partition.clone(), own: agent_partition.clone() })
+        Err(LocalError::PartitionMismatch {
+            requested: partition.clone(),
+            agent_partition: agent_partition.clone(),
+        })
     }
 
     /// Rejects a script check unless it is enabled. Scripts registered through the API need
     /// `enable_script_checks`; for files, `enable_local_script_checks` suffices.
-    pub(super) fn allow_script(
+    pub(super) fn require_script_allowed(
         &self,
         definition: &CheckDefinition,
         source: Source,

@@ -16,7 +16,7 @@ use model::{
 use tokio::time::Instant;
 
 use super::{Source, status_log, tag_override::TagOverrides};
-use crate::checks::{Generation, Outcome, TtlClock, is_overdue, reap_after};
+use crate::checks::{Generation, Outcome, TtlClock, deregistration_delay, is_overdue};
 
 /// A service instance of this node.
 #[derive(Clone, Debug)]
@@ -111,12 +111,12 @@ impl Registry {
     }
 
     /// Inserts or replaces an instance, and copies its name and tags to its checks.
-    pub(super) fn put_service(&mut self, entry: ServiceEntry, moment: ChangeTime) {
+    pub(super) fn put_service(&mut self, entry: ServiceEntry, change_time: ChangeTime) {
         let id = ScopedId::from_service(&entry.row);
         self.copy_service_fields_to_checks(&entry.row);
         self.services.insert(id.clone(), entry);
         self.bump_version();
-        self.refresh_aliases(&id, moment);
+        self.refresh_aliases(&id, change_time);
     }
 
     fn copy_service_fields_to_checks(&mut self, service: &NodeService) {
@@ -150,16 +150,16 @@ impl Registry {
 
     /// Removes an instance with its checks and its sidecar. Returns the ids of everything that was
     /// removed.
-    pub(super) fn remove_service(&mut self, id: &ScopedId, moment: ChangeTime) -> Removal {
+    pub(super) fn remove_service(&mut self, id: &ScopedId, change_time: ChangeTime) -> Removal {
         let removal = self.plan_removal(id);
         for check in &removal.checks {
-            self.remove_check(check, moment);
+            self.remove_check(check, change_time);
         }
         for service in &removal.services {
             self.services.remove(service);
-            self.tag_overrides.forget(service);
+            self.tag_overrides.remove(service);
             self.bump_version();
-            self.refresh_aliases(service, moment);
+            self.refresh_aliases(service, change_time);
         }
         removal
     }
@@ -188,7 +188,7 @@ impl Registry {
         &mut self,
         new: NewCheck,
         restored: Option<(Str, Str)>,
-        moment: ChangeTime,
+        change_time: ChangeTime,
     ) -> Option<Generation> {
         let NewCheck { mut row, definition, source } = new;
         let id = ScopedId::from_check(&row);
@@ -199,7 +199,7 @@ impl Registry {
         }
         let mut entry = CheckEntry {
             row: Arc::new(row),
-            ttl: definition.as_ref().and_then(|definition| ttl_clock(definition, moment.now)),
+            ttl: definition.as_ref().and_then(|definition| ttl_clock(definition, change_time.now)),
             definition: definition.map(Arc::new),
             source,
             generation: 0,
@@ -231,14 +231,14 @@ impl Registry {
         let previous_service = previous.map(|previous| ScopedId::from_check_service(&previous.row));
         let previous_service =
             previous_service.filter(|service| *service != ScopedId::from_check_service(&entry.row));
-        self.link_check(id, entry, moment);
+        self.link_check(id, entry, change_time);
         if let Some(service) = previous_service {
-            self.refresh_aliases(&service, moment);
+            self.refresh_aliases(&service, change_time);
         }
         next
     }
 
-    fn link_check(&mut self, id: ScopedId, entry: CheckEntry, moment: ChangeTime) {
+    fn link_check(&mut self, id: ScopedId, entry: CheckEntry, change_time: ChangeTime) {
         let service = ScopedId::from_check_service(&entry.row);
         self.by_service.entry(service.clone()).or_default().insert(id.clone());
         let target = alias_target(&entry);
@@ -247,17 +247,17 @@ impl Registry {
         self.bump_version();
         if let Some(target) = target {
             self.aliases.entry(target).or_default().insert(id.clone());
-            self.refresh_alias(&id, moment);
+            self.refresh_alias(&id, change_time);
         }
-        self.refresh_aliases(&service, moment);
+        self.refresh_aliases(&service, change_time);
     }
 
     /// Removes a check from the table and both indexes.
     fn unlink_check(&mut self, id: &ScopedId) -> Option<CheckEntry> {
         let entry = self.checks.remove(id)?;
-        unindex(&mut self.by_service, &ScopedId::from_check_service(&entry.row), id);
+        remove_from_index(&mut self.by_service, &ScopedId::from_check_service(&entry.row), id);
         if let Some(target) = alias_target(&entry) {
-            unindex(&mut self.aliases, &target, id);
+            remove_from_index(&mut self.aliases, &target, id);
         }
         Some(entry)
     }
@@ -275,10 +275,10 @@ impl Registry {
     }
 
     /// Removes a check. Returns `false` if it did not exist.
-    pub(super) fn remove_check(&mut self, id: &ScopedId, moment: ChangeTime) -> bool {
+    pub(super) fn remove_check(&mut self, id: &ScopedId, change_time: ChangeTime) -> bool {
         let Some(entry) = self.unlink_check(id) else { return false };
         self.bump_version();
-        self.refresh_aliases(&ScopedId::from_check_service(&entry.row), moment);
+        self.refresh_aliases(&ScopedId::from_check_service(&entry.row), change_time);
         true
     }
 
@@ -298,9 +298,9 @@ impl Registry {
 
     /// Records a check's result. Output-only changes are synced later, except for the first output
     /// of a failing check.
-    pub(super) fn set_status(&mut self, id: &ScopedId, outcome: Outcome, moment: ChangeTime) {
-        if let Some(service) = self.set_status_without_aliases(id, outcome, moment) {
-            self.refresh_aliases(&service, moment);
+    pub(super) fn set_status(&mut self, id: &ScopedId, outcome: Outcome, change_time: ChangeTime) {
+        if let Some(service) = self.set_status_without_aliases(id, outcome, change_time) {
+            self.refresh_aliases(&service, change_time);
         }
     }
 
@@ -310,7 +310,7 @@ impl Registry {
         &mut self,
         id: &ScopedId,
         outcome: Outcome,
-        moment: ChangeTime,
+        change_time: ChangeTime,
     ) -> Option<ScopedId> {
         let entry = self.checks.get_mut(id)?;
         let same_status = *entry.row.status == *outcome.status.as_str();
@@ -318,10 +318,10 @@ impl Registry {
         // Checks start as critical, so log a first critical result even though the status is
         // unchanged.
         if !same_status || (is_critical && entry.critical_since.is_none()) {
-            status_log::report(id, &outcome);
+            status_log::log_status_change(id, &outcome);
         }
         if is_critical {
-            entry.critical_since.get_or_insert(moment.now);
+            entry.critical_since.get_or_insert(change_time.now);
         } else {
             entry.critical_since = None;
         }
@@ -334,9 +334,9 @@ impl Registry {
         let row = Arc::make_mut(&mut entry.row);
         row.status = outcome.status.as_str().into();
         row.output = outcome.output.into();
-        if same_status && !is_first_failure_output && !moment.defer_output.is_zero() {
+        if same_status && !is_first_failure_output && !change_time.defer_output.is_zero() {
             if entry.output_deferred_until.is_none() {
-                entry.output_deferred_until = moment.now.checked_add(moment.defer_output);
+                entry.output_deferred_until = change_time.now.checked_add(change_time.defer_output);
                 self.deadlines_moved = true;
             }
         } else {
@@ -352,28 +352,28 @@ impl Registry {
         &mut self,
         id: &ScopedId,
         outcome: Outcome,
-        moment: ChangeTime,
+        change_time: ChangeTime,
     ) -> Option<Duration> {
         let ttl_clock = self.checks.get_mut(id)?.ttl.as_mut()?;
         // Renewing an expired check adds a new deadline, so the timer must be woken. For any other
         // check the deadline only moves later.
         self.deadlines_moved |= ttl_clock.deadline().is_none();
-        ttl_clock.renew(moment.now, &outcome.output);
+        ttl_clock.renew(change_time.now, &outcome.output);
         let ttl = ttl_clock.ttl();
-        self.set_status(id, outcome, moment);
+        self.set_status(id, outcome, change_time);
         Some(ttl)
     }
 
-    /// Expires TTL checks and releases deferred outputs that are due at `moment`. Returns the next
+    /// Expires TTL checks and releases deferred outputs that are due at `change_time`. Returns the next
     /// deadline.
-    pub(super) fn tick(&mut self, moment: ChangeTime) -> Option<Instant> {
+    pub(super) fn tick(&mut self, change_time: ChangeTime) -> Option<Instant> {
         let mut expired = Vec::new();
         let mut deferred_is_due = false;
         for (id, entry) in &mut self.checks {
-            if let Some(outcome) = entry.ttl.as_mut().and_then(|ttl| ttl.expire(moment.now)) {
+            if let Some(outcome) = entry.ttl.as_mut().and_then(|ttl| ttl.expire(change_time.now)) {
                 expired.push((id.clone(), outcome));
             }
-            if entry.output_deferred_until.is_some_and(|until| until <= moment.now) {
+            if entry.output_deferred_until.is_some_and(|until| until <= change_time.now) {
                 entry.output_deferred_until = None;
                 deferred_is_due = true;
             }
@@ -382,7 +382,7 @@ impl Registry {
             self.bump_version();
         }
         for (id, outcome) in expired {
-            self.set_status(&id, outcome, moment);
+            self.set_status(&id, outcome, change_time);
         }
         let deadlines = |entry: &CheckEntry| {
             let ttl = entry.ttl.as_ref().and_then(TtlClock::deadline);
@@ -392,9 +392,9 @@ impl Registry {
     }
 
     /// Returns the services to reap, each with the check that has been critical for too long.
-    pub(super) fn overdue(&self, now: Instant) -> BTreeMap<ScopedId, ScopedId> {
+    pub(super) fn overdue_services(&self, now: Instant) -> BTreeMap<ScopedId, ScopedId> {
         let is_reapable = |entry: &CheckEntry| {
-            let after = reap_after(entry.definition.as_deref()?)?;
+            let after = deregistration_delay(entry.definition.as_deref()?)?;
             Some(is_overdue(entry.critical_since?, after, now))
         };
         let reapable =
@@ -428,7 +428,11 @@ fn ttl_clock(definition: &CheckDefinition, now: Instant) -> Option<TtlClock> {
     Some(TtlClock::new(ttl, now))
 }
 
-fn unindex(index: &mut BTreeMap<ScopedId, BTreeSet<ScopedId>>, key: &ScopedId, id: &ScopedId) {
+fn remove_from_index(
+    index: &mut BTreeMap<ScopedId, BTreeSet<ScopedId>>,
+    key: &ScopedId,
+    id: &ScopedId,
+) {
     if let Some(ids) = index.get_mut(key) {
         ids.remove(id);
         if ids.is_empty() {

@@ -19,7 +19,7 @@ use std::{
 use model::agent::ScopedId;
 
 pub(super) use self::file_name::file_name;
-pub(super) use self::load::Loaded;
+pub(super) use self::load::LoadedRegistry;
 use super::stored::{StoredCheck, StoredService, StoredState};
 
 /// Directory permissions: accessible only to the agent's user.
@@ -48,7 +48,7 @@ pub(super) enum Change {
     RemoveCheck(ScopedId),
     /// Removes the check's file but keeps its TTL state, because a configuration file now defines
     /// the check.
-    ForgetCheck(ScopedId),
+    RemoveCheckKeepState(ScopedId),
 }
 
 /// The directories of the registry.
@@ -81,22 +81,23 @@ impl RegistryFiles {
 
     /// Applies `changes` durably: all or none, unless the disk fails partway through.
     pub(super) fn commit(&self, changes: &[Change]) -> Result<(), StoreError> {
-        let files = self.files(changes)?;
+        let file_ops = self.plan_file_ops(changes)?;
         let mut directories = BTreeSet::new();
-        if let Err(error) = files.puts.iter().try_for_each(|(path, bytes)| write_temp(path, bytes))
+        if let Err(error) =
+            file_ops.puts.iter().try_for_each(|(path, bytes)| write_temp(path, bytes))
         {
-            for (path, _) in &files.puts {
+            for (path, _) in &file_ops.puts {
                 // A cleanup error is harmless: leftover temporary files are removed at the next
                 // startup.
                 let _ = fs::remove_file(temp_path(path));
             }
             return Err(error);
         }
-        for (path, _) in &files.puts {
+        for (path, _) in &file_ops.puts {
             fs::rename(temp_path(path), path).map_err(|reason| error("replace", path, reason))?;
             directories.extend(path.parent());
         }
-        for path in &files.removals {
+        for path in &file_ops.removals {
             if remove(path)? {
                 directories.extend(path.parent());
             }
@@ -104,17 +105,17 @@ impl RegistryFiles {
         directories.into_iter().try_for_each(sync_directory)
     }
 
-    fn files(&self, changes: &[Change]) -> Result<FileOps, StoreError> {
+    fn plan_file_ops(&self, changes: &[Change]) -> Result<FileOps, StoreError> {
         let (mut services, mut checks) = (FileOps::default(), FileOps::default());
         for change in changes {
             match change {
                 Change::PutService(service) => {
                     let path = self.services.join(file_name(&ScopedId::from_service(&service.row)));
-                    services.puts.push((path.clone(), encoded(&path, service.encode())?));
+                    services.puts.push((path.clone(), map_encode_error(&path, service.encode())?));
                 }
                 Change::PutCheck(check) => {
                     let path = self.checks.join(file_name(&ScopedId::from_check(&check.row)));
-                    checks.puts.push((path.clone(), encoded(&path, check.encode())?));
+                    checks.puts.push((path.clone(), map_encode_error(&path, check.encode())?));
                 }
                 Change::RemoveService(id) => {
                     services.removals.push(self.services.join(file_name(id)));
@@ -123,7 +124,9 @@ impl RegistryFiles {
                     checks.removals.push(self.checks.join(file_name(id)));
                     checks.removals.push(self.states.join(file_name(id)));
                 }
-                Change::ForgetCheck(id) => checks.removals.push(self.checks.join(file_name(id))),
+                Change::RemoveCheckKeepState(id) => {
+                    checks.removals.push(self.checks.join(file_name(id)))
+                }
             }
         }
         checks.puts.append(&mut services.puts);
@@ -135,7 +138,7 @@ impl RegistryFiles {
     /// a process kill, but a power failure may revert or lose it.
     pub(super) fn put_state(&self, state: &StoredState) -> Result<(), StoreError> {
         let path = self.states.join(file_name(&state.id()));
-        let bytes = encoded(&path, serde_json::to_vec(state))?;
+        let bytes = map_encode_error(&path, serde_json::to_vec(state))?;
         write(&temp_path(&path), &bytes, false)?;
         fs::rename(temp_path(&path), &path).map_err(|reason| error("replace", &path, reason))
     }
@@ -148,7 +151,10 @@ pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), StoreError> 
     path.parent().map_or(Ok(()), sync_directory)
 }
 
-fn encoded(path: &Path, bytes: serde_json::Result<Vec<u8>>) -> Result<Vec<u8>, StoreError> {
+fn map_encode_error(
+    path: &Path,
+    bytes: serde_json::Result<Vec<u8>>,
+) -> Result<Vec<u8>, StoreError> {
     bytes.map_err(|reason| error("encode", path, reason.into()))
 }
 

@@ -57,12 +57,13 @@ impl Local {
             .shared
             .with_registry(|state| state.resolve_check_id(namespace, id))
             .ok_or_else(|| LocalError::UnknownCheck(ScopedId::new(namespace, id)))?;
-        let ttl = self.shared.renew(&id, status, output)?;
+        let ttl = self.shared.apply_ttl_update(&id, status, output)?;
         if self.shared.settings.data_dir.is_none() {
             return Ok(());
         }
-        self.change(move |shared, disk| {
-            let (Some(store), Some(state)) = (&disk.store, shared.last_report(&id, ttl)) else {
+        self.run_change(move |shared, disk| {
+            let (Some(store), Some(state)) = (&disk.store, shared.ttl_state_to_persist(&id, ttl))
+            else {
                 return Ok(());
             };
             Ok(store.put_state(&state)?)
@@ -73,7 +74,7 @@ impl Local {
 
 impl Shared {
     fn update_check(&self, id: &ScopedId, generation: Option<Generation>, outcome: Outcome) {
-        let moment = self.change_time();
+        let change_time = self.change_time();
         self.with_registry(|state| {
             let Some(entry) = state.checks.get(id) else { return };
             // Ignore late results from a replaced runner.
@@ -85,29 +86,29 @@ impl Shared {
                 self.max_output(entry.definition.as_deref()).saturating_add(NOTICE_BYTES);
             let outcome =
                 Outcome { output: truncate_output(outcome.output, max_output), ..outcome };
-            state.set_status(id, outcome, moment);
+            state.set_status(id, outcome, change_time);
         });
     }
 
     /// Applies a TTL update in memory and returns the TTL.
-    fn renew(
+    fn apply_ttl_update(
         &self,
         id: &ScopedId,
         status: CheckStatus,
         output: &str,
     ) -> Result<Duration, LocalError> {
-        let moment = self.change_time();
+        let change_time = self.change_time();
         self.with_registry(|state| {
             let entry = state.checks.get(id).ok_or_else(|| LocalError::UnknownCheck(id.clone()))?;
             let output = truncate_ttl_output(output, self.max_output(entry.definition.as_deref()));
-            let ttl = state.renew_ttl(id, Outcome { status, output }, moment);
+            let ttl = state.renew_ttl(id, Outcome { status, output }, change_time);
             ttl.ok_or_else(|| LocalError::NoTtl(id.clone()))
         })
     }
 
     /// Returns the TTL state to persist. It is read from memory, so that the file matches memory
     /// after concurrent updates.
-    fn last_report(&self, id: &ScopedId, ttl: Duration) -> Option<StoredState> {
+    fn ttl_state_to_persist(&self, id: &ScopedId, ttl: Duration) -> Option<StoredState> {
         let row = self.with_registry(|state| Some(Arc::clone(&state.checks.get(id)?.row)))?;
         let expires = unix_now().saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
         let (status, output) = (row.status.clone(), row.output.clone());

@@ -6,7 +6,7 @@
 use model::{
     NodeService,
     agent::ScopedId,
-    catalog::{CONSUL, ReservedCheckId},
+    catalog::{CONSUL_SERVICE_NAME, ReservedCheckId},
     tenancy::DEFAULT,
 };
 
@@ -15,12 +15,13 @@ use super::registry::{CheckEntry, Registry};
 /// Returns `true` if the row has the ID of the server's own instance.
 pub(crate) fn has_server_id(row: &NodeService, partition: &str) -> bool {
     partition == DEFAULT
-        && ScopedId::from_service(row).eq_ignore_case(&ScopedId::in_default_namespace(CONSUL))
+        && ScopedId::from_service(row)
+            .eq_ignore_case(&ScopedId::in_default_namespace(CONSUL_SERVICE_NAME))
 }
 
 /// Returns `true` if a service other than `consul` has the ID of the server's instance.
 pub(super) fn misuses_server_id(row: &NodeService) -> bool {
-    has_server_id(row, &row.partition) && !row.service.eq_ignore_ascii_case(CONSUL)
+    has_server_id(row, &row.partition) && !row.service.eq_ignore_ascii_case(CONSUL_SERVICE_NAME)
 }
 
 /// Returns `true` if a user-defined check has a reserved ID. Only maintenance checks lack a

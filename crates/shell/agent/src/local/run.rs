@@ -18,7 +18,7 @@ impl Local {
     /// Runs the background work until `stop` is cancelled, then joins all check runners.
     /// Definitions from configuration files must already be registered.
     pub async fn run<C: Catalog>(&self, catalog: Arc<C>, stop: CancellationToken) {
-        if let Err(error) = self.drop_orphans().await {
+        if let Err(error) = self.delete_orphaned_checks().await {
             tracing::warn!(%error, "failed to delete orphaned checks; they will be loaded again at the next start");
         }
         tokio::select! {
@@ -31,11 +31,11 @@ impl Local {
     }
 
     /// Deletes persisted checks whose service was not restored.
-    async fn drop_orphans(&self) -> Result<(), LocalError> {
-        self.change(|_, disk: &mut Disk| {
+    async fn delete_orphaned_checks(&self) -> Result<(), LocalError> {
+        self.run_change(|_, disk: &mut Disk| {
             // Drop unclaimed TTL states, so that they cannot apply to a later check with the same
             // ID.
-            disk.reports.clear();
+            disk.ttl_states.clear();
             let orphans: Vec<_> = std::mem::take(&mut disk.orphaned_checks);
             let Some(store) = disk.store.as_ref().filter(|_| !orphans.is_empty()) else {
                 return Ok(());
@@ -54,22 +54,22 @@ impl Local {
     async fn run_timers(&self) {
         let mut reap_at = Instant::now() + REAP_INTERVAL;
         loop {
-            let moment = self.shared.change_time();
-            let next = self.shared.with_registry(|state| state.tick(moment));
-            if moment.now >= reap_at {
-                self.reap(moment.now).await;
+            let change_time = self.shared.change_time();
+            let next = self.shared.with_registry(|state| state.tick(change_time));
+            if change_time.now >= reap_at {
+                self.reap_critical_services(change_time.now).await;
                 reap_at = Instant::now() + REAP_INTERVAL;
             }
             let wake = next.map_or(reap_at, |next| next.min(reap_at));
             tokio::select! {
-                () = self.shared.deadlines.notified() => {}
+                () = self.shared.deadlines_moved.notified() => {}
                 () = sleep_until(wake) => {}
             }
         }
     }
 
-    async fn reap(&self, now: Instant) {
-        for (service, check) in self.shared.with_registry(|state| state.overdue(now)) {
+    async fn reap_critical_services(&self, now: Instant) {
+        for (service, check) in self.shared.with_registry(|state| state.overdue_services(now)) {
             match self.deregister_service(&service.namespace, &service.id).await {
                 Ok(()) => {
                     tracing::info!(%service, %check, "deregistered service because its check was critical for too long");

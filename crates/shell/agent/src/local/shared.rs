@@ -42,7 +42,7 @@ pub(super) struct Shared {
     /// Latest version that has been synced to the catalog.
     pub(super) synced: watch::Sender<u64>,
     /// Notified when a deadline may have moved earlier.
-    pub(super) deadlines: Notify,
+    pub(super) deadlines_moved: Notify,
 }
 
 /// The registry's files, and loaded data that has yet to be claimed.
@@ -51,7 +51,7 @@ pub(super) struct Disk {
     /// `None` if everything is kept in memory.
     pub(super) store: Option<RegistryFiles>,
     /// Persisted states of TTL checks that have not been re-registered yet.
-    pub(super) reports: BTreeMap<ScopedId, StoredState>,
+    pub(super) ttl_states: BTreeMap<ScopedId, StoredState>,
     /// Persisted checks whose service is not registered yet; a configuration file may define it.
     pub(super) orphaned_checks: Vec<StoredCheck>,
 }
@@ -65,7 +65,7 @@ impl Shared {
             synced: watch::Sender::new(0),
             state: Mutex::new(state),
             runners: Runners::default(),
-            deadlines: Notify::new(),
+            deadlines_moved: Notify::new(),
             settings,
         }
     }
@@ -82,7 +82,7 @@ impl Shared {
             changed
         });
         if state.take_deadlines_moved() {
-            self.deadlines.notify_one();
+            self.deadlines_moved.notify_one();
         }
         result
     }
@@ -103,7 +103,7 @@ impl Local {
 
     /// Runs a change that writes files on a blocking thread. Once started, it completes even if the
     /// caller is cancelled.
-    pub(super) async fn change<T: Send + 'static>(
+    pub(super) async fn run_change<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Arc<Shared>, &mut Disk) -> Result<T, LocalError> + Send + 'static,
     ) -> Result<T, LocalError> {

@@ -8,7 +8,7 @@ use crate::checks::Outcome;
 const MAX_OUTPUT_CHARS: usize = 300;
 
 /// Logs the new status of check `id`.
-pub(super) fn report(id: &ScopedId, outcome: &Outcome) {
+pub(super) fn log_status_change(id: &ScopedId, outcome: &Outcome) {
     let output = to_single_line(&outcome.output);
     match outcome.status {
         CheckStatus::Critical => {

@@ -67,7 +67,7 @@ pub(super) enum DecodeError {
     #[error("invalid source \"{0}\": expected \"local\" or \"remote\"")]
     Source(String),
     #[error("missing ID")]
-    NoId,
+    MissingId,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -110,7 +110,7 @@ impl StoredService {
             row.id = row.service.clone();
         }
         if row.id.is_empty() {
-            return Err(DecodeError::NoId);
+            return Err(DecodeError::MissingId);
         }
         Ok(Self {
             row,
@@ -138,7 +138,7 @@ impl StoredCheck {
             file.check.namespace = default_name();
         }
         if file.check.check_id.is_empty() {
-            return Err(DecodeError::NoId);
+            return Err(DecodeError::MissingId);
         }
         Ok(Self {
             row: file.check,

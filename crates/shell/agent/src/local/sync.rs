@@ -15,12 +15,12 @@ use super::{
 /// Maximum interval between full syncs.
 const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Randomized fraction of [`FULL_SYNC_INTERVAL`], so that nodes that started together do not sync together.
-const STAGGER: f64 = 0.25;
+const STAGGER_FRACTION: f64 = 0.25;
 /// Minimum delay after a failure. A local change cuts the backoff short, but not below this.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
 /// Polling interval while the agent's partition is missing.
-const PARTITION_POLL: Duration = Duration::from_secs(1);
+const PARTITION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of commands in flight. The Raft log batches them.
 const MAX_IN_FLIGHT: usize = 8;
 
@@ -37,8 +37,8 @@ pub(super) async fn keep_in_sync(local: &Local, catalog: &impl Catalog) {
         changes.mark_unchanged();
         if Instant::now() >= next_full_sync {
             rejected_commands.clear();
-            next_full_sync =
-                Instant::now() + FULL_SYNC_INTERVAL.mul_f64(1.0 - STAGGER * rand::random::<f64>());
+            next_full_sync = Instant::now()
+                + FULL_SYNC_INTERVAL.mul_f64(1.0 - STAGGER_FRACTION * rand::random::<f64>());
         }
         let wake = match sync_once(local, catalog, &mut node_registered, &mut rejected_commands)
             .await
@@ -48,14 +48,14 @@ pub(super) async fn keep_in_sync(local: &Local, catalog: &impl Catalog) {
                 failures = 0;
                 next_full_sync
             }
-            Err(SyncError::NoPartition) => {
+            Err(SyncError::PartitionMissing) => {
                 wait_for_partition(local, catalog).await;
                 node_registered = false;
                 continue;
             }
             Err(SyncError::Transient(error)) => {
                 tracing::warn!(%error, "failed to sync local services and checks to the catalog; will retry");
-                let wait = retry_after(failures, rand::random());
+                let wait = backoff_delay(failures, rand::random());
                 failures = failures.saturating_add(1);
                 sleep(MIN_BACKOFF).await;
                 Instant::now() + wait.saturating_sub(MIN_BACKOFF)
@@ -75,7 +75,7 @@ async fn wait_for_partition(local: &Local, catalog: &impl Catalog) {
         "the agent's partition \"{partition}\" does not exist, so this node's services and checks cannot be synced to the catalog; create it (consul partition create -name {partition}), or change the partition setting and restart"
     );
     loop {
-        sleep(PARTITION_POLL).await;
+        sleep(PARTITION_POLL_INTERVAL).await;
         if catalog.has_partition() {
             tracing::info!(%partition, "the agent's partition now exists");
             return;
@@ -86,7 +86,7 @@ async fn wait_for_partition(local: &Local, catalog: &impl Catalog) {
 /// Reason for an incomplete sync.
 enum SyncError {
     /// The agent's partition does not exist.
-    NoPartition,
+    PartitionMissing,
     /// A transient failure, with its cause.
     Transient(String),
 }
@@ -98,7 +98,7 @@ impl From<String> for SyncError {
 }
 
 /// Returns the backoff after `failures` earlier consecutive failures. `jitter` is between 0 and 1.
-fn retry_after(failures: u32, jitter: f64) -> Duration {
+fn backoff_delay(failures: u32, jitter: f64) -> Duration {
     let doubled = MIN_BACKOFF.saturating_mul(2u32.saturating_pow(failures.min(16)));
     doubled.min(MAX_BACKOFF).mul_f64(0.75 + 0.25 * jitter).max(MIN_BACKOFF)
 }
@@ -125,7 +125,7 @@ async fn sync_once(
 async fn register_node(node: &Node, catalog: &impl Catalog) -> Result<(), SyncError> {
     match catalog.apply(node_command(node)).await? {
         Ok(()) => Ok(()),
-        Err(ApplyError::UnknownPartition(_)) => Err(SyncError::NoPartition),
+        Err(ApplyError::UnknownPartition(_)) => Err(SyncError::PartitionMissing),
         Err(rejection) => Err(format!("node registration was rejected: {rejection}").into()),
     }
 }
@@ -158,9 +158,9 @@ async fn apply_diff(
     let mut failed = None;
     while let Some((command, reply)) = replies.next().await {
         match reply {
-            Ok(Err(ApplyError::UnknownPartition(_))) => return Err(SyncError::NoPartition),
+            Ok(Err(ApplyError::UnknownPartition(_))) => return Err(SyncError::PartitionMissing),
             Ok(Err(rejection)) => {
-                tracing::warn!(%rejection, "the catalog rejected {}", describe(&command));
+                tracing::warn!(%rejection, "the catalog rejected {}", describe_command(&command));
                 rejected_commands.push(command);
             }
             Ok(Ok(())) => log_applied(&command),
@@ -215,7 +215,7 @@ fn log_applied(command: &Command) {
 }
 
 /// Describes a command for the log, using only IDs.
-fn describe(command: &Command) -> String {
+fn describe_command(command: &Command) -> String {
     match command {
         Command::Register(Registration { service: Some(service), .. }) => {
             format!("service {}", ScopedId::from_service(service))

@@ -15,7 +15,7 @@ use model::{NodeService, Str, agent::ScopedId};
 use super::registry_files::replace_file;
 
 /// Name of the file in the data directory that records the last synced tags.
-const FILE: &str = "registered-tags.json";
+const TAGS_FILE: &str = "registered-tags.json";
 
 /// An entry of the file: namespace, service ID, tags.
 type Record = (Str, Str, Vec<Str>);
@@ -35,7 +35,7 @@ impl TagOverrides {
     /// Loads the recorded tags. If the file is missing or unreadable, the catalog's tags take
     /// precedence.
     pub(super) fn load(data_dir: &Path) -> Self {
-        let path = data_dir.join(FILE);
+        let path = data_dir.join(TAGS_FILE);
         let records: io::Result<Vec<Record>> = match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).map_err(io::Error::from),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -51,7 +51,7 @@ impl TagOverrides {
 
     /// Persists the content returned by [`Self::confirm`]. Performs blocking I/O.
     pub(super) fn save(data_dir: &Path, text: &str) {
-        if let Err(error) = replace_file(&data_dir.join(FILE), text.as_bytes()) {
+        if let Err(error) = replace_file(&data_dir.join(TAGS_FILE), text.as_bytes()) {
             tracing::warn!(%error, "failed to persist tags; a restart may reset the tags of services with EnableTagOverride");
         }
     }
@@ -61,7 +61,7 @@ impl TagOverrides {
     pub(super) fn register(&mut self, row: &NodeService, version: u64, is_request: bool) {
         let id = ScopedId::from_service(row);
         if !row.enable_tag_override {
-            self.forget(&id);
+            self.remove(&id);
             return;
         }
         let is_changed = self.written.get(&id).is_some_and(|tags| *tags != row.tags);
@@ -72,7 +72,7 @@ impl TagOverrides {
         }
     }
 
-    pub(super) fn forget(&mut self, id: &ScopedId) {
+    pub(super) fn remove(&mut self, id: &ScopedId) {
         self.pending.remove(id);
         self.is_dirty |= self.written.remove(id).is_some();
     }
@@ -127,6 +127,10 @@ mod tests {
         assert!(overrides.is_pending(&id));
         assert!(overrides.confirm(5, &BTreeSet::new(), |_| true).is_some());
         assert!(!overrides.is_pending(&id));
-        assert_eq!(overrides.confirm(6, &BTreeSet::new(), |_| true), None, "an unchanged state must not be written again");
+        assert_eq!(
+            overrides.confirm(6, &BTreeSet::new(), |_| true),
+            None,
+            "an unchanged state must not be written again"
+        );
     }
 }

@@ -47,7 +47,7 @@ pub(super) struct TestCatalog {
     /// Rows returned until the first command, simulating a server that has not replayed its log.
     pub(super) stale_rows: Mutex<Option<CatalogRows>>,
     /// Number of further commands that will fail.
-    pub(super) failures: AtomicUsize,
+    pub(super) remaining_failures: AtomicUsize,
     /// Number of commands that were applied.
     pub(super) applied: AtomicUsize,
 }
@@ -58,7 +58,7 @@ impl Default for TestCatalog {
             partition: default_name(),
             store: Mutex::default(),
             stale_rows: Mutex::default(),
-            failures: AtomicUsize::default(),
+            remaining_failures: AtomicUsize::default(),
             applied: AtomicUsize::default(),
         }
     }
@@ -66,14 +66,14 @@ impl Default for TestCatalog {
 
 impl TestCatalog {
     /// Returns the ID and status of each of the node's checks.
-    pub(super) fn statuses(&self) -> Vec<(String, CheckStatus)> {
+    pub(super) fn check_statuses(&self) -> Vec<(String, CheckStatus)> {
         let rows = self.node_rows("alpha-node");
         let status = |text: &str| CheckStatus::parse(text).unwrap();
         rows.checks.iter().map(|row| (row.check_id.to_string(), status(&row.status))).collect()
     }
 
     /// Returns the IDs of the node's services.
-    pub(super) fn services(&self) -> Vec<String> {
+    pub(super) fn service_ids(&self) -> Vec<String> {
         self.node_rows("alpha-node").services.iter().map(|row| row.id.to_string()).collect()
     }
 
@@ -142,14 +142,14 @@ impl Catalog for TestCatalog {
     }
 
     async fn apply(&self, command: Command) -> Result<WriteResult, String> {
-        let fails = |failures: usize| failures.checked_sub(1);
-        if self.failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
+        let fails = |remaining_failures: usize| remaining_failures.checked_sub(1);
+        if self.remaining_failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
             return Err("No cluster leader".to_owned());
         }
         // Lets other tasks run, as a call over a network would.
         tokio::task::yield_now().await;
         *self.stale_rows.lock().unwrap() = None;
         self.applied.fetch_add(1, Ordering::SeqCst);
-        Ok(self.write(command).accepted().map(drop))
+        Ok(self.write(command).into_result().map(drop))
     }
 }

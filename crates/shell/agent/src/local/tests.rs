@@ -18,11 +18,11 @@ use tokio::net::TcpListener;
 use super::{test_catalog::settings, test_dir::TestDir, *};
 use crate::checks::Outcome;
 
-const API: RegisterOptions =
+const API_OPTIONS: RegisterOptions =
     RegisterOptions { source: Source::Api, replace_existing_checks: false };
 
 async fn register(local: &Local, body: Value) -> Result<(), LocalError> {
-    local.register_service(ServiceDefinition::decode(&body).unwrap(), API).await
+    local.register_service(ServiceDefinition::decode(&body).unwrap(), API_OPTIONS).await
 }
 
 async fn register_check(local: &Local, body: Value) -> Result<(), LocalError> {
@@ -38,7 +38,7 @@ fn open(dir: &TestDir) -> Local {
     Local::open(Settings { data_dir: Some(dir.path().to_owned()), ..settings() }).unwrap()
 }
 
-fn in_memory() -> Local {
+fn open_in_memory() -> Local {
     Local::open(settings()).unwrap()
 }
 
@@ -58,7 +58,7 @@ fn status<'a>(
 /// `/v1/agent/checks` output.
 #[tokio::test]
 async fn matches_consul_walkthrough() {
-    let local = in_memory();
+    let local = open_in_memory();
     register(
         &local,
         json!({
@@ -172,7 +172,7 @@ async fn a_full_disk_changes_nothing() {
 
 #[tokio::test]
 async fn error_messages_match_consul() {
-    let local = in_memory();
+    let local = open_in_memory();
     let text = |result: Result<(), LocalError>| result.unwrap_err().to_string();
     assert_eq!(text(register(&local, json!({})).await), "Missing service name");
     assert_eq!(
@@ -216,7 +216,11 @@ async fn sidecar_ports_are_sequential_and_stable() {
     let expected =
         "no port provided for sidecar_service and none left in the configured range [21000, 21001]";
     assert_eq!(error, expected);
-    assert_eq!(local.services(DEFAULT).len(), 4, "the failed registration must leave nothing behind");
+    assert_eq!(
+        local.services(DEFAULT).len(),
+        4,
+        "the failed registration must leave nothing behind"
+    );
     local.deregister_service(DEFAULT, "a").await.unwrap();
     register(&local, body("c")).await.unwrap();
     assert_eq!(
@@ -275,7 +279,7 @@ async fn a_stored_script_that_is_no_longer_allowed_is_critical() {
 
 #[tokio::test]
 async fn toggles_maintenance_mode() {
-    let local = in_memory();
+    let local = open_in_memory();
     register(&local, json!({"Name": "web", "Tags": ["a"]})).await.unwrap();
     for _ in 0..2 {
         local.set_service_maintenance(DEFAULT, "web", true, "upgrade").await.unwrap();
@@ -287,7 +291,7 @@ async fn toggles_maintenance_mode() {
         ("critical", "upgrade", "maintenance")
     );
     assert_eq!((&*check.name, &*check.service_id), ("Service Maintenance Mode", "web"));
-    let health = local.status_by_id(DEFAULT, "web").unwrap();
+    let health = local.service_health_by_id(DEFAULT, "web").unwrap();
     assert_eq!(health.aggregated_status, CheckStatus::Maintenance);
     local.set_service_maintenance(DEFAULT, "web", false, "").await.unwrap();
     local.set_node_maintenance(true, "").await.unwrap();
@@ -298,7 +302,7 @@ async fn toggles_maintenance_mode() {
             .is_empty()
     );
     assert_eq!(
-        local.status_by_id(DEFAULT, "web").unwrap().aggregated_status,
+        local.service_health_by_id(DEFAULT, "web").unwrap().aggregated_status,
         CheckStatus::Maintenance
     );
     for _ in 0..2 {
@@ -309,7 +313,7 @@ async fn toggles_maintenance_mode() {
 
 #[tokio::test]
 async fn health_is_the_worst_of_service_and_node() {
-    let local = in_memory();
+    let local = open_in_memory();
     for id in ["a", "b"] {
         register(
             &local,
@@ -320,16 +324,17 @@ async fn health_is_the_worst_of_service_and_node() {
     }
     local.update_ttl(DEFAULT, "service:b", CheckStatus::Warning, "slow").await.unwrap();
     let statuses: Vec<_> = local
-        .status_by_name(DEFAULT, "web")
+        .service_health_by_name(DEFAULT, "web")
         .iter()
         .map(|health| health.aggregated_status)
         .collect();
     assert_eq!(statuses, [CheckStatus::Passing, CheckStatus::Warning]);
     assert!(
-        local.status_by_name(DEFAULT, "x").is_empty() && local.status_by_id(DEFAULT, "x").is_none()
+        local.service_health_by_name(DEFAULT, "x").is_empty()
+            && local.service_health_by_id(DEFAULT, "x").is_none()
     );
     register_check(&local, json!({"Name": "mem", "TTL": "1m"})).await.unwrap();
-    let health = local.status_by_id(DEFAULT, "a").unwrap();
+    let health = local.service_health_by_id(DEFAULT, "a").unwrap();
     assert_eq!((health.aggregated_status, health.checks.len()), (CheckStatus::Critical, 2));
 }
 
@@ -357,7 +362,7 @@ async fn replaces_existing_checks_on_request() {
     let again = json!({"Name": "web", "Check": {"CheckID": "a", "TTL": "1m"}});
     register(&local, again.clone()).await.unwrap();
     assert_eq!(ids(&local.checks(DEFAULT)), ["a", "b"]);
-    let options = RegisterOptions { replace_existing_checks: true, ..API };
+    let options = RegisterOptions { replace_existing_checks: true, ..API_OPTIONS };
     local.register_service(ServiceDefinition::decode(&again).unwrap(), options).await.unwrap();
     assert_eq!(ids(&local.checks(DEFAULT)), ["a"]);
     assert_eq!(ids(&open(&dir).checks(DEFAULT)), ["a"]);
@@ -374,7 +379,7 @@ async fn file_definition_overrides_api_but_keeps_api_checks() {
                 .unwrap(),
         ]
     };
-    assert!(local.load_files(file(), Vec::new()).await.is_empty());
+    assert!(local.register_file_definitions(file(), Vec::new()).await.is_empty());
     assert_eq!(local.services(DEFAULT)[&ScopedId::in_default_namespace("web")].port, 2);
     register_check(&local, json!({"Name": "extra", "ServiceID": "web", "TTL": "1m"}))
         .await
@@ -382,13 +387,13 @@ async fn file_definition_overrides_api_but_keeps_api_checks() {
     drop(local);
     let local = open(&dir);
     assert_eq!(ids(&local.services(DEFAULT)), [""; 0]);
-    assert!(local.load_files(file(), Vec::new()).await.is_empty());
+    assert!(local.register_file_definitions(file(), Vec::new()).await.is_empty());
     assert_eq!(ids(&local.checks(DEFAULT)), ["extra", "service:web"]);
 }
 
 #[tokio::test]
 async fn a_reload_removes_what_files_no_longer_define() {
-    let local = in_memory();
+    let local = open_in_memory();
     register(&local, json!({"Name": "api", "Check": {"TTL": "1m"}})).await.unwrap();
     let service = |name: &str| {
         ServiceDefinition::decode(
@@ -397,11 +402,12 @@ async fn a_reload_removes_what_files_no_longer_define() {
         .unwrap()
     };
     let check = |name: &str| CheckDefinition::decode(&json!({"name": name, "ttl": "1m"})).unwrap();
-    let problems = local.load_files(vec![service("a"), service("b")], vec![check("c")]).await;
+    let problems =
+        local.register_file_definitions(vec![service("a"), service("b")], vec![check("c")]).await;
     assert!(problems.is_empty());
     local.set_node_maintenance(true, "").await.unwrap();
     let broken = check("");
-    let problems = local.load_files(vec![service("b")], vec![broken]).await;
+    let problems = local.register_file_definitions(vec![service("b")], vec![broken]).await;
     let texts: Vec<String> = problems.iter().map(ToString::to_string).collect();
     assert_eq!(texts, ["Failed to register check '': Missing check name"]);
     assert_eq!(ids(&local.services(DEFAULT)), ["api", "b", "b-sidecar-proxy"]);
@@ -434,7 +440,7 @@ async fn cancelled_registration_still_completes() {
 async fn a_running_check_reports_into_the_registry() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let local = in_memory();
+    let local = open_in_memory();
     let mut changes = local.subscribe();
     // With the minimum interval, the first run starts within a second.
     let check = json!({"TCP": address, "Interval": "1s"});

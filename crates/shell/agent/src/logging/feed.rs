@@ -67,11 +67,11 @@ impl LogFeed {
     /// Subscribes to future lines up to `level`.
     pub fn subscribe(&self, level: Level) -> LogReader {
         let lines = self.shared.sender.subscribe();
-        self.count(level, |count| count + 1);
+        self.update_reader_count(level, |count| count + 1);
         LogReader { feed: self.clone(), level, lines }
     }
 
-    fn count(&self, level: Level, change: impl Fn(usize) -> usize) {
+    fn update_reader_count(&self, level: Level, change: impl Fn(usize) -> usize) {
         let changed = {
             let mut readers = self.shared.readers.lock();
             for (count, slot_level) in readers.iter_mut().zip(LEVELS) {
@@ -95,14 +95,16 @@ impl LogReader {
             match self.lines.recv().await {
                 Ok(line) if line.level <= self.level => return Some(line),
                 Ok(_) => {}
-                Err(broadcast::error::RecvError::Lagged(count)) => return Some(missed(count)),
+                Err(broadcast::error::RecvError::Lagged(count)) => {
+                    return Some(dropped_lines_warning(count));
+                }
                 Err(broadcast::error::RecvError::Closed) => return None,
             }
         }
     }
 }
 
-fn missed(count: u64) -> Arc<Line> {
+fn dropped_lines_warning(count: u64) -> Arc<Line> {
     Arc::new(Line {
         timestamp: SystemTime::now(),
         level: Level::WARN,
@@ -114,7 +116,7 @@ fn missed(count: u64) -> Arc<Line> {
 
 impl Drop for LogReader {
     fn drop(&mut self) {
-        self.feed.count(self.level, |count| count.saturating_sub(1));
+        self.feed.update_reader_count(self.level, |count| count.saturating_sub(1));
     }
 }
 

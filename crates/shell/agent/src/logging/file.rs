@@ -18,9 +18,9 @@ pub struct LogFile {
     /// Device and inode number.
     identity: [u64; 2],
     created_at: SystemTime,
-    bytes: u64,
+    size_bytes: u64,
     /// `true` for a regular file. Pipes and terminals cannot be rotated.
-    is_file: bool,
+    is_regular_file: bool,
     /// `true` after a short write, whose remainder must go to the same file.
     is_mid_write: bool,
 }
@@ -33,14 +33,14 @@ impl LogFile {
         let metadata = file.metadata()?;
         // Not every file system records a creation time.
         let created_at = metadata.created().unwrap_or_else(|_| SystemTime::now());
-        let (identity, bytes) = (identity(&metadata), metadata.len());
+        let (identity, size_bytes) = (identity(&metadata), metadata.len());
         Ok(Self {
             config,
             file,
             identity,
             created_at,
-            bytes,
-            is_file: metadata.is_file(),
+            size_bytes,
+            is_regular_file: metadata.is_file(),
             is_mid_write: false,
         })
     }
@@ -53,22 +53,22 @@ impl LogFile {
         let end = self.file.metadata()?.len().checked_sub(length);
         let end = end.ok_or(io::ErrorKind::InvalidInput)?;
         self.file.set_len(end)?;
-        self.bytes = end;
+        self.size_bytes = end;
         Ok(())
     }
 
     /// Returns `true` if the path was removed or now refers to another file.
-    fn is_moved(&self) -> bool {
+    fn was_moved(&self) -> bool {
         let current = fs::metadata(&self.config.path);
-        self.is_file && current.map_or(true, |current| identity(&current) != self.identity)
+        self.is_regular_file && current.map_or(true, |current| identity(&current) != self.identity)
     }
 
     fn needs_rotation(&self, now: SystemTime) -> bool {
         let age = now.duration_since(self.created_at).unwrap_or_default();
-        self.is_file
-            && self.bytes > 0
+        self.is_regular_file
+            && self.size_bytes > 0
             && (age >= self.config.max_age
-                || self.config.max_bytes.is_some_and(|max_bytes| self.bytes >= max_bytes))
+                || self.config.max_bytes.is_some_and(|max_bytes| self.size_bytes >= max_bytes))
     }
 
     fn rotate(&mut self, now: SystemTime) -> io::Result<()> {
@@ -132,7 +132,7 @@ impl Write for LogFile {
         let now = SystemTime::now();
         // If rotation fails (full disk, directory permissions), keep writing to the old file
         // instead of losing lines.
-        let _ = match self.is_moved() {
+        let _ = match self.was_moved() {
             _ if self.is_mid_write => Ok(()),
             true => self.reopen(),
             false if self.needs_rotation(now) => self.rotate(now),
@@ -141,7 +141,7 @@ impl Write for LogFile {
         self.is_mid_write = false;
         let written = self.file.write(bytes)?;
         self.is_mid_write = written < bytes.len();
-        self.bytes = self.bytes.saturating_add(written as u64);
+        self.size_bytes = self.size_bytes.saturating_add(written as u64);
         Ok(written)
     }
 

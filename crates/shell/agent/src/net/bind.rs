@@ -10,7 +10,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
 /// TCP keepalive idle time and probe interval. Routers and load balancers drop idle connections,
 /// and a blocking query is idle for minutes.
-const KEEPALIVE: Duration = Duration::from_secs(30);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of connections that may wait to be accepted.
 const BACKLOG: i32 = 1_024;
 
@@ -21,7 +21,8 @@ pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
         socket.set_reuse_address(true)
     })?;
     // Accepted sockets inherit the keepalive settings.
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
+    let keepalive =
+        TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL);
     SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
     socket.listen(BACKLOG)?;
     socket.set_nonblocking(true)?;
@@ -89,7 +90,7 @@ mod tests {
         assert_eq!(client.ip().to_canonical(), Ipv4Addr::LOCALHOST);
         let accepted = SockRef::from(&accepted);
         assert!(accepted.keepalive().unwrap());
-        assert_eq!(accepted.tcp_keepalive_time().unwrap(), KEEPALIVE);
+        assert_eq!(accepted.tcp_keepalive_time().unwrap(), KEEPALIVE_INTERVAL);
         // Hosts without IPv6 fall back to IPv4.
         if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
             TcpStream::connect((Ipv6Addr::LOCALHOST, port)).unwrap();

@@ -27,7 +27,7 @@ use model::{Caller, Str};
 use parking_lot::RwLock;
 use server::ClusterClient;
 use state::{
-    Executed, Execution, ServiceQuery,
+    ExecuteRequest, Executed, ServiceQuery,
     query::{self, QueryLookupError, Rows, StoreQuery},
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -57,7 +57,7 @@ pub(crate) struct Settings {
 
 /// A running listener.
 #[derive(Clone, Debug)]
-pub(crate) struct Dns {
+pub(crate) struct DnsServer {
     shared: Arc<Shared>,
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct DnsContext {
 }
 
 /// Local data source for DNS answers. Lookups return `None` if the agent's token is unknown.
-trait Source:
+trait DnsSource:
     TryLookup<ServiceQuery>
     + TryLookup<query::IngressInstances>
     + TryLookup<query::NodeList>
@@ -84,7 +84,7 @@ trait Source:
     + Send
     + Sync
 {
-    fn execute(&self, request: Execution) -> Option<Result<Executed, QueryLookupError>>;
+    fn execute(&self, request: ExecuteRequest) -> Option<Result<Executed, QueryLookupError>>;
 
     /// Returns `true` if the rate limiter admits this read.
     fn admits(&self, _read: &'static str) -> bool {
@@ -105,7 +105,7 @@ struct QueryOrigin {
 }
 
 struct Shared {
-    source: Box<dyn Source>,
+    source: Box<dyn DnsSource>,
     /// This node's name.
     node: Str,
     /// The configured names and settings; a reload replaces them.
@@ -130,11 +130,11 @@ pub(crate) fn serve(
     settings: Settings,
     tasks: &TaskTracker,
     stopping: &CancellationToken,
-) -> io::Result<Dns> {
+) -> io::Result<DnsServer> {
     serve_from_source(sockets, Box::new(context), settings, tasks, stopping)
 }
 
-/// Runs queries of one type for a [`Source`]; `None` if the agent's token is unknown.
+/// Runs queries of one type for a [`DnsSource`]; `None` if the agent's token is unknown.
 trait TryLookup<Q: StoreQuery> {
     fn try_lookup(&self, query: &Q) -> Option<Q::Rows>;
 }
@@ -142,7 +142,7 @@ trait TryLookup<Q: StoreQuery> {
 impl<Q: StoreQuery> TryLookup<Q> for DnsContext {
     fn try_lookup(&self, query: &Q) -> Option<Q::Rows> {
         let Self { cluster, tokens, .. } = self;
-        if !cluster.has_access_control() {
+        if !cluster.acls_enabled() {
             return cluster.query_stale(&Caller::ANONYMOUS, query).ok();
         }
         let caller = tokens.dns_caller();
@@ -152,12 +152,12 @@ impl<Q: StoreQuery> TryLookup<Q> for DnsContext {
     }
 }
 
-impl Source for DnsContext {
+impl DnsSource for DnsContext {
     fn metrics(&self) -> Option<&Metrics> {
         Some(&self.metrics)
     }
 
-    fn execute(&self, request: Execution) -> Option<Result<Executed, QueryLookupError>> {
+    fn execute(&self, request: ExecuteRequest) -> Option<Result<Executed, QueryLookupError>> {
         self.cluster.execute_stale(&self.tokens.dns_caller(), &request).ok()
     }
 
@@ -168,11 +168,11 @@ impl Source for DnsContext {
 
 fn serve_from_source(
     sockets: DnsSockets,
-    source: Box<dyn Source>,
+    source: Box<dyn DnsSource>,
     settings: Settings,
     tasks: &TaskTracker,
     stopping: &CancellationToken,
-) -> io::Result<Dns> {
+) -> io::Result<DnsServer> {
     let node = settings.node.clone();
     let zone =
         zone(settings).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
@@ -187,7 +187,7 @@ fn serve_from_source(
         tcp::serve(&shared, listener, tasks, stopping)?;
     }
     udp::serve(&shared, udp, tasks, stopping)?;
-    Ok(Dns { shared })
+    Ok(DnsServer { shared })
 }
 
 /// A query that DNS resolution runs.
@@ -212,21 +212,21 @@ impl DnsQuery for query::NamespaceGet {}
 
 /// Store access for one DNS request. All its reads count as one against the rate limit.
 struct RequestReads<'s> {
-    source: &'s (dyn Source + 'static),
+    source: &'s (dyn DnsSource + 'static),
     admitted: OnceCell<bool>,
     /// Cleared when a read fails, so that the response is an error rather than NXDOMAIN.
     reads_succeeded: Cell<bool>,
 }
 
 impl RequestReads<'_> {
-    fn admit(&self, rpc: &'static str) -> Option<&(dyn Source + 'static)> {
+    fn admit(&self, rpc: &'static str) -> Option<&(dyn DnsSource + 'static)> {
         self.admitted.get_or_init(|| self.source.admits(rpc)).then_some(self.source)
     }
 }
 
 impl<Q: DnsQuery> Lookup<Q> for RequestReads<'_>
 where
-    dyn Source: TryLookup<Q>,
+    dyn DnsSource: TryLookup<Q>,
 {
     fn lookup(&self, query: &Q) -> Q::Rows {
         self.admit(Q::RPC).and_then(|source| source.try_lookup(query)).unwrap_or_else(|| {
@@ -241,7 +241,7 @@ fn zone(settings: Settings) -> Result<Zone, InvalidDomain> {
     Zone::new(config, &datacenter, &partition, translate_wan)
 }
 
-impl Dns {
+impl DnsServer {
     /// Applies new settings.
     ///
     /// # Errors
@@ -264,10 +264,11 @@ impl Shared {
     }
 
     /// Processes a packet and returns the next action.
-    fn step(&self, packet: &[u8], origin: QueryOrigin) -> Step {
+    fn handle_packet(&self, packet: &[u8], origin: QueryOrigin) -> Step {
         let (transport, started) = (origin.transport, raft::rt::now());
-        let step =
-            self.respond(Self::moment(), origin, |responder| responder.respond(packet, transport));
+        let step = self.with_responder(Self::answer_context(), origin, |responder| {
+            responder.respond(packet, transport)
+        });
         if let Some((metrics, name)) =
             self.source.metrics().zip(metric::query_metric(packet, &step))
         {
@@ -276,22 +277,22 @@ impl Shared {
         step
     }
 
-    fn finish(
+    fn finish_answer(
         &self,
-        unfinished: &PendingAnswer,
+        pending: &PendingAnswer,
         resolved: &Resolved,
         origin: QueryOrigin,
     ) -> Option<Vec<u8>> {
-        self.respond(unfinished.context, origin, |responder| {
-            responder.finish(&unfinished.request, resolved, origin.transport)
+        self.with_responder(pending.context, origin, |responder| {
+            responder.finish(&pending.request, resolved, origin.transport)
         })
     }
 
     /// Runs `act` with one snapshot of the configuration, so that a concurrent reload cannot affect
     /// the response.
-    fn respond<T>(
+    fn with_responder<T>(
         &self,
-        moment: AnswerContext,
+        context: AnswerContext,
         origin: QueryOrigin,
         act: impl FnOnce(&Responder<'_>) -> T,
     ) -> T {
@@ -299,7 +300,7 @@ impl Shared {
         let reads = RequestReads { source, admitted, reads_succeeded: Cell::new(true) };
         let (zone, reads_succeeded) = (self.zone(), &reads.reads_succeeded);
         let execute = |request: &PreparedQueryCall<'_>| {
-            let execution = Execution {
+            let execution = ExecuteRequest {
                 partition: request.partition.into(),
                 query: request.name.into(),
                 limit: 0,
@@ -307,18 +308,18 @@ impl Shared {
                 near: "".into(),
                 agent: self.node.clone(),
                 address: Some(request.subnet.unwrap_or(origin.address)),
-                seed: moment.seed,
+                seed: context.seed,
             };
             let found =
                 reads.admit("PreparedQuery.Execute").and_then(|source| source.execute(execution));
             reads_succeeded.set(reads_succeeded.get() && found.is_some());
             found?.ok()
         };
-        let responder = Responder::new(&zone, &reads, moment).with_prepared_queries(&execute);
-        act(&responder.servfail_unless(reads_succeeded))
+        let responder = Responder::new(&zone, &reads, context).with_prepared_queries(&execute);
+        act(&responder.with_token_validity(reads_succeeded))
     }
 
-    fn moment() -> AnswerContext {
+    fn answer_context() -> AnswerContext {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         AnswerContext { unix_seconds: since.as_secs(), seed: rand::random() }
     }

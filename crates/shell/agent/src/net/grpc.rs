@@ -27,7 +27,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of connections per client address that have not yet sent the HTTP/2 preface.
 /// Generous, because peers behind a gateway share an address.
-const HANDSHAKES_PER_CLIENT: usize = 100;
+const MAX_HANDSHAKES_PER_CLIENT: usize = 100;
 /// Maximum number of concurrent streams per connection, as in Consul.
 const MAX_STREAMS: u32 = 2_048;
 
@@ -68,7 +68,7 @@ impl Grpc {
                     () = this.stopping.cancelled() => return,
                 };
                 match accepted {
-                    Ok((stream, client)) => this.spawn(stream, client.ip(), tls_only),
+                    Ok((stream, client)) => this.spawn_connection(stream, client.ip(), tls_only),
                     Err(error) => {
                         tracing::warn!(%error, "failed to accept a gRPC connection");
                         // The likely cause is file descriptor exhaustion, so back off before
@@ -80,20 +80,20 @@ impl Grpc {
         });
     }
 
-    fn spawn(&self, stream: TcpStream, client: IpAddr, tls_only: bool) {
+    fn spawn_connection(&self, stream: TcpStream, client: IpAddr, tls_only: bool) {
         let this = self.clone();
-        let Some(permit) = this.handshakes.try_acquire(client, HANDSHAKES_PER_CLIENT) else {
+        let Some(permit) = this.handshakes.try_acquire(client, MAX_HANDSHAKES_PER_CLIENT) else {
             tracing::debug!(%client, "gRPC connection dropped: too many pending handshakes from this client");
             return;
         };
         self.tasks.spawn(async move {
-            if let Err(error) = this.connection(stream, permit, tls_only).await {
+            if let Err(error) = this.serve_connection(stream, permit, tls_only).await {
                 tracing::debug!(%error, "gRPC connection ended");
             }
         });
     }
 
-    async fn connection(
+    async fn serve_connection(
         &self,
         stream: TcpStream,
         permit: ConnectionPermit,
@@ -109,10 +109,10 @@ impl Grpc {
             return Ok(());
         }
         if !tls_only && first[0] != TLS_HANDSHAKE {
-            return self.http2(stream, permit).await;
+            return self.serve_http2(stream, permit).await;
         }
         match self.with_handshake_timeout(self.accept_tls(stream)).await? {
-            Some(stream) => self.http2(stream, permit).await,
+            Some(stream) => self.serve_http2(stream, permit).await,
             None => Ok(()),
         }
     }
@@ -136,7 +136,7 @@ impl Grpc {
         }
     }
 
-    async fn http2<S>(&self, stream: S, permit: ConnectionPermit) -> io::Result<()>
+    async fn serve_http2<S>(&self, stream: S, permit: ConnectionPermit) -> io::Result<()>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {

@@ -67,8 +67,8 @@ impl Listeners {
         Ok(Self {
             api,
             dns,
-            grpc: tcp("gRPC", "ports.grpc", &config.listeners.grpc)?,
-            grpc_tls: tcp("gRPC-TLS", "ports.grpc_tls", &config.listeners.grpc_tls)?,
+            grpc: bind_tcp_listeners("gRPC", "ports.grpc", &config.listeners.grpc)?,
+            grpc_tls: bind_tcp_listeners("gRPC-TLS", "ports.grpc_tls", &config.listeners.grpc_tls)?,
         })
     }
 }
@@ -78,7 +78,7 @@ fn addresses(config: &AgentConfig) -> Vec<(&'static str, IpAddr)> {
     let (cluster, listeners) = (&config.cluster, &config.listeners);
     let mut all = vec![("bind_addr", cluster.bind), ("serf_lan", cluster.serf_lan_bind.ip())];
     all.extend(cluster.serf_wan_bind.map(|address| ("serf_wan", address.ip())));
-    for (name, address) in listeners.named() {
+    for (name, address) in listeners.named_addrs() {
         let ListenAddr::Tcp(address) = address else { continue };
         let setting = match name {
             _ if listeners.client_addrs.contains(&address.ip()) => "client_addr",
@@ -98,14 +98,14 @@ fn addresses(config: &AgentConfig) -> Vec<(&'static str, IpAddr)> {
 fn require_local_address(setting: &'static str, ip: IpAddr) -> Result<(), StartError> {
     match UdpSocket::bind((ip, 0)) {
         Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
-            let has = config::suggest_addresses(ip, &interfaces::all());
+            let has = config::suggest_addresses(ip, &interfaces::list_interfaces());
             Err(StartError::AddressNotLocal { setting, ip, has })
         }
         _ => Ok(()),
     }
 }
 
-fn tcp(
+fn bind_tcp_listeners(
     name: &'static str,
     setting: &'static str,
     addresses: &[ListenAddr],

@@ -23,9 +23,9 @@ const PREFACE_LEN: usize = 24;
 pub struct PrefaceTimeout<S> {
     stream: S,
     /// Number of bytes of the preface that have not arrived yet.
-    missing: usize,
+    remaining_bytes: usize,
     /// The deadline for the preface; `None` once it has arrived.
-    waiting: Option<PendingPreface>,
+    pending: Option<PendingPreface>,
 }
 
 #[derive(Debug)]
@@ -38,8 +38,8 @@ struct PendingPreface {
 impl<S> PrefaceTimeout<S> {
     /// Wraps a stream that has not been read yet. `permit` is released once the preface arrives.
     pub fn new(timeout: Duration, stream: S, permit: Option<ConnectionPermit>) -> Self {
-        let waiting = PendingPreface { deadline: Box::pin(sleep(timeout)), _permit: permit };
-        Self { stream, missing: PREFACE_LEN, waiting: Some(waiting) }
+        let pending = PendingPreface { deadline: Box::pin(sleep(timeout)), _permit: permit };
+        Self { stream, remaining_bytes: PREFACE_LEN, pending: Some(pending) }
     }
 }
 
@@ -51,14 +51,19 @@ impl<S: AsyncRead + Unpin> AsyncRead for PrefaceTimeout<S> {
     ) -> Poll<Result<()>> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        let Some(waiting) = &mut self.waiting else { return read };
+        let Some(pending) = &mut self.pending else { return read };
         if read.is_pending() {
-            let timed_out = || Err(Error::new(ErrorKind::TimedOut, "timed out waiting for the HTTP/2 connection preface"));
-            return waiting.deadline.as_mut().poll(cx).map(|()| timed_out());
+            let timed_out = || {
+                Err(Error::new(
+                    ErrorKind::TimedOut,
+                    "timed out waiting for the HTTP/2 connection preface",
+                ))
+            };
+            return pending.deadline.as_mut().poll(cx).map(|()| timed_out());
         }
-        self.missing = self.missing.saturating_sub(buffer.filled().len() - before);
-        if self.missing == 0 {
-            self.waiting = None;
+        self.remaining_bytes = self.remaining_bytes.saturating_sub(buffer.filled().len() - before);
+        if self.remaining_bytes == 0 {
+            self.pending = None;
         }
         read
     }

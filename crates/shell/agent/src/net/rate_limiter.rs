@@ -65,7 +65,7 @@ struct Bucket {
     /// Tokens per second.
     rate: f64,
     tokens: f64,
-    refilled: Instant,
+    refilled_at: Instant,
 }
 
 impl RateLimiter {
@@ -113,7 +113,7 @@ impl RateLimiter {
             Rpc::Read(name) => (name, &mut state.reads, RateLimited::Read),
             Rpc::Write(name) => (name, &mut state.writes, RateLimited::Write),
         };
-        if bucket.as_mut().is_none_or(|bucket| bucket.take(Instant::now())) {
+        if bucket.as_mut().is_none_or(|bucket| bucket.try_take(Instant::now())) {
             return Ok(());
         }
         drop(state);
@@ -140,7 +140,7 @@ impl RateLimiter {
 
 impl Bucket {
     fn full(rate: f64, now: Instant) -> Self {
-        Self { rate, tokens: Self::capacity(rate), refilled: now }
+        Self { rate, tokens: Self::capacity(rate), refilled_at: now }
     }
 
     /// Returns the bucket size: at least one token for any positive rate, or a low rate would admit
@@ -149,10 +149,10 @@ impl Bucket {
         if rate > 0.0 { (rate.floor() * BURST_SECONDS).max(1.0) } else { 0.0 }
     }
 
-    fn take(&mut self, now: Instant) -> bool {
-        let earned = now.saturating_duration_since(self.refilled).as_secs_f64() * self.rate;
+    fn try_take(&mut self, now: Instant) -> bool {
+        let earned = now.saturating_duration_since(self.refilled_at).as_secs_f64() * self.rate;
         self.tokens = (self.tokens + earned).min(Self::capacity(self.rate));
-        self.refilled = now;
+        self.refilled_at = now;
         let has_token = self.tokens >= 1.0;
         if has_token {
             self.tokens -= 1.0;
@@ -168,17 +168,18 @@ mod tests {
     use super::*;
 
     /// Returns how many of 200 requests are admitted at each of `times`, in seconds.
-    fn admitted<const N: usize>(rate: f64, times: [u64; N]) -> [usize; N] {
+    fn count_admitted<const N: usize>(rate: f64, times: [u64; N]) -> [usize; N] {
         let start = Instant::now();
         let mut bucket = Bucket::full(rate, start);
-        times.map(|at| (0..200).filter(|_| bucket.take(start + Duration::from_secs(at))).count())
+        times
+            .map(|at| (0..200).filter(|_| bucket.try_take(start + Duration::from_secs(at))).count())
     }
 
     #[test]
     fn a_bucket_holds_ten_seconds_and_refills_at_its_rate() {
-        assert_eq!(admitted(5.0, [0, 0, 1, 3, 3_600]), [50, 0, 5, 10, 50]);
-        assert_eq!(admitted(0.5, [0, 1, 2, 60]), [1, 0, 1, 1]);
-        assert_eq!(admitted(0.0, [0, 60]), [0, 0]);
-        assert_eq!(admitted(f64::MAX, [0, 60]), [200, 200]);
+        assert_eq!(count_admitted(5.0, [0, 0, 1, 3, 3_600]), [50, 0, 5, 10, 50]);
+        assert_eq!(count_admitted(0.5, [0, 1, 2, 60]), [1, 0, 1, 1]);
+        assert_eq!(count_admitted(0.0, [0, 60]), [0, 0]);
+        assert_eq!(count_admitted(f64::MAX, [0, 60]), [200, 200]);
     }
 }

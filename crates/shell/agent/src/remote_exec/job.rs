@@ -53,7 +53,7 @@ pub(super) struct PreparedJob {
 }
 
 impl ExecEvent {
-    pub(super) fn read(payload: &[u8]) -> Option<Self> {
+    pub(super) fn parse(payload: &[u8]) -> Option<Self> {
         serde_json::from_slice(payload).ok().filter(|event: &Self| !event.session.is_empty())
     }
 
@@ -65,7 +65,7 @@ impl ExecEvent {
 }
 
 impl Job {
-    pub(super) fn read(value: &[u8]) -> Option<Self> {
+    pub(super) fn parse(value: &[u8]) -> Option<Self> {
         let JobSpec { command, args, script, wait } = serde_json::from_slice(value).ok()?;
         Some(Self {
             command,
@@ -102,19 +102,19 @@ mod tests {
 
     #[test]
     fn parses_event_and_job() {
-        let event = ExecEvent::read(br#"{"Prefix":"_rexec","Session":"1-2"}"#).unwrap();
+        let event = ExecEvent::parse(br#"{"Prefix":"_rexec","Session":"1-2"}"#).unwrap();
         assert_eq!(event.key("job"), "_rexec/1-2/job");
-        assert!(ExecEvent::read(b"{}").is_none() && ExecEvent::read(b"x").is_none());
-        let job = Job::read(br#"{"Command":"uptime","Wait":2000000000}"#).unwrap();
+        assert!(ExecEvent::parse(b"{}").is_none() && ExecEvent::parse(b"x").is_none());
+        let job = Job::parse(br#"{"Command":"uptime","Wait":2000000000}"#).unwrap();
         assert_eq!(job.wait, Duration::from_secs(2));
         assert_eq!(job.prepare().unwrap().args[1..], ["-c".into(), "uptime".into()]);
-        let job = Job::read(br#"{"Args":["ls","-l"],"Script":null}"#).unwrap();
+        let job = Job::parse(br#"{"Args":["ls","-l"],"Script":null}"#).unwrap();
         assert_eq!(job.prepare().unwrap().args, ["ls".into(), "-l".into()]);
     }
 
     #[test]
     fn script_file_is_deleted_on_drop() {
-        let job = Job::read(br#"{"Script":"ZWNobyBoaQ=="}"#).unwrap();
+        let job = Job::parse(br#"{"Script":"ZWNobyBoaQ=="}"#).unwrap();
         let work = job.prepare().unwrap();
         let path = work.args[2].to_string();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "echo hi");

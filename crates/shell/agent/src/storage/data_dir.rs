@@ -10,7 +10,7 @@ use std::{
 
 use crate::StartError;
 
-const LOCK: &str = "agent.lock";
+const LOCK_FILE: &str = "agent.lock";
 /// Maximum length of a process ID, in digits.
 const MAX_PID_DIGITS: u64 = 20;
 
@@ -29,21 +29,21 @@ impl DataDir {
     pub(crate) fn acquire(directory: &Path) -> Result<Self, StartError> {
         let failed = |path: &Path, cause| StartError::Data {
             path: path.to_owned(),
-            cause: with_user(cause),
+            cause: add_user_context(cause),
         };
         if directory.exists() && !directory.is_dir() {
             return Err(StartError::NotDirectory { path: directory.to_owned() });
         }
         let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
         created.map_err(|cause| failed(directory, cause))?;
-        let path = directory.join(LOCK);
+        let path = directory.join(LOCK_FILE);
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(false).mode(0o600);
         let mut lock = options.open(&path).map_err(|cause| failed(&path, cause))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                let (path, process) = (directory.to_owned(), holder(&lock));
+                let (path, process) = (directory.to_owned(), describe_lock_holder(&lock));
                 return Err(StartError::InUse { path, process });
             }
             Err(TryLockError::Error(cause)) => return Err(failed(&path, cause)),
@@ -59,7 +59,7 @@ impl DataDir {
 pub(crate) fn explain_bind_error(error: StartError, directory: Option<&Path>) -> StartError {
     let lock = match (&error, directory) {
         (StartError::Bind { .. } | StartError::BindDns { .. }, Some(directory)) => {
-            File::open(directory.join(LOCK)).ok()
+            File::open(directory.join(LOCK_FILE)).ok()
         }
         _ => None,
     };
@@ -67,14 +67,17 @@ pub(crate) fn explain_bind_error(error: StartError, directory: Option<&Path>) ->
         (Some(lock), Some(path))
             if matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)) =>
         {
-            StartError::AlreadyRunning { process: holder(&lock), path: path.to_owned() }
+            StartError::AlreadyRunning {
+                process: describe_lock_holder(&lock),
+                path: path.to_owned(),
+            }
         }
         _ => error,
     }
 }
 
 /// Adds the effective user to a permission error, as it often differs from the invoking user.
-fn with_user(cause: io::Error) -> io::Error {
+fn add_user_context(cause: io::Error) -> io::Error {
     if cause.kind() != io::ErrorKind::PermissionDenied {
         return cause;
     }
@@ -90,7 +93,7 @@ fn with_user(cause: io::Error) -> io::Error {
 }
 
 /// Describes the process that holds the lock, for error messages.
-fn holder(lock: &File) -> String {
+fn describe_lock_holder(lock: &File) -> String {
     let mut text = String::new();
     // Another program may have written the file, so show only a valid number.
     let _ = lock.take(MAX_PID_DIGITS).read_to_string(&mut text);

@@ -38,7 +38,7 @@ pub enum KeyChange {
 pub enum PoolError {
     /// The key is malformed, so the operation was not attempted.
     #[error("{0}")]
-    Unreadable(KeyError),
+    MalformedKey(KeyError),
     /// The pool rejected the operation.
     #[error("{0}")]
     Rejected(String),
@@ -82,8 +82,8 @@ impl Keyrings {
     }
 
     /// Applies a change to each pool. A pool that rejects it is left unchanged.
-    pub fn change(&self, change: KeyChange, key: &str) -> [(Pool, Result<(), PoolError>); 2] {
-        self.pools.each_ref().map(|entry| (entry.pool, entry.change(change, key)))
+    pub fn apply_change(&self, change: KeyChange, key: &str) -> [(Pool, Result<(), PoolError>); 2] {
+        self.pools.each_ref().map(|entry| (entry.pool, entry.apply_change(change, key)))
     }
 
     /// Returns `true` if gossip encryption is enabled.
@@ -113,12 +113,13 @@ impl PoolKeyring {
                 let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
                 let failed = |cause| StartError::Data { path: directory.to_owned(), cause };
                 created.map_err(failed)?;
-                write(file, &keyring)?;
+                write_keyring(file, &keyring)?;
             }
             keyring
         } else {
             let path = file.clone().unwrap_or_default();
-            let keyring = read(&text).map_err(|cause| StartError::Keyring { path, cause })?;
+            let keyring =
+                parse_keyring(&text).map_err(|cause| StartError::Keyring { path, cause })?;
             if first.is_some_and(|first| !keyring.keys().contains(&first)) {
                 tracing::warn!(
                     ?pool,
@@ -130,9 +131,9 @@ impl PoolKeyring {
         Ok(Self { pool, file, keyring: Mutex::new(keyring) })
     }
 
-    fn change(&self, change: KeyChange, key: &str) -> Result<(), PoolError> {
+    fn apply_change(&self, change: KeyChange, key: &str) -> Result<(), PoolError> {
         let key = GossipKey::parse(key).map_err(|error| match error {
-            KeyError::Encoding(_) => PoolError::Unreadable(error),
+            KeyError::InvalidBase64(_) => PoolError::MalformedKey(error),
             _ => PoolError::Rejected(error.to_string()),
         })?;
         let mut keyring = self.keyring.lock();
@@ -151,7 +152,7 @@ impl PoolKeyring {
         };
         changed.map_err(|error| PoolError::Rejected(error.to_string()))?;
         if let Some(file) = &self.file {
-            write(file, &next).map_err(|error| {
+            write_keyring(file, &next).map_err(|error| {
                 PoolError::Rejected(format!("Failed to write keyring file: {error}"))
             })?;
         }
@@ -161,16 +162,20 @@ impl PoolKeyring {
 }
 
 /// Parses a keyring file: a JSON array of strings, primary key first.
-fn read(text: &str) -> Result<Keyring, String> {
+fn parse_keyring(text: &str) -> Result<Keyring, String> {
     // The serde error could leak a key.
     let keys: Vec<String> = serde_json::from_str(text).map_err(|_| "not a JSON array of keys")?;
     let keys: Result<Vec<GossipKey>, KeyError> =
         keys.iter().map(|key| GossipKey::parse(key)).collect();
     let keyring = Keyring::new(keys.map_err(|error| error.to_string())?);
-    if keyring.keys().is_empty() { Err("the file contains no keys".to_owned()) } else { Ok(keyring) }
+    if keyring.keys().is_empty() {
+        Err("the file contains no keys".to_owned())
+    } else {
+        Ok(keyring)
+    }
 }
 
-fn write(file: &Path, keyring: &Keyring) -> Result<(), StartError> {
+fn write_keyring(file: &Path, keyring: &Keyring) -> Result<(), StartError> {
     let keys: Vec<String> = keyring.keys().iter().map(GossipKey::expose).collect();
     small_file::replace_secret(file, &serde_json::Value::from(keys).to_string())
 }
@@ -181,8 +186,8 @@ mod tests {
 
     use super::*;
 
-    const OLD: &str = "d8wu8CSUrqgtjVsvcBPmhQ==";
-    const NEW: &str = "qxycTi/SsePj/TZzCBmNXw==";
+    const OLD_KEY: &str = "d8wu8CSUrqgtjVsvcBPmhQ==";
+    const NEW_KEY: &str = "qxycTi/SsePj/TZzCBmNXw==";
 
     fn configured(key: &str) -> GossipKeys {
         GossipKeys { initial_key: GossipKey::parse(key).ok(), in_memory: false }
@@ -197,18 +202,22 @@ mod tests {
     fn persists_keys_in_owner_only_files() {
         let folder = tempfile::tempdir().unwrap();
         let open = |key| Keyrings::open(&configured(key), Some(folder.path())).unwrap();
-        let keyrings = open(OLD);
+        let keyrings = open(OLD_KEY);
         for change in [KeyChange::Install, KeyChange::Use] {
-            assert!(keyrings.change(change, NEW).iter().all(|(_, done)| done.is_ok()));
+            assert!(keyrings.apply_change(change, NEW_KEY).iter().all(|(_, done)| done.is_ok()));
         }
-        let both = vec![NEW.to_owned(), OLD.to_owned()];
-        assert_eq!(keys(&open(OLD)), [both.clone(), both], "the keyring files must override the configured key");
+        let both = vec![NEW_KEY.to_owned(), OLD_KEY.to_owned()];
+        assert_eq!(
+            keys(&open(OLD_KEY)),
+            [both.clone(), both],
+            "the keyring files must override the configured key"
+        );
         for name in ["local.keyring", "remote.keyring"] {
             let path = folder.path().join("serf").join(name);
             let mode = std::fs::metadata(&path).unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600, "{name}");
             std::fs::write(&path, "[\"nonsense\"]").unwrap();
-            let error = Keyrings::open(&configured(OLD), Some(folder.path())).unwrap_err();
+            let error = Keyrings::open(&configured(OLD_KEY), Some(folder.path())).unwrap_err();
             assert!(!error.to_string().contains("nonsense"), "{error}");
         }
     }
@@ -218,9 +227,9 @@ mod tests {
         let none = GossipKeys { initial_key: None, in_memory: true };
         let keyrings = Keyrings::open(&none, None).unwrap();
         assert!(!keyrings.is_enabled());
-        let error = keyrings.change(KeyChange::Install, NEW)[0].1.clone().unwrap_err();
+        let error = keyrings.apply_change(KeyChange::Install, NEW_KEY)[0].1.clone().unwrap_err();
         assert_eq!(error.to_string(), "No keyring to modify (encryption not enabled)");
-        let unreadable = PoolError::Unreadable(KeyError::Encoding(4));
-        assert_eq!(keyrings.change(KeyChange::Use, "short")[1].1, Err(unreadable));
+        let unreadable = PoolError::MalformedKey(KeyError::InvalidBase64(4));
+        assert_eq!(keyrings.apply_change(KeyChange::Use, "short")[1].1, Err(unreadable));
     }
 }

@@ -75,8 +75,8 @@ impl ResolvedNodeId {
 mod tests {
     use super::*;
 
-    const OLD: &str = "11111111-1111-1111-1111-111111111111";
-    const NEW: &str = "22222222-2222-2222-2222-222222222222";
+    const OLD_ID: &str = "11111111-1111-1111-1111-111111111111";
+    const NEW_ID: &str = "22222222-2222-2222-2222-222222222222";
 
     #[test]
     fn rejects_corrupt_file_without_overwriting_it() {
@@ -84,19 +84,19 @@ mod tests {
         let path = directory.path().join("node-id");
         let resolve = |id: NodeId| resolve(&id, Some(directory.path()));
         fs::write(&path, "").unwrap();
-        assert_eq!(resolve(NodeId::Proposed(OLD.into())).unwrap().origin, Origin::Generated);
-        let stored = ResolvedNodeId { id: OLD.into(), origin: Origin::Stored };
-        assert_eq!(resolve(NodeId::Proposed(NEW.into())).unwrap(), stored);
+        assert_eq!(resolve(NodeId::Generated(OLD_ID.into())).unwrap().origin, Origin::Generated);
+        let stored = ResolvedNodeId { id: OLD_ID.into(), origin: Origin::Stored };
+        assert_eq!(resolve(NodeId::Generated(NEW_ID.into())).unwrap(), stored);
 
         fs::create_dir(directory.path().join("raft")).unwrap();
         fs::write(directory.path().join("raft/raft.db"), "").unwrap();
         for damaged in [&b""[..], b"11111111-1111", b"\xff\xfe", &[0; 36]] {
             fs::write(&path, damaged).unwrap();
-            let error = resolve(NodeId::Proposed(NEW.into())).unwrap_err().to_string();
+            let error = resolve(NodeId::Generated(NEW_ID.into())).unwrap_err().to_string();
             assert!(error.starts_with(&format!("{path:?} does not contain a UUID; ")), "{error}");
             assert_eq!(fs::read(&path).unwrap(), damaged);
         }
-        assert_eq!(resolve(NodeId::Configured(NEW.into())).unwrap().id, NEW);
-        assert_eq!(fs::read_to_string(&path).unwrap(), NEW);
+        assert_eq!(resolve(NodeId::Configured(NEW_ID.into())).unwrap().id, NEW_ID);
+        assert_eq!(fs::read_to_string(&path).unwrap(), NEW_ID);
     }
 }

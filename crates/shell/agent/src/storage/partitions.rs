@@ -33,14 +33,14 @@ impl FormerPartitions {
         let Some(directory) = data_dir else { return Ok(Self::default()) };
         let path = directory.join("node-partitions");
         let text = small_file::read(&path)?;
-        let mut known: Vec<&str> = text.lines().map(str::trim).collect();
-        known.retain(|line| !line.is_empty());
-        if !known.contains(&current) {
-            known.push(current);
-            small_file::replace(&path, &known.join("\n"))?;
+        let mut partitions: Vec<&str> = text.lines().map(str::trim).collect();
+        partitions.retain(|line| !line.is_empty());
+        if !partitions.contains(&current) {
+            partitions.push(current);
+            small_file::replace(&path, &partitions.join("\n"))?;
         }
-        known.retain(|partition| *partition != current);
-        Ok(Self { partitions: known.into_iter().map(Str::from).collect(), file: Some(path) })
+        partitions.retain(|partition| *partition != current);
+        Ok(Self { partitions: partitions.into_iter().map(Str::from).collect(), file: Some(path) })
     }
 
     /// Deregisters `node` from its former partitions once there is a leader. `node` already carries
@@ -65,7 +65,7 @@ impl FormerPartitions {
 
 async fn leave(partition: &Str, node: &Node, cluster: &ClusterClient) -> Result<(), RpcError> {
     // Until the server is ready, its store may lack the newest rows.
-    cluster.ready().await?;
+    cluster.wait_ready().await?;
     let catalog = ClusterCatalog { cluster: cluster.clone(), partition: partition.clone() };
     let rows = catalog.node_rows(&node.node).await.map_err(RpcError::Internal)?;
     for command in leave_partition_commands(node, partition, &rows) {

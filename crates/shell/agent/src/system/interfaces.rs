@@ -6,16 +6,19 @@ use config::{Interface, InterfaceFlags};
 use nix::{ifaddrs, net::if_::InterfaceFlags as Flags, sys::socket::SockaddrStorage};
 
 /// Returns all interface addresses in interface order, or none if the OS query fails.
-pub(crate) fn all() -> Vec<Interface> {
+pub(crate) fn list_interfaces() -> Vec<Interface> {
     let Ok(rows) = ifaddrs::getifaddrs() else { return Vec::new() };
-    let routed = default_routes(&read("/proc/net/route"), &read("/proc/net/ipv6_route"));
+    let routed = default_route_interfaces(
+        &read_or_empty("/proc/net/route"),
+        &read_or_empty("/proc/net/ipv6_route"),
+    );
     let mut names = Vec::new();
     let mut found = Vec::new();
     for row in rows {
         // An additional address may be called `eth0:1`.
         let name = row.interface_name.split(':').next().unwrap_or_default().to_owned();
         // Link-layer entries come first, ordered by interface index.
-        let order = names.iter().position(|known| *known == name).unwrap_or_else(|| {
+        let order = names.iter().position(|seen| *seen == name).unwrap_or_else(|| {
             names.push(name.clone());
             names.len() - 1
         });
@@ -45,10 +48,10 @@ pub(crate) fn all() -> Vec<Interface> {
 
 /// Returns the IP addresses of this machine's interfaces.
 pub fn machine_addresses() -> Vec<IpAddr> {
-    all().into_iter().map(|interface| interface.ip).collect()
+    list_interfaces().into_iter().map(|interface| interface.ip).collect()
 }
 
-fn read(path: &str) -> String {
+fn read_or_empty(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
 
@@ -74,7 +77,7 @@ fn host_prefix_len(ip: IpAddr) -> u8 {
 
 /// Returns the interfaces with the lowest-metric IPv4 default route, falling back to IPv6. The
 /// arguments are the kernel's routing tables.
-fn default_routes(ipv4: &str, ipv6: &str) -> BTreeSet<String> {
+fn default_route_interfaces(ipv4: &str, ipv6: &str) -> BTreeSet<String> {
     const UP: u32 = 1;
     const REJECT: u32 = 0x200;
     let number = |text: &str| u32::from_str_radix(text, 16).ok();
@@ -111,26 +114,27 @@ mod tests {
 
     #[test]
     fn finds_loopback_interface() {
-        let loopback = all().into_iter().find(|at| at.ip == Ipv4Addr::LOCALHOST).unwrap();
+        let loopback =
+            list_interfaces().into_iter().find(|at| at.ip == Ipv4Addr::LOCALHOST).unwrap();
         assert!(loopback.flags.loopback && loopback.flags.up);
         assert_eq!(loopback.prefix, 8);
     }
 
     #[test]
     fn lowest_metric_default_route_wins() {
-        const HEAD: &str =
+        const IPV4_HEADER: &str =
             "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n";
-        const V6: &str = "00000000000000000000000000000000 00 00000000000000000000000000000000 00 fe800000000000000000000000000001 00000400 00000001 00000000 00000003     eth2\n\
+        const IPV6_ROUTES: &str = "00000000000000000000000000000000 00 00000000000000000000000000000000 00 fe800000000000000000000000000001 00000400 00000001 00000000 00000003     eth2\n\
             00000000000000000000000000000000 00 00000000000000000000000000000000 00 00000000000000000000000000000000 ffffffff 00000001 00000000 00200200       lo\n";
         let line = |name: &str, to: &str, metric: u32, mask: &str| {
             format!("{name}\t{to}\t0100000A\t0003\t0\t0\t{metric}\t{mask}\t0\t0\t0\n")
         };
-        let names = |v4: &str, v6: &str| Vec::from_iter(default_routes(v4, v6));
+        let names = |v4: &str, v6: &str| Vec::from_iter(default_route_interfaces(v4, v6));
         let wlan = line("wlan0", "00000000", 600, "00000000");
         let eth = line("eth0", "00000000", 100, "00000000");
         let near = line("eth1", "0000000A", 0, "00FFFFFF");
-        assert_eq!(names(&format!("{HEAD}{wlan}{eth}{near}"), V6), ["eth0"]);
-        assert_eq!(names(&format!("{HEAD}{near}"), V6), ["eth2"]);
+        assert_eq!(names(&format!("{IPV4_HEADER}{wlan}{eth}{near}"), IPV6_ROUTES), ["eth0"]);
+        assert_eq!(names(&format!("{IPV4_HEADER}{near}"), IPV6_ROUTES), ["eth2"]);
         assert_eq!(names("", ""), [""; 0]);
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn legacy_gauges(gauges: &[Gauge], names: &MetricNames, host: &str) -
     let alias = |name: &&str| {
         let values = gauges.iter().filter(|gauge| gauge.name == *name).map(|gauge| gauge.value);
         let value = values.reduce(u64::saturating_add)?;
-        let name = names.allowed([&names.prefix, host, name])?;
+        let name = names.join_if_allowed([&names.prefix, host, name])?;
         Some(Gauge { name, value, labels: Labels::new() })
     };
     old.iter().filter_map(alias).collect()

@@ -9,17 +9,17 @@ use tokio::net::UdpSocket;
 ///
 /// The search starts at `next` and advances it past the address used. A remote host's rejection
 /// only surfaces on a later send; the next search then starts with another address.
-pub(super) async fn send_first(
+pub(super) async fn send_to_first_reachable(
     addresses: &[SocketAddr],
     next: &mut usize,
     packet: &[u8],
 ) -> io::Result<UdpSocket> {
     let mut failure = io::Error::from(io::ErrorKind::NotFound);
-    for left in (0..addresses.len()).rev() {
+    for remaining in (0..addresses.len()).rev() {
         let position = *next % addresses.len();
         *next = position + 1;
         match send(addresses[position], packet).await {
-            Ok(socket) if left == 0 || matches!(socket.take_error(), Ok(None)) => {
+            Ok(socket) if remaining == 0 || matches!(socket.take_error(), Ok(None)) => {
                 return Ok(socket);
             }
             Ok(_) => {}
@@ -47,9 +47,9 @@ mod tests {
         let rejecting = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         rejecting.connect(daemon.local_addr().unwrap()).await.unwrap();
         let addresses = [&rejecting, &daemon].map(|socket| socket.local_addr().unwrap());
-        let socket = send_first(&addresses, &mut 0, b"a:1|c\n").await.unwrap();
+        let socket = send_to_first_reachable(&addresses, &mut 0, b"a:1|c\n").await.unwrap();
         assert_eq!(socket.peer_addr().unwrap(), addresses[1]);
         assert_eq!(daemon.recv(&mut [0; 10]).await.unwrap(), 6);
-        assert!(send_first(&[], &mut 0, b"").await.is_err());
+        assert!(send_to_first_reachable(&[], &mut 0, b"").await.is_err());
     }
 }

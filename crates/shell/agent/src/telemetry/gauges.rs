@@ -26,7 +26,7 @@ impl Gauge {
         Self { name: name.into(), value, labels: Labels::new() }
     }
 
-    fn with(mut self, name: &'static str, value: &str) -> Self {
+    fn with_label(mut self, name: &'static str, value: &str) -> Self {
         self.labels.push((name, value.to_owned()));
         self
     }
@@ -43,7 +43,9 @@ pub(super) fn agent_gauges(agent: &Agent) -> Vec<Gauge> {
 
 fn process_gauges() -> Vec<Gauge> {
     let mut gauges = vec![
-        Gauge::new("version", 1_u64).with("version", COMPATIBLE_VERSION).with("pre_release", ""),
+        Gauge::new("version", 1_u64)
+            .with_label("version", COMPATIBLE_VERSION)
+            .with_label("pre_release", ""),
     ];
     if let Some(bytes) = resident_bytes() {
         let names = ["runtime.alloc_bytes", "runtime.sys_bytes"];
@@ -70,7 +72,7 @@ fn server_gauges(agent: &Agent) -> Vec<Gauge> {
         Gauge::new("server.isLeader", u64::from(is_leader)),
         Gauge::new("autopilot.healthy", u64::from(is_leader)),
         Gauge::new("autopilot.failure_tolerance", failure_tolerance(voters, healthy)),
-        Gauge::new("rpc.queries_blocking", server.waiting_readers()),
+        Gauge::new("rpc.queries_blocking", server.blocked_readers()),
         Gauge::new("session_ttl.active", server.ttl_session_count()),
     ]
 }
@@ -89,7 +91,7 @@ fn usage_gauges(agent: &Agent) -> Vec<Gauge> {
         Gauge::new("state.peerings", usage.peerings),
     ];
     let by_kind = |name: &'static str, kinds: BTreeMap<&'static str, usize>| {
-        kinds.into_iter().map(move |(kind, count)| Gauge::new(name, count).with("kind", kind))
+        kinds.into_iter().map(move |(kind, count)| Gauge::new(name, count).with_label("kind", kind))
     };
     gauges.extend(by_kind("state.connect_instances", usage.mesh_instances));
     if usage.config_entries.is_empty() {
@@ -104,17 +106,17 @@ fn usage_gauges(agent: &Agent) -> Vec<Gauge> {
 
 /// Collects the remaining validity of certificates, in seconds.
 fn certificate_gauges(agent: &Agent) -> Vec<Gauge> {
-    let left = |end: Timestamp| end.0.saturating_sub(now().0).max(0) / 1_000_000_000;
+    let seconds_until = |end: Timestamp| end.0.saturating_sub(now().0).max(0) / 1_000_000_000;
     let mut gauges = Vec::new();
     if let Ok(Some(roots)) = agent.cluster().query_stale(&Caller::Agent, &query::CaRootsGet)
         && let Some(root) = roots.roots.iter().find(|root| root.active)
     {
         // The root is also the signing certificate.
         let names = ["mesh.active-root-ca.expiry", "mesh.active-signing-ca.expiry"];
-        gauges.extend(names.map(|name| Gauge::new(name, left(root.not_after))));
+        gauges.extend(names.map(|name| Gauge::new(name, seconds_until(root.not_after))));
     }
     let end = agent.earliest_certificate_expiry();
-    gauges.extend(end.map(|end| Gauge::new("agent.tls.cert.expiry", left(end))));
+    gauges.extend(end.map(|end| Gauge::new("agent.tls.cert.expiry", seconds_until(end))));
     gauges
 }
 

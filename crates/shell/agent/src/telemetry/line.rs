@@ -32,7 +32,7 @@ impl From<Kind> for MetricType {
 
 impl Dialect {
     /// Formats one metric, including the trailing newline.
-    pub(super) fn line<'l>(
+    pub(super) fn format_line<'l>(
         &self,
         name: &str,
         labels: impl Iterator<Item = (&'l str, &'l str)>,
@@ -80,13 +80,13 @@ mod tests {
     fn labels_are_parts_of_the_name_or_tags() {
         let labels = || [("method", "GET"), ("path", "v1 kv:")].into_iter();
         let statsd =
-            Dialect::Statsd.line("consul.api.http", labels(), 1.5, MetricType::Milliseconds);
+            Dialect::Statsd.format_line("consul.api.http", labels(), 1.5, MetricType::Milliseconds);
         assert_eq!(statsd, "consul.api.http.GET.v1_kv_:1.500000|ms\n");
         let dog = Dialect::DogStatsd(vec!["env:prod".to_owned()]);
-        let line = dog.line("consul.api.http", labels(), 1.0, MetricType::Counter);
+        let line = dog.format_line("consul.api.http", labels(), 1.0, MetricType::Counter);
         assert_eq!(line, "consul.api.http:1.000000|c|#env:prod,method:GET,path:v1_kv_\n");
         let version = [("version", "1.22.0"), ("pre_release", "")].into_iter();
-        let plain = Dialect::Statsd.line("consul.version", version, 1.0, MetricType::Gauge);
+        let plain = Dialect::Statsd.format_line("consul.version", version, 1.0, MetricType::Gauge);
         assert_eq!(plain, "consul.version.1.22.0:1.000000|g\n");
     }
 }

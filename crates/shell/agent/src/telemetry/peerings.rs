@@ -12,7 +12,7 @@ use state::query;
 use super::gauges::{Gauge, Labels};
 
 /// Collects the gauges of all peerings, or none if the query fails, as when peering is disabled.
-pub(super) async fn peerings(cluster: &ClusterClient) -> Vec<Gauge> {
+pub(super) async fn collect_peering_gauges(cluster: &ClusterClient) -> Vec<Gauge> {
     let query = query::PeeringList { partition: ALL_PARTITIONS.into() };
     // Query as the agent: access to metrics, including peer names, is governed by a separate
     // permission.
@@ -36,7 +36,7 @@ fn gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
     let live = row.live.as_ref();
     let proof = live.and_then(|live| live.freshness).and_then(|freshness| match freshness {
         Freshness::Verified { .. } => u64::try_from(freshness.age_millis(now) / 1_000).ok(),
-        Freshness::Heard { .. } => None,
+        Freshness::Unverified { .. } => None,
     });
     let status = &peering.stream_status;
     let values = [
@@ -55,7 +55,7 @@ fn gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
 
 #[cfg(test)]
 mod tests {
-    use model::peering::Live;
+    use model::peering::LiveStatus;
     use serde_json::json;
 
     use super::*;
@@ -77,7 +77,8 @@ mod tests {
         row.peering.state = PeeringState::Active;
         row.peering.stream_status.imported_services = vec!["web".into()];
         let proof = Freshness::Verified { at: Timestamp::from_millis(4_000), index: 3 };
-        row.live = Some(Live { freshness: Some(proof), reconnects: 2, ..Live::default() });
+        row.live =
+            Some(LiveStatus { freshness: Some(proof), reconnects: 2, ..LiveStatus::default() });
         let expected = [
             entry("healthy", 1),
             entry("exported_services", 0),

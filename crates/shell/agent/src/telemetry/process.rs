@@ -9,7 +9,7 @@ use rustix::{
 };
 
 /// Clock ticks per second in `/proc` (`USER_HZ`), on every architecture that Linux supports today.
-const TICKS: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 
 /// One metric of this process.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -36,15 +36,15 @@ pub fn process_metrics() -> Vec<ProcessMetric> {
         ("process_start_time_seconds", "gauge", start_time()),
         gauge("process_virtual_memory_bytes", memory_bytes("VmSize:")),
     ];
-    let known = |(name, kind, value): (_, _, Option<f64>)| {
+    let to_metric = |(name, kind, value): (_, _, Option<f64>)| {
         Some(ProcessMetric { name, kind, value: value? })
     };
-    all.into_iter().filter_map(known).collect()
+    all.into_iter().filter_map(to_metric).collect()
 }
 
 /// Reads a field of `/proc/self/status`, in bytes.
 pub(super) fn memory_bytes(field: &str) -> Option<u64> {
-    number_after("/proc/self/status", field)?.checked_mul(1024)
+    read_numeric_field("/proc/self/status", field)?.checked_mul(1024)
 }
 
 /// Returns the process start time, in seconds since the Unix epoch.
@@ -52,10 +52,10 @@ fn start_time() -> Option<f64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     // `starttime` is the 20th field after the command's name, which may contain spaces.
     let ticks: f64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
-    Some(number_after("/proc/stat", "btime ")? as f64 + ticks / TICKS)
+    Some(read_numeric_field("/proc/stat", "btime ")? as f64 + ticks / TICKS_PER_SECOND)
 }
 
-fn number_after(path: &str, field: &str) -> Option<u64> {
+fn read_numeric_field(path: &str, field: &str) -> Option<u64> {
     let text = fs::read_to_string(path).ok()?;
     text.lines().find_map(|line| line.strip_prefix(field))?.split_whitespace().next()?.parse().ok()
 }

@@ -59,7 +59,7 @@ struct Sink {
 
 impl Agent {
     /// Sends metrics to the configured sinks in the background until the agent stops.
-    pub(crate) fn send_metrics(&self) {
+    pub(crate) fn spawn_metric_sinks(&self) {
         let config = self.startup_config().telemetry.clone();
         let tagged = Dialect::DogStatsd(config.dogstatsd_tags);
         let sinks = [
@@ -70,7 +70,7 @@ impl Agent {
         let mut queues = Vec::new();
         for (setting, address, transport, dialect) in sinks {
             let Some(address) = address else { continue };
-            let (queue, measured) = mpsc::channel(QUEUE_CAPACITY);
+            let (queue, measurements) = mpsc::channel(QUEUE_CAPACITY);
             queues.push(queue);
             let sink = Sink {
                 setting,
@@ -85,7 +85,7 @@ impl Agent {
             };
             let agent = self.clone();
             self.spawn(async move {
-                let sending = Box::pin(sink.run(&agent, measured));
+                let sending = Box::pin(sink.run(&agent, measurements));
                 agent.stopping().run_until_cancelled(sending).await;
             });
         }
@@ -96,25 +96,25 @@ impl Agent {
 }
 
 impl Sink {
-    async fn run(mut self, agent: &Agent, mut measured: mpsc::Receiver<Measurement>) {
+    async fn run(mut self, agent: &Agent, mut measurements: mpsc::Receiver<Measurement>) {
         let mut gauges = interval(GAUGE_INTERVAL);
         gauges.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut names = self.names(agent.metric_names());
+        let mut names = self.sink_names(agent.metric_names());
         let mut flush = None;
         loop {
             tokio::select! {
-                Some(number) = measured.recv() => self.add_measured(&names, &number).await,
+                Some(measurement) = measurements.recv() => self.add_measurement(&names, &measurement).await,
                 _ = gauges.tick() => {
-                    names = self.names(agent.metric_names());
+                    names = self.sink_names(agent.metric_names());
                     for gauge in names.qualify(agent.raw_gauges().await) {
                         let labels = gauge.labels.iter().map(|(name, value)| (*name, &**value));
                         let value = gauge.value as f64;
-                        let line = self.dialect.line(&gauge.name, labels, value, MetricType::Gauge);
-                        self.add(&line).await;
+                        let line = self.dialect.format_line(&gauge.name, labels, value, MetricType::Gauge);
+                        self.add_line(&line).await;
                     }
                 }
                 () = sleep_until(flush.unwrap_or_else(Instant::now)), if flush.is_some() => {
-                    self.send().await;
+                    self.flush_packet().await;
                 }
             }
             flush = match (self.packet.is_empty(), flush) {
@@ -127,31 +127,31 @@ impl Sink {
 
     /// Removes the host name for DogStatsD: Datadog adds a host tag, and its dashboards expect
     /// names without it.
-    fn names(&self, names: MetricNames) -> MetricNames {
+    fn sink_names(&self, names: MetricNames) -> MetricNames {
         match self.dialect {
             Dialect::Statsd => names,
             Dialect::DogStatsd(_) => MetricNames { host: String::new(), ..names },
         }
     }
 
-    async fn add_measured(&mut self, names: &MetricNames, number: &Measurement) {
-        let Measurement { series, kind, value } = number;
+    async fn add_measurement(&mut self, names: &MetricNames, measurement: &Measurement) {
+        let Measurement { series, kind, value } = measurement;
         if let Some(name) = names.full_name(series.name) {
             let labels = series.display_labels();
             let labels = labels.iter().map(|(name, value)| (*name, &**value));
-            let line = self.dialect.line(&name, labels, *value, (*kind).into());
-            self.add(&line).await;
+            let line = self.dialect.format_line(&name, labels, *value, (*kind).into());
+            self.add_line(&line).await;
         }
     }
 
-    async fn add(&mut self, line: &str) {
+    async fn add_line(&mut self, line: &str) {
         if self.packet.len() + line.len() > MAX_PACKET_BYTES {
-            self.send().await;
+            self.flush_packet().await;
         }
         self.packet.push_str(line);
     }
 
-    async fn send(&mut self) {
+    async fn flush_packet(&mut self) {
         let packet = std::mem::take(&mut self.packet);
         if packet.is_empty() || self.retry_at.is_some_and(|retry_at| Instant::now() < retry_at) {
             return;
@@ -201,7 +201,9 @@ impl Sink {
             return socket.send(packet).await.map(|_| Connection::Unix(socket));
         }
         let addresses: Vec<_> = lookup_host(&self.address).await?.collect();
-        datagrams::send_first(&addresses, &mut self.next_address, packet).await.map(Connection::Udp)
+        datagrams::send_to_first_reachable(&addresses, &mut self.next_address, packet)
+            .await
+            .map(Connection::Udp)
     }
 }
 
@@ -232,8 +234,8 @@ mod tests {
                 listener = Some(UdpSocket::bind(&address).await.unwrap());
             }
             sink.retry_at = None;
-            sink.add("a:1|c\n").await;
-            sink.send().await;
+            sink.add_line("a:1|c\n").await;
+            sink.flush_packet().await;
             down.push(sink.is_down);
         }
         assert_eq!(down, [false, true, true, true, true, false]);

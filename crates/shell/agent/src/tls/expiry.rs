@@ -36,19 +36,21 @@ impl CertificateValidity {
     /// Returns a warning if the certificate is invalid or about to expire. It is served regardless,
     /// because clients validate it with their own clocks.
     fn warning(&self, now: Timestamp) -> Option<String> {
-        let (since, until) = (self.not_before.0, self.not_after.0);
-        let left = until.saturating_sub(now.0);
-        let warning = if left < 0 {
-            let date = gotime::format_rfc3339(until);
+        let (not_before, not_after) = (self.not_before.0, self.not_after.0);
+        let remaining = not_after.saturating_sub(now.0);
+        let warning = if remaining < 0 {
+            let date = gotime::format_rfc3339(not_after);
             format!(
                 "the certificate expired on {date}: clients will reject it; renew it, then \
                  reload"
             )
-        } else if now.0 < since {
-            let date = gotime::format_rfc3339(since);
+        } else if now.0 < not_before {
+            let date = gotime::format_rfc3339(not_before);
             format!("the certificate is not valid before {date}: clients will reject it")
-        } else if left < WARNING_THRESHOLD_NANOS.min(until.saturating_sub(since) / 10 * 4) {
-            let date = gotime::format_rfc3339(until);
+        } else if remaining
+            < WARNING_THRESHOLD_NANOS.min(not_after.saturating_sub(not_before) / 10 * 4)
+        {
+            let date = gotime::format_rfc3339(not_after);
             format!("the certificate will expire on {date}: renew it, then reload")
         } else {
             return None;
@@ -69,7 +71,7 @@ impl Certificates {
     }
 
     /// Logs a warning for each certificate that is invalid or about to expire.
-    pub(crate) fn warn(&self) {
+    pub(crate) fn warn_of_expiry(&self) {
         let now = now();
         for certificate in self.0.lock().iter() {
             if let Some(warning) = certificate.warning(now) {

@@ -54,7 +54,7 @@ pub(crate) struct TlsFiles {
 
 /// Certificates and warnings collected during loading.
 #[derive(Debug, Default)]
-struct Findings {
+struct LoadReport {
     certificates: Vec<CertificateValidity>,
     warnings: Vec<String>,
 }
@@ -66,11 +66,11 @@ impl TlsFiles {
     /// # Errors
     /// Fails on the first missing or unreadable file, or mismatched certificate and key.
     pub(crate) fn read(config: &TlsConfig) -> Result<Self, TlsFileError> {
-        let mut findings = Findings::default();
-        let grpc = rules(&config.grpc, &mut findings)?;
-        let https = rules(&config.https, &mut findings)?;
-        rules(&config.internal_rpc, &mut findings)?;
-        let Findings { certificates, warnings } = findings;
+        let mut report = LoadReport::default();
+        let grpc = read_section(&config.grpc, &mut report)?;
+        let https = read_section(&config.https, &mut report)?;
+        read_section(&config.internal_rpc, &mut report)?;
+        let LoadReport { certificates, warnings } = report;
         Ok(Self { https, grpc, certificates, warnings })
     }
 
@@ -84,52 +84,55 @@ impl TlsFiles {
     }
 }
 
-fn rules(section: &TlsSection, findings: &mut Findings) -> Result<ListenerSettings, TlsFileError> {
+fn read_section(
+    section: &TlsSection,
+    report: &mut LoadReport,
+) -> Result<ListenerSettings, TlsFileError> {
     let identity =
-        section.identity.as_ref().map(|files| read_identity(files, findings)).transpose()?;
+        section.identity.as_ref().map(|files| read_identity(files, report)).transpose()?;
     let authority =
-        section.authority.as_ref().map(|from| read_authority(from, findings)).transpose()?;
+        section.authority.as_ref().map(|from| read_authority(from, report)).transpose()?;
     Ok(ListenerSettings {
         identity,
-        clients: authority.filter(|_| section.verify_incoming),
-        only_tls13: section.min_version == TlsVersion::V1_3,
+        client_ca: authority.filter(|_| section.verify_incoming),
+        tls13_only: section.min_version == TlsVersion::V1_3,
         cipher_suites: section.cipher_suites.clone(),
     })
 }
 
 fn read_identity(
     files: &TlsIdentity,
-    findings: &mut Findings,
+    report: &mut LoadReport,
 ) -> Result<OperatorIdentity, TlsFileError> {
     let TlsIdentity { certificate, key } = files;
     let chain = OperatorChain::from_pem(&read(certificate)?)
-        .map_err(|cause| failed(certificate, cause.into()))?;
-    if chain.damaged > 0 {
-        let problem = format!("skipped {} malformed PEM blocks", chain.damaged);
-        findings.warn(certificate, &problem);
+        .map_err(|cause| file_error(certificate, cause.into()))?;
+    if chain.malformed_blocks > 0 {
+        let problem = format!("skipped {} malformed PEM blocks", chain.malformed_blocks);
+        report.warn(certificate, &problem);
     }
     let validity = CertificateValidity::new(certificate, &chain);
-    if !findings.certificates.contains(&validity) {
-        findings.certificates.push(validity);
+    if !report.certificates.contains(&validity) {
+        report.certificates.push(validity);
     }
     chain.with_key(&read(key)?).map_err(|cause| match cause {
-        OperatorError::Mismatch => failed(key, Cause::Mismatch(certificate.path.clone())),
-        OperatorError::Certificate(_) => failed(certificate, cause.into()),
-        cause => failed(key, cause.into()),
+        OperatorError::KeyMismatch => file_error(key, Cause::Mismatch(certificate.path.clone())),
+        OperatorError::Certificate(_) => file_error(certificate, cause.into()),
+        cause => file_error(key, cause.into()),
     })
 }
 
 fn read_authority(
     from: &TlsAuthority,
-    findings: &mut Findings,
+    report: &mut LoadReport,
 ) -> Result<ClientAuthority, TlsFileError> {
     let (named, paths) = match from {
         TlsAuthority::File(file) => (file, vec![file.path.clone()]),
         TlsAuthority::Directory(directory) => {
             let mut paths = Vec::new();
-            walk(directory, &directory.path, 0, &mut paths)?;
+            collect_files(directory, &directory.path, 0, &mut paths)?;
             if paths.is_empty() {
-                return Err(failed(directory, Cause::Empty));
+                return Err(file_error(directory, Cause::Empty));
             }
             (directory, paths)
         }
@@ -138,9 +141,9 @@ fn read_authority(
     for path in paths {
         let file = TlsFile { key: named.key, path };
         let skipped =
-            authority.add_pem(&read(&file)?).map_err(|cause| failed(&file, cause.into()))?;
+            authority.add_pem(&read(&file)?).map_err(|cause| file_error(&file, cause.into()))?;
         if skipped > 0 {
-            findings.warn(
+            report.warn(
                 &file,
                 &format!("skipped {skipped} PEM blocks that are malformed or not usable as a CA"),
             );
@@ -151,7 +154,7 @@ fn read_authority(
 
 /// Collects files recursively in alphabetical order. Symlinks to directories are skipped to avoid
 /// loops.
-fn walk(
+fn collect_files(
     named: &TlsFile,
     directory: &Path,
     depth: usize,
@@ -162,7 +165,7 @@ fn walk(
         move |cause| TlsFileError { key, path, cause: Cause::Unreadable(cause) }
     };
     if depth > MAX_DEPTH {
-        return Err(failed(named, Cause::TooDeep));
+        return Err(file_error(named, Cause::TooDeep));
     }
     let mut entries = fs::read_dir(directory)
         .and_then(Iterator::collect::<io::Result<Vec<_>>>)
@@ -172,7 +175,7 @@ fn walk(
         let path = entry.path();
         let kind = entry.file_type().map_err(unreadable(&path))?;
         if kind.is_dir() {
-            walk(named, &path, depth + 1, paths)?;
+            collect_files(named, &path, depth + 1, paths)?;
         } else if !kind.is_symlink() || !path.is_dir() {
             paths.push(path);
         }
@@ -181,14 +184,14 @@ fn walk(
 }
 
 fn read(file: &TlsFile) -> Result<Vec<u8>, TlsFileError> {
-    fs::read(&file.path).map_err(|cause| failed(file, Cause::Unreadable(cause)))
+    fs::read(&file.path).map_err(|cause| file_error(file, Cause::Unreadable(cause)))
 }
 
-fn failed(file: &TlsFile, cause: Cause) -> TlsFileError {
+fn file_error(file: &TlsFile, cause: Cause) -> TlsFileError {
     TlsFileError { key: file.key, path: file.path.clone(), cause }
 }
 
-impl Findings {
+impl LoadReport {
     /// Warns about a file, once even if several sections name it.
     fn warn(&mut self, file: &TlsFile, problem: &str) {
         let warning = format!("{}: {}: {problem}", file.key, file.path.display());
@@ -213,7 +216,7 @@ mod tests {
         fs::write(&junk, "junk").unwrap();
         let error = |path: &Path| {
             let from = TlsAuthority::File(file("tls.https.ca_file", path));
-            read_authority(&from, &mut Findings::default()).unwrap_err().to_string()
+            read_authority(&from, &mut LoadReport::default()).unwrap_err().to_string()
         };
         let named = |path: &Path| format!("tls.https.ca_file: {}: ", path.display());
         assert_eq!(
@@ -231,7 +234,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let named = file("tls.https.ca_path", folder.path());
         let authority = TlsAuthority::Directory(named.clone());
-        let error = read_authority(&authority, &mut Findings::default()).unwrap_err().to_string();
+        let error = read_authority(&authority, &mut LoadReport::default()).unwrap_err().to_string();
         assert!(error.ends_with("the directory contains no files"), "{error}");
         let root = |at| {
             let root = pki::new_root(
@@ -247,9 +250,9 @@ mod tests {
         fs::write(folder.path().join("below/one.pem"), root(1)).unwrap();
         fs::write(folder.path().join("two.pem"), root(2)).unwrap();
         let mut paths = Vec::new();
-        walk(&named, folder.path(), 0, &mut paths).unwrap();
+        collect_files(&named, folder.path(), 0, &mut paths).unwrap();
         let names: Vec<_> = paths.iter().filter_map(|path| path.file_name()).collect();
         assert_eq!(names, ["one.pem", "two.pem"]);
-        assert!(!read_authority(&authority, &mut Findings::default()).unwrap().is_empty());
+        assert!(!read_authority(&authority, &mut LoadReport::default()).unwrap().is_empty());
     }
 }

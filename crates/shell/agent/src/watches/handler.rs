@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::checks::{HttpProbe, Program, TailBuffer};
 
 /// Maximum handler output retained, in bytes.
-const MAX_OUTPUT: usize = 4 * 1024;
+const MAX_OUTPUT_BYTES: usize = 4 * 1024;
 
 /// Invokes the handler and waits for it. Failures are logged and do not stop the watch.
 pub(super) async fn invoke(watch: &Watch, index: u64, update: &Value) {
@@ -27,14 +27,14 @@ pub(super) async fn invoke(watch: &Watch, index: u64, update: &Value) {
             let args: Vec<Str> = args.expose().iter().map(|arg| arg.as_str().into()).collect();
             invoke_program(watch, &args, index, text).await;
         }
-        WatchHandler::Http(address) => invoke_http(watch, address, index, text).await,
+        WatchHandler::Http(http_handler) => invoke_http(watch, http_handler, index, text).await,
     }
 }
 
 /// Runs a script handler. Only the program is logged, because its arguments may contain secrets.
 async fn invoke_program(watch: &Watch, args: &[Str], index: u64, text: String) {
     let (kind, handler) = (&*watch.kind, args.first().map_or("", |program| &**program));
-    match run(args, index, text).await {
+    match run_program(args, index, text).await {
         Ok((failure, output)) => {
             if let Some(error) = failure {
                 tracing::error!(watch = kind, handler, error, "Failed to run watch handler");
@@ -48,7 +48,11 @@ async fn invoke_program(watch: &Watch, args: &[Str], index: u64, text: String) {
 }
 
 /// Runs a program to completion and returns its failure, if any, and the tail of its output.
-async fn run(args: &[Str], index: u64, text: String) -> Result<(Option<String>, String), String> {
+async fn run_program(
+    args: &[Str],
+    index: u64,
+    text: String,
+) -> Result<(Option<String>, String), String> {
     let program = Program::start_with(args, |command| {
         command.stdin(Stdio::piped()).env("CONSUL_INDEX", index.to_string());
     })?;
@@ -60,7 +64,7 @@ async fn run(args: &[Str], index: u64, text: String) -> Result<(Option<String>, 
             let _ = stdin.write_all(text.as_bytes()).await;
         }
     };
-    let mut tail = TailBuffer::new(MAX_OUTPUT);
+    let mut tail = TailBuffer::new(MAX_OUTPUT_BYTES);
     let read = async {
         let mut buffer = [0; 4096];
         while let Ok(count @ 1..) = output.read(&mut buffer).await {
@@ -74,11 +78,11 @@ async fn run(args: &[Str], index: u64, text: String) -> Result<(Option<String>, 
         Some(code) => format!("exit status {code}"),
         None => status.to_string(),
     });
-    Ok((failure, tail.report()))
+    Ok((failure, tail.text_with_notice()))
 }
 
-async fn invoke_http(watch: &Watch, address: &HttpHandler, index: u64, text: String) {
-    let mut header = address.header.expose().clone();
+async fn invoke_http(watch: &Watch, http_handler: &HttpHandler, index: u64, text: String) {
+    let mut header = http_handler.header.expose().clone();
     for (name, value) in [
         ("Content-Type", "application/json".to_owned()),
         ("User-Agent", "Consul".to_owned()),
@@ -88,9 +92,10 @@ async fn invoke_http(watch: &Watch, address: &HttpHandler, index: u64, text: Str
             header.insert(name.to_owned(), vec![value]);
         }
     }
-    let address = HttpHandler { header: Secret::new(header), ..address.clone() };
-    let outcome =
-        HttpProbe::for_watch_handler(&address, text, MAX_OUTPUT).run(address.timeout).await;
+    let http_handler = HttpHandler { header: Secret::new(header), ..http_handler.clone() };
+    let outcome = HttpProbe::for_watch_handler(&http_handler, text, MAX_OUTPUT_BYTES)
+        .run(http_handler.timeout)
+        .await;
     let (kind, output) = (&*watch.kind, &*outcome.output);
     if outcome.status == CheckStatus::Passing {
         tracing::trace!(watch = kind, output, "http watch handler output");

@@ -34,7 +34,7 @@ impl ScriptedSource {
     }
 
     /// Runs a watch to completion and returns the indexes it requested.
-    async fn follow(self, watch: &str) -> Vec<Option<u64>> {
+    async fn run_to_completion(self, watch: &str) -> Vec<Option<u64>> {
         let following = run_watch(parse_watch(watch), self.clone(), self.replaced.clone());
         timeout(WAIT_TIMEOUT, following).await.expect("the watch did not finish");
         self.requested.lock().unwrap().clone()
@@ -66,7 +66,7 @@ async fn invokes_program_once_per_change() {
     let line = format!("echo \"$CONSUL_INDEX $(cat)\" >> {}; exit 3", record.display());
     let responses = [(5, json!([1])), (6, json!([1])), (7, json!([2]))];
     let watch = format!("type = \"nodes\" args = [\"/bin/sh\", \"-c\", {line:?}]");
-    let requested = ScriptedSource::new(responses.map(Ok)).follow(&watch).await;
+    let requested = ScriptedSource::new(responses.map(Ok)).run_to_completion(&watch).await;
     assert_eq!(requested, [None, Some(5), Some(6)]);
     // A failing handler is still invoked for later changes.
     assert_eq!(std::fs::read_to_string(&record).unwrap(), "5 [1]\n7 [2]\n");
@@ -77,15 +77,16 @@ async fn noisy_program_ignoring_stdin_does_not_block() {
     let large = json!("x".repeat(1_000_000));
     let line = "head -c 1000000 /dev/zero";
     let watch = format!("type = \"nodes\" handler = {line:?}");
-    assert_eq!(ScriptedSource::new([Ok((1, large))]).follow(&watch).await, [None]);
+    assert_eq!(ScriptedSource::new([Ok((1, large))]).run_to_completion(&watch).await, [None]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn backoff_grows_on_repeated_errors() {
     let started_at = Instant::now();
     let responses = [(); 2].map(|()| Err("No cluster leader".to_owned()));
-    let requested =
-        ScriptedSource::new(responses).follow("type = \"nodes\" args = [\"true\"]").await;
+    let requested = ScriptedSource::new(responses)
+        .run_to_completion("type = \"nodes\" args = [\"true\"]")
+        .await;
     assert_eq!(requested, [None, None]);
     assert_eq!(Instant::now() - started_at, Duration::from_secs(5 + 20));
 }
@@ -110,7 +111,7 @@ async fn http_handler_receives_result_and_index() {
         "type = \"nodes\" handler_type = \"http\"
          http_handler_config {{ path = \"{url}\" header {{ x-who = [\"me\"] }} }}"
     );
-    let following = ScriptedSource::new([Ok((7, json!([1])))]).follow(&watch);
+    let following = ScriptedSource::new([Ok((7, json!([1])))]).run_to_completion(&watch);
     let (request, _) = tokio::join!(server, following);
     assert!(request.starts_with("post /changed http/1.1\r\n"), "{request}");
     for header in ["x-consul-index: 7", "x-who: me", "content-type: application/json"] {

@@ -38,21 +38,22 @@ async fn start_default_deny(granted_rules: &str) -> Agent {
         tokio::task::yield_now().await;
     }
     let partition = json!({"Name": "other", "ModifyIndex": 0});
-    write(&agent, json!({"PartitionPut": {"partition": partition, "create": true}})).await;
+    apply_command(&agent, json!({"PartitionPut": {"partition": partition, "create": true}})).await;
     for (name, partition, rules) in
         [("wrong-partition", "other", ALL_RULES), ("right", "default", granted_rules)]
     {
         let id = Uuid::new_v4().to_string();
         let policy = json!({"ID": id, "Name": name, "Description": "", "Rules": rules, "Partition": partition});
-        write(&agent, json!({"Acl": {"PolicyPut": {"policy": policy, "create": true}}})).await;
-        make_token(&agent, name, partition, name).await;
+        apply_command(&agent, json!({"Acl": {"PolicyPut": {"policy": policy, "create": true}}}))
+            .await;
+        create_token(&agent, name, partition, name).await;
     }
-    make_token(&agent, "read-only", "default", "builtin/global-read-only").await;
-    make_token(&agent, "management", "default", "global-management").await;
+    create_token(&agent, "read-only", "default", "builtin/global-read-only").await;
+    create_token(&agent, "management", "default", "global-management").await;
     agent
 }
 
-async fn make_token(agent: &Agent, secret: &str, partition: &str, policy: &str) {
+async fn create_token(agent: &Agent, secret: &str, partition: &str, policy: &str) {
     let (accessor, secret) = (Uuid::new_v4().to_string(), Secret::new(secret.to_owned()));
     let mut token = Token::new(&Tenancy::of_partition(partition), accessor.into(), secret);
     token.grants =
@@ -61,7 +62,7 @@ async fn make_token(agent: &Agent, secret: &str, partition: &str, policy: &str) 
     agent.cluster().command(&Caller::Server, command).await.unwrap();
 }
 
-async fn write(agent: &Agent, command: Value) {
+async fn apply_command(agent: &Agent, command: Value) {
     let read = serde_json::from_value(command.clone());
     let command = read.unwrap_or_else(|error| panic!("{error}: {command}"));
     agent.cluster().command(&Caller::Server, command).await.unwrap();

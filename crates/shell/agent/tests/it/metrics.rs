@@ -21,13 +21,13 @@ async fn start(telemetry: &str) -> Agent {
     Agent::start(args, config).await.unwrap().0
 }
 
-/// Reads until each of `starts` has appeared at the start of a line.
+/// Reads until each of `prefixes` has appeared at the start of a line.
 fn read_until(
     mut read: impl FnMut(&mut [u8]) -> std::io::Result<usize>,
-    starts: &[&str],
+    prefixes: &[&str],
 ) -> String {
     let (mut received, mut buffer) = (String::new(), [0; 2_048]);
-    while !starts.iter().all(|start| received.lines().any(|line| line.starts_with(start))) {
+    while !prefixes.iter().all(|start| received.lines().any(|line| line.starts_with(start))) {
         let count = read(&mut buffer).unwrap_or_else(|error| panic!("{error} after\n{received}"));
         assert!(count > 0, "unexpected EOF after\n{received}");
         received.push_str(std::str::from_utf8(&buffer[..count]).unwrap());

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::peering::start;
 
-const NAME: &str = "remote";
+const PEER_NAME: &str = "remote";
 
 async fn token(server: &Server, partition: &str, peer: &str) -> Secret<String> {
     let request = GenerateToken {
@@ -64,7 +64,12 @@ async fn register_and_export(server: &Server, tenancy: &Tenancy, id: &str, peer:
 }
 
 /// Waits for `count` imported instances and returns them as `namespace/id`.
-async fn imported(server: &Server, partition: &str, peer: &str, count: usize) -> Vec<String> {
+async fn wait_for_imports(
+    server: &Server,
+    partition: &str,
+    peer: &str,
+    count: usize,
+) -> Vec<String> {
     let query = query::ImportedInstances {
         partition: partition.into(),
         namespace: "*".into(),
@@ -97,7 +102,7 @@ async fn create_partitions(agent: &Agent) {
     }
 }
 
-fn states(server: &Server) -> Vec<(Str, PeeringState)> {
+fn peering_states(server: &Server) -> Vec<(Str, PeeringState)> {
     let store = server.store();
     store
         .all_peerings()
@@ -114,39 +119,43 @@ async fn same_peer_name_is_isolated_per_partition() {
     for (partition, other) in &others {
         // The hub is the acceptor in one partition and the dialer in the other.
         if *partition == "red" {
-            let token = token(hub.server(), partition, NAME).await;
+            let token = token(hub.server(), partition, PEER_NAME).await;
             establish(other.server(), "default", "hub", token).await;
         } else {
             let token = token(other.server(), "default", "hub").await;
-            establish(hub.server(), partition, NAME, token).await;
+            establish(hub.server(), partition, PEER_NAME, token).await;
         }
         register_and_export(other.server(), &Tenancy::default(), &format!("of-{partition}"), "hub")
             .await;
         let tenancy = Tenancy { partition: (*partition).into(), namespace: "dev".into() };
-        register_and_export(hub.server(), &tenancy, &format!("hub-{partition}"), NAME).await;
+        register_and_export(hub.server(), &tenancy, &format!("hub-{partition}"), PEER_NAME).await;
     }
     for (partition, other) in &others {
         assert_eq!(
-            imported(hub.server(), partition, NAME, 1).await,
+            wait_for_imports(hub.server(), partition, PEER_NAME, 1).await,
             [format!("default/of-{partition}")]
         );
         // The service keeps its namespace from the hub. Its partition is the importer's.
         assert_eq!(
-            imported(other.server(), "default", "hub", 1).await,
+            wait_for_imports(other.server(), "default", "hub", 1).await,
             [format!("dev/hub-{partition}")]
         );
     }
-    assert!(imported(hub.server(), "default", NAME, 0).await.is_empty());
+    assert!(wait_for_imports(hub.server(), "default", PEER_NAME, 0).await.is_empty());
 
     let delete = Command::PartitionDelete { name: "red".into() };
     hub.server().cluster().command(&Caller::Server, delete).await.unwrap();
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while hub.server().store().has_partition("red") {
-        assert!(Instant::now() < deadline, "partition red was not deleted: {:?}", states(hub.server()));
+        assert!(
+            Instant::now() < deadline,
+            "partition red was not deleted: {:?}",
+            peering_states(hub.server())
+        );
         tokio::task::yield_now().await;
     }
-    assert_eq!(states(hub.server()).len(), 1);
-    assert_eq!(imported(hub.server(), "blue", NAME, 1).await, ["default/of-blue"]);
+    assert_eq!(peering_states(hub.server()).len(), 1);
+    assert_eq!(wait_for_imports(hub.server(), "blue", PEER_NAME, 1).await, ["default/of-blue"]);
     hub.shutdown().await;
     for (_, other) in others {
         other.shutdown().await;

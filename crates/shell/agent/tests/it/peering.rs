@@ -79,7 +79,7 @@ pub(super) async fn export(server: &Server, services: serde_json::Value) {
     server.cluster().command(&Caller::Server, command).await.unwrap();
 }
 
-pub(super) fn web_for(peer: &str) -> serde_json::Value {
+pub(super) fn web_exported_to(peer: &str) -> serde_json::Value {
     json!([{"Name": "web", "Consumers": [{"Peer": peer}]}])
 }
 
@@ -144,7 +144,7 @@ pub(super) async fn establish(server: &Server, peer: &str, token: &str) -> Resul
     server.cluster().operate(&Caller::Server, request).await
 }
 
-pub(super) async fn peer_up(alpha: &Server, beta: &Server) {
+pub(super) async fn peer_clusters(alpha: &Server, beta: &Server) {
     let token = token(alpha, "beta").await;
     establish(beta, "alpha", &token).await.unwrap();
     wait_for_state(alpha, "beta", Some(PeeringState::Active)).await;
@@ -156,14 +156,14 @@ pub(super) async fn peer_up(alpha: &Server, beta: &Server) {
 async fn services_replicate_both_ways_until_removed() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     let (alpha, beta) = (one.server(), two.server());
-    peer_up(alpha, beta).await;
+    peer_clusters(alpha, beta).await;
 
     use CheckStatus::{Critical, Passing};
     for (from, to, to_name, from_name) in
         [(alpha, beta, "beta", "alpha"), (beta, alpha, "alpha", "beta")]
     {
         register(from, "web-1", Passing).await;
-        export(from, web_for(to_name)).await;
+        export(from, web_exported_to(to_name)).await;
         wait_for_web(to, from_name, &[("web-1", Passing)]).await;
         register(from, "web-2", Critical).await;
         wait_for_web(to, from_name, &[("web-1", Passing), ("web-2", Critical)]).await;
@@ -192,7 +192,7 @@ async fn names_can_peer_again_after_acceptor_deletes() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     let (alpha, beta) = (one.server(), two.server());
     for _ in 0..2 {
-        peer_up(alpha, beta).await;
+        peer_clusters(alpha, beta).await;
         let delete = Command::PeeringDelete { partition: "default".into(), name: "beta".into() };
         alpha.cluster().command(&Caller::Server, delete).await.unwrap();
         wait_for_state(alpha, "beta", None).await;
@@ -206,13 +206,13 @@ async fn names_can_peer_again_after_acceptor_deletes() {
 async fn reestablishing_with_other_cluster_ends_old_stream() {
     let (one, two, three) = (start("dc1").await, start("dc2").await, start("dc3").await);
     let (alpha, beta, gamma) = (one.server(), two.server(), three.server());
-    peer_up(alpha, beta).await;
+    peer_clusters(alpha, beta).await;
     register(alpha, "web-a", CheckStatus::Passing).await;
-    export(alpha, web_for("beta")).await;
+    export(alpha, web_exported_to("beta")).await;
     wait_for_web(beta, "alpha", &[("web-a", CheckStatus::Passing)]).await;
 
     register(gamma, "web-c", CheckStatus::Passing).await;
-    export(gamma, web_for("beta")).await;
+    export(gamma, web_exported_to("beta")).await;
     let token = token(gamma, "beta").await;
     establish(beta, "alpha", &token).await.unwrap();
     // The first cluster's next message is rejected, which ends its stream.
@@ -263,7 +263,7 @@ async fn invalid_secrets_never_reach_the_raft_log() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn active_state_is_reported_but_not_stored() {
     let (one, two) = (start("dc1").await, start("dc2").await);
-    peer_up(one.server(), two.server()).await;
+    peer_clusters(one.server(), two.server()).await;
     for (agent, stored) in [(&one, PeeringState::Pending), (&two, PeeringState::Establishing)] {
         let rows = agent.server().store().all_peerings();
         assert_eq!(rows[0].peering.state, stored);
@@ -276,7 +276,7 @@ async fn active_state_is_reported_but_not_stored() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn accepting_peering_cannot_become_dialer() {
     let (one, two) = (start("dc1").await, start("dc2").await);
-    peer_up(one.server(), two.server()).await;
+    peer_clusters(one.server(), two.server()).await;
     let back = token(two.server(), "other").await;
     let error = establish(one.server(), "beta", &back).await.unwrap_err().to_string();
     assert!(error.contains("there is an existing peering expecting to be dialed"), "{error}");

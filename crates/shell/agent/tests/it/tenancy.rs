@@ -24,7 +24,7 @@ fn load(extra: &[&str]) -> Result<(config::AgentArgs, config::AgentConfig), Load
 }
 
 /// Returns the IDs of the node's services and checks in a partition.
-fn rows(agent: &Agent, partition: &str) -> (Vec<String>, Vec<String>) {
+fn registered_ids(agent: &Agent, partition: &str) -> (Vec<String>, Vec<String>) {
     let (scope, node) = (Scope::local(partition), "n".into());
     let query = query::NodeServices { scope: scope.clone(), namespace: "*".into(), node };
     let services = match agent.server().store().query(&query) {
@@ -42,7 +42,7 @@ fn rows(agent: &Agent, partition: &str) -> (Vec<String>, Vec<String>) {
 async fn wait_until(agent: &Agent, condition: impl Fn(&Agent) -> bool) {
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while !condition(agent) {
-        assert!(Instant::now() < deadline, "{:?}", rows(agent, "ops"));
+        assert!(Instant::now() < deadline, "{:?}", registered_ids(agent, "ops"));
         tokio::task::yield_now().await;
     }
 }
@@ -53,15 +53,15 @@ async fn an_agent_registers_when_its_partition_is_created() {
     let (args, config) = load(&["-hcl", service]).unwrap();
     let (agent, _) = Agent::start(args, config).await.unwrap();
     let server_rows = (vec!["consul".to_owned()], vec!["serfHealth".to_owned()]);
-    wait_until(&agent, |agent| rows(agent, "default") == server_rows).await;
-    assert_eq!(rows(&agent, "ops"), (Vec::new(), Vec::new()));
+    wait_until(&agent, |agent| registered_ids(agent, "default") == server_rows).await;
+    assert_eq!(registered_ids(&agent, "ops"), (Vec::new(), Vec::new()));
     let partition = Partition { name: "ops".into(), ..Partition::builtin() };
     let create = Command::PartitionPut { partition, create: true };
     agent.server().cluster().command(&Caller::Server, create).await.unwrap();
     agent.local().flush(Instant::now() + WAIT_TIMEOUT).await.unwrap();
     let all = (vec!["web".to_owned()], vec!["serfHealth".to_owned(), "service:web".to_owned()]);
-    wait_until(&agent, |agent| rows(agent, "ops") == all).await;
-    assert_eq!(rows(&agent, "default"), server_rows);
+    wait_until(&agent, |agent| registered_ids(agent, "ops") == all).await;
+    assert_eq!(registered_ids(&agent, "default"), server_rows);
     agent.shutdown().await;
 }
 
@@ -86,7 +86,7 @@ async fn a_definition_for_another_partition_names_its_file() {
 }
 
 /// Starts a server in a partition, with a service and a data directory.
-async fn start_in(partition: &str, data_dir: &str) -> Agent {
+async fn start_in_partition(partition: &str, data_dir: &str) -> Agent {
     let service = "service { name = \"web\" check { ttl = \"1h\" } }";
     let base_args = ["-server", "-bootstrap", "-bind=127.0.0.1", "-node=n", "-data-dir", data_dir];
     let ports = without_listeners();
@@ -103,27 +103,36 @@ async fn moved_agent_deregisters_from_former_partition() {
     let none = (Vec::new(), Vec::new());
     let server = (vec!["consul".to_owned()], vec!["serfHealth".to_owned()]);
     let all = (vec!["web".to_owned()], vec!["serfHealth".to_owned(), "service:web".to_owned()]);
-    let agent = start_in("ops", data_dir).await;
+    let agent = start_in_partition("ops", data_dir).await;
     for name in ["ops", "dev"] {
         let partition = Partition { name: name.into(), ..Partition::builtin() };
         let create = Command::PartitionPut { partition, create: true };
         agent.server().cluster().command(&Caller::Server, create).await.unwrap();
     }
-    wait_until(&agent, |agent| rows(agent, "ops") == all).await;
+    wait_until(&agent, |agent| registered_ids(agent, "ops") == all).await;
     agent.shutdown().await;
 
-    let agent = start_in("dev", data_dir).await;
-    wait_until(&agent, |agent| rows(agent, "dev") == all && rows(agent, "ops") == none).await;
+    let agent = start_in_partition("dev", data_dir).await;
+    wait_until(&agent, |agent| {
+        registered_ids(agent, "dev") == all && registered_ids(agent, "ops") == none
+    })
+    .await;
     let nodes = query::NodeList { scope: Scope::local("ops") };
     assert!(agent.server().store().query(&nodes).is_empty());
     agent.shutdown().await;
 
-    let agent = start_in("default", data_dir).await;
+    let agent = start_in_partition("default", data_dir).await;
     let both = (vec!["consul".to_owned(), "web".to_owned()], all.1.clone());
-    wait_until(&agent, |agent| rows(agent, "default") == both && rows(agent, "dev") == none).await;
+    wait_until(&agent, |agent| {
+        registered_ids(agent, "default") == both && registered_ids(agent, "dev") == none
+    })
+    .await;
     agent.shutdown().await;
 
-    let agent = start_in("ops", data_dir).await;
-    wait_until(&agent, |agent| rows(agent, "ops") == all && rows(agent, "default") == server).await;
+    let agent = start_in_partition("ops", data_dir).await;
+    wait_until(&agent, |agent| {
+        registered_ids(agent, "ops") == all && registered_ids(agent, "default") == server
+    })
+    .await;
     agent.shutdown().await;
 }

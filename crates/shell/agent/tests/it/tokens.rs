@@ -4,8 +4,8 @@ use model::{Caller, CheckStatus, PeeringState, PeeringToken};
 use server::GenerateToken;
 
 use crate::peering::{
-    establish, export, free_port, peer_up, register, start, start_with, start_with_grpc, token,
-    wait_for_state, wait_for_web, web_for,
+    establish, export, free_port, peer_clusters, register, start, start_with, start_with_grpc,
+    token, wait_for_state, wait_for_web, web_exported_to,
 };
 
 /// peering/T-16
@@ -61,10 +61,10 @@ async fn dials_external_addresses_by_hostname() {
 async fn new_token_is_usable_without_disrupting_stream() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     let (alpha, beta) = (one.server(), two.server());
-    peer_up(alpha, beta).await;
+    peer_clusters(alpha, beta).await;
     let second = token(alpha, "beta").await;
     register(alpha, "web-1", CheckStatus::Passing).await;
-    export(alpha, web_for("beta")).await;
+    export(alpha, web_exported_to("beta")).await;
     wait_for_web(beta, "alpha", &[("web-1", CheckStatus::Passing)]).await;
     establish(beta, "alpha", &second).await.unwrap();
     register(alpha, "web-2", CheckStatus::Passing).await;

@@ -8,13 +8,13 @@ use state::{Command, query};
 use tokio::time::Instant;
 
 use super::peering::{
-    establish, export, free_port, peer_up, register, start, token, wait_for_state, wait_for_web,
-    web_for,
+    establish, export, free_port, peer_clusters, register, start, token, wait_for_state,
+    wait_for_web, web_exported_to,
 };
 
-async fn delete(server: &Server, name: &str) {
-    let delete = Command::PeeringDelete { partition: "default".into(), name: name.into() };
-    server.cluster().command(&Caller::Server, delete).await.unwrap();
+async fn delete_peering(server: &Server, name: &str) {
+    let command = Command::PeeringDelete { partition: "default".into(), name: name.into() };
+    server.cluster().command(&Caller::Server, command).await.unwrap();
     wait_for_state(server, name, None).await;
 }
 
@@ -53,7 +53,7 @@ impl RestartableCluster {
 
 async fn export_web(from: &Server, to: &Server, to_name: &str, from_name: &str) {
     register(from, "web-1", Passing).await;
-    export(from, web_for(to_name)).await;
+    export(from, web_exported_to(to_name)).await;
     wait_for_web(to, from_name, &[("web-1", Passing)]).await;
 }
 
@@ -69,14 +69,14 @@ async fn wait_for_termination(server: &Server, peer: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offline_dialer_learns_of_deletion() {
-    let (one, home) = (start("dc1").await, RestartableCluster::new());
-    let two = home.start().await;
-    peer_up(one.server(), two.server()).await;
+    let (one, restartable) = (start("dc1").await, RestartableCluster::new());
+    let two = restartable.start().await;
+    peer_clusters(one.server(), two.server()).await;
     export_web(one.server(), two.server(), "beta", "alpha").await;
     two.shutdown().await;
-    delete(one.server(), "beta").await;
+    delete_peering(one.server(), "beta").await;
 
-    let two = home.start().await;
+    let two = restartable.start().await;
     wait_for_termination(two.server(), "alpha").await;
     one.shutdown().await;
     two.shutdown().await;
@@ -84,15 +84,15 @@ async fn offline_dialer_learns_of_deletion() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offline_acceptor_is_dialed_to_learn_of_deletion() {
-    let (home, two) = (RestartableCluster::new(), start("dc2").await);
-    let one = home.start().await;
-    peer_up(one.server(), two.server()).await;
+    let (restartable, two) = (RestartableCluster::new(), start("dc2").await);
+    let one = restartable.start().await;
+    peer_clusters(one.server(), two.server()).await;
     export_web(two.server(), one.server(), "alpha", "beta").await;
     one.shutdown().await;
-    delete(two.server(), "alpha").await;
+    delete_peering(two.server(), "alpha").await;
     assert_eq!(state::peering_tombstones::all(&two.server().store()).count(), 1);
 
-    let one = home.start().await;
+    let one = restartable.start().await;
     wait_for_termination(one.server(), "beta").await;
     wait_for_no_tombstones(two.server()).await;
     one.shutdown().await;
@@ -103,12 +103,12 @@ async fn offline_acceptor_is_dialed_to_learn_of_deletion() {
 async fn stops_dialing_acceptor_that_also_deleted_the_peering() {
     let (acceptor, dialer) = (RestartableCluster::new(), RestartableCluster::new());
     let (one, two) = (acceptor.start().await, dialer.start().await);
-    peer_up(one.server(), two.server()).await;
+    peer_clusters(one.server(), two.server()).await;
     two.shutdown().await;
-    delete(one.server(), "beta").await;
+    delete_peering(one.server(), "beta").await;
     one.shutdown().await;
     let two = dialer.start().await;
-    delete(two.server(), "alpha").await;
+    delete_peering(two.server(), "alpha").await;
     assert_eq!(state::peering_tombstones::all(&two.server().store()).count(), 1);
 
     let one = acceptor.start().await;
@@ -127,14 +127,14 @@ async fn wait_for_no_tombstones(server: &Server) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offline_peer_imports_are_counted_after_restart() {
-    let (one, home) = (start("dc1").await, RestartableCluster::new());
-    let two = home.start().await;
-    peer_up(one.server(), two.server()).await;
+    let (one, restartable) = (start("dc1").await, RestartableCluster::new());
+    let two = restartable.start().await;
+    peer_clusters(one.server(), two.server()).await;
     export_web(one.server(), two.server(), "beta", "alpha").await;
     one.shutdown().await;
     two.shutdown().await;
 
-    let two = home.start().await;
+    let two = restartable.start().await;
     let query = query::PeeringGet { partition: "default".into(), name: "alpha".into() };
     let client = two.server().cluster();
     let read = client.query(&Caller::Server, &query, ReadOptions::default()).await.unwrap();
@@ -156,12 +156,12 @@ async fn offline_peer_imports_are_counted_after_restart() {
 async fn replaced_peer_also_learns_of_deletion() {
     let (one, two, three) = (start("dc1").await, start("dc2").await, start("dc3").await);
     let (alpha, beta, gamma) = (one.server(), two.server(), three.server());
-    peer_up(alpha, beta).await;
+    peer_clusters(alpha, beta).await;
     export_web(alpha, beta, "beta", "alpha").await;
     let new_token = token(alpha, "beta").await;
     establish(gamma, "alpha", &new_token).await.unwrap();
     wait_for_web(gamma, "alpha", &[("web-1", Passing)]).await;
-    delete(alpha, "beta").await;
+    delete_peering(alpha, "beta").await;
     wait_for_termination(gamma, "alpha").await;
     wait_for_termination(beta, "alpha").await;
     for agent in [one, two, three] {
@@ -175,9 +175,9 @@ async fn new_token_from_either_side_restores_peering() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     let (alpha, beta) = (one.server(), two.server());
     for _ in 0..2 {
-        peer_up(alpha, beta).await;
+        peer_clusters(alpha, beta).await;
         export_web(beta, alpha, "alpha", "beta").await;
-        delete(beta, "alpha").await;
+        delete_peering(beta, "alpha").await;
         wait_for_state(alpha, "beta", Some(PeeringState::Terminated)).await;
     }
     // Peer in the opposite direction, reusing the terminated peering.
@@ -200,7 +200,7 @@ async fn unused_local_token_error_suggests_fix() {
             && error.ends_with("delete it with consul peering delete -name beta"),
         "{error}"
     );
-    delete(one.server(), "beta").await;
+    delete_peering(one.server(), "beta").await;
     establish(one.server(), "beta", &remote_token).await.unwrap();
     one.shutdown().await;
     two.shutdown().await;

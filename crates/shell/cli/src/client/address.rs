@@ -43,13 +43,13 @@ impl Address {
             return Err(ClientError::CredentialsInAddress);
         }
         let (host, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        let bad = || ClientError::BadAddress(text.to_owned());
+        let invalid_address = || ClientError::BadAddress(text.to_owned());
         if host.bytes().all(|byte| byte.is_ascii_digit()) && host.parse::<u16>().is_ok() {
-            return Err(ClientError::OnlyPort(host.to_owned()));
+            return Err(ClientError::MissingHost(host.to_owned()));
         }
-        let (name, port) = split_port(host).ok_or_else(bad)?;
+        let (name, port) = split_port(host).ok_or_else(invalid_address)?;
         let port = match port {
-            Some(port) => port.parse().map_err(|_| bad())?,
+            Some(port) => port.parse().map_err(|_| invalid_address())?,
             None if tls => 443,
             None => 80,
         };
@@ -64,7 +64,7 @@ impl Address {
     }
 
     /// Returns the base URL, including the path prefix.
-    pub(super) fn base(&self) -> String {
+    pub(super) fn base_url(&self) -> String {
         let scheme = if self.tls { "https" } else { "http" };
         format!("{scheme}://{}{}", self.host, self.prefix)
     }
@@ -89,15 +89,15 @@ fn split_port(host: &str) -> Option<(&str, Option<&str>)> {
 mod tests {
     use super::{Address, ClientError, Endpoint};
 
-    fn tcp(text: &str, tls: bool) -> (String, u16, String) {
+    fn parse_tcp(text: &str, tls: bool) -> (String, u16, String) {
         let address = Address::parse(text, tls).unwrap();
         let Endpoint::Tcp(host, port) = &address.endpoint else { panic!("not TCP") };
-        (host.clone(), *port, address.base())
+        (host.clone(), *port, address.base_url())
     }
 
     #[test]
     fn parses_tcp_address_forms() {
-        for (text, tls, host, port, base) in [
+        for (text, tls, host, port, base_url) in [
             ("127.0.0.1:8500", false, "127.0.0.1", 8500, "http://127.0.0.1:8500"),
             ("http://consul:80", false, "consul", 80, "http://consul:80"),
             ("consul", false, "consul", 80, "http://consul"),
@@ -108,7 +108,7 @@ mod tests {
             ("http://c.example:1", true, "c.example", 1, "https://c.example:1"),
             ("c.example", true, "c.example", 443, "https://c.example"),
         ] {
-            assert_eq!(tcp(text, tls), (host.into(), port, base.into()), "{text}");
+            assert_eq!(parse_tcp(text, tls), (host.into(), port, base_url.into()), "{text}");
         }
     }
 
@@ -116,7 +116,7 @@ mod tests {
     fn parses_unix_socket_address() {
         let address = Address::parse("unix:///run/consul.sock", false).unwrap();
         assert_eq!(address.endpoint, Endpoint::Unix("/run/consul.sock".into()));
-        assert_eq!(address.base(), "http://localhost");
+        assert_eq!(address.base_url(), "http://localhost");
     }
 
     #[test]
@@ -127,7 +127,10 @@ mod tests {
         );
         for text in ["8500", "http://8500", "https://8500/x"] {
             let error = Address::parse(text, false).unwrap_err().to_string();
-            assert_eq!(error, "8500 is only a port; use host:port, such as 127.0.0.1:8500", "{text}");
+            assert_eq!(
+                error, "8500 is only a port; use host:port, such as 127.0.0.1:8500",
+                "{text}"
+            );
         }
         for text in ["", "x:y", "a:1:2", "[::1", "[::1]x", "http://x:99999"] {
             assert!(

@@ -13,7 +13,7 @@ use tokio_rustls::TlsConnector;
 use super::address::Endpoint;
 use super::options::ClientOptions;
 use super::tunnel;
-use crate::input::reason;
+use crate::input::describe_io_error;
 
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
@@ -33,11 +33,13 @@ pub(super) async fn dial(
     match &options.address.endpoint {
         Endpoint::Unix(path) => match UnixStream::connect(path).await {
             Ok(stream) => maybe_wrap_tls(options, tls, "localhost", stream).await,
-            Err(error) => Err(format!("dial unix {}: connect: {}", path.display(), reason(&error))),
+            Err(error) => {
+                Err(format!("dial unix {}: connect: {}", path.display(), describe_io_error(&error)))
+            }
         },
         Endpoint::Tcp(host, port) => {
             if let Some(proxy) = &options.proxy {
-                let (proxy_host, proxy_port) = tunnel::address(proxy)?;
+                let (proxy_host, proxy_port) = tunnel::proxy_address(proxy)?;
                 let mut stream = connect(proxy_host, proxy_port, " (HTTPS_PROXY)").await?;
                 tunnel::open(&mut stream, proxy, host, *port).await?;
                 return maybe_wrap_tls(options, tls, host, stream).await;
@@ -75,7 +77,7 @@ async fn connect(host: &str, port: u16, hint: &str) -> Result<TcpStream, String>
                     std::io::ErrorKind::ConnectionRefused => hint,
                     _ => "",
                 };
-                let reason = reason(&error);
+                let reason = describe_io_error(&error);
                 first_error
                     .get_or_insert_with(|| format!("dial tcp {address}: connect: {reason}{hint}"));
             }

@@ -3,8 +3,9 @@
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Escapes all but the unreserved characters (RFC 3986, 2.3).
-const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-const PATH: &AsciiSet = &COMPONENT
+const COMPONENT_ESCAPES: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const PATH_ESCAPES: &AsciiSet = &COMPONENT_ESCAPES
     .remove(b'$')
     .remove(b'&')
     .remove(b'+')
@@ -14,12 +15,12 @@ const PATH: &AsciiSet = &COMPONENT
     .remove(b';')
     .remove(b'=')
     .remove(b'@');
-const QUERY: &AsciiSet = &COMPONENT.remove(b' ');
+const QUERY_ESCAPES: &AsciiSet = &COMPONENT_ESCAPES.remove(b' ');
 
 /// Encodes a path, keeping `/` and the other characters that are legal in one. Empty, `.` and `..`
 /// segments are escaped so that servers do not normalize them out of a name.
 pub(super) fn path(text: &str) -> String {
-    let encoded = utf8_percent_encode(text, PATH).to_string();
+    let encoded = utf8_percent_encode(text, PATH_ESCAPES).to_string();
     let (root, rest) = encoded.split_at(usize::from(encoded.starts_with('/')));
     let parts = rest.split_inclusive('/').map(|part| match part {
         "/" => "%2F",
@@ -34,7 +35,7 @@ pub(super) fn path(text: &str) -> String {
 
 /// Encodes a query parameter name or value; a space becomes `+`.
 pub(crate) fn query(text: &str) -> String {
-    utf8_percent_encode(text, QUERY).to_string().replace(' ', "+")
+    utf8_percent_encode(text, QUERY_ESCAPES).to_string().replace(' ', "+")
 }
 
 #[cfg(test)]

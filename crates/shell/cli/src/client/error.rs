@@ -17,10 +17,10 @@ pub(crate) enum ClientError {
     BadAddress(String),
     /// The address is a bare port, which would be mistaken for a host name.
     #[error("{0} is only a port; use host:port, such as 127.0.0.1:{0}")]
-    OnlyPort(String),
+    MissingHost(String),
     /// A boolean environment variable has an invalid value.
     #[error("the environment variable {name} is {value:?}; use true or false")]
-    BadVariable { name: &'static str, value: String },
+    InvalidEnvVar { name: &'static str, value: String },
     #[error("Error loading token file {path} : open {path}: {reason}")]
     TokenFile { path: String, reason: String },
     /// A value is not valid in an HTTP header.

@@ -40,49 +40,54 @@ impl ClientFlags {
     /// Registers the flags of `groups` in `set`.
     pub(crate) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>, groups: FlagGroups) {
         set.section(Section::Http);
-        set.optional(&mut self.address, "http-addr", "address", HTTP_ADDR);
-        set.optional(&mut self.token, "token", "value", TOKEN);
-        set.optional(&mut self.token_file, "token-file", "value", TOKEN_FILE);
-        set.optional(&mut self.ca_file, "ca-file", "value", CA_FILE);
-        set.optional(&mut self.ca_path, "ca-path", "value", CA_PATH);
-        set.optional(&mut self.client_cert, "client-cert", "value", CLIENT_CERT);
-        set.optional(&mut self.client_key, "client-key", "value", CLIENT_KEY);
-        set.optional(&mut self.tls_server_name, "tls-server-name", "value", TLS_SERVER_NAME);
+        set.optional_string(&mut self.address, "http-addr", "address", HTTP_ADDR_HELP);
+        set.optional_string(&mut self.token, "token", "value", TOKEN_HELP);
+        set.optional_string(&mut self.token_file, "token-file", "value", TOKEN_FILE_HELP);
+        set.optional_string(&mut self.ca_file, "ca-file", "value", CA_FILE_HELP);
+        set.optional_string(&mut self.ca_path, "ca-path", "value", CA_PATH_HELP);
+        set.optional_string(&mut self.client_cert, "client-cert", "value", CLIENT_CERT_HELP);
+        set.optional_string(&mut self.client_key, "client-key", "value", CLIENT_KEY_HELP);
+        set.optional_string(
+            &mut self.tls_server_name,
+            "tls-server-name",
+            "value",
+            TLS_SERVER_NAME_HELP,
+        );
         if groups.server {
-            set.optional(&mut self.datacenter, "datacenter", "value", DATACENTER);
-            set.switch(&mut self.stale, "stale", STALE);
+            set.optional_string(&mut self.datacenter, "datacenter", "value", DATACENTER_HELP);
+            set.switch(&mut self.stale, "stale", STALE_HELP);
         }
         set.section(Section::Command);
         if groups.namespace {
-            set.optional(&mut self.namespace, "namespace", "default", NAMESPACE);
+            set.optional_string(&mut self.namespace, "namespace", "default", NAMESPACE_HELP);
         }
         if groups.partition {
-            set.optional(&mut self.partition, "partition", "default", PARTITION);
+            set.optional_string(&mut self.partition, "partition", "default", PARTITION_HELP);
         }
     }
 }
 
-const HTTP_ADDR: &str = "Address of the agent's HTTP API: host:port, http://host:port, https://host:port or \
+const HTTP_ADDR_HELP: &str = "Address of the agent's HTTP API: host:port, http://host:port, https://host:port or \
      unix:///path. TCP addresses may include a path prefix. Default: 127.0.0.1:8500. \
      Environment: CONSUL_HTTP_ADDR; set CONSUL_HTTP_SSL=true to use HTTPS.";
-const TOKEN: &str = "ACL token to send with the request. If unset, the agent uses its default token. \
+const TOKEN_HELP: &str = "ACL token to send with the request. If unset, the agent uses its default token. \
      Environment: CONSUL_HTTP_TOKEN.";
-const TOKEN_FILE: &str = "Path to a file containing the ACL token. Takes precedence over -token. Environment: \
+const TOKEN_FILE_HELP: &str = "Path to a file containing the ACL token. Takes precedence over -token. Environment: \
      CONSUL_HTTP_TOKEN_FILE.";
-const CA_FILE: &str = "Path to a PEM file of CA certificates for verifying the agent. Default: the system trust \
+const CA_FILE_HELP: &str = "Path to a PEM file of CA certificates for verifying the agent. Default: the system trust \
      store. Environment: CONSUL_CACERT.";
-const CA_PATH: &str =
+const CA_PATH_HELP: &str =
     "Path to a directory of PEM files, as an alternative to -ca-file. Environment: CONSUL_CAPATH.";
-const CLIENT_CERT: &str = "Path to a PEM client certificate, for agents that require mutual TLS. Environment: \
+const CLIENT_CERT_HELP: &str = "Path to a PEM client certificate, for agents that require mutual TLS. Environment: \
      CONSUL_CLIENT_CERT.";
-const CLIENT_KEY: &str =
+const CLIENT_KEY_HELP: &str =
     "Path to the PEM private key for -client-cert. Environment: CONSUL_CLIENT_KEY.";
-const TLS_SERVER_NAME: &str = "Server name to verify in the agent's certificate, if it differs from the host in the \
+const TLS_SERVER_NAME_HELP: &str = "Server name to verify in the agent's certificate, if it differs from the host in the \
      address. Environment: CONSUL_TLS_SERVER_NAME.";
-const DATACENTER: &str = "Datacenter to query. Default: the agent's datacenter.";
-const STALE: &str = "Allow any server, not just the leader, to answer reads. This is faster, but results may be \
+const DATACENTER_HELP: &str = "Datacenter to query. Default: the agent's datacenter.";
+const STALE_HELP: &str = "Allow any server, not just the leader, to answer reads. This is faster, but results may be \
      stale. Has no effect on writes.";
-const NAMESPACE: &str = "Namespace to operate in. Default: the token's namespace, or `default`. Environment: \
+const NAMESPACE_HELP: &str = "Namespace to operate in. Default: the token's namespace, or `default`. Environment: \
      CONSUL_NAMESPACE.";
-const PARTITION: &str = "Admin partition to operate in. Default: the token's partition, or `default`. Environment: \
+const PARTITION_HELP: &str = "Admin partition to operate in. Default: the token's partition, or `default`. Environment: \
      CONSUL_PARTITION.";

@@ -10,7 +10,7 @@ use super::address::Address;
 use super::error::ClientError;
 use crate::client::flags::ClientFlags;
 use crate::environment::Environment;
-use crate::input::reason;
+use crate::input::describe_io_error;
 
 /// Resolved connection options for a client.
 pub(crate) struct ClientOptions {
@@ -43,7 +43,7 @@ pub(super) struct TlsOptions {
 }
 
 /// Strips the port from `host:port` or `[host]:port`. A bare IPv6 address is unchanged.
-fn without_port(name: &str) -> &str {
+fn strip_port(name: &str) -> &str {
     if let Some((host, _)) = name.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         return host;
     }
@@ -61,9 +61,9 @@ impl ClientOptions {
     ) -> Result<Self, ClientError> {
         let flag_or_env = |flag: &Option<String>, name: &str| flag_or_env(flag, environment, name);
         let address = flag_or_env(&flags.address, "CONSUL_HTTP_ADDR");
-        let tls = boolean(environment, "CONSUL_HTTP_SSL")?.unwrap_or(false);
-        let verify = boolean(environment, "CONSUL_HTTP_SSL_VERIFY")?.unwrap_or(true);
-        let path = |flag, name| flag_or_env(flag, name).map(|path| environment.path(&path));
+        let tls = parse_bool_env(environment, "CONSUL_HTTP_SSL")?.unwrap_or(false);
+        let verify = parse_bool_env(environment, "CONSUL_HTTP_SSL_VERIFY")?.unwrap_or(true);
+        let path = |flag, name| flag_or_env(flag, name).map(|path| environment.resolve_path(&path));
         let default_params = [
             ("dc", flags.datacenter.clone().filter(|dc| !dc.is_empty())),
             ("ns", flag_or_env(&flags.namespace, "CONSUL_NAMESPACE")),
@@ -84,7 +84,7 @@ impl ClientOptions {
                 client_cert: path(&flags.client_cert, "CONSUL_CLIENT_CERT"),
                 client_key: path(&flags.client_key, "CONSUL_CLIENT_KEY"),
                 server_name: flag_or_env(&flags.tls_server_name, "CONSUL_TLS_SERVER_NAME")
-                    .map(|name| without_port(&name).to_owned()),
+                    .map(|name| strip_port(&name).to_owned()),
                 skip_verify: !verify,
             },
             default_params: default_params
@@ -138,7 +138,7 @@ pub(crate) fn flag_or_env(
 fn token(flags: &ClientFlags, environment: &Environment) -> Result<Option<String>, ClientError> {
     let non_empty = |flag: &Option<String>| flag.clone().filter(|value| !value.is_empty());
     if let Some(path) = non_empty(&flags.token_file)
-        && let Some(token) = read_token(environment, &path)?
+        && let Some(token) = read_token_file(environment, &path)?
     {
         return Ok(Some(token));
     }
@@ -146,26 +146,29 @@ fn token(flags: &ClientFlags, environment: &Environment) -> Result<Option<String
         return Ok(Some(token));
     }
     if let Some(path) = environment.variable("CONSUL_HTTP_TOKEN_FILE")
-        && let Some(token) = read_token(environment, path)?
+        && let Some(token) = read_token_file(environment, path)?
     {
         return Ok(Some(token));
     }
     Ok(environment.variable("CONSUL_HTTP_TOKEN").map(str::to_owned))
 }
 
-fn read_token(environment: &Environment, path: &str) -> Result<Option<String>, ClientError> {
+fn read_token_file(environment: &Environment, path: &str) -> Result<Option<String>, ClientError> {
     let file_error = |reason| ClientError::TokenFile { path: path.to_owned(), reason };
-    let bytes =
-        std::fs::read(environment.path(path)).map_err(|error| file_error(reason(&error)))?;
+    let bytes = std::fs::read(environment.resolve_path(path))
+        .map_err(|error| file_error(describe_io_error(&error)))?;
     let text = text::decode(bytes).map_err(|error| file_error(error.to_string()))?;
     Ok(Some(text.trim().to_owned()).filter(|token| !token.is_empty()))
 }
 
-fn boolean(environment: &Environment, name: &'static str) -> Result<Option<bool>, ClientError> {
+fn parse_bool_env(
+    environment: &Environment,
+    name: &'static str,
+) -> Result<Option<bool>, ClientError> {
     let Some(value) = environment.variable(name) else { return Ok(None) };
     match parse_bool(value) {
-        Some(boolean) => Ok(Some(boolean)),
-        None => Err(ClientError::BadVariable { name, value: value.to_owned() }),
+        Some(parsed) => Ok(Some(parsed)),
+        None => Err(ClientError::InvalidEnvVar { name, value: value.to_owned() }),
     }
 }
 

@@ -104,7 +104,7 @@ impl<'a> Request<'a> {
 
     /// Sends the request and fails unless the status is 200.
     pub(crate) async fn send_ok(self) -> Result<Response, ClientError> {
-        self.send().await?.ok()
+        self.send().await?.require_ok()
     }
 
     /// Sends the request and decodes the JSON body of a 200 response.
@@ -129,8 +129,8 @@ impl<'a> Request<'a> {
 
     /// Returns a function that wraps a transport failure with the method and URL.
     fn error_mapper(&self) -> impl Fn(String) -> ClientError + use<> {
-        let method = capitalised(&self.method);
-        let url = format!("{}{}", self.client.options.address.base(), self.path_and_query());
+        let method = go_method_name(&self.method);
+        let url = format!("{}{}", self.client.options.address.base_url(), self.path_and_query());
         move |reason| ClientError::Transport { method: method.clone(), url: url.clone(), reason }
     }
 
@@ -182,7 +182,7 @@ impl<'a> Request<'a> {
         }
         let mut request = builder
             .body(Full::new(self.body.clone().unwrap_or_default()))
-            .map_err(|_| ClientError::BadAddress(options.address.base()))?;
+            .map_err(|_| ClientError::BadAddress(options.address.base_url()))?;
         for (name, value) in &self.headers {
             let bad = || ClientError::BadHeader("request");
             let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| bad())?;
@@ -212,7 +212,7 @@ impl Client {
 }
 
 /// Converts `GET` to `Get`, as Go names the operation in its errors.
-fn capitalised(method: &Method) -> String {
+fn go_method_name(method: &Method) -> String {
     let name = method.as_str();
     name.get(..1).map_or_else(String::new, |first| {
         format!("{first}{}", name.get(1..).unwrap_or_default().to_ascii_lowercase())

@@ -31,13 +31,13 @@ impl Response {
     }
 
     /// Fails unless the status is 200.
-    pub(crate) fn ok(self) -> Result<Self, ClientError> {
+    pub(crate) fn require_ok(self) -> Result<Self, ClientError> {
         if self.status == 200 { Ok(self) } else { Err(self.status_error()) }
     }
 
     /// Maps a 404 to `None`. Any other status except 200 is an error.
     pub(crate) fn ok_or_not_found(self) -> Result<Option<Self>, ClientError> {
-        if self.status == 404 { Ok(None) } else { self.ok().map(Some) }
+        if self.status == 404 { Ok(None) } else { self.require_ok().map(Some) }
     }
 
     pub(super) fn status_error(&self) -> ClientError {

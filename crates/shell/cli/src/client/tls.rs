@@ -12,7 +12,7 @@ use rustls_platform_verifier::BuilderVerifierExt;
 
 use super::error::ClientError;
 use super::options::TlsOptions;
-use crate::input::reason;
+use crate::input::describe_io_error;
 
 /// Builds the rustls client configuration.
 pub(super) fn config(options: &TlsOptions) -> Result<ClientConfig, ClientError> {
@@ -41,7 +41,7 @@ fn load_pem<T>(
 ) -> Result<T, ClientError> {
     let file_error =
         |reason| ClientError::TlsFile { what, path: path.display().to_string(), reason };
-    let pem = std::fs::read(path).map_err(|error| file_error(reason(&error)))?;
+    let pem = std::fs::read(path).map_err(|error| file_error(describe_io_error(&error)))?;
     parse(&pem).map_err(|error| file_error(error.to_string()))
 }
 
@@ -53,8 +53,8 @@ fn configure_trust(
         return Ok(pki::insecure::accept_any_server(builder));
     }
     let roots = match (&options.ca_file, &options.ca_path) {
-        (Some(file), _) => certificates(file, "CA file")?,
-        (None, Some(directory)) => directory_certificates(directory)?,
+        (Some(file), _) => load_certificates(file, "CA file")?,
+        (None, Some(directory)) => load_ca_directory(directory)?,
         (None, None) => {
             return builder
                 .with_platform_verifier()
@@ -65,7 +65,7 @@ fn configure_trust(
         .map_err(|_| ClientError::Tls("no usable certificate in the CA file or directory".into()))
 }
 
-fn certificates(
+fn load_certificates(
     path: &Path,
     what: &'static str,
 ) -> Result<Vec<CertificateDer<'static>>, ClientError> {
@@ -75,18 +75,18 @@ fn certificates(
 }
 
 /// Loads the certificates from every file in a directory, skipping files without any.
-fn directory_certificates(directory: &Path) -> Result<Vec<CertificateDer<'static>>, ClientError> {
+fn load_ca_directory(directory: &Path) -> Result<Vec<CertificateDer<'static>>, ClientError> {
     let entries = std::fs::read_dir(directory).map_err(|error| ClientError::TlsFile {
         what: "CA directory",
         path: directory.display().to_string(),
-        reason: reason(&error),
+        reason: describe_io_error(&error),
     })?;
     let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
     files.sort();
     Ok(files
         .iter()
         .filter(|file| file.is_file())
-        .filter_map(|file| certificates(file, "CA file").ok())
+        .filter_map(|file| load_certificates(file, "CA file").ok())
         .flatten()
         .collect())
 }
@@ -99,7 +99,7 @@ fn pem_error(
 ) -> ClientError {
     use rustls::pki_types::pem::Error;
     let reason = match error {
-        Error::Io(error) => reason(error),
+        Error::Io(error) => describe_io_error(error),
         Error::NoItemsFound => "no matching PEM block found".to_owned(),
         _ => "not valid PEM".to_owned(),
     };

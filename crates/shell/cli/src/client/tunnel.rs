@@ -19,7 +19,7 @@ impl ClientOptions {
     #[must_use]
     pub(crate) fn with_proxy_from_env(mut self, environment: &Environment) -> Self {
         let proxies = proxy::matcher(|name| environment.variable(name).map(str::to_owned));
-        let target = self.address.base().parse::<Uri>().ok();
+        let target = self.address.base_url().parse::<Uri>().ok();
         let target = target.filter(|uri| uri.scheme_str() == Some("https"));
         self.proxy = target.and_then(|uri| proxy::for_target(&uri, &proxies));
         self
@@ -27,7 +27,7 @@ impl ClientOptions {
 }
 
 /// Returns the proxy's host and port.
-pub(super) fn address(proxy: &Intercept) -> Result<(&str, u16), String> {
+pub(super) fn proxy_address(proxy: &Intercept) -> Result<(&str, u16), String> {
     let uri = proxy.uri();
     match (uri.scheme_str(), uri.host()) {
         (Some("http"), Some(host)) => {
@@ -44,23 +44,21 @@ pub(super) async fn open(
     host: &str,
     port: u16,
 ) -> Result<(), String> {
-    let failed = |error: std::io::Error| format!("proxy: {error}");
+    let io_error = |error: std::io::Error| format!("proxy: {error}");
     let target =
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     let credentials = proxy.basic_auth().and_then(|value| value.to_str().ok());
     let credentials = credentials.map(|value| format!("Proxy-Authorization: {value}\r\n"));
     let credentials = credentials.unwrap_or_default();
     let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{credentials}\r\n");
-    stream.write_all(request.as_bytes()).await.map_err(failed)?;
+    stream.write_all(request.as_bytes()).await.map_err(io_error)?;
     // Read byte by byte, because everything after the headers belongs to the tunnel.
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         if head.len() == MAX_RESPONSE_HEAD_BYTES {
-            return Err(format!(
-                "proxy: response headers exceed {MAX_RESPONSE_HEAD_BYTES} bytes"
-            ));
+            return Err(format!("proxy: response headers exceed {MAX_RESPONSE_HEAD_BYTES} bytes"));
         }
-        head.push(stream.read_u8().await.map_err(failed)?);
+        head.push(stream.read_u8().await.map_err(io_error)?);
     }
     match String::from_utf8_lossy(&head).split_whitespace().nth(1).unwrap_or_default() {
         "200" => Ok(()),

@@ -1,8 +1,8 @@
 //! `consul connect`: service mesh commands.
 
-mod ca_current;
 mod ca_get_config;
 mod ca_set_config;
+mod effective_ca_config;
 mod proxy;
 
 pub(crate) use ca_get_config::CaGetConfig;

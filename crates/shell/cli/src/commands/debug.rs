@@ -34,9 +34,9 @@ const STATIC_TARGETS: [(&str, &str); 4] = [
 /// Minimum time allowed for the first metrics request, even if `-duration` is shorter.
 const FIRST_METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Targets that are captured for the whole duration.
-const METRICS: &str = "metrics";
-const LOGS: &str = "logs";
-const PROFILES: &str = "pprof";
+const METRICS_TARGET: &str = "metrics";
+const LOGS_TARGET: &str = "logs";
+const PROFILES_TARGET: &str = "pprof";
 
 pub(crate) struct Debug {
     http: ClientFlags,
@@ -117,24 +117,25 @@ impl Subcommand for Debug {
         let agent_self =
             agent_self.ok_or_else(|| Failure::new("Interrupted before the agent responded"))?;
         let agent_self = agent_self.context(context)?;
-        if self.captures(PROFILES)
+        if self.is_selected(PROFILES_TARGET)
             && let Some(reason) = profiles::unavailable_reason(&client).await
         {
-            self.capture.retain(|target| target != PROFILES);
+            self.capture.retain(|target| target != PROFILES_TARGET);
             call.print_stderr(&format!("[WARN] Unable to capture pprof. {reason}"));
         }
         let name = match self.output.as_str() {
-            "" => format!("consul-debug-{}", now().replace(':', "-")),
+            "" => format!("consul-debug-{}", now_rfc3339().replace(':', "-")),
             output => output.to_owned(),
         };
-        let dir = OutputDir::create(call.environment.path(&name))
+        let dir = OutputDir::create(call.environment.resolve_path(&name))
             .context(&format!("{context}: could not create output directory {name}"))?;
         let version = agent_self["Config"]["Version"].as_str().unwrap_or_default().to_owned();
         let output_path = if self.archive { format!("{name}.tar.gz") } else { name };
         let archive = match self.archive {
-            true => {
-                Some(dir.archive().context(&format!("{context}: could not create {output_path}"))?)
-            }
+            true => Some(
+                dir.create_archive_file()
+                    .context(&format!("{context}: could not create {output_path}"))?,
+            ),
             false => None,
         };
         call.print(&Report::text("==> Starting debugger and capturing static information..."));
@@ -154,7 +155,7 @@ impl Subcommand for Debug {
             "Version": 1, "AgentVersion": version, "Interval": self.interval.to_string(),
             "Duration": self.duration.to_string(), "Targets": self.capture,
         });
-        dir.write("index", &index).context("Error creating index document")?;
+        dir.write_json("index", &index).context("Error creating index document")?;
         if let Some(archive) = archive {
             dir.pack(archive).context("Archive creation failed")?;
         }
@@ -165,16 +166,21 @@ impl Subcommand for Debug {
 impl Debug {
     /// Validates the flags, and selects all targets if none was given.
     fn validate_flags(&mut self) -> Result<(), String> {
-        let known: Vec<&str> = STATIC_TARGETS
+        let valid_targets: Vec<&str> = STATIC_TARGETS
             .iter()
             .map(|(target, _)| *target)
-            .chain([METRICS, LOGS, PROFILES])
+            .chain([METRICS_TARGET, LOGS_TARGET, PROFILES_TARGET])
             .collect();
-        if let Some(other) = self.capture.iter().find(|target| !known.contains(&target.as_str())) {
-            return Err(format!("target not found: {other}; valid targets are {}", known.join(", ")));
+        if let Some(other) =
+            self.capture.iter().find(|target| !valid_targets.contains(&target.as_str()))
+        {
+            return Err(format!(
+                "target not found: {other}; valid targets are {}",
+                valid_targets.join(", ")
+            ));
         }
         if self.capture.is_empty() {
-            self.capture = known.into_iter().map(str::to_owned).collect();
+            self.capture = valid_targets.into_iter().map(str::to_owned).collect();
         }
         if self.interval.0 <= 0 {
             return Err("interval must be longer than 0s".to_owned());
@@ -182,7 +188,7 @@ impl Debug {
         Ok(())
     }
 
-    fn captures(&self, target: &str) -> bool {
+    fn is_selected(&self, target: &str) -> bool {
         self.capture.iter().any(|selected| selected == target)
     }
 
@@ -193,11 +199,14 @@ impl Debug {
         client: &Client,
         dir: &OutputDir,
     ) -> Result<(), Failure> {
-        for (target, path) in STATIC_TARGETS.into_iter().filter(|(target, _)| self.captures(target))
+        for (target, path) in
+            STATIC_TARGETS.into_iter().filter(|(target, _)| self.is_selected(target))
         {
             // Continue after a failure: it may be the very fault under investigation.
             match client.get(path).fetch::<Value>().await {
-                Ok(response) => dir.write(target, &response).context("Static capture failed")?,
+                Ok(response) => {
+                    dir.write_json(target, &response).context("Static capture failed")?
+                }
                 Err(error) => call.print_stderr(&format!("==> Static capture failed: {error}")),
             }
         }
@@ -205,7 +214,7 @@ impl Debug {
         let end = Instant::now() + duration;
         let profiles = async {
             let period = self.interval.to_std().unwrap_or(Duration::MAX);
-            match self.captures(PROFILES) {
+            match self.is_selected(PROFILES_TARGET) {
                 true => profiles::capture(client, dir, period, duration).await,
                 false => Ok(()),
             }
@@ -226,10 +235,10 @@ impl Debug {
         dir: &OutputDir,
         end: Instant,
     ) -> Result<(), String> {
-        if !self.captures(METRICS) {
+        if !self.is_selected(METRICS_TARGET) {
             return Ok(());
         }
-        let mut file = dir.file("metrics.json").map_err(|error| error.to_string())?;
+        let mut file = dir.create_file("metrics.json").map_err(|error| error.to_string())?;
         let mut ticks = interval(self.interval.to_std().unwrap_or(Duration::MAX));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks.tick().await;
@@ -254,10 +263,10 @@ impl Debug {
         dir: &OutputDir,
         end: Instant,
     ) -> Result<(), String> {
-        if !self.captures(LOGS) {
+        if !self.is_selected(LOGS_TARGET) {
             return Ok(());
         }
-        let mut file = dir.file("consul.log").map_err(|error| error.to_string())?;
+        let mut file = dir.create_file("consul.log").map_err(|error| error.to_string())?;
         let follow = async {
             let request = client.get("/v1/agent/monitor").query("loglevel", "DEBUG");
             let mut lines = request.send_lines().await.map_err(|error| error.to_string())?;
@@ -274,7 +283,7 @@ impl Debug {
 }
 
 /// Returns the current time in RFC 3339, with second precision.
-fn now() -> String {
+fn now_rfc3339() -> String {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     gotime::format_rfc3339(i64::try_from(since_epoch.as_secs()).unwrap_or_default() * 1_000_000_000)
 }
@@ -288,22 +297,22 @@ impl OutputDir {
         Ok(Self(path))
     }
 
-    fn file(&self, name: &str) -> io::Result<File> {
+    fn create_file(&self, name: &str) -> io::Result<File> {
         OpenOptions::new().write(true).create_new(true).mode(0o600).open(self.0.join(name))
     }
 
     /// Creates a subdirectory.
-    fn subdir(&self, name: &str) -> io::Result<Self> {
+    fn create_subdir(&self, name: &str) -> io::Result<Self> {
         Self::create(self.0.join(name))
     }
 
-    fn write(&self, name: &str, value: &Value) -> io::Result<()> {
-        writeln!(self.file(&format!("{name}.json"))?, "{value:#}")
+    fn write_json(&self, name: &str, value: &Value) -> io::Result<()> {
+        writeln!(self.create_file(&format!("{name}.json"))?, "{value:#}")
     }
 
     /// Creates the archive file next to the directory. This happens before the capture, so that an
     /// existing file is detected early. On failure, the still empty directory is removed.
-    fn archive(&self) -> io::Result<File> {
+    fn create_archive_file(&self) -> io::Result<File> {
         let mut name = self.0.clone().into_os_string();
         name.push(".tar.gz");
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(name);

@@ -81,7 +81,7 @@ impl Subcommand for Exec {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let job = self.job(call)?;
+        let job = self.build_job_spec(call)?;
         self.filters.validate()?;
         let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
         let client = call.client(&ClientFlags { stale: false, ..self.http.clone() })?;
@@ -108,7 +108,7 @@ impl Subcommand for Exec {
 
 impl Exec {
     /// Builds the job specification for the agents.
-    fn job(&self, call: &mut Invocation<'_>) -> Result<Vec<u8>, Failure> {
+    fn build_job_spec(&self, call: &mut Invocation<'_>) -> Result<Vec<u8>, Failure> {
         let mut job = Map::new();
         let args = std::mem::take(&mut call.args);
         let missing = match args.as_slice() {
@@ -117,7 +117,7 @@ impl Exec {
                     let text = "Cannot configure -shell=false when reading from stdin";
                     return Err(Failure::new(text));
                 }
-                let script = input::stdin(call.environment).context("Failed to read stdin")?;
+                let script = input::read_stdin(call.environment).context("Failed to read stdin")?;
                 job.insert("Script".to_owned(), STANDARD.encode(&script).into());
                 script.is_empty()
             }
@@ -170,7 +170,7 @@ impl Exec {
         let wait = self.wait.to_std().unwrap_or_default();
         let mut results = JobResults::new(client, job_prefix, wait);
         while let Some(update) = results.next().await.context("Failed to read results")? {
-            let lines = update.lines(self.verbose);
+            let lines = update.to_lines(self.verbose);
             if !lines.is_empty() {
                 call.print(&Report::raw_lines(lines));
             }

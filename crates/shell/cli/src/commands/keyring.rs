@@ -103,7 +103,7 @@ impl Subcommand for Keyring {
         }
         let client = call.client(&self.http)?;
         if self.list || self.list_primary {
-            return self.show(call, &client).await;
+            return self.list_keys(call, &client).await;
         }
         let (progress, method, key) = if !self.install.is_empty() {
             ("Installing new gossip encryption key...", "POST", &self.install)
@@ -127,18 +127,22 @@ impl Subcommand for Keyring {
 }
 
 impl Keyring {
-    async fn show(&self, call: &mut Invocation<'_>, client: &Client) -> Result<Report, Failure> {
+    async fn list_keys(
+        &self,
+        call: &mut Invocation<'_>,
+        client: &Client,
+    ) -> Result<Report, Failure> {
         let qualifier = if self.list { "" } else { "primary " };
         call.print(&Report::text(format!("==> Gathering installed {qualifier}encryption keys...")));
         let request = client.get(KEYRING_PATH);
         let request = if self.local_only { request.query("local-only", "true") } else { request };
         let pools: Vec<PoolKeyring> = request.fetch().await.context("error")?;
-        Ok(Report::blocks(pools.iter().map(|pool| pool.text(self.list))))
+        Ok(Report::blocks(pools.iter().map(|pool| pool.to_text(self.list))))
     }
 }
 
 impl PoolKeyring {
-    fn text(&self, all_keys: bool) -> String {
+    fn to_text(&self, all_keys: bool) -> String {
         let mut lines = vec![String::new()];
         lines.push(match self.is_wan {
             true => "WAN:".to_owned(),

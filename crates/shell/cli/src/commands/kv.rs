@@ -33,7 +33,7 @@ pub(crate) const GROUP: HelpPage = HelpPage {
 };
 
 /// Returns the single key or prefix argument, or `""` if there is none.
-fn key(call: &Invocation<'_>) -> Result<String, Failure> {
+fn key_argument(call: &Invocation<'_>) -> Result<String, Failure> {
     match call.args.as_slice() {
         [] => Ok(String::new()),
         [key] => Ok(strip_leading_slash(key).to_owned()),
@@ -47,7 +47,7 @@ fn strip_leading_slash(arg: &str) -> &str {
 }
 
 /// Returns the API path of `key`.
-fn path(key: &str) -> String {
+fn api_path(key: &str) -> String {
     format!("/v1/kv/{key}")
 }
 

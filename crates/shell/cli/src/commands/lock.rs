@@ -25,7 +25,7 @@ use self::contention::{DistributedLock, wait_until_lost};
 use self::mutex::Mutex;
 use self::semaphore::Semaphore;
 pub(crate) use self::session::Session;
-pub use self::supervisor::{SUPERVISOR, supervise};
+pub use self::supervisor::{SUPERVISOR_ARGV0, supervise};
 
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -36,7 +36,7 @@ use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 use crate::system::interrupt::Interrupt;
 
 /// Exit code with `-child-exit-code` if the child fails.
-const CHILD_FAILED: u8 = 2;
+const EXIT_CHILD_FAILED: u8 = 2;
 /// Timeout for releasing the lock. If it expires, the lock is freed when the session ends.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Consul's message for an acquisition that was interrupted or timed out.
@@ -188,8 +188,9 @@ impl Lock {
             }
             (name, _) => name.to_owned(),
         };
-        let session =
-            interrupt.run_until_interrupted(Session::create(client, &name, lock.behavior())).await;
+        let session = interrupt
+            .run_until_interrupted(Session::create(client, &name, lock.session_behavior()))
+            .await;
         let session = session.ok_or_else(|| Failure::new(ACQUISITION_ABORTED))?;
         let session = session.context("Lock acquisition failed: failed to create session")?;
         let (renewer, session_lost) = (self.client(call)?, Notify::new());
@@ -199,7 +200,7 @@ impl Lock {
             std::future::pending().await
         };
         let outcome = tokio::select! {
-            outcome = self.hold(call, interrupt, client, lock, (&session, &session_lost)) => outcome,
+            outcome = self.run_with_lock(call, interrupt, client, lock, (&session, &session_lost)) => outcome,
             never = renew => never,
         };
         session.destroy(client).await;
@@ -208,7 +209,7 @@ impl Lock {
 
     /// Acquires the lock, runs the child and releases the lock. `session_lost` is notified if the session
     /// is lost.
-    async fn hold(
+    async fn run_with_lock(
         &self,
         call: &mut Invocation<'_>,
         interrupt: &mut Interrupt,
@@ -250,7 +251,7 @@ impl Lock {
             if is_clean { "Cleanup succeeded" } else { "Cleanup aborted, lock in use" },
         );
         let has_failed = self.child_exit_code && outcome == Outcome::Failed;
-        Ok(Report::silent().exit(if has_failed { CHILD_FAILED } else { 0 }))
+        Ok(Report::silent().exit(if has_failed { EXIT_CHILD_FAILED } else { 0 }))
     }
 
     /// Runs the child until it exits, the lock is lost, or the command is interrupted.

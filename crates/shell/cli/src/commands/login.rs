@@ -83,7 +83,8 @@ impl Subcommand for Login {
             }
         }
         let is_oidc = self.kind == "oidc";
-        let bearer = if is_oidc { String::new() } else { self.bearer(call.environment).await? };
+        let bearer =
+            if is_oidc { String::new() } else { self.bearer_token(call.environment).await? };
         // Do not send an existing token: it is irrelevant to the login.
         (self.http.token, self.http.token_file) = (None, None);
         for variable in ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"] {
@@ -98,7 +99,8 @@ impl Subcommand for Login {
             token.context("Error logging in")?
         };
         let secret = token["SecretID"].as_str().unwrap_or_default();
-        let written = private_file::write(&call.environment.path(&self.sink), secret.as_bytes());
+        let written =
+            private_file::write(&call.environment.resolve_path(&self.sink), secret.as_bytes());
         written.context("Error writing token to file sink")?;
         Ok(Report::silent())
     }
@@ -106,7 +108,7 @@ impl Subcommand for Login {
 
 impl Login {
     /// Returns the bearer token to log in with.
-    async fn bearer(&self, environment: &Environment) -> Result<String, Failure> {
+    async fn bearer_token(&self, environment: &Environment) -> Result<String, Failure> {
         self.aws.validate()?;
         let file = &self.bearer_file;
         if self.aws.generates_bearer_token() {
@@ -114,13 +116,13 @@ impl Login {
                 let text = "Cannot use '-bearer-token-file' flag with '-aws-auto-bearer-token'";
                 return Err(Failure::new(text));
             }
-            let bearer = self.aws.bearer(environment).await;
+            let bearer = self.aws.build_bearer_token(environment).await;
             return bearer.context("Error with aws-iam auth method");
         }
         if file.is_empty() {
             return Err(Failure::new("Missing required '-bearer-token-file' flag"));
         }
-        let bearer = input::text(input::file(environment, file));
+        let bearer = input::decode_text(input::read_file(environment, file));
         let bearer = bearer.map_err(|error| Failure::new(error.to_string()))?;
         match bearer.trim() {
             "" => Err(Failure::new(format!("No bearer token found in {file}"))),

@@ -82,7 +82,7 @@ impl Subcommand for Maint {
         }
         let client = call.client(&self.http)?;
         if !is_toggle {
-            return list(&client).await;
+            return list_maintenance(&client).await;
         }
         let (action, new_state) =
             if self.enable { ("enabling", "enabled") } else { ("disabling", "disabled") };
@@ -107,7 +107,7 @@ impl Maint {
     }
 }
 
-async fn list(client: &Client) -> Result<Report, Failure> {
+async fn list_maintenance(client: &Client) -> Result<Report, Failure> {
     let agent_self: Value =
         client.get("/v1/agent/self").fetch().await.context("Error querying Consul agent")?;
     let checks: BTreeMap<String, Check> =
@@ -121,7 +121,7 @@ async fn list(client: &Client) -> Result<Report, Failure> {
         } else {
             return None;
         };
-        let (name, reason) = (terminal::cell(name), terminal::cell(&check.notes));
+        let (name, reason) = (terminal::escape_cell(name), terminal::escape_cell(&check.notes));
         Some(format!("{kind}:\n  {label}  {name}\n  Reason: {reason}\n"))
     });
     Ok(Report::blocks(blocks))

@@ -73,14 +73,18 @@ impl Subcommand for Members {
         let client = call.client(&self.http)?;
         let mut members = self.fetch(&client).await.context("Error retrieving members")?;
         for member in &mut members {
-            member.complete_tags(self.segment == ALL_SEGMENTS);
+            member.fill_default_tags(self.segment == ALL_SEGMENTS);
         }
         members.retain(|member| status.is_match(member.status()));
         if members.is_empty() {
             return Ok(Report::silent().exit(2));
         }
         members.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
-        Ok(Report::text(if self.detailed { detailed(&members) } else { standard_table(&members) }))
+        Ok(Report::text(if self.detailed {
+            detailed_table(&members)
+        } else {
+            standard_table(&members)
+        }))
     }
 }
 
@@ -118,16 +122,16 @@ impl Member {
         self.tag("role") == "consul"
     }
 
-    fn in_default_partition(&self) -> bool {
+    fn is_in_default_partition(&self) -> bool {
         matches!(self.tag("ap"), "" | "default")
     }
 
     /// Fills in the implicit partition and segment tags for display.
-    fn complete_tags(&mut self, all_segments: bool) {
+    fn fill_default_tags(&mut self, all_segments: bool) {
         if self.tag("ap").is_empty() {
             self.tags.insert("ap".to_owned(), "default".to_owned());
         }
-        let segment = if !self.in_default_partition() {
+        let segment = if !self.is_in_default_partition() {
             ""
         } else if all_segments && self.is_server() {
             "<all>"
@@ -164,7 +168,7 @@ impl Member {
     fn sort_key(&self) -> impl Ord + '_ {
         (
             Reverse(self.is_server()),
-            Reverse(self.in_default_partition()),
+            Reverse(self.is_in_default_partition()),
             self.tag("segment"),
             self.tag("ap"),
             &self.name,
@@ -196,7 +200,7 @@ fn standard_table(members: &[Member]) -> String {
     columns::table(std::iter::once(heading.map(str::to_owned).to_vec()).chain(rows))
 }
 
-fn detailed(members: &[Member]) -> String {
+fn detailed_table(members: &[Member]) -> String {
     let heading = ["Node", "Address", "Status", "Tags"].map(str::to_owned);
     let rows = members.iter().map(|member| {
         let tags: Vec<String> =
@@ -214,7 +218,7 @@ mod tests {
     fn member(name: &str, tags: serde_json::Value) -> Member {
         let member = json!({ "Name": name, "Addr": "::1", "Port": 1, "Status": 1, "Tags": tags });
         let mut member: Member = serde_json::from_value(member).unwrap();
-        member.complete_tags(true);
+        member.fill_default_tags(true);
         member
     }
 

@@ -54,7 +54,7 @@ enum Format {
 }
 
 /// Parses the `-format` flag; empty means the default.
-fn format(text: &str) -> Result<Format, Failure> {
+fn parse_format(text: &str) -> Result<Format, Failure> {
     match text {
         "" | "pretty" => Ok(Format::Pretty),
         "json" => Ok(Format::Json),
@@ -63,7 +63,7 @@ fn format(text: &str) -> Result<Format, Failure> {
 }
 
 /// Fails if a required flag is empty.
-fn required<'a>(value: &'a str, flag: &str) -> Result<&'a str, Failure> {
+fn require_flag<'a>(value: &'a str, flag: &str) -> Result<&'a str, Failure> {
     if value.is_empty() {
         return Err(Failure::new(format!("Missing the required -{flag} flag")));
     }
@@ -72,14 +72,14 @@ fn required<'a>(value: &'a str, flag: &str) -> Result<&'a str, Failure> {
 
 /// Fetches a peering by name.
 async fn find(client: &Client, name: &str) -> Result<Option<Response>, ClientError> {
-    client.get(&path(name)).find().await
+    client.get(&api_path(name)).find().await
 }
 
-fn path(name: &str) -> String {
+fn api_path(name: &str) -> String {
     format!("/v1/peering/{name}")
 }
 
 /// Returns the error for a peering that does not exist.
-fn not_found(name: &str) -> Failure {
+fn not_found_error(name: &str) -> Failure {
     Failure::new(format!("No peering with name {name} found."))
 }

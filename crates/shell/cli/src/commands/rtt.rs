@@ -22,7 +22,7 @@ pub(crate) struct Rtt {
 /// One datacenter's servers, from `/v1/coordinate/datacenters`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Datacenter {
+struct DatacenterCoordinates {
     datacenter: String,
     #[serde(rename = "AreaID")]
     area_id: String,
@@ -65,17 +65,19 @@ impl Subcommand for Rtt {
             let text = "Node names must be specified as <node name>.<datacenter> with -wan";
             return Err(Failure::new(text));
         }
-        let mut known =
+        let mut coordinates =
             if self.wan { wan_coordinates(&client).await } else { lan_coordinates(&client).await }?;
-        let is_known =
-            |name: &str| known.iter().any(|coordinate| coordinate.node.eq_ignore_ascii_case(name));
-        if !(self.wan || is_known(&first) && is_known(&second)) {
-            known.extend(agent_coordinate(&client, &known).await);
+        let has_coordinate = |name: &str| {
+            coordinates.iter().any(|coordinate| coordinate.node.eq_ignore_ascii_case(name))
+        };
+        if !(self.wan || has_coordinate(&first) && has_coordinate(&second)) {
+            coordinates.extend(agent_coordinate(&client, &coordinates).await);
         }
-        let unknown =
+        let no_coordinate_error =
             |name: &str| Failure::new(format!("Could not find a coordinate for node {name:?}"));
-        let distances = Distances::new(&first, &known).ok_or_else(|| unknown(&first))?;
-        let seconds = distances.to(&second).ok_or_else(|| unknown(&second))?;
+        let distances =
+            Distances::new(&first, &coordinates).ok_or_else(|| no_coordinate_error(&first))?;
+        let seconds = distances.distance_to(&second).ok_or_else(|| no_coordinate_error(&second))?;
         let source = if self.wan { "WAN" } else { "LAN" };
         Ok(Report::line(format!(
             "Estimated {first} <-> {second} rtt: {:.3} ms (using {source} coordinates)",
@@ -100,12 +102,12 @@ impl Rtt {
 /// coordinate cannot be read, for example for lack of permission.
 async fn agent_coordinate(
     client: &Client,
-    known: &[Arc<NodeCoordinate>],
+    coordinates: &[Arc<NodeCoordinate>],
 ) -> Option<Arc<NodeCoordinate>> {
     let agent_self: Value = client.get("/v1/agent/self").fetch().await.ok()?;
     let row = json!({ "Node": agent_self["Config"]["NodeName"], "Segment": "", "Coord": agent_self["Coord"] });
     let row: NodeCoordinate = serde_json::from_value(row).ok()?;
-    known
+    coordinates
         .iter()
         .all(|coordinate| !coordinate.node.eq_ignore_ascii_case(&row.node))
         .then(|| Arc::new(row))
@@ -117,13 +119,13 @@ async fn lan_coordinates(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Fa
 
 /// Fetches the WAN coordinates of all servers, named `NODE.DATACENTER`.
 async fn wan_coordinates(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Failure> {
-    let datacenters: Vec<Datacenter> = client
+    let datacenters: Vec<DatacenterCoordinates> = client
         .get("/v1/coordinate/datacenters")
         .fetch()
         .await
         .context("Error getting coordinates")?;
-    let qualified =
-        datacenters.into_iter().flat_map(|Datacenter { datacenter, area_id, coordinates }| {
+    let qualified = datacenters.into_iter().flat_map(
+        |DatacenterCoordinates { datacenter, area_id, coordinates }| {
             coordinates.into_iter().map(move |server| {
                 Arc::new(NodeCoordinate {
                     node: format!("{}.{datacenter}", server.node).into(),
@@ -133,6 +135,7 @@ async fn wan_coordinates(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Fa
                     ..server
                 })
             })
-        });
+        },
+    );
     Ok(qualified.collect())
 }

@@ -33,7 +33,7 @@ pub(crate) const GROUP: HelpPage = HelpPage {
 const FORMAT_HELP: &str = "Output format: pretty (default) or json.";
 
 /// Returns `true` if `-format` selects JSON. An empty value means the default.
-fn wants_json(format: &str) -> Result<bool, Failure> {
+fn is_json_format(format: &str) -> Result<bool, Failure> {
     match format {
         "" | "pretty" => Ok(false),
         "json" => Ok(true),

@@ -31,7 +31,7 @@ pub(crate) const GROUP: HelpPage = HelpPage {
 };
 
 /// Returns the single file argument.
-fn file(call: &Invocation<'_>) -> Result<String, Failure> {
+fn file_argument(call: &Invocation<'_>) -> Result<String, Failure> {
     match call.args.as_slice() {
         [] => Err(Failure::new("Missing FILE argument")),
         [file] => Ok(file.clone()),

@@ -25,7 +25,7 @@ const FORMAT_HELP: &str = "Output format: pretty (default) or json.";
 const SHOW_META_HELP: &str = "Also show the create and modify indexes.";
 
 /// Returns the single name argument.
-fn name(args: &[String]) -> Result<&str, Failure> {
+fn name_argument(args: &[String]) -> Result<&str, Failure> {
     match args {
         [name] if !name.is_empty() => Ok(name),
         _ => Err(Failure::new("Must specify exactly one name")),

@@ -47,7 +47,7 @@ pub(crate) const CERT: HelpPage = HelpPage {
 };
 
 /// Converts `-days` to a duration.
-fn lifetime(days: i64) -> Result<Duration, Failure> {
+fn lifetime_from_days(days: i64) -> Result<Duration, Failure> {
     match u64::try_from(days) {
         Ok(days) if days > 0 => Ok(Duration::from_secs(days.saturating_mul(86_400))),
         _ => Err(Failure::new(format!("invalid -days {days}: must be at least 1"))),
@@ -55,16 +55,18 @@ fn lifetime(days: i64) -> Result<Duration, Failure> {
 }
 
 /// Validates a name that will appear in certificates and file names.
-fn require_name(flag: &str, name: &str) -> Result<(), Failure> {
-    if name.contains(':') || pki::server_name(name).is_err() {
-        let text = format!("invalid -{flag} {name:?}: use dot-separated labels of letters, digits, - and _");
+fn validate_name(flag: &str, name: &str) -> Result<(), Failure> {
+    if name.contains(':') || pki::parse_server_name(name).is_err() {
+        let text = format!(
+            "invalid -{flag} {name:?}: use dot-separated labels of letters, digits, - and _"
+        );
         return Err(Failure::new(text));
     }
     Ok(())
 }
 
 /// Returns the current time, in seconds since the Unix epoch.
-fn now() -> u64 {
+fn unix_now() -> u64 {
     std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
         .map_or(0, |since_epoch| since_epoch.as_secs())

@@ -80,7 +80,7 @@ fn valid_report(warnings: &[Warning]) -> Report {
 
 fn check_data_dir(agent: &AgentConfig, environment: &Environment) -> Result<(), ConfigError> {
     let Some(path) = agent.data_dir.as_ref().and_then(|path| path.to_str()) else { return Ok(()) };
-    let on_disk = environment.path(path);
+    let on_disk = environment.resolve_path(path);
     if on_disk.exists() && !on_disk.is_dir() {
         return Err(ConfigError::DataDirNotADirectory { path: path.to_owned() });
     }

@@ -13,7 +13,7 @@ use crate::subcommand::{Invocation, Subcommand};
 pub(crate) const PROCONSUL_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Agent protocol versions: default, minimum and maximum.
-const PROTOCOL: (u8, u8, u8) = (2, 2, 3);
+const PROTOCOL_VERSIONS: (u8, u8, u8) = (2, 2, 3);
 
 pub(crate) struct Version {
     format: String,
@@ -40,15 +40,15 @@ impl Subcommand for Version {
 
     async fn run(self, _: &mut Invocation<'_>) -> Result<Report, Failure> {
         match self.format.as_str() {
-            "pretty" => Ok(Report::text(pretty())),
-            "json" => Ok(Report::json(&machine_readable(), Layout::Indented("   "))),
+            "pretty" => Ok(Report::text(version_text())),
+            "json" => Ok(Report::json(&version_json(), Layout::Indented("   "))),
             other => Err(Failure::new(format!("Unknown format: {other}"))),
         }
     }
 }
 
-fn pretty() -> String {
-    let (default, min, max) = PROTOCOL;
+fn version_text() -> String {
+    let (default, min, max) = PROTOCOL_VERSIONS;
     let Build { revision, date } = Build::current();
     let revision =
         if revision.is_empty() { String::new() } else { format!("Revision {revision}\n") };
@@ -59,8 +59,8 @@ fn pretty() -> String {
     )
 }
 
-fn machine_readable() -> serde_json::Value {
-    let (default, min, max) = PROTOCOL;
+fn version_json() -> serde_json::Value {
+    let (default, min, max) = PROTOCOL_VERSIONS;
     json!({
         "Version": COMPATIBLE_VERSION,
         "Revision": Build::current().revision,

@@ -99,7 +99,7 @@ impl Subcommand for Watch {
             let page = help_page::<Self>();
             return Err(Failure::new(format!("Watch type must be specified\n\n{page}")));
         }
-        let query = self.query()?;
+        let query = self.build_query()?;
         let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
         let client = call.client(&self.http)?;
         tokio::select! {
@@ -110,7 +110,7 @@ impl Subcommand for Watch {
 }
 
 impl Watch {
-    fn query(&self) -> Result<WatchQuery, Failure> {
+    fn build_query(&self) -> Result<WatchQuery, Failure> {
         let passing_only = match self.passing_only.as_str() {
             "" => None,
             word => Some(parse_bool(word).ok_or_else(|| {
@@ -130,7 +130,7 @@ impl Watch {
             stale: self.http.stale,
         };
         WatchQuery::new(&self.kind, &parameters).map_err(|error| match error {
-            WatchError::Reserved(kind) => {
+            WatchError::ReservedType(kind) => {
                 Failure::new(format!("Type {kind} is not supported in the CLI tool"))
             }
             other => Failure::new(other.to_string()),
@@ -148,13 +148,13 @@ impl Watch {
         // This endpoint needs no ACL permissions, so it tests only that the agent is reachable.
         client.get("/v1/status/leader").send_ok().await.context(context)?;
         let handler = Handler::new(self.shell, &call.args, call.environment);
-        let mut seen = ChangeTracker::default();
+        let mut tracker = ChangeTracker::default();
         let mut failures = 0_u32;
         loop {
-            match fetch(client, query, seen.index()).await {
+            match fetch(client, query, tracker.index()).await {
                 Ok((index, response)) => {
                     failures = 0;
-                    let Some(update) = seen.observe(query, index, response) else { continue };
+                    let Some(update) = tracker.observe(query, index, response) else { continue };
                     let Some(handler) = &handler else {
                         return Ok(Report::json(&update, Layout::Indented("    ")));
                     };
@@ -165,7 +165,7 @@ impl Watch {
                 }
                 Err(error) => {
                     failures = failures.saturating_add(1);
-                    seen.reset_index();
+                    tracker.reset_index();
                     let pause = backoff(failures);
                     call.print_stderr(&format!("{context}: {error}; retrying in {pause:?}"));
                     tokio::time::sleep(pause).await;
@@ -189,10 +189,13 @@ async fn fetch(
     }
     let response = request.send().await?;
     let index = response.index();
-    let found =
-        if query.allows_not_found() { response.ok_or_not_found()? } else { Some(response.ok()?) };
+    let found = if query.allows_not_found() {
+        response.ok_or_not_found()?
+    } else {
+        Some(response.require_ok()?)
+    };
     let found = found.map(|response| response.value()).transpose()?;
     let index =
         index.ok_or_else(|| ClientError::Decode("missing X-Consul-Index header".to_owned()))?;
-    Ok((index, query.value(found)))
+    Ok((index, query.to_payload(found)))
 }

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use crate::environment::Environment;
-use crate::input::reason;
+use crate::input::describe_io_error;
 use crate::report::{Failure, Report};
 
 /// A shell file to modify, and the text to put in it.
@@ -178,7 +178,7 @@ fn write(shell_file: &ShellFile, text: &[u8]) -> Result<(), Failure> {
 }
 
 fn update_error(shell_file: &ShellFile, error: &io::Error) -> Failure {
-    Failure::new(format!("Error updating {}: {}", shell_file.name, reason(error)))
+    Failure::new(format!("Error updating {}: {}", shell_file.name, describe_io_error(error)))
 }
 
 #[cfg(test)]

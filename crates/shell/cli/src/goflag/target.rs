@@ -11,7 +11,7 @@ use syntax::{
 pub(super) enum Target<'a> {
     Switch(&'a mut bool),
     Text(&'a mut String),
-    Optional(&'a mut Option<String>),
+    OptionalText(&'a mut Option<String>),
     Int(&'a mut i64),
     Uint(&'a mut u64),
     Duration(&'a mut GoDuration),
@@ -31,7 +31,7 @@ impl Target<'_> {
     }
 
     /// Returns the current value in Go's format for defaults, or `None` for the zero value.
-    pub(super) fn default(&self) -> Option<String> {
+    pub(super) fn default_text(&self) -> Option<String> {
         match self {
             Self::Switch(true) => Some("true".to_owned()),
             Self::Text(text) if !text.is_empty() => Some(quote(text)),
@@ -47,7 +47,7 @@ impl Target<'_> {
         match self {
             Self::Switch(target) => **target = parse_bool(arg).ok_or(PARSE_ERROR)?,
             Self::Text(target) => arg.clone_into(target),
-            Self::Optional(target) => **target = Some(arg.to_owned()),
+            Self::OptionalText(target) => **target = Some(arg.to_owned()),
             Self::Int(target) => **target = parse_int(arg)?,
             Self::Uint(target) => **target = parse_uint(arg)?,
             Self::Duration(target) => **target = parse_duration(arg)?,

@@ -25,7 +25,7 @@ fn parse(line: &[&str]) -> Result<(Values, Vec<String>), FlagError> {
     let mut values = Values::default();
     let mut set = FlagSet::default();
     set.string(&mut values.name, "name", "");
-    set.optional(&mut values.token, "token", "value", "");
+    set.optional_string(&mut values.token, "token", "value", "");
     set.switch(&mut values.cas, "cas", "");
     set.int(&mut values.n, "n", "");
     set.uint(&mut values.index, "modify-index", "");
@@ -47,7 +47,7 @@ fn rest(line: &[&str]) -> Vec<String> {
     parse(line).unwrap().1
 }
 
-fn error(line: &[&str]) -> String {
+fn parse_error(line: &[&str]) -> String {
     parse(line).unwrap_err().to_string()
 }
 
@@ -136,7 +136,7 @@ fn error_messages_match_go() {
             "invalid value \"nope\" for flag -meta: Missing \"=\" value in argument: nope",
         ),
     ] {
-        assert_eq!(error(line), text);
+        assert_eq!(parse_error(line), text);
     }
 }
 

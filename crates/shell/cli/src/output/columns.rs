@@ -11,39 +11,39 @@ where
 {
     let rows: Vec<Vec<String>> = rows
         .into_iter()
-        .map(|row| row.into_iter().map(|cell| terminal::cell(cell.into().trim())).collect())
+        .map(|row| row.into_iter().map(|cell| terminal::escape_cell(cell.into().trim())).collect())
         .collect();
-    let widths = widths(&rows);
-    let lines: Vec<String> = rows.iter().map(|row| line(row, &widths, 2)).collect();
+    let widths = column_widths(&rows);
+    let lines: Vec<String> = rows.iter().map(|row| format_row(row, &widths, 2)).collect();
     lines.join("\n")
 }
 
 /// Formats name-value pairs, with values starting six columns after the longest name.
-pub(crate) fn tab_stops<N, V>(rows: impl IntoIterator<Item = (N, V)>) -> String
+pub(crate) fn name_value_table<N, V>(rows: impl IntoIterator<Item = (N, V)>) -> String
 where
     N: Into<String>,
     V: Into<String>,
 {
     let rows: Vec<Vec<String>> =
-        rows.into_iter().map(|(name, value)| escaped(&[name.into(), value.into()])).collect();
-    let widths = widths(&rows);
-    let lines: Vec<String> = rows.iter().map(|row| line(row, &widths, 6)).collect();
+        rows.into_iter().map(|(name, value)| escape_row(&[name.into(), value.into()])).collect();
+    let widths = column_widths(&rows);
+    let lines: Vec<String> = rows.iter().map(|row| format_row(row, &widths, 6)).collect();
     lines.join("\n")
 }
 
 /// Formats rows with six spaces between columns, each column at least eight wide.
-pub(crate) fn tab_table(rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let rows: Vec<Vec<String>> = rows.into_iter().map(|row| escaped(&row)).collect();
-    let widths: Vec<usize> = widths(&rows).into_iter().map(|width| width.max(2)).collect();
-    let lines: Vec<String> = rows.iter().map(|row| line(row, &widths, 6)).collect();
+pub(crate) fn wide_table(rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    let rows: Vec<Vec<String>> = rows.into_iter().map(|row| escape_row(&row)).collect();
+    let widths: Vec<usize> = column_widths(&rows).into_iter().map(|width| width.max(2)).collect();
+    let lines: Vec<String> = rows.iter().map(|row| format_row(row, &widths, 6)).collect();
     lines.join("\n")
 }
 
-fn escaped(row: &[String]) -> Vec<String> {
-    row.iter().map(|cell| terminal::cell(cell)).collect()
+fn escape_row(row: &[String]) -> Vec<String> {
+    row.iter().map(|cell| terminal::escape_cell(cell)).collect()
 }
 
-fn widths(rows: &[Vec<String>]) -> Vec<usize> {
+fn column_widths(rows: &[Vec<String>]) -> Vec<usize> {
     let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];
     for row in rows {
         for (cell, width) in row.iter().zip(&mut widths) {
@@ -53,7 +53,7 @@ fn widths(rows: &[Vec<String>]) -> Vec<usize> {
     widths
 }
 
-fn line(row: &[String], widths: &[usize], gap: usize) -> String {
+fn format_row(row: &[String], widths: &[usize], gap: usize) -> String {
     let mut line = String::new();
     for (column, (cell, width)) in row.iter().zip(widths).enumerate() {
         line.push_str(cell);
@@ -67,7 +67,7 @@ fn line(row: &[String], widths: &[usize], gap: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{tab_stops, table};
+    use super::{name_value_table, table};
 
     #[test]
     fn pads_all_columns_except_the_last() {
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn tab_stops_start_six_columns_after_longest_name() {
         assert_eq!(
-            tab_stops([("Flags", "0"), ("CreateIndex", "7")]),
+            name_value_table([("Flags", "0"), ("CreateIndex", "7")]),
             "Flags            0\nCreateIndex      7"
         );
     }

@@ -23,7 +23,7 @@ impl Terminal {
 
     /// Starts tracking a transfer of `total` bytes, if known.
     pub(crate) fn start(&self, label: &'static str, total: Option<u64>) -> Progress {
-        let mut progress = Progress { terminal: self.clone(), label, done: 0, total };
+        let mut progress = Progress { terminal: self.clone(), label, transferred: 0, total };
         progress.advance(0);
         progress
     }
@@ -57,21 +57,21 @@ pub(crate) struct Progress {
     terminal: Terminal,
     label: &'static str,
     /// Bytes transferred so far.
-    done: u64,
+    transferred: u64,
     total: Option<u64>,
 }
 
 impl Progress {
     /// Records transferred bytes. The line changes at most once per MiB or percent.
     pub(crate) fn advance(&mut self, bytes: usize) {
-        self.done += bytes as u64;
+        self.transferred += bytes as u64;
         if self.terminal.0.is_none() {
             return;
         }
-        let (label, done) = (self.label, self.done >> 20);
+        let (label, done) = (self.label, self.transferred >> 20);
         self.terminal.show(&match self.total.filter(|total| *total > 0) {
             Some(total) => {
-                let percent = (self.done * 100 / total).min(100);
+                let percent = (self.transferred * 100 / total).min(100);
                 format!("{label}: {done} of {} MiB ({percent}%)", total >> 20)
             }
             None => format!("{label}: {done} MiB"),

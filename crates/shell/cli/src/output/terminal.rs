@@ -6,24 +6,24 @@
 use std::fmt::Write;
 
 /// Escapes multi-line text, preserving newlines and tabs.
-pub(crate) fn block(text: &str) -> String {
+pub(crate) fn escape_block(text: &str) -> String {
     let lines: Vec<String> =
         text.split("\r\n").map(|part| escape(part, |c| matches!(c, '\n' | '\t'))).collect();
     lines.join("\r\n")
 }
 
 /// Escapes a single line, preserving only tabs.
-pub(crate) fn line(text: &str) -> String {
+pub(crate) fn escape_line(text: &str) -> String {
     escape(text, |c| c == '\t')
 }
 
 /// Escapes a table cell or single value, preserving no control characters.
-pub(crate) fn cell(text: &str) -> String {
+pub(crate) fn escape_cell(text: &str) -> String {
     escape(text, |_| false)
 }
 
 /// Returns `true` for control characters, Unicode line separators and bidirectional overrides.
-fn is_interpreted(c: char) -> bool {
+fn needs_escaping(c: char) -> bool {
     c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
@@ -31,7 +31,7 @@ fn escape(text: &str, preserve: fn(char) -> bool) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {
         match c {
-            c if !is_interpreted(c) || preserve(c) => escaped.push(c),
+            c if !needs_escaping(c) || preserve(c) => escaped.push(c),
             '\n' => escaped.push_str("\\n"),
             '\r' => escaped.push_str("\\r"),
             '\t' => escaped.push_str("\\t"),
@@ -54,18 +54,18 @@ mod tests {
     fn each_context_preserves_only_its_whitespace() {
         let text = "a\x1b[2J\x07\u{9b}\u{202e}\tgrün\r\nb\rc\n";
         let start = r"a\u001b[2J\u0007\u009b\u202e";
-        assert_eq!(block(text), format!("{start}\tgrün\r\nb\\rc\n"));
-        assert_eq!(line(text), format!("{start}\tgrün\\r\\nb\\rc\\n"));
-        assert_eq!(cell(text), format!("{start}\\tgrün\\r\\nb\\rc\\n"));
+        assert_eq!(escape_block(text), format!("{start}\tgrün\r\nb\\rc\n"));
+        assert_eq!(escape_line(text), format!("{start}\tgrün\\r\\nb\\rc\\n"));
+        assert_eq!(escape_cell(text), format!("{start}\\tgrün\\r\\nb\\rc\\n"));
     }
 
     proptest! {
         #[test]
         fn escapes_all_controls_and_preserves_json_value(text in "[\\x00-\\xa0\u{2020}-\u{2070}]*") {
-            let escaped = cell(&text);
-            prop_assert!(!escaped.contains(is_interpreted));
-            prop_assert_eq!(&block(&escaped), &escaped);
-            let json = block(&serde_json::to_string(&text).unwrap());
+            let escaped = escape_cell(&text);
+            prop_assert!(!escaped.contains(needs_escaping));
+            prop_assert_eq!(&escape_block(&escaped), &escaped);
+            let json = escape_block(&serde_json::to_string(&text).unwrap());
             prop_assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
         }
     }

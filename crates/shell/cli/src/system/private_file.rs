@@ -27,7 +27,7 @@ pub(crate) fn write(path: &Path, content: &[u8]) -> io::Result<()> {
 }
 
 /// Creates an anonymous file in the temporary directory.
-pub(crate) fn unlinked() -> io::Result<File> {
+pub(crate) fn create_unlinked() -> io::Result<File> {
     let path = std::env::temp_dir().join(format!("consul-{:016x}", rand::random::<u64>()));
     let file = create_new(&path)?;
     fs::remove_file(&path)?;
@@ -43,7 +43,9 @@ impl PrivateFile {
             ["/dev", "/dev/fd"].map(Path::new).map(Some).contains(&path.parent());
         match fs::metadata(path) {
             Ok(target) if target.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
-            Ok(target) if names_descriptor || !target.is_file() => Self::in_place(path, &target),
+            Ok(target) if names_descriptor || !target.is_file() => {
+                Self::open_in_place(path, &target)
+            }
             _ => {
                 let mut name = path.file_name().unwrap_or_default().to_owned();
                 name.push(format!(".{:08x}", rand::random::<u32>()));
@@ -54,11 +56,11 @@ impl PrivateFile {
         }
     }
 
-    fn in_place(path: &Path, target: &Metadata) -> io::Result<Self> {
+    fn open_in_place(path: &Path, target: &Metadata) -> io::Result<Self> {
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let directory = fs::metadata(directory.unwrap_or_else(|| Path::new(".")))?;
         let (owner, user) = (fs::symlink_metadata(path)?.uid(), rustix::process::geteuid());
-        if may_be_planted(directory.mode(), owner, user.as_raw()) {
+        if is_untrusted_target(directory.mode(), owner, user.as_raw()) {
             return Err(io::Error::other(
                 "the path is a pipe or device owned by another user in a world-writable directory; choose another path",
             ));
@@ -118,18 +120,18 @@ fn create_new(path: &Path) -> io::Result<File> {
 
 /// Returns `true` if the target is in a world-writable directory, such as `/tmp`, and is owned by
 /// neither the current user nor root. Its owner could have created it to capture the secret.
-const fn may_be_planted(directory_mode: u32, owner: u32, user: u32) -> bool {
+const fn is_untrusted_target(directory_mode: u32, owner: u32, user: u32) -> bool {
     directory_mode & 0o002 != 0 && owner != user && owner != 0
 }
 
 #[cfg(test)]
 mod tests {
-    use super::may_be_planted;
+    use super::is_untrusted_target;
 
     #[test]
     fn distrusts_other_users_pipe_in_world_writable_dir() {
-        assert!(may_be_planted(0o1777, 1001, 1000) && may_be_planted(0o777, 1001, 0));
-        assert!(!may_be_planted(0o1777, 1000, 1000) && !may_be_planted(0o1777, 0, 1000));
-        assert!(!may_be_planted(0o755, 1001, 1000));
+        assert!(is_untrusted_target(0o1777, 1001, 1000) && is_untrusted_target(0o777, 1001, 0));
+        assert!(!is_untrusted_target(0o1777, 1000, 1000) && !is_untrusted_target(0o1777, 0, 1000));
+        assert!(!is_untrusted_target(0o755, 1001, 1000));
     }
 }

@@ -2,15 +2,15 @@
 
 use serde_json::{Value, json};
 
-use crate::run::{Run, failure, success};
+use crate::run::{CliRunner, failure, success};
 use crate::server::{MockResponse, MockServer};
 
-const ACCESSOR: &str = "94b12e1e-29fe-3f7b-ce97-cf4014fcc1d8";
-const POLICY: &str = "36e57907-f5e9-7ffe-863d-de8ee3532842";
+const ACCESSOR_ID: &str = "94b12e1e-29fe-3f7b-ce97-cf4014fcc1d8";
+const POLICY_ID: &str = "36e57907-f5e9-7ffe-863d-de8ee3532842";
 
-fn policy() -> Value {
+fn policy_json() -> Value {
     json!({
-        "ID": POLICY,
+        "ID": POLICY_ID,
         "Name": "cli-p",
         "Description": "d",
         "Rules": "key_prefix \"app/\" {\n  policy = \"read\"\n}\n",
@@ -21,12 +21,12 @@ fn policy() -> Value {
     })
 }
 
-fn token() -> Value {
+fn token_json() -> Value {
     json!({
-        "AccessorID": ACCESSOR,
+        "AccessorID": ACCESSOR_ID,
         "SecretID": "66fa7136-e69b-5281-be8c-b239b795a6e8",
         "Description": "cli",
-        "Policies": [{"ID": POLICY, "Name": "cli-p"}],
+        "Policies": [{"ID": POLICY_ID, "Name": "cli-p"}],
         "ServiceIdentities": [{"ServiceName": "web"}],
         "NodeIdentities": [{"NodeName": "n1", "Datacenter": "dc1"}],
         "TemplatedPolicies": [{"TemplateID": "x", "TemplateName": "builtin/dns"}],
@@ -61,10 +61,10 @@ Templated Policies:
 #[test]
 fn policy_read_by_name_prints_hex_hash() {
     let server = MockServer::start(vec![
-        MockResponse::get("/v1/acl/policy/name/cli-p", policy()),
+        MockResponse::get("/v1/acl/policy/name/cli-p", policy_json()),
         MockResponse::new("GET", "/v1/acl/policy/name/absent", 404, "no"),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let expected = "\
 ID:           36e57907-f5e9-7ffe-863d-de8ee3532842
 Name:         cli-p
@@ -87,11 +87,11 @@ key_prefix \"app/\" {
 
 #[test]
 fn token_create_sends_flag_values() {
-    let server = MockServer::start(vec![MockResponse::put("/v1/acl/token", token())]);
+    let server = MockServer::start(vec![MockResponse::put("/v1/acl/token", token_json())]);
     let line = "acl token create -description cli -policy-name cli-p -service-identity web \
                 -service-identity api:dc1,dc2 -node-identity n1:dc1 -templated-policy builtin/node \
                 -var name:n2 -expires-ttl 1h -local";
-    let outcome = Run::against(&server).consul(&line.split_whitespace().collect::<Vec<_>>());
+    let outcome = CliRunner::against(&server).consul(&line.split_whitespace().collect::<Vec<_>>());
     assert_eq!(outcome, success(TOKEN_OUTPUT));
     let request = server.requests()[0].json();
     let services = json!([
@@ -102,7 +102,7 @@ fn token_create_sends_flag_values() {
     let templates = json!([{"TemplateName": "builtin/node", "TemplateVariables": {"name": "n2"}}]);
     assert_eq!(request["TemplatedPolicies"], templates);
     assert_eq!(request["ExpirationTTL"], json!(3_600_000_000_000_i64));
-    let without_grants = Run::against(&server).consul(&["acl", "token", "create"]);
+    let without_grants = CliRunner::against(&server).consul(&["acl", "token", "create"]);
     assert!(
         without_grants.exit == 1 && without_grants.stderr.contains("at least once"),
         "{without_grants:?}"
@@ -112,18 +112,18 @@ fn token_create_sends_flag_values() {
 /// acl/A-38
 #[test]
 fn token_update_appends_and_keeps_other_fields() {
-    let path = format!("/v1/acl/token/{ACCESSOR}");
+    let path = format!("/v1/acl/token/{ACCESSOR_ID}");
     let server = MockServer::start(vec![
-        MockResponse::get("/v1/acl/tokens", json!([token()])),
-        MockResponse::get(&path, token()),
-        MockResponse::put(&path, token()),
+        MockResponse::get("/v1/acl/tokens", json!([token_json()])),
+        MockResponse::get(&path, token_json()),
+        MockResponse::put(&path, token_json()),
     ]);
     let line = ["acl", "token", "update", "-accessor-id", "94b1", "-append-policy-name", "more"];
-    assert_eq!(Run::against(&server).consul(&line), success(TOKEN_OUTPUT));
+    assert_eq!(CliRunner::against(&server).consul(&line), success(TOKEN_OUTPUT));
     let request = server.requests().last().unwrap().json();
-    assert_eq!(request["Policies"], json!([{"ID": POLICY, "Name": "cli-p"}, {"Name": "more"}]));
+    assert_eq!(request["Policies"], json!([{"ID": POLICY_ID, "Name": "cli-p"}, {"Name": "more"}]));
     for field in ["ServiceIdentities", "NodeIdentities", "TemplatedPolicies"] {
-        assert_eq!(request[field], token()[field]);
+        assert_eq!(request[field], token_json()[field]);
     }
 }
 
@@ -138,15 +138,16 @@ fn prints_agent_warnings_for_auth_methods() {
     ]);
     for line in ["create -type jwt", "update"] {
         let line = format!("acl auth-method {line} -name m");
-        let outcome = Run::against(&server).consul(&line.split(' ').collect::<Vec<_>>());
+        let outcome = CliRunner::against(&server).consul(&line.split(' ').collect::<Vec<_>>());
         assert_eq!((outcome.exit, &*outcome.stderr), (0, "Warning: set MaxTokenTTL\n"), "{line}");
     }
 }
 
 #[test]
 fn json_uses_consul_field_order() {
-    let server = MockServer::start(vec![MockResponse::get("/v1/acl/token/self", token())]);
-    let outcome = Run::against(&server).consul(&["acl", "token", "read", "-self", "-format=json"]);
+    let server = MockServer::start(vec![MockResponse::get("/v1/acl/token/self", token_json())]);
+    let outcome =
+        CliRunner::against(&server).consul(&["acl", "token", "read", "-self", "-format=json"]);
     let expected_start =
         "{\n    \"CreateIndex\": 5,\n    \"ModifyIndex\": 5,\n    \"AccessorID\": ";
     assert!(outcome.exit == 0 && outcome.stdout.starts_with(expected_start), "{outcome:?}");
@@ -155,18 +156,18 @@ fn json_uses_consul_field_order() {
 #[test]
 fn login_writes_secret_to_owner_only_file() {
     let server = MockServer::start(vec![
-        MockResponse::post("/v1/acl/login", token()),
+        MockResponse::post("/v1/acl/login", token_json()),
         MockResponse::new("POST", "/v1/acl/logout", 200, ""),
     ]);
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("bearer"), "jwt\n").unwrap();
-    let run = Run::against(&server)
+    let run = CliRunner::against(&server)
         .directory(directory.path().to_owned())
         .variable("CONSUL_HTTP_TOKEN", "old");
     let line = "login -method m -bearer-token-file bearer -token-sink-file sink -meta a=b";
     assert_eq!(run.consul(&line.split(' ').collect::<Vec<_>>()), success(""));
     let sink = directory.path().join("sink");
-    assert_eq!(std::fs::read_to_string(&sink).unwrap(), token()["SecretID"].as_str().unwrap());
+    assert_eq!(std::fs::read_to_string(&sink).unwrap(), token_json()["SecretID"].as_str().unwrap());
     #[cfg(unix)]
     {
         use std::os::unix::fs::PermissionsExt;
@@ -186,11 +187,11 @@ fn login_writes_secret_to_owner_only_file() {
 #[test]
 fn previews_templated_policy_from_file() {
     let preview = "/v1/acl/templated-policy/preview/builtin/service";
-    let server = MockServer::start(vec![MockResponse::post(preview, policy())]);
+    let server = MockServer::start(vec![MockResponse::post(preview, policy_json())]);
     let directory = tempfile::tempdir().unwrap();
     let text = "TemplatedPolicy \"builtin/service\" {\n  Name = \"api\"\n}\n";
     std::fs::write(directory.path().join("t.hcl"), text).unwrap();
-    let run = Run::against(&server).directory(directory.path().to_owned());
+    let run = CliRunner::against(&server).directory(directory.path().to_owned());
     let outcome = run.consul(&["acl", "templated-policy", "preview", "-file", "t.hcl"]);
     assert_eq!(outcome.exit, 0, "{outcome:?}");
     assert_eq!(server.requests()[0].json(), json!({"Name": "api"}));
@@ -199,7 +200,7 @@ fn previews_templated_policy_from_file() {
 #[test]
 fn missing_flag_error_omits_help_page() {
     let server = MockServer::start(Vec::new());
-    let outcome = Run::against(&server).consul(&["acl", "policy", "create"]);
+    let outcome = CliRunner::against(&server).consul(&["acl", "policy", "create"]);
     assert_eq!((outcome.exit, &*outcome.stderr), (1, "Missing required '-name' flag\n"));
 }
 
@@ -208,7 +209,7 @@ fn accepts_builtin_policy_name_as_id() {
     let server = MockServer::start(vec![MockResponse::put("/v1/acl/role", json!({"Name": "r"}))]);
     let ids = ["-policy-id=global-management", "-policy-id=builtin/global-read-only"];
     let outcome =
-        Run::against(&server).consul(&["acl", "role", "create", "-name=r", ids[0], ids[1]]);
+        CliRunner::against(&server).consul(&["acl", "role", "create", "-name=r", ids[0], ids[1]]);
     assert_eq!(outcome.exit, 0, "{outcome:?}");
     let link = |last: u8| json!({"ID": format!("00000000-0000-0000-0000-00000000000{last}")});
     assert_eq!(server.requests()[0].json()["Policies"], json!([link(1), link(2)]));

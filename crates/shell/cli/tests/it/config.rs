@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use crate::run::{Outcome, Run, ScratchDir, failure, success};
+use crate::run::{CliRunner, Outcome, ScratchDir, failure, success};
 use crate::server::{MockResponse, MockServer};
 
 const INTENTION: &str = "Kind = \"service-intentions\"\nName = \"backend-service\"\nSources = [ { \
                          Name = \"frontend-service\", Peer = \"cluster-02\", Action = \"allow\" } ]";
 
-fn write(exports: MockResponse) -> Outcome {
+fn write_intention(exports: MockResponse) -> Outcome {
     let server = MockServer::start(vec![MockResponse::put("/v1/config", true), exports]);
-    Run::against(&server).stdin(INTENTION).consul(&["config", "write", "-"])
+    CliRunner::against(&server).stdin(INTENTION).consul(&["config", "write", "-"])
 }
 
 #[test]
@@ -26,10 +26,10 @@ fn warns_if_intention_source_peer_lacks_export() {
         )
     };
     let written = || success("Config entry written: service-intentions/backend-service\n");
-    assert_eq!(write(exports("backend-service", "cluster-02")), written());
-    assert_eq!(write(exports("*", "cluster-02")), written());
+    assert_eq!(write_intention(exports("backend-service", "cluster-02")), written());
+    assert_eq!(write_intention(exports("*", "cluster-02")), written());
     assert_eq!(
-        write(MockResponse::new("GET", path, 500, "no")),
+        write_intention(MockResponse::new("GET", path, 500, "no")),
         written(),
         "a failed lookup yields no warning"
     );
@@ -38,11 +38,11 @@ fn warns_if_intention_source_peer_lacks_export() {
         ..written()
     };
     let other = with_warning("exported-services/default lists: service-name");
-    assert_eq!(write(exports("service-name", "cluster-02")), other);
+    assert_eq!(write_intention(exports("service-name", "cluster-02")), other);
     let other_peer = with_warning("exported-services/default lists: backend-service");
-    assert_eq!(write(exports("backend-service", "cluster-03")), other_peer);
+    assert_eq!(write_intention(exports("backend-service", "cluster-03")), other_peer);
     let none = with_warning("config entry exported-services/default does not exist");
-    assert_eq!(write(MockResponse::new("GET", path, 404, "")), none);
+    assert_eq!(write_intention(MockResponse::new("GET", path, 404, "")), none);
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn typographic_quote_error_names_the_file() {
     let scratch = ScratchDir::new("config-quotes");
     scratch.write("smart.hcl", "Kind = “service-intentions”\n");
     let server = MockServer::start(Vec::new());
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let message = "Failed to decode config entry input: smart.hcl:1:8: illegal char: “ is a \
                 typographic quote; write \"\n";
     assert_eq!(run.consul(&["config", "write", "smart.hcl"]), failure(1, message));

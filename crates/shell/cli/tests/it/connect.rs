@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::run::{Run, failure, success};
+use crate::run::{CliRunner, failure, success};
 use crate::server::{MockResponse, MockServer};
 
 /// Consul servers require objects where HCL has lists of blocks.
@@ -15,7 +15,7 @@ fn ca_set_config_accepts_hcl_and_json() {
     std::fs::write(dir.path().join("ca.json"), json.to_string()).unwrap();
     let server =
         MockServer::start(vec![MockResponse::put("/v1/connect/ca/configuration", json!(null))]);
-    let run = Run::against(&server).directory(dir.path().to_owned());
+    let run = CliRunner::against(&server).directory(dir.path().to_owned());
     let set = ["connect", "ca", "set-config", "-config-file"];
     let updated = success("Configuration updated!\n");
     assert_eq!(
@@ -39,13 +39,13 @@ fn ca_set_config_accepts_hcl_and_json() {
     assert_eq!(run.consul(&[&set[..], &["none"]].concat()), failure(1, text));
 }
 
-fn configuration(config: &Value) -> MockResponse {
+fn ca_config_response(config: &Value) -> MockResponse {
     let response =
         json!({ "Provider": "consul", "Config": config, "State": null, "ModifyIndex": 9 });
     MockResponse::get("/v1/connect/ca/configuration", response)
 }
 
-fn roots(id: &str) -> MockResponse {
+fn ca_roots_response(id: &str) -> MockResponse {
     let root = json!({
         "ID": id, "Name": "", "SerialNumber": 1, "SigningKeyID": "", "ExternalTrustDomain": "",
         "NotBefore": "2026-01-01T00:00:00Z", "NotAfter": "2036-01-01T00:00:00Z", "RootCert": "",
@@ -57,9 +57,11 @@ fn roots(id: &str) -> MockResponse {
 
 #[test]
 fn ca_get_config_includes_defaults() {
-    let server =
-        MockServer::start(vec![configuration(&json!({ "LeafCertTTL": "5h" })), roots("a")]);
-    let output = Run::against(&server).consul(&["connect", "ca", "get-config"]);
+    let server = MockServer::start(vec![
+        ca_config_response(&json!({ "LeafCertTTL": "5h" })),
+        ca_roots_response("a"),
+    ]);
+    let output = CliRunner::against(&server).consul(&["connect", "ca", "get-config"]);
     let output: Value = serde_json::from_str(&output.stdout).unwrap();
     let config = json!({
         "IntermediateCertTTL": "8760h0m0s", "LeafCertTTL": "5h", "PrivateKeyBits": 256,
@@ -75,11 +77,11 @@ fn ca_set_config_reports_what_changed() {
     let set = |before: &str, after: &str| {
         let server = MockServer::start(vec![
             MockResponse::put("/v1/connect/ca/configuration", json!(null)),
-            configuration(&json!({ "LeafCertTTL": "5h" })),
-            roots(before),
-            roots(after),
+            ca_config_response(&json!({ "LeafCertTTL": "5h" })),
+            ca_roots_response(before),
+            ca_roots_response(after),
         ]);
-        let run = Run::against(&server).directory(dir.path().to_owned());
+        let run = CliRunner::against(&server).directory(dir.path().to_owned());
         run.consul(&["connect", "ca", "set-config", "-config-file=ca.json"])
     };
     let same = set("a", "a");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::run::{Run, ScratchDir};
+use crate::run::{CliRunner, ScratchDir};
 use crate::server::{MockResponse, MockServer};
 
 #[test]
@@ -17,7 +17,7 @@ fn captures_targets_into_one_archive() {
         MockResponse::get("/v1/agent/metrics", json!({ "Gauges": [] })),
     ]);
     let scratch = ScratchDir::new("debug");
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let line = [
         "debug",
         "-capture=agent",
@@ -66,7 +66,7 @@ fn profiles_use_consul_names_and_require_pprof_access() {
     responses.extend([agent_self(), cmdline_probe(200)]);
     let server = MockServer::start(responses);
     let scratch = ScratchDir::new("debug-profiles");
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let line = ["debug", "-capture=pprof", "-duration=20ms", "-output=p", "-archive=false"];
     let outcome = run.consul(&line);
     assert_eq!((outcome.exit, &*outcome.stderr), (0, ""), "{outcome:?}");
@@ -83,10 +83,11 @@ fn profiles_use_consul_names_and_require_pprof_access() {
     assert_eq!(names(&dir.join(&all[0])), ["goroutine.prof", "heap.prof"]);
     assert!(server.request_lines().contains(&"GET /debug/pprof/profile?seconds=1".to_owned()));
 
-    for (status, hint) in [(404, "Set enable_debug to true"), (403, "Profiling requires a token with operator = ")]
+    for (status, hint) in
+        [(404, "Set enable_debug to true"), (403, "Profiling requires a token with operator = ")]
     {
         let server = MockServer::start(vec![agent_self(), cmdline_probe(status)]);
-        let run = Run::against(&server).directory(scratch.path());
+        let run = CliRunner::against(&server).directory(scratch.path());
         let output = format!("-output=refused-{status}");
         let outcome = run.consul(&["debug", "-capture=pprof", "-duration=0s", &output]);
         let warning = format!("[WARN] Unable to capture pprof. {hint}");
@@ -102,7 +103,7 @@ fn profiles_use_consul_names_and_require_pprof_access() {
         MockResponse::new("GET", "/debug/pprof/profile", 500, "busy"),
     ]);
     let server = MockServer::start(responses);
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let line = ["debug", "-capture=pprof", "-duration=20ms", "-output=q", "-archive=false"];
     let outcome = run.consul(&line);
     assert!(outcome.stderr.contains("failed to collect profile profile"), "{outcome:?}");
@@ -118,7 +119,7 @@ fn ends_on_time_when_agent_is_slower_than_interval() {
         MockResponse::get("/v1/agent/metrics", json!({ "Gauges": [] })),
     ]);
     let scratch = ScratchDir::new("debug-interval");
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let (done, ended) = mpsc::channel();
     std::thread::spawn(move || {
         let line = ["debug", "-capture=metrics", "-interval=1ns", "-duration=10ms"];

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use self::responses::mock_responses;
 use self::transcript::{Command, Recording, Step};
-use crate::run::{Outcome, Run, ScratchDir};
+use crate::run::{CliRunner, Outcome, ScratchDir};
 use crate::server::MockServer;
 
 /// Returns the expected outcome of commands that intentionally differ from Consul.
@@ -87,7 +87,7 @@ fn replay(set: &str, names: &[(&str, &str)]) -> usize {
     for (position, step) in recording.steps.iter().enumerate() {
         let Step::Command(command) = step else { continue };
         let server = MockServer::start(mock_responses(&recording, position, command));
-        let run = Run::against(&server).directory(scratch.path());
+        let run = CliRunner::against(&server).directory(scratch.path());
         let words: Vec<&str> = command.words.iter().map(String::as_str).collect();
         let actual = normalize(command, run.consul(&words));
         let expected = intentional_difference(command).unwrap_or_else(|| command.expected());

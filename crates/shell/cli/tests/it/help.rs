@@ -1,9 +1,9 @@
 //! Command dispatch: help pages, unknown commands, exit codes and output streams.
 
-use crate::run::{Run, success};
+use crate::run::{CliRunner, success};
 
 fn consul(line: &[&str]) -> (i32, String, String) {
-    let outcome = Run::default().consul(line);
+    let outcome = CliRunner::default().consul(line);
     (outcome.exit, outcome.stdout, outcome.stderr)
 }
 
@@ -131,11 +131,11 @@ fn version_prints_consul_then_proconsul_version() {
         env!("CARGO_PKG_VERSION")
     );
     for line in [&["version"][..], &["-v"], &["-version"], &["--version"]] {
-        assert_eq!(Run::default().consul(line), success(&text));
+        assert_eq!(CliRunner::default().consul(line), success(&text));
     }
     let json = "{\n   \"Version\": \"1.22.0\",\n   \"Revision\": \"\",\n   \"Prerelease\": \"\",\n   \
                 \"BuildDate\": \"1970-01-01T00:00:01Z\",\n   \"RPC\": {\n      \"Default\": 2,\n      \
                 \"Min\": 2,\n      \"Max\": 3\n   }\n}\n";
-    assert_eq!(Run::default().consul(&["version", "-format=json"]), success(json));
+    assert_eq!(CliRunner::default().consul(&["version", "-format=json"]), success(json));
     assert_eq!(consul(&["version", "-format=x"]).2, "Unknown format: x\n");
 }

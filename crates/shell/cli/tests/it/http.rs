@@ -10,19 +10,19 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
 
-use crate::run::{Run, ScratchDir, failure, success};
+use crate::run::{CliRunner, ScratchDir, failure, success};
 use crate::server::{MockResponse, MockServer};
 
 const NO_PEERINGS: &str = "There are no peering connections.\n";
 
-fn list_server() -> MockServer {
+fn empty_peering_list_server() -> MockServer {
     MockServer::start(vec![MockResponse::get("/v1/peerings", json!([]))])
 }
 
 #[test]
 fn token_is_sent_only_in_header() {
-    let server = list_server();
-    let run = Run::against(&server).variable("CONSUL_HTTP_TOKEN", "s3cret");
+    let server = empty_peering_list_server();
+    let run = CliRunner::against(&server).variable("CONSUL_HTTP_TOKEN", "s3cret");
     assert_eq!(run.consul(&["peering", "list"]), success(NO_PEERINGS));
     let requests = server.requests();
     assert_eq!(requests[0].headers["x-consul-token"], "s3cret");
@@ -30,21 +30,25 @@ fn token_is_sent_only_in_header() {
     // The token does not appear in errors either.
     let denying_server =
         MockServer::start(vec![MockResponse::new("GET", "/v1/peerings", 403, "Permission denied")]);
-    let outcome = Run::against(&denying_server).consul(&["peering", "list", "-token=s3cret"]);
+    let outcome = CliRunner::against(&denying_server).consul(&["peering", "list", "-token=s3cret"]);
     let text = "Error listing peerings: Unexpected response code: 403 (Permission denied)\n";
     assert_eq!(outcome, failure(1, text));
-    let outcome =
-        Run::default().consul(&["peering", "list", "-token=s3cret", "-http-addr=127.0.0.1:1"]);
+    let outcome = CliRunner::default().consul(&[
+        "peering",
+        "list",
+        "-token=s3cret",
+        "-http-addr=127.0.0.1:1",
+    ]);
     assert!(!outcome.stderr.contains("s3cret"), "{}", outcome.stderr);
 }
 
 #[test]
 fn auth_headers_are_sent_only_when_configured() {
-    let server = list_server();
-    Run::against(&server).consul(&["peering", "list"]);
+    let server = empty_peering_list_server();
+    CliRunner::against(&server).consul(&["peering", "list"]);
     let headers = &server.requests()[0].headers;
     assert!(!headers.contains_key("x-consul-token") && !headers.contains_key("authorization"));
-    let run = Run::against(&server).variable("CONSUL_HTTP_AUTH", "me:pass");
+    let run = CliRunner::against(&server).variable("CONSUL_HTTP_AUTH", "me:pass");
     run.consul(&["peering", "list"]);
     assert_eq!(server.requests()[1].headers["authorization"], "Basic bWU6cGFzcw==");
 }
@@ -63,7 +67,7 @@ fn shared_flags_become_query_parameters() {
         "-partition=p",
         "-node-meta=a=b c",
     ];
-    assert_eq!(Run::against(&server).consul(&line), success("a\n"));
+    assert_eq!(CliRunner::against(&server).consul(&line), success("a\n"));
     assert_eq!(
         server.request_lines(),
         ["GET /v1/catalog/services?dc=dc2&node-meta=a%3Ab+c&ns=n&partition=p&stale="]
@@ -77,14 +81,15 @@ fn connection_refused_uses_go_wording_with_hint() {
         listener.local_addr().unwrap().port()
     };
     let address = format!("http://127.0.0.1:{port}");
-    let outcome = Run::default().consul(&["peering", "list", "-http-addr", &address]);
+    let outcome = CliRunner::default().consul(&["peering", "list", "-http-addr", &address]);
     let text = format!(
         "Error listing peerings: Get \"{address}/v1/peerings?details=\": dial tcp \
          127.0.0.1:{port}: connect: connection refused; no agent is listening at this address: \
          start one (`consul agent -dev`), or set -http-addr\n"
     );
     assert_eq!(outcome, failure(1, &text));
-    let outcome = Run::default().consul(&["peering", "list", "-http-addr=unix:///no/such.sock"]);
+    let outcome =
+        CliRunner::default().consul(&["peering", "list", "-http-addr=unix:///no/such.sock"]);
     let text = "Error listing peerings: Get \"http://localhost/v1/peerings?details=\": dial unix \
                 /no/such.sock: connect: no such file or directory\n";
     assert_eq!(outcome, failure(1, text));
@@ -99,7 +104,7 @@ fn closed_connection_is_reported_as_eof() {
         let mut request = [0; 1024];
         assert!(stream.read(&mut request).unwrap() > 0);
     });
-    let outcome = Run::default().consul(&["reload", "-http-addr", &address]);
+    let outcome = CliRunner::default().consul(&["reload", "-http-addr", &address]);
     let text = format!("Error reloading: Put \"http://{address}/v1/agent/reload\": EOF\n");
     assert_eq!(outcome, failure(1, &text));
     server.join().unwrap();
@@ -109,7 +114,7 @@ fn closed_connection_is_reported_as_eof() {
 fn address_path_prefix_is_prepended() {
     let server = MockServer::start(vec![MockResponse::get("/proxy/v1/peerings", json!([]))]);
     let address = format!("http://{}/proxy/", server.address);
-    let outcome = Run::default().consul(&["peering", "list", "-http-addr", &address]);
+    let outcome = CliRunner::default().consul(&["peering", "list", "-http-addr", &address]);
     assert_eq!(outcome, success(NO_PEERINGS));
 }
 
@@ -124,7 +129,7 @@ fn connects_over_unix_socket() {
     });
     let address = format!("unix://{}", path.display());
     let outcome =
-        Run::default().variable("CONSUL_HTTP_ADDR", &address).consul(&["peering", "list"]);
+        CliRunner::default().variable("CONSUL_HTTP_ADDR", &address).consul(&["peering", "list"]);
     assert_eq!(outcome, success(NO_PEERINGS));
     assert!(server.join().unwrap().contains("host: localhost\r\n"));
 }
@@ -144,8 +149,9 @@ fn serve_empty_list(stream: &mut (impl Read + Write)) -> String {
 
 #[test]
 fn reports_invalid_addresses_and_responses() {
-    let list =
-        |address: &str| Run::default().consul(&["peering", "list", "-http-addr", address]).stderr;
+    let list = |address: &str| {
+        CliRunner::default().consul(&["peering", "list", "-http-addr", address]).stderr
+    };
     assert_eq!(list("ftp://x"), "Error connecting to Consul agent: Unknown protocol scheme: ftp\n");
     assert!(!list("http://me:s3cret@x:1").contains("s3cret"));
     let server = MockServer::start(vec![MockResponse::new("GET", "/v1/peerings", 200, "<html>")]);
@@ -172,13 +178,13 @@ fn reuses_one_connection_for_many_requests() {
         requests
     });
     let data = json!([{ "key": "a" }, { "key": "b" }, { "key": "c" }]).to_string();
-    let outcome = Run::default().consul(&["kv", "import", "-http-addr", &address, &data]);
+    let outcome = CliRunner::default().consul(&["kv", "import", "-http-addr", &address, &data]);
     assert_eq!(outcome, success("Imported: a\nImported: b\nImported: c\n"));
     assert_eq!(server.join().unwrap(), 3);
 }
 
 /// Starts an HTTPS server for `connections` connections, and returns its port and certificate.
-fn https_server(connections: usize) -> (u16, String) {
+fn start_https_server(connections: usize) -> (u16, String) {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(vec!["agent.example".to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(signing_key.serialize_der()).unwrap();
@@ -207,10 +213,10 @@ fn https_server(connections: usize) -> (u16, String) {
 
 #[test]
 fn https_with_a_ca_file_and_a_server_name() {
-    let (port, pem) = https_server(1);
+    let (port, pem) = start_https_server(1);
     let scratch = ScratchDir::new("https");
     scratch.write("ca.pem", &pem);
-    let run = Run::default()
+    let run = CliRunner::default()
         .directory(scratch.path())
         .variable("CONSUL_HTTP_ADDR", &format!("https://127.0.0.1:{port}"))
         .variable("CONSUL_CACERT", "ca.pem");
@@ -220,12 +226,12 @@ fn https_with_a_ca_file_and_a_server_name() {
 
 #[test]
 fn https_with_a_directory_of_cas() {
-    let (port, pem) = https_server(1);
+    let (port, pem) = start_https_server(1);
     let scratch = ScratchDir::new("https-directory");
     scratch.write("ca.pem", &pem);
     scratch.write("notes.txt", "not a certificate");
     let address = format!("127.0.0.1:{port}");
-    let run = Run::default().directory(scratch.path()).variable("CONSUL_HTTP_SSL", "true");
+    let run = CliRunner::default().directory(scratch.path()).variable("CONSUL_HTTP_SSL", "true");
     let line = ["peering", "list", "-http-addr", &address, "-ca-path", "."];
     assert_eq!(
         run.consul(&[&line[..], &["-tls-server-name", "agent.example"]].concat()),
@@ -235,14 +241,14 @@ fn https_with_a_directory_of_cas() {
 
 #[test]
 fn https_rejects_untrusted_certificates_by_default() {
-    let (port, pem) = https_server(3);
+    let (port, pem) = start_https_server(3);
     let address = format!("https://127.0.0.1:{port}");
     let line = ["peering", "list", "-http-addr", &address];
     let scratch = ScratchDir::new("https-distrust");
     scratch.write("ca.pem", &pem);
     // First an untrusted CA, then a server name that the certificate lacks.
     let start = format!("Error listing peerings: Get \"{address}/v1/peerings?details=\": tls: ");
-    let run = Run::default().directory(scratch.path());
+    let run = CliRunner::default().directory(scratch.path());
     for line in [line.to_vec(), [&line[..], &["-ca-file=ca.pem"]].concat()] {
         let outcome = run.consul(&line);
         assert_eq!(outcome.exit, 1);
@@ -250,7 +256,7 @@ fn https_rejects_untrusted_certificates_by_default() {
     }
     let run = run.variable("CONSUL_HTTP_SSL_VERIFY", "false");
     assert_eq!(run.consul(&line), success(NO_PEERINGS));
-    let outcome = Run::default().consul(&[&line[..], &["-ca-file=/no/such"]].concat());
+    let outcome = CliRunner::default().consul(&[&line[..], &["-ca-file=/no/such"]].concat());
     let text = "Error connecting to Consul agent: Error loading CA file /no/such: no such file or directory\n";
     assert_eq!(outcome, failure(1, text));
 }

@@ -2,21 +2,21 @@
 
 use serde_json::json;
 
-use crate::run::{Run, ScratchDir, failure, success};
+use crate::run::{CliRunner, ScratchDir, failure, success};
 use crate::server::{MockResponse, MockServer};
 
 const EXACT_PATH: &str = "/v1/connect/intentions/exact";
 const INTENTIONS_PATH: &str = "/v1/connect/intentions";
 
-fn intention(run: &Run, line: &[&str]) -> crate::run::Outcome {
+fn run_intention(run: &CliRunner, line: &[&str]) -> crate::run::Outcome {
     run.consul(&[&["intention"], line].concat())
 }
 
 #[test]
 fn creates_intention() {
     let server = MockServer::start(vec![MockResponse::post(INTENTIONS_PATH, json!({ "ID": "x" }))]);
-    let run = Run::against(&server);
-    let outcome = intention(&run, &["create", "-deny", "-meta", "a=b", "web", "n/db"]);
+    let run = CliRunner::against(&server);
+    let outcome = run_intention(&run, &["create", "-deny", "-meta", "a=b", "web", "n/db"]);
     assert_eq!(outcome, success("Created: web => n/db (deny)\n"));
     let body = json!({
         "SourceType": "consul", "Action": "deny", "SourceName": "web", "DestinationName": "db",
@@ -31,7 +31,7 @@ fn creates_intention() {
             "Error: Invalid intention source: input can contain at most two '/'",
         ),
     ] {
-        assert_eq!(intention(&run, line), failure(1, &format!("{text}\n")));
+        assert_eq!(run_intention(&run, line), failure(1, &format!("{text}\n")));
     }
 }
 
@@ -43,13 +43,13 @@ fn creates_intentions_from_files() {
     scratch.write("one.json", &row.to_string());
     let l7 = json!({ "SourceName": "a", "DestinationName": "b", "Permissions": [{}] });
     scratch.write("l7.json", &l7.to_string());
-    let run = Run::against(&server).directory(scratch.path()).stdin(&row.to_string());
-    let outcome = intention(&run, &["create", "-file", "one.json", "-"]);
+    let run = CliRunner::against(&server).directory(scratch.path()).stdin(&row.to_string());
+    let outcome = run_intention(&run, &["create", "-file", "one.json", "-"]);
     assert_eq!(outcome, success("Created: a => b (allow)\nCreated: a => b (allow)\n"));
     assert_eq!(server.requests()[0].json(), row);
     let text = "Error: cannot create L7 intention from file \"l7.json\" using this CLI; use 'consul \
                 config write' instead\n";
-    assert_eq!(intention(&run, &["create", "-file", "l7.json"]), failure(1, text));
+    assert_eq!(run_intention(&run, &["create", "-file", "l7.json"]), failure(1, text));
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn replaces_intention_only_with_replace_flag() {
         MockResponse::get(EXACT_PATH, row),
         MockResponse::put(EXACT_PATH, true),
     ]);
-    let outcome = intention(&Run::against(&server), &["create", "-replace", "a", "b"]);
+    let outcome = run_intention(&CliRunner::against(&server), &["create", "-replace", "a", "b"]);
     assert_eq!(outcome, success(""));
     assert_eq!(server.request_lines()[1], format!("PUT {EXACT_PATH}?destination=b&source=a"));
     let duplicate_server = MockServer::start(vec![MockResponse::new(
@@ -71,7 +71,7 @@ fn replaces_intention_only_with_replace_flag() {
     let text = "Error creating intention \"a => b (allow)\": Unexpected response code: 500 \
                 (duplicate intention found)\n";
     assert_eq!(
-        intention(&Run::against(&duplicate_server), &["create", "a", "b"]),
+        run_intention(&CliRunner::against(&duplicate_server), &["create", "a", "b"]),
         failure(1, text)
     );
 }
@@ -84,14 +84,14 @@ fn check_reports_result_in_exit_code() {
         MockResponse::get(check, json!({ "Allowed": false })),
         MockResponse::new("GET", check, 500, "no"),
     ]);
-    let run = Run::against(&server);
-    assert_eq!(intention(&run, &["check", "a", "b"]), success("Allowed\n"));
-    let denied = intention(&run, &["check", "a", "b"]);
+    let run = CliRunner::against(&server);
+    assert_eq!(run_intention(&run, &["check", "a", "b"]), success("Allowed\n"));
+    let denied = run_intention(&run, &["check", "a", "b"]);
     assert_eq!((denied.exit, denied.stdout.as_str()), (1, "Denied\n"));
     let text = "Error checking the connection: Unexpected response code: 500 (no)\n";
-    assert_eq!(intention(&run, &["check", "a", "b"]), failure(2, text));
+    assert_eq!(run_intention(&run, &["check", "a", "b"]), failure(2, text));
     let text = "Error: command requires exactly two arguments: src and dst\n";
-    assert_eq!(intention(&run, &["check", "a"]), failure(2, text));
+    assert_eq!(run_intention(&run, &["check", "a"]), failure(2, text));
     assert_eq!(
         server.request_lines()[0],
         format!("GET {check}?destination=b&source=a&source-type=consul")
@@ -105,16 +105,16 @@ fn match_lists_intentions_in_order() {
         |source: &str| json!({ "SourceName": source, "DestinationName": "db", "Action": "allow" });
     let response = json!({ "db": [row("web"), row("*")] });
     let server = MockServer::start(vec![MockResponse::get(path, response)]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let text = "web => db (allow)\n* => db (allow)\n";
-    assert_eq!(intention(&run, &["match", "db"]), success(text));
-    assert_eq!(intention(&run, &["match", "-source", "db"]), success(text));
+    assert_eq!(run_intention(&run, &["match", "db"]), success(text));
+    assert_eq!(run_intention(&run, &["match", "-source", "db"]), success(text));
     assert_eq!(
         server.request_lines(),
         [format!("GET {path}?by=destination&name=db"), format!("GET {path}?by=source&name=db")]
     );
     let text = "Error: only one of -source or -destination may be specified\n";
-    assert_eq!(intention(&run, &["match", "-source", "-destination", "x"]), failure(1, text));
+    assert_eq!(run_intention(&run, &["match", "-source", "-destination", "x"]), failure(1, text));
 }
 
 #[test]
@@ -127,16 +127,16 @@ fn gets_and_deletes_intention() {
         MockResponse::new("GET", "/v1/connect/intentions/nope", 404, ""),
         MockResponse::delete(EXACT_PATH, true),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let text = "Source:       web\nDestination:  db\nCreated At:   Monday, 01-Jan-01 00:00:00 UTC\n\
                 Permissions:\n[\n  {\n    \"Action\": \"allow\"\n  }\n]\n";
-    assert_eq!(intention(&run, &["get", "web", "db"]), success(text));
+    assert_eq!(run_intention(&run, &["get", "web", "db"]), success(text));
     let text = "Intention not found with ID \"nope\"\n";
-    assert_eq!(intention(&run, &["get", "nope"]), failure(1, text));
-    assert_eq!(intention(&run, &["delete", "web", "db"]), success("Intention deleted.\n"));
+    assert_eq!(run_intention(&run, &["get", "nope"]), failure(1, text));
+    assert_eq!(run_intention(&run, &["delete", "web", "db"]), success("Intention deleted.\n"));
     let text = "command requires exactly 1 or 2 arguments\n";
-    assert_eq!(intention(&run, &["get"]), failure(1, text));
-    assert_eq!(intention(&run, &["delete", "a", "b", "c"]), failure(1, text));
+    assert_eq!(run_intention(&run, &["get"]), failure(1, text));
+    assert_eq!(run_intention(&run, &["delete", "a", "b", "c"]), failure(1, text));
 }
 
 #[test]
@@ -149,8 +149,8 @@ fn creates_intention_with_peer_source() {
         MockResponse::new("POST", INTENTIONS_PATH, 500, "duplicate intention found: web => db"),
         MockResponse::put(EXACT_PATH, true),
     ]);
-    let run = Run::against(&server);
-    let create = || intention(&run, &["create", "peer:east/web", "db"]);
+    let run = CliRunner::against(&server);
+    let create = || run_intention(&run, &["create", "peer:east/web", "db"]);
     for _ in 0..2 {
         assert_eq!(create(), success("Created: web (peer east) => db (allow)\n"));
     }
@@ -164,7 +164,7 @@ fn creates_intention_with_peer_source() {
         format!("PUT {EXACT_PATH}?destination=db&source=peer%3Aeast%2Fweb")
     );
     assert_eq!(create().exit, 1);
-    let remote = intention(&run, &["create", "web", "peer:east/db"]);
+    let remote = run_intention(&run, &["create", "web", "peer:east/db"]);
     assert!(
         remote.exit == 1 && remote.stderr.contains("create the intention in that cluster"),
         "{remote:?}"
@@ -176,7 +176,7 @@ fn creates_intention_with_peer_source() {
 fn deleting_missing_intention_prints_notice() {
     let absent = MockResponse::new("GET", EXACT_PATH, 404, "Intention not found");
     let server = MockServer::start(vec![absent, MockResponse::delete(EXACT_PATH, true)]);
-    let outcome = intention(&Run::against(&server), &["delete", "web", "db"]);
+    let outcome = run_intention(&CliRunner::against(&server), &["delete", "web", "db"]);
     assert_eq!((outcome.exit, &*outcome.stdout), (0, ""));
     assert!(outcome.stderr.starts_with("No intention from \"web\" to \"db\" exists"));
 }

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::run::{Run, ScratchDir, failure, success};
+use crate::run::{CliRunner, ScratchDir, failure, success};
 use crate::server::{MockResponse, MockServer};
 
-fn row(key: &str, value: &str) -> serde_json::Value {
+fn kv_pair(key: &str, value: &str) -> serde_json::Value {
     json!({
         "LockIndex": 0, "Key": key, "Flags": 7, "Value": value, "CreateIndex": 10, "ModifyIndex": 11,
     })
@@ -15,8 +15,8 @@ fn put_server(written: bool) -> MockServer {
     MockServer::start(vec![MockResponse::put("/v1/kv/a/b", written)])
 }
 
-fn put(server: &MockServer, line: &[&str]) -> crate::run::Outcome {
-    Run::against(server).stdin("from stdin").consul(&[&["kv", "put"], line].concat())
+fn run_put(server: &MockServer, line: &[&str]) -> crate::run::Outcome {
+    CliRunner::against(server).stdin("from stdin").consul(&[&["kv", "put"], line].concat())
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn put_reads_value_from_argument_file_or_stdin() {
     ] {
         let server = put_server(true);
         let key = line.iter().find(|word| word.ends_with("a/b")).unwrap();
-        assert_eq!(put(&server, line), success(&format!("Success! Data written to: {key}\n")));
+        assert_eq!(run_put(&server, line), success(&format!("Success! Data written to: {key}\n")));
         let requests = server.requests();
         assert_eq!(requests[0].line, "PUT /v1/kv/a/b");
         assert_eq!(String::from_utf8_lossy(&requests[0].body), body);
@@ -53,7 +53,7 @@ fn put_sends_lock_and_cas_parameters() {
         (&["-release", "-session", "s"], "PUT /v1/kv/a/b?release=s", "Lock released on"),
     ] {
         let server = put_server(true);
-        let outcome = put(&server, &[line, &["a/b", "v"]].concat());
+        let outcome = run_put(&server, &[line, &["a/b", "v"]].concat());
         assert_eq!(outcome, success(&format!("Success! {message}: a/b\n")));
         assert_eq!(server.request_lines(), [request]);
     }
@@ -68,7 +68,7 @@ fn failed_put_reports_the_reason() {
         (&["-release", "-session=s"], "Did not release lock"),
     ] {
         let server = put_server(false);
-        let outcome = put(&server, &[line, &["a/b", "v"]].concat());
+        let outcome = run_put(&server, &[line, &["a/b", "v"]].concat());
         assert_eq!(outcome, failure(1, &format!("Error! {text}\n")));
     }
     let server = put_server(true);
@@ -78,15 +78,15 @@ fn failed_put_reports_the_reason() {
         (&["a", "b", "c"], "Too many arguments (expected 1 or 2, got 3)"),
         (&["k", "@/no/such"], "Failed to read file: open /no/such: no such file or directory"),
     ] {
-        assert_eq!(put(&server, line), failure(1, &format!("Error! {text}\n")));
+        assert_eq!(run_put(&server, line), failure(1, &format!("Error! {text}\n")));
     }
     assert_eq!(server.request_lines(), Vec::<String>::new());
 }
 
 #[test]
 fn get_prints_one_key_in_each_format() {
-    let server = MockServer::start(vec![MockResponse::get("/v1/kv/a", vec![row("a", "aGk=")])]);
-    let run = Run::against(&server);
+    let server = MockServer::start(vec![MockResponse::get("/v1/kv/a", vec![kv_pair("a", "aGk=")])]);
+    let run = CliRunner::against(&server);
     assert_eq!(run.consul(&["kv", "get", "/a"]), success("hi\n"));
     assert_eq!(run.consul(&["kv", "get", "-base64", "a"]), success("aGk=\n"));
     let detailed = "CreateIndex      10\nFlags            7\nKey              a\n\
@@ -100,26 +100,29 @@ fn get_prints_one_key_in_each_format() {
 
 #[test]
 fn get_prints_prefix_in_each_format() {
-    let rows = vec![row("a/x", "MQ=="), row("a/y", "Mg==")];
+    let rows = vec![kv_pair("a/x", "MQ=="), kv_pair("a/y", "Mg==")];
     let recurse = || MockResponse::get("/v1/kv/a/", rows.clone());
     let server = MockServer::start(vec![recurse(), recurse(), recurse()]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     assert_eq!(run.consul(&["kv", "get", "-recurse", "a/"]), success("a/x:1\na/y:2\n"));
     assert_eq!(run.consul(&["kv", "get", "-recurse", "-keys", "a/"]), success("a/x\na/y\n"));
     let detailed = run.consul(&["kv", "get", "-recurse", "-detailed", "a/"]).stdout;
     assert!(detailed.contains("Value            1\n\nCreateIndex"), "{detailed}");
     assert!(detailed.ends_with("Value            2\n"), "{detailed}");
     let keys = MockServer::start(vec![MockResponse::get("/v1/kv/a/", json!(["a/x", "a/y"]))]);
-    assert_eq!(Run::against(&keys).consul(&["kv", "get", "-keys", "a/"]), success("a/x\na/y\n"));
+    assert_eq!(
+        CliRunner::against(&keys).consul(&["kv", "get", "-keys", "a/"]),
+        success("a/x\na/y\n")
+    );
     assert_eq!(keys.request_lines(), ["GET /v1/kv/a/?keys=&separator=%2F"]);
     let empty_server = MockServer::start(vec![MockResponse::new("GET", "/v1/kv/", 404, "")]);
-    assert_eq!(Run::against(&empty_server).consul(&["kv", "get", "-recurse"]), success(""));
+    assert_eq!(CliRunner::against(&empty_server).consul(&["kv", "get", "-recurse"]), success(""));
 }
 
 #[test]
 fn deletes_keys_and_prefixes() {
     let server = MockServer::start(vec![MockResponse::delete("/v1/kv/a", true)]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     assert_eq!(run.consul(&["kv", "delete", "a"]), success("Success! Deleted key: a\n"));
     assert_eq!(
         run.consul(&["kv", "delete", "-recurse", "a"]),
@@ -129,7 +132,13 @@ fn deletes_keys_and_prefixes() {
     let cas_failure_server = MockServer::start(vec![MockResponse::delete("/v1/kv/a", false)]);
     let text = "Error! Did not delete key a: CAS failed\n";
     assert_eq!(
-        Run::against(&cas_failure_server).consul(&["kv", "delete", "-cas", "-modify-index=2", "a"]),
+        CliRunner::against(&cas_failure_server).consul(&[
+            "kv",
+            "delete",
+            "-cas",
+            "-modify-index=2",
+            "a"
+        ]),
         failure(1, text)
     );
     assert_eq!(run.consul(&["kv", "delete"]), failure(1, "Error! Missing KEY argument\n"));
@@ -139,13 +148,13 @@ fn deletes_keys_and_prefixes() {
 
 #[test]
 fn export_and_import_round_trip() {
-    let rows = vec![row("a/x", "MQ=="), row("a/d/", "")];
+    let rows = vec![kv_pair("a/x", "MQ=="), kv_pair("a/d/", "")];
     let server = MockServer::start(vec![
         MockResponse::get("/v1/kv/a", rows),
         MockResponse::put("/v1/kv/p/a/x", true),
         MockResponse::put("/v1/kv/p/a/d/", true),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let export = run.consul(&["kv", "export", "a"]).stdout;
     let text = "[\n\t{\n\t\t\"key\": \"a/x\",\n\t\t\"flags\": 7,\n\t\t\"value\": \"MQ==\"\n\t},\n";
     assert!(export.starts_with(text), "{export}");
@@ -160,7 +169,7 @@ fn export_and_import_round_trip() {
 fn imports_api_response_without_normalizing_keys() {
     let puts = ["/v1/kv/a/%2Fb", "/v1/kv/%2Fv9/", "/v1/kv/%2E%2E/x"];
     let server = MockServer::start(puts.map(|path| MockResponse::put(path, true)).into());
-    let mut rows = [row("a//b", "MQ=\r\n=\n"), row("/v9/", ""), row("../x", "Mg==")];
+    let mut rows = [kv_pair("a//b", "MQ=\r\n=\n"), kv_pair("/v9/", ""), kv_pair("../x", "Mg==")];
     rows[1]["Value"] = json!(null);
     // UTF-16 with a BOM, as PowerShell writes it.
     let text = json!(rows).to_string();
@@ -168,7 +177,7 @@ fn imports_api_response_without_normalizing_keys() {
     let bytes: Vec<u8> =
         "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
     std::fs::write(scratch.path().join("kv.json"), bytes).unwrap();
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let imported = run.consul(&["kv", "import", "@kv.json"]);
     assert_eq!(imported, success("Imported: a//b\nImported: /v9/\nImported: ../x\n"));
     let requests = server.requests();
@@ -179,14 +188,14 @@ fn imports_api_response_without_normalizing_keys() {
 
 #[test]
 fn export_preserves_namespace() {
-    let mut pair = row("a", "MQ==");
+    let mut pair = kv_pair("a", "MQ==");
     pair["Namespace"] = json!("team");
     let server = MockServer::start(vec![
         MockResponse::get("/v1/kv/", vec![pair]),
         MockResponse::put("/v1/kv/a", true),
     ]);
-    let export = Run::against(&server).consul(&["kv", "export"]).stdout;
-    let run = Run::against(&server).variable("CONSUL_NAMESPACE", "other").stdin(&export);
+    let export = CliRunner::against(&server).consul(&["kv", "export"]).stdout;
+    let run = CliRunner::against(&server).variable("CONSUL_NAMESPACE", "other").stdin(&export);
     assert_eq!(run.consul(&["kv", "import", "-"]).exit, 0);
     assert_eq!(server.request_lines()[1], "PUT /v1/kv/a?flags=7&ns=team");
 }
@@ -198,7 +207,7 @@ fn failed_import_keeps_earlier_output() {
         MockResponse::new("PUT", "/v1/kv/b", 413, "too large"),
     ]);
     let data = json!([{ "key": "a" }, { "key": "b", "value": "MQ==" }]).to_string();
-    let outcome = Run::against(&server).consul(&["kv", "import", &data]);
+    let outcome = CliRunner::against(&server).consul(&["kv", "import", &data]);
     assert_eq!((outcome.exit, outcome.stdout.as_str()), (1, "Imported: a\n"));
     let text = "Error! Failed writing data for key b: Unexpected response code: 413 (too large)\n";
     assert_eq!(outcome.stderr, text);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use auth::{Method, SignedRequest};
 use serde_json::json;
 
-use crate::run::{Run, ScratchDir, failure};
+use crate::run::{CliRunner, ScratchDir, failure};
 use crate::server::{MockResponse, MockServer};
 
 const IDENTITY: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult>\
@@ -23,7 +23,7 @@ fn missing_headers(request: &SignedRequest) -> Vec<String> {
     signed.split(';').map(str::to_owned).filter(|name| !present.contains(name)).collect()
 }
 
-fn login(run: &Run, sts: &str, extra_args: &[&str]) -> crate::run::Outcome {
+fn login(run: &CliRunner, sts: &str, extra_args: &[&str]) -> crate::run::Outcome {
     let line = "login -method m -token-sink-file sink -aws-auto-bearer-token -aws-include-entity \
                 -aws-access-key-id AKIDEXAMPLE -aws-secret-access-key hunter2 \
                 -aws-server-id-header-value here -aws-sts-endpoint";
@@ -40,7 +40,7 @@ fn signed_get_role_request_is_readable_by_auth_method() {
         MockResponse::post("/v1/acl/login", json!({"SecretID": "s"})),
     ]);
     let sts = format!("http://{}/sts", server.address);
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let outcome = login(&run, &sts, &["-aws-region", "eu-west-1"]);
     assert_eq!((outcome.exit, &*outcome.stderr), (0, ""));
     let requests = server.requests();
@@ -61,7 +61,7 @@ fn signed_get_role_request_is_readable_by_auth_method() {
     };
     let bearer = requests[1].json()["BearerToken"].as_str().unwrap().to_owned();
     assert!(!bearer.contains("hunter2"));
-    let (identity, entity) = settings.requests(&bearer).unwrap();
+    let (identity, entity) = settings.decode_requests(&bearer).unwrap();
     let entity = entity.unwrap();
     assert_eq!((missing_headers(&identity), missing_headers(&entity)), (vec![], vec![]));
     assert_eq!(entity.url, "https://iam.amazonaws.com/");
@@ -75,7 +75,7 @@ fn login_fails_on_sts_error_or_missing_region() {
     let scratch = ScratchDir::new("login-aws-refused");
     let server =
         MockServer::start(vec![MockResponse::new("POST", "/sts/", 403, "<Error>no</Error>")]);
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let sts = format!("http://{}/sts", server.address);
     let text = "Error with aws-iam auth method: failed to get the caller's identity: \
                 Unexpected response code: 403 (<Error>no</Error>)\n";

@@ -1,10 +1,10 @@
 //! Credential sources of `consul login -aws-auto-bearer-token`. Every endpoint is a mock on
-//! loopback; `Run` disables the metadata service unless a test points it at a mock.
+//! loopback; `CliRunner` disables the metadata service unless a test points it at a mock.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
-use crate::run::{Run, ScratchDir};
+use crate::run::{CliRunner, ScratchDir};
 use crate::server::{MockResponse, MockServer};
 
 const ROLES_PATH: &str = "/latest/meta-data/iam/security-credentials/";
@@ -25,7 +25,7 @@ impl Fixture {
     /// headers, or stderr on failure.
     fn log_in(&self, variables: &[(&str, &str)]) -> Result<String, String> {
         let url = format!("http://{}", self.server.address);
-        let mut run = Run::against(&self.server)
+        let mut run = CliRunner::against(&self.server)
             .directory(self.scratch.path())
             .variable("AWS_REGION", "eu-west-1")
             .variable("AWS_ENDPOINT_URL_STS", &format!("{url}/sts"))

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::run::{Run, failure, success};
+use crate::run::{CliRunner, failure, success};
 use crate::server::{MockResponse, MockServer};
 
 #[test]
@@ -11,7 +11,7 @@ fn toggles_node_and_service_maintenance() {
         MockResponse::new("PUT", "/v1/agent/maintenance", 200, ""),
         MockResponse::new("PUT", "/v1/agent/service/maintenance/web-1", 200, ""),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let outcome = run.consul(&["maint", "-enable", "-reason=new disks"]);
     assert_eq!(outcome, success("Node maintenance is now enabled\n"));
     let outcome = run.consul(&["maint", "-disable", "-service=web-1"]);
@@ -39,7 +39,7 @@ fn lists_node_and_services_in_maintenance() {
         ),
     ]);
     let text = "Node:\n  Name:   n1\n  Reason: why\n\nService:\n  ID:     web-1\n  Reason: why\n\n";
-    assert_eq!(Run::against(&server).consul(&["maint"]), success(text));
+    assert_eq!(CliRunner::against(&server).consul(&["maint"]), success(text));
 }
 
 #[test]
@@ -49,6 +49,6 @@ fn rejects_conflicting_flags() {
         (&["maint", "-disable", "-reason=x"], "Reason may only be provided with -enable"),
         (&["maint", "-service=x"], "Service requires either -enable or -disable"),
     ] {
-        assert_eq!(Run::default().consul(line), failure(1, &format!("{text}\n")));
+        assert_eq!(CliRunner::default().consul(line), failure(1, &format!("{text}\n")));
     }
 }

@@ -1,6 +1,6 @@
 //! `consul join` and `consul force-leave`.
 
-use crate::run::{Run, failure, success};
+use crate::run::{CliRunner, failure, success};
 use crate::server::{MockResponse, MockServer};
 
 #[test]
@@ -9,7 +9,7 @@ fn join_succeeds_if_one_address_responds() {
         MockResponse::new("PUT", "/v1/agent/join/a", 500, "no"),
         MockResponse::new("PUT", "/v1/agent/join/b", 200, ""),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let joined = run.consul(&["join", "-wan", "a", "b"]);
     assert_eq!(joined.stdout, "Successfully joined cluster by contacting 1 nodes.\n");
     let join_error = "Error joining address 'a': Unexpected response code: 500 (no)\n";
@@ -28,7 +28,7 @@ fn join_succeeds_if_one_address_responds() {
 fn force_leave_takes_exactly_one_node() {
     let path = "/v1/agent/force-leave/old";
     let server = MockServer::start(vec![MockResponse::new("PUT", path, 200, "")]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     assert_eq!(run.consul(&["force-leave", "-prune", "old"]), success(""));
     assert_eq!(server.request_lines(), ["PUT /v1/agent/force-leave/old?prune=1"]);
     let too_many_nodes = failure(1, "A single node name must be specified to force leave.\n");

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use crate::run::{Run, failure, success};
+use crate::run::{CliRunner, failure, success};
 use crate::server::{MockResponse, MockServer};
 
-fn autopilot() -> serde_json::Value {
+fn autopilot_config() -> serde_json::Value {
     json!({
         "CleanupDeadServers": true, "LastContactThreshold": "200ms", "MaxTrailingLogs": 250, "MinQuorum": 0,
         "ServerStabilizationTime": "10s", "RedundancyZoneTag": "", "DisableUpgradeMigration": false,
@@ -13,15 +13,15 @@ fn autopilot() -> serde_json::Value {
     })
 }
 
-const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
+const AUTOPILOT_CONFIG_PATH: &str = "/v1/operator/autopilot/configuration";
 
 #[test]
 fn autopilot_set_config_changes_only_given_settings() {
     let server = MockServer::start(vec![
-        MockResponse::get(CONFIGURATION, autopilot()),
-        MockResponse::put(CONFIGURATION, true),
+        MockResponse::get(AUTOPILOT_CONFIG_PATH, autopilot_config()),
+        MockResponse::put(AUTOPILOT_CONFIG_PATH, true),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let output = "CleanupDeadServers = true\nLastContactThreshold = 200ms\nMaxTrailingLogs = 250\n\
                  MinQuorum = 0\nServerStabilizationTime = 10s\nRedundancyZoneTag = \"\"\n\
                  DisableUpgradeMigration = false\nUpgradeVersionTag = \"\"\n";
@@ -32,7 +32,7 @@ fn autopilot_set_config_changes_only_given_settings() {
     assert_eq!(run.consul(&line), success("Configuration updated!\n"));
     let requests = server.requests();
     let last = requests.last().unwrap();
-    assert_eq!(last.line, format!("PUT {CONFIGURATION}?cas=7"));
+    assert_eq!(last.line, format!("PUT {AUTOPILOT_CONFIG_PATH}?cas=7"));
     let sent: serde_json::Value = serde_json::from_slice(&last.body).unwrap();
     assert_eq!((&sent["MinQuorum"], &sent["CleanupDeadServers"]), (&3.into(), &false.into()));
     assert_eq!(sent["DisableUpgradeMigration"], true);
@@ -44,10 +44,10 @@ fn autopilot_set_config_changes_only_given_settings() {
     );
 
     let cas_failure_server = MockServer::start(vec![
-        MockResponse::get(CONFIGURATION, autopilot()),
-        MockResponse::put(CONFIGURATION, false),
+        MockResponse::get(AUTOPILOT_CONFIG_PATH, autopilot_config()),
+        MockResponse::put(AUTOPILOT_CONFIG_PATH, false),
     ]);
-    let outcome = Run::against(&cas_failure_server).consul(&line);
+    let outcome = CliRunner::against(&cas_failure_server).consul(&line);
     let message = "Configuration could not be atomically updated, please try again\n";
     assert_eq!((outcome.exit, &*outcome.stdout), (1, message));
 }
@@ -84,7 +84,7 @@ fn autopilot_state_prints_text_or_json() {
                 \x20     Last Index:      27\n\
                 \x20     Meta\n\
                 \x20        \"a\": \"b\"\n\n";
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     assert_eq!(run.consul(&["operator", "autopilot", "state"]), success(page));
     let json = run.consul(&["operator", "autopilot", "state", "-format=json"]);
     assert!(json.stdout.starts_with("{\n    \"Healthy\": true,"), "{json:?}");
@@ -96,7 +96,7 @@ fn raft_removes_peer_and_transfers_leadership() {
         MockResponse::new("DELETE", "/v1/operator/raft/peer", 200, ""),
         MockResponse::post("/v1/operator/raft/transfer-leader", json!({"Success": true})),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let removed = run.consul(&["operator", "raft", "remove-peer", "-id=x"]);
     assert_eq!(removed, success("Removed peer with id \"x\"\n"));
     assert_eq!(run.consul(&["operator", "raft", "transfer-leader"]), success("Success\n"));
@@ -116,7 +116,7 @@ fn usage_prints_three_tables() {
         "BillableServiceInstances": 3,
     }}});
     let server = MockServer::start(vec![MockResponse::get("/v1/operator/usage", usage)]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let billable = "Billable Service Instances Total: 3\ndc1 Billable Service Instances: 3\n\n\
                     Billable Services\nServices      Service instances\n4             3\n\n\n\
                     Nodes\nDatacenter      Count\ndc1             2\n\nTotal           2\n\n\n";
@@ -144,7 +144,7 @@ fn keyring_lists_installs_and_removes_keys() {
         MockResponse::new("POST", PATH, 200, ""),
         MockResponse::new("DELETE", PATH, 500, "1 error occurred:\n\t* no\n\n"),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let listed = "==> Gathering installed encryption keys...\n\nWAN:\n  a= [3/3]\n  b= [1/3]\n\n\
                   dc1 (LAN):\n  a= [4/4]\n  b= [1/4]\n";
     assert_eq!(run.consul(&["keyring", "-list"]), success(listed));
@@ -166,7 +166,7 @@ fn event_is_fired_with_filters() {
         "/v1/event/fire/deploy",
         json!({"ID": "2-2", "Name": "deploy"}),
     )]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let fired = run.consul(&["event", "-name=deploy", "-service=web", "-tag=v1", "8"]);
     assert_eq!(fired, success("Event ID: 2-2\n"));
     let requests = server.requests();
@@ -183,7 +183,7 @@ fn event_is_fired_with_filters() {
 
 #[test]
 fn exec_rejects_missing_command() {
-    let run = Run::default();
+    let run = CliRunner::default();
     let no_command = run.consul(&["exec"]);
     assert!(
         no_command.stderr.starts_with("Must specify a command to execute\n\nUsage: "),

@@ -3,10 +3,10 @@
 
 use serde_json::{Value, json};
 
-use crate::run::{Run, ScratchDir, failure, success};
+use crate::run::{CliRunner, ScratchDir, failure, success};
 use crate::server::{MockResponse, MockServer};
 
-fn establish(run: &Run, line: &[&str]) -> crate::run::Outcome {
+fn run_establish(run: &CliRunner, line: &[&str]) -> crate::run::Outcome {
     run.consul(&[&["peering", "establish"], line].concat())
 }
 
@@ -27,7 +27,7 @@ fn establish_waits_for_the_stream() {
         state("ACTIVE"),
     ]);
     let line = ["-name", "c", "-partition", "p", "-peering-token", "abc="];
-    assert_eq!(establish(&Run::against(&server), &line).exit, 0);
+    assert_eq!(run_establish(&CliRunner::against(&server), &line).exit, 0);
     assert_eq!(server.request_lines()[1..], ["GET /v1/peering/c?partition=p"; 3]);
 }
 
@@ -35,10 +35,10 @@ fn establish_waits_for_the_stream() {
 fn token_path_without_at_sign_is_rejected() {
     let scratch = ScratchDir::new("forgotten-sign");
     scratch.write("token.txt", "abc=\n");
-    let run = Run::default().directory(scratch.path());
+    let run = CliRunner::default().directory(scratch.path());
     let text = "Error reading the peering token: token.txt is a file; to read the token from it, \
                 write @token.txt\n";
-    let outcome = establish(&run, &["-name", "n", "-peering-token", "token.txt"]);
+    let outcome = run_establish(&run, &["-name", "n", "-peering-token", "token.txt"]);
     assert_eq!(outcome, failure(1, text));
 }
 
@@ -47,7 +47,7 @@ fn list_of_all_partitions_has_partition_column() {
     let row = |partition: &str| json!({ "ID": "i", "Name": "c", "State": "ACTIVE", "Partition": partition });
     let rows = json!([row("team"), row("default")]);
     let server = MockServer::start(vec![MockResponse::get("/v1/peerings", rows)]);
-    let outcome = Run::against(&server).consul(&["peering", "list", "-partition", "*"]);
+    let outcome = CliRunner::against(&server).consul(&["peering", "list", "-partition", "*"]);
     let text = "Name  Partition  State   Imported Svcs  Exported Svcs  Meta\n\
                 c     default    ACTIVE  0              0              \n\
                 c     team       ACTIVE  0              0              \n";
@@ -58,10 +58,10 @@ fn list_of_all_partitions_has_partition_column() {
 #[test]
 fn establish_sends_token_name_and_metadata() {
     let server = MockServer::start(vec![MockResponse::post("/v1/peering/establish", json!({}))]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let line = ["-name", "cluster-01", "-peering-token", "abc=", "-meta", "a=b=c"];
     assert_eq!(
-        establish(&run, &line),
+        run_establish(&run, &line),
         success("Successfully established peering connection with cluster-01\n")
     );
     let body = json!({ "PeerName": "cluster-01", "PeeringToken": "abc=", "Meta": { "a": "b=c" } });
@@ -75,17 +75,17 @@ fn establish_reads_token_from_stdin_or_file() {
     scratch.write("bare.txt", "abc=\n");
     let file = json!({ "PeerName": "cluster-01", "PeeringToken": "abc=", "Partition": "team" });
     scratch.write("peering_token.json", &file.to_string());
-    let run = Run::against(&server).directory(scratch.path()).stdin(" abc=\n");
+    let run = CliRunner::against(&server).directory(scratch.path()).stdin(" abc=\n");
     let expected = json!({ "PeerName": "n", "PeeringToken": "abc=" });
     for token_arg in ["-", "@bare.txt"] {
-        assert_eq!(establish(&run, &["-name", "n", "-peering-token", token_arg]).exit, 0);
+        assert_eq!(run_establish(&run, &["-name", "n", "-peering-token", token_arg]).exit, 0);
         assert_eq!(last_body(&server), expected);
     }
     // The JSON form includes the peer name, but flags take precedence.
-    let outcome = establish(&run, &["-peering-token", "@peering_token.json"]);
+    let outcome = run_establish(&run, &["-peering-token", "@peering_token.json"]);
     assert_eq!(outcome, success("Successfully established peering connection with cluster-01\n"));
     assert_eq!(last_body(&server), file);
-    establish(&run, &["-name", "n", "-partition=p", "-peering-token", "@peering_token.json"]);
+    run_establish(&run, &["-name", "n", "-partition=p", "-peering-token", "@peering_token.json"]);
     let expected = json!({ "PeerName": "n", "PeeringToken": "abc=", "Partition": "p" });
     assert_eq!(last_body(&server), expected);
 }
@@ -93,7 +93,7 @@ fn establish_reads_token_from_stdin_or_file() {
 #[test]
 fn stray_token_argument_is_not_echoed() {
     let server = MockServer::start(vec![]);
-    let outcome = establish(&Run::against(&server), &["-name", "west", "eyJhunter2"]);
+    let outcome = run_establish(&CliRunner::against(&server), &["-name", "west", "eyJhunter2"]);
     assert_eq!(outcome.exit, 1);
     assert!(
         outcome.stderr.contains("ignoring the positional arguments")
@@ -106,7 +106,7 @@ fn reports_missing_or_invalid_token_input() {
     let scratch = ScratchDir::new("bad-tokens");
     scratch.write("empty.txt", "\n");
     scratch.write("broken.json", "{\"PeeringToken\": \"s3cret\"");
-    let run = Run::default().directory(scratch.path());
+    let run = CliRunner::default().directory(scratch.path());
     for (line, stderr) in [
         (&["-name", "n"][..], "Missing the required -peering-token flag\n"),
         (&["-peering-token", "x"], "Missing the required -name flag\n"),
@@ -124,7 +124,7 @@ fn reports_missing_or_invalid_token_input() {
             "Error reading the peering token: invalid JSON (line 1, column 25)\n",
         ),
     ] {
-        assert_eq!(establish(&run, line), failure(1, stderr));
+        assert_eq!(run_establish(&run, line), failure(1, stderr));
     }
 }
 
@@ -142,14 +142,14 @@ fn establish_error_includes_agent_message() {
     let text = format!(
         "Error establishing peering for n: Unexpected response code: 500 ({agent_error})\n"
     );
-    assert_eq!(establish(&Run::against(&server), &line), failure(1, &text));
+    assert_eq!(run_establish(&CliRunner::against(&server), &line), failure(1, &text));
 }
 
 #[test]
 fn generate_token_sends_all_flags() {
     let response = json!({ "PeeringToken": "abc=" });
     let server = MockServer::start(vec![MockResponse::post("/v1/peering/token", response)]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let line = [
         "peering",
         "generate-token",
@@ -181,7 +181,7 @@ fn generate_token_warning_goes_to_stderr() {
     let response = json!({ "PeeringToken": "abc=" });
     let response =
         MockResponse::post("/v1/peering/token", response).warning("the token names 10.0.0.5:8503");
-    let run = Run::against(&MockServer::start(vec![response]));
+    let run = CliRunner::against(&MockServer::start(vec![response]));
     for (format, stdout) in [("pretty", "abc=\n"), ("json", "{\"PeeringToken\":\"abc=\"}\n")] {
         let outcome = run.consul(&["peering", "generate-token", "-name=c", "-format", format]);
         let stderr = "Warning: the token names 10.0.0.5:8503\n".to_owned();
@@ -196,7 +196,7 @@ fn exported_services_prints_json_or_empty_line() {
         MockResponse::get("/v1/peering/c", peering(json!(["a", "b"]))),
         MockResponse::get("/v1/peering/c", peering(Value::Null)),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let line = ["peering", "exported-services", "-name", "c"];
     assert_eq!(
         run.consul(&[&line[..], &["-format=json"]].concat()),
@@ -211,13 +211,13 @@ fn delete_succeeds_without_read_permission() {
         MockResponse::new("GET", "/v1/peering/c", 403, "Permission denied"),
         MockResponse::new("DELETE", "/v1/peering/c", 200, ""),
     ]);
-    let outcome = Run::against(&server).consul(&["peering", "delete", "-name", "c"]);
+    let outcome = CliRunner::against(&server).consul(&["peering", "delete", "-name", "c"]);
     assert_eq!(outcome, success("Successfully submitted peering connection, c, for deletion\n"));
 }
 
 #[test]
 fn help_does_not_suggest_deletion_as_a_fix() {
-    let help = Run::default().consul(&["peering", "-h"]).stdout;
+    let help = CliRunner::default().consul(&["peering", "-h"]).stdout;
     let (before, remedies) = help.split_once("To diagnose a problem").unwrap();
     assert!(before.contains("peering delete") && !remedies.contains("peering delete"), "{help}");
 }

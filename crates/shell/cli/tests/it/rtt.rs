@@ -2,23 +2,29 @@
 
 use serde_json::{Value, json};
 
-use crate::run::{Run, failure, success};
+use crate::run::{CliRunner, failure, success};
 use crate::server::{MockResponse, MockServer};
 
-fn row(node: &str, position: f64) -> Value {
+fn node_coordinate(node: &str, position: f64) -> Value {
     let vec = [position, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0];
     let coordinate = json!({"Vec": vec, "Error": 1.5, "Adjustment": 0, "Height": 0.0005});
     json!({"Node": node, "Segment": "", "Coord": coordinate})
 }
 
-fn server() -> MockServer {
+fn coordinate_server() -> MockServer {
     let datacenter =
         |name: &str, row: Value| json!({"Datacenter": name, "AreaID": "wan", "Coordinates": [row]});
     MockServer::start(vec![
-        MockResponse::get("/v1/coordinate/nodes", json!([row("n1", 0.0), row("n2", 0.002)])),
+        MockResponse::get(
+            "/v1/coordinate/nodes",
+            json!([node_coordinate("n1", 0.0), node_coordinate("n2", 0.002)]),
+        ),
         MockResponse::get(
             "/v1/coordinate/datacenters",
-            json!([datacenter("dc1", row("n1", 0.0)), datacenter("dc2", row("n1", 0.05))]),
+            json!([
+                datacenter("dc1", node_coordinate("n1", 0.0)),
+                datacenter("dc2", node_coordinate("n1", 0.05))
+            ]),
         ),
         MockResponse::get(
             "/v1/agent/self",
@@ -29,8 +35,8 @@ fn server() -> MockServer {
 
 #[test]
 fn estimates_lan_and_wan_round_trip_time() {
-    let server = server();
-    let run = Run::against(&server);
+    let server = coordinate_server();
+    let run = CliRunner::against(&server);
     let estimate = |text: &str| success(&format!("Estimated {text} coordinates)\n"));
     assert_eq!(run.consul(&["rtt", "N2", "n1"]), estimate("N2 <-> n1 rtt: 3.000 ms (using LAN"));
     assert_eq!(run.consul(&["rtt", "n2"]), estimate("n2 <-> n1 rtt: 3.000 ms (using LAN"));
@@ -40,8 +46,8 @@ fn estimates_lan_and_wan_round_trip_time() {
 
 #[test]
 fn reports_unknown_nodes_and_bad_arguments() {
-    let server = server();
-    let run = Run::against(&server);
+    let server = coordinate_server();
+    let run = CliRunner::against(&server);
     for (arguments, text) in [
         (&["rtt"][..], "One or two node names must be specified"),
         (&["rtt", "n1", "n3"], "Could not find a coordinate for node \"n3\""),
@@ -57,11 +63,12 @@ fn reports_unknown_nodes_and_bad_arguments() {
 
 #[test]
 fn uses_agent_coordinate_before_it_is_published() {
-    let agent_self = json!({"Config": {"NodeName": "n1"}, "Coord": row("n1", 0.0)["Coord"]});
+    let agent_self =
+        json!({"Config": {"NodeName": "n1"}, "Coord": node_coordinate("n1", 0.0)["Coord"]});
     let server = MockServer::start(vec![
-        MockResponse::get("/v1/coordinate/nodes", json!([row("n2", 0.002)])),
+        MockResponse::get("/v1/coordinate/nodes", json!([node_coordinate("n2", 0.002)])),
         MockResponse::get("/v1/agent/self", agent_self),
     ]);
     let estimate = success("Estimated n2 <-> n1 rtt: 3.000 ms (using LAN coordinates)\n");
-    assert_eq!(Run::against(&server).consul(&["rtt", "n2"]), estimate);
+    assert_eq!(CliRunner::against(&server).consul(&["rtt", "n2"]), estimate);
 }

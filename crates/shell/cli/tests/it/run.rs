@@ -20,13 +20,13 @@ pub(crate) struct Outcome {
 
 /// Builder for the environment that commands run in.
 #[derive(Clone, Default)]
-pub(crate) struct Run {
+pub(crate) struct CliRunner {
     variables: BTreeMap<String, String>,
     stdin: String,
     directory: PathBuf,
 }
 
-impl Run {
+impl CliRunner {
     /// Points commands at `server`.
     pub(crate) fn against(server: &MockServer) -> Self {
         Self::default().variable("CONSUL_HTTP_ADDR", &server.address)

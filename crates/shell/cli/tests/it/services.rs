@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::run::{Run, ScratchDir, failure, success};
+use crate::run::{CliRunner, ScratchDir, failure, success};
 use crate::server::{MockResponse, MockServer};
 
-fn bodies(server: &MockServer) -> Vec<Value> {
+fn request_bodies(server: &MockServer) -> Vec<Value> {
     server
         .requests()
         .iter()
@@ -29,12 +29,12 @@ fn registers_service_from_flags() {
         "-meta=k=v",
         "-tagged-address=wan=[::1]:9",
     ];
-    assert_eq!(Run::against(&server).consul(&line), success("Registered service: web\n"));
+    assert_eq!(CliRunner::against(&server).consul(&line), success("Registered service: web\n"));
     let body = json!({
         "Name": "web", "ID": "web-1", "Tags": ["a", "b"], "Port": 80, "Meta": { "k": "v" },
         "TaggedAddresses": { "wan": { "Address": "::1", "Port": 9 } },
     });
-    assert_eq!(bodies(&server), [body]);
+    assert_eq!(request_bodies(&server), [body]);
 }
 
 #[test]
@@ -49,14 +49,14 @@ fn registers_and_deregisters_services_from_files() {
                check { ttl = \"10s\" }\n connect { sidecar_service { } }\n}\n";
     scratch.write("web.hcl", web);
     scratch.write("db.json", r#"{"services": [{"name": "db", "port": 5432}]}"#);
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let outcome = run.consul(&["services", "register", "web.hcl", "db.json"]);
     assert_eq!(outcome, success("Registered service: web\nRegistered service: db\n"));
     let web = json!({
         "Name": "web", "Id": "web-1", "EnableTagOverride": true, "Check": { "Ttl": "10s" },
         "Connect": { "SidecarService": {} },
     });
-    assert_eq!(bodies(&server), [web, json!({ "Name": "db", "Port": 5432 })]);
+    assert_eq!(request_bodies(&server), [web, json!({ "Name": "db", "Port": 5432 })]);
     let outcome = run.consul(&["services", "deregister", "web.hcl", "db.json"]);
     assert_eq!(outcome, success("Deregistered service: web-1\nDeregistered service: db\n"));
 }
@@ -68,15 +68,15 @@ fn flags_merge_into_one_service_but_not_several() {
     let scratch = ScratchDir::new("services-flags");
     scratch.write("web.hcl", "service { name = \"web\" port = 80 meta { a = \"1\" } }");
     scratch.write("db.hcl", "service { name = \"db\" }");
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let flags = ["services", "register", "-meta=b=2", "-port=99", "web.hcl"];
     assert_eq!(run.consul(&flags), success("Registered service: web\n"));
     let body = json!({ "Name": "web", "Port": 99, "Meta": { "a": "1", "b": "2" } });
-    assert_eq!(bodies(&server), [body]);
+    assert_eq!(request_bodies(&server), [body]);
     let outcome = run.consul(&[&flags[..], &["db.hcl"]].concat());
     assert!(outcome.exit == 0 && outcome.stderr.contains("flags are ignored"), "{outcome:?}");
     let web = json!({ "Name": "web", "Port": 80, "Meta": { "a": "1" } });
-    let sent = bodies(&server);
+    let sent = request_bodies(&server);
     assert!(sent.len() == 3 && sent.contains(&web) && sent.contains(&json!({ "Name": "db" })));
 }
 
@@ -84,7 +84,7 @@ fn flags_merge_into_one_service_but_not_several() {
 fn misspelled_field_error_includes_position() {
     let scratch = ScratchDir::new("services-field");
     scratch.write("web.hcl", "service {\n  name = \"web\"\n  prot = 80\n}\n");
-    let run = Run::default().directory(scratch.path());
+    let run = CliRunner::default().directory(scratch.path());
     let outcome = run.consul(&["services", "register", "web.hcl"]);
     let located_error =
         "invalid config key service.prot (line 3, column 3; did you mean service.port?)";
@@ -101,7 +101,7 @@ fn export_prints_agent_warnings() {
         MockResponse::put("/v1/config", true).warning(warning),
     ]);
     let line = ["services", "export", "-name=weeb", "-consumer-peers=a"];
-    let outcome = Run::against(&server).consul(&line);
+    let outcome = CliRunner::against(&server).consul(&line);
     assert_eq!(outcome.stdout, "Successfully exported service \"weeb\" to cluster peers \"a\"\n");
     assert_eq!((outcome.exit, outcome.stderr), (0, format!("Warning: {warning}\n")));
 }
@@ -128,7 +128,7 @@ fn validates_service_arguments() {
             "Error: file f.txt has unknown extension; must be .hcl or .json, or config format must be set",
         ),
     ] {
-        let outcome = Run::default().consul(&[&["services"], line].concat());
+        let outcome = CliRunner::default().consul(&[&["services"], line].concat());
         assert_eq!(outcome, failure(1, &format!("{text}\n")));
     }
 }
@@ -146,7 +146,7 @@ fn export_preserves_entry_and_uses_cas() {
         MockResponse::put("/v1/config", true),
         MockResponse::put("/v1/config", false),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let line = ["services", "export", "-name=db", "-consumer-peers=a,b"];
     let text = "Successfully exported service \"db\" to cluster peers \"a,b\"\n";
     assert_eq!(run.consul(&line), success(text));
@@ -158,7 +158,7 @@ fn export_preserves_entry_and_uses_cas() {
         ],
         "Meta": { "k": "v" }, "CreateIndex": 5, "ModifyIndex": 9,
     });
-    assert_eq!(bodies(&server), [body]);
+    assert_eq!(request_bodies(&server), [body]);
     assert_eq!(server.request_lines()[1], "PUT /v1/config?cas=9");
     let text = "Config entry was changed during update. Please try again\n";
     assert_eq!(run.consul(&line), failure(1, text));
@@ -173,15 +173,15 @@ fn first_export_creates_the_entry() {
         MockResponse::put("/v1/config", true),
     ]);
     let line = ["services", "export", "-name=db", "-consumer-peers=a"];
-    assert_eq!(Run::against(&server).consul(&line).exit, 0);
+    assert_eq!(CliRunner::against(&server).consul(&line).exit, 0);
     assert_eq!(server.request_lines()[1], "PUT /v1/config?cas=0");
     let services = json!([{ "Name": "db", "Consumers": [{ "Peer": "a" }] }]);
     let body = json!({ "Kind": "exported-services", "Name": "default", "Services": services });
-    assert_eq!(bodies(&server), [body]);
+    assert_eq!(request_bodies(&server), [body]);
 
-    let run = Run::against(&server).variable("CONSUL_NAMESPACE", "team");
+    let run = CliRunner::against(&server).variable("CONSUL_NAMESPACE", "team");
     assert_eq!(run.consul(&line).exit, 0);
-    assert_eq!(bodies(&server)[1]["Services"][0]["Namespace"], "team");
+    assert_eq!(request_bodies(&server)[1]["Services"][0]["Namespace"], "team");
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn prints_exported_and_imported_services() {
             json!([{ "Service": "web", "SourcePeer": "east" }]),
         ),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let exported = |line: &[&str]| run.consul(&[&["services", "exported-services"], line].concat());
     assert_eq!(exported(&[]), success("Service  Consumer Peers\nweb      a\ndb       b\n"));
     let filtered = exported(&["-filter", "Consumers.Peers contains b"]);
@@ -215,7 +215,8 @@ fn config_write_and_delete_support_cas() {
         MockResponse::put("/v1/config", false),
         MockResponse::delete("/v1/config/exported-services/default", false),
     ]);
-    let run = Run::against(&server).stdin("Kind = \"exported-services\"\nName = \"default\"\n");
+    let run =
+        CliRunner::against(&server).stdin("Kind = \"exported-services\"\nName = \"default\"\n");
     let outcome = run.consul(&["config", "write", "-cas", "-modify-index=7", "-"]);
     let text = "Config entry not updated: exported-services/default\n";
     assert_eq!(outcome, failure(1, text));
@@ -247,7 +248,7 @@ fn validates_config_arguments() {
             "Cannot specify -modify-index without -cas",
         ),
     ] {
-        let outcome = Run::default().consul(&[&["config"], line].concat());
+        let outcome = CliRunner::default().consul(&[&["config"], line].concat());
         assert_eq!(outcome, failure(1, &format!("{text}\n")));
     }
 }
@@ -257,7 +258,7 @@ fn validate_checks_files_without_an_agent() {
     let scratch = ScratchDir::new("validate");
     scratch.write("good.hcl", "data_dir = \"data\"\ndatacenter = \"dc1\"\n");
     scratch.write("bad.json", r#"{"data_dir": "data", "nosuch": 1}"#);
-    let run = Run::default().directory(scratch.path());
+    let run = CliRunner::default().directory(scratch.path());
     assert_eq!(run.consul(&["validate", "good.hcl"]).stdout, "Configuration is valid!\n");
     assert_eq!(run.consul(&["validate", "-quiet", "good.hcl"]), success(""));
     let bad = run.consul(&["validate", "bad.json"]);

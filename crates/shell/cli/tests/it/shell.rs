@@ -2,16 +2,17 @@
 
 use std::fs;
 
-use crate::run::{Run, success};
+use crate::run::{CliRunner, success};
 
 #[test]
 fn completion_prints_candidates_without_running_command() {
-    let complete =
-        |line: &str| Run::default().variable("COMP_LINE", line).consul(&["consul", "m", "consul"]);
+    let complete = |line: &str| {
+        CliRunner::default().variable("COMP_LINE", line).consul(&["consul", "m", "consul"])
+    };
     assert_eq!(complete("consul m"), success("maint\nmembers\nmonitor\n"));
     assert_eq!(complete("consul leave "), success(""));
     let before_the_cursor =
-        Run::default().variable("COMP_LINE", "consul m x").variable("COMP_POINT", "8");
+        CliRunner::default().variable("COMP_LINE", "consul m x").variable("COMP_POINT", "8");
     assert_eq!(before_the_cursor.consul(&[]).stdout, "maint\nmembers\nmonitor\n");
 }
 
@@ -19,7 +20,7 @@ fn completion_prints_candidates_without_running_command() {
 fn install_adds_one_line_and_preserves_startup_files() {
     let home = tempfile::tempdir().unwrap();
     let path = |name: &str| home.path().join(name);
-    let run = Run::default().variable("HOME", home.path().to_str().unwrap());
+    let run = CliRunner::default().variable("HOME", home.path().to_str().unwrap());
     let no_shell_files = run.consul(&["-autocomplete-install"]);
     assert!(
         no_shell_files.exit == 1 && no_shell_files.stderr.starts_with("No ~/.bashrc, ~/.zshrc"),

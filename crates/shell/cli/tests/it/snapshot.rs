@@ -2,12 +2,12 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use crate::run::{Run, ScratchDir, failure, success};
+use crate::run::{CliRunner, ScratchDir, failure, success};
 use crate::server::{MockResponse, MockServer};
 use serde_json::json;
 
 /// Builds an archive with two KV entries.
-pub(crate) fn archive() -> Vec<u8> {
+pub(crate) fn sample_archive() -> Vec<u8> {
     let mut store = state::Store::default();
     for (index, key) in [(7, "app/a/1"), (8, "app/b")] {
         let command = json!({"KvPut": {"entry": {"Key": key}, "cas": null}});
@@ -24,10 +24,10 @@ pub(crate) fn archive() -> Vec<u8> {
     bytes
 }
 
-fn scratch(name: &str) -> (ScratchDir, Run) {
+fn scratch(name: &str) -> (ScratchDir, CliRunner) {
     let scratch = ScratchDir::new(name);
-    std::fs::write(scratch.path().join("a.snap"), archive()).unwrap();
-    let run = Run::default().directory(scratch.path());
+    std::fs::write(scratch.path().join("a.snap"), sample_archive()).unwrap();
+    let run = CliRunner::default().directory(scratch.path());
     (scratch, run)
 }
 
@@ -38,9 +38,9 @@ fn save_appends_node_and_status_to_file_name() {
         json!({"Config": {"NodeName": "a/b"}, "Stats": {"consul": {"leader": "true"}}});
     let server = MockServer::start(vec![
         MockResponse::get("/v1/agent/self", agent_self),
-        MockResponse::bytes("GET", "/v1/snapshot", &archive()).index(8),
+        MockResponse::bytes("GET", "/v1/snapshot", &sample_archive()).index(8),
     ]);
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let outcome = run.consul(&["snapshot", "save", "-append-filename=status,node", "b.snap"]);
     assert!(scratch.path().join("b-a_b-leader.snap").exists(), "{outcome:?}");
 }
@@ -51,15 +51,15 @@ fn save_verifies_and_writes_owner_only_file() {
     let agent_self = json!({"Config": {"Version": "1.22.0", "Datacenter": "east"}});
     let server = MockServer::start(vec![
         MockResponse::get("/v1/agent/self", agent_self),
-        MockResponse::bytes("GET", "/v1/snapshot", &archive()).index(8),
+        MockResponse::bytes("GET", "/v1/snapshot", &sample_archive()).index(8),
     ]);
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let saved = success("Saved and verified snapshot to index 8\n");
     assert_eq!(run.consul(&["snapshot", "save", "a.snap"]), saved);
     let line = ["snapshot", "save", "-append-filename=version,dc", "b.snap"];
     assert_eq!(run.consul(&line), saved);
     let path = scratch.path().join("b-1.22.0-east.snap");
-    assert_eq!(std::fs::read(&path).unwrap(), archive());
+    assert_eq!(std::fs::read(&path).unwrap(), sample_archive());
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let error_text =
         "Unknown value of -append-filename: \"host\"; use version, dc, node or status\n";
@@ -70,13 +70,13 @@ fn save_verifies_and_writes_owner_only_file() {
 #[test]
 fn truncated_download_keeps_existing_file() {
     let (scratch, _) = scratch("snapshot-broken");
-    let complete = archive();
+    let complete = sample_archive();
     let server = MockServer::start(vec![MockResponse::bytes(
         "GET",
         "/v1/snapshot",
         &complete[..complete.len() - 1],
     )]);
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let message =
         "Error verifying snapshot file: the archive is truncated: copy or save it again\n";
     assert_eq!(run.consul(&["snapshot", "save", "a.snap"]), failure(1, message));
@@ -90,11 +90,11 @@ fn restore_uploads_file_and_prints_warnings() {
     let server = MockServer::start(vec![
         MockResponse::new("PUT", "/v1/snapshot", 200, "").warning("2 rows left out"),
     ]);
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let outcome = run.consul(&["snapshot", "restore", "a.snap"]);
     assert_eq!((outcome.exit, &*outcome.stdout), (0, "Restored snapshot\n"));
     assert_eq!(outcome.stderr, "Warning: 2 rows left out\n");
-    assert_eq!(server.requests()[0].body, archive());
+    assert_eq!(server.requests()[0].body, sample_archive());
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn reports_missing_file() {
 #[test]
 fn consul_snapshots_use_consul_type_names_and_hide_secrets() {
     let archives = concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/state/tests/archives");
-    let run = Run::default().directory(archives.into());
+    let run = CliRunner::default().directory(archives.into());
     let output = run.consul(&["snapshot", "inspect", "1.22-accepts.snap"]).stdout;
     let rows: Vec<Vec<&str>> =
         output.lines().map(|line| line.split_whitespace().collect()).collect();

@@ -11,32 +11,32 @@ use std::{
 
 use cli::{Environment, report::Console};
 
-use crate::run::{Run, ScratchDir, failure, success};
+use crate::run::{CliRunner, ScratchDir, failure, success};
 use crate::server::{MockResponse, MockServer};
-use crate::snapshot::archive;
+use crate::snapshot::sample_archive;
 
-const SAVED: &str = "Saved and verified snapshot to index 8\n";
+const SAVED_MESSAGE: &str = "Saved and verified snapshot to index 8\n";
 
-fn named_pipe(scratch: &ScratchDir) -> PathBuf {
+fn create_named_pipe(scratch: &ScratchDir) -> PathBuf {
     let path = scratch.path().join("pipe");
     assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
     path
 }
 
 fn archive_response() -> MockResponse {
-    MockResponse::bytes("GET", "/v1/snapshot", &archive())
+    MockResponse::bytes("GET", "/v1/snapshot", &sample_archive())
 }
 
 #[test]
 fn save_writes_to_named_pipe_without_replacing_it() {
     let (scratch, server) =
         (ScratchDir::new("save-pipe"), MockServer::start(vec![archive_response()]));
-    let pipe = named_pipe(&scratch);
+    let pipe = create_named_pipe(&scratch);
     let reader = thread::spawn(move || fs::read(pipe).unwrap());
-    let run = Run::against(&server).directory(scratch.path());
-    assert_eq!(run.consul(&["snapshot", "save", "pipe"]), success(SAVED));
+    let run = CliRunner::against(&server).directory(scratch.path());
+    assert_eq!(run.consul(&["snapshot", "save", "pipe"]), success(SAVED_MESSAGE));
     assert!(scratch.path().join("pipe").symlink_metadata().unwrap().file_type().is_fifo());
-    assert_eq!(reader.join().unwrap(), archive());
+    assert_eq!(reader.join().unwrap(), sample_archive());
 }
 
 /// Uses a symlink, so that a regression would replace the link rather than the device.
@@ -46,7 +46,7 @@ fn save_fails_on_full_device_or_directory() {
     let (scratch, server) =
         (ScratchDir::new("save-device"), MockServer::start(vec![archive_response()]));
     std::os::unix::fs::symlink("/dev/full", scratch.path().join("full")).unwrap();
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let full = "Error writing snapshot file: full: No space left on device (os error 28)\n";
     assert_eq!(run.consul(&["snapshot", "save", "full"]), failure(1, full));
     assert!(scratch.path().join("full").is_symlink());
@@ -57,9 +57,10 @@ fn save_fails_on_full_device_or_directory() {
 #[test]
 fn inspect_reads_a_named_pipe() {
     let scratch = ScratchDir::new("inspect-pipe");
-    let pipe = named_pipe(&scratch);
-    let writer = thread::spawn(move || fs::write(pipe, archive()).unwrap());
-    let output = Run::default().directory(scratch.path()).consul(&["snapshot", "inspect", "pipe"]);
+    let pipe = create_named_pipe(&scratch);
+    let writer = thread::spawn(move || fs::write(pipe, sample_archive()).unwrap());
+    let output =
+        CliRunner::default().directory(scratch.path()).consul(&["snapshot", "inspect", "pipe"]);
     assert!(output.stdout.contains("\n kv         2 "), "{output:?}");
     writer.join().unwrap();
 }
@@ -69,8 +70,9 @@ fn save_prints_unrestorable_archive_warning() {
     let scratch = ScratchDir::new("save-warning");
     let server =
         MockServer::start(vec![archive_response().warning("this snapshot cannot be restored")]);
-    let saved = Run::against(&server).directory(scratch.path()).consul(&["snapshot", "save", "a"]);
-    assert_eq!((saved.exit, &*saved.stdout), (0, SAVED));
+    let saved =
+        CliRunner::against(&server).directory(scratch.path()).consul(&["snapshot", "save", "a"]);
+    assert_eq!((saved.exit, &*saved.stdout), (0, SAVED_MESSAGE));
     assert_eq!(saved.stderr, "Warning: this snapshot cannot be restored\n");
 }
 
@@ -81,7 +83,7 @@ fn restore_prints_each_warning_once() {
     let response =
         MockResponse::new("PUT", "/v1/snapshot", 200, "one\ntwo\nthree\n").warning("one");
     let server = MockServer::start(vec![response]);
-    let run = Run::against(&server).directory(scratch.path());
+    let run = CliRunner::against(&server).directory(scratch.path());
     let restored = run.consul(&["snapshot", "restore", "a.snap"]);
     assert_eq!(restored.stderr, "Warning: one\nWarning: two\nWarning: three\n");
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::run::Run;
+use crate::run::CliRunner;
 
-const CLIENT: &str =
+const CLIENT_FLAGS: &str =
     "http-addr token token-file ca-file ca-path client-cert client-key tls-server-name";
-const SERVER: &str = "datacenter stale";
-const TENANCY: &str = "namespace partition";
+const SERVER_FLAGS: &str = "datacenter stale";
+const TENANCY_FLAGS: &str = "namespace partition";
 
 /// Command path, shared flag groups (`C` client, `S` server, `M` namespace and partition, `P`
 /// partition only), and command-specific flags.
@@ -219,15 +219,15 @@ fn every_command_has_consul_flags() {
             command_flags.split(' ').filter(|name| !name.is_empty()).collect();
         for group in groups.chars() {
             expected.extend(match group {
-                'C' => CLIENT.split(' ').collect::<Vec<_>>(),
-                'S' => SERVER.split(' ').collect(),
-                'M' => TENANCY.split(' ').collect(),
+                'C' => CLIENT_FLAGS.split(' ').collect::<Vec<_>>(),
+                'S' => SERVER_FLAGS.split(' ').collect(),
+                'M' => TENANCY_FLAGS.split(' ').collect(),
                 _ => vec!["partition"],
             });
         }
         let mut line: Vec<&str> = path.split(' ').collect();
         line.push("-h");
-        let page = Run::default().consul(&line).stdout;
+        let page = CliRunner::default().consul(&line).stdout;
         let flags: BTreeSet<&str> = page
             .lines()
             .filter_map(|line| line.strip_prefix("  -"))
@@ -240,10 +240,10 @@ fn every_command_has_consul_flags() {
 
 #[test]
 fn flag_table_covers_every_command() {
-    let known: BTreeSet<&str> = EXPECTED_FLAGS
+    let covered: BTreeSet<&str> = EXPECTED_FLAGS
         .iter()
         .map(|(path, ..)| *path)
         .chain(WITHOUT_FLAGS.iter().copied())
         .collect();
-    assert_eq!(cli::commands().into_iter().collect::<BTreeSet<_>>(), known);
+    assert_eq!(cli::command_paths().into_iter().collect::<BTreeSet<_>>(), covered);
 }

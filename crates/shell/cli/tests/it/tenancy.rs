@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::run::{Run, failure, success};
+use crate::run::{CliRunner, failure, success};
 use crate::server::{MockResponse, MockServer};
 
 #[test]
@@ -13,7 +13,7 @@ fn creates_and_reads_namespace() {
         MockResponse::get("/v1/namespace/team-1", row),
         MockResponse::new("GET", "/v1/namespace/nope", 404, ""),
     ]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let line = ["namespace", "create", "-name", "team-1", "-description=Example", "-meta", "k=v"];
     let text = "Name: team-1\nDescription:\n   Example\nMeta:\n   k: v\n";
     assert_eq!(run.consul(&line), success(text));
@@ -31,7 +31,7 @@ fn creates_and_reads_namespace() {
 fn lists_partitions() {
     let rows = json!([{ "Name": "default", "Description": "Builtin" }, { "Name": "team-1" }]);
     let server = MockServer::start(vec![MockResponse::get("/v1/partitions", rows)]);
-    let run = Run::against(&server);
+    let run = CliRunner::against(&server);
     let text = "default:\n   Description:\n      Builtin\nteam-1:\n   Description:\n";
     assert_eq!(run.consul(&["partition", "list"]), success(text));
     let json = run.consul(&["partition", "list", "-format=json"]).stdout;
@@ -49,7 +49,7 @@ fn updates_writes_and_deletes() {
         MockResponse::put("/v1/partition/a", row),
         MockResponse::new("DELETE", "/v1/partition/a", 200, ""),
     ]);
-    let run = Run::against(&server).stdin("name = \"a\" description = \"b\"");
+    let run = CliRunner::against(&server).stdin("name = \"a\" description = \"b\"");
     let line = ["namespace", "update", "-name=a", "-merge-meta", "-meta=new=2"];
     assert_eq!(run.consul(&line).exit, 0);
     let body = json!({ "Name": "a", "Meta": { "new": "2", "old": "1" } });

@@ -4,11 +4,11 @@ use std::os::unix::fs::PermissionsExt;
 
 use base64::Engine as _;
 
-use crate::run::{Run, failure, success};
+use crate::run::{CliRunner, failure, success};
 
 #[test]
 fn keygen_returns_unique_32_byte_keys() {
-    let key = || Run::default().consul(&["keygen"]).stdout.trim().to_owned();
+    let key = || CliRunner::default().consul(&["keygen"]).stdout.trim().to_owned();
     let bytes = base64::engine::general_purpose::STANDARD.decode(key()).unwrap();
     assert_eq!(bytes.len(), 32);
     assert_ne!(key(), key());
@@ -17,7 +17,7 @@ fn keygen_returns_unique_32_byte_keys() {
 #[test]
 fn tls_uses_consul_file_names_and_never_overwrites() {
     let dir = tempfile::tempdir().unwrap();
-    let run = Run::default().directory(dir.path().to_owned());
+    let run = CliRunner::default().directory(dir.path().to_owned());
     let without_ca = run.consul(&["tls", "cert", "create", "-server"]);
     assert!(
         without_ca.stderr.ends_with("create one with `consul tls ca create`\n"),
@@ -51,7 +51,7 @@ fn tls_uses_consul_file_names_and_never_overwrites() {
 #[test]
 fn tls_rejects_invalid_flags_before_writing() {
     let dir = tempfile::tempdir().unwrap();
-    let run = Run::default().directory(dir.path().to_owned());
+    let run = CliRunner::default().directory(dir.path().to_owned());
     let kind_error = "Please provide either -server, -client, or -cli";
     for (line, text) in [
         (&["cert", "create"][..], kind_error),

@@ -47,10 +47,12 @@ patch release. Service `Ports`, token `Name`, `TokenNameFormat`, `OIDCClientUseP
 #[test]
 fn absent_list_names_only_missing_consul_features() {
     let implemented: BTreeSet<&str> =
-        http_api::endpoints().map(|(path, _)| path).chain(cli::commands()).collect();
-    let consul_names: BTreeSet<&str> =
-        lines(ENDPOINTS).filter_map(|line| line.split(' ').next()).chain(lines(COMMANDS)).collect();
-    for name in absent().keys() {
+        http_api::endpoints().map(|(path, _)| path).chain(cli::command_paths()).collect();
+    let consul_names: BTreeSet<&str> = data_lines(ENDPOINTS)
+        .filter_map(|line| line.split(' ').next())
+        .chain(data_lines(COMMANDS))
+        .collect();
+    for name in absent_reasons().keys() {
         assert!(
             consul_names.contains(name),
             "`{name}` in absent.txt is not a Consul endpoint or command"
@@ -60,12 +62,12 @@ fn absent_list_names_only_missing_consul_features() {
 }
 
 pub(crate) fn page(differences: &str) -> String {
-    let differs = |name: &str| subjects(differences).any(|subject| mentions(subject, name));
+    let differs = |name: &str| first_cells(differences).any(|subject| mentions(subject, name));
     let mut page = INTRODUCTION.to_owned();
 
     let implemented: BTreeMap<_, _> = http_api::endpoints().collect();
     page.push_str("\n## HTTP API\n\n| Endpoint | Methods | Status |\n| --- | --- | --- |\n");
-    for line in lines(ENDPOINTS) {
+    for line in data_lines(ENDPOINTS) {
         let (path, methods) = line.split_once(' ').unwrap();
         let consul_names: Vec<_> = methods.split(',').collect();
         let status = implemented.get(path).map(|our_methods| {
@@ -79,25 +81,26 @@ pub(crate) fn page(differences: &str) -> String {
         let methods = consul_names.join(", ");
         writeln!(page, "| `{path}` | {methods} | {} |", status_cell(path, status)).unwrap();
     }
-    let consul_names: BTreeSet<_> = lines(ENDPOINTS).filter_map(|l| l.split(' ').next()).collect();
+    let consul_names: BTreeSet<_> =
+        data_lines(ENDPOINTS).filter_map(|l| l.split(' ').next()).collect();
     let proconsul_only =
         implemented.keys().filter(|path| !consul_names.contains(*path) && **path != "/");
-    writeln!(page, "\nOnly in Proconsul: {}.", quoted(proconsul_only)).unwrap();
+    writeln!(page, "\nOnly in Proconsul: {}.", join_as_code(proconsul_only)).unwrap();
 
-    let implemented: BTreeSet<_> = cli::commands().into_iter().collect();
+    let implemented: BTreeSet<_> = cli::command_paths().into_iter().collect();
     page.push_str("\n## Commands\n\n| Command | Status |\n| --- | --- |\n");
-    for command in lines(COMMANDS) {
+    for command in data_lines(COMMANDS) {
         let status = implemented
             .contains(command)
             .then(|| (differs(&format!("consul {command}")), Vec::new()));
         writeln!(page, "| `{command}` | {} |", status_cell(command, status)).unwrap();
     }
-    let consul_names: BTreeSet<_> = lines(COMMANDS).collect();
+    let consul_names: BTreeSet<_> = data_lines(COMMANDS).collect();
     let is_group =
         |path: &str| implemented.iter().any(|other| other.starts_with(&format!("{path} ")));
     let proconsul_only =
         implemented.iter().filter(|path| !consul_names.contains(*path) && !is_group(path));
-    writeln!(page, "\nOnly in Proconsul: {}.", quoted(proconsul_only)).unwrap();
+    writeln!(page, "\nOnly in Proconsul: {}.", join_as_code(proconsul_only)).unwrap();
 
     write_settings(&mut page);
     page.push_str(NEWER_FIELDS);
@@ -129,11 +132,11 @@ fn write_settings(page: &mut String) {
     }
 }
 
-/// Returns the status cell of an endpoint or command: `absent` with the reason, or `same` or
+/// Returns the status cell of an endpoint or command: `absent_reasons` with the reason, or `same` or
 /// `differs` followed by any extra methods.
 fn status_cell(name: &str, implemented: Option<(bool, Vec<String>)>) -> String {
     let Some((differs, extra)) = implemented else {
-        let reason = absent().get(name).copied();
+        let reason = absent_reasons().get(name).copied();
         return format!(
             "**absent**: {}",
             reason.unwrap_or_else(|| panic!(
@@ -148,12 +151,12 @@ fn status_cell(name: &str, implemented: Option<(bool, Vec<String>)>) -> String {
     status
 }
 
-fn absent() -> BTreeMap<&'static str, &'static str> {
-    lines(ABSENT).map(|line| line.split_once(": ").unwrap()).collect()
+fn absent_reasons() -> BTreeMap<&'static str, &'static str> {
+    data_lines(ABSENT).map(|line| line.split_once(": ").unwrap()).collect()
 }
 
 /// Yields the first cell of each table row.
-fn subjects(differences: &str) -> impl Iterator<Item = &str> {
+fn first_cells(differences: &str) -> impl Iterator<Item = &str> {
     differences.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next())
 }
 
@@ -169,10 +172,10 @@ fn mentions(text: &str, name: &str) -> bool {
     })
 }
 
-fn quoted<'a>(names: impl Iterator<Item = &'a &'a str>) -> String {
+fn join_as_code<'a>(names: impl Iterator<Item = &'a &'a str>) -> String {
     names.map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
 }
 
-fn lines(text: &'static str) -> impl Iterator<Item = &'static str> {
+fn data_lines(text: &'static str) -> impl Iterator<Item = &'static str> {
     text.lines().filter(|line| !line.starts_with('#') && !line.is_empty())
 }

@@ -12,24 +12,24 @@ use std::path::{Path, PathBuf};
 fn pages() -> [(&'static str, String); 4] {
     [
         ("cli.md", cli::reference()),
-        ("compatibility.md", compatibility::page(&read("differences.md"))),
+        ("compatibility.md", compatibility::page(&read_page("differences.md"))),
         ("configuration.md", config::reference()),
         ("metrics.md", metrics_page::page()),
     ]
 }
 
-fn path(name: &str) -> PathBuf {
+fn page_path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference").join(name)
 }
 
-fn read(name: &str) -> String {
-    fs::read_to_string(path(name)).unwrap_or_default()
+fn read_page(name: &str) -> String {
+    fs::read_to_string(page_path(name)).unwrap_or_default()
 }
 
 #[test]
 fn generated_pages_are_up_to_date() {
     let stale: Vec<_> =
-        pages().into_iter().filter(|(name, page)| read(name) != *page).map(|p| p.0).collect();
+        pages().into_iter().filter(|(name, page)| read_page(name) != *page).map(|p| p.0).collect();
     assert!(stale.is_empty(), "{stale:?} are out of date; run `cargo xtask docs`");
 }
 
@@ -37,6 +37,6 @@ fn generated_pages_are_up_to_date() {
 #[ignore = "writes the pages"]
 fn write() {
     for (name, page) in pages() {
-        fs::write(path(name), page).unwrap();
+        fs::write(page_path(name), page).unwrap();
     }
 }

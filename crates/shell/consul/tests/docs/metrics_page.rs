@@ -27,7 +27,7 @@ These exist only in the Prometheus format. They have no prefix, and `prefix_filt
 | --- | --- | --- |
 ";
 
-const NAMING: &str = "
+const NAMING_AND_SINKS: &str = "
 ## Host name in gauges
 
 Gauges are named `consul.HOST.NAME`, or `consul.NAME` with `telemetry.disable_hostname`. For
@@ -50,7 +50,7 @@ labels:
 If a host name resolves to several addresses, the next one is tried when a connection is refused.
 ";
 
-const PROCESS: [(&str, &str, &str); 6] = [
+const PROCESS_METRICS: [(&str, &str, &str); 6] = [
     ("process_cpu_seconds_total", "counter", "User and system CPU time"),
     ("process_max_fds", "gauge", "Limit on open file descriptors"),
     ("process_open_fds", "gauge", "Open file descriptors"),
@@ -79,15 +79,15 @@ pub(crate) fn page() -> String {
         }
     }
     page.push_str(PROCESS_HEADING);
-    for (name, kind, description) in PROCESS {
+    for (name, kind, description) in PROCESS_METRICS {
         writeln!(page, "| `{name}` | {kind} | {description} |").unwrap();
     }
-    page + NAMING
+    page + NAMING_AND_SINKS
 }
 
 #[test]
 #[cfg(target_os = "linux")]
 fn lists_every_process_metric() {
     let emitted: Vec<_> = agent::process_metrics().iter().map(|m| (m.name, m.kind)).collect();
-    assert_eq!(emitted, PROCESS.map(|(name, kind, _)| (name, kind)));
+    assert_eq!(emitted, PROCESS_METRICS.map(|(name, kind, _)| (name, kind)));
 }

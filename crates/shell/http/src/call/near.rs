@@ -9,13 +9,13 @@ use state::query;
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// Sorts rows by their distance from a reference node.
-pub(crate) struct Near<'c> {
+pub(crate) struct DistanceSorter<'c> {
     call: &'c Call,
     node: Str,
     partition: Str,
 }
 
-impl Near<'_> {
+impl DistanceSorter<'_> {
     /// Sorts rows nearest first. Rows with unknown distance keep their order. `node` returns a
     /// row's node name.
     pub(crate) fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
@@ -36,14 +36,14 @@ impl Near<'_> {
 impl Call {
     /// Returns a sorter for the node in `?near`. Returns `None` without `?near`, and for imported
     /// rows, which have no coordinates.
-    pub(crate) fn near(&self) -> Result<Option<Near<'_>>, HttpError> {
+    pub(crate) fn distance_sorter(&self) -> Result<Option<DistanceSorter<'_>>, HttpError> {
         let node = match self.params.get("near") {
             "" => return Ok(None),
             _ if !self.peer().is_empty() => return Ok(None),
             NEAR_AGENT => self.api.agent().local().node().node.clone(),
             name => name.into(),
         };
-        Ok(Some(Near { call: self, node, partition: self.partition()? }))
+        Ok(Some(DistanceSorter { call: self, node, partition: self.partition()? }))
     }
 
     /// Like [`Self::cached_json_filtered`], but bypasses the cache if `?near` makes the order specific
@@ -54,9 +54,9 @@ impl Call {
         shape: &'static str,
         serialize: impl Future<Output = Result<Vec<u8>, HttpError>>,
     ) -> Result<Reply, HttpError> {
-        match self.near()? {
+        match self.distance_sorter()? {
             None => self.cached_json_filtered(encodings, shape, serialize).await,
-            Some(_) => Ok(Reply::encoded(serialize.await?.into())),
+            Some(_) => Ok(Reply::from_json_bytes(serialize.await?.into())),
         }
     }
 }

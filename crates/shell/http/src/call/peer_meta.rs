@@ -7,7 +7,7 @@ use model::{
     Caller, Scope, Tenancy, Timestamp,
     acl::{Access, Names, Permission, Resource},
     peering::{
-        Freshness, Live, StoredPeering,
+        Freshness, LiveStatus, StoredPeering,
         headers::{AGE, FRESHNESS, INDEX, STATE, SYNCED, TROUBLE, VERIFY_COMPLETED},
     },
     tenancy::default_name,
@@ -34,7 +34,7 @@ impl Call {
         if self.peer().is_empty() {
             return Ok(reply);
         }
-        self.with_peer_meta_for(&self.scope().catalog()?, reply, rows).await
+        self.with_peer_meta_for(&self.scope().catalog_scope()?, reply, rows).await
     }
 
     /// Adds the headers for the peer of `scope`, regardless of `?peer=`.
@@ -61,7 +61,7 @@ impl Call {
     /// Returns `true` if the caller may see the peering of `?peer=`, through either `peering:read`
     /// or read access to imported services.
     pub(crate) fn can_see_peer(&self) -> Result<bool, HttpError> {
-        self.can_see_peering(&self.scope().catalog()?)
+        self.can_see_peering(&self.scope().catalog_scope()?)
     }
 
     fn can_see_peering(&self, scope: &Scope) -> Result<bool, HttpError> {
@@ -73,21 +73,21 @@ impl Call {
             tenancy: Tenancy::of_partition(&scope.partition),
         };
         Ok(identity.allows(&permission)
-            || identity.sees_service(scope, &default_name(), &"".into()))
+            || identity.can_read_service(scope, &default_name(), &"".into()))
     }
 
     /// Reads the current state of the peering of `?peer=`.
-    pub(crate) async fn stored_peer(
+    pub(crate) async fn read_requested_peering(
         &self,
     ) -> Result<Option<(Arc<StoredPeering>, Meta)>, HttpError> {
-        self.read_peering(&self.scope().catalog()?).await
+        self.read_peering(&self.scope().catalog_scope()?).await
     }
 
     async fn read_peering(
         &self,
         scope: &Scope,
     ) -> Result<Option<(Arc<StoredPeering>, Meta)>, HttpError> {
-        let request = self.read_request()?.non_blocking();
+        let request = self.read_options()?.non_blocking();
         let query = PeerState { scope: scope.clone() };
         let (stored, meta) =
             Box::pin(self.query_as(&Caller::Agent, &query, request)).await?.into_parts();
@@ -97,14 +97,16 @@ impl Call {
 
 /// Returns the freshness of rows read at `read_at`. A proof that arrived later may cover newer
 /// rows, so the previous proof is used instead.
-fn freshness_at(live: &Live, read_at: Timestamp) -> Option<Freshness> {
+fn freshness_at(live: &LiveStatus, read_at: Timestamp) -> Option<Freshness> {
     let is_older = |proof: &Freshness| match proof {
         Freshness::Verified { at, .. } => at.0 < read_at.0,
-        Freshness::Heard { .. } => true,
+        Freshness::Unverified { .. } => true,
     };
-    let candidates = [live.freshness, live.proved_before];
+    let candidates = [live.freshness, live.previous_proof];
     candidates.into_iter().flatten().find(is_older).or_else(|| match live.freshness? {
-        Freshness::Verified { at, .. } | Freshness::Heard { at } => Some(Freshness::Heard { at }),
+        Freshness::Verified { at, .. } | Freshness::Unverified { at } => {
+            Some(Freshness::Unverified { at })
+        }
     })
 }
 
@@ -133,18 +135,18 @@ pub(crate) fn with_full_peering_headers(
     let reply = with_peering_headers(reply, stored, now);
     let Some(live) = &stored.live else { return reply };
     let reply = reply.with_header(SYNCED, if live.synced { "true" } else { "false" });
-    let reply = match live.answered {
+    let reply = match live.last_verified_request {
         Some(number) => reply.with_header(VERIFY_COMPLETED, &number.to_string()),
         None => reply,
     };
     match &live.trouble {
-        Some(trouble) => reply.with_header(TROUBLE, &one_line(trouble)),
+        Some(trouble) => reply.with_header(TROUBLE, &sanitize_header_value(trouble)),
         None => reply,
     }
 }
 
 /// Reduces an error message to one truncated line of printable ASCII, for use in a header.
-fn one_line(text: &str) -> String {
+fn sanitize_header_value(text: &str) -> String {
     let visible = |c: char| if c.is_ascii_graphic() { c } else { ' ' };
     text.chars().take(MAX_TROUBLE_CHARS).map(visible).collect()
 }
@@ -156,11 +158,11 @@ mod tests {
 
     use super::*;
 
-    fn headers(state: PeeringState, freshness: Option<Freshness>) -> Vec<String> {
+    fn header_values(state: PeeringState, freshness: Option<Freshness>) -> Vec<String> {
         let mut stored: StoredPeering =
             serde_json::from_value(json!({"peering": {"ID": "1", "Name": "east"}})).unwrap();
         stored.peering.state = state;
-        stored.live = Some(Live { freshness, ..Live::default() });
+        stored.live = Some(LiveStatus { freshness, ..LiveStatus::default() });
         let reply =
             with_peering_headers(Reply::empty_ok(), &stored, Timestamp::from_millis(10_000));
         [STATE, FRESHNESS, AGE, INDEX]
@@ -173,7 +175,7 @@ mod tests {
     fn verified_freshness_has_age_and_index() {
         let proof = Freshness::Verified { at: Timestamp::from_millis(4_000), index: 12 };
         assert_eq!(
-            headers(PeeringState::Failing, Some(proof)),
+            header_values(PeeringState::Failing, Some(proof)),
             ["FAILING", "verified", "6000", "12"]
         );
     }
@@ -182,25 +184,28 @@ mod tests {
     fn ignores_proof_received_after_rows_were_read() {
         let at = Timestamp::from_millis;
         let proof = Freshness::Verified { at: at(4_000), index: 12 };
-        let mut live = Live { freshness: Some(proof), ..Live::default() };
-        let heard = Some(Freshness::Heard { at: at(4_000) });
+        let mut live = LiveStatus { freshness: Some(proof), ..LiveStatus::default() };
+        let last_contact = Some(Freshness::Unverified { at: at(4_000) });
         assert_eq!(freshness_at(&live, at(4_001)), Some(proof));
-        assert_eq!(freshness_at(&live, at(4_000)), heard);
-        assert_eq!(freshness_at(&live, at(3_000)), heard);
+        assert_eq!(freshness_at(&live, at(4_000)), last_contact);
+        assert_eq!(freshness_at(&live, at(3_000)), last_contact);
         let before = Freshness::Verified { at: at(2_000), index: 3 };
-        live.proved_before = Some(before);
+        live.previous_proof = Some(before);
         assert_eq!(freshness_at(&live, at(4_000)), Some(before));
-        assert_eq!(freshness_at(&live, at(1_000)), heard);
+        assert_eq!(freshness_at(&live, at(1_000)), last_contact);
     }
 
     #[test]
     fn heard_freshness_has_no_index() {
-        let heard = Freshness::Heard { at: Timestamp::from_millis(12_000) };
-        assert_eq!(headers(PeeringState::Active, Some(heard)), ["ACTIVE", "heard", "0"]);
+        let last_contact = Freshness::Unverified { at: Timestamp::from_millis(12_000) };
+        assert_eq!(
+            header_values(PeeringState::Active, Some(last_contact)),
+            ["ACTIVE", "heard", "0"]
+        );
     }
 
     #[test]
     fn omits_age_if_peer_was_never_contacted() {
-        assert_eq!(headers(PeeringState::Pending, None), ["PENDING"]);
+        assert_eq!(header_values(PeeringState::Pending, None), ["PENDING"]);
     }
 }

@@ -12,7 +12,8 @@ impl Call {
     /// 404 if the peering does not exist or is hidden from the caller; otherwise 503 with its state
     /// and the reason.
     pub(crate) async fn require_active_peer(&self) -> Result<(), HttpError> {
-        let peering = if self.can_see_peer()? { self.stored_peer().await? } else { None };
+        let peering =
+            if self.can_see_peer()? { self.read_requested_peering().await? } else { None };
         match peering {
             None => Err(HttpError::not_found(format!("Peering not found for {:?}", self.peer()))),
             Some((stored, _)) if stored.peering.state == PeeringState::Active => Ok(()),
@@ -42,7 +43,7 @@ fn status_line(stored: &StoredPeering) -> String {
 
 #[cfg(test)]
 mod tests {
-    use model::peering::Live;
+    use model::peering::LiveStatus;
     use serde_json::json;
 
     use super::*;
@@ -58,7 +59,8 @@ mod tests {
             "peering east is TERMINATED: the other cluster has deleted it"
         );
         stored.peering.state = PeeringState::Failing;
-        stored.live = Some(Live { trouble: Some("no\nanswer".into()), ..Live::default() });
+        stored.live =
+            Some(LiveStatus { trouble: Some("no\nanswer".into()), ..LiveStatus::default() });
         assert_eq!(status_line(&stored), "peering east is FAILING: no answer");
     }
 }

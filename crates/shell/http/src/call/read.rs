@@ -33,7 +33,7 @@ impl<T: Clone> ReadResult<T> {
 
 impl Call {
     /// Parses the request's blocking, consistency and caching options.
-    pub(crate) fn read_request(&self) -> Result<ReadRequest, HttpError> {
+    pub(crate) fn read_options(&self) -> Result<ReadRequest, HttpError> {
         ReadRequest::parse(&self.params, &self.headers, self.api.wait_limits(), self.datacenter())
     }
 
@@ -42,7 +42,7 @@ impl Call {
         &self,
         query: &Q,
     ) -> Result<ReadResult<Q::Output>, HttpError> {
-        self.query(query, self.read_request()?).await
+        self.query(query, self.read_options()?).await
     }
 
     /// Like [`Self::read`], for endpoints that report the effective consistency mode.
@@ -50,7 +50,7 @@ impl Call {
         &self,
         query: &Q,
     ) -> Result<ReadResult<Q::Output>, HttpError> {
-        let request = self.read_request()?;
+        let request = self.read_options()?;
         let ReadResult { result, meta } = self.query(query, request).await?;
         Ok(ReadResult { result, meta: with_effective_consistency(meta, request) })
     }
@@ -60,7 +60,7 @@ impl Call {
         &self,
         query: &Q,
     ) -> Result<ReadResult<Q::Output>, HttpError> {
-        if !self.read_request()?.cached {
+        if !self.read_options()?.cached {
             return self.read_with_consistency(query).await;
         }
         self.read_cached(query, (TypeId::of::<Q>(), query)).await
@@ -74,7 +74,7 @@ impl Call {
         query: &Q,
         cache_key: impl Hash,
     ) -> Result<ReadResult<Q::Output>, HttpError> {
-        let request = self.read_request()?;
+        let request = self.read_options()?;
         if self.api.cached_queries().record(cache_key, Instant::now()) {
             let ReadResult { result, meta } = self.query(query, request.stale()).await?;
             let age = Duration::from_millis(u64::try_from(meta.last_contact).unwrap_or(u64::MAX));
@@ -110,11 +110,11 @@ impl Call {
 
     /// Runs a query without blocking, even if the request has `?index`. Used for data that
     /// supplements another result.
-    pub(crate) async fn read_now<Q: RpcQuery>(
+    pub(crate) async fn read_non_blocking<Q: RpcQuery>(
         &self,
         query: &Q,
     ) -> Result<ReadResult<Q::Output>, HttpError> {
-        self.query(query, self.read_request()?.non_blocking()).await
+        self.query(query, self.read_options()?.non_blocking()).await
     }
 
     /// Runs a query with explicit read options.
@@ -148,7 +148,7 @@ impl Call {
         query: &Q,
         request: ReadRequest,
     ) -> Result<QueryResult<Q::Output>, HttpError> {
-        let options = request.options(rand::random());
+        let options = request.to_read_options(rand::random());
         tokio::select! {
             biased;
             result = self.cluster().query(caller, query, options) => Ok(result?),
@@ -167,7 +167,7 @@ impl Call {
         shape: &'static str,
         serialize: impl FnOnce(&T) -> Result<Vec<u8>, HttpError>,
     ) -> Result<Reply, HttpError> {
-        let cache_key = format!("{shape}{}", self.format_key());
+        let cache_key = format!("{shape}{}", self.format_cache_key());
         let body = result.encoded(&cache_key, serialize)?;
         Ok(Reply::cached(body, result.encodings().clone(), cache_key))
     }
@@ -180,7 +180,7 @@ impl Call {
         shape: &'static str,
         serialize: impl Future<Output = Result<Vec<u8>, HttpError>>,
     ) -> Result<Reply, HttpError> {
-        let cache_key = format!("{shape}{}", self.format_key());
+        let cache_key = format!("{shape}{}", self.format_cache_key());
         let body = match encodings.get(&cache_key) {
             Some(cached) => cached,
             None => {

@@ -14,7 +14,11 @@ use crate::{api::HttpApi, request::token, uri::query::Params, web};
 impl HttpApi {
     /// Starts an audit record if auditing is enabled and the request is for the API or a UI page
     /// with cluster data. `path` must already be redacted.
-    pub(crate) fn audit<B>(&self, request: &Request<B>, path: &str) -> Option<Box<AuditGuard>> {
+    pub(crate) fn begin_audit<B>(
+        &self,
+        request: &Request<B>,
+        path: &str,
+    ) -> Option<Box<AuditGuard>> {
         let agent = self.agent();
         if !agent.audit().is_enabled() {
             return None;
@@ -28,7 +32,7 @@ impl HttpApi {
             // UI pages ignore a token in the URL.
             params = Params::default();
             // A live stream names its page in the query string.
-            Cow::Owned(self.logged_page(&page))
+            Cow::Owned(self.redacted_ui_path(&page))
         };
         let secret = token::find(&params, request.headers()).map(|token| token.secret);
         // An unknown token is recorded without an identity; the response reports the error.
@@ -41,8 +45,14 @@ impl HttpApi {
         let authority = || request.uri().authority().map(ToString::to_string);
         let host = Some(header(HOST).into_owned()).filter(|host| !host.is_empty());
         let host = host.or_else(authority).unwrap_or_default();
-        let from = request.extensions().get::<ClientAddress>().map(|from| from.0);
+        let client_address =
+            request.extensions().get::<ClientAddress>().map(|client_address| client_address.0);
         let request = [request.method().as_str(), &endpoint];
-        Some(Box::new(agent.audit().begin(&auditor, request, [&header(USER_AGENT), &host], from)))
+        Some(Box::new(agent.audit().begin(
+            &auditor,
+            request,
+            [&header(USER_AGENT), &host],
+            client_address,
+        )))
     }
 }

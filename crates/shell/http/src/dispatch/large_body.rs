@@ -16,9 +16,9 @@ pub(super) async fn admit(
     // A non-canonical path may be redirected to a different key.
     let writes_key =
         body_type == BodyType::Value && call.method == Method::PUT && call.redirect_to.is_none();
-    if writes_key && call.cluster().has_access_control() {
+    if writes_key && call.cluster().acls_enabled() {
         // Until the cluster is ready, the store may lack the token's policies.
-        Box::pin(call.cluster().ready()).await?;
+        Box::pin(call.cluster().wait_ready()).await?;
         let key = call.path_suffix.as_str().into();
         let required = Permission::named(Resource::Key, Access::Write, &call.tenancy()?, &key);
         call.cluster().require(&call.caller, &required)?;

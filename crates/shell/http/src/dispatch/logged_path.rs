@@ -19,16 +19,16 @@ use crate::{
 
 impl HttpApi {
     /// Returns the path with any possible secret replaced by `…`.
-    pub(crate) fn logged_path<B>(&self, request: &Request<B>) -> String {
+    pub(crate) fn redacted_path<B>(&self, request: &Request<B>) -> String {
         let raw = request.uri().path();
         // Normalize as routing does, which tolerates redundant slashes and escapes.
         let normalized = decode_unreserved(raw);
-        let normalized = path::cleaned(&normalized).map_or(normalized, Cow::Owned);
+        let normalized = path::canonical_redirect(&normalized).map_or(normalized, Cow::Owned);
         let Some((resource, rest)) =
             normalized.strip_prefix("/v1/acl/").and_then(|rest| rest.split_once('/'))
         else {
             let is_api = normalized.starts_with("/v1/");
-            return if is_api { raw.to_owned() } else { self.logged_page(raw) };
+            return if is_api { raw.to_owned() } else { self.redacted_ui_path(raw) };
         };
         let is_public = match resource {
             "auth-method" | "binding-rule" | "policy" | "role" | "templated-policy" => true,
@@ -59,7 +59,7 @@ impl HttpApi {
 
     /// Returns a UI path with everything after `acls/tokens/` replaced by `…`, unless it is an
     /// accessor ID. The page need not exist: the UI may be disabled or mounted elsewhere.
-    pub(crate) fn logged_page(&self, raw: &str) -> String {
+    pub(crate) fn redacted_ui_path(&self, raw: &str) -> String {
         let segments: Vec<&str> = raw.split('/').filter(|segment| !segment.is_empty()).collect();
         let segment_is = |segment: &str, name: &str| {
             decode_path(segment).is_ok_and(|segment| segment.eq_ignore_ascii_case(name))

@@ -7,7 +7,7 @@ use crate::{api::HttpApi, endpoint::Endpoint, error::HttpError};
 
 /// Path prefixes that are never rate limited: agent-local endpoints, and those an operator needs
 /// during an overload. A transaction is counted later, once its body shows whether it writes.
-const EXEMPT: [&str; 8] = [
+const EXEMPT_PREFIXES: [&str; 8] = [
     "/debug/",
     "/v1/agent/",
     "/v1/event/list",
@@ -21,7 +21,7 @@ const EXEMPT: [&str; 8] = [
 /// Path prefixes after `/v1/`, each with its RPCs for `GET`, for `PUT` and `POST`, and for
 /// `DELETE`. The first matching row applies; a missing column repeats the previous one.
 #[rustfmt::skip]
-const RPCS: &[(&str, &[Rpc])] = {
+const RPCS_BY_PREFIX: &[(&str, &[Rpc])] = {
     use Rpc::{Read as R, Write as W};
     &[
         ("acl/auth-methods", &[R("ACL.AuthMethodList")]),
@@ -94,7 +94,7 @@ const RPCS: &[(&str, &[Rpc])] = {
 
 impl HttpApi {
     /// Applies the rate limit, before the token is resolved or the body is read.
-    pub(crate) fn limit_rate(
+    pub(crate) fn check_rate_limit(
         &self,
         endpoint: &Endpoint,
         method: &Method,
@@ -113,7 +113,7 @@ impl HttpApi {
 /// Returns the RPC that a request counts as, or `None` if it is exempt. An endpoint missing from
 /// the table uses its path as the name.
 fn rpc_for(path: &'static str, method: &Method, path_suffix: &str) -> Option<Rpc> {
-    if path == "/" || EXEMPT.iter().any(|prefix| path.starts_with(prefix)) {
+    if path == "/" || EXEMPT_PREFIXES.iter().any(|prefix| path.starts_with(prefix)) {
         return None;
     }
     let (column, fallback) = match *method {
@@ -125,7 +125,7 @@ fn rpc_for(path: &'static str, method: &Method, path_suffix: &str) -> Option<Rpc
         return Some(Rpc::Read("PreparedQuery.Execute"));
     }
     let relative = path.strip_prefix("/v1/").unwrap_or(path);
-    let row = RPCS.iter().find(|(prefix, _)| relative.starts_with(prefix));
+    let row = RPCS_BY_PREFIX.iter().find(|(prefix, _)| relative.starts_with(prefix));
     Some(
         row.and_then(|(_, rpcs)| rpcs.get(column).or_else(|| rpcs.last()))
             .copied()
@@ -177,9 +177,9 @@ mod tests {
     fn every_row_matches_an_endpoint() {
         let row_of = |path: &str| {
             let relative = path.strip_prefix("/v1/")?;
-            RPCS.iter().position(|(prefix, _)| relative.starts_with(prefix))
+            RPCS_BY_PREFIX.iter().position(|(prefix, _)| relative.starts_with(prefix))
         };
-        for (row, (prefix, _)) in RPCS.iter().enumerate() {
+        for (row, (prefix, _)) in RPCS_BY_PREFIX.iter().enumerate() {
             assert!(endpoints().any(|(path, _)| row_of(path) == Some(row)), "{prefix}");
         }
     }

@@ -151,7 +151,7 @@ pub(crate) const SERVICE_NODE: &[Field] = &[
     field("Namespace", String),
 ];
 
-const DEFINITION: &[Field] = &[
+const CHECK_DEFINITION: &[Field] = &[
     field("HTTP", String),
     field("TLSServerName", String),
     field("TLSSkipVerify", Bool),
@@ -191,7 +191,7 @@ pub(crate) const HEALTH_CHECK: &[Field] = &[
     field("Timeout", String),
     field("ExposedPort", Int),
     field("PeerName", String),
-    field("Definition", Object(DEFINITION)),
+    field("Definition", Object(CHECK_DEFINITION)),
     field("Partition", String),
     field("Namespace", String),
 ];

@@ -14,23 +14,25 @@ use std::{
 use serde::Serialize;
 use syntax::{
     filter::{Field, Filter, MAX_PATTERN_BYTES},
-    pattern::TooCostly,
+    pattern::BudgetExceeded,
 };
 use tokio::sync::Semaphore;
 
 use crate::error::HttpError;
 
 /// Budget for evaluation on the request's own task.
-const INLINE: Slice = Slice { time: Duration::from_millis(1), steps_per_row: 100_000 };
+const INLINE_SLICE: TimeSlice =
+    TimeSlice { time: Duration::from_millis(1), steps_per_row: 100_000 };
 /// Limits for inline compilation, in bytes: expression length and pattern memory.
-const INLINE_LENGTH: usize = 2048;
-const INLINE_PATTERN_BYTES: usize = 32 * 1024;
+const MAX_INLINE_EXPRESSION_LEN: usize = 2048;
+const MAX_INLINE_PATTERN_BYTES: usize = 32 * 1024;
 /// Budget for one turn on a blocking thread.
-const BACKGROUND: Slice = Slice { time: Duration::from_millis(5), steps_per_row: 50_000_000 };
+const BACKGROUND_SLICE: TimeSlice =
+    TimeSlice { time: Duration::from_millis(5), steps_per_row: 50_000_000 };
 /// Time after which a simple filter counts as a costly one.
 const MAX_SIMPLE_TIME: Duration = Duration::from_millis(500);
 /// Maximum processing time per request, excluding time spent queued.
-const MAX_TIME: Duration = Duration::from_secs(10);
+const MAX_PROCESSING_TIME: Duration = Duration::from_secs(10);
 
 /// The queue for filters whose pattern memory and per-row cost are within the inline limits.
 static SIMPLE_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
@@ -40,7 +42,7 @@ static COSTLY_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
 /// A FIFO queue of filters that take turns on blocking threads.
 struct Queue {
     /// Bounds the memory of compiled patterns: further filters wait before they are compiled.
-    admitted: Semaphore,
+    admission: Semaphore,
     /// Bounds the use of blocking threads, which disk I/O also needs.
     threads: Semaphore,
 }
@@ -48,12 +50,12 @@ struct Queue {
 impl Queue {
     fn new() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-        Self { admitted: Semaphore::new(32), threads: Semaphore::new(cores) }
+        Self { admission: Semaphore::new(32), threads: Semaphore::new(cores) }
     }
 }
 
 #[derive(Clone, Copy)]
-struct Slice {
+struct TimeSlice {
     /// No new row is started after this time.
     time: Duration,
     steps_per_row: u64,
@@ -65,28 +67,28 @@ struct Rows<T> {
 }
 
 enum EvalError {
-    TooCostly(TooCostly),
+    TooCostly(BudgetExceeded),
     Failed(serde_json::Error),
 }
 
 /// Returns the rows that match `expression`, preserving their order.
-pub(super) async fn filtered<T: Serialize + Send + 'static>(
+pub(super) async fn filter_rows<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
     rows: Vec<T>,
 ) -> Result<Vec<T>, HttpError> {
     let mut rows = Rows { pending: rows.into(), matched: Vec::new() };
     // Errors are ignored here; the background attempt has the full limits and reports them.
-    let is_simple = expression.len() <= INLINE_LENGTH
-        && Filter::for_listing(expression, fields, INLINE_PATTERN_BYTES)
-            .is_ok_and(|filter| rows.advance(&filter, INLINE).is_ok());
+    let is_simple = expression.len() <= MAX_INLINE_EXPRESSION_LEN
+        && Filter::for_listing(expression, fields, MAX_INLINE_PATTERN_BYTES)
+            .is_ok_and(|filter| rows.advance(&filter, INLINE_SLICE).is_ok());
     if is_simple && !rows.pending.is_empty() {
         rows = run_simple(expression, fields, rows).await?;
     }
     if is_simple && rows.pending.is_empty() {
         return Ok(rows.matched);
     }
-    run_costly(expression, fields, rows, MAX_TIME).await
+    run_costly(expression, fields, rows, MAX_PROCESSING_TIME).await
 }
 
 /// Evaluates rows until one is too costly or [`MAX_SIMPLE_TIME`] is spent.
@@ -96,13 +98,14 @@ async fn run_simple<T: Serialize + Send + 'static>(
     mut rows: Rows<T>,
 ) -> Result<Rows<T>, HttpError> {
     let _admitted =
-        SIMPLE_FILTERS.admitted.acquire().await.map_err(|_| HttpError::shutting_down())?;
-    let mut filter = Filter::for_listing(expression, fields, INLINE_PATTERN_BYTES)?;
+        SIMPLE_FILTERS.admission.acquire().await.map_err(|_| HttpError::shutting_down())?;
+    let mut filter = Filter::for_listing(expression, fields, MAX_INLINE_PATTERN_BYTES)?;
     let (mut spent, mut is_simple) = (Duration::ZERO, true);
     while is_simple && !rows.pending.is_empty() && spent < MAX_SIMPLE_TIME {
-        let slice = Slice { time: BACKGROUND.time, ..INLINE };
+        let slice = TimeSlice { time: BACKGROUND_SLICE.time, ..INLINE_SLICE };
         let advance = move || (rows.advance(&filter, slice).is_ok(), rows, filter);
-        (is_simple, rows, filter) = take_turn(&SIMPLE_FILTERS, &mut spent, advance).await?;
+        (is_simple, rows, filter) =
+            run_on_blocking_thread(&SIMPLE_FILTERS, &mut spent, advance).await?;
     }
     Ok(rows)
 }
@@ -114,10 +117,10 @@ async fn run_costly<T: Serialize + Send + 'static>(
     max_time: Duration,
 ) -> Result<Vec<T>, HttpError> {
     let _admitted =
-        COSTLY_FILTERS.admitted.acquire().await.map_err(|_| HttpError::shutting_down())?;
+        COSTLY_FILTERS.admission.acquire().await.map_err(|_| HttpError::shutting_down())?;
     let (expression, mut spent) = (expression.to_owned(), Duration::ZERO);
     let compile = move || Filter::for_listing(&expression, fields, MAX_PATTERN_BYTES);
-    let mut filter = take_turn(&COSTLY_FILTERS, &mut spent, compile).await??;
+    let mut filter = run_on_blocking_thread(&COSTLY_FILTERS, &mut spent, compile).await??;
     while !rows.pending.is_empty() {
         if spent >= max_time {
             return Err(HttpError::bad_request(format!(
@@ -125,9 +128,10 @@ async fn run_costly<T: Serialize + Send + 'static>(
                 max_time.as_secs()
             )));
         }
-        let advance = move || rows.advance(&filter, BACKGROUND).map(|()| (rows, filter));
-        (rows, filter) =
-            take_turn(&COSTLY_FILTERS, &mut spent, advance).await?.map_err(|stop| match stop {
+        let advance = move || rows.advance(&filter, BACKGROUND_SLICE).map(|()| (rows, filter));
+        (rows, filter) = run_on_blocking_thread(&COSTLY_FILTERS, &mut spent, advance)
+            .await?
+            .map_err(|stop| match stop {
                 EvalError::TooCostly(cause) => {
                     HttpError::bad_request(format!("filter is too expensive to evaluate: {cause}"))
                 }
@@ -140,7 +144,7 @@ async fn run_costly<T: Serialize + Send + 'static>(
 }
 
 /// Runs `work` on a blocking thread when one is free, and adds its time to `spent`.
-async fn take_turn<R: Send + 'static>(
+async fn run_on_blocking_thread<R: Send + 'static>(
     queue: &'static Queue,
     spent: &mut Duration,
     work: impl FnOnce() -> R + Send + 'static,
@@ -160,7 +164,7 @@ async fn take_turn<R: Send + 'static>(
 
 impl<T: Serialize> Rows<T> {
     /// Evaluates at least one row, and more until the slice ends. On error, the row stays pending.
-    fn advance(&mut self, filter: &Filter, slice: Slice) -> Result<(), EvalError> {
+    fn advance(&mut self, filter: &Filter, slice: TimeSlice) -> Result<(), EvalError> {
         let started = Instant::now();
         while let Some(row) = self.pending.front() {
             let json = serde_json::to_value(row).map_err(EvalError::Failed)?;
@@ -190,7 +194,7 @@ mod tests {
 
     static FIELDS: [Field; 1] = [Field::new("Name", Kind::String)];
     /// An expression that is too costly to run inline on a name of 1,000 bytes.
-    const COSTLY: &str = "Name matches `^a|[bc]{200}d`";
+    const COSTLY_EXPRESSION: &str = "Name matches `^a|[bc]{200}d`";
 
     /// A row that records the threads on which it is serialized.
     struct TracedRow(Value, Arc<Mutex<Vec<ThreadId>>>);
@@ -210,14 +214,16 @@ mod tests {
     #[test]
     fn cheap_filter_runs_inline() {
         let rows = vec![json!({"Name": "web-1"})];
-        let matched = filtered(r"Name matches `^web-\d+$`", &FIELDS, rows.clone()).now_or_never();
+        let matched =
+            filter_rows(r"Name matches `^web-\d+$`", &FIELDS, rows.clone()).now_or_never();
         assert_eq!(matched, Some(Ok(rows)));
     }
 
     #[tokio::test]
     async fn costly_filter_runs_in_background_and_preserves_order() {
         let threads = Arc::default();
-        let matched = filtered(COSTLY, &FIELDS, traced_rows(40, &threads)).await.unwrap();
+        let matched =
+            filter_rows(COSTLY_EXPRESSION, &FIELDS, traced_rows(40, &threads)).await.unwrap();
         let inline_rows =
             threads.lock().unwrap().iter().filter(|id| **id == thread::current().id()).count();
         assert!(inline_rows <= 1, "{inline_rows} rows were evaluated inline");
@@ -227,9 +233,9 @@ mod tests {
 
     #[tokio::test]
     async fn simple_filter_does_not_wait_for_costly_ones() {
-        let _all = COSTLY_FILTERS.admitted.acquire_many(32).await.unwrap();
+        let _all = COSTLY_FILTERS.admission.acquire_many(32).await.unwrap();
         let rows: Vec<Value> = (0..3_000).map(|at| json!({"Name": at.to_string()})).collect();
-        let matched = filtered("Name == `2999`", &FIELDS, rows);
+        let matched = filter_rows("Name == `2999`", &FIELDS, rows);
         let matched = tokio::time::timeout(Duration::from_secs(30), matched).await.unwrap();
         assert_eq!(matched, Ok(vec![json!({"Name": "2999"})]));
     }
@@ -246,7 +252,7 @@ mod tests {
         tokio::select! {
             biased;
             () = started => {}
-            _ = filtered(COSTLY, &FIELDS, traced_rows(20_000, &threads)) => panic!("the filter finished before it was cancelled"),
+            _ = filter_rows(COSTLY_EXPRESSION, &FIELDS, traced_rows(20_000, &threads)) => panic!("the filter finished before it was cancelled"),
         }
         // The last slice drops the rows.
         while Arc::strong_count(&threads) > 1 {
@@ -258,13 +264,14 @@ mod tests {
     #[tokio::test]
     async fn filter_over_budget_is_bad_request() {
         let rows = Rows { pending: [json!({"Name": "a"})].into(), matched: Vec::new() };
-        let timed_out = run_costly(COSTLY, &FIELDS, rows, Duration::ZERO).await.unwrap_err();
+        let timed_out =
+            run_costly(COSTLY_EXPRESSION, &FIELDS, rows, Duration::ZERO).await.unwrap_err();
         assert!(
             timed_out.status == 400 && timed_out.text.contains("processing time"),
             "{timed_out:?}"
         );
         let long = vec![json!({"Name": "b".repeat(500_000)})];
-        let costly = filtered(COSTLY, &FIELDS, long).await.unwrap_err();
+        let costly = filter_rows(COSTLY_EXPRESSION, &FIELDS, long).await.unwrap_err();
         assert!(costly.status == 400 && costly.text.contains("50000000 steps"), "{costly:?}");
     }
 }

@@ -19,7 +19,7 @@ const MAX_ANONYMOUS: usize = MAX_STREAMS / 2;
 
 /// A limit that a stream counts against.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Share {
+pub(crate) enum QuotaScope {
     /// The streams of the token with this accessor ID.
     Token(Str),
     /// The streams without a token from this address; `None` is a Unix socket.
@@ -32,16 +32,16 @@ pub(crate) enum Share {
 
 /// The number of open streams in each quota scope. Scopes without streams are removed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StreamQuota(Arc<Mutex<BTreeMap<Share, usize>>>);
+pub(crate) struct StreamQuota(Arc<Mutex<BTreeMap<QuotaScope, usize>>>);
 
 /// A permit for one stream, released on drop.
 #[derive(Debug)]
 pub(crate) struct StreamPermit {
     quota: StreamQuota,
-    shares: Vec<Share>,
+    scopes: Vec<QuotaScope>,
 }
 
-impl Share {
+impl QuotaScope {
     const fn limit(&self) -> usize {
         match self {
             Self::Token(_) | Self::Address(_) => MAX_PER_CLIENT,
@@ -50,7 +50,7 @@ impl Share {
         }
     }
 
-    fn exhausted(&self) -> HttpError {
+    fn limit_error(&self) -> HttpError {
         let too_many = StatusCode::TOO_MANY_REQUESTS;
         let (status, scope, remedy) = match self {
             Self::Token(_) => (too_many, "with this token", "close some pages"),
@@ -71,27 +71,28 @@ impl StreamQuota {
     ///
     /// # Errors
     /// Fails with the first limit that is exhausted.
-    pub(crate) fn acquire(&self, mut shares: Vec<Share>) -> Result<StreamPermit, HttpError> {
-        shares.push(Share::Listener);
+    pub(crate) fn acquire(&self, mut scopes: Vec<QuotaScope>) -> Result<StreamPermit, HttpError> {
+        scopes.push(QuotaScope::Listener);
         let mut open = self.0.lock();
-        let is_full = |share: &&Share| open.get(*share).is_some_and(|open| *open >= share.limit());
-        if let Some(share) = shares.iter().find(is_full) {
-            return Err(share.exhausted());
+        let is_full =
+            |scope: &&QuotaScope| open.get(*scope).is_some_and(|open| *open >= scope.limit());
+        if let Some(scope) = scopes.iter().find(is_full) {
+            return Err(scope.limit_error());
         }
-        for share in &shares {
-            *open.entry(share.clone()).or_default() += 1;
+        for scope in &scopes {
+            *open.entry(scope.clone()).or_default() += 1;
         }
-        Ok(StreamPermit { quota: self.clone(), shares })
+        Ok(StreamPermit { quota: self.clone(), scopes })
     }
 }
 
 impl Drop for StreamPermit {
     fn drop(&mut self) {
         let mut open = self.quota.0.lock();
-        for share in &self.shares {
-            match open.get_mut(share) {
+        for scope in &self.scopes {
+            match open.get_mut(scope) {
                 Some(count) if *count > 1 => *count -= 1,
-                _ => drop(open.remove(share)),
+                _ => drop(open.remove(scope)),
             }
         }
     }
@@ -101,19 +102,21 @@ impl Drop for StreamPermit {
 mod tests {
     use super::*;
 
-    fn fill(quota: &StreamQuota, shares: &[Share]) -> Vec<StreamPermit> {
-        std::iter::from_fn(|| quota.acquire(shares.to_vec()).ok()).collect()
+    fn acquire_until_full(quota: &StreamQuota, scopes: &[QuotaScope]) -> Vec<StreamPermit> {
+        std::iter::from_fn(|| quota.acquire(scopes.to_vec()).ok()).collect()
     }
 
     #[test]
     fn anonymous_clients_leave_half_of_the_streams_to_tokens() {
         let quota = StreamQuota::default();
-        let from = |host: u8| [Share::Address(Some([127, 0, 0, host].into())), Share::Anonymous];
-        let anonymous = [1, 2, 3, 4].map(|host| fill(&quota, &from(host)));
+        let from =
+            |host: u8| [QuotaScope::Address(Some([127, 0, 0, host].into())), QuotaScope::Anonymous];
+        let anonymous = [1, 2, 3, 4].map(|host| acquire_until_full(&quota, &from(host)));
         assert_eq!(anonymous.each_ref().map(Vec::len), [200, 200, 100, 0]);
-        let tokens = ["a", "b", "c"].map(|id| fill(&quota, &[Share::Token(id.into())]));
+        let tokens =
+            ["a", "b", "c"].map(|id| acquire_until_full(&quota, &[QuotaScope::Token(id.into())]));
         assert_eq!(tokens.each_ref().map(Vec::len), [200, 200, 100]);
-        let full = quota.acquire(vec![Share::Token("d".into())]).unwrap_err();
+        let full = quota.acquire(vec![QuotaScope::Token("d".into())]).unwrap_err();
         assert_eq!(full.status, StatusCode::SERVICE_UNAVAILABLE);
         drop((anonymous, tokens));
         assert!(quota.0.lock().is_empty());

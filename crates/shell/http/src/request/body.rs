@@ -17,14 +17,14 @@ use syntax::{
 use crate::error::HttpError;
 
 /// Maximum size of a JSON body, in bytes. Raft log entries have the same limit.
-pub(crate) const MAX_JSON: usize = 1 << 20;
+pub(crate) const MAX_JSON_BYTES: usize = 1 << 20;
 /// Maximum number of bytes drained from an oversized body. A client that is still sending when the
 /// connection closes would miss the response.
 const MAX_DISCARD_BYTES: u64 = 16 << 20;
 /// Maximum time spent draining the body of a rejected request.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a body that is read without further checks, in bytes.
-const MAX_SMALL_BODY: u64 = 64 << 10;
+const MAX_SMALL_BODY_BYTES: u64 = 64 << 10;
 /// Base timeout for receiving a body. It is extended for each MiB of the size limit.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
 const TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ pub(crate) enum ReceivedBody {
 /// Reads a body of at most `limit` bytes. A larger one is drained, up to [`MAX_DISCARD_BYTES`], so that the
 /// client sees the error.
 ///
-/// `admit` is awaited before more than [`MAX_SMALL_BODY`] is buffered, and may reject the request.
+/// `admit` is awaited before more than [`MAX_SMALL_BODY_BYTES`] is buffered, and may reject the request.
 /// Its permit is held until the body has arrived.
 pub(crate) async fn receive<B, Permit>(
     mut body: B,
@@ -69,7 +69,8 @@ where
         let (mut bytes, mut size) = (BytesMut::new(), 0);
         let (mut admit, mut permit) = (pin!(admit), None);
         loop {
-            if permit.is_none() && (MAX_SMALL_BODY + 1..=limit as u64).contains(&declared.max(size))
+            if permit.is_none()
+                && (MAX_SMALL_BODY_BYTES + 1..=limit as u64).contains(&declared.max(size))
             {
                 match admit.as_mut().await {
                     Ok(granted) => permit = Some(granted),
@@ -148,7 +149,7 @@ pub(crate) enum BodyError {
 impl From<Problem> for BodyError {
     fn from(problem: Problem) -> Self {
         match problem {
-            Problem::Unknown { path, meant: suggestion } => {
+            Problem::UnknownKey { path, suggestion } => {
                 let key = path.rsplit('.').next().unwrap_or(&path).to_owned();
                 Self::UnknownField { key, suggestion }
             }
@@ -211,7 +212,7 @@ mod tests {
 
     use super::*;
 
-    fn name(body: &str) -> Result<String, String> {
+    fn decode_peer_name(body: &str) -> Result<String, String> {
         decode(body.as_bytes(), |fields| fields.text("PeerName").to_string())
             .map_err(|error| error.to_string())
     }
@@ -220,18 +221,26 @@ mod tests {
     #[test]
     fn accepts_any_key_spelling_and_rejects_unknown_keys() {
         for body in [r#"{"PeerName":"a"}"#, r#"{"peername":"a"}"#, r#" {"peer_name":"a"}"#] {
-            assert_eq!(name(body), Ok("a".to_owned()), "{body}");
+            assert_eq!(decode_peer_name(body), Ok("a".to_owned()), "{body}");
         }
-        assert_eq!(name(r#"{"Nope":1}"#), Err(r#"json: unknown field "Nope""#.to_owned()));
+        assert_eq!(
+            decode_peer_name(r#"{"Nope":1}"#),
+            Err(r#"json: unknown field "Nope""#.to_owned())
+        );
         let near = r#"json: unknown field "PeerNmae"; did you mean PeerName?"#;
-        assert_eq!(name(r#"{"PeerNmae":1}"#), Err(near.to_owned()));
+        assert_eq!(decode_peer_name(r#"{"PeerNmae":1}"#), Err(near.to_owned()));
     }
 
     #[test]
     fn syntax_errors_report_position() {
-        assert_eq!(name(" \n"), Err("EOF".to_owned()));
-        assert_eq!(name("not json"), Err("expected ident at line 1 column 2".to_owned()));
-        assert!(name("{\n\"PeerName\": }").unwrap_err().ends_with("at line 2 column 13"));
+        assert_eq!(decode_peer_name(" \n"), Err("EOF".to_owned()));
+        assert_eq!(
+            decode_peer_name("not json"),
+            Err("expected ident at line 1 column 2".to_owned())
+        );
+        assert!(
+            decode_peer_name("{\n\"PeerName\": }").unwrap_err().ends_with("at line 2 column 13")
+        );
     }
 
     #[test]
@@ -250,7 +259,7 @@ mod tests {
 
     #[test]
     fn errors_do_not_echo_values() {
-        let error = name(r#"{"PeerName": ["hunter2"], "X": "hunter2"}"#).unwrap_err();
+        let error = decode_peer_name(r#"{"PeerName": ["hunter2"], "X": "hunter2"}"#).unwrap_err();
         assert!(!error.contains("hunter2"), "{error}");
     }
 

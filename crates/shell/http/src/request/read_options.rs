@@ -51,7 +51,7 @@ impl ReadRequest {
         };
         let wait = match params.get("wait") {
             "" => Duration::ZERO,
-            text => wait(text).ok_or_else(|| HttpError::bad_request("Invalid wait time"))?,
+            text => parse_wait(text).ok_or_else(|| HttpError::bad_request("Invalid wait time"))?,
         };
         let wait = if wait.is_zero() { limits.default } else { wait };
         let max_stale = match params.get("max_stale") {
@@ -74,7 +74,7 @@ impl ReadRequest {
         if cached && consistent {
             return conflict("cached");
         }
-        let max_age = max_age(headers)?;
+        let max_age = parse_max_age(headers)?;
         Ok(Self {
             min_index,
             wait: wait.min(limits.max),
@@ -95,8 +95,8 @@ impl ReadRequest {
     }
 
     /// Returns the wait time, or the endpoint's `default` if the request has no `?wait`.
-    pub(crate) const fn wait_or(&self, default: Duration, absent: bool) -> Duration {
-        if absent { default } else { self.wait }
+    pub(crate) const fn wait_or(&self, default: Duration, is_wait_absent: bool) -> Duration {
+        if is_wait_absent { default } else { self.wait }
     }
 
     /// Forces a stale read from the local store.
@@ -111,7 +111,7 @@ impl ReadRequest {
 
     /// Converts to options for the cluster client. `jitter`, between 0 and 1, extends the wait by
     /// up to 1/16, so that clients woken together do not all return together.
-    pub(crate) fn options(&self, jitter: f64) -> ReadOptions {
+    pub(crate) fn to_read_options(&self, jitter: f64) -> ReadOptions {
         ReadOptions {
             min_index: self.min_index,
             wait: self.wait + self.wait.mul_f64(jitter.clamp(0.0, 1.0) / 16.0),
@@ -137,7 +137,7 @@ pub(crate) fn require_local_datacenter(requested: &str, local: &str) -> Result<(
 }
 
 /// Parses `?wait`. A negative duration yields zero, which selects the default wait time.
-fn wait(text: &str) -> Option<Duration> {
+fn parse_wait(text: &str) -> Option<Duration> {
     let duration: GoDuration = text.parse().ok()?;
     Some(duration.to_std().unwrap_or_default())
 }
@@ -149,7 +149,7 @@ fn parse_non_negative(text: &str) -> Option<Duration> {
 
 /// Parses `max-age` from `Cache-Control`. An invalid `max-age` or `stale-if-error` is an error.
 /// Other directives are ignored, because a replicated store needs no revalidation.
-fn max_age(headers: &HeaderMap) -> Result<Option<Duration>, HttpError> {
+fn parse_max_age(headers: &HeaderMap) -> Result<Option<Duration>, HttpError> {
     let Some(value) = headers.get(CACHE_CONTROL) else { return Ok(None) };
     let text = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
     let mut max_age = None;
@@ -177,53 +177,53 @@ mod tests {
         use_cache: true,
     };
 
-    fn parsed(query: &str) -> Result<ReadRequest, (u16, String)> {
-        with_headers(query, &HeaderMap::new())
+    fn parse_query(query: &str) -> Result<ReadRequest, (u16, String)> {
+        parse_with_headers(query, &HeaderMap::new())
     }
 
-    fn with_headers(query: &str, headers: &HeaderMap) -> Result<ReadRequest, (u16, String)> {
+    fn parse_with_headers(query: &str, headers: &HeaderMap) -> Result<ReadRequest, (u16, String)> {
         ReadRequest::parse(&Params::parse(query).unwrap(), headers, LIMITS, "dc1")
             .map_err(|failure| (failure.status.as_u16(), failure.text))
     }
 
     #[test]
     fn wait_has_default_and_maximum() {
-        let wait = |query| parsed(query).unwrap().wait.as_secs();
+        let wait = |query| parse_query(query).unwrap().wait.as_secs();
         assert_eq!((wait(""), wait("wait=10s"), wait("wait=1h")), (300, 10, 600));
         assert_eq!((wait("wait=0s"), wait("wait=-5s")), (300, 300));
-        assert_eq!(parsed("index=12&wait=1m").unwrap().min_index, 12);
+        assert_eq!(parse_query("index=12&wait=1m").unwrap().min_index, 12);
     }
 
     #[test]
     fn jitter_adds_up_to_a_sixteenth() {
-        let request = parsed("wait=16s").unwrap();
-        assert_eq!(request.options(0.0).wait, Duration::from_secs(16));
-        assert_eq!(request.options(1.0).wait, Duration::from_secs(17));
+        let request = parse_query("wait=16s").unwrap();
+        assert_eq!(request.to_read_options(0.0).wait, Duration::from_secs(16));
+        assert_eq!(request.to_read_options(1.0).wait, Duration::from_secs(17));
     }
 
     #[test]
     fn invalid_values_yield_consul_errors() {
-        assert_eq!(parsed("index=x"), Err((400, "Invalid index".into())));
-        assert_eq!(parsed("index=-1"), Err((400, "Invalid index".into())));
-        assert_eq!(parsed("wait=10"), Err((400, "Invalid wait time".into())));
-        assert_eq!(parsed("max_stale=x"), Err((400, "Invalid max_stale value \"x\"".into())));
-        assert_eq!(parsed("dc=dc9"), Err((500, "No path to datacenter".into())));
-        assert!(parsed("dc=DC1").is_ok());
+        assert_eq!(parse_query("index=x"), Err((400, "Invalid index".into())));
+        assert_eq!(parse_query("index=-1"), Err((400, "Invalid index".into())));
+        assert_eq!(parse_query("wait=10"), Err((400, "Invalid wait time".into())));
+        assert_eq!(parse_query("max_stale=x"), Err((400, "Invalid max_stale value \"x\"".into())));
+        assert_eq!(parse_query("dc=dc9"), Err((500, "No path to datacenter".into())));
+        assert!(parse_query("dc=DC1").is_ok());
     }
 
     #[test]
     fn parses_consistency_modes_and_rejects_conflicts() {
-        let consistency = |query| parsed(query).unwrap().consistency;
+        let consistency = |query| parse_query(query).unwrap().consistency;
         assert_eq!(consistency(""), Consistency::Default);
         assert_eq!(consistency("stale"), Consistency::Stale);
         assert_eq!(consistency("stale&leader"), Consistency::Default);
         assert_eq!(consistency("max_stale=10s"), Consistency::Stale);
         assert_eq!(consistency("consistent="), Consistency::Consistent);
         let conflict = "Cannot specify ?stale with ?consistent, conflicting semantics.";
-        assert_eq!(parsed("stale&consistent"), Err((400, conflict.into())));
+        assert_eq!(parse_query("stale&consistent"), Err((400, conflict.into())));
         let conflict = "Cannot specify ?cached with ?consistent, conflicting semantics.";
-        assert_eq!(parsed("cached&consistent"), Err((400, conflict.into())));
-        assert_eq!(parsed("stale").unwrap().on_leader().consistency, Consistency::Default);
+        assert_eq!(parse_query("cached&consistent"), Err((400, conflict.into())));
+        assert_eq!(parse_query("stale").unwrap().on_leader().consistency, Consistency::Default);
     }
 
     #[test]
@@ -231,7 +231,7 @@ mod tests {
         let off = WaitLimits { use_cache: false, ..LIMITS };
         let params = Params::parse("cached&consistent").unwrap();
         let request = ReadRequest::parse(&params, &HeaderMap::new(), off, "dc1").unwrap();
-        assert!(!request.cached && parsed("cached").unwrap().cached);
+        assert!(!request.cached && parse_query("cached").unwrap().cached);
     }
 
     #[test]
@@ -239,7 +239,7 @@ mod tests {
         let with = |value: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(CACHE_CONTROL, value.parse().unwrap());
-            with_headers("cached", &headers).map(|request| request.max_age)
+            parse_with_headers("cached", &headers).map(|request| request.max_age)
         };
         let seconds = |seconds| Some(Duration::from_secs(seconds));
         assert_eq!(with("Max-Age=30, must-revalidate, stale-if-error=10"), Ok(seconds(30)));

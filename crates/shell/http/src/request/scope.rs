@@ -15,7 +15,7 @@ use crate::{
 /// The namespaces that a request may cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NamespaceRange {
-    One,
+    Single,
     /// One namespace, or all in the partition with `*`.
     Any,
 }
@@ -58,7 +58,7 @@ impl ScopeResolver<'_> {
     /// # Errors
     /// Fails if either does not exist or is `*`.
     pub(crate) fn tenancy(&self) -> Result<Tenancy, HttpError> {
-        self.resolve_tenancy(self.requested, NamespaceRange::One)
+        self.resolve_tenancy(self.requested, NamespaceRange::Single)
     }
 
     /// Like [`Self::tenancy`], for lists: the namespace may be `*`.
@@ -71,7 +71,7 @@ impl ScopeResolver<'_> {
     /// # Errors
     /// Also fails if the body contradicts the rest of the request.
     pub(crate) fn tenancy_with(&self, bodies: &[BodyTenancy<'_>]) -> Result<Tenancy, HttpError> {
-        self.resolve_tenancy(&self.requested_with(bodies)?, NamespaceRange::One)
+        self.resolve_tenancy(&self.requested_with(bodies)?, NamespaceRange::Single)
     }
 
     /// Like [`Self::partition`], also considering the partition given in the body.
@@ -80,7 +80,7 @@ impl ScopeResolver<'_> {
     }
 
     /// Returns the catalog scope: local, or with `?peer=` the data imported from that peer.
-    pub(crate) fn catalog(&self) -> Result<Scope, HttpError> {
+    pub(crate) fn catalog_scope(&self) -> Result<Scope, HttpError> {
         Ok(self.scope_in(&self.partition()?))
     }
 
@@ -97,7 +97,7 @@ impl ScopeResolver<'_> {
     }
 
     /// Like [`Self::tenancy_for_list`], but the namespace defaults to `*`.
-    pub(crate) fn partition_wide(&self) -> Result<Tenancy, HttpError> {
+    pub(crate) fn tenancy_or_all_namespaces(&self) -> Result<Tenancy, HttpError> {
         let tenancy = self.tenancy_for_list()?;
         Ok(match self.requested.namespace {
             Some(_) => tenancy,
@@ -114,7 +114,7 @@ impl ScopeResolver<'_> {
     ) -> Result<Tenancy, HttpError> {
         self.resolve_tenancy(
             &self.requested.override_with(parts),
-            if allow_wildcard { NamespaceRange::Any } else { NamespaceRange::One },
+            if allow_wildcard { NamespaceRange::Any } else { NamespaceRange::Single },
         )
     }
 
@@ -126,17 +126,17 @@ impl ScopeResolver<'_> {
         self.resolve_local_namespace(self.requested, NamespaceRange::Any)
     }
 
-    /// Like [`Self::one_local_namespace`], also considering the namespace given in the body.
+    /// Like [`Self::single_local_namespace`], also considering the namespace given in the body.
     pub(crate) fn local_namespace_with(
         &self,
         bodies: &[BodyTenancy<'_>],
     ) -> Result<Str, HttpError> {
-        self.resolve_local_namespace(&self.requested_with(bodies)?, NamespaceRange::One)
+        self.resolve_local_namespace(&self.requested_with(bodies)?, NamespaceRange::Single)
     }
 
     /// Like [`Self::local_namespace`], but rejects `*`.
-    pub(crate) fn one_local_namespace(&self) -> Result<Str, HttpError> {
-        self.resolve_local_namespace(self.requested, NamespaceRange::One)
+    pub(crate) fn single_local_namespace(&self) -> Result<Str, HttpError> {
+        self.resolve_local_namespace(self.requested, NamespaceRange::Single)
     }
 
     fn resolve_local_namespace(
@@ -148,7 +148,7 @@ impl ScopeResolver<'_> {
         if let Some(named) =
             requested.partition.as_ref().filter(|named| named.name != agent_partition)
         {
-            return Err(named.source.invalid(&format!(
+            return Err(named.source.invalid_error(&format!(
                 "this agent is in partition {agent_partition:?}; send the request to an agent \
                  in partition {:?}",
                 &*named.name,
@@ -178,14 +178,14 @@ impl ScopeResolver<'_> {
         }
         if let Some(named) = named.filter(|_| &*name == ALL_PARTITIONS) {
             let problem = "the wildcard \"*\" is not allowed here; specify a single partition";
-            return Err(named.source.invalid(problem));
+            return Err(named.source.invalid_error(problem));
         }
         let name = model::sanitize_name(&name);
         let problem = format!(
             "partition \"{name}\" does not exist; create it with: consul partition create -name {name}"
         );
         Err(match named {
-            Some(named) => named.source.invalid(&problem),
+            Some(named) => named.source.invalid_error(&problem),
             None => HttpError::bad_request(format!("this agent's {problem}")),
         })
     }
@@ -205,9 +205,9 @@ impl ScopeResolver<'_> {
             if range == NamespaceRange::Any {
                 return Ok(tenancy);
             }
-            return Err(
-                source.invalid("the wildcard \"*\" is not allowed here; specify a single namespace")
-            );
+            return Err(source.invalid_error(
+                "the wildcard \"*\" is not allowed here; specify a single namespace",
+            ));
         }
         // A peer's namespace need not exist locally. Writes always go to local data, even with
         // `?peer=`.
@@ -220,7 +220,7 @@ impl ScopeResolver<'_> {
             false => format!(" -partition {partition}"),
         };
         let namespace = model::sanitize_name(namespace);
-        Err(source.invalid(&format!(
+        Err(source.invalid_error(&format!(
             "namespace \"{namespace}\" does not exist in partition {partition:?}; create it with: consul namespace create -name {namespace}{partition_flag}"
         )))
     }

@@ -7,17 +7,17 @@ use model::Str;
 use crate::{error::HttpError, uri::query::Params};
 
 /// The names by which a request refers to one tenancy level (partition or namespace).
-struct Level {
+struct TenancyLevel {
     /// The name used in error messages.
     label: &'static str,
     parameter: &'static str,
     header: &'static str,
 }
 
-const PARTITION: Level =
-    Level { label: "partition", parameter: "partition", header: "X-Consul-Partition" };
-const NAMESPACE: Level =
-    Level { label: "namespace", parameter: "ns", header: "X-Consul-Namespace" };
+const PARTITION: TenancyLevel =
+    TenancyLevel { label: "partition", parameter: "partition", header: "X-Consul-Partition" };
+const NAMESPACE: TenancyLevel =
+    TenancyLevel { label: "namespace", parameter: "ns", header: "X-Consul-Namespace" };
 
 /// The query parameter, header or body field that a name came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(crate) enum NameSource {
 }
 
 impl NameSource {
-    const fn parts(self) -> (&'static str, &'static str) {
+    const fn kind_and_name(self) -> (&'static str, &'static str) {
         match self {
             Self::Query(name) => ("query parameter", name),
             Self::Header(name) => ("header", name),
@@ -37,8 +37,8 @@ impl NameSource {
     }
 
     /// Returns a 400 error that names this source.
-    pub(crate) fn invalid(self, problem: &str) -> HttpError {
-        let (kind, name) = self.parts();
+    pub(crate) fn invalid_error(self, problem: &str) -> HttpError {
+        let (kind, name) = self.kind_and_name();
         HttpError::bad_request(format!("Invalid {kind}: {name:?} - {problem}"))
     }
 }
@@ -78,7 +78,7 @@ impl RequestedTenancy {
     /// # Errors
     /// Fails if they conflict.
     pub(crate) fn parse(params: &Params, headers: &HeaderMap) -> Result<Self, HttpError> {
-        let named = |level: Level| {
+        let named = |level: TenancyLevel| {
             let in_query =
                 params.all(level.parameter).map(|name| (NameSource::Query(level.parameter), name));
             let header =
@@ -133,7 +133,7 @@ impl RequestedTenancy {
 
 /// Merges a name into the one seen so far, and fails if they differ. An empty name is ignored.
 fn merge_name(
-    level: &Level,
+    level: &TenancyLevel,
     previous: Option<SourcedName>,
     source: NameSource,
     name: &str,
@@ -146,8 +146,8 @@ fn merge_name(
         None => Ok(Some(SourcedName { name: name.into(), source })),
         Some(previous) if *previous.name == *name => Ok(Some(previous)),
         Some(previous) => {
-            let (label, (kind, key)) = (level.label, previous.source.parts());
-            Err(source.invalid(&format!(
+            let (label, (kind, key)) = (level.label, previous.source.kind_and_name());
+            Err(source.invalid_error(&format!(
                 "{label} {name:?} differs from {label} {:?} in the {kind} {key:?}; specify only \
                  one",
                 &*previous.name,
@@ -162,7 +162,7 @@ mod tests {
 
     use super::*;
 
-    fn requested(
+    fn parse_tenancy(
         query: &str,
         headers: &[(&'static str, &'static str)],
     ) -> Result<RequestedTenancy, String> {
@@ -184,19 +184,20 @@ mod tests {
 
     #[test]
     fn lowercases_names_and_ignores_empty_ones() {
-        let found = requested("ns=&partition=Team&partition=team", &[("x-consul-namespace", "A")]);
+        let found =
+            parse_tenancy("ns=&partition=Team&partition=team", &[("x-consul-namespace", "A")]);
         assert_eq!(names(&found.unwrap()), ["team", "a"]);
-        assert_eq!(names(&requested("", &[]).unwrap()), ["", ""]);
+        assert_eq!(names(&parse_tenancy("", &[]).unwrap()), ["", ""]);
     }
 
     #[test]
     fn conflict_error_names_both_sources() {
         assert_eq!(
-            requested("partition=a", &[("x-consul-partition", "b")]).unwrap_err(),
+            parse_tenancy("partition=a", &[("x-consul-partition", "b")]).unwrap_err(),
             r#"Invalid header: "X-Consul-Partition" - partition "b" differs from partition "a" in the query parameter "partition"; specify only one"#
         );
-        assert!(requested("ns=default&ns=b", &[]).unwrap_err().contains("\"b\" differs"));
-        let query = requested("ns=a", &[]).unwrap();
+        assert!(parse_tenancy("ns=default&ns=b", &[]).unwrap_err().contains("\"b\" differs"));
+        let query = parse_tenancy("ns=a", &[]).unwrap();
         let error = query.merge_body(BodyTenancy::new("", "b")).unwrap_err();
         assert_eq!(
             error.text,

@@ -36,7 +36,7 @@ pub(crate) fn find(params: &Params, headers: &HeaderMap) -> Option<Token> {
 mod tests {
     use super::*;
 
-    fn found(query: &str, headers: &[(&'static str, &'static str)]) -> Option<(String, bool)> {
+    fn find_token(query: &str, headers: &[(&'static str, &'static str)]) -> Option<(String, bool)> {
         let headers = headers
             .iter()
             .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
@@ -48,12 +48,15 @@ mod tests {
     #[test]
     fn precedence_is_query_then_header_then_bearer() {
         let all = [("X-Consul-Token", "b"), ("Authorization", "bEARER c")];
-        assert_eq!(found("token=a", &all), Some(("a".to_owned(), true)));
-        assert_eq!(found("token=", &all), Some(("b".to_owned(), false)));
-        assert_eq!(found("", &all[1..]), Some(("c".to_owned(), false)));
-        assert_eq!(found("", &[("Authorization", "Basic c")]), None);
-        assert_eq!(found("", &[("Authorization", "bearer  c d")]), Some(("c".to_owned(), false)));
-        assert_eq!(found("", &[]), None);
+        assert_eq!(find_token("token=a", &all), Some(("a".to_owned(), true)));
+        assert_eq!(find_token("token=", &all), Some(("b".to_owned(), false)));
+        assert_eq!(find_token("", &all[1..]), Some(("c".to_owned(), false)));
+        assert_eq!(find_token("", &[("Authorization", "Basic c")]), None);
+        assert_eq!(
+            find_token("", &[("Authorization", "bearer  c d")]),
+            Some(("c".to_owned(), false))
+        );
+        assert_eq!(find_token("", &[]), None);
     }
 
     #[test]

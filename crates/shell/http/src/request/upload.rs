@@ -37,7 +37,10 @@ impl Upload {
     /// Returns the next chunk, or `None` at the end of the body.
     pub(crate) async fn next_chunk(&mut self) -> Result<Option<Bytes>, HttpError> {
         let Ok(frame) = tokio::time::timeout(STALL_TIMEOUT, self.body().frame()).await else {
-            let text = format!("timed out reading the request body: no data received for {} s", STALL_TIMEOUT.as_secs());
+            let text = format!(
+                "timed out reading the request body: no data received for {} s",
+                STALL_TIMEOUT.as_secs()
+            );
             return Err(HttpError::new(StatusCode::REQUEST_TIMEOUT, text));
         };
         let frame = frame.transpose().map_err(|error| {

@@ -45,7 +45,7 @@ impl CachedQueries {
     }
 
     /// Records a query whose result is always local, and returns its cache status.
-    pub(crate) fn lookup(&self, query: impl Hash) -> CacheStatus {
+    pub(crate) fn record_local(&self, query: impl Hash) -> CacheStatus {
         if self.record(query, Instant::now()) { CacheStatus::Hit(0) } else { CacheStatus::Miss }
     }
 }
@@ -62,8 +62,8 @@ mod tests {
         assert!(queries.record("a", later));
         let end = now + TTL;
         assert!(queries.record("a", end) && !queries.record("b", end));
-        assert_eq!(queries.lookup("c"), CacheStatus::Miss);
-        assert_eq!(queries.lookup("c"), CacheStatus::Hit(0));
+        assert_eq!(queries.record_local("c"), CacheStatus::Miss);
+        assert_eq!(queries.record_local("c"), CacheStatus::Hit(0));
     }
 
     #[test]

@@ -9,10 +9,10 @@ use http::{
     header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE},
 };
 
-use crate::response::reply::{ARCHIVE, CachedBody, PROFILE, Reply};
+use crate::response::reply::{ARCHIVE_CONTENT_TYPE, CachedBody, PROFILE_CONTENT_TYPE, Reply};
 
 /// Minimum body size for compression, in bytes. Smaller bodies fit in one packet anyway.
-const THRESHOLD: usize = 1400;
+const MIN_COMPRESS_BYTES: usize = 1400;
 /// Compression levels (1 to 9) for bodies shared by many readers, and for single-use bodies.
 const SHARED_LEVEL: u32 = 6;
 const SINGLE_USE_LEVEL: u32 = 4;
@@ -34,9 +34,12 @@ pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
 /// Compresses the body if worthwhile. A cached body is compressed once for all readers.
 pub(crate) fn compress(reply: &mut Reply) {
     if reply.stream.is_some()
-        || reply.body.len() < THRESHOLD
+        || reply.body.len() < MIN_COMPRESS_BYTES
         || reply.headers.contains_key(CONTENT_ENCODING)
-        || reply.headers.get(CONTENT_TYPE).is_some_and(|kind| kind == ARCHIVE || kind == PROFILE)
+        || reply
+            .headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind == ARCHIVE_CONTENT_TYPE || kind == PROFILE_CONTENT_TYPE)
     {
         return;
     }
@@ -68,7 +71,7 @@ mod tests {
 
     use super::*;
 
-    fn accepted(value: &'static str) -> bool {
+    fn accepts_gzip(value: &'static str) -> bool {
         let mut headers = HeaderMap::new();
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static(value));
         is_accepted(&headers)
@@ -76,15 +79,22 @@ mod tests {
 
     #[test]
     fn parses_accept_encoding() {
-        assert!(accepted("gzip") && accepted("deflate, GZIP;q=0.5"));
-        assert!(!accepted("identity") && !accepted("gzip;q=0") && !is_accepted(&HeaderMap::new()));
+        assert!(accepts_gzip("gzip") && accepts_gzip("deflate, GZIP;q=0.5"));
+        assert!(
+            !accepts_gzip("identity")
+                && !accepts_gzip("gzip;q=0")
+                && !is_accepted(&HeaderMap::new())
+        );
     }
 
     #[test]
     fn compresses_only_large_bodies() {
-        let mut small = Reply::text("a".repeat(THRESHOLD - 1));
+        let mut small = Reply::text("a".repeat(MIN_COMPRESS_BYTES - 1));
         compress(&mut small);
-        assert!(!small.headers.contains_key(CONTENT_ENCODING) && small.body.len() == THRESHOLD - 1);
+        assert!(
+            !small.headers.contains_key(CONTENT_ENCODING)
+                && small.body.len() == MIN_COMPRESS_BYTES - 1
+        );
 
         let text = "abc".repeat(1000);
         let mut large = Reply::text(text.clone());

@@ -58,7 +58,7 @@ mod tests {
 
     use super::*;
 
-    fn text(value: &Value, layout: Layout) -> String {
+    fn to_json_string(value: &Value, layout: Layout) -> String {
         String::from_utf8(to_bytes(value, layout).unwrap()).unwrap()
     }
 
@@ -66,16 +66,16 @@ mod tests {
     fn html_is_escaped_as_go_does() {
         let value = json!({"a<b": "x > y & \"z\" \u{2028}\u{2029}\u{2030}"});
         let expected = r#"{"a\u003cb":"x \u003e y \u0026 \"z\" \u2028\u2029‰"}"#;
-        assert_eq!(text(&value, Layout::Compact), expected);
+        assert_eq!(to_json_string(&value, Layout::Compact), expected);
     }
 
     #[test]
     fn layouts_match_consul() {
         let value = json!({"a": [1], "b": {}, "c": []});
-        assert_eq!(text(&value, Layout::new(false, false)), r#"{"a":[1],"b":{},"c":[]}"#);
+        assert_eq!(to_json_string(&value, Layout::new(false, false)), r#"{"a":[1],"b":{},"c":[]}"#);
         let indented = "{\n    \"a\": [\n        1\n    ],\n    \"b\": {},\n    \"c\": []\n}";
-        assert_eq!(text(&value, Layout::new(false, true)), indented);
-        assert_eq!(text(&value, Layout::new(true, false)), format!("{indented}\n"));
+        assert_eq!(to_json_string(&value, Layout::new(false, true)), indented);
+        assert_eq!(to_json_string(&value, Layout::new(true, false)), format!("{indented}\n"));
     }
 
     #[test]
@@ -89,7 +89,7 @@ mod tests {
         fn escaping_round_trips(string in "[<>&a\u{2027}-\u{2030}\\\\\"]{0,20}") {
             let value = json!([string]);
             for layout in [Layout::Compact, Layout::Indented, Layout::Pretty] {
-                let serialized = text(&value, layout);
+                let serialized = to_json_string(&value, layout);
                 let special = ['<', '>', '&', '\u{2028}', '\u{2029}'];
                 prop_assert!(!serialized.contains(special), "{}", serialized);
                 prop_assert_eq!(&serde_json::from_str::<Value>(&serialized).unwrap(), &value);

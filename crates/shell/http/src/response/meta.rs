@@ -60,7 +60,7 @@ impl Meta {
         self
     }
 
-    pub(crate) fn write(&self, headers: &mut HeaderMap) {
+    pub(crate) fn write_headers(&self, headers: &mut HeaderMap) {
         let known_leader = if self.known_leader { "true" } else { "false" };
         headers.insert(INDEX, HeaderValue::from(self.index));
         headers.insert(KNOWN_LEADER, HeaderValue::from_static(known_leader));
@@ -74,13 +74,13 @@ impl Meta {
             headers.insert(FILTERED_BY_ACLS, HeaderValue::from_static("true"));
         }
         if let Some(cached) = self.cached {
-            write_cached(cached, headers);
+            write_cache_status(cached, headers);
         }
     }
 }
 
 /// Writes the `X-Cache` and `Age` headers.
-pub(crate) fn write_cached(cached: CacheStatus, headers: &mut HeaderMap) {
+pub(crate) fn write_cache_status(cached: CacheStatus, headers: &mut HeaderMap) {
     match cached {
         CacheStatus::Miss => {
             headers.insert(CACHE, HeaderValue::from_static("MISS"));
@@ -96,7 +96,7 @@ pub(crate) fn write_cached(cached: CacheStatus, headers: &mut HeaderMap) {
 mod tests {
     use super::*;
 
-    fn meta() -> Meta {
+    fn sample_meta() -> Meta {
         let at = Timestamp::from_millis(5);
         Meta {
             index: 7,
@@ -112,7 +112,7 @@ mod tests {
 
     fn header_lines(meta: &Meta) -> Vec<String> {
         let mut headers = HeaderMap::new();
-        meta.write(&mut headers);
+        meta.write_headers(&mut headers);
         let mut lines: Vec<_> = headers
             .iter()
             .map(|(name, value)| format!("{name}: {}", value.to_str().unwrap()))
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn headers_match_golden() {
         assert_eq!(
-            header_lines(&meta()),
+            header_lines(&sample_meta()),
             [
                 "x-consul-index: 7",
                 "x-consul-knownleader: true",
@@ -132,9 +132,9 @@ mod tests {
                 "x-consul-query-backend: blocking-query",
             ]
         );
-        let made = header_lines(&meta().with_consistency(Consistency::Default));
-        assert_eq!(made[0], "x-consul-effective-consistency: leader");
-        let hit = header_lines(&Meta { cached: Some(CacheStatus::Hit(2)), ..meta() });
+        let lines = header_lines(&sample_meta().with_consistency(Consistency::Default));
+        assert_eq!(lines[0], "x-consul-effective-consistency: leader");
+        let hit = header_lines(&Meta { cached: Some(CacheStatus::Hit(2)), ..sample_meta() });
         assert_eq!((&*hit[0], &*hit[1]), ("age: 2", "x-cache: HIT"));
     }
 }

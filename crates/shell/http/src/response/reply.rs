@@ -13,16 +13,16 @@ use crate::{
     response::{
         cached::CacheStatus,
         json::{self, Layout},
-        meta::{FILTERED_BY_ACLS, Meta, write_cached},
+        meta::{FILTERED_BY_ACLS, Meta, write_cache_status},
     },
 };
 
 /// Content type of JSON bodies.
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// Content type of snapshot archives, which are already compressed.
-pub(crate) const ARCHIVE: &str = "application/x-gzip";
+pub(crate) const ARCHIVE_CONTENT_TYPE: &str = "application/x-gzip";
 /// Content type of profiles, which are already compressed.
-pub(crate) const PROFILE: &str = "application/octet-stream";
+pub(crate) const PROFILE_CONTENT_TYPE: &str = "application/octet-stream";
 /// Content type of error messages and other human-readable text.
 const UTF8_TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 /// The warning header, which may be repeated.
@@ -30,7 +30,7 @@ const WARNING: HeaderName = HeaderName::from_static("x-consul-warning");
 /// Initial capacity of the header map.
 const HEADER_CAPACITY: usize = 12;
 /// Headers that stop browsers from rendering untrusted content as a page.
-const NO_SNIFF: [(HeaderName, &str); 2] = [
+const SANDBOX_HEADERS: [(HeaderName, &str); 2] = [
     (HeaderName::from_static("x-content-type-options"), "nosniff"),
     (HeaderName::from_static("content-security-policy"), "sandbox"),
 ];
@@ -88,13 +88,13 @@ impl Reply {
     }
 
     /// Returns 200 with already serialized JSON.
-    pub(crate) fn encoded(body: Bytes) -> Self {
+    pub(crate) fn from_json_bytes(body: Bytes) -> Self {
         Self::new(StatusCode::OK, body).with_content_type(JSON)
     }
 
     /// Returns 200 with JSON that is cached with its query result.
     pub(crate) fn cached(body: Bytes, encodings: Encodings, key: String) -> Self {
-        Self { cached: Some(CachedBody { encodings, key }), ..Self::encoded(body) }
+        Self { cached: Some(CachedBody { encodings, key }), ..Self::from_json_bytes(body) }
     }
 
     /// Returns 200 with an empty body. The content type is still JSON, as in Consul.
@@ -103,13 +103,13 @@ impl Reply {
     }
 
     /// Returns a response with no body and no content type.
-    pub(crate) fn bare(status: StatusCode) -> Self {
+    pub(crate) fn from_status(status: StatusCode) -> Self {
         Self::new(status, Bytes::new())
     }
 
     /// Returns a 307 redirect, which unlike 301 preserves the method and body.
     pub(crate) fn redirect(location: &str) -> Self {
-        Self::bare(StatusCode::TEMPORARY_REDIRECT).with_header("location", location)
+        Self::from_status(StatusCode::TEMPORARY_REDIRECT).with_header("location", location)
     }
 
     /// Returns 200 with human-readable text.
@@ -118,7 +118,7 @@ impl Reply {
     }
 
     /// Returns 200 with `text/plain` and no charset.
-    pub(crate) fn plain(text: String) -> Self {
+    pub(crate) fn plain_text(text: String) -> Self {
         Self::new(StatusCode::OK, text).with_content_type(HeaderValue::from_static("text/plain"))
     }
 
@@ -135,12 +135,12 @@ impl Reply {
     /// Relays another server's response. Its content is untrusted, so browsers are prevented from
     /// rendering it.
     pub(crate) fn proxied(status: StatusCode, headers: HeaderMap, stream: Stream) -> Self {
-        let reply = Self { headers, stream: Some(stream), ..Self::bare(status) };
-        reply.sandboxed()
+        let reply = Self { headers, stream: Some(stream), ..Self::from_status(status) };
+        reply.with_sandbox_headers()
     }
 
     /// Returns 200 with a stream of server-sent events.
-    pub(crate) fn events(stream: Stream) -> Self {
+    pub(crate) fn event_stream(stream: Stream) -> Self {
         Self { stream: Some(stream), ..Self::from_content("text/event-stream", Bytes::new()) }
     }
 
@@ -160,11 +160,11 @@ impl Reply {
     pub(crate) fn raw(bytes: Vec<u8>) -> Self {
         Self::new(StatusCode::OK, bytes)
             .with_content_type(HeaderValue::from_static("text/plain"))
-            .sandboxed()
+            .with_sandbox_headers()
     }
 
-    fn sandboxed(mut self) -> Self {
-        for (name, value) in NO_SNIFF {
+    fn with_sandbox_headers(mut self) -> Self {
+        for (name, value) in SANDBOX_HEADERS {
             self.headers.insert(name, HeaderValue::from_static(value));
         }
         self
@@ -177,7 +177,7 @@ impl Reply {
 
     /// Adds the query metadata headers.
     pub(crate) fn with_meta(mut self, meta: &Meta) -> Self {
-        meta.write(&mut self.headers);
+        meta.write_headers(&mut self.headers);
         self
     }
 
@@ -190,8 +190,8 @@ impl Reply {
     }
 
     /// Adds the cache status headers.
-    pub(crate) fn with_cached(mut self, cached: CacheStatus) -> Self {
-        write_cached(cached, &mut self.headers);
+    pub(crate) fn with_cache_status(mut self, cached: CacheStatus) -> Self {
+        write_cache_status(cached, &mut self.headers);
         self
     }
 
@@ -249,13 +249,13 @@ mod tests {
         let kind = |reply: &Reply| {
             reply.headers.get(CONTENT_TYPE).map(|value| value.to_str().unwrap().to_owned())
         };
-        let json = Reply::encoded(serialize(&[1], Layout::Compact).unwrap().into());
+        let json = Reply::from_json_bytes(serialize(&[1], Layout::Compact).unwrap().into());
         assert_eq!(
             (&json.body[..], kind(&json).unwrap()),
             (&b"[1]"[..], "application/json".into())
         );
         assert_eq!(kind(&Reply::empty_ok()).unwrap(), "application/json");
-        assert_eq!(kind(&Reply::bare(StatusCode::NOT_FOUND)), None);
+        assert_eq!(kind(&Reply::from_status(StatusCode::NOT_FOUND)), None);
         let failure = Reply::from(HttpError::not_found("gone"));
         assert_eq!((failure.status.as_u16(), &failure.body[..]), (404, &b"gone"[..]));
         assert_eq!(kind(&failure).unwrap(), "text/plain; charset=utf-8");

@@ -19,12 +19,15 @@ use state::{AclApplyError, AclCommand, ApplyError, Command};
 pub(super) use authorize::authorize;
 pub(super) use login::{log_in, log_out, oidc_auth_url, oidc_callback};
 pub(super) use methods::{
-    binding_rule, binding_rules, create_binding_rule, create_method, method, methods,
+    auth_method, binding_rule, create_auth_method, create_binding_rule, list_auth_methods,
+    list_binding_rules,
 };
-pub(super) use policies::{create_policy, policies, policy, policy_by_name};
-pub(super) use roles::{create_role, role, role_by_name, roles};
-pub(super) use templates::{preview, template, templates};
-pub(super) use tokens::{bootstrap, create_token, replication, self_token, token, tokens};
+pub(super) use policies::{create_policy, list_policies, policy, policy_by_name};
+pub(super) use roles::{create_role, list_roles, role, role_by_name};
+pub(super) use templates::{get_template, list_templates, preview};
+pub(super) use tokens::{
+    bootstrap, create_token, list_tokens, replication_status, self_token, token,
+};
 
 use crate::{
     call::Call,
@@ -34,7 +37,7 @@ use crate::{
 };
 
 /// Rejects the request if ACLs are disabled or it addresses another datacenter.
-pub(super) fn require_acl(call: &Call) -> Result<(), HttpError> {
+pub(super) fn require_acls_enabled(call: &Call) -> Result<(), HttpError> {
     // This setting is not reloadable.
     match call.api.agent().startup_config().acl.enabled {
         true => call.require_datacenter(),
@@ -50,7 +53,7 @@ fn resolve_tenancy<T>(call: &Call, body: WithTenancy<T>) -> Result<(T, Tenancy),
 }
 
 /// Writes an object and responds with the stored version.
-async fn write(call: &Call, object: AclObject) -> Result<Reply, HttpError> {
+async fn write_object(call: &Call, object: AclObject) -> Result<Reply, HttpError> {
     match call.operate(SetAclObject(object)).await? {
         AclObject::Policy(policy) => {
             Ok(policies::with_warnings(call.json(&policy)?, Some(&policy)))
@@ -62,8 +65,8 @@ async fn write(call: &Call, object: AclObject) -> Result<Reply, HttpError> {
 }
 
 /// Deletes an object and responds with `true`.
-async fn delete(call: &Call, label: &str, command: AclCommand) -> Result<Reply, HttpError> {
-    match call.command(Command::Acl(command)).await {
+async fn delete_object(call: &Call, label: &str, command: AclCommand) -> Result<Reply, HttpError> {
+    match call.apply_command(Command::Acl(command)).await {
         Ok(_) => call.json(&true),
         Err(RpcError::Rejected(ApplyError::Acl(AclApplyError::NotFound))) => {
             Err(HttpError::not_found(format!("Cannot find {label} to delete")))
@@ -97,6 +100,6 @@ fn require_same_id(label: &str, path: &str, body: &str) -> Result<(), HttpError>
 }
 
 /// Maps a validation error to 400.
-fn invalid(error: &InvalidObject) -> HttpError {
+fn validation_error(error: &InvalidObject) -> HttpError {
     HttpError::bad_request(error.to_string())
 }

@@ -4,14 +4,14 @@ use agent::{AgentAction, AgentTokenKind};
 use model::{Scope, Secret, release::COMPATIBLE_VERSION, tenancy::ALL_NAMESPACES};
 use state::query;
 
-use super::acl::require_acl;
+use super::acl::require_acls_enabled;
 use crate::{
     call::Call,
     error::HttpError,
     filter::fields::MEMBER,
     request::decode::DECODE_FAILED,
     response::reply::Reply,
-    shape::{agent_self::AgentSelf, host::host, member::Member, version::Version},
+    shape::{agent_self::AgentSelf, host::collect_host_info, member::Member, version::Version},
 };
 
 /// `GET /v1/agent/self`
@@ -26,7 +26,7 @@ pub(super) async fn agent_self(call: Call) -> Result<Reply, HttpError> {
 /// `GET /v1/agent/host`
 pub(super) async fn host_info(call: Call) -> Result<Reply, HttpError> {
     call.authorize(AgentAction::ReadOperator)?;
-    call.json(&host())
+    call.json(&collect_host_info())
 }
 
 /// `GET /v1/agent/version`
@@ -43,10 +43,10 @@ pub(super) async fn members(call: Call) -> Result<Reply, HttpError> {
         return Err(HttpError::bad_request("Cannot provide a segment with wan=true"));
     }
     let agent = call.api.agent();
-    let wan = call.flag("wan")?;
+    let wan = call.flag_param("wan")?;
     let local_member = if wan { Member::local_wan(agent) } else { Some(Member::local(agent)) };
     let (identity, node) = (call.identity()?, agent.local().node());
-    let is_visible = identity.sees_node(&Scope::local(&node.partition), &node.node);
+    let is_visible = identity.can_read_node(&Scope::local(&node.partition), &node.node);
     let filtered_by_acls = local_member.is_some() && !is_visible;
     let mut members: Vec<Member> = local_member.into_iter().filter(|_| is_visible).collect();
     if !wan {
@@ -54,14 +54,14 @@ pub(super) async fn members(call: Call) -> Result<Reply, HttpError> {
         let nodes = call.cluster().query_stale(&call.caller, &awaited)?;
         members.extend(nodes.iter().map(|node| Member::failed(node)));
     }
-    let members = call.filtered(members, MEMBER).await?;
+    let members = call.apply_filter(members, MEMBER).await?;
     Ok(call.json(&members)?.with_acl_filter_header(&identity, filtered_by_acls))
 }
 
 /// `PUT /v1/agent/maintenance?enable=…&reason=…`
 pub(super) async fn maintenance(call: Call) -> Result<Reply, HttpError> {
     call.scope().local_namespace()?;
-    let enable = enable(&call)?;
+    let enable = parse_enable(&call)?;
     call.authorize(AgentAction::WriteNode)?;
     let local = call.api.agent().local();
     local.set_node_maintenance(enable, call.params.get("reason")).await?;
@@ -70,7 +70,7 @@ pub(super) async fn maintenance(call: Call) -> Result<Reply, HttpError> {
 }
 
 /// Parses `?enable=`, which both maintenance endpoints require.
-pub(super) fn enable(call: &Call) -> Result<bool, HttpError> {
+pub(super) fn parse_enable(call: &Call) -> Result<bool, HttpError> {
     if !call.params.has("enable") {
         return Err(HttpError::bad_request("Missing value for enable"));
     }
@@ -97,9 +97,9 @@ pub(super) async fn leave(call: Call) -> Result<Reply, HttpError> {
 
 /// `PUT /v1/agent/token/NAME`: sets one of the agent's tokens.
 pub(super) async fn set_token(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
+    require_acls_enabled(&call)?;
     call.authorize(AgentAction::WriteAgent)?;
-    let secret = call.decode(DECODE_FAILED, |fields| fields.text("Token"))?;
+    let secret = call.decode_body(DECODE_FAILED, |fields| fields.text("Token"))?;
     let token = AgentTokenKind::from_name(&call.path_suffix)
         .ok_or_else(|| HttpError::not_found(format!("Token {:?} is unknown", call.path_suffix)))?;
     let agent = call.api.agent().clone();

@@ -25,12 +25,12 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     let total = checks.len();
     // For a service check on the local node, `service:read` is sufficient.
     let is_visible = |check: &Arc<HealthCheck>| match &*check.service_id {
-        "" => identity.sees_node(&scope, &check.node),
-        _ => identity.sees_service(&scope, &check.namespace, &check.service_name),
+        "" => identity.can_read_node(&scope, &check.node),
+        _ => identity.can_read_service(&scope, &check.namespace, &check.service_name),
     };
     let visible: Vec<Arc<HealthCheck>> = checks.into_values().filter(is_visible).collect();
     let filtered_by_acls = visible.len() < total;
-    let checks = call.filtered(visible, HEALTH_CHECK).await?;
+    let checks = call.apply_filter(visible, HEALTH_CHECK).await?;
     let id = |check: &HealthCheck| listing_key(&namespace, &check.namespace, &check.check_id);
     let by_id: BTreeMap<String, &Arc<HealthCheck>> =
         checks.iter().map(|check| (id(check), check)).collect();
@@ -39,7 +39,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
 
 /// `PUT /v1/agent/check/register`
 pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
-    let mut definition = call.decode(DECODE_FAILED, CheckDefinition::read)?;
+    let mut definition = call.decode_body(DECODE_FAILED, CheckDefinition::read)?;
     let body_tenancy = BodyTenancy::new(&definition.partition, &definition.namespace);
     definition.namespace = call.scope().local_namespace_with(&[body_tenancy])?;
     definition.partition = call.scope().agent_partition();
@@ -84,7 +84,7 @@ pub(super) async fn fail(call: Call) -> Result<Reply, HttpError> {
 /// `PUT /v1/agent/check/update/ID` with status and output in the body.
 pub(super) async fn update(call: Call) -> Result<Reply, HttpError> {
     let (status_name, output) =
-        call.decode(DECODE_FAILED, |fields| (fields.text("Status"), fields.text("Output")))?;
+        call.decode_body(DECODE_FAILED, |fields| (fields.text("Status"), fields.text("Output")))?;
     let status = CheckStatus::parse_settable(&status_name)
         .ok_or_else(|| HttpError::bad_request(format!("Invalid check status: '{status_name}'")))?;
     update_ttl(&call, status, &output).await
@@ -92,7 +92,7 @@ pub(super) async fn update(call: Call) -> Result<Reply, HttpError> {
 
 /// Returns the ID of the requested check, if the caller may modify it.
 fn authorized_check_id(call: &Call) -> Result<ScopedId, HttpError> {
-    let (agent, namespace) = (call.api.agent(), call.scope().one_local_namespace()?);
+    let (agent, namespace) = (call.api.agent(), call.scope().single_local_namespace()?);
     let Some(check) = agent.local().find_check(&namespace, &call.path_suffix) else {
         return Err(LocalError::UnknownCheck(ScopedId::new(&namespace, &call.path_suffix)).into());
     };

@@ -14,8 +14,8 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
     if call.path_suffix.is_empty() {
         return Err(HttpError::internal("Missing serviceID"));
     }
-    let namespace = call.scope().one_local_namespace()?;
-    match call.api.agent().local().status_by_id(&namespace, &call.path_suffix) {
+    let namespace = call.scope().single_local_namespace()?;
+    match call.api.agent().local().service_health_by_id(&namespace, &call.path_suffix) {
         Some(health) => {
             call.authorize(AgentAction::ReadService(&namespace, &health.service.service))?;
             health_reply(&call, health.aggregated_status, &health)
@@ -34,12 +34,13 @@ pub(super) async fn by_name(call: Call) -> Result<Reply, HttpError> {
         return Err(HttpError::internal("Missing service Name"));
     }
     let namespace = call.scope().local_namespace()?;
-    let mut instances = call.api.agent().local().status_by_name(&namespace, &call.path_suffix);
+    let mut instances =
+        call.api.agent().local().service_health_by_name(&namespace, &call.path_suffix);
     if &*namespace == ALL_NAMESPACES {
         let (identity, scope) = (call.identity()?, Scope::local(&call.scope().agent_partition()));
         instances.retain(|health| {
             let service = &health.service;
-            identity.sees_service(&scope, &service.namespace, &service.service)
+            identity.can_read_service(&scope, &service.namespace, &service.service)
         });
     } else {
         call.authorize(AgentAction::ReadService(&namespace, &call.path_suffix))?;
@@ -61,7 +62,7 @@ fn health_reply<T: Serialize>(
         CheckStatus::Warning => StatusCode::TOO_MANY_REQUESTS,
         CheckStatus::Critical | CheckStatus::Maintenance => StatusCode::SERVICE_UNAVAILABLE,
     };
-    reply(call, code, status.as_str(), body)
+    build_reply(call, code, status.as_str(), body)
 }
 
 fn not_found<T: Serialize + ?Sized>(
@@ -69,11 +70,11 @@ fn not_found<T: Serialize + ?Sized>(
     reason: &str,
     body: &T,
 ) -> Result<Reply, HttpError> {
-    reply(call, StatusCode::NOT_FOUND, reason, body)
+    build_reply(call, StatusCode::NOT_FOUND, reason, body)
 }
 
 /// Builds the response, with the reason in `X-Consul-Reason` and a text or JSON body as requested.
-fn reply<T: Serialize + ?Sized>(
+fn build_reply<T: Serialize + ?Sized>(
     call: &Call,
     code: StatusCode,
     reason: &str,
@@ -81,6 +82,6 @@ fn reply<T: Serialize + ?Sized>(
 ) -> Result<Reply, HttpError> {
     let wants_text =
         call.params.get("format") == "text" || call.header(ACCEPT).starts_with("text/plain");
-    let reply = if wants_text { Reply::plain(reason.to_owned()) } else { call.json(body)? };
+    let reply = if wants_text { Reply::plain_text(reason.to_owned()) } else { call.json(body)? };
     Ok(reply.with_status(code).with_header("x-consul-reason", reason))
 }

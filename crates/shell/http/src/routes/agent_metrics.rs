@@ -14,7 +14,7 @@ use crate::{
     call::Call,
     error::HttpError,
     response::reply::Reply,
-    shape::metrics::{Metrics, prometheus},
+    shape::metrics::{Metrics, render_prometheus},
 };
 
 /// The reason given when Prometheus output is disabled. Consul exporters match on its first words.
@@ -34,9 +34,11 @@ pub(super) async fn metrics(call: Call) -> Result<Reply, HttpError> {
     if agent.config().telemetry.prometheus_retention_time.is_zero() {
         // Respond with an empty 200, as Consul does, so that the scraper does not mark the agent as
         // down.
-        return Ok(Reply::bare(StatusCode::OK).with_header("x-consul-reason", PROMETHEUS_DISABLED));
+        return Ok(
+            Reply::from_status(StatusCode::OK).with_header("x-consul-reason", PROMETHEUS_DISABLED)
+        );
     }
-    Ok(Reply::prometheus(prometheus(agent).await))
+    Ok(Reply::prometheus(render_prometheus(agent).await))
 }
 
 /// The state of one metrics stream.

@@ -27,9 +27,9 @@ struct LogStream {
 pub(super) async fn monitor(call: Call) -> Result<Reply, HttpError> {
     call.authorize(AgentAction::ReadAgent)?;
     let name = call.params.value("loglevel").unwrap_or("info");
-    let level =
-        level(name).ok_or_else(|| HttpError::bad_request(format!("Unknown log level: {name}")))?;
-    let as_json = call.flag("logjson")?;
+    let level = parse_level(name)
+        .ok_or_else(|| HttpError::bad_request(format!("Unknown log level: {name}")))?;
+    let as_json = call.flag_param("logjson")?;
     let agent = call.api.agent();
     let log = agent.log().ok_or_else(|| {
         let text = "log streaming is not available in this process; read its log output directly";
@@ -56,12 +56,12 @@ impl LogStream {
                 () = identity.changed() => {}
             }
         };
-        Some(if self.as_json { line.json() } else { line.text() })
+        Some(if self.as_json { line.to_json() } else { line.to_text() })
     }
 }
 
 /// Parses a log level, ignoring case.
-fn level(name: &str) -> Option<Level> {
+fn parse_level(name: &str) -> Option<Level> {
     match name.to_ascii_lowercase().as_str() {
         "trace" => Some(Level::TRACE),
         "debug" => Some(Level::DEBUG),
@@ -78,7 +78,10 @@ mod tests {
 
     #[test]
     fn log_levels_are_case_insensitive() {
-        assert_eq!((level("ERR"), level("Info")), (Some(Level::ERROR), Some(Level::INFO)));
-        assert_eq!(level("loud"), None);
+        assert_eq!(
+            (parse_level("ERR"), parse_level("Info")),
+            (Some(Level::ERROR), Some(Level::INFO))
+        );
+        assert_eq!(parse_level("loud"), None);
     }
 }

@@ -19,11 +19,11 @@ use crate::{
     filter::fields::AGENT_SERVICE,
     request::{decode::DECODE_FAILED, tenancy::BodyTenancy},
     response::reply::Reply,
-    routes::agent::enable,
+    routes::agent::parse_enable,
 };
 
 /// Default wait time of a blocking query with `?hash=`.
-const HASH_WAIT: Duration = Duration::from_secs(300);
+const DEFAULT_HASH_WAIT: Duration = Duration::from_secs(300);
 
 /// `GET /v1/agent/services`
 pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
@@ -33,10 +33,10 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     let total = services.len();
     let visible: Vec<AgentService> = services
         .into_values()
-        .filter(|row| identity.sees_service(&scope, &row.namespace, &row.service))
+        .filter(|row| identity.can_read_service(&scope, &row.namespace, &row.service))
         .collect();
     let filtered_by_acls = visible.len() < total;
-    let services = call.filtered(visible, AGENT_SERVICE).await?;
+    let services = call.apply_filter(visible, AGENT_SERVICE).await?;
     let id = |service: &AgentService| listing_key(&namespace, &service.namespace, &service.id);
     let by_id: std::collections::BTreeMap<String, &AgentService> =
         services.iter().map(|service| (id(service), service)).collect();
@@ -55,9 +55,9 @@ pub(super) fn listing_key(requested_namespace: &str, namespace: &str, id: &str) 
 /// `GET /v1/agent/service/ID?hash=…`: blocks until the service's hash changes or the caller loses
 /// access.
 pub(super) async fn get(call: Call) -> Result<Reply, HttpError> {
-    let namespace = call.scope().one_local_namespace()?;
+    let namespace = call.scope().single_local_namespace()?;
     let known_hash = call.params.get("hash");
-    let wait = call.read_request()?.wait_or(HASH_WAIT, call.params.get("wait").is_empty());
+    let wait = call.read_options()?.wait_or(DEFAULT_HASH_WAIT, call.params.get("wait").is_empty());
     let deadline = Instant::now() + wait.mul_f64(1.0 + rand::random::<f64>() / 16.0);
     let local = call.api.agent().local();
     let mut changes = local.subscribe();
@@ -85,11 +85,11 @@ pub(super) async fn get(call: Call) -> Result<Reply, HttpError> {
 
 /// `PUT /v1/agent/service/register`
 pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
-    let mut definition = call.decode(DECODE_FAILED, ServiceDefinition::read)?;
+    let mut definition = call.decode_body(DECODE_FAILED, ServiceDefinition::read)?;
     fill_defaults(&call, &mut definition)?;
     let options = RegisterOptions {
         source: Source::Api,
-        replace_existing_checks: call.flag("replace-existing-checks")?,
+        replace_existing_checks: call.flag_param("replace-existing-checks")?,
     };
     call.api.agent().registration_acl().authorize_service(&call.caller, &definition)?;
     call.api.agent().local().register_service(definition, options).await?;
@@ -125,7 +125,7 @@ fn fill_defaults(call: &Call, definition: &mut ServiceDefinition) -> Result<(), 
 
 /// `PUT /v1/agent/service/deregister/ID`
 pub(super) async fn deregister(call: Call) -> Result<Reply, HttpError> {
-    let namespace = call.scope().one_local_namespace()?;
+    let namespace = call.scope().single_local_namespace()?;
     call.api.agent().registration_acl().authorize_service_id(
         &call.caller,
         &namespace,
@@ -139,8 +139,8 @@ pub(super) async fn deregister(call: Call) -> Result<Reply, HttpError> {
 /// `PUT /v1/agent/service/maintenance/ID?enable=…&reason=…`
 pub(super) async fn maintenance(call: Call) -> Result<Reply, HttpError> {
     let (namespace, id) =
-        (call.scope().one_local_namespace()?, call.required_suffix("Missing service ID")?);
-    let enable = enable(&call)?;
+        (call.scope().single_local_namespace()?, call.required_suffix("Missing service ID")?);
+    let enable = parse_enable(&call)?;
     call.api.agent().registration_acl().authorize_service_id(&call.caller, &namespace, &id)?;
     let local = call.api.agent().local();
     local.set_service_maintenance(&namespace, &id, enable, call.params.get("reason")).await?;

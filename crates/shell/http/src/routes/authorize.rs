@@ -6,7 +6,7 @@ use std::time::Instant;
 use agent::AgentAction;
 use model::{Str, Tenancy, connect::SpiffeId, intention::Service};
 
-use super::intentions::{callers, default_policy};
+use super::intentions::{default_policy, read_inbound_policy};
 use crate::{
     call::Call,
     error::HttpError,
@@ -25,7 +25,7 @@ struct Body {
 /// `POST /v1/agent/connect/authorize` with `Target` and `ClientCertURI`. The certificate's serial
 /// number is ignored, because no certificate is ever revoked.
 pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
-    let body = call.decode(DECODE_FAILED, |fields| {
+    let body = call.decode_body(DECODE_FAILED, |fields| {
         fields.ignore(&["ClientCertSerial"]);
         Body {
             target: fields.text("Target"),
@@ -47,15 +47,15 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
         ..failure
     })?;
     call.authorize(AgentAction::WriteService(&service.tenancy.namespace, &service.name))?;
-    let request = call.read_request()?.non_blocking();
+    let request = call.read_options()?.non_blocking();
     // A repeated request is served from the local store.
     let is_cached = call.api.cached_queries().record(("authorize", &service), Instant::now());
     let request = if is_cached { request.stale() } else { request };
-    let (callers, meta) = callers(&call, service, request).await?;
+    let (callers, meta) = read_inbound_policy(&call, service, request).await?;
     let decision = callers.authorize(&body.uri, default_policy(&call));
     let age = u64::try_from(meta.last_contact / 1_000).unwrap_or(u64::MAX);
     let cached = if is_cached { CacheStatus::Hit(age) } else { CacheStatus::Miss };
-    Ok(call.json(&Authorization::from(decision))?.with_cached(cached))
+    Ok(call.json(&Authorization::from(decision))?.with_cache_status(cached))
 }
 
 /// Returns a 400 error unless `uri` is the SPIFFE ID of a service.

@@ -16,16 +16,16 @@ use crate::{
 pub(super) async fn configuration(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     if call.method == Method::PUT {
-        return set(&call).await;
+        return set_configuration(&call).await;
     }
-    let (config, _) = call.read_now(&query::AutopilotGet).await?.into_parts();
+    let (config, _) = call.read_non_blocking(&query::AutopilotGet).await?.into_parts();
     let missing = || HttpError::internal("autopilot config not initialized yet");
     call.json(&*config.ok_or_else(missing)?)
 }
 
 /// Replaces the configuration. Omitted fields are reset to their defaults.
-async fn set(call: &Call) -> Result<Reply, HttpError> {
-    let config = call.decode("Error parsing autopilot config: ", read)?;
+async fn set_configuration(call: &Call) -> Result<Reply, HttpError> {
+    let config = call.decode_body("Error parsing autopilot config: ", read_configuration)?;
     let text = call.params.get("cas");
     let invalid = |_| {
         let cause = format!("strconv.ParseUint: parsing {}: invalid syntax", quote(text));
@@ -33,10 +33,10 @@ async fn set(call: &Call) -> Result<Reply, HttpError> {
     };
     let is_cas = call.params.has("cas");
     let cas = is_cas.then(|| text.parse::<u64>().map_err(invalid)).transpose()?;
-    call.json(&call.command(Command::AutopilotPut { config, cas }).await?.is_done())
+    call.json(&call.apply_command(Command::AutopilotPut { config, cas }).await?.is_success())
 }
 
-fn read(fields: &mut Fields<'_, '_>) -> AutopilotConfig {
+fn read_configuration(fields: &mut Fields<'_, '_>) -> AutopilotConfig {
     fields.ignore(&["CreateIndex", "ModifyIndex"]);
     let default = AutopilotConfig::default();
     AutopilotConfig {
@@ -63,7 +63,7 @@ fn read(fields: &mut Fields<'_, '_>) -> AutopilotConfig {
 /// `GET /v1/operator/autopilot/health`: responds with 429 if any server is unhealthy.
 pub(super) async fn health(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    let health = Health::from(call.cluster().health(&call.caller).await?);
+    let health = Health::from(call.cluster().server_health(&call.caller).await?);
     let status = if health.healthy { StatusCode::OK } else { StatusCode::TOO_MANY_REQUESTS };
     Ok(call.json(&health)?.with_status(status))
 }
@@ -71,5 +71,5 @@ pub(super) async fn health(call: Call) -> Result<Reply, HttpError> {
 /// `GET /v1/operator/autopilot/state`
 pub(super) async fn state(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    call.json(&State::from(call.cluster().health(&call.caller).await?))
+    call.json(&State::from(call.cluster().server_health(&call.caller).await?))
 }

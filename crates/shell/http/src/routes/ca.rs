@@ -36,7 +36,7 @@ pub(super) async fn roots(call: Call) -> Result<Reply, HttpError> {
 /// `/v1/agent/connect/ca/roots`: always served from the local store.
 pub(super) async fn agent_roots(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
-    let mut read = call.query(&query::CaRootsGet, call.read_request()?.stale()).await?;
+    let mut read = call.query(&query::CaRootsGet, call.read_options()?.stale()).await?;
     let age = u64::try_from(read.meta.last_contact / 1_000).unwrap_or(u64::MAX);
     read.meta.cached = Some(CacheStatus::Hit(age));
     roots_reply(&call, read)
@@ -48,13 +48,13 @@ pub(super) async fn configuration(call: Call) -> Result<Reply, HttpError> {
     if call.method == Method::PUT {
         return configure(&call).await;
     }
-    let (stored, _) = call.read_now(&query::CaConfigurationGet).await?.into_parts();
+    let (stored, _) = call.read_non_blocking(&query::CaConfigurationGet).await?.into_parts();
     call.json(&ca_configuration(stored.unwrap_or_default()))
 }
 
 async fn configure(call: &Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    let body = call.decode(DECODE_FAILED, |fields| {
+    let body = call.decode_body(DECODE_FAILED, |fields| {
         fields.ignore(&["CreateIndex"]);
         let value = |taken: Option<(String, &Value)>| taken.map(|(_, value)| value.clone());
         ConfigurationBody {
@@ -103,7 +103,7 @@ fn roots_reply(call: &Call, read: ReadResult<Option<CaRoots>>) -> Result<Reply, 
         roots: Vec::new(),
     };
     let roots: CaRoots = roots.unwrap_or_else(empty);
-    if call.flag("pem")? {
+    if call.flag_param("pem")? {
         let pems = |root: CaRoot| [vec![root.root_cert], root.intermediate_certs].concat();
         return Ok(Reply::pem(roots.roots.into_iter().flat_map(pems).collect()));
     }

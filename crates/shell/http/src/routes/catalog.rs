@@ -15,7 +15,7 @@ use state::{
 use crate::{
     call::{
         Call,
-        near::Near,
+        near::DistanceSorter,
         read::{ReadResult, with_effective_consistency},
     },
     error::HttpError,
@@ -30,7 +30,7 @@ const MISSING_NODE: &str = "Missing node name";
 
 /// `PUT /v1/catalog/register`
 pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
-    let body = call.decode(DECODE_FAILED, registration::read)?;
+    let body = call.decode_body(DECODE_FAILED, registration::read)?;
     let registration =
         body.validate(call.datacenter(), |names| call.scope().tenancy_with(names))?;
     apply(&call, Command::Register(registration)).await
@@ -38,7 +38,7 @@ pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
 
 /// `PUT /v1/catalog/deregister`
 pub(super) async fn deregister(call: Call) -> Result<Reply, HttpError> {
-    let body = call.decode(DECODE_FAILED, deregistration::read)?;
+    let body = call.decode_body(DECODE_FAILED, deregistration::read)?;
     let deregistration =
         body.validate(call.datacenter(), |names| call.scope().tenancy_with(names))?;
     apply(&call, Command::Deregister(deregistration)).await
@@ -46,17 +46,17 @@ pub(super) async fn deregister(call: Call) -> Result<Reply, HttpError> {
 
 async fn apply(call: &Call, command: Command) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    call.command(command).await?;
+    call.apply_command(command).await?;
     call.json(&true)
 }
 
 /// `/v1/catalog/datacenters`
 pub(super) async fn datacenters(call: Call) -> Result<Reply, HttpError> {
     let reply = call.json(&[call.datacenter()])?;
-    if !call.read_request()?.cached {
+    if !call.read_options()?.cached {
         return Ok(reply);
     }
-    Ok(reply.with_cached(call.api.cached_queries().lookup("datacenters")))
+    Ok(reply.with_cache_status(call.api.cached_queries().record_local("datacenters")))
 }
 
 /// `/v1/catalog/nodes`
@@ -64,31 +64,31 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, HttpError> {
     let (scope, _) = call.scope().catalog_namespace_for_list()?;
     let (mut nodes, meta) =
         call.read_with_consistency(&query::NodeList { scope }).await?.into_parts();
-    let meta_filter = call.node_meta();
+    let meta_filter = call.node_meta_filter();
     nodes.retain(|node| meta_filter.matches(&node.meta));
-    if let Some(near) = call.near()? {
+    if let Some(near) = call.distance_sorter()? {
         near.sort(&mut nodes, |node| &node.node);
     }
-    let nodes = call.filtered(nodes, NODE).await?;
-    finish(&call, call.json(&nodes)?, &meta).await
+    let nodes = call.apply_filter(nodes, NODE).await?;
+    with_meta_headers(&call, call.json(&nodes)?, &meta).await
 }
 
 /// `/v1/catalog/services`: names with the tags of their instances.
 pub(super) async fn services(call: Call) -> Result<Reply, HttpError> {
     let (scope, namespace) = call.scope().catalog_namespace_for_list()?;
     let query = query::ServiceList { scope: scope.clone(), namespace };
-    if call.node_meta().is_empty() && call.params.value("filter").is_none() {
+    if call.node_meta_filter().is_empty() && call.params.value("filter").is_none() {
         let ReadResult { result, meta } = call.read_cacheable(&query).await?;
         let reply = call.cached_json(&result, "names", |names| call.serialize_json(names))?;
-        return finish(&call, reply, &meta).await;
+        return with_meta_headers(&call, reply, &meta).await;
     }
     // The result depends on the nodes, so query them too: a blocking query must wake when one
     // changes.
     let query = (query, query::NodeList { scope });
-    let request = call.read_request()?;
+    let request = call.read_options()?;
     let ((_, nodes), meta) = call.query(&query, request).await?.into_parts();
     let names = tags_by_name(&matching_instances(&call, nodes).await?);
-    finish(&call, call.json(&names)?, &with_effective_consistency(meta, request)).await
+    with_meta_headers(&call, call.json(&names)?, &with_effective_consistency(meta, request)).await
 }
 
 /// Returns the instances on `nodes` that match `?node-meta=` and `?filter=`.
@@ -96,7 +96,7 @@ async fn matching_instances(
     call: &Call,
     mut nodes: Vec<Arc<Node>>,
 ) -> Result<Vec<ServiceNode>, HttpError> {
-    let meta_filter = call.node_meta();
+    let meta_filter = call.node_meta_filter();
     let (scope, namespace) = call.scope().catalog_namespace_for_list()?;
     nodes.retain(|node| meta_filter.matches(&node.meta));
     let services_query = |node: &Arc<Node>| query::NodeServices {
@@ -105,12 +105,12 @@ async fn matching_instances(
         node: node.node.clone(),
     };
     let queries: Vec<_> = nodes.iter().map(services_query).collect();
-    let (found, _) = call.read_now(&queries).await?.into_parts();
+    let (found, _) = call.read_non_blocking(&queries).await?.into_parts();
     let mut instances = Vec::new();
     for (node, services) in found.into_iter().flatten() {
         instances.extend(services.iter().map(|service| ServiceNode::new(&node, service)));
     }
-    call.filtered(instances, SERVICE_NODE).await
+    call.apply_filter(instances, SERVICE_NODE).await
 }
 
 fn tags_by_name(instances: &[ServiceNode]) -> BTreeMap<Str, Vec<Str>> {
@@ -149,26 +149,30 @@ async fn list_instances(call: &Call, connect: bool) -> Result<Reply, HttpError> 
         read => read?,
     };
     let ReadResult { result, meta } = read;
-    super::query_counters::count(call, super::query_counters::catalog(connect), result.value());
+    super::query_counters::record_lookup(
+        call,
+        super::query_counters::catalog_counters(connect),
+        result.value(),
+    );
     let serialize =
-        async { serialize_instances(call, result.value(), call.near()?.as_ref()).await };
+        async { serialize_instances(call, result.value(), call.distance_sorter()?.as_ref()).await };
     let reply = call.cached_json_unless_near(result.encodings(), "services", serialize).await?;
-    finish(call, reply, &meta).await
+    with_meta_headers(call, reply, &meta).await
 }
 
 async fn serialize_instances(
     call: &Call,
     instances: &[CheckServiceNode],
-    near: Option<&Near<'_>>,
+    near: Option<&DistanceSorter<'_>>,
 ) -> Result<Vec<u8>, HttpError> {
-    let meta_filter = call.node_meta();
+    let meta_filter = call.node_meta_filter();
     let row = |instance: &CheckServiceNode| ServiceNode::new(&instance.node, &instance.service);
     let matching = instances.iter().filter(|instance| meta_filter.matches(&instance.node.meta));
     let mut rows: Vec<ServiceNode> = matching.map(row).collect();
     if let Some(near) = near {
         near.sort(&mut rows, |row| &row.node);
     }
-    call.serialize_json(&call.filtered(rows, SERVICE_NODE).await?)
+    call.serialize_json(&call.apply_filter(rows, SERVICE_NODE).await?)
 }
 
 /// `/v1/catalog/node/NAME`: returns `null` for an unknown node.
@@ -176,13 +180,13 @@ pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
     let (found, meta) = read_node(&call, false).await?;
     let all_namespaces = &*call.scope().tenancy_for_list()?.namespace == ALL_NAMESPACES;
     let body = found.map(|(node, services)| NodeServiceMap::new(node, services, all_namespaces));
-    finish(&call, call.json(&body)?, &meta).await
+    with_meta_headers(&call, call.json(&body)?, &meta).await
 }
 
 /// `/v1/catalog/node-services/NAME`: both fields are `null` for an unknown node.
 pub(super) async fn node_services(call: Call) -> Result<Reply, HttpError> {
     let (found, meta) = read_node(&call, call.merges_central_config()).await?;
-    finish(&call, call.json(&NodeServiceList::new(found))?, &meta).await
+    with_meta_headers(&call, call.json(&NodeServiceList::new(found))?, &meta).await
 }
 
 async fn read_node(
@@ -201,12 +205,12 @@ async fn read_node(
     };
     let (found, meta) = read.into_parts();
     let found = match found {
-        Some((node, services)) => Some((node, call.filtered(services, NODE_SERVICE).await?)),
+        Some((node, services)) => Some((node, call.apply_filter(services, NODE_SERVICE).await?)),
         None => None,
     };
     Ok((found, meta))
 }
 
-async fn finish(call: &Call, reply: Reply, meta: &Meta) -> Result<Reply, HttpError> {
+async fn with_meta_headers(call: &Call, reply: Reply, meta: &Meta) -> Result<Reply, HttpError> {
     call.with_peer_meta(reply.with_meta(meta), meta).await
 }

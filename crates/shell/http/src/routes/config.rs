@@ -25,9 +25,9 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let decode_error =
         |error: &dyn std::fmt::Display| HttpError::bad_request(format!("{DECODE_FAILED}{error}"));
-    let value = body::parse(call.bytes()?).map_err(|error| decode_error(&error))?;
+    let value = body::parse(call.body_bytes()?).map_err(|error| decode_error(&error))?;
     let mut entry = ConfigEntry::decode(&value).map_err(|error| match error {
-        DecodeError::Unwritable(kind) => unwritable(kind),
+        DecodeError::Unwritable(kind) => unwritable_kind_error(kind),
         _ => decode_error(&error),
     })?;
     let entry_tenancy = entry.tenancy();
@@ -44,22 +44,23 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     let exports = ExportedServices::of(&entry).cloned();
     let no_effect_warning = entry.no_effect_warning();
     let command = Command::ConfigPut { tenancy, entry, cas };
-    let applied = call.command(command).await?.is_done();
+    let applied = call.apply_command(command).await?.is_success();
     let mut warnings = match exports.filter(|_| applied) {
         Some(exports) => exports::no_effect_warnings(&call, &exports).await,
         None => no_effect_warning.filter(|_| applied).into_iter().collect(),
     };
-    warnings.extend(value.as_object().filter(|_| applied).and_then(syntax::whitespace::warning));
+    warnings
+        .extend(value.as_object().filter(|_| applied).and_then(syntax::whitespace::first_warning));
     Ok(warnings.iter().fold(call.json(&applied)?, |reply, warning| reply.with_warning(warning)))
 }
 
 /// Returns Consul's error for a kind of entry that cannot be written.
-fn unwritable(kind: UnwritableKind) -> HttpError {
+fn unwritable_kind_error(kind: UnwritableKind) -> HttpError {
     let status = match kind {
         UnwritableKind::BoundApiGateway => StatusCode::FORBIDDEN,
         UnwritableKind::SamenessGroup => StatusCode::INTERNAL_SERVER_ERROR,
         UnwritableKind::ControlPlaneRequestLimit => {
-            return HttpError::undecodable(DECODE_FAILED, &kind);
+            return HttpError::decode_failed(DECODE_FAILED, &kind);
         }
     };
     HttpError::new(status, kind.to_string())
@@ -82,7 +83,7 @@ fn tenancy_for_kind(call: &Call, kind: &str) -> Result<Tenancy, HttpError> {
 pub(super) async fn entry(call: Call) -> Result<Reply, HttpError> {
     let (kind, name) = call.path_suffix.split_once('/').unwrap_or((&call.path_suffix, ""));
     let (kind, name): (Str, Str) = (kind.into(), name.into());
-    let is_known = KINDS.contains(&&*kind) || UnwritableKind::named(&kind).is_some();
+    let is_known = KINDS.contains(&&*kind) || UnwritableKind::from_kind(&kind).is_some();
     if !kind.is_empty() && !is_known {
         let text = DecodeError::UnknownKind(kind.to_string()).to_string();
         return Err(match call.method {
@@ -118,7 +119,7 @@ async fn list(call: &Call, kind: Str) -> Result<Reply, HttpError> {
     }
     let query = query::ConfigEntryList { tenancy: list_tenancy(call, &kind)?, kind };
     let (entries, meta) = call.read(&query).await?.into_parts();
-    let entries = call.filtered(entries, SERVICE_DEFAULTS).await?;
+    let entries = call.apply_filter(entries, SERVICE_DEFAULTS).await?;
     Ok(call.json(&entries)?.with_meta(&meta))
 }
 
@@ -150,6 +151,6 @@ async fn delete(call: &Call, kind: Str, name: Str) -> Result<Reply, HttpError> {
     let cas = call.number_param("cas")?;
     let command =
         Command::ConfigDelete { tenancy: tenancy_for_kind(call, &kind)?, kind, name, cas };
-    let applied = call.command(command).await?.is_done();
+    let applied = call.apply_command(command).await?.is_success();
     if cas.is_some() { call.json(&applied) } else { call.json(&serde_json::Map::new()) }
 }

@@ -34,7 +34,7 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, HttpError> {
     require_coordinates(&call)?;
     let query = query::CoordinateList { partition: call.partition()? };
     let (rows, meta) = call.read(&query).await?.into_parts();
-    Ok(call.json(&in_segment(&call, rows))?.with_meta(&meta))
+    Ok(call.json(&filter_by_segment(&call, rows))?.with_meta(&meta))
 }
 
 /// `/v1/coordinate/node/NAME`: responds with an empty 404 if the node has no coordinates.
@@ -45,9 +45,9 @@ pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
         node: call.path_suffix.as_str().into(),
     };
     let (rows, meta) = call.read(&query).await?.into_parts();
-    let rows = in_segment(&call, rows);
+    let rows = filter_by_segment(&call, rows);
     let reply = match rows.is_empty() {
-        true => Reply::bare(StatusCode::NOT_FOUND),
+        true => Reply::from_status(StatusCode::NOT_FOUND),
         false => call.json(&rows)?,
     };
     Ok(reply.with_meta(&meta))
@@ -56,11 +56,11 @@ pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
 /// `PUT /v1/coordinate/update`
 pub(super) async fn update(call: Call) -> Result<Reply, HttpError> {
     require_coordinates(&call)?;
-    let body = call.decode(DECODE_FAILED, coordinate::read)?;
+    let body = call.decode_body(DECODE_FAILED, coordinate::read)?;
     call.require_datacenter()?;
     let row =
         body.validate(call.datacenter(), |name| call.scope().partition_with(name.partition.1))?;
-    call.command(Command::CoordinatesPut(vec![row])).await?;
+    call.apply_command(Command::CoordinatesPut(vec![row])).await?;
     Ok(Reply::empty_ok())
 }
 
@@ -72,7 +72,7 @@ fn require_coordinates(call: &Call) -> Result<(), HttpError> {
 }
 
 /// Filters coordinates by `?segment=`, if given.
-fn in_segment(call: &Call, mut rows: Vec<Arc<NodeCoordinate>>) -> Vec<Arc<NodeCoordinate>> {
+fn filter_by_segment(call: &Call, mut rows: Vec<Arc<NodeCoordinate>>) -> Vec<Arc<NodeCoordinate>> {
     if call.params.has("segment") {
         rows.retain(|row| *row.segment == *call.params.get("segment"));
     }

@@ -16,8 +16,8 @@ use tokio::runtime::Handle;
 use crate::{
     call::Call,
     error::HttpError,
-    response::reply::{PROFILE, Reply},
-    shape::debug_config::without_secrets,
+    response::reply::{PROFILE_CONTENT_TYPE, Reply},
+    shape::debug_config::redact_secrets,
 };
 
 pub(crate) use trace::trace_request;
@@ -30,7 +30,7 @@ const MAX_DURATION: Duration = Duration::from_secs(3600);
 const DEFAULT_CPU_DURATION: Duration = Duration::from_secs(30);
 const DEFAULT_TRACE_DURATION: Duration = Duration::from_secs(1);
 
-const INDEX: &str = r#"<!DOCTYPE html>
+const INDEX_HTML: &str = r#"<!DOCTYPE html>
 <html lang="en"><head><meta charset="utf-8"><title>/debug/pprof/</title></head><body>
 <h1>Profiles of this agent</h1>
 <p>Use with <code>go tool pprof URL</code>. Profiles marked * are text with <code>?debug=1</code>.</p>
@@ -49,33 +49,36 @@ const INDEX: &str = r#"<!DOCTYPE html>
 /// in Consul.
 pub(super) async fn profile(call: Call) -> Result<Reply, HttpError> {
     let agent = call.api.agent();
-    if !agent.config().enable_debug && !agent.cluster().has_access_control() {
-        return Ok(Reply::bare(StatusCode::NOT_FOUND));
+    if !agent.config().enable_debug && !agent.cluster().acls_enabled() {
+        return Ok(Reply::from_status(StatusCode::NOT_FOUND));
     }
     if call.authorize(AgentAction::ReadOperator).is_err() {
-        return Ok(Reply::bare(StatusCode::FORBIDDEN));
+        return Ok(Reply::from_status(StatusCode::FORBIDDEN));
     }
     let as_text = !matches!(call.params.get("debug"), "" | "0");
     match call.path_suffix.as_str() {
-        "" => Ok(Reply::from_content("text/html; charset=utf-8", INDEX)),
+        "" => Ok(Reply::from_content("text/html; charset=utf-8", INDEX_HTML)),
         "cmdline" => Ok(Reply::text(command_line())),
         "profile" => {
-            let duration = seconds(&call, DEFAULT_CPU_DURATION)?;
-            Ok(attachment("profile", unless_stopping(&call, profiles::cpu_time(duration)).await?))
+            let duration = parse_seconds(&call, DEFAULT_CPU_DURATION)?;
+            Ok(attachment(
+                "profile",
+                await_profile(&call, profiles::capture_cpu_profile(duration)).await?,
+            ))
         }
         name @ ("goroutine" | "threadcreate") => {
             let form = if as_text { StackFormat::Text } else { StackFormat::Pprof };
-            let tasks = tasks(agent);
-            let stacks = unless_stopping(&call, profiles::stacks(&tasks, form)).await?;
+            let tasks = task_stacks(agent);
+            let stacks = await_profile(&call, profiles::capture_stacks(&tasks, form)).await?;
             Ok(if as_text { Reply::text(stacks) } else { attachment(name, stacks) })
         }
-        name @ ("heap" | "allocs") => memory(agent, name, as_text),
+        name @ ("heap" | "allocs") => heap_profile(agent, name, as_text),
         name @ ("block" | "mutex") => {
             let empty = Profile::new(&[("delay", "nanoseconds"), ("contentions", "count")]);
             Ok(attachment(name, empty.encode().map_err(encode_error)?))
         }
-        "symbol" => symbols(&call).await,
-        "trace" => Ok(trace::stream(&call, seconds(&call, DEFAULT_TRACE_DURATION)?)),
+        "symbol" => resolve_symbols(&call).await,
+        "trace" => Ok(trace::stream(&call, parse_seconds(&call, DEFAULT_TRACE_DURATION)?)),
         _ => Err(HttpError::not_found(
             "Unknown profile; see /debug/pprof/ for the available profiles\n",
         )),
@@ -84,7 +87,7 @@ pub(super) async fn profile(call: Call) -> Result<Reply, HttpError> {
 
 /// Awaits a profile. Fails with 503 if the agent stops first, so that profiling does not delay
 /// shutdown.
-async fn unless_stopping(
+async fn await_profile(
     call: &Call,
     profile: impl Future<Output = Result<Vec<u8>, ProfileError>>,
 ) -> Result<Vec<u8>, HttpError> {
@@ -98,14 +101,14 @@ async fn unless_stopping(
 fn command_line() -> String {
     let args = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned());
     let redacted = config::redact_args(args).into_iter().map(|arg| {
-        let redacted = without_secrets(arg.into());
+        let redacted = redact_secrets(arg.into());
         redacted.as_str().unwrap_or_default().to_owned()
     });
     redacted.collect::<Vec<_>>().join("\0")
 }
 
 /// Parses `?seconds=`, using the default if it is absent or 0.
-fn seconds(call: &Call, default: Duration) -> Result<Duration, HttpError> {
+fn parse_seconds(call: &Call, default: Duration) -> Result<Duration, HttpError> {
     let text = call.params.get("seconds");
     let invalid = || {
         let max = MAX_DURATION.as_secs();
@@ -123,7 +126,7 @@ fn seconds(call: &Call, default: Duration) -> Result<Duration, HttpError> {
 /// Returns a profile as a file download.
 fn attachment(name: &str, profile: Vec<u8>) -> Reply {
     let name = format!("attachment; filename=\"{name}\"");
-    Reply::from_content(PROFILE, profile).with_header("content-disposition", &name)
+    Reply::from_content(PROFILE_CONTENT_TYPE, profile).with_header("content-disposition", &name)
 }
 
 fn encode_error(error: std::io::Error) -> HttpError {
@@ -138,7 +141,7 @@ impl From<ProfileError> for HttpError {
 
 /// Summarizes the Tokio tasks as folded stacks. Only HTTP connections, which have one task each,
 /// can be attributed.
-fn tasks(agent: &Agent) -> String {
+fn task_stacks(agent: &Agent) -> String {
     let usages = agent.connections().all_last_requests();
     let all = Handle::current().metrics().num_alive_tasks();
     let others = all.saturating_sub(usages.len());
@@ -161,8 +164,9 @@ fn tasks(agent: &Agent) -> String {
 }
 
 /// Returns the heap profile: resident memory by category, and the store's row counts.
-fn memory(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, HttpError> {
-    let resident = profiles::resident().map_err(|error| HttpError::internal(error.to_string()))?;
+fn heap_profile(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, HttpError> {
+    let resident =
+        profiles::resident_memory().map_err(|error| HttpError::internal(error.to_string()))?;
     let usage = agent.cluster().usage();
     let config_entries = usage.config_entries.values().sum();
     let rows = [
@@ -184,11 +188,11 @@ fn memory(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, HttpError> 
     let mut profile = profile.with_timing(SystemTime::now(), Duration::ZERO, None);
     let number = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
     for (stack, bytes) in resident {
-        profile.add(&stack, vec![number(bytes), 0], None);
+        profile.add_sample(&stack, vec![number(bytes), 0], None);
     }
     for (table, count) in rows {
-        profile.add(
-            &[table, "rows of the store"].map(Frame::named),
+        profile.add_sample(
+            &[table, "rows of the store"].map(Frame::synthetic),
             vec![0, number(count as u64)],
             None,
         );
@@ -199,11 +203,11 @@ fn memory(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, HttpError> 
 }
 
 /// Resolves posted addresses to symbols. A `GET` only probes for symbol support.
-async fn symbols(call: &Call) -> Result<Reply, HttpError> {
+async fn resolve_symbols(call: &Call) -> Result<Reply, HttpError> {
     let mut body = b"num_symbols: 1\n".to_vec();
     if call.method == Method::POST {
-        let addresses = String::from_utf8_lossy(call.bytes()?).into_owned();
-        body.extend(unless_stopping(call, profiles::symbolize(&addresses)).await?);
+        let addresses = String::from_utf8_lossy(call.body_bytes()?).into_owned();
+        body.extend(await_profile(call, profiles::symbolize(&addresses)).await?);
     }
     Ok(Reply::text(body))
 }

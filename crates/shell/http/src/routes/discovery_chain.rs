@@ -14,15 +14,15 @@ const DECODE_FAILED: &str = "Request decoding failed: ";
 pub(super) async fn chain(call: Call) -> Result<Reply, HttpError> {
     let name = call.required_suffix("Missing chain name")?;
     let overrides = match call.method {
-        Method::POST => call.decode(DECODE_FAILED, |fields| {
+        Method::POST => call.decode_body(DECODE_FAILED, |fields| {
             let overrides = Overrides::read(fields);
             // Consul ignores unknown fields here.
-            fields.ignore_others();
+            fields.ignore_remaining();
             overrides
         })?,
         _ => Overrides::default(),
     };
-    overrides.check().map_err(HttpError::bad_request)?;
+    overrides.validate().map_err(HttpError::bad_request)?;
     require_connect(&call)?;
     let datacenter = match call.params.get("compile-dc") {
         "" => call.datacenter().clone(),

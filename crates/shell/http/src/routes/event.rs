@@ -25,15 +25,15 @@ pub(super) async fn fire(call: Call) -> Result<Reply, HttpError> {
         node_filter: filter("node"),
         service_filter: filter("service"),
         tag_filter: filter("tag"),
-        ..UserEvent::new("".into(), name, call.bytes()?.to_vec())
+        ..UserEvent::new("".into(), name, call.body_bytes()?.to_vec())
     };
-    call.json(&call.api.agent().fire(&call.caller, event)?)
+    call.json(&call.api.agent().fire_event(&call.caller, event)?)
 }
 
 /// `GET /v1/event/list?name=…`: recent events received by this agent. With `?index=`, blocks until
 /// the index differs.
 pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
-    let request = call.read_request()?;
+    let request = call.read_options()?;
     let deadline =
         Instant::now() + request.wait_or(DEFAULT_WAIT, call.params.get("wait").is_empty());
     let mut changes = call.api.agent().events().subscribe();

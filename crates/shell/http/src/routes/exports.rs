@@ -9,7 +9,7 @@ use model::{
     tenancy::{ALL_NAMESPACES, namespace_matches},
 };
 use server::RpcQuery;
-use state::{exports::Exported, query};
+use state::{exports::ResolvedExport, query};
 
 use crate::{
     call::Call,
@@ -19,21 +19,24 @@ use crate::{
 };
 
 /// `/v1/exported-services`
-pub(super) async fn exported(call: Call) -> Result<Reply, HttpError> {
-    let (exported, meta) = read(&call, |partition| query::ExportedServices { partition }).await?;
+pub(super) async fn list_exported(call: Call) -> Result<Reply, HttpError> {
+    let (exported, meta) =
+        read_exports(&call, |partition| query::ExportedServices { partition }).await?;
     Ok(call.json(&exported)?.with_meta(&meta))
 }
 
 /// `/v1/internal/ui/exported-services?peer=NAME`
-pub(super) async fn to_peer(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn list_exported_to_peer(call: Call) -> Result<Reply, HttpError> {
     let peer = call.peer();
     if peer.is_empty() {
         return Err(HttpError::internal("must provide PeerName"));
     }
     let query = |partition| query::ExportedToPeer { partition, peer: peer.into() };
-    let (exported, meta) = read(&call, query).await?;
-    let rows: Vec<ServiceRow> =
-        exported.iter().map(|service| ServiceRow::exported(service, call.datacenter())).collect();
+    let (exported, meta) = read_exports(&call, query).await?;
+    let rows: Vec<ServiceRow> = exported
+        .iter()
+        .map(|service| ServiceRow::from_exported(service, call.datacenter()))
+        .collect();
     Ok(call.json(&rows)?.with_meta(&meta))
 }
 
@@ -45,7 +48,7 @@ pub(super) async fn no_effect_warnings(call: &Call, entry: &ExportedServices) ->
         query::ServiceList { scope: Scope::local(&partition), namespace: ALL_NAMESPACES.into() },
         query::PeeringList { partition },
     );
-    let Ok(request) = call.read_request() else { return Vec::new() };
+    let Ok(request) = call.read_options() else { return Vec::new() };
     let Ok(read) = call.query(&queries, request.non_blocking()).await else { return Vec::new() };
     let ((services, peerings), meta) = read.into_parts();
     // Do not report objects as missing when ACLs may have hidden them.
@@ -58,11 +61,11 @@ pub(super) async fn no_effect_warnings(call: &Call, entry: &ExportedServices) ->
 }
 
 /// Reads the exports of the partition, or with `?ns=` of one namespace.
-async fn read<Q: RpcQuery<Output = Vec<Exported>>>(
+async fn read_exports<Q: RpcQuery<Output = Vec<ResolvedExport>>>(
     call: &Call,
     query: impl FnOnce(Str) -> Q,
-) -> Result<(Vec<Exported>, Meta), HttpError> {
-    let Tenancy { partition, namespace } = call.scope().partition_wide()?;
+) -> Result<(Vec<ResolvedExport>, Meta), HttpError> {
+    let Tenancy { partition, namespace } = call.scope().tenancy_or_all_namespaces()?;
     let (mut exported, meta) = call.read(&query(partition)).await?.into_parts();
     exported.retain(|service| namespace_matches(&namespace, &service.namespace));
     Ok((exported, meta))
@@ -70,14 +73,14 @@ async fn read<Q: RpcQuery<Output = Vec<Exported>>>(
 
 /// `/v1/imported-services`: the services imported from all peers, excluding proxies and gateways,
 /// sorted by service and peer. The format is the one that Consul's latest client expects.
-pub(super) async fn imported(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn list_imported(call: Call) -> Result<Reply, HttpError> {
     call.cluster().require_peering()?;
-    let Tenancy { partition, namespace } = call.scope().partition_wide()?;
+    let Tenancy { partition, namespace } = call.scope().tenancy_or_all_namespaces()?;
     let query = query::AllImportedInstances { partition: partition.clone(), namespace };
     let (instances, meta) = call.read(&query).await?.into_parts();
     // Read as the agent: access to an imported service includes knowing its peer.
     let query = query::PeeringList { partition: partition.clone() };
-    let read = call.query_as(&Caller::Agent, &query, call.read_request()?.non_blocking()).await?;
+    let read = call.query_as(&Caller::Agent, &query, call.read_options()?.non_blocking()).await?;
     let (peers, _) = read.into_parts();
     let mut rows: BTreeSet<ImportedService> = BTreeSet::new();
     for instance in instances {

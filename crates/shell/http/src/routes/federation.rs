@@ -44,7 +44,7 @@ pub(super) async fn get(call: Call) -> Result<Reply, HttpError> {
     let (state, meta) = local_state(&call).await?;
     let reply = match name.eq_ignore_ascii_case(call.datacenter()) {
         true => call.json(&json!({"State": state}))?,
-        false => Reply::bare(StatusCode::NOT_FOUND),
+        false => Reply::from_status(StatusCode::NOT_FOUND),
     };
     Ok(reply.with_meta(&meta))
 }
@@ -52,7 +52,7 @@ pub(super) async fn get(call: Call) -> Result<Reply, HttpError> {
 /// `GET /v1/internal/federation-states/mesh-gateways`: gateways by datacenter, omitting datacenters
 /// that have none.
 pub(super) async fn gateways(call: Call) -> Result<Reply, HttpError> {
-    let (gateways, meta) = read(&call).await?;
+    let (gateways, meta) = read_mesh_gateways(&call).await?;
     let by_datacenter: BTreeMap<&Str, Vec<CheckServiceNode>> = [(call.datacenter(), gateways)]
         .into_iter()
         .filter(|(_, instances)| !instances.is_empty())
@@ -63,7 +63,7 @@ pub(super) async fn gateways(call: Call) -> Result<Reply, HttpError> {
 async fn local_state(call: &Call) -> Result<(FederationState, Meta), HttpError> {
     let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
     call.cluster().require(&call.caller, &permission)?;
-    let (mesh_gateways, meta) = read(call).await?;
+    let (mesh_gateways, meta) = read_mesh_gateways(call).await?;
     let state = FederationState {
         datacenter: call.datacenter().clone(),
         mesh_gateways,
@@ -75,7 +75,7 @@ async fn local_state(call: &Call) -> Result<(FederationState, Meta), HttpError> 
     Ok((state, meta))
 }
 
-async fn read(call: &Call) -> Result<(Vec<CheckServiceNode>, Meta), HttpError> {
+async fn read_mesh_gateways(call: &Call) -> Result<(Vec<CheckServiceNode>, Meta), HttpError> {
     let query = query::InstancesOfKind { scope: Scope::default(), kind: MESH_GATEWAY.into() };
     Ok(call.read(&query).await?.into_parts())
 }

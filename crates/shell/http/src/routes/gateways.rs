@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use model::{
     GatewayService, Scope, Str, Tenancy,
     acl::{Access, Names, Permission, Resource},
-    intention::{Intention as Written, Service, sorted, unsorted},
+    intention::{Intention as Written, Service, iter_intentions, sort_intentions},
 };
 use state::query;
 
-use super::ui_rows::finish;
+use super::ui_rows::with_meta_headers;
 use crate::{
     call::Call,
     error::HttpError,
@@ -45,7 +45,7 @@ pub(super) async fn service_rows(call: Call) -> Result<Reply, HttpError> {
     let domains = [Some(&dns.domain), dns.alt_domain.as_ref()].into_iter().flatten();
     let domains = domains.map(|domain| format!("{}.{domain}", call.datacenter()));
     let rows = gateway_service_rows(&instances, &gateways, &domains.collect::<Vec<_>>());
-    finish(&call, call.json(&rows)?, &meta).await
+    with_meta_headers(&call, call.json(&rows)?, &meta).await
 }
 
 /// `/v1/internal/ui/gateway-intentions/NAME`: the distinct intentions whose destination is behind
@@ -54,12 +54,13 @@ pub(super) async fn intentions(call: Call) -> Result<Reply, HttpError> {
     let wildcard = Tenancy::all_namespaces(&call.partition()?);
     let query = (gateway_query(&call)?, query::IntentionList { tenancy: wildcard });
     let ((services, entries), meta) = call.read(&query).await?.into_parts();
-    let services: Vec<Service> = services.into_iter().map(destination).collect();
-    let all = unsorted(entries.iter().map(|entry| &**entry));
-    let is_relevant =
-        |intention: &Written<'_>| services.iter().any(|service| intention.is_to(service));
+    let services: Vec<Service> = services.into_iter().map(to_destination).collect();
+    let all = iter_intentions(entries.iter().map(|entry| &**entry));
+    let is_relevant = |intention: &Written<'_>| {
+        services.iter().any(|service| intention.matches_destination(service))
+    };
     let intentions: Vec<Intention> =
-        sorted(all.filter(is_relevant)).iter().map(Intention::from).collect();
+        sort_intentions(all.filter(is_relevant)).iter().map(Intention::from).collect();
     Ok(call.json(&intentions)?.with_meta(&meta))
 }
 
@@ -68,7 +69,7 @@ fn gateway_query(call: &Call) -> Result<query::GatewayServices, HttpError> {
     Ok(query::GatewayServices { tenancy: call.tenancy()?, gateway })
 }
 
-fn destination(row: GatewayService) -> Service {
+fn to_destination(row: GatewayService) -> Service {
     let (partition, namespace) = (row.service.partition, row.service.namespace);
     Service { name: row.service.name, tenancy: Tenancy { partition, namespace } }
 }

@@ -6,7 +6,7 @@ use model::{CheckServiceNode, CheckStatus, HealthCheck, Str, Tenancy};
 use state::{ServiceQuery, query};
 
 use crate::{
-    call::{Call, near::Near, read::ReadResult},
+    call::{Call, near::DistanceSorter, read::ReadResult},
     error::HttpError,
     filter::fields::{CHECK_SERVICE_NODE, HEALTH_CHECK},
     response::reply::Reply,
@@ -19,7 +19,7 @@ const MISSING_SERVICE: &str = "Missing service name";
 pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
     reject_sameness_groups(&call)?;
     if call.path_suffix.is_empty() && !call.peer().is_empty() {
-        return imported(&call).await;
+        return list_imported_instances(&call).await;
     }
     let name = call.required_suffix(MISSING_SERVICE)?;
     list_instances(&call, name, false).await
@@ -32,9 +32,9 @@ pub(super) async fn connect(call: Call) -> Result<Reply, HttpError> {
     list_instances(&call, name, true).await
 }
 
-async fn imported(call: &Call) -> Result<Reply, HttpError> {
+async fn list_imported_instances(call: &Call) -> Result<Reply, HttpError> {
     let peer: Str = call.peer().into();
-    let Tenancy { partition, namespace } = call.scope().partition_wide()?;
+    let Tenancy { partition, namespace } = call.scope().tenancy_or_all_namespaces()?;
     let query = query::ImportedInstances { partition, namespace, peer: peer.clone() };
     // Checked both before and after the read, which may block for minutes.
     call.require_active_peer().await?;
@@ -50,7 +50,7 @@ async fn imported(call: &Call) -> Result<Reply, HttpError> {
         };
         tags.iter().all(has_tag)
     });
-    let reply = Reply::encoded(serialize_instances(call, instances, None).await?.into());
+    let reply = Reply::from_json_bytes(serialize_instances(call, instances, None).await?.into());
     call.with_peer_meta(reply.with_meta(&meta), &meta).await
 }
 
@@ -59,14 +59,15 @@ pub(super) async fn ingress(call: Call) -> Result<Reply, HttpError> {
     reject_sameness_groups(&call)?;
     let service = call.required_suffix(MISSING_SERVICE)?;
     let query = query::IngressInstances { tenancy: call.tenancy()?, service };
-    instances_reply(&call, super::query_counters::INGRESS, call.read_merged(query).await?).await
+    instances_reply(&call, super::query_counters::INGRESS_COUNTERS, call.read_merged(query).await?)
+        .await
 }
 
 async fn list_instances(call: &Call, name: Str, connect: bool) -> Result<Reply, HttpError> {
     let (scope, namespace) = call.scope().catalog_namespace()?;
     let tags = call.params.all("tag").map(Str::from).collect();
     let read = call.read_merged(ServiceQuery { scope, namespace, name, connect, tags }).await?;
-    instances_reply(call, super::query_counters::health(connect), read).await
+    instances_reply(call, super::query_counters::health_counters(connect), read).await
 }
 
 async fn instances_reply(
@@ -75,9 +76,10 @@ async fn instances_reply(
     read: ReadResult<Vec<CheckServiceNode>>,
 ) -> Result<Reply, HttpError> {
     let ReadResult { result, meta } = read;
-    super::query_counters::count(call, counters, result.value());
-    let serialize =
-        async { serialize_instances(call, result.value().clone(), call.near()?.as_ref()).await };
+    super::query_counters::record_lookup(call, counters, result.value());
+    let serialize = async {
+        serialize_instances(call, result.value().clone(), call.distance_sorter()?.as_ref()).await
+    };
     let reply = call.cached_json_unless_near(result.encodings(), "health", serialize).await?;
     call.with_peer_meta(reply.with_meta(&meta), &meta).await
 }
@@ -85,17 +87,17 @@ async fn instances_reply(
 async fn serialize_instances(
     call: &Call,
     mut instances: Vec<CheckServiceNode>,
-    near: Option<&Near<'_>>,
+    near: Option<&DistanceSorter<'_>>,
 ) -> Result<Vec<u8>, HttpError> {
     if let Some(near) = near {
         near.sort(&mut instances, |instance| &instance.node.node);
     }
-    let (passing_only, meta_filter) = (call.flag("passing")?, call.node_meta());
+    let (passing_only, meta_filter) = (call.flag_param("passing")?, call.node_meta_filter());
     instances.retain(|instance| {
         meta_filter.matches(&instance.node.meta)
             && (!passing_only || instance.status() == CheckStatus::Passing)
     });
-    let instances = call.filtered(instances, CHECK_SERVICE_NODE).await?;
+    let instances = call.apply_filter(instances, CHECK_SERVICE_NODE).await?;
     call.serialize_json(&instances)
 }
 
@@ -128,27 +130,30 @@ async fn checks_reply(
     read: ReadResult<Vec<Arc<HealthCheck>>>,
 ) -> Result<Reply, HttpError> {
     let meta = read.meta.clone();
-    let reply = if call.node_meta().is_empty() {
+    let reply = if call.node_meta_filter().is_empty() {
         let serialize = async {
-            serialize_checks(call, read.result.value().clone(), call.near()?.as_ref()).await
+            serialize_checks(call, read.result.value().clone(), call.distance_sorter()?.as_ref())
+                .await
         };
         call.cached_json_unless_near(read.result.encodings(), "checks", serialize).await?
     } else {
         let (checks, _) = read.into_parts();
-        let (checks, near) = (on_matching_nodes(call, checks).await?, call.near()?);
-        Reply::encoded(serialize_checks(call, checks, near.as_ref()).await?.into())
+        let (checks, near) = (filter_by_node_meta(call, checks).await?, call.distance_sorter()?);
+        Reply::from_json_bytes(serialize_checks(call, checks, near.as_ref()).await?.into())
     };
     call.with_peer_meta(reply.with_meta(&meta), &meta).await
 }
 
 /// Returns the checks whose node matches `?node-meta=`.
-async fn on_matching_nodes(
+async fn filter_by_node_meta(
     call: &Call,
     mut checks: Vec<Arc<HealthCheck>>,
 ) -> Result<Vec<Arc<HealthCheck>>, HttpError> {
-    let (nodes, _) =
-        call.read_now(&query::NodeList { scope: call.scope().catalog()? }).await?.into_parts();
-    let meta_filter = call.node_meta();
+    let (nodes, _) = call
+        .read_non_blocking(&query::NodeList { scope: call.scope().catalog_scope()? })
+        .await?
+        .into_parts();
+    let meta_filter = call.node_meta_filter();
     let nodes: BTreeSet<&str> = nodes
         .iter()
         .filter(|node| meta_filter.matches(&node.meta))
@@ -161,13 +166,13 @@ async fn on_matching_nodes(
 async fn serialize_checks(
     call: &Call,
     mut checks: Vec<Arc<HealthCheck>>,
-    near: Option<&Near<'_>>,
+    near: Option<&DistanceSorter<'_>>,
 ) -> Result<Vec<u8>, HttpError> {
     checks.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
     if let Some(near) = near {
         near.sort(&mut checks, |check| &check.node);
     }
-    call.serialize_json(&call.filtered(checks, HEALTH_CHECK).await?)
+    call.serialize_json(&call.apply_filter(checks, HEALTH_CHECK).await?)
 }
 
 fn sort_key(check: &Arc<HealthCheck>) -> (&str, &str) {

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The config entry kind that stores intentions.
-pub(super) const KIND: &str = "service-intentions";
+pub(super) const INTENTIONS_KIND: &str = "service-intentions";
 
 /// The source and destination of an intention.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,8 +32,8 @@ impl IntentionPair {
             call.params.value(name).ok_or_else(text)
         };
         let (source, destination) = (required("source")?, required("destination")?);
-        let caller = caller(call, source, true)?;
-        Ok(Self { caller, destination: service(call, "destination", destination, false)? })
+        let caller = parse_source(call, source, true)?;
+        Ok(Self { caller, destination: parse_service(call, "destination", destination, false)? })
     }
 
     /// Reads the source and destination from a body. An omitted partition or namespace defaults to
@@ -58,19 +58,23 @@ impl IntentionPair {
 
 /// Parses `?source=`: a service name, optionally prefixed by `peer:NAME/`. With `allow_wildcard`,
 /// the namespace may be `*`.
-pub(super) fn caller(call: &Call, source: &str, allow_wildcard: bool) -> Result<Caller, HttpError> {
+pub(super) fn parse_source(
+    call: &Call,
+    source: &str,
+    allow_wildcard: bool,
+) -> Result<Caller, HttpError> {
     match source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')) {
         // An empty peer would otherwise select the local service.
-        Some(("", _)) => {
-            Err(HttpError::bad_request("the peer name in \"source\" is empty; expected peer:NAME/service"))
-        }
+        Some(("", _)) => Err(HttpError::bad_request(
+            "the peer name in \"source\" is empty; expected peer:NAME/service",
+        )),
         Some((peer, rest)) => {
             let QualifiedName { name, namespace, .. } = QualifiedName::parse("source", rest)?;
             Ok(peer_caller(peer, namespace, name))
         }
         None => Ok(Caller {
             peer: "".into(),
-            service: service(call, "source", source, allow_wildcard)?,
+            service: parse_service(call, "source", source, allow_wildcard)?,
         }),
     }
 }
@@ -82,7 +86,7 @@ fn peer_caller(peer: &str, namespace: &str, name: &str) -> Caller {
 }
 
 /// Parses a local service name from a parameter. With `allow_wildcard`, the namespace may be `*`.
-pub(super) fn service(
+pub(super) fn parse_service(
     call: &Call,
     parameter: &'static str,
     text: &str,

@@ -6,7 +6,7 @@ use model::{
     Caller as Asking, ConfigEntry, Tenancy,
     acl::{Access, Permission, Required, Resource},
     config_entry::Source,
-    intention::{self as nouns, Caller, IntentionChange, Service, unsorted},
+    intention::{self as nouns, Caller, IntentionChange, Service, iter_intentions},
 };
 use serde_json::json;
 use server::ChangeIntention;
@@ -14,7 +14,7 @@ use state::query;
 
 use super::{
     ca::require_connect,
-    intention_names::{IntentionPair, KIND},
+    intention_names::{INTENTIONS_KIND, IntentionPair},
 };
 use crate::{
     call::Call,
@@ -35,19 +35,19 @@ pub(super) async fn exact(call: Call) -> Result<Reply, HttpError> {
         Method::DELETE => {
             call.require_datacenter()?;
             let IntentionPair { caller, destination } = pair;
-            change(&call, IntentionChange::Delete { caller, destination }).await?;
+            apply_change(&call, IntentionChange::Delete { caller, destination }).await?;
             call.json(&true)
         }
         _ => {
             let IntentionPair { caller, destination } = &pair;
             let Service { name, tenancy } = destination.clone();
-            let query = query::ConfigEntryGet { tenancy, kind: KIND.into(), name };
+            let query = query::ConfigEntryGet { tenancy, kind: INTENTIONS_KIND.into(), name };
             // Read as the agent: a missing intention is 404 for any caller, and permissions are
             // checked against the one found.
-            let read = call.query_as(&Asking::Agent, &query, call.read_request()?).await?;
+            let read = call.query_as(&Asking::Agent, &query, call.read_options()?).await?;
             let (entry, meta) = read.into_parts();
             // The entry lookup ignores case, as a write does.
-            let mut all = unsorted(entry.as_deref());
+            let mut all = iter_intentions(entry.as_deref());
             let intention =
                 all.find(|intention| intention.is_between(caller, &intention.destination()));
             intention_reply(&call, intention.as_ref(), &meta)
@@ -66,9 +66,12 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
         Method::PUT => update(&call).await,
         Method::DELETE => {
             call.require_datacenter()?;
-            change(
+            apply_change(
                 &call,
-                IntentionChange::DeleteId { partition: call.partition()?, id: id.as_str().into() },
+                IntentionChange::DeleteById {
+                    partition: call.partition()?,
+                    id: id.as_str().into(),
+                },
             )
             .await?;
             call.json(&true)
@@ -76,9 +79,9 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
         _ => {
             let wildcard = Tenancy::all_namespaces(&call.partition()?);
             let query = query::IntentionList { tenancy: wildcard };
-            let read = call.query_as(&Asking::Agent, &query, call.read_request()?).await?;
+            let read = call.query_as(&Asking::Agent, &query, call.read_options()?).await?;
             let (entries, meta) = read.into_parts();
-            let intention = unsorted(entries.iter().map(|entry| &**entry))
+            let intention = iter_intentions(entries.iter().map(|entry| &**entry))
                 .find(|intention| intention.has_id(id));
             intention_reply(&call, intention.as_ref(), &meta)
         }
@@ -109,28 +112,31 @@ fn intention_reply(
 /// `POST /v1/connect/intentions`: creates a legacy intention with a new UUID.
 pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    let body = call.decode("Failed to decode request body: ", intention::read)?;
+    let body = call.decode_body("Failed to decode request body: ", intention::read)?;
     let IntentionPair { caller, destination } = IntentionPair::from_body(&call, &body)?;
     let id = uuid::Uuid::new_v4().to_string();
-    let source = source(&body, &caller, &id)?;
-    change(&call, IntentionChange::Create { destination, source }).await?;
-    Ok(warn_of_jwt(call.json(&json!({ "ID": id }))?, body.has_jwt))
+    let source = legacy_source(&body, &caller, &id)?;
+    apply_change(&call, IntentionChange::Create { destination, source }).await?;
+    Ok(with_jwt_warning(call.json(&json!({ "ID": id }))?, body.has_jwt))
 }
 
 /// Updates the source, action or description of a legacy intention.
 async fn update(call: &Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    let body = call.decode(DECODE_FAILED, intention::read)?;
+    let body = call.decode_body(DECODE_FAILED, intention::read)?;
     let IntentionPair { caller, destination } = IntentionPair::from_body(call, &body)?;
-    let source = source(&body, &caller, &call.path_suffix)?;
-    change(call, IntentionChange::Update { partition: call.partition()?, destination, source })
-        .await?;
-    Ok(warn_of_jwt(call.json(&json!({ "ID": call.path_suffix }))?, body.has_jwt))
+    let source = legacy_source(&body, &caller, &call.path_suffix)?;
+    apply_change(
+        call,
+        IntentionChange::Update { partition: call.partition()?, destination, source },
+    )
+    .await?;
+    Ok(with_jwt_warning(call.json(&json!({ "ID": call.path_suffix }))?, body.has_jwt))
 }
 
 async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    let mut body = call.decode(DECODE_FAILED, intention::read)?;
+    let mut body = call.decode_body(DECODE_FAILED, intention::read)?;
     for (in_body, in_url, name) in [
         (&mut body.source, &pair.caller.service.name, "SourceName"),
         (&mut body.destination, &pair.destination.name, "DestinationName"),
@@ -138,7 +144,8 @@ async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
         if in_body.is_empty() {
             *in_body = in_url.clone();
         } else if in_body != in_url {
-            let text = format!("{name} is {in_body:?} in the request body but {in_url:?} in the URL");
+            let text =
+                format!("{name} is {in_body:?} in the request body but {in_url:?} in the URL");
             return Err(HttpError::bad_request(text));
         }
     }
@@ -149,25 +156,25 @@ async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
     let IntentionPair { caller, destination } = pair;
     let source = decode_source(&body, &caller)?;
     let meta = body.meta;
-    change(call, IntentionChange::Put { destination, source, meta }).await?;
-    Ok(warn_of_jwt(call.json(&true)?, body.has_jwt))
+    apply_change(call, IntentionChange::Put { destination, source, meta }).await?;
+    Ok(with_jwt_warning(call.json(&true)?, body.has_jwt))
 }
 
 /// Adds a warning if the body has a JWT requirement. Such a body is not rejected, because responses
 /// include the field and clients send it back.
-fn warn_of_jwt(reply: Reply, has_jwt: bool) -> Reply {
+fn with_jwt_warning(reply: Reply, has_jwt: bool) -> Reply {
     const WARNING: &str = "JWT is ignored here; set it in the service-intentions config entry";
     if has_jwt { reply.with_warning(WARNING) } else { reply }
 }
 
-async fn change(call: &Call, change: IntentionChange) -> Result<(), HttpError> {
+async fn apply_change(call: &Call, change: IntentionChange) -> Result<(), HttpError> {
     // Read options have no effect on a write, but must be valid.
-    call.read_request()?;
+    call.read_options()?;
     Ok(call.operate(ChangeIntention(change)).await?)
 }
 
 /// Builds the config entry source for a legacy intention, with its UUID and metadata.
-fn source(body: &intention::Body, caller: &Caller, id: &str) -> Result<Source, HttpError> {
+fn legacy_source(body: &intention::Body, caller: &Caller, id: &str) -> Result<Source, HttpError> {
     let source = decode_source(body, caller)?;
     Ok(Source { legacy_id: id.into(), legacy_meta: body.meta.clone(), ..source })
 }

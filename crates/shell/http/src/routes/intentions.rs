@@ -8,14 +8,14 @@ use mesh::DefaultPolicy;
 use model::{
     Str, Tenancy,
     acl::{Access, Permission, Resource},
-    intention::{self, Service, by_precedence, sorted, unsorted},
+    intention::{self, Service, by_precedence, iter_intentions, sort_intentions},
 };
 use server::RpcQuery;
 use state::query;
 
 use super::{
     ca::require_connect,
-    intention_names::{caller, service},
+    intention_names::{parse_service, parse_source},
     intention_writes::create,
 };
 use crate::{
@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// `GET`, `POST /v1/connect/intentions`
-pub(super) async fn all(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn list_or_create(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
     if call.method == Method::POST { create(call).await } else { list(call).await }
 }
@@ -39,12 +39,12 @@ async fn list(call: Call) -> Result<Reply, HttpError> {
     let (entries, meta) = call.read(&query).await?.into_parts();
     let all = by_precedence(entries.iter().map(|entry| &**entry));
     let rows: Vec<Intention> = all.iter().map(Intention::from).collect();
-    let intentions = call.filtered(rows, INTENTION).await?;
+    let intentions = call.apply_filter(rows, INTENTION).await?;
     Ok(call.json(&intentions)?.with_meta(&meta))
 }
 
 /// `/v1/connect/intentions/match?by=source|destination&name=NAME…`
-pub(super) async fn matching(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn match_intentions(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
     let by_source = match call.params.get("by") {
         "source" => true,
@@ -61,7 +61,7 @@ pub(super) async fn matching(call: Call) -> Result<Reply, HttpError> {
     }
     let services: Vec<Service> = names
         .iter()
-        .map(|name| service(&call, "name", name, true))
+        .map(|name| parse_service(&call, "name", name, true))
         .collect::<Result<_, HttpError>>()?;
     for Service { name, tenancy } in &services {
         let permission = Permission::named(Resource::Intention, Access::Read, tenancy, name);
@@ -81,11 +81,11 @@ pub(super) async fn matching(call: Call) -> Result<Reply, HttpError> {
     };
     let matches = |service: &Service| -> Vec<Intention> {
         let is_match = |item: &intention::Intention<'_>| match by_source {
-            true => item.is_from(service),
-            false => item.is_to(service),
+            true => item.matches_source(service),
+            false => item.matches_destination(service),
         };
-        let all = unsorted(entries.iter().map(|entry| &**entry));
-        sorted(all.filter(is_match)).iter().map(Intention::from).collect()
+        let all = iter_intentions(entries.iter().map(|entry| &**entry));
+        sort_intentions(all.filter(is_match)).iter().map(Intention::from).collect()
     };
     let by_name: BTreeMap<&str, Vec<Intention>> =
         names.into_iter().zip(&services).map(|(name, service)| (name, matches(service))).collect();
@@ -98,7 +98,9 @@ fn single_partition(services: &[Service]) -> Result<Str, HttpError> {
     partitions.dedup();
     match *partitions {
         [item] => Ok(item.clone()),
-        _ => Err(HttpError::bad_request("all 'name' parameters must refer to services in the same partition")),
+        _ => Err(HttpError::bad_request(
+            "all 'name' parameters must refer to services in the same partition",
+        )),
     }
 }
 
@@ -110,22 +112,23 @@ pub(super) async fn check(call: Call) -> Result<Reply, HttpError> {
         let missing = || HttpError::internal(format!("required query parameter '{name}' not set"));
         call.params.value(name).ok_or_else(missing)
     };
-    let source = caller(&call, required("source")?, false)?;
-    let destination = service(&call, "destination", required("destination")?, false)?;
+    let source = parse_source(&call, required("source")?, false)?;
+    let destination = parse_service(&call, "destination", required("destination")?, false)?;
     let kind = call.params.get("source-type");
     if !matches!(kind, "" | "consul") {
         return Err(HttpError::internal(format!("unsupported SourceType: {kind:?}")));
     }
-    let (callers, _) = callers(&call, destination, call.read_request()?.non_blocking()).await?;
+    let (callers, _) =
+        read_inbound_policy(&call, destination, call.read_options()?.non_blocking()).await?;
     let decision = callers.decide(&source, default_policy(&call));
-    call.json(&match call.flag("explain")? {
-        true => IntentionCheckResponse::explained(decision, &source, &callers),
+    call.json(&match call.flag_param("explain")? {
+        true => IntentionCheckResponse::with_explanation(decision, &source, &callers),
         false => IntentionCheckResponse::new(&decision),
     })
 }
 
 /// Reads everything needed to authorize connections to a service.
-pub(super) async fn callers(
+pub(super) async fn read_inbound_policy(
     call: &Call,
     service: Service,
     request: ReadRequest,
@@ -139,7 +142,7 @@ async fn read_matches<Q: RpcQuery>(
     query: &Q,
     cache_key: impl Hash,
 ) -> Result<(Q::Output, Meta), HttpError> {
-    let read = match call.read_request()?.cached {
+    let read = match call.read_options()?.cached {
         true => call.read_cached(query, cache_key).await?,
         false => call.read_with_consistency(query).await?,
     };
@@ -148,5 +151,5 @@ async fn read_matches<Q: RpcQuery>(
 
 /// Returns the policy that applies when no intention matches.
 pub(super) fn default_policy(call: &Call) -> DefaultPolicy {
-    intention_policy::effective(call.api.agent())
+    intention_policy::effective_default(call.api.agent())
 }

@@ -17,16 +17,16 @@ const MAX_RELAY_FACTOR: i64 = 5;
 /// Lists (`GET`), installs (`POST`), activates (`PUT`) or removes (`DELETE`) keys.
 pub(super) async fn keyring(call: Call) -> Result<Reply, HttpError> {
     match call.method {
-        Method::POST => change(&call, KeyChange::Install),
-        Method::PUT => change(&call, KeyChange::Use),
-        Method::DELETE => change(&call, KeyChange::Remove),
+        Method::POST => apply_change(&call, KeyChange::Install),
+        Method::PUT => apply_change(&call, KeyChange::Use),
+        Method::DELETE => apply_change(&call, KeyChange::Remove),
         _ => list(&call),
     }
 }
 
 fn list(call: &Call) -> Result<Reply, HttpError> {
     validate_relay_factor(call.params.get("relay-factor"))?;
-    let is_local = local_only(call)?;
+    let is_local = parse_local_only(call)?;
     call.authorize(AgentAction::ReadKeyring)?;
     let node = call.api.agent().local().node();
     let mut pools = call.api.agent().keyrings().list().to_vec();
@@ -38,15 +38,15 @@ fn list(call: &Call) -> Result<Reply, HttpError> {
     call.json(&pools.into_iter().map(to_response).collect::<Vec<_>>())
 }
 
-fn change(call: &Call, change: KeyChange) -> Result<Reply, HttpError> {
-    let key = call.decode("Request decode failed: ", |fields| {
+fn apply_change(call: &Call, change: KeyChange) -> Result<Reply, HttpError> {
+    let key = call.decode_body("Request decode failed: ", |fields| {
         fields.ignore(&["Token", "RelayFactor", "LocalOnly"]);
         fields.text("Key")
     })?;
     validate_relay_factor(call.params.get("relay-factor"))?;
-    local_only(call)?;
+    parse_local_only(call)?;
     call.authorize(AgentAction::WriteKeyring)?;
-    let outcome = call.api.agent().keyrings().change(change, &key);
+    let outcome = call.api.agent().keyrings().apply_change(change, &key);
     let failed = outcome.iter().map(|(pool, outcome)| (*pool, outcome.as_ref().err()));
     check_pool_errors(failed, call.api.agent().local().node())?;
     Ok(Reply::empty_ok())
@@ -70,7 +70,7 @@ fn validate_relay_factor(text: &str) -> Result<(), HttpError> {
 }
 
 /// Parses `?local-only`, which excludes the WAN pool.
-fn local_only(call: &Call) -> Result<bool, HttpError> {
+fn parse_local_only(call: &Call) -> Result<bool, HttpError> {
     let text = call.params.get("local-only");
     if text.is_empty() {
         return Ok(false);

@@ -14,12 +14,12 @@ const LIMIT_SETTING: &str = "kv_max_value_size";
 /// Handles a request for one key or a key prefix.
 pub(super) async fn key(call: Call) -> Result<Reply, HttpError> {
     if let Some(clean) = &call.redirect_to
-        && !is_stored(&call).await?
+        && !has_non_canonical_key(&call).await?
     {
         return Ok(Reply::redirect(clean));
     }
     match call.method {
-        Method::GET if call.params.has("keys") => keys(&call).await,
+        Method::GET if call.params.has("keys") => list_keys(&call).await,
         Method::GET => get(&call).await,
         Method::PUT => put(call).await,
         _ => delete(&call).await,
@@ -28,13 +28,13 @@ pub(super) async fn key(call: Call) -> Result<Reply, HttpError> {
 
 /// Returns `true` if data exists under a non-canonical path such as `a//b`. Earlier releases stored
 /// such keys, and they must stay reachable.
-async fn is_stored(call: &Call) -> Result<bool, HttpError> {
+async fn has_non_canonical_key(call: &Call) -> Result<bool, HttpError> {
     let (tenancy, raw_key) = (call.tenancy()?, Str::from(&*call.path_suffix));
     let is_stored = if call.params.has("recurse") || call.params.has("keys") {
-        let read = call.read_now(&query::KvList { tenancy, prefix: raw_key }).await;
+        let read = call.read_non_blocking(&query::KvList { tenancy, prefix: raw_key }).await;
         read.map(|read| !read.result.value().is_empty())
     } else {
-        let read = call.read_now(&query::KvGet { tenancy, key: raw_key }).await;
+        let read = call.read_non_blocking(&query::KvGet { tenancy, key: raw_key }).await;
         read.map(|read| read.result.value().is_some())
     };
     // Skip the redirect, so that the handler reports the permission error.
@@ -50,21 +50,22 @@ async fn get(call: &Call) -> Result<Reply, HttpError> {
         let query = query::KvList { tenancy, prefix: call.path_suffix.as_str().into() };
         let (entries, meta) = call.read(&query).await?.into_parts();
         let reply = match entries.is_empty() {
-            true => Reply::bare(StatusCode::NOT_FOUND),
+            true => Reply::from_status(StatusCode::NOT_FOUND),
             false => call.json(&entries)?,
         };
         return Ok(reply.with_meta(&meta));
     }
-    let (entry, meta) = call.read(&query::KvGet { tenancy, key: name(call)? }).await?.into_parts();
+    let (entry, meta) =
+        call.read(&query::KvGet { tenancy, key: required_key(call)? }).await?.into_parts();
     let reply = match entry {
-        None => Reply::bare(StatusCode::NOT_FOUND),
+        None => Reply::from_status(StatusCode::NOT_FOUND),
         Some(entry) if call.params.has("raw") => Reply::raw(entry.value.clone()),
         Some(entry) => call.json(std::slice::from_ref(&entry))?,
     };
     Ok(reply.with_meta(&meta))
 }
 
-async fn keys(call: &Call) -> Result<Reply, HttpError> {
+async fn list_keys(call: &Call) -> Result<Reply, HttpError> {
     let prefix = call.path_suffix.as_str();
     // Early Consul releases misspelled the parameter, and some scripts still do.
     let separator = call.params.value("separator").or_else(|| call.params.value("seperator"));
@@ -77,7 +78,7 @@ async fn keys(call: &Call) -> Result<Reply, HttpError> {
     let names: Vec<&str> = listed.iter().map(|row| &*row.name).collect();
     // The root always exists, even if it is empty. Any other prefix without keys is a 404.
     let reply = if names.is_empty() && !prefix.is_empty() {
-        Reply::bare(StatusCode::NOT_FOUND)
+        Reply::from_status(StatusCode::NOT_FOUND)
     } else {
         call.json(&names)?
     };
@@ -85,7 +86,7 @@ async fn keys(call: &Call) -> Result<Reply, HttpError> {
 }
 
 async fn put(call: Call) -> Result<Reply, HttpError> {
-    let key = name(&call)?;
+    let key = required_key(&call)?;
     reject_conflicts(&call, &["cas", "acquire", "release"])?;
     call.require_datacenter()?;
     let (flags, cas) = (call.number_param("flags")?.unwrap_or_default(), call.number_param("cas")?);
@@ -122,16 +123,16 @@ async fn delete(call: &Call) -> Result<Reply, HttpError> {
     reject_conflicts(call, &["recurse", "cas"])?;
     call.require_datacenter()?;
     let recurse = call.params.has("recurse");
-    let key = if recurse { call.path_suffix.as_str().into() } else { name(call)? };
+    let key = if recurse { call.path_suffix.as_str().into() } else { required_key(call)? };
     let cas = call.number_param("cas")?;
     apply(call, Command::KvDelete { tenancy: call.tenancy()?, key, cas, recurse }).await
 }
 
 async fn apply(call: &Call, command: Command) -> Result<Reply, HttpError> {
-    call.json(&call.command(command).await?.is_done())
+    call.json(&call.apply_command(command).await?.is_success())
 }
 
-fn name(call: &Call) -> Result<Str, HttpError> {
+fn required_key(call: &Call) -> Result<Str, HttpError> {
     call.required_suffix("Missing key name")
 }
 

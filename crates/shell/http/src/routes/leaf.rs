@@ -9,24 +9,24 @@ use crate::{call::Call, error::HttpError, response::reply::Reply, shape::leaf::S
 pub(super) async fn leaf(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
     let name = call.required_suffix("Missing service name")?;
-    let request = call.read_request()?;
+    let request = call.read_options()?;
     let tenancy = Tenancy {
         partition: call.scope().agent_partition(),
-        namespace: call.scope().one_local_namespace()?,
+        namespace: call.scope().single_local_namespace()?,
     };
     let service = Service { name, tenancy };
-    let cached = call.api.cached_queries().lookup(("leaf", &service));
+    let cached = call.api.cached_queries().record_local(("leaf", &service));
     let leaf_cache = call.api.agent().leaf_certs();
     let leaf = match request.min_index {
         0 => leaf_cache.get(&call.caller, &service).await?,
         index => {
-            let wait = request.options(rand::random()).wait;
+            let wait = request.to_read_options(rand::random()).wait;
             tokio::select! {
-                leaf = leaf_cache.get_after(&call.caller, &service, index, wait) => leaf?,
+                leaf = leaf_cache.get_blocking(&call.caller, &service, index, wait) => leaf?,
                 () = call.api.stopping() => return Err(HttpError::shutting_down()),
             }
         }
     };
     let reply = call.json(&ServiceLeaf::new(&service.name, &leaf))?;
-    Ok(reply.with_header("x-consul-index", &leaf.index.to_string()).with_cached(cached))
+    Ok(reply.with_header("x-consul-index", &leaf.index.to_string()).with_cache_status(cached))
 }

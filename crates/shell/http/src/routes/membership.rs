@@ -30,8 +30,9 @@ pub(super) async fn join(call: Call) -> Result<Reply, HttpError> {
     };
     let found = found.map_err(|error| failed(format!("resolve {target}: {error}")))?;
     let machine = agent::machine_addresses();
-    let is_self =
-        |address: &SocketAddr| local.iter().any(|local| reaches(*address, *local, &machine));
+    let is_self = |address: &SocketAddr| {
+        local.iter().any(|local| reaches_listener(*address, *local, &machine))
+    };
     if found.iter().any(is_self) {
         return Ok(Reply::empty_ok());
     }
@@ -40,7 +41,7 @@ pub(super) async fn join(call: Call) -> Result<Reply, HttpError> {
 
 /// Returns `true` if `address` reaches a socket bound to `local`, on a machine with these IP
 /// addresses.
-fn reaches(address: SocketAddr, local: SocketAddr, machine: &[IpAddr]) -> bool {
+fn reaches_listener(address: SocketAddr, local: SocketAddr, machine: &[IpAddr]) -> bool {
     let (ip, bound) = (address.ip().to_canonical(), local.ip().to_canonical());
     // `::` accepts both families, `0.0.0.0` only IPv4.
     let covers = bound.is_unspecified() && (bound.is_ipv6() || ip.is_ipv4());
@@ -72,7 +73,7 @@ pub(super) async fn force_leave(call: Call) -> Result<Reply, HttpError> {
     }
     if !is_wan {
         let command = Command::NodeForceLeave { partition: call.partition()?, node: target.into() };
-        if call.command(command).await?.is_done() {
+        if call.apply_command(command).await?.is_success() {
             return Ok(Reply::empty_ok());
         }
     }
@@ -97,7 +98,8 @@ mod tests {
             ("192.0.2.1:8302", "0.0.0.0:8301", false),
             ("127.0.0.1:8301", "192.0.2.1:8301", false),
         ] {
-            let found = reaches(address.parse().unwrap(), local.parse().unwrap(), &machine);
+            let found =
+                reaches_listener(address.parse().unwrap(), local.parse().unwrap(), &machine);
             assert_eq!(found, expected, "{address} at {local}");
         }
     }

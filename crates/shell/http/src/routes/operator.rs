@@ -14,14 +14,14 @@ use crate::{
 /// `GET /v1/operator/raft/configuration`
 pub(super) async fn raft_configuration(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    call.json(&RaftConfiguration::from(call.cluster().configuration(&call.caller)?))
+    call.json(&RaftConfiguration::from(call.cluster().raft_configuration(&call.caller)?))
 }
 
 /// `GET /v1/operator/usage`: node and service counts. Imported ones are counted only with `?peer=`.
 pub(super) async fn usage(call: Call) -> Result<Reply, HttpError> {
-    let scope = call.scope().catalog()?;
+    let scope = call.scope().catalog_scope()?;
     let query = CatalogOverview { scope, namespace: ALL_NAMESPACES.into() };
-    let request = call.read_request()?;
+    let request = call.read_options()?;
     let (CatalogRows { nodes, instances, .. }, meta) =
         call.query(&query, request).await?.into_parts();
     let meta = with_effective_consistency(meta, request);

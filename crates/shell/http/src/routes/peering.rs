@@ -18,14 +18,14 @@ use crate::{
 };
 
 /// The query parameter that adds stream details to each peering.
-const DETAILS: &str = "details";
+const DETAILS_PARAM: &str = "details";
 
 const DECODE_FAILED: &str = "Body decoding failed: ";
 
 /// `POST /v1/peering/token`
-pub(super) async fn token(call: Call) -> Result<Reply, HttpError> {
-    let mut request = call.decode(DECODE_FAILED, |fields| GenerateToken {
-        peer_name: peer_name(fields),
+pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
+    let mut request = call.decode_body(DECODE_FAILED, |fields| GenerateToken {
+        peer_name: read_peer_name(fields),
         partition: fields.text("Partition"),
         meta: fields.text_map("Meta"),
         server_external_addresses: fields
@@ -46,18 +46,18 @@ pub(super) async fn token(call: Call) -> Result<Reply, HttpError> {
 }
 
 /// Reads `PeerName`, or its alias `Peer`, which some guides use.
-fn peer_name(fields: &mut Fields<'_, '_>) -> Str {
+fn read_peer_name(fields: &mut Fields<'_, '_>) -> Str {
     let (peer_name, peer) = (fields.text("PeerName"), fields.text("Peer"));
     if !peer.is_empty() && !peer_name.is_empty() && peer != peer_name {
-        fields.conflict("PeerName", "Peer");
+        fields.report_conflict("PeerName", "Peer");
     }
     if peer_name.is_empty() { peer } else { peer_name }
 }
 
 /// `POST /v1/peering/establish`
 pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
-    let mut request = call.decode(DECODE_FAILED, |fields| Establish {
-        peer_name: peer_name(fields),
+    let mut request = call.decode_body(DECODE_FAILED, |fields| Establish {
+        peer_name: read_peer_name(fields),
         partition: fields.text("Partition"),
         peering_token: Secret::new(fields.text("PeeringToken").to_string()),
         meta: fields.text_map("Meta"),
@@ -90,7 +90,7 @@ pub(super) async fn get_or_delete(call: Call) -> Result<Reply, HttpError> {
     let (stored, meta) = read_from_leader(&call, &query).await?.into_parts();
     match stored {
         Some(stored) => {
-            let reply = match call.params.has(DETAILS) {
+            let reply = match call.params.has(DETAILS_PARAM) {
                 true => call.json(&PeeringDetails::new(&stored, meta.now))?,
                 false => call.json(&stored.peering)?,
             };
@@ -121,7 +121,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     call.cluster().require_peering()?;
     let query = query::PeeringList { partition: call.scope().partition_for_list()? };
     let (stored, meta) = read_from_leader(&call, &query).await?.into_parts();
-    if call.params.has(DETAILS) {
+    if call.params.has(DETAILS_PARAM) {
         let all: Vec<_> =
             stored.iter().map(|peering| PeeringDetails::new(peering, meta.now)).collect();
         return Ok(call.json(&all)?.with_meta(&meta));
@@ -135,5 +135,5 @@ async fn read_from_leader<Q: RpcQuery>(
     call: &Call,
     query: &Q,
 ) -> Result<ReadResult<Q::Output>, HttpError> {
-    call.query(query, call.read_request()?.on_leader()).await
+    call.query(query, call.read_options()?.on_leader()).await
 }

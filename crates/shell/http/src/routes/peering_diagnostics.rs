@@ -17,7 +17,7 @@ pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
         partition: call.partition()?,
         name: name.clone(),
         domain: config.dns.domain.trim_end_matches('.').into(),
-        default_allow: matches!(default_policy(&call), DefaultPolicy::Set(true)),
+        default_allow: matches!(default_policy(&call), DefaultPolicy::Explicit(true)),
     };
     let mut diagnoses = call.operate(request).await?;
     if name.is_empty() {
@@ -25,7 +25,7 @@ pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
     }
     let diagnosis =
         diagnoses.pop().ok_or_else(|| HttpError::internal("the leader returned no diagnosis"))?;
-    let is_unknown = |finding: &Finding| matches!(finding, Finding::NoPeering { exported, .. } if exported.is_empty());
+    let is_unknown = |finding: &Finding| matches!(finding, Finding::ExportedToUnknownPeer { exported, .. } if exported.is_empty());
     match diagnosis.findings.iter().any(is_unknown) {
         true => Err(HttpError::not_found(format!("{name}: {}", diagnosis.summary))),
         false => call.json(&diagnosis),

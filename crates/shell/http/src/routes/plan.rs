@@ -13,21 +13,21 @@ use crate::{
 };
 
 /// `GET /v1/agent/connect/plan/ID`: returns the plan of a proxy registered with this agent.
-pub(super) async fn for_registered(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn get_registered(call: Call) -> Result<Reply, HttpError> {
     let id = call.required_suffix("Missing proxy ID")?;
     let tenancy = Tenancy {
         partition: call.scope().agent_partition(),
-        namespace: call.scope().one_local_namespace()?,
+        namespace: call.scope().single_local_namespace()?,
     };
     let node = call.api.agent().local().node().node.clone();
     plan_reply(&call, ProxyRef::Registered { tenancy, node, id }).await
 }
 
 /// `POST /v1/agent/connect/plan`: returns the plan of the unregistered proxy described in the body.
-pub(super) async fn for_described(call: Call) -> Result<Reply, HttpError> {
-    let sidecar: Sidecar = serde_json::from_slice(call.bytes()?)
-        .map_err(|error| HttpError::undecodable(DECODE_FAILED, &error))?;
-    plan_reply(&call, ProxyRef::Described(sidecar)).await
+pub(super) async fn get_unregistered(call: Call) -> Result<Reply, HttpError> {
+    let sidecar: Sidecar = serde_json::from_slice(call.body_bytes()?)
+        .map_err(|error| HttpError::decode_failed(DECODE_FAILED, &error))?;
+    plan_reply(&call, ProxyRef::Inline(sidecar)).await
 }
 
 async fn plan_reply(call: &Call, proxy: ProxyRef) -> Result<Reply, HttpError> {
@@ -37,10 +37,10 @@ async fn plan_reply(call: &Call, proxy: ProxyRef) -> Result<Reply, HttpError> {
     let plan = result.value();
     if let Err(PlanError::Denied(sidecar)) = plan {
         // Yields the 403 that names the missing permission.
-        call.cluster().require(&call.caller, &sidecar.requires())?;
+        call.cluster().require(&call.caller, &sidecar.required_permissions())?;
         return Err(HttpError::new(http::StatusCode::FORBIDDEN, "Permission denied".to_owned()));
     }
     let plan = plan.as_ref().map_err(|reason| HttpError::not_found(reason.to_string()))?;
-    call.cluster().require(&call.caller, &plan.requires())?;
+    call.cluster().require(&call.caller, &plan.required_permissions())?;
     Ok(call.json(plan)?.with_meta(&meta))
 }

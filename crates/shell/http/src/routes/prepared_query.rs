@@ -6,7 +6,7 @@ use http::{Method, StatusCode};
 use model::{Caller, PreparedQuery};
 use server::SetPreparedQuery;
 use state::{
-    Command, Execution,
+    Command, ExecuteRequest,
     query::{self, QueryLookupError},
 };
 
@@ -40,7 +40,7 @@ async fn create(call: &Call) -> Result<Reply, HttpError> {
 
 /// Decodes the query in the body and resolves its partition.
 fn decode_query(call: &Call) -> Result<PreparedQuery, HttpError> {
-    let query = call.decode(DECODE_FAILED, prepared_query::read)?;
+    let query = call.decode_body(DECODE_FAILED, prepared_query::read)?;
     call.require_datacenter()?;
     let partition = call.scope().partition_with(&query.partition)?;
     Ok(PreparedQuery { partition, ..query })
@@ -60,7 +60,7 @@ pub(super) async fn by_id_or_name(call: Call) -> Result<Reply, HttpError> {
     let id = call.path_suffix.as_str().into();
     match call.method {
         Method::PUT => {
-            let body = match call.bytes()?.is_empty() {
+            let body = match call.body_bytes()?.is_empty() {
                 true => PreparedQuery { partition: call.partition()?, ..PreparedQuery::default() },
                 false => decode_query(&call)?,
             };
@@ -70,7 +70,7 @@ pub(super) async fn by_id_or_name(call: Call) -> Result<Reply, HttpError> {
         Method::DELETE => {
             call.require_datacenter()?;
             let partition = call.partition()?;
-            call.command(Command::PreparedQueryDelete { partition, id }).await?;
+            call.apply_command(Command::PreparedQueryDelete { partition, id }).await?;
             Ok(Reply::empty_ok())
         }
         _ => read(&call, query::PreparedQueryGet { partition: call.partition()?, id }).await,
@@ -80,7 +80,7 @@ pub(super) async fn by_id_or_name(call: Call) -> Result<Reply, HttpError> {
 async fn read(call: &Call, query: query::PreparedQueryGet) -> Result<Reply, HttpError> {
     // Check existence first, as the agent: a missing query is 404 for any caller, and must not
     // block.
-    let request = call.read_request()?.non_blocking();
+    let request = call.read_options()?.non_blocking();
     let existing = call.query_as(&Caller::Agent, &query, request).await?;
     existing.into_parts().0.map_err(lookup_error)?;
     let (found, meta) = call.read_with_consistency(&query).await?.into_parts();
@@ -90,28 +90,28 @@ async fn read(call: &Call, query: query::PreparedQueryGet) -> Result<Reply, Http
 
 async fn explain(call: &Call, name: &str) -> Result<Reply, HttpError> {
     let query = query::PreparedQueryResolve { partition: call.partition()?, name: name.into() };
-    let request = call.read_request()?;
+    let request = call.read_options()?;
     let (found, meta) = call.query(&query, request.non_blocking()).await?.into_parts();
     let (found, meta) = (found.map_err(lookup_error)?, with_effective_consistency(meta, request));
     Ok(call.json(&ExplainResponse::new(&found, &meta))?.with_meta(&meta))
 }
 
 async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
-    let execution = Execution {
+    let execution = ExecuteRequest {
         partition: call.partition()?,
         query: name.into(),
-        limit: limit(call)?,
-        connect: connect(call)?,
+        limit: parse_limit(call)?,
+        connect: parse_connect(call)?,
         near: call.params.get("near").into(),
         agent: call.api.agent().local().node().node.clone(),
         address: call.client_address(),
         seed: rand::random(),
     };
-    let request = call.read_request()?;
+    let request = call.read_options()?;
     let cached = request.cached.then(|| {
         let cache_key =
             ("query", &execution.partition, &execution.query, execution.limit, execution.connect);
-        call.api.cached_queries().lookup(cache_key)
+        call.api.cached_queries().record_local(cache_key)
     });
     let (executed, meta) = call.query(&execution, request.non_blocking()).await?.into_parts();
     let (executed, mut meta) =
@@ -126,7 +126,7 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
 }
 
 /// Parses `?limit=`. Zero or a negative number means no limit.
-fn limit(call: &Call) -> Result<usize, HttpError> {
+fn parse_limit(call: &Call) -> Result<usize, HttpError> {
     let text = call.params.get("limit");
     if text.is_empty() {
         return Ok(0);
@@ -141,7 +141,7 @@ fn limit(call: &Call) -> Result<usize, HttpError> {
 }
 
 /// Parses `?connect=`, which selects mesh-capable instances.
-fn connect(call: &Call) -> Result<bool, HttpError> {
+fn parse_connect(call: &Call) -> Result<bool, HttpError> {
     let text = call.params.get("connect");
     let invalid = || {
         let text = model::sanitize_name(text);

@@ -9,10 +9,10 @@ use crate::call::Call;
 pub(super) type Counters = [&'static str; 2];
 
 /// The counters of `/v1/health/ingress`.
-pub(super) const INGRESS: Counters = ["health.ingress.query", "health.ingress.not-found"];
+pub(super) const INGRESS_COUNTERS: Counters = ["health.ingress.query", "health.ingress.not-found"];
 
 /// Returns the counter names for a lookup in `/v1/health`.
-pub(super) const fn health(connect: bool) -> Counters {
+pub(super) const fn health_counters(connect: bool) -> Counters {
     match connect {
         true => ["health.connect.query", "health.connect.not-found"],
         false => ["health.service.query", "health.service.not-found"],
@@ -20,14 +20,18 @@ pub(super) const fn health(connect: bool) -> Counters {
 }
 
 /// Returns the counter names for a lookup in `/v1/catalog`.
-pub(super) const fn catalog(connect: bool) -> Counters {
+pub(super) const fn catalog_counters(connect: bool) -> Counters {
     match connect {
         true => ["catalog.connect.query", "catalog.connect.not-found"],
         false => ["catalog.service.query", "catalog.service.not-found"],
     }
 }
 
-pub(super) fn count(call: &Call, [query, not_found]: Counters, instances: &[CheckServiceNode]) {
+pub(super) fn record_lookup(
+    call: &Call,
+    [query, not_found]: Counters,
+    instances: &[CheckServiceNode],
+) {
     let metrics = call.api.agent().metrics();
     metrics.count(query);
     if instances.is_empty() {

@@ -58,7 +58,7 @@ async fn put(call: &Call, name: Str) -> Result<Reply, HttpError> {
     }
     let tenancy = call.tenancy()?;
     let read = |fields: &mut Fields<'_, '_>| ServiceExport::read(fields, &tenancy, name.clone());
-    let mut export = call.decode("Request body didn't follow the resource schema: ", read)?;
+    let mut export = call.decode_body("Request body didn't follow the resource schema: ", read)?;
     if let Some(problem) = export.problem() {
         return Err(HttpError::bad_request(problem));
     }
@@ -82,11 +82,11 @@ async fn delete(call: &Call, name: Str) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let cas = call.number_param("version")?;
     apply(call, Command::ServiceExportDelete { tenancy: call.tenancy()?, name, cas }).await?;
-    Ok(Reply::bare(StatusCode::NO_CONTENT))
+    Ok(Reply::from_status(StatusCode::NO_CONTENT))
 }
 
 async fn apply(call: &Call, command: Command) -> Result<(), HttpError> {
-    if call.command(command).await?.is_done() {
+    if call.apply_command(command).await?.is_success() {
         return Ok(());
     }
     let text = "version mismatch: the resource has changed; read it again and retry";

@@ -18,9 +18,9 @@ const MISSING_SESSION: &str = "Missing session";
 
 /// `PUT /v1/session/create`. No body means a session with all defaults.
 pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
-    let body = match call.bytes()?.is_empty() {
+    let body = match call.body_bytes()?.is_empty() {
         true => session::Body::default(),
-        false => call.decode(DECODE_FAILED, session::read)?,
+        false => call.decode_body(DECODE_FAILED, session::read)?,
     };
     let local_node = &call.api.agent().local().node().node;
     let session = body.validate(local_node, |names| call.scope().tenancy_with(names))?;
@@ -33,7 +33,7 @@ pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
 pub(super) async fn destroy(call: Call) -> Result<Reply, HttpError> {
     let id = call.required_suffix(MISSING_SESSION)?;
     call.require_datacenter()?;
-    call.command(Command::SessionDestroy { tenancy: call.tenancy()?, id }).await?;
+    call.apply_command(Command::SessionDestroy { tenancy: call.tenancy()?, id }).await?;
     call.json(&true)
 }
 
@@ -72,5 +72,5 @@ async fn list_reply(
     call: &Call,
     (sessions, meta): (Vec<Arc<Session>>, Meta),
 ) -> Result<Reply, HttpError> {
-    Ok(call.json(&call.filtered(sessions, SESSION).await?)?.with_meta(&meta))
+    Ok(call.json(&call.apply_filter(sessions, SESSION).await?)?.with_meta(&meta))
 }

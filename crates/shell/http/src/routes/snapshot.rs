@@ -7,14 +7,14 @@ use http::{Method, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use model::tenancy::ALL_NAMESPACES;
-use server::{ArchiveUpload, RestoreArchive, SaveArchive};
+use server::{ArchiveUpload, RestoreOptions, SaveArchive};
 use syntax::duration::GoDuration;
 
 use crate::{
     call::Call,
     error::HttpError,
     request::upload::Upload,
-    response::reply::{ARCHIVE, Reply},
+    response::reply::{ARCHIVE_CONTENT_TYPE, Reply},
 };
 
 /// Maximum number of restore warnings sent as headers, and their maximum total size in bytes.
@@ -23,7 +23,7 @@ const MAX_WARNING_HEADERS: usize = 20;
 const MAX_WARNING_HEADER_BYTES: usize = 3_000;
 
 /// Saves a snapshot on `GET`, and restores one on `PUT`.
-pub(super) async fn archive(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn save_or_restore(call: Call) -> Result<Reply, HttpError> {
     match call.method {
         Method::GET => save(&call).await,
         _ => restore(call).await,
@@ -37,7 +37,7 @@ async fn save(call: &Call) -> Result<Reply, HttpError> {
     let known_leader = call.cluster().status().leader.is_some();
     let download = Some(StreamBody::new(saved.chunks.map_ok(Frame::data)).boxed_unsync());
     // Consul's client requires these three headers.
-    let reply = Reply { download, ..Reply::from_content(ARCHIVE, "") }
+    let reply = Reply { download, ..Reply::from_content(ARCHIVE_CONTENT_TYPE, "") }
         .with_header("x-consul-index", &saved.index.to_string())
         .with_header("x-consul-knownleader", &known_leader.to_string())
         .with_header("x-consul-lastcontact", "0");
@@ -49,7 +49,7 @@ async fn restore(mut call: Call) -> Result<Reply, HttpError> {
         .upload
         .take()
         .ok_or_else(|| HttpError::internal("the request body was already consumed"))?;
-    let (upload, request) = match receive(&call, &mut body).await {
+    let (upload, request) = match receive_archive(&call, &mut body).await {
         Ok(received) => received,
         Err(failure) => {
             body.discard().await;
@@ -62,15 +62,15 @@ async fn restore(mut call: Call) -> Result<Reply, HttpError> {
 }
 
 /// Checks the request and its permission, and only then reads the archive.
-async fn receive(
+async fn receive_archive(
     call: &Call,
     body: &mut Upload,
-) -> Result<(ArchiveUpload, RestoreArchive), HttpError> {
+) -> Result<(ArchiveUpload, RestoreOptions), HttpError> {
     call.require_datacenter()?;
     if call.params.has("stale") {
         return Err(HttpError::internal("stale not allowed for restore"));
     }
-    let mut request = RestoreArchive::default();
+    let mut request = RestoreOptions::default();
     if let Some(text) = call.params.value("node-grace") {
         request = request.with_node_grace(parse_node_grace(text)?);
     }
@@ -86,7 +86,7 @@ async fn receive(
 /// in headers.
 fn restore_reply(warnings: &[String]) -> Reply {
     if warnings.is_empty() {
-        return Reply::bare(StatusCode::OK);
+        return Reply::from_status(StatusCode::OK);
     }
     let (mut reply, mut size) = (Reply::text(warnings.join("\n") + "\n"), 0);
     for (sent, warning) in warnings.iter().enumerate() {
@@ -105,6 +105,8 @@ fn restore_reply(warnings: &[String]) -> Reply {
 /// Parses `?node-grace`: the time for which restored nodes are kept if their agents do not rejoin.
 fn parse_node_grace(text: &str) -> Result<Duration, HttpError> {
     text.parse().ok().and_then(GoDuration::to_std).ok_or_else(|| {
-        HttpError::bad_request(format!("Invalid node-grace {text:?}: expected a duration such as 24h"))
+        HttpError::bad_request(format!(
+            "Invalid node-grace {text:?}: expected a duration such as 24h"
+        ))
     })
 }

@@ -16,14 +16,14 @@ use crate::{
 };
 
 /// `GET /v1/partitions`
-pub(super) async fn partitions(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn list_partitions(call: Call) -> Result<Reply, HttpError> {
     let (partitions, meta) = call.read(&query::PartitionList).await?.into_parts();
     Ok(call.json(&partitions)?.with_meta(&meta))
 }
 
 /// `PUT /v1/partition`: creates a partition, and fails if it already exists.
 pub(super) async fn create_partition(call: Call) -> Result<Reply, HttpError> {
-    let partition = call.decode(DECODE_FAILED, tenancy::partition)?;
+    let partition = call.decode_body(DECODE_FAILED, tenancy::read_partition)?;
     put_partition(&call, partition, true).await
 }
 
@@ -32,8 +32,8 @@ pub(super) async fn partition(call: Call) -> Result<Reply, HttpError> {
     let name = name_from_path(&call, "Missing partition name")?;
     match call.method {
         Method::PUT => {
-            let partition = call.decode(DECODE_FAILED, tenancy::partition)?;
-            let name = consistent_name(&name, &partition.name)?;
+            let partition = call.decode_body(DECODE_FAILED, tenancy::read_partition)?;
+            let name = require_matching_name(&name, &partition.name)?;
             put_partition(&call, Partition { name, ..partition }, false).await
         }
         Method::DELETE => apply(&call, Command::PartitionDelete { name }).await,
@@ -57,7 +57,7 @@ async fn put_partition(
 }
 
 /// `GET /v1/namespaces`
-pub(super) async fn namespaces(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn list_namespaces(call: Call) -> Result<Reply, HttpError> {
     let query = query::NamespaceList { partition: call.partition()? };
     let (namespaces, meta) = call.read(&query).await?.into_parts();
     Ok(call.json(&namespaces)?.with_meta(&meta))
@@ -65,7 +65,7 @@ pub(super) async fn namespaces(call: Call) -> Result<Reply, HttpError> {
 
 /// `PUT /v1/namespace`: creates a namespace, and fails if it already exists.
 pub(super) async fn create_namespace(call: Call) -> Result<Reply, HttpError> {
-    let namespace = call.decode(DECODE_FAILED, tenancy::namespace)?;
+    let namespace = call.decode_body(DECODE_FAILED, tenancy::read_namespace)?;
     put_namespace(&call, namespace, true).await
 }
 
@@ -73,8 +73,8 @@ pub(super) async fn create_namespace(call: Call) -> Result<Reply, HttpError> {
 pub(super) async fn namespace(call: Call) -> Result<Reply, HttpError> {
     let name = name_from_path(&call, "Missing namespace name")?;
     if call.method == Method::PUT {
-        let namespace = call.decode(DECODE_FAILED, tenancy::namespace)?;
-        let name = consistent_name(&name, &namespace.name)?;
+        let namespace = call.decode_body(DECODE_FAILED, tenancy::read_namespace)?;
+        let name = require_matching_name(&name, &namespace.name)?;
         return put_namespace(&call, Namespace { name, ..namespace }, false).await;
     }
     let tenancy = Tenancy { partition: call.partition()?, namespace: name };
@@ -108,7 +108,7 @@ async fn read_back<Q: RpcQuery>(
     call: &Call,
     query: &Q,
 ) -> Result<crate::call::read::ReadResult<Q::Output>, HttpError> {
-    call.query(query, call.read_request()?.on_leader().non_blocking()).await
+    call.query(query, call.read_options()?.on_leader().non_blocking()).await
 }
 
 /// Responds with the object, or an empty 404.
@@ -119,7 +119,7 @@ fn object_or_404<T: Serialize>(
 ) -> Result<Reply, HttpError> {
     let reply = match &found {
         Some(row) => call.json(row)?,
-        None => Reply::bare(StatusCode::NOT_FOUND),
+        None => Reply::from_status(StatusCode::NOT_FOUND),
     };
     Ok(reply.with_meta(meta))
 }
@@ -129,7 +129,7 @@ fn name_from_path(call: &Call, missing: &str) -> Result<Str, HttpError> {
 }
 
 /// Returns the name from the path, which the body may repeat but not contradict.
-fn consistent_name(path: &Str, body: &Str) -> Result<Str, HttpError> {
+fn require_matching_name(path: &Str, body: &Str) -> Result<Str, HttpError> {
     if body.is_empty() || body == path {
         return Ok(path.clone());
     }
@@ -141,7 +141,7 @@ fn consistent_name(path: &Str, body: &Str) -> Result<Str, HttpError> {
 /// Applies a command. A rejection by the store is a client error, and maps to 400.
 async fn apply(call: &Call, command: Command) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    match call.command(command).await {
+    match call.apply_command(command).await {
         Ok(_) => Ok(Reply::empty_ok()),
         Err(server::RpcError::Rejected(error)) => Err(bad_request(&error)),
         Err(error) => Err(error.into()),

@@ -41,7 +41,7 @@ pub(super) async fn transact(call: Call) -> Result<Reply, HttpError> {
     let is_read_only = !valid.iter().any(TxnOperation::is_write);
     let rpc = if is_read_only { Rpc::Read("Txn.Read") } else { Rpc::Write("Txn.Apply") };
     call.api.agent().rate_limiter().admit(rpc)?;
-    let consistency = call.read_request()?.consistency;
+    let consistency = call.read_options()?.consistency;
     let outcome = call.cluster().transact(&call.caller, valid, consistency).await?;
     let filtered_by_acls = outcome.as_ref().is_ok_and(|applied| applied.filtered_by_acls);
     let read = is_read_only.then(|| (call.cluster().status().leader.is_some(), filtered_by_acls));
@@ -58,7 +58,7 @@ fn outcome_reply(
     let reply = match read {
         None => call.json(&TxnResponseBody::new(outcome))?,
         Some((known_leader, filtered_by_acls)) => call
-            .json(&TxnResponseBody::new(outcome).read(known_leader, filtered_by_acls))?
+            .json(&TxnResponseBody::new(outcome).with_read_meta(known_leader, filtered_by_acls))?
             .with_header("x-consul-knownleader", if known_leader { "true" } else { "false" })
             .with_header("x-consul-lastcontact", "0"),
     };

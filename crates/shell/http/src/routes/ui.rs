@@ -5,14 +5,14 @@ use http::StatusCode;
 use model::{Scope, Tenancy};
 use state::query::{self, CatalogRows, CatalogTables};
 
-use super::ui_rows::{self, finish};
+use super::ui_rows::{self, with_meta_headers};
 use crate::{
     call::Call,
     error::HttpError,
     filter::fields::CHECK_SERVICE_NODE,
     response::reply::Reply,
     shape::{
-        ui_node::{NODE_ROW, NodeRow, join},
+        ui_node::{NODE_ROW, NodeRow, group_by_node},
         ui_overview::CatalogOverview,
         ui_service::{link_gateways, summarise},
     },
@@ -27,12 +27,13 @@ pub(super) async fn services(call: Call) -> Result<Reply, HttpError> {
     let call = &call;
     let (reply, meta) =
         ui_rows::read_and_serialize(call, query, "summaries", |(rows, gateways)| async move {
-            let mut services = summarise(&call.filtered(rows.instances, CHECK_SERVICE_NODE).await?);
+            let mut services =
+                summarise(&call.apply_filter(rows.instances, CHECK_SERVICE_NODE).await?);
             link_gateways(&mut services, &gateways);
             call.serialize_json(&services)
         })
         .await?;
-    finish(call, reply, &meta).await
+    with_meta_headers(call, reply, &meta).await
 }
 
 /// `/v1/internal/ui/nodes`: local nodes, then imported ones.
@@ -42,10 +43,12 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, HttpError> {
     let call = &call;
     let (reply, meta) = ui_rows::read_and_serialize(call, query, "nodes", |rows| async move {
         let CatalogRows { nodes, instances, checks } = rows;
-        call.serialize_json(&call.filtered(join(nodes, instances, checks), NODE_ROW).await?)
+        call.serialize_json(
+            &call.apply_filter(group_by_node(nodes, instances, checks), NODE_ROW).await?,
+        )
     })
     .await?;
-    finish(call, reply, &meta).await
+    with_meta_headers(call, reply, &meta).await
 }
 
 /// `/v1/internal/ui/node/NAME`: responds with an empty 404 for an unknown node.
@@ -65,19 +68,19 @@ pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
     meta.filtered_by_acls &= found.is_some();
     let reply = match found {
         Some((node, services)) => call.json(&NodeRow::new(node, services, checks))?,
-        None => Reply::bare(StatusCode::NOT_FOUND),
+        None => Reply::from_status(StatusCode::NOT_FOUND),
     };
-    finish(&call, reply, &meta).await
+    with_meta_headers(&call, reply, &meta).await
 }
 
 /// `/v1/internal/ui/catalog-overview`: counts local objects, or with `?peer=` that peer's. Never
 /// blocks.
 pub(super) async fn catalog_overview(call: Call) -> Result<Reply, HttpError> {
-    let Tenancy { partition, namespace } = call.scope().partition_wide()?;
+    let Tenancy { partition, namespace } = call.scope().tenancy_or_all_namespaces()?;
     let scope = Scope { partition, peer: call.peer().into() };
     let query = query::CatalogOverview { scope, namespace };
     let (CatalogRows { nodes, instances, checks }, meta) =
-        call.read_now(&query).await?.into_parts();
+        call.read_non_blocking(&query).await?.into_parts();
     let overview = CatalogOverview::new(&nodes, &instances, &checks);
     call.with_peer_meta(call.json(&overview)?, &meta).await
 }

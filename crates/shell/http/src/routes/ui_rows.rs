@@ -35,6 +35,10 @@ pub(super) fn catalog_query(call: &Call, tenancy: &Tenancy, tables: CatalogTable
 }
 
 /// Adds the query metadata headers, and with `?peer=` the peering headers.
-pub(super) async fn finish(call: &Call, reply: Reply, meta: &Meta) -> Result<Reply, HttpError> {
+pub(super) async fn with_meta_headers(
+    call: &Call,
+    reply: Reply,
+    meta: &Meta,
+) -> Result<Reply, HttpError> {
     call.with_peer_meta(reply.with_meta(meta), meta).await
 }

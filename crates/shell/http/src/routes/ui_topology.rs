@@ -11,7 +11,7 @@ use state::query::{self, CatalogTables};
 
 use super::{
     intentions::default_policy,
-    ui_rows::{self, finish},
+    ui_rows::{self, with_meta_headers},
 };
 use crate::{
     call::Call, error::HttpError, response::reply::Reply, shape::ui_topology::TopologyInputs,
@@ -28,7 +28,7 @@ pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
         "" | INGRESS_GATEWAY | "api-gateway" => {}
         kind => return Err(HttpError::bad_request(format!("Unsupported service kind {kind:?}"))),
     }
-    let (request, tenancy) = (call.read_request()?, call.tenancy()?);
+    let (request, tenancy) = (call.read_options()?, call.tenancy()?);
     let read = call.query(&topology_query(&call, &tenancy, &name), request).await?;
     let (((intentions, service, global), (gateways, local, catalogs)), meta) = read.into_parts();
     let instances: Vec<_> = local.into_iter().flatten().chain(catalogs.instances).collect();
@@ -37,7 +37,7 @@ pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
         "" => local_protocol(service.as_deref(), global.as_deref()),
         peer => imported_protocol(&instances, &name, &tenancy.namespace, peer),
     };
-    let world = TopologyInputs {
+    let inputs = TopologyInputs {
         instances: &instances,
         intentions: &by_precedence(intentions.iter().map(|entry| &**entry)),
         default_allows: default_policy(&call).allows(),
@@ -45,9 +45,9 @@ pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
         datacenter: call.datacenter(),
         partition: &tenancy.partition,
     };
-    let mut topology = world.topology([&name, &tenancy.namespace, call.peer()], protocol);
+    let mut topology = inputs.topology([&name, &tenancy.namespace, call.peer()], protocol);
     topology.filtered_by_acls = meta.filtered_by_acls;
-    finish(&call, call.json(&topology)?, &meta).await
+    with_meta_headers(&call, call.json(&topology)?, &meta).await
 }
 
 /// Builds the query for intentions, the entries that set the service's protocol, and instances.

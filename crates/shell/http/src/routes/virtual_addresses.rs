@@ -45,12 +45,12 @@ impl Body {
 
 /// `PUT /v1/internal/service-virtual-ip`
 pub(super) async fn assign(call: Call) -> Result<Reply, HttpError> {
-    let body = call.decode(DECODE_FAILED, Body::read)?;
+    let body = call.decode_body(DECODE_FAILED, Body::read)?;
     call.require_datacenter()?;
     let Body { service, addresses, datacenter, partition, namespace } = body;
     require_local_datacenter(&datacenter, call.datacenter())?;
     let tenancy = call.scope().tenancy_with(&[BodyTenancy::new(&partition, &namespace)])?;
-    match call.command(Command::VirtualAddressesPut { tenancy, service, addresses }).await? {
+    match call.apply_command(Command::VirtualAddressesPut { tenancy, service, addresses }).await? {
         Accepted::Reassigned(others) => call.json(&AssignResponse {
             found: others.is_some(),
             unassigned_from: others.filter(|others| !others.is_empty()),

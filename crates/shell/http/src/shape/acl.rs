@@ -46,7 +46,7 @@ pub(crate) struct TokenResponse<'t> {
 
 impl<'t> TokenResponse<'t> {
     /// Converts tokens for a list, omitting expired ones.
-    pub(crate) fn listed(tokens: &'t [Arc<Token>], now: Timestamp) -> Vec<Self> {
+    pub(crate) fn from_unexpired(tokens: &'t [Arc<Token>], now: Timestamp) -> Vec<Self> {
         let valid = tokens.iter().filter(|token| !token.is_expired(now));
         valid.map(|token| (&**token).into()).collect()
     }
@@ -170,7 +170,7 @@ impl<'p> From<&'p Policy> for ListedPolicy<'p> {
 }
 
 /// Serializes an auth method for a list, without its `Config`.
-pub(crate) fn listed_method(method: &AuthMethod) -> Value {
+pub(crate) fn auth_method_list_entry(method: &AuthMethod) -> Value {
     let mut value = json!(method);
     if let Some(fields) = value.as_object_mut() {
         fields.shift_remove("Config");
@@ -178,7 +178,7 @@ pub(crate) fn listed_method(method: &AuthMethod) -> Value {
     value
 }
 
-pub(crate) fn template(template: &Template) -> Value {
+pub(crate) fn template_json(template: &Template) -> Value {
     json!({
         "TemplateName": template.name,
         "Schema": template.schema(),
@@ -188,8 +188,8 @@ pub(crate) fn template(template: &Template) -> Value {
 }
 
 /// Returns all templates, keyed by name.
-pub(crate) fn templates() -> Value {
-    TEMPLATES.iter().map(|item| (item.name.to_owned(), template(item))).collect()
+pub(crate) fn templates_json() -> Value {
+    TEMPLATES.iter().map(|item| (item.name.to_owned(), template_json(item))).collect()
 }
 
 #[cfg(test)]
@@ -204,7 +204,7 @@ mod tests {
         let token = Token::new(&Tenancy::default(), "a".into(), Secret::default());
         let expiring = Token { expiration_time: Some(Timestamp(5)), ..token.clone() };
         let tokens = [Arc::new(token), Arc::new(expiring)];
-        let listed = |now| TokenResponse::listed(&tokens, Timestamp(now)).len();
+        let listed = |now| TokenResponse::from_unexpired(&tokens, Timestamp(now)).len();
         assert_eq!((listed(4), listed(5)), (2, 1));
     }
 }

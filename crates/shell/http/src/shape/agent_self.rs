@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 use super::{
     debug_config::debug_config,
     member::Member,
-    stats::{Stats, stats},
+    stats::{Stats, collect_stats},
 };
 
 /// The agent's configuration, membership and statistics.
@@ -69,14 +69,14 @@ impl AgentSelf {
             debug_config: debug_config(agent),
             coord: Coordinate::default(),
             member: Member::local(agent),
-            stats: stats(agent, services, checks),
+            stats: collect_stats(agent, services, checks),
             meta: BTreeMap::clone(&node.meta),
-            xds: xds(ports.grpc, ports.grpc_tls),
+            xds: xds_info(ports.grpc, ports.grpc_tls),
         }
     }
 }
 
-fn xds(plain: Option<u16>, tls: Option<u16>) -> Value {
+fn xds_info(plain: Option<u16>, tls: Option<u16>) -> Value {
     let port = |port: Option<u16>| port.map_or(-1, i32::from);
     json!({
         "SupportedProxies": {"envoy": []},

@@ -8,7 +8,7 @@ use server::ServerHealth;
 use syntax::duration::GoDuration;
 
 const ALIVE: &str = "alive";
-const SECOND: i64 = 1_000_000_000;
+const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
 /// The response of `…/health`.
 #[derive(Clone, Debug, Serialize)]
@@ -70,7 +70,7 @@ struct StateRow {
 }
 
 /// Returns the overall health and the failure tolerance.
-fn summary(servers: &[ServerHealth]) -> (bool, usize) {
+fn summarize_health(servers: &[ServerHealth]) -> (bool, usize) {
     let voters = servers.iter().filter(|health| health.server.is_voter);
     let healthy = voters.clone().filter(|health| health.is_healthy).count();
     (servers.iter().all(|health| health.is_healthy), failure_tolerance(voters.count(), healthy))
@@ -82,7 +82,7 @@ fn format_duration(duration: Duration) -> String {
 
 impl From<Vec<ServerHealth>> for Health {
     fn from(servers: Vec<ServerHealth>) -> Self {
-        let (healthy, failure_tolerance) = summary(&servers);
+        let (healthy, failure_tolerance) = summarize_health(&servers);
         let row = |health: ServerHealth| HealthRow {
             id: health.server.id,
             name: health.server.node,
@@ -95,7 +95,10 @@ impl From<Vec<ServerHealth>> for Health {
             last_index: health.last_index,
             healthy: health.is_healthy,
             voter: health.server.is_voter,
-            stable_since: Timestamp((health.stable_since.0 + SECOND / 2) / SECOND * SECOND),
+            stable_since: Timestamp(
+                (health.stable_since.0 + NANOS_PER_SECOND / 2) / NANOS_PER_SECOND
+                    * NANOS_PER_SECOND,
+            ),
         };
         Self { healthy, failure_tolerance, servers: servers.into_iter().map(row).collect() }
     }
@@ -103,7 +106,7 @@ impl From<Vec<ServerHealth>> for Health {
 
 impl From<Vec<ServerHealth>> for State {
     fn from(servers: Vec<ServerHealth>) -> Self {
-        let (healthy, failure_tolerance) = summary(&servers);
+        let (healthy, failure_tolerance) = summarize_health(&servers);
         let ids = |predicate: fn(&ServerHealth) -> bool| {
             let matching = servers.iter().filter(|health| predicate(health));
             matching.map(|health| health.server.id.clone()).collect::<Vec<_>>()

@@ -13,43 +13,45 @@ use syntax::duration::GoDuration;
 use keys::KEYS;
 
 /// Additional fields that Consul reports, with their fixed values in Proconsul.
-const FIXED: &str = include_str!("debug_config/fixed.json");
+const FIXED_FIELDS_JSON: &str = include_str!("debug_config/fixed.json");
 /// The placeholder for a redacted value.
 const HIDDEN: &str = "hidden";
 
 /// Returns the effective settings.
 pub(crate) fn debug_config(agent: &Agent) -> Map<String, Value> {
     // The embedded file is always a valid JSON object.
-    let mut all: Map<String, Value> = serde_json::from_str(FIXED).unwrap_or_default();
+    let mut all: Map<String, Value> = serde_json::from_str(FIXED_FIELDS_JSON).unwrap_or_default();
     let config = agent.config();
     for (name, key) in KEYS {
-        put(&mut all, name, without_secrets(config.settings.display_value(key)));
+        insert_at_path(&mut all, name, redact_secrets(config.settings.display_value(key)));
     }
-    for (name, value) in
-        addresses(agent).into_iter().chain(identity(agent)).chain(derived_settings(agent))
+    for (name, value) in address_settings(agent)
+        .into_iter()
+        .chain(identity_settings(agent))
+        .chain(derived_settings(agent))
     {
-        put(&mut all, name, value);
+        insert_at_path(&mut all, name, value);
     }
     all.sort_keys();
     all
 }
 
 /// Inserts a value at a dotted path, creating nested objects as needed.
-fn put(object: &mut Map<String, Value>, name: &str, value: Value) {
+fn insert_at_path(object: &mut Map<String, Value>, name: &str, value: Value) {
     let Some((outer, inner)) = name.split_once('.') else {
         object.insert(name.to_owned(), value);
         return;
     };
     let inside = object.entry(outer).or_insert_with(|| json!({}));
     if let Value::Object(inside) = inside {
-        put(inside, inner, value);
+        insert_at_path(inside, inner, value);
         inside.sort_keys();
     }
 }
 
 /// Redacts secrets in strings: cloud auto-join credentials such as `provider=aws
 /// secret_access_key=…`, and the user info of URLs.
-pub(crate) fn without_secrets(value: Value) -> Value {
+pub(crate) fn redact_secrets(value: Value) -> Value {
     let word = |word: &str| match word.split_once('=') {
         _ if word.contains("://") => redact_user_info(word),
         Some((name, _))
@@ -63,7 +65,7 @@ pub(crate) fn without_secrets(value: Value) -> Value {
         Value::String(text) if text.contains('=') || text.contains("://") => {
             text.split(' ').map(word).collect::<Vec<_>>().join(" ").into()
         }
-        Value::Array(items) => items.into_iter().map(without_secrets).collect(),
+        Value::Array(items) => items.into_iter().map(redact_secrets).collect(),
         other => other,
     }
 }
@@ -78,25 +80,26 @@ fn redact_user_info(address: &str) -> String {
     }
 }
 
-fn tcp(address: impl Display) -> String {
+fn tcp_url(address: impl Display) -> String {
     format!("tcp://{address}")
 }
 
-fn addresses(agent: &Agent) -> Vec<(&'static str, Value)> {
+fn address_settings(agent: &Agent) -> Vec<(&'static str, Value)> {
     let config = agent.config();
     let (cluster, listeners, ports) = (&config.cluster, &config.listeners, &config.ports);
     // Unix socket addresses already have a scheme.
     let listed = |list: &[_]| {
         let rendered = list.iter().map(ToString::to_string);
         rendered
-            .map(|text| if text.starts_with("unix:") { text } else { tcp(text) })
+            .map(|text| if text.starts_with("unix:") { text } else { tcp_url(text) })
             .collect::<Vec<_>>()
     };
     let dns = |protocol: &'static str| {
         listeners.dns.iter().map(move |address| format!("{protocol}://{address}"))
     };
     let port = |port: Option<u16>| json!(port.map_or(-1, i32::from));
-    let optional_tcp = |address: Option<SocketAddr>| json!(address.map(tcp).unwrap_or_default());
+    let optional_tcp =
+        |address: Option<SocketAddr>| json!(address.map(tcp_url).unwrap_or_default());
     vec![
         ("AdvertiseAddrLAN", json!(cluster.advertise_lan)),
         ("AdvertiseAddrWAN", json!(cluster.advertise_wan)),
@@ -112,11 +115,11 @@ fn addresses(agent: &Agent) -> Vec<(&'static str, Value)> {
         ("HTTPPort", port(ports.http)),
         ("HTTPSAddrs", json!(listed(&listeners.https))),
         ("HTTPSPort", port(ports.https)),
-        ("RPCAdvertiseAddr", json!(tcp(cluster.rpc_advertise))),
-        ("RPCBindAddr", json!(tcp(cluster.rpc_bind))),
-        ("SerfAdvertiseAddrLAN", json!(tcp(cluster.serf_lan_advertise))),
+        ("RPCAdvertiseAddr", json!(tcp_url(cluster.rpc_advertise))),
+        ("RPCBindAddr", json!(tcp_url(cluster.rpc_bind))),
+        ("SerfAdvertiseAddrLAN", json!(tcp_url(cluster.serf_lan_advertise))),
         ("SerfAdvertiseAddrWAN", optional_tcp(cluster.serf_wan_advertise)),
-        ("SerfBindAddrLAN", json!(tcp(cluster.serf_lan_bind))),
+        ("SerfBindAddrLAN", json!(tcp_url(cluster.serf_lan_bind))),
         ("SerfBindAddrWAN", optional_tcp(cluster.serf_wan_bind)),
         ("SerfPortLAN", json!(ports.serf_lan)),
         ("SerfPortWAN", port(ports.serf_wan)),
@@ -125,7 +128,7 @@ fn addresses(agent: &Agent) -> Vec<(&'static str, Value)> {
     ]
 }
 
-fn identity(agent: &Agent) -> Vec<(&'static str, Value)> {
+fn identity_settings(agent: &Agent) -> Vec<(&'static str, Value)> {
     let config = agent.config();
     let (node, data_dir) = (&config.node, json!(config.data_dir.clone().unwrap_or_default()));
     let locality =
@@ -198,9 +201,9 @@ fn derived_settings(agent: &Agent) -> Vec<(&'static str, Value)> {
         ),
         ("SkipLeaveOnInt", json!(config.leave.skip_on_interrupt)),
         ("TLS.Domain", json!(config.dns.domain)),
-        ("TLS.GRPC", tls(agent, "grpc")),
-        ("TLS.HTTPS", tls(agent, "https")),
-        ("TLS.InternalRPC", tls(agent, "internal_rpc")),
+        ("TLS.GRPC", tls_settings(agent, "grpc")),
+        ("TLS.HTTPS", tls_settings(agent, "https")),
+        ("TLS.InternalRPC", tls_settings(agent, "internal_rpc")),
         ("TLS.ServerMode", json!(config.server)),
         (
             "UIConfig.MetricsProxy.AddHeaders",
@@ -220,8 +223,8 @@ fn definition_summary(definition: &Map<String, Value>) -> Value {
     json!({"ID": text("id"), "Name": text("name"), "Token": HIDDEN})
 }
 
-/// Returns the settings of one `tls` section, falling back to `tls.defaults`.
-fn tls(agent: &Agent, section: &str) -> Value {
+/// Returns the settings of one `tls_settings` section, falling back to `tls.defaults`.
+fn tls_settings(agent: &Agent, section: &str) -> Value {
     let config = agent.config();
     let setting = |name: &str| {
         let [specific, common] = [section, "defaults"]
@@ -255,20 +258,20 @@ mod tests {
             json!(["10.0.0.1", "provider=aws tag_key=x secret_access_key=hunter2 region=r"]);
         let rendered =
             json!(["10.0.0.1", "provider=aws tag_key=hidden secret_access_key=hidden region=r"]);
-        assert_eq!(without_secrets(input), rendered);
+        assert_eq!(redact_secrets(input), rendered);
         for (input, rendered) in [
             ("http://me:hunter2@prometheus:9090/a@b", "http://hidden@prometheus:9090/a@b"),
             ("http://prometheus:9090/?a=b@c", "http://prometheus:9090/?a=b@c"),
         ] {
-            assert_eq!(without_secrets(json!(input)), json!(rendered));
+            assert_eq!(redact_secrets(json!(input)), json!(rendered));
         }
     }
 
     #[test]
     fn dotted_names_create_nested_objects() {
         let mut all = Map::new();
-        put(&mut all, "A.B.C", json!(1));
-        put(&mut all, "A.D", json!(2));
+        insert_at_path(&mut all, "A.B.C", json!(1));
+        insert_at_path(&mut all, "A.D", json!(2));
         assert_eq!(Value::Object(all), json!({"A": {"B": {"C": 1}, "D": 2}}));
     }
 }

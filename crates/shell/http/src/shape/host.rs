@@ -8,7 +8,7 @@ use std::{
 use serde_json::{Value, json};
 
 /// Collects host information. Read failures are listed under `Errors`.
-pub(crate) fn host() -> Value {
+pub(crate) fn collect_host_info() -> Value {
     let mut errors = Vec::new();
     let mut read = |path: &str| {
         fs::read_to_string(path)
@@ -20,7 +20,8 @@ pub(crate) fn host() -> Value {
         .map(|name| read(&format!("/proc/sys/kernel/{name}")).trim().to_owned());
     let uptime = read("/proc/uptime");
     let uptime = uptime.split('.').next().and_then(|seconds| seconds.parse::<u64>().ok());
-    let (total, available) = (bytes(&memory, "MemTotal"), bytes(&memory, "MemAvailable"));
+    let (total, available) =
+        (meminfo_bytes(&memory, "MemTotal"), meminfo_bytes(&memory, "MemAvailable"));
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     json!({
@@ -40,7 +41,7 @@ pub(crate) fn host() -> Value {
 }
 
 /// Returns a field of `/proc/meminfo`, converted from kB to bytes.
-fn bytes(memory: &str, name: &str) -> u64 {
+fn meminfo_bytes(memory: &str, name: &str) -> u64 {
     memory
         .lines()
         .filter_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
@@ -57,13 +58,16 @@ mod tests {
     #[test]
     fn memory_is_read_in_bytes() {
         let memory = "MemTotal:       16 kB\nMemTotalX: 3 kB\nMemAvailable:    8 kB\n";
-        assert_eq!((bytes(memory, "MemTotal"), bytes(memory, "MemAvailable")), (16_384, 8_192));
-        assert_eq!(bytes(memory, "Swap"), 0);
+        assert_eq!(
+            (meminfo_bytes(memory, "MemTotal"), meminfo_bytes(memory, "MemAvailable")),
+            (16_384, 8_192)
+        );
+        assert_eq!(meminfo_bytes(memory, "Swap"), 0);
     }
 
     #[test]
     fn response_has_consul_sections() {
-        let host = host();
+        let host = collect_host_info();
         for section in ["Memory", "CPU", "Host", "Disk", "CollectionTime", "Errors"] {
             assert!(host.get(section).is_some(), "{section}");
         }

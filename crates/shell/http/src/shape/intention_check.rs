@@ -23,8 +23,12 @@ impl IntentionCheckResponse {
         Self { allowed: decision.allowed, reason: None, intentions: None }
     }
 
-    pub(crate) fn explained(decision: Decision, caller: &Caller, callers: &InboundPolicy) -> Self {
-        let matching = callers.rules.iter().filter(|rule| rule.is_from(caller));
+    pub(crate) fn with_explanation(
+        decision: Decision,
+        caller: &Caller,
+        callers: &InboundPolicy,
+    ) -> Self {
+        let matching = callers.rules.iter().filter(|rule| rule.matches_caller(caller));
         Self {
             allowed: decision.allowed,
             reason: Some(decision.reason),

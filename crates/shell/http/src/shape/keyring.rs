@@ -50,7 +50,7 @@ pub(crate) fn check_pool_errors<'e>(
         };
         match error {
             None => {}
-            Some(PoolError::Unreadable(cause)) => errors.push(format!("{title} error: {cause}")),
+            Some(PoolError::MalformedKey(cause)) => errors.push(format!("{title} error: {cause}")),
             Some(PoolError::Rejected(cause)) => {
                 errors.push(format!("{title} error: 1/1 nodes reported failure"));
                 errors.push(format!("{name}: {cause}"));

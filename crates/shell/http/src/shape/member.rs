@@ -48,7 +48,7 @@ impl Member {
             name: config.node.name.clone(),
             addr: address.ip().to_string(),
             port: address.port(),
-            tags: tags(agent),
+            tags: member_tags(agent),
             status: ALIVE,
             ..Self::base()
         }
@@ -92,7 +92,7 @@ impl Member {
     }
 }
 
-fn tags(agent: &Agent) -> BTreeMap<&'static str, String> {
+fn member_tags(agent: &Agent) -> BTreeMap<&'static str, String> {
     let (config, node) = (agent.config(), agent.local().node());
     let ports = &agent.startup_config().ports;
     let mut tags: BTreeMap<&'static str, String> = [
@@ -125,7 +125,7 @@ fn tags(agent: &Agent) -> BTreeMap<&'static str, String> {
     if config.node.partition != DEFAULT {
         tags.insert("ap", config.node.partition.clone());
     }
-    if config.elects_itself() {
+    if config.can_self_elect() {
         tags.insert("bootstrap", "1".to_owned());
     }
     tags

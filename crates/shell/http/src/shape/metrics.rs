@@ -4,7 +4,7 @@ mod dump;
 mod prometheus;
 
 pub use dump::metrics_dump;
-pub(crate) use prometheus::prometheus;
+pub(crate) use prometheus::render_prometheus;
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use serde_json::Value;
 type Labels = BTreeMap<&'static str, String>;
 
 /// Aggregation interval for rates, in seconds.
-const INTERVAL: f64 = 10.0;
+const INTERVAL_SECS: f64 = 10.0;
 
 /// Current gauges, plus the counters and samples of the last completed 10-second interval.
 #[derive(Clone, Debug, Serialize)]
@@ -66,7 +66,7 @@ impl Metrics {
                 .collect()
         };
         Self {
-            timestamp: timestamp(interval_start),
+            timestamp: format_timestamp(interval_start),
             counters: samples_by_kind(Kind::Counter),
             samples: samples_by_kind(Kind::Sample),
             gauges: agent.gauges().await.into_iter().map(GaugeRow::from).collect(),
@@ -87,7 +87,7 @@ impl Sample {
         Self {
             name,
             count: recent.count(),
-            rate: recent.sum() / INTERVAL,
+            rate: recent.sum() / INTERVAL_SECS,
             sum: recent.sum(),
             min: recent.min(),
             max: recent.max(),
@@ -99,7 +99,7 @@ impl Sample {
 }
 
 /// Formats a Unix time as `2006-01-02 15:04:05 +0000 UTC`.
-fn timestamp(millis: u64) -> String {
+fn format_timestamp(millis: u64) -> String {
     match serde_json::to_value(Timestamp::from_millis(millis)) {
         Ok(Value::String(text)) => text.replace('T', " ").replace('Z', " +0000 UTC"),
         _ => String::new(),
@@ -124,6 +124,6 @@ mod tests {
         let sample = Sample::new("consul.api.http".to_owned(), &readings[0]);
         assert_eq!((sample.sum, sample.min, sample.max, sample.mean), (4.0, 1.0, 3.0, 2.0));
         assert_eq!(sample.labels["path"], "v1_kv_");
-        assert_eq!(timestamp(1_607_430_629_000), "2020-12-08 12:30:29 +0000 UTC");
+        assert_eq!(format_timestamp(1_607_430_629_000), "2020-12-08 12:30:29 +0000 UTC");
     }
 }

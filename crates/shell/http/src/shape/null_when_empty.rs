@@ -10,15 +10,15 @@ use serde::{
 pub(super) struct NullWhenEmpty<'r, T> {
     pub(super) row: &'r T,
     /// JSON name of the list field.
-    pub(super) list: &'static str,
+    pub(super) field_name: &'static str,
     pub(super) is_empty: bool,
 }
 
 impl<T: Serialize> Serialize for NullWhenEmpty<'_, T> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, inner: S) -> Result<S::Ok, S::Error> {
         match self.is_empty {
-            true => self.row.serialize(NullFieldSerializer { to, null_field: self.list }),
-            false => self.row.serialize(to),
+            true => self.row.serialize(NullFieldSerializer { inner, null_field: self.field_name }),
+            false => self.row.serialize(inner),
         }
     }
 }
@@ -26,7 +26,8 @@ impl<T: Serialize> Serialize for NullWhenEmpty<'_, T> {
 /// Serializer adapter that forwards struct fields, but writes `null` for the field named
 /// `null_field`.
 struct NullFieldSerializer<S> {
-    to: S,
+    #[serde(rename = "to")]
+    inner: S,
     null_field: &'static str,
 }
 
@@ -40,17 +41,17 @@ impl<S: SerializeStruct> SerializeStruct for NullFieldSerializer<S> {
         value: &T,
     ) -> Result<(), S::Error> {
         match name == self.null_field {
-            true => self.to.serialize_field(name, &()),
-            false => self.to.serialize_field(name, value),
+            true => self.inner.serialize_field(name, &()),
+            false => self.inner.serialize_field(name, value),
         }
     }
 
     fn skip_field(&mut self, name: &'static str) -> Result<(), S::Error> {
-        self.to.skip_field(name)
+        self.inner.skip_field(name)
     }
 
     fn end(self) -> Result<S::Ok, S::Error> {
-        self.to.end()
+        self.inner.end()
     }
 }
 
@@ -79,8 +80,8 @@ impl<S: Serializer> Serializer for NullFieldSerializer<S> {
         name: &'static str,
         length: usize,
     ) -> Result<Self::SerializeStruct, S::Error> {
-        let Self { to, null_field } = self;
-        Ok(NullFieldSerializer { to: to.serialize_struct(name, length)?, null_field })
+        let Self { inner, null_field } = self;
+        Ok(NullFieldSerializer { inner: inner.serialize_struct(name, length)?, null_field })
     }
 
     not_a_struct! {

@@ -13,6 +13,6 @@ pub(crate) struct PeeringTokenResponse {
 
 impl fmt::Debug for PeeringTokenResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TokenAnswer")
+        f.write_str("PeeringTokenResponse")
     }
 }

@@ -15,7 +15,7 @@ pub(super) struct QueryMeta {
     not_modified: bool,
     backend: u8,
     #[serde(rename = "ResultsFilteredByACLs")]
-    pub(super) is_cut: bool,
+    pub(super) filtered_by_acls: bool,
 }
 
 impl From<&Meta> for QueryMeta {
@@ -27,7 +27,7 @@ impl From<&Meta> for QueryMeta {
             consistency_level: meta.consistency.unwrap_or_default(),
             not_modified: false,
             backend: 0,
-            is_cut: meta.filtered_by_acls,
+            filtered_by_acls: meta.filtered_by_acls,
         }
     }
 }

@@ -9,7 +9,7 @@ use model::release::COMPATIBLE_VERSION;
 pub(crate) type Stats = BTreeMap<&'static str, BTreeMap<&'static str, String>>;
 
 /// Collects the stats. `services` and `checks` count the agent's local registrations.
-pub(crate) fn stats(agent: &Agent, services: usize, checks: usize) -> Stats {
+pub(crate) fn collect_stats(agent: &Agent, services: usize, checks: usize) -> Stats {
     let (status, node_id) = (agent.cluster().status(), agent.node_id());
     let local_server = status.servers.iter().find(|server| &*server.id == node_id);
     let leader = local_server.is_some_and(|server| server.is_leader);
@@ -49,11 +49,8 @@ pub(crate) fn stats(agent: &Agent, services: usize, checks: usize) -> Stats {
         (
             "consul",
             section(&[
-                (
-                    "acl",
-                    text(if agent.cluster().has_access_control() { "enabled" } else { "disabled" }),
-                ),
-                ("bootstrap", agent.config().elects_itself().to_string()),
+                ("acl", text(if agent.cluster().acls_enabled() { "enabled" } else { "disabled" })),
+                ("bootstrap", agent.config().can_self_elect().to_string()),
                 ("known_datacenters", text("1")),
                 ("leader", leader.to_string()),
                 ("leader_addr", status.leader.clone().unwrap_or_default()),

@@ -12,7 +12,7 @@ pub(crate) struct TxnResponseBody<'a> {
     errors: Option<&'a [TxnError]>,
     /// Present only for read-only transactions.
     #[serde(flatten)]
-    read: Option<ReadMeta>,
+    with_read_meta: Option<ReadMeta>,
 }
 
 /// Query metadata of a read-only transaction, which Consul embeds in the body.
@@ -26,7 +26,7 @@ struct ReadMeta {
     not_modified: bool,
     backend: u64,
     #[serde(rename = "ResultsFilteredByACLs")]
-    is_filtered: bool,
+    filtered_by_acls: bool,
 }
 
 /// An operation result, either as stored or adjusted for Consul compatibility.
@@ -40,15 +40,17 @@ enum Row<'a> {
 impl<'a> TxnResponseBody<'a> {
     pub(crate) fn new(outcome: &'a Result<Vec<TxnResult>, Vec<TxnError>>) -> Self {
         match outcome {
-            Ok(results) => {
-                Self { results: Some(results.iter().map(row).collect()), errors: None, read: None }
-            }
-            Err(errors) => Self { results: None, errors: Some(errors), read: None },
+            Ok(results) => Self {
+                results: Some(results.iter().map(to_row).collect()),
+                errors: None,
+                with_read_meta: None,
+            },
+            Err(errors) => Self { results: None, errors: Some(errors), with_read_meta: None },
         }
     }
 
     /// Adds the query metadata of a read-only transaction.
-    pub(crate) fn read(self, known_leader: bool, is_filtered: bool) -> Self {
+    pub(crate) fn with_read_meta(self, known_leader: bool, filtered_by_acls: bool) -> Self {
         let read = ReadMeta {
             index: 1,
             last_contact: 0,
@@ -56,14 +58,14 @@ impl<'a> TxnResponseBody<'a> {
             consistency_level: "",
             not_modified: false,
             backend: 0,
-            is_filtered,
+            filtered_by_acls,
         };
-        Self { read: Some(read), ..self }
+        Self { with_read_meta: Some(read), ..self }
     }
 }
 
 /// Converts a result. In transactions, a check's empty `ServiceTags` is serialized as `null`.
-fn row(result: &TxnResult) -> Row<'_> {
+fn to_row(result: &TxnResult) -> Row<'_> {
     match result {
         TxnResult::Check(check) if check.service_tags.is_empty() => {
             let mut adjusted = serde_json::to_value(&**check).unwrap_or_default();

@@ -49,7 +49,7 @@ impl NodeRow {
 }
 
 /// Groups instances and checks by node, preserving the order of `nodes`.
-pub(crate) fn join(
+pub(crate) fn group_by_node(
     nodes: Vec<Arc<Node>>,
     instances: Vec<CheckServiceNode>,
     checks: Vec<Arc<HealthCheck>>,
@@ -99,11 +99,11 @@ impl Serialize for NodeRow {
         let node = &*self.node;
         let services = self.services.iter().map(|row| {
             let is_empty = row.tags.is_empty();
-            NullWhenEmpty { row: &**row, list: "Tags", is_empty }
+            NullWhenEmpty { row: &**row, field_name: "Tags", is_empty }
         });
         let checks = self.checks.iter().map(|row| {
             let is_empty = row.service_tags.is_empty();
-            NullWhenEmpty { row: &**row, list: "ServiceTags", is_empty }
+            NullWhenEmpty { row: &**row, field_name: "ServiceTags", is_empty }
         });
         let serialized = NodeRowJson {
             id: &node.id,
@@ -138,19 +138,19 @@ mod tests {
         Arc::new(serde_json::from_value(json).unwrap())
     }
 
-    fn rows() -> Vec<NodeRow> {
+    fn sample_rows() -> Vec<NodeRow> {
         let instances = vec![
             instance("", "b", &json!([])),
             instance("", "a", &json!(["v1"])),
             instance("east", "c", &json!([])),
         ];
         let nodes = vec![instances[0].node.clone(), instances[2].node.clone()];
-        join(nodes, instances, vec![check("east", "z"), check("", "y"), check("", "x")])
+        group_by_node(nodes, instances, vec![check("east", "z"), check("", "y"), check("", "x")])
     }
 
     #[test]
     fn separates_same_named_nodes_by_peer() {
-        let serialized = serde_json::to_value(rows()).unwrap();
+        let serialized = serde_json::to_value(sample_rows()).unwrap();
         let ids = |row: usize, list: &str, id: &str| -> Vec<String> {
             let rows = serialized[row][list].as_array().unwrap();
             rows.iter().map(|row| row[id].as_str().unwrap().to_owned()).collect()
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn json_matches_golden() {
-        let serialized = serde_json::to_value(rows()).unwrap();
+        let serialized = serde_json::to_value(sample_rows()).unwrap();
         let keys = |row: &Value| row.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
         let local = ["ID", "Node", "Address", "TaggedAddresses", "Meta", "Services", "Checks"];
         assert_eq!(keys(&serialized[0]), local);
@@ -179,7 +179,7 @@ mod tests {
     fn filter_matches_nested_services_and_checks() {
         let matches = |expression: &str| {
             let filter = Filter::new(expression, NODE_ROW).unwrap();
-            let row = serde_json::to_value(&rows()[0]).unwrap();
+            let row = serde_json::to_value(&sample_rows()[0]).unwrap();
             filter.matches(&row)
         };
         assert!(matches("v1 in Services.Tags and Checks.CheckID == x"));

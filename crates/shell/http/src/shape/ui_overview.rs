@@ -5,23 +5,23 @@ use std::{collections::BTreeMap, sync::Arc};
 use model::{CheckServiceNode, CheckStatus, HealthCheck, Node, Str};
 use serde::Serialize;
 
-use super::ui_service::status;
+use super::ui_service::parse_status;
 
 /// Numbers of nodes, services and checks by status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct CatalogOverview {
     /// A single row covering all nodes.
-    nodes: Vec<Count>,
+    nodes: Vec<StatusCounts>,
     /// A row for each service name, sorted.
-    services: Vec<Count>,
+    services: Vec<StatusCounts>,
     /// A row for each check name, sorted.
-    checks: Vec<Count>,
+    checks: Vec<StatusCounts>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Count {
+struct StatusCounts {
     #[serde(skip_serializing_if = "str::is_empty")]
     name: Str,
     total: usize,
@@ -30,7 +30,7 @@ struct Count {
     critical: usize,
 }
 
-impl Count {
+impl StatusCounts {
     fn add(&mut self, status: CheckStatus) {
         self.total += 1;
         *match status {
@@ -51,9 +51,9 @@ impl CatalogOverview {
         let mut worst_by_node: BTreeMap<&str, CheckStatus> = BTreeMap::new();
         for check in checks.iter().filter(|check| check.service_id.is_empty()) {
             let worst = worst_by_node.entry(&check.node).or_insert(CheckStatus::Passing);
-            *worst = status(&check.status).max(*worst);
+            *worst = parse_status(&check.status).max(*worst);
         }
-        let mut node_count = Count::default();
+        let mut node_count = StatusCounts::default();
         for node in nodes {
             let worst = worst_by_node.get(&*node.node);
             node_count.add(worst.copied().unwrap_or(CheckStatus::Passing));
@@ -61,10 +61,11 @@ impl CatalogOverview {
         let instance_status = |instance: &CheckServiceNode| {
             let service_checks =
                 instance.checks.iter().filter(|check| !check.service_id.is_empty());
-            let worst = service_checks.map(|check| status(&check.status)).max();
+            let worst = service_checks.map(|check| parse_status(&check.status)).max();
             (instance.service.service.clone(), worst.unwrap_or(CheckStatus::Passing))
         };
-        let check_status = |check: &Arc<HealthCheck>| (check.name.clone(), status(&check.status));
+        let check_status =
+            |check: &Arc<HealthCheck>| (check.name.clone(), parse_status(&check.status));
         Self {
             nodes: vec![node_count],
             services: count_by_name(instances.iter().map(instance_status)),
@@ -73,12 +74,12 @@ impl CatalogOverview {
     }
 }
 
-fn count_by_name(rows: impl Iterator<Item = (Str, CheckStatus)>) -> Vec<Count> {
-    let mut counts: BTreeMap<Str, Count> = BTreeMap::new();
+fn count_by_name(rows: impl Iterator<Item = (Str, CheckStatus)>) -> Vec<StatusCounts> {
+    let mut counts: BTreeMap<Str, StatusCounts> = BTreeMap::new();
     for (name, status) in rows {
         counts.entry(name).or_default().add(status);
     }
-    counts.into_iter().map(|(name, count)| Count { name, ..count }).collect()
+    counts.into_iter().map(|(name, count)| StatusCounts { name, ..count }).collect()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::{CheckServiceNode, CheckStatus, GatewayService, Str, catalog::ServiceName};
 use serde::Serialize;
-use state::exports::Exported;
+use state::exports::ResolvedExport;
 
 /// A service, local or imported.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize)]
@@ -69,7 +69,7 @@ impl ServiceRow {
     }
 
     /// Builds the row of an exported service. As in Consul, it holds little more than the name.
-    pub(crate) fn exported(service: &Exported, datacenter: &Str) -> Self {
+    pub(crate) fn from_exported(service: &ResolvedExport, datacenter: &Str) -> Self {
         Self {
             name: service.service.clone(),
             datacenter: datacenter.clone(),
@@ -157,7 +157,7 @@ pub(crate) fn summarise(instances: &[CheckServiceNode]) -> Vec<ServiceRow> {
             group.proxies.push(instance);
         }
     }
-    groups.into_iter().map(|(key, group)| group.row(key)).collect()
+    groups.into_iter().map(|(key, group)| group.to_row(key)).collect()
 }
 
 /// Returns `true` if the instance is a sidecar proxy.
@@ -166,7 +166,7 @@ pub(crate) fn is_proxy(instance: &CheckServiceNode) -> bool {
 }
 
 impl ServiceGroup<'_> {
-    fn row(&self, [name, namespace, peer]: [&Str; 3]) -> ServiceRow {
+    fn to_row(&self, [name, namespace, peer]: [&Str; 3]) -> ServiceRow {
         let services = || self.instances.iter().map(|instance| &instance.service);
         let last = services().next_back();
         let some_instance = self.instances.last().or_else(|| self.proxies.last());
@@ -209,14 +209,14 @@ impl ServiceGroup<'_> {
             .iter()
             .chain(&self.proxies)
             .flat_map(|instance| &instance.checks)
-            .map(|check| ((&*check.node, &*check.check_id), status(&check.status)))
+            .map(|check| ((&*check.node, &*check.check_id), parse_status(&check.status)))
             .collect()
     }
 }
 
 /// Parses a check status for UI counts. Unknown statuses, including a peer's `maintenance`, count
 /// as critical.
-pub(crate) fn status(text: &str) -> CheckStatus {
+pub(crate) fn parse_status(text: &str) -> CheckStatus {
     CheckStatus::parse_settable(text).unwrap_or(CheckStatus::Critical)
 }
 

@@ -72,18 +72,18 @@ impl TopologyInputs<'_> {
         let rows = summarise(self.instances);
         let (mut upstreams, mut downstreams) = (BTreeSet::new(), BTreeSet::new());
         for (source, destination) in self.proxy_edges().chain(self.ingress_edges()) {
-            if is_same(source, target) {
+            if is_same_service(source, target) {
                 upstreams.insert(destination);
             }
-            if is_same(destination, target) {
+            if is_same_service(destination, target) {
                 downstreams.insert(source);
             }
         }
         let link = |other: ServiceKey<'_>, is_upstream: bool| {
-            let service = rows.iter().find(|row| is_same(key(row), other))?;
+            let service = rows.iter().find(|row| is_same_service(service_key(row), other))?;
             let (source, destination) = if is_upstream { (target, other) } else { (other, target) };
             let [_, _, peer] = destination;
-            let intention = peer.is_empty().then(|| self.decision(source, destination));
+            let intention = peer.is_empty().then(|| self.evaluate_intentions(source, destination));
             let service = service.clone().without_list_fields();
             Some(Link { service, source: "proxy-registration", intention })
         };
@@ -91,7 +91,7 @@ impl TopologyInputs<'_> {
             protocol,
             transparent_proxy: rows
                 .iter()
-                .any(|row| is_same(key(row), target) && row.transparent_proxy),
+                .any(|row| is_same_service(service_key(row), target) && row.transparent_proxy),
             upstreams: upstreams.into_iter().filter_map(|other| link(other, true)).collect(),
             downstreams: downstreams.into_iter().filter_map(|other| link(other, false)).collect(),
             filtered_by_acls: false,
@@ -140,7 +140,7 @@ impl TopologyInputs<'_> {
 
     /// Evaluates intentions for a connection between local services. Intentions with L7 permissions
     /// are enforced per request.
-    fn decision(&self, source: ServiceKey<'_>, destination: ServiceKey<'_>) -> Decision {
+    fn evaluate_intentions(&self, source: ServiceKey<'_>, destination: ServiceKey<'_>) -> Decision {
         let service = |[name, namespace, _]: ServiceKey<'_>| Service {
             name: name.into(),
             tenancy: Tenancy { partition: self.partition.clone(), namespace: namespace.into() },
@@ -159,12 +159,12 @@ impl TopologyInputs<'_> {
     }
 }
 
-fn key(row: &ServiceRow) -> ServiceKey<'_> {
+fn service_key(row: &ServiceRow) -> ServiceKey<'_> {
     [&row.name, &row.namespace, &row.peer_name]
 }
 
 /// Returns `true` if both keys identify the same service. Peer names are case-insensitive.
-fn is_same([name, namespace, peer]: ServiceKey<'_>, other: ServiceKey<'_>) -> bool {
+fn is_same_service([name, namespace, peer]: ServiceKey<'_>, other: ServiceKey<'_>) -> bool {
     let [other_name, other_namespace, other_peer] = other;
     name == other_name && namespace == other_namespace && peer.eq_ignore_ascii_case(other_peer)
 }

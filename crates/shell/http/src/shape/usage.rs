@@ -9,9 +9,9 @@ use super::query_meta::QueryMeta;
 use crate::response::meta::Meta;
 
 /// Mesh service kinds that are counted separately, in addition to `connect-native`.
-const KINDS: [&str; 5] =
+const MESH_KINDS: [&str; 5] =
     ["api-gateway", "connect-proxy", "ingress-gateway", "mesh-gateway", "terminating-gateway"];
-const NATIVE: &str = "connect-native";
+const CONNECT_NATIVE: &str = "connect-native";
 
 /// Usage counts per datacenter, with query metadata.
 #[derive(Clone, Debug, Serialize)]
@@ -42,7 +42,7 @@ impl Usage {
     ) -> Self {
         let counts = Counts::new(nodes, instances);
         let mut meta = QueryMeta::from(meta);
-        meta.is_cut = false;
+        meta.filtered_by_acls = false;
         Self { usage: BTreeMap::from([(datacenter.clone(), counts)]), meta }
     }
 }
@@ -53,11 +53,13 @@ impl Counts {
         let count_kind =
             |kind: &str| services.clone().filter(|service| &*service.kind == kind).count();
         let mut mesh_counts: BTreeMap<&'static str, usize> =
-            KINDS.into_iter().map(|kind| (kind, count_kind(kind))).collect();
-        mesh_counts
-            .insert(NATIVE, services.clone().filter(|service| service.connect.native).count());
+            MESH_KINDS.into_iter().map(|kind| (kind, count_kind(kind))).collect();
+        mesh_counts.insert(
+            CONNECT_NATIVE,
+            services.clone().filter(|service| service.connect.native).count(),
+        );
         let is_billable =
-            |kind: &str, name: &str| kind.is_empty() && name != model::catalog::CONSUL;
+            |kind: &str, name: &str| kind.is_empty() && name != model::catalog::CONSUL_SERVICE_NAME;
         let billable =
             services.clone().filter(|service| is_billable(&service.kind, &service.service)).count();
         let names: BTreeSet<(&str, &str)> =

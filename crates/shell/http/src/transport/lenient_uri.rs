@@ -84,7 +84,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LenientUriStream<S> {
             if escape_offsets.is_empty() {
                 return Poll::Ready(Ok(()));
             }
-            this.pending = escaped(read, &escape_offsets).into();
+            this.pending = escape_at_offsets(read, &escape_offsets).into();
             buffer.set_filled(before);
         }
         let length = this.pending.len().min(buffer.remaining());
@@ -95,7 +95,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LenientUriStream<S> {
 }
 
 /// Percent-encodes the bytes at the given ascending offsets.
-fn escaped(bytes: &[u8], offsets: &[usize]) -> Vec<u8> {
+fn escape_at_offsets(bytes: &[u8], offsets: &[usize]) -> Vec<u8> {
     let mut escaped = Vec::with_capacity(bytes.len() + 2 * offsets.len());
     let mut done = 0;
     for &offset in offsets {
@@ -181,7 +181,7 @@ mod tests {
 
     /// Reads `SENT`, split at the offsets `ends`, through the adapter with a buffer of `buffer_size`
     /// bytes.
-    fn read(ends: &[usize], buffer_size: usize) -> Vec<u8> {
+    fn read_through_adapter(ends: &[usize], buffer_size: usize) -> Vec<u8> {
         let mut stream: Box<dyn AsyncRead + Unpin> = Box::new(tokio::io::empty());
         let mut begin = 0;
         for &end in ends.iter().chain([&SENT.len()]) {
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn escapes_only_request_targets() {
-        let (read, expected) = (read(&[], 4096), String::from_utf8_lossy(EXPECTED));
+        let (read, expected) = (read_through_adapter(&[], 4096), String::from_utf8_lossy(EXPECTED));
         assert_eq!(String::from_utf8_lossy(&read), expected);
     }
 
@@ -212,14 +212,14 @@ mod tests {
             buffer_size in 1..64_usize,
         ) {
             ends.sort_unstable();
-            prop_assert!(read(&ends, buffer_size) == EXPECTED, "{:?} {}", ends, buffer_size);
+            prop_assert!(read_through_adapter(&ends, buffer_size) == EXPECTED, "{:?} {}", ends, buffer_size);
         }
 
         #[test]
         fn arbitrary_input_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
             let mut scanner = RequestScanner::default();
             let offsets = scanner.scan(&bytes);
-            prop_assert!(escaped(&bytes, &offsets).len() == bytes.len() + 2 * offsets.len());
+            prop_assert!(escape_at_offsets(&bytes, &offsets).len() == bytes.len() + 2 * offsets.len());
         }
     }
 }

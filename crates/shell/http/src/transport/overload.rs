@@ -20,7 +20,7 @@ const MAX_PEEK_BYTES: usize = 4096;
 const CLI_USER_AGENT: &str = "user-agent: proconsul/";
 
 /// Logs a rate-limited warning that names the main consumer of the connections from `address`.
-pub(crate) fn report(connections: &Connections, address: IpAddr, limit: usize) {
+pub(crate) fn warn_limit_reached(connections: &Connections, address: IpAddr, limit: usize) {
     if connections.should_warn(address, Instant::now(), LOG_INTERVAL) {
         let address = address.to_canonical();
         tracing::warn!("{address} {}", summarize_usage(&connections.last_requests(address), limit));
@@ -29,9 +29,9 @@ pub(crate) fn report(connections: &Connections, address: IpAddr, limit: usize) {
 
 /// Summarizes connection usage, e.g. `holds 200 HTTP connections (limit 200), most of them GET
 /// /v1/kv/ by cron/1.0`.
-fn summarize_usage(uses: &[LastRequest], limit: usize) -> String {
+fn summarize_usage(requests: &[LastRequest], limit: usize) -> String {
     let mut counts = BTreeMap::<_, usize>::new();
-    for usage in uses {
+    for usage in requests {
         *counts
             .entry((&usage.method, endpoint_path(&usage.path), &usage.user_agent))
             .or_default() += 1;
@@ -45,7 +45,7 @@ fn summarize_usage(uses: &[LastRequest], limit: usize) -> String {
         }
         None => return format!("reached the limit of {limit} HTTP connections"),
     };
-    format!("holds {} HTTP connections (limit {limit}), most of them {top}", uses.len())
+    format!("holds {} HTTP connections (limit {limit}), most of them {top}", requests.len())
 }
 
 /// Returns `true` if the client is on this host.
@@ -77,20 +77,21 @@ fn is_nonblocking_cli_request(head: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn usage(method: &str, path: &str, program: &str) -> LastRequest {
+    fn last_request(method: &str, path: &str, program: &str) -> LastRequest {
         LastRequest { method: method.into(), path: path.into(), user_agent: program.into() }
     }
 
     #[test]
     fn reports_most_frequent_endpoint_without_key() {
-        let cron = || usage("GET", "/v1/kv/secret", "cron/1.0");
-        let other = || usage("GET", "/v1/kv/another", "cron/1.0");
-        let uses = [usage("PUT", "/v1/kv/a", "x"), cron(), other(), LastRequest::default()];
+        let cron = || last_request("GET", "/v1/kv/secret", "cron/1.0");
+        let other = || last_request("GET", "/v1/kv/another", "cron/1.0");
+        let requests =
+            [last_request("PUT", "/v1/kv/a", "x"), cron(), other(), LastRequest::default()];
         let expected = "holds 4 HTTP connections (limit 4), most of them GET /v1/kv/ by cron/1.0";
-        assert_eq!(summarize_usage(&uses, 4), expected);
+        assert_eq!(summarize_usage(&requests, 4), expected);
         let idle = "holds 1 HTTP connections (limit 1), most of them with no request sent";
         assert_eq!(summarize_usage(&[LastRequest::default()], 1), idle);
-        let escaped = summarize_usage(&[usage("GET", "/x", "a\nb")], 1);
+        let escaped = summarize_usage(&[last_request("GET", "/x", "a\nb")], 1);
         assert!(escaped.ends_with("GET (unknown path) by a\\nb"), "{escaped}");
     }
 

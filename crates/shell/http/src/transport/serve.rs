@@ -75,8 +75,8 @@ const TOO_MANY_CONNECTIONS: &[u8] = b"HTTP/1.1 429 Too Many Requests\r\n\
     too many open connections from this address: close some.\n";
 
 /// A client connection of any transport.
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
-impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Stream for S {}
+trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> ClientStream for S {}
 
 /// Serves the HTTP API on `listener` until the agent stops, then gives in-flight requests five
 /// seconds to finish.
@@ -121,7 +121,7 @@ async fn accept_loop(listener: Listener, agent: Agent, transport: Transport) {
                 Ok(Accepted::Connection(stream, client)) => {
                     let (api, shutdown) = (api.clone(), shutdown.clone());
                     tasks.spawn(async move {
-                        serve_http1(stream, &client, api, shutdown, Requests::Many).await;
+                        serve_http1(stream, &client, api, shutdown, RequestsPerConnection::Many).await;
                         drop(client);
                     });
                 }
@@ -134,9 +134,9 @@ async fn accept_loop(listener: Listener, agent: Agent, transport: Transport) {
                         let has_permit = client.permit.is_some();
                         if has_permit && overload::is_local_cli(&stream).await {
                             let stream = Box::new(stream);
-                            serve_http1(stream, &client, api, shutdown, Requests::One).await;
+                            serve_http1(stream, &client, api, shutdown, RequestsPerConnection::One).await;
                         } else {
-                            reject(stream, has_permit).await;
+                            reject_over_limit(stream, has_permit).await;
                         }
                         drop(client);
                     });
@@ -168,7 +168,7 @@ struct Client {
 }
 
 enum Accepted {
-    Connection(Box<dyn Stream>, Client),
+    Connection(Box<dyn ClientStream>, Client),
     /// A connection over the limit, holding a reserved permit if one was available.
     OverLimit(TcpStream, Client),
 }
@@ -190,7 +190,7 @@ async fn accept(listener: &Listener, agent: &Agent) -> io::Result<Accepted> {
     if let Some(permit) = connections.try_acquire(address, limit) {
         return Ok(Accepted::Connection(Box::new(stream), client(Some(permit))));
     }
-    overload::report(connections, address, limit);
+    overload::warn_limit_reached(connections, address, limit);
     let reserved =
         connections.try_acquire(address, limit.saturating_add(overload::RESERVED_CONNECTIONS));
     Ok(Accepted::OverLimit(stream, client(reserved)))
@@ -198,7 +198,7 @@ async fn accept(listener: &Listener, agent: &Agent) -> io::Result<Accepted> {
 
 /// Performs the TLS handshake and serves the negotiated protocol.
 async fn serve_tls_connection(
-    stream: Box<dyn Stream>,
+    stream: Box<dyn ClientStream>,
     client: &Client,
     agent: Agent,
     api: HttpApi,
@@ -213,7 +213,14 @@ async fn serve_tls_connection(
             Box::pin(serve_http2(handshake.stream, client, api, shutdown)).await;
         }
         Ok(handshake) => {
-            serve_http1(Box::new(handshake.stream), client, api, shutdown, Requests::Many).await;
+            serve_http1(
+                Box::new(handshake.stream),
+                client,
+                api,
+                shutdown,
+                RequestsPerConnection::Many,
+            )
+            .await;
         }
         // Debug level only: any client can connect and send garbage.
         Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
@@ -222,7 +229,7 @@ async fn serve_tls_connection(
 
 /// Number of requests allowed on a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Requests {
+enum RequestsPerConnection {
     One,
     Many,
 }
@@ -242,11 +249,11 @@ fn record_request<B>(client: &Client, request: &mut Request<B>) {
 
 /// Serves an HTTP/1 connection until it closes.
 async fn serve_http1(
-    stream: Box<dyn Stream>,
+    stream: Box<dyn ClientStream>,
     client: &Client,
     api: HttpApi,
     shutdown: CancellationToken,
-    requests: Requests,
+    requests: RequestsPerConnection,
 ) {
     let service = service_fn(move |mut request| {
         record_request(client, &mut request);
@@ -259,7 +266,7 @@ async fn serve_http1(
     let mut builder = http1::Builder::new();
     builder
         .title_case_headers(true)
-        .keep_alive(requests == Requests::Many)
+        .keep_alive(requests == RequestsPerConnection::Many)
         .timer(TokioTimer::new())
         // hyper's timeout would also count idle time between requests; `LenientUriStream` does not.
         .header_read_timeout(None)
@@ -284,7 +291,7 @@ fn missing_host_response() -> Response<ReplyBody> {
 
 /// Serves an HTTP/2 connection until it closes.
 async fn serve_http2(
-    stream: impl Stream,
+    stream: impl ClientStream,
     client: &Client,
     api: HttpApi,
     shutdown: CancellationToken,
@@ -326,7 +333,7 @@ where
 
 /// Sends a 429 and closes the connection. With `linger` set, drains the client's input first, so
 /// that a TCP reset does not discard the response.
-async fn reject(mut stream: TcpStream, linger: bool) {
+async fn reject_over_limit(mut stream: TcpStream, linger: bool) {
     let rejection = async {
         stream.write_all(TOO_MANY_CONNECTIONS).await?;
         stream.shutdown().await?;

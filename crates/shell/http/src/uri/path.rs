@@ -15,7 +15,7 @@ pub(crate) enum PathError {
 
 /// Returns the redirect target if `raw` has empty, `.` or `..` segments. Escaped forms such as
 /// `a%2F%2Fb` and `%2E%2E` are preserved.
-pub(crate) fn cleaned(raw: &str) -> Option<String> {
+pub(crate) fn canonical_redirect(raw: &str) -> Option<String> {
     if !needs_cleaning(raw) {
         return None;
     }
@@ -69,7 +69,8 @@ mod tests {
 
     #[test]
     fn redirects_empty_and_dot_segments() {
-        let redirect = |raw: &str| cleaned(raw).unwrap_or_else(|| "unchanged".to_owned());
+        let redirect =
+            |raw: &str| canonical_redirect(raw).unwrap_or_else(|| "unchanged".to_owned());
         assert_eq!(redirect("/v1//catalog/nodes"), "/v1/catalog/nodes");
         assert_eq!(redirect("//evil.example/x"), "/evil.example/x");
         assert_eq!(redirect("/v1/catalog/../status/leader"), "/v1/status/leader");
@@ -108,9 +109,9 @@ mod tests {
     proptest! {
         #[test]
         fn cleaning_is_idempotent(raw in "(/|[.a%]|//|\\.\\.){0,12}") {
-            if let Some(path) = cleaned(&raw) {
+            if let Some(path) = canonical_redirect(&raw) {
                 prop_assert!(path.starts_with('/') && !path.starts_with("//"));
-                prop_assert!(cleaned(&path).is_none(), "{} -> {}", raw, path);
+                prop_assert!(canonical_redirect(&path).is_none(), "{} -> {}", raw, path);
             }
             let _ = decode_suffix(&raw);
         }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// Escapes all but the unreserved characters (RFC 3986, 2.3) and the space, which becomes `+`.
-const QUERY: &AsciiSet =
+const QUERY_ENCODE_SET: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b' ');
 
 /// A percent-decoding error.
@@ -13,10 +13,10 @@ const QUERY: &AsciiSet =
 pub(crate) enum EscapeError {
     /// `%` without two hexadecimal digits after it.
     #[error("invalid URL escape: % must be followed by two hexadecimal digits")]
-    Digits,
+    MissingHexDigits,
     /// The decoded bytes are not valid UTF-8.
     #[error("invalid URL escape: the escaped bytes are not UTF-8")]
-    Utf8,
+    InvalidUtf8,
 }
 
 /// Decodes a path component; `+` is literal.
@@ -35,7 +35,7 @@ pub(crate) fn decode_query_lossy(text: &str) -> Result<String, EscapeError> {
 }
 
 fn decode(text: &str, plus_is_space: bool) -> Result<String, EscapeError> {
-    String::from_utf8(decode_bytes(text, plus_is_space)?).map_err(|_| EscapeError::Utf8)
+    String::from_utf8(decode_bytes(text, plus_is_space)?).map_err(|_| EscapeError::InvalidUtf8)
 }
 
 fn decode_bytes(text: &str, plus_is_space: bool) -> Result<Vec<u8>, EscapeError> {
@@ -44,7 +44,7 @@ fn decode_bytes(text: &str, plus_is_space: bool) -> Result<Vec<u8>, EscapeError>
         rest.as_bytes().get(..2).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit))
     };
     if !text.split('%').skip(1).all(has_digits) {
-        return Err(EscapeError::Digits);
+        return Err(EscapeError::MissingHexDigits);
     }
     let text: Cow<'_, str> = if plus_is_space && text.contains('+') {
         text.replace('+', " ").into()
@@ -79,7 +79,7 @@ pub(crate) fn decode_unreserved(path: &str) -> Cow<'_, str> {
 
 /// Encodes text for the value of a query string.
 pub(crate) fn encode_query(text: &str) -> String {
-    utf8_percent_encode(text, QUERY).to_string().replace(' ', "+")
+    utf8_percent_encode(text, QUERY_ENCODE_SET).to_string().replace(' ', "+")
 }
 
 #[cfg(test)]
@@ -107,9 +107,9 @@ mod tests {
     #[test]
     fn rejects_malformed_escapes() {
         for broken in ["%", "%4", "%zz", "a%4"] {
-            assert_eq!(decode_path(broken), Err(EscapeError::Digits), "{broken}");
+            assert_eq!(decode_path(broken), Err(EscapeError::MissingHexDigits), "{broken}");
         }
-        assert_eq!(decode_path("%ff"), Err(EscapeError::Utf8));
+        assert_eq!(decode_path("%ff"), Err(EscapeError::InvalidUtf8));
     }
 
     proptest! {

@@ -10,7 +10,7 @@ const CACHE_IMMUTABLE: &str = "public, max-age=31536000, immutable";
 
 impl UiRequest {
     /// Returns the named asset, precompressed if the client accepts gzip.
-    pub(super) fn file(&self, name: &str) -> Option<Reply> {
+    pub(super) fn asset_reply(&self, name: &str) -> Option<Reply> {
         let asset = ui::asset(name)?;
         let (body, encoding) = match gzip::is_accepted(&self.headers) {
             true => (&*asset.gzip, "gzip"),

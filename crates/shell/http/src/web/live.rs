@@ -12,15 +12,15 @@ use hyper::body::Frame;
 use model::{Caller, acl::ANONYMOUS_ACCESSOR};
 use server::Identity;
 use tokio::time::{Instant, sleep_until};
-use ui::{Page, Parts, Shell, Visitor, heartbeat_event, page::Topic};
+use ui::{Page, Parts, Shell, UserIdentity, heartbeat_event, page::PageKind};
 
 use super::{UiRequest, page, visitor::UiCaller};
 use crate::{
     api::HttpApi,
     error::HttpError,
     live_views::{
-        View,
-        stream_quota::{Share, StreamPermit},
+        LiveView,
+        stream_quota::{QuotaScope, StreamPermit},
     },
     response::reply::Reply,
     uri::query::Params,
@@ -36,13 +36,13 @@ struct Subscription {
     api: HttpApi,
     caller: Caller,
     page: Page,
-    /// Cache key of the page in [`crate::live_views::Views::view`].
-    name: String,
+    /// Cache key of the page in [`crate::live_views::LiveViews::get_or_create`].
+    view_key: String,
     shell: Shell,
     /// Fingerprint of the content that the client had when it connected.
-    mark: String,
+    fingerprint: String,
     /// Last view sent and the identity it was read with; `None` before the first update.
-    last_sent: Option<(Arc<View>, Arc<Identity>)>,
+    last_sent: Option<(Arc<LiveView>, Arc<Identity>)>,
     next_heartbeat: Instant,
     next_update: Instant,
     _permit: StreamPermit,
@@ -63,27 +63,27 @@ impl UiRequest {
             return Ok(Reply::from_content("text/event-stream", Bytes::new()));
         }
         let UiCaller { caller, visitor } = self.ui_caller();
-        if visitor == Visitor::InvalidToken {
+        if visitor == UserIdentity::InvalidToken {
             // The page itself reports the invalid token and shows the anonymous view.
             return Err(HttpError::new(StatusCode::FORBIDDEN, "ACL not found"));
         }
         let permit = self.api.views().streams().acquire(match &visitor {
-            Visitor::Authenticated { accessor, .. } if &**accessor != ANONYMOUS_ACCESSOR => {
-                vec![Share::Token(accessor.clone())]
+            UserIdentity::Authenticated { accessor, .. } if &**accessor != ANONYMOUS_ACCESSOR => {
+                vec![QuotaScope::Token(accessor.clone())]
             }
-            Visitor::AclsDisabled => vec![Share::Address(self.client)],
-            _ => vec![Share::Address(self.client), Share::Anonymous],
+            UserIdentity::AclsDisabled => vec![QuotaScope::Address(self.client)],
+            _ => vec![QuotaScope::Address(self.client), QuotaScope::Anonymous],
         })?;
         // Query once up front, so that a rejection is an HTTP error instead of an empty stream.
         page::query_page(&self.api, &caller, &page).await?;
         let (now, shell) = (Instant::now(), self.shell(visitor));
         let subscription = Subscription {
             api: self.api.clone(),
-            name: view_name(&shell, &page),
+            view_key: view_key(&shell, &page),
             caller,
             page,
             shell,
-            mark: params.get("mark").to_owned(),
+            fingerprint: params.get("mark").to_owned(),
             last_sent: None,
             next_heartbeat: now,
             next_update: now,
@@ -93,7 +93,7 @@ impl UiRequest {
             let events = subscription.next().await?;
             Some((Ok::<_, Infallible>(Frame::data(Bytes::from(events))), subscription))
         });
-        let reply = Reply::events(StreamBody::new(events).boxed_unsync());
+        let reply = Reply::event_stream(StreamBody::new(events).boxed_unsync());
         // `X-Accel-Buffering` stops reverse proxies from buffering events.
         Ok(reply.with_header("cache-control", "no-store").with_header("x-accel-buffering", "no"))
     }
@@ -101,12 +101,12 @@ impl UiRequest {
 
 /// Returns the cache key of a page's live parts. Only ACL pages depend on the specific token,
 /// because they highlight the caller's own.
-fn view_name(shell: &Shell, page: &Page) -> String {
+fn view_key(shell: &Shell, page: &Page) -> String {
     let mut shell = shell.clone();
-    if matches!(shell.visitor, Visitor::Authenticated { .. })
-        && !matches!(page.topic, Topic::Acl(_))
+    if matches!(shell.visitor, UserIdentity::Authenticated { .. })
+        && !matches!(page.topic, PageKind::Acl(_))
     {
-        shell.visitor = Visitor::Authenticated { name: "".into(), accessor: "".into() };
+        shell.visitor = UserIdentity::Authenticated { name: "".into(), accessor: "".into() };
     }
     format!("{} {}", page::cache_key(&shell), page.path())
 }
@@ -151,15 +151,15 @@ impl Subscription {
         // unknown token ends the stream.
         let identity = self.api.agent().cluster().identify(&self.caller).ok()?;
         let read = page::query_page(&self.api, &self.caller, &self.page).await.ok()?;
-        let view = self.api.views().view(&self.name, &read.result);
+        let view = self.api.views().get_or_create(&self.view_key, &read.result);
         let parts = view.parts(&self.shell);
         let empty = Parts::default();
         let before = match &self.last_sent {
             Some((last_sent, _)) => last_sent.parts(&self.shell),
-            None if parts.fingerprint() == self.mark => parts,
+            None if parts.fingerprint() == self.fingerprint => parts,
             None => &empty,
         };
-        let events = parts.changed_since(before).into_iter().map(ui::Part::event).collect();
+        let events = parts.changed_since(before).into_iter().map(ui::Part::to_event).collect();
         self.last_sent = Some((view, identity));
         self.next_update = Instant::now() + MIN_UPDATE_INTERVAL;
         Some(events)
@@ -173,8 +173,9 @@ mod tests {
     #[test]
     fn tokens_share_view_except_on_acl_pages() {
         let name = |accessor: &str, path: &str| {
-            let visitor = Visitor::Authenticated { name: "n".into(), accessor: accessor.into() };
-            view_name(&Shell { visitor, ..Shell::new("dc1", "1") }, &Page::parse(path, "").unwrap())
+            let visitor =
+                UserIdentity::Authenticated { name: "n".into(), accessor: accessor.into() };
+            view_key(&Shell { visitor, ..Shell::new("dc1", "1") }, &Page::parse(path, "").unwrap())
         };
         assert_eq!(name("a", "dc1/services"), name("b", "dc1/services"));
         assert_ne!(name("a", "dc1/services"), name("a", "dc1/nodes"));

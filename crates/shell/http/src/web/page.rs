@@ -10,20 +10,20 @@ use super::{UiRequest, visitor::UiCaller};
 use crate::{api::HttpApi, error::HttpError, response::reply::Reply};
 
 /// OIDC redirect path, the same as in Consul's UI.
-const CALLBACK: &str = "oidc/callback";
+const OIDC_CALLBACK_PATH: &str = "oidc/callback";
 
 impl UiRequest {
-    pub(super) async fn page(&self) -> Reply {
+    pub(super) async fn page_reply(&self) -> Reply {
         let UiCaller { caller, visitor } = self.ui_caller();
         let (shell, now) = (self.shell(visitor), self.api.agent().cluster().now());
         let Some(page) = self.resolve_page(&self.path, &self.query) else {
-            let facts = PageData::not_found(self.datacenter(), &self.path, now);
-            return html(facts.html(&shell)).with_status(StatusCode::NOT_FOUND);
+            let data = PageData::not_found(self.datacenter(), &self.path, now);
+            return html_reply(data.html(&shell)).with_status(StatusCode::NOT_FOUND);
         };
         match self.render(&caller, &shell, page.clone()).await {
             Ok(reply) => reply,
             Err(HttpError { status, text }) => {
-                html(PageData::error(page, &text, now).html(&shell)).with_status(status)
+                html_reply(PageData::error(page, &text, now).html(&shell)).with_status(status)
             }
         }
     }
@@ -31,20 +31,20 @@ impl UiRequest {
     async fn render(&self, caller: &Caller, shell: &Shell, page: Page) -> Result<Reply, HttpError> {
         self.api.agent().rate_limiter().admit(agent::Rpc::Read("Internal.UIPage"))?;
         let read = query_page(&self.api, caller, &page).await?;
-        let facts = read.result.value();
-        let status = if facts.is_found() { StatusCode::OK } else { StatusCode::NOT_FOUND };
+        let data = read.result.value();
+        let status = if data.is_found() { StatusCode::OK } else { StatusCode::NOT_FOUND };
         // Cache the rendered HTML, which is identical for clients with the same key.
         let body = read
             .result
-            .encoded(&cache_key(shell), |_| Ok::<_, HttpError>(facts.html(shell).into_bytes()))?;
-        Ok(html(body).with_status(status))
+            .encoded(&cache_key(shell), |_| Ok::<_, HttpError>(data.html(shell).into_bytes()))?;
+        Ok(html_reply(body).with_status(status))
     }
 
     /// Resolves a path and query string to a page of the local datacenter.
     pub(super) fn resolve_page(&self, path: &str, query: &str) -> Option<Page> {
         // The OIDC callback has no datacenter in its path, and its query string is for the
         // client-side script.
-        if path == CALLBACK {
+        if path == OIDC_CALLBACK_PATH {
             return Page::parse(&format!("{}/login", self.datacenter()), "");
         }
         Page::parse(path, query).filter(|page| page.location.datacenter == *self.datacenter())
@@ -66,10 +66,10 @@ pub(super) async fn query_page(
 
 /// Returns the cache key for the inputs of a page's HTML other than its data.
 pub(super) fn cache_key(shell: &Shell) -> String {
-    format!("html {} {} {:?}", shell.address, shell.peering == ui::Toggle::On, shell.visitor)
+    format!("html {} {} {:?}", shell.address, shell.peering == ui::FeatureState::On, shell.visitor)
 }
 
-fn html(body: impl Into<Bytes>) -> Reply {
+fn html_reply(body: impl Into<Bytes>) -> Reply {
     Reply::from_content("text/html; charset=utf-8", body)
         .with_header("content-security-policy", &CONTENT_SECURITY_POLICY)
         .with_header("referrer-policy", "no-referrer")

@@ -2,13 +2,13 @@
 
 use http::{HeaderMap, Uri, header::HOST, uri::Authority};
 use mesh::DefaultPolicy;
-use ui::{IntentionPolicy, Shell, Toggle, Visitor};
+use ui::{FeatureState, IntentionPolicy, Shell, UserIdentity};
 
 use super::UiRequest;
 use crate::intention_policy;
 
 /// Returns the request's host and port, if present and valid.
-pub(super) fn host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
+pub(super) fn request_host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
     let from_header = || headers.get(HOST)?.to_str().ok()?.parse::<Authority>().ok();
     let authority = uri.authority().cloned().or_else(from_header)?;
     let port = authority.port().map_or_else(String::new, |port| format!(":{port}"));
@@ -16,18 +16,18 @@ pub(super) fn host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
 }
 
 impl UiRequest {
-    pub(super) fn shell(&self, visitor: Visitor) -> Shell {
+    pub(super) fn shell(&self, visitor: UserIdentity) -> Shell {
         let peering = match self.api.agent().cluster().require_peering() {
-            Ok(()) => Toggle::On,
-            Err(_) => Toggle::Off { setting: "peering { enabled = true }".into() },
+            Ok(()) => FeatureState::On,
+            Err(_) => FeatureState::Off { setting: "peering { enabled = true }".into() },
         };
         let host = self.host.as_deref().unwrap_or("127.0.0.1:8500");
         let address = format!("{}://{host}", self.api.views().scheme());
-        let policy = intention_policy::effective(self.api.agent());
-        let allows_peers = policy == DefaultPolicy::Set(true);
+        let policy = intention_policy::effective_default(self.api.agent());
+        let allows_peers = policy == DefaultPolicy::Explicit(true);
         Shell {
             intention_policy: IntentionPolicy { allows_local: policy.allows(), allows_peers },
-            base: self.base().into(),
+            base: self.content_path().into(),
             address: address.into(),
             peering,
             visitor,

@@ -2,7 +2,7 @@
 
 use model::Caller;
 use server::RpcError;
-use ui::Visitor;
+use ui::UserIdentity;
 
 use super::UiRequest;
 use crate::{request::token, uri::query::Params};
@@ -11,7 +11,7 @@ use crate::{request::token, uri::query::Params};
 #[derive(Clone, Debug)]
 pub(super) struct UiCaller {
     pub(super) caller: Caller,
-    pub(super) visitor: Visitor,
+    pub(super) visitor: UserIdentity,
 }
 
 impl UiRequest {
@@ -20,11 +20,11 @@ impl UiRequest {
     pub(super) fn ui_caller(&self) -> UiCaller {
         let (cluster, agent_tokens) = (self.api.agent().cluster(), self.api.agent().agent_tokens());
         let anonymous = |visitor| UiCaller { caller: agent_tokens.caller(None), visitor };
-        if !cluster.has_access_control() {
-            return anonymous(Visitor::AclsDisabled);
+        if !cluster.acls_enabled() {
+            return anonymous(UserIdentity::AclsDisabled);
         }
         let Some(token) = token::find(&Params::default(), &self.headers) else {
-            return anonymous(Visitor::Anonymous);
+            return anonymous(UserIdentity::Anonymous);
         };
         let caller = agent_tokens.caller(Some(token.secret));
         let (accessor, name) = match cluster.identify(&caller) {
@@ -32,10 +32,10 @@ impl UiRequest {
                 let name = identity.token().map(|token| token.description.clone());
                 (identity.accessor().clone(), name.unwrap_or_default())
             }
-            Err(RpcError::TokenNotFound { .. }) => return anonymous(Visitor::InvalidToken),
+            Err(RpcError::TokenNotFound { .. }) => return anonymous(UserIdentity::InvalidToken),
             // The page query reports the error.
             Err(_) => Default::default(),
         };
-        UiCaller { caller, visitor: Visitor::Authenticated { name, accessor } }
+        UiCaller { caller, visitor: UserIdentity::Authenticated { name, accessor } }
     }
 }

@@ -110,15 +110,15 @@ async fn policy_and_role_crud() {
         (json!({"ID": id, "Name": "x"}), 400, "Cannot specify the ID when creating a new policy"),
     ] {
         let rejected = acl.call("PUT", "/v1/acl/policy", body).await;
-        assert_eq!(rejected.error(), (status, text));
+        assert_eq!(rejected.status_and_body(), (status, text));
     }
     let builtin = "/v1/acl/policy/00000000-0000-0000-0000-000000000001";
     let rejected = acl.call("PUT", builtin, json!({"Name": "renamed", "Rules": ""})).await;
     let text = "Changing the Rules for the builtin global-management policy is not permitted";
-    assert_eq!(rejected.error(), (500, text));
+    assert_eq!(rejected.status_and_body(), (500, text));
     let rejected = acl.call("DELETE", builtin, Value::Null).await;
     let text = "Delete operation not permitted on the builtin global-management policy";
-    assert_eq!(rejected.error(), (500, text));
+    assert_eq!(rejected.status_and_body(), (500, text));
 
     let role = json!({
         "Name": "r1",
@@ -139,9 +139,9 @@ async fn policy_and_role_crud() {
     assert_eq!(acl.call("DELETE", &path, Value::Null).await.body, "true");
     assert_eq!(acl.get("/v1/acl/role/name/r1").await.json().get("Policies"), None);
     let absent = acl.get(&path).await;
-    assert_eq!(absent.error(), (404, "Requested policy does not exist: ACL not found"));
+    assert_eq!(absent.status_and_body(), (404, "Requested policy does not exist: ACL not found"));
     let absent = acl.call("DELETE", &path, Value::Null).await;
-    assert_eq!(absent.error(), (404, "Cannot find policy to delete"));
+    assert_eq!(absent.status_and_body(), (404, "Cannot find policy to delete"));
     acl.cluster.agent.shutdown().await;
 }
 
@@ -166,7 +166,7 @@ async fn token_crud_and_clone() {
         acl.call_as(token["SecretID"].as_str().unwrap(), "GET", "/v1/acl/token/self", &Value::Null);
     assert_eq!(self_token.await.json(), token);
     let both = acl.call("GET", "/v1/acl/tokens?servicename=api&role=r", Value::Null).await;
-    assert!(both.error().1.starts_with("can only filter by one of"), "{both:?}");
+    assert!(both.status_and_body().1.starts_with("can only filter by one of"), "{both:?}");
     let filtered = acl.get("/v1/acl/tokens?servicename=api").await.json();
     assert_eq!(filtered.as_array().unwrap().len(), 1);
 
@@ -180,7 +180,7 @@ async fn token_crud_and_clone() {
             "Changing a token's SecretID is not permitted".to_owned(),
         ),
     ] {
-        assert_eq!(rejected(body).await.error(), (500, &*text));
+        assert_eq!(rejected(body).await.status_and_body(), (500, &*text));
     }
     let changed = acl.put(&path, json!({"Description": "changed"})).await;
     assert_eq!(
@@ -196,12 +196,12 @@ async fn token_crud_and_clone() {
     assert_eq!(expanded["AgentACLDefaultPolicy"], "deny");
     assert_eq!(acl.call("DELETE", &path, Value::Null).await.body, "true");
     let absent = acl.get(&path).await;
-    assert_eq!(absent.error(), (403, "token does not exist: ACL not found"));
+    assert_eq!(absent.status_and_body(), (403, "token does not exist: ACL not found"));
     let self_token = acl.get("/v1/acl/token/self").await.json();
     let self_token = format!("/v1/acl/token/{}", self_token["AccessorID"].as_str().unwrap());
     let rejected = acl.call("DELETE", &self_token, Value::Null).await;
     let text = "Deletion of the request's authorization token is not permitted";
-    assert_eq!(rejected.error(), (500, text));
+    assert_eq!(rejected.status_and_body(), (500, text));
     acl.cluster.agent.shutdown().await;
 }
 
@@ -218,7 +218,7 @@ async fn lists_and_previews_templated_policies() {
     let rejected = acl.call("POST", preview, json!({"Name": "Web"})).await;
     assert!(rejected.status == 400 && rejected.body.contains("identity \"Web\""), "{rejected:?}");
     let unknown = acl.get("/v1/acl/templated-policy/name/nope").await;
-    assert_eq!(unknown.error(), (400, "Invalid templated policy Name: nope"));
+    assert_eq!(unknown.status_and_body(), (400, "Invalid templated policy Name: nope"));
     acl.cluster.agent.shutdown().await;
 }
 

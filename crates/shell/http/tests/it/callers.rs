@@ -6,7 +6,7 @@ use state::{Accepted, Command};
 
 use crate::cluster::Cluster;
 
-const TABLE: &str = include_str!("../../../../pure/mesh/tests/data/calls.json");
+const CASES_JSON: &str = include_str!("../../../../pure/mesh/tests/data/calls.json");
 const CLUSTERS: [&str; 4] = ["home", "east", "west", "nowhere"];
 
 async fn authorize(cluster: &Cluster, uri: &str) -> crate::cluster::TestResponse {
@@ -15,14 +15,14 @@ async fn authorize(cluster: &Cluster, uri: &str) -> crate::cluster::TestResponse
 }
 
 /// Creates a peering that has a trust bundle but no stream.
-async fn peer(cluster: &Cluster, name: &str) {
+async fn create_peering(cluster: &Cluster, name: &str) {
     let row = json!({"ID": name, "Name": name, "Partition": "default", "State": "PENDING"});
     let generate =
         json!({"PeeringGenerate": {"peering": {"peering": row}, "establishment": "none"}});
-    run(cluster, &generate).await;
-    let begun = run(cluster, &json!({"ImportBegin": {"id": name}})).await;
+    apply_command(cluster, &generate).await;
+    let begun = apply_command(cluster, &json!({"ImportBegin": {"id": name}})).await;
     let Accepted::Index(epoch) = begun else { panic!("{begun:?}") };
-    run(
+    apply_command(
         cluster,
         &json!({"TrustBundlePut": {"id": name, "epoch": epoch, "bundle": {
             "TrustDomain": format!("{name}.consul"), "PeerName": name, "Partition": "default",
@@ -32,7 +32,7 @@ async fn peer(cluster: &Cluster, name: &str) {
     .await;
 }
 
-async fn run(cluster: &Cluster, command: &Value) -> Accepted {
+async fn apply_command(cluster: &Cluster, command: &Value) -> Accepted {
     let command: Command = serde_json::from_value(command.clone()).unwrap();
     cluster.agent.cluster().command(&Caller::Server, command).await.unwrap()
 }
@@ -50,15 +50,15 @@ fn source_param(uri: &str) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn authorization_matches_shared_case_table() {
-    let table: Value = serde_json::from_str(TABLE).unwrap();
+    let table: Value = serde_json::from_str(CASES_JSON).unwrap();
     for group in table["groups"].as_array().unwrap() {
         let policy = group["policy"].as_str();
         let policy = policy
             .map(|policy| format!("default_intention_policy = \"{policy}\""))
             .unwrap_or_default();
-        let cluster = Cluster::with(&policy).await;
-        peer(&cluster, "east").await;
-        peer(&cluster, "west").await;
+        let cluster = Cluster::with_config(&policy).await;
+        create_peering(&cluster, "east").await;
+        create_peering(&cluster, "west").await;
         let export = json!({"Kind": "exported-services", "Name": "default",
             "Services": [{"Name": "db", "Consumers": [{"Peer": "east"}]}]});
         for entry in [&export].into_iter().chain(group["entries"].as_array().unwrap()) {
@@ -97,7 +97,7 @@ async fn authorization_matches_shared_case_table() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn authorize_requires_service_certificate_uri() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let roots = cluster.get("/v1/connect/ca/roots").await.json();
     let uri =
         format!("spiffe://{}/ns/default/dc/dc1/svc/web", roots["TrustDomain"].as_str().unwrap());
@@ -115,7 +115,7 @@ async fn authorize_requires_service_certificate_uri() {
         (json!({"Nope": 1}), "Request decode failed: json: unknown field \"Nope\""),
     ] {
         let response = cluster.call("POST", "/v1/agent/connect/authorize", &body.to_string()).await;
-        assert_eq!(response.error(), (400, text));
+        assert_eq!(response.status_and_body(), (400, text));
     }
     cluster.agent.shutdown().await;
 }

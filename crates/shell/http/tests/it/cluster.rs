@@ -31,7 +31,7 @@ impl TestResponse {
     }
 
     /// Returns the status and body.
-    pub(crate) fn error(&self) -> (u16, &str) {
+    pub(crate) fn status_and_body(&self) -> (u16, &str) {
         (self.status, &self.body)
     }
 }
@@ -45,7 +45,7 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// Starts the `alpha` or `beta` cluster of the recordings.
-    pub(crate) async fn recorded(name: &str) -> Self {
+    pub(crate) async fn start_recorded(name: &str) -> Self {
         let (datacenter, digit) = if name == "alpha" { ("dc1", 1) } else { ("dc2", 2) };
         let id = "8-4-4-4-12"
             .split('-')
@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// Starts an agent with additional HCL settings.
-    pub(crate) async fn with(settings: &str) -> Self {
+    pub(crate) async fn with_config(settings: &str) -> Self {
         Self::start("dc1", 18_000, settings).await
     }
 
@@ -169,7 +169,11 @@ impl Cluster {
             parts.headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect();
         let bytes = body.collect().await.unwrap().to_bytes();
         let body = String::from_utf8_lossy(&bytes).into_owned();
-        TestResponse { status: parts.status.as_u16(), headers, body: self.recorded_ports(body) }
+        TestResponse {
+            status: parts.status.as_u16(),
+            headers,
+            body: self.map_to_recorded_ports(body),
+        }
     }
 
     /// Polls `path` until the response satisfies the predicate.
@@ -190,7 +194,7 @@ impl Cluster {
         }
     }
 
-    fn recorded_ports(&self, mut text: String) -> String {
+    fn map_to_recorded_ports(&self, mut text: String) -> String {
         for (real, recorded) in &self.ports {
             for (before, after) in [(":", "\""), ("\"", "\"")] {
                 let port = |port: u16| format!("{before}{port}{after}");

@@ -9,12 +9,12 @@ use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn methods_paths_and_redirects() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let options = cluster.call("OPTIONS", "/v1/kv/a", "").await;
     assert_eq!((options.status, &*options.body), (200, ""));
     assert_eq!(options.headers["allow"], "OPTIONS,GET,PUT,DELETE");
     let head = cluster.call("HEAD", "/v1/kv/a", "").await;
-    assert_eq!(head.error(), (405, "method HEAD not allowed"));
+    assert_eq!(head.status_and_body(), (405, "method HEAD not allowed"));
 
     for (path, location) in [
         ("/v1//catalog/nodes?x=1", "/v1/catalog/nodes?x=1"),
@@ -27,19 +27,25 @@ async fn methods_paths_and_redirects() {
         assert_eq!((response.status, &*response.headers["location"]), (307, location), "{path}");
     }
     let unknown = cluster.get("/v1/nosuch").await;
-    assert_eq!(unknown.error(), (404, "Invalid URL path: not a recognized HTTP API endpoint\n"));
+    assert_eq!(
+        unknown.status_and_body(),
+        (404, "Invalid URL path: not a recognized HTTP API endpoint\n")
+    );
     assert!(!unknown.headers.contains_key("x-consul-default-acl-policy"));
     assert!(cluster.get("/nosuch").await.body.contains("ensure the path starts with '/v1/'"));
     assert_eq!(cluster.get("/v1/kv/a%00b").await.status, 400);
     assert_eq!(cluster.get("/v1/kv/a%zz").await.status, 400);
     assert_eq!(cluster.get("/v1/catalog/nodes?x=%zz").await.status, 500);
-    assert_eq!(cluster.get("/v1/acl/tokens").await.error(), (401, "ACL support disabled"));
+    assert_eq!(
+        cluster.get("/v1/acl/tokens").await.status_and_body(),
+        (401, "ACL support disabled")
+    );
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn json_formatting_headers_and_tenancy() {
-    let cluster = Cluster::with(
+    let cluster = Cluster::with_config(
         r#"http_config { response_headers { "Access-Control-Allow-Origin" = "*" "Bad Name" = "x" } }"#,
     )
     .await;
@@ -63,10 +69,10 @@ async fn json_formatting_headers_and_tenancy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_body_size_and_never_echoes_tokens() {
-    let cluster = Cluster::with("limits { kv_max_value_size = 16 }").await;
+    let cluster = Cluster::with_config("limits { kv_max_value_size = 16 }").await;
     let large = cluster.put("/v1/kv/a", &"x".repeat(17)).await;
     let text = "Request body(17 bytes) too large, max size: 16 bytes. See https://developer.hashicorp.com/docs/agent/config/config-files#kv_max_value_size.";
-    assert_eq!(large.error(), (413, text));
+    assert_eq!(large.status_and_body(), (413, text));
     let large = cluster.put("/v1/config", &"x".repeat(2 << 20)).await;
     assert_eq!(large.status, 413);
 
@@ -81,13 +87,13 @@ async fn limits_body_size_and_never_echoes_tokens() {
     assert!(!format!("{response:?}").contains("hunter2"), "{response:?}");
     let malformed = cluster.put("/v1/agent/service/register", "{\"Name\":").await;
     let text = "Request decode failed: EOF while parsing a value at line 1 column 8";
-    assert_eq!(malformed.error(), (400, text));
+    assert_eq!(malformed.status_and_body(), (400, text));
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bodies_are_strictly_typed_except_config_entries() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let service = "/v1/agent/service/register";
     let check = "/v1/agent/check/register";
     let catalog = "/v1/catalog/register";
@@ -142,7 +148,11 @@ async fn bodies_are_strictly_typed_except_config_entries() {
         let prefix =
             if method == "PUT" { "Request decode failed: " } else { "Body decoding failed: " };
         let response = cluster.call(method, path, body).await;
-        assert_eq!(response.error(), (400, &*format!("{prefix}{message}")), "{path}: {body}");
+        assert_eq!(
+            response.status_and_body(),
+            (400, &*format!("{prefix}{message}")),
+            "{path}: {body}"
+        );
     }
     let nulls = r#"{"Name":"a","ID":null,"Tags":[null],"Port":null,"Check":null,"Meta":null}"#;
     assert_eq!(cluster.put(service, nulls).await.status, 200);
@@ -163,7 +173,7 @@ async fn bodies_are_strictly_typed_except_config_entries() {
 
 #[tokio::test]
 async fn catalog_accepts_service_meta_that_txn_rejects() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let meta = json!({"app.version": "1", "consul-own": "x".repeat(600)});
     let service = json!({"Service": "web", "Meta": meta});
     let node = json!({"Node": "n", "Address": "10.0.0.1", "Service": service});

@@ -22,7 +22,7 @@ fn assert_at(response: &Value, pointers: &[&str], expected: &Value) {
     }
 }
 
-fn registration(map: &Value) -> Value {
+fn registration_body(map: &Value) -> Value {
     json!({
         "Node": "n", "Address": "127.0.0.1", "NodeMeta": map, "TaggedAddresses": map,
         "Service": {"Service": "web", "Meta": map},
@@ -32,12 +32,12 @@ fn registration(map: &Value) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn catalog_preserves_empty_maps_and_index_on_rewrite() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let mut last_index = 0;
     for map in [Value::Null, json!({}), Value::Null] {
         // An existing node keeps the form in which it was first written.
         put(&cluster, "/v1/catalog/deregister", &json!({"Node": "n"})).await;
-        put(&cluster, "/v1/catalog/register", &registration(&map)).await;
+        put(&cluster, "/v1/catalog/register", &registration_body(&map)).await;
         let health = cluster.get("/v1/health/service/web").await;
         let maps = ["/0/Node/Meta", "/0/Node/TaggedAddresses", "/0/Service/Meta"];
         assert_at(&health.json(), &maps, &map);
@@ -51,7 +51,7 @@ async fn catalog_preserves_empty_maps_and_index_on_rewrite() {
 
         assert!(health.index() > last_index);
         last_index = health.index();
-        put(&cluster, "/v1/catalog/register", &registration(&map)).await;
+        put(&cluster, "/v1/catalog/register", &registration_body(&map)).await;
         assert_eq!(cluster.get("/v1/health/service/web").await.index(), last_index);
     }
     cluster.agent.shutdown().await;
@@ -59,7 +59,7 @@ async fn catalog_preserves_empty_maps_and_index_on_rewrite() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn txn_preserves_empty_maps() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     for map in [Value::Null, json!({})] {
         let node =
             json!({"Node": "n", "Address": "127.0.0.1", "Meta": map, "TaggedAddresses": map});
@@ -75,7 +75,7 @@ async fn txn_preserves_empty_maps() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn service_preserves_empty_meta_and_tags_but_sidecar_does_not() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let node_check = json!({"Name": "z", "TTL": "1h"});
     put(&cluster, "/v1/agent/check/register", &node_check).await;
     for (meta, tags) in [(Value::Null, Value::Null), (json!({}), json!([]))] {
@@ -97,7 +97,7 @@ async fn service_preserves_empty_meta_and_tags_but_sidecar_does_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sessions_and_config_entries_preserve_empty_lists() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let defaults =
         json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
     put(&cluster, "/v1/config", &defaults).await;
@@ -150,8 +150,8 @@ async fn sessions_and_config_entries_preserve_empty_lists() {
 /// Differs from Consul, which returns `null` for each of these lists.
 #[tokio::test(flavor = "multi_thread")]
 async fn some_absent_lists_serialize_as_empty() {
-    let (cluster, empty) = (Cluster::with("").await, json!([]));
-    put(&cluster, "/v1/catalog/register", &registration(&Value::Null)).await;
+    let (cluster, empty) = (Cluster::with_config("").await, json!([]));
+    put(&cluster, "/v1/catalog/register", &registration_body(&Value::Null)).await;
     let query = json!({"Name": "q", "Service": {"Service": "web"}});
     cluster.call("POST", "/v1/query", &query.to_string()).await;
     let found = cluster.get("/v1/query/q/execute").await.json();
@@ -181,8 +181,8 @@ async fn expanded_token_has_empty_policy_and_role_lists() {
 /// cannot tell them from empty ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_tags_are_null_in_txn_checks_and_ui_nodes() {
-    let cluster = Cluster::with("").await;
-    let mut body = registration(&Value::Null);
+    let cluster = Cluster::with_config("").await;
+    let mut body = registration_body(&Value::Null);
     body["Service"]["Tags"] = json!([]);
     put(&cluster, "/v1/catalog/register", &body).await;
     let get = json!([{"Check": {"Verb": "get", "Check": {"Node": "n", "CheckID": "c"}}}]);

@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 
 #[tokio::test]
 async fn stores_ineffective_entry_with_warning() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let entry =
         json!({"Kind": "terminating-gateway", "Name": "edge", "Services": [{"Name": "db"}]});
     let written = cluster.put("/v1/config", &entry.to_string()).await;
@@ -24,18 +24,25 @@ async fn stores_ineffective_entry_with_warning() {
 
 #[tokio::test]
 async fn reports_stray_whitespace() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let written = cluster.put("/v1/config", r#"{"Kind": "service-defaults", "Name": "e "}"#).await;
     assert!(
-        written.headers["x-consul-warning"].starts_with("Name \"e \" has leading or trailing whitespace")
+        written.headers["x-consul-warning"]
+            .starts_with("Name \"e \" has leading or trailing whitespace")
     );
     let entry = r#"{"Kind": "service-defaults", "Name": "e", "Protocol": "http "}"#;
-    assert!(cluster.put("/v1/config", entry).await.body.contains("(with leading or trailing whitespace)"));
+    assert!(
+        cluster
+            .put("/v1/config", entry)
+            .await
+            .body
+            .contains("(with leading or trailing whitespace)")
+    );
 }
 
 #[tokio::test]
 async fn rejects_unwritable_kinds_like_consul() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     for (kind, status, text) in [
         ("sameness-group", 500, "sameness-groups are an enterprise-only feature"),
         ("bound-api-gateway", 403, "Permission denied: only writeable by controller"),
@@ -47,14 +54,14 @@ async fn rejects_unwritable_kinds_like_consul() {
     ] {
         let entry = json!({"Kind": kind, "Name": "x"});
         let rejected = cluster.put("/v1/config", &entry.to_string()).await;
-        assert_eq!(rejected.error(), (status, text));
+        assert_eq!(rejected.status_and_body(), (status, text));
         assert_eq!(cluster.get(&format!("/v1/config/{kind}")).await.json(), json!([]));
     }
 }
 
 #[tokio::test]
 async fn rejects_inline_certificate_with_mismatched_key() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let pair = || {
         let params = pki::AgentCaParams {
             common_name: "a.example".to_owned(),
@@ -63,7 +70,7 @@ async fn rejects_inline_certificate_with_mismatched_key() {
             uri: None,
         };
         let authority = pki::new_agent_ca(&params, 1_800_000_000).unwrap();
-        (authority.certificate, authority.private_key.expose().clone())
+        (authority.cert_params, authority.private_key.expose().clone())
     };
     let ((certificate, key), (_, other)) = (pair(), pair());
     let entry = |key: &str| {
@@ -72,14 +79,14 @@ async fn rejects_inline_certificate_with_mismatched_key() {
         entry.to_string()
     };
     let rejected = cluster.put("/v1/config", &entry(&other)).await;
-    assert_eq!(rejected.error(), (500, "tls: private key does not match public key"));
+    assert_eq!(rejected.status_and_body(), (500, "tls: private key does not match public key"));
     assert_eq!(cluster.get("/v1/config/inline-certificate/web").await.status, 404);
     assert_eq!(cluster.put("/v1/config", &entry(&key)).await.status, 200);
 }
 
 #[tokio::test]
 async fn gateways_and_routes_report_status_conditions() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let status = async |path: &str| {
         let entry = cluster.get(&format!("/v1/config/{path}")).await.json();
         let conditions = entry["Status"]["Conditions"].as_array().cloned().unwrap_or_default();

@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn event_is_delivered_only_if_filters_match() {
-    let cluster = Cluster::with("node_name = \"here\"").await;
+    let cluster = Cluster::with_config("node_name = \"here\"").await;
     assert_eq!(cluster.get("/v1/event/list").await.json(), json!([]));
     let fired = cluster.put("/v1/event/fire/deploy?node=^h", "7").await.json();
     let id = fired["ID"].as_str().unwrap();
@@ -37,7 +37,7 @@ async fn event_is_delivered_only_if_filters_match() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocking_list_wakes_on_next_event_with_name() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     cluster.put("/v1/event/fire/deploy", "1").await;
     let first = cluster.get("/v1/event/list?name=deploy").await;
     let path = format!("/v1/event/list?name=deploy&index={}", first.index());
@@ -66,7 +66,7 @@ async fn blocking_list_wakes_on_next_event_with_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejects_invalid_events_with_consul_messages() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let large = "x".repeat(500);
     for (path, body, status, text) in [
         ("", "", 400, "Missing name"),
@@ -80,7 +80,7 @@ async fn rejects_invalid_events_with_consul_messages() {
         ),
     ] {
         let rejected = cluster.put(&format!("/v1/event/fire/{path}"), body).await;
-        assert_eq!(rejected.error(), (status, text));
+        assert_eq!(rejected.status_and_body(), (status, text));
     }
     assert_eq!(cluster.get("/v1/event/list").await.json(), json!([]));
     cluster.agent.shutdown().await;

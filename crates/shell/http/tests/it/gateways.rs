@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 
-async fn write(cluster: &Cluster, entry: Value) {
+async fn put_config_entry(cluster: &Cluster, entry: Value) {
     let written = cluster.put("/v1/config", &entry.to_string()).await;
     assert_eq!((written.status, &*written.body), (200, "true"), "{entry}");
 }
@@ -17,15 +17,22 @@ async fn register(cluster: &Cluster, service: Value) {
 /// Starts a cluster with `web` behind an ingress gateway and the non-mesh `redis` behind a
 /// terminating gateway.
 async fn cluster_with_gateways() -> Cluster {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     register(&cluster, json!({"Service": "redis", "Port": 6379})).await;
     register(&cluster, json!({"Service": "web", "Port": 80, "Connect": {"Native": true}})).await;
     register(&cluster, json!({"Kind": "ingress-gateway", "Service": "in", "Port": 8080})).await;
     let linked = json!([{"Name": "api", "SNI": "api.example"}, {"Name": "*", "CAFile": "ca.crt"}]);
-    write(&cluster, json!({"Kind": "terminating-gateway", "Name": "out", "Services": linked}))
-        .await;
+    put_config_entry(
+        &cluster,
+        json!({"Kind": "terminating-gateway", "Name": "out", "Services": linked}),
+    )
+    .await;
     let listeners = json!([{"Port": 8888, "Services": [{"Name": "web"}]}]);
-    write(&cluster, json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": listeners})).await;
+    put_config_entry(
+        &cluster,
+        json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": listeners}),
+    )
+    .await;
     cluster
 }
 
@@ -50,7 +57,7 @@ async fn gateway_services_expand_wildcard() {
     let ingress = cluster.get("/v1/catalog/gateway-services/in").await.json();
     assert_eq!((&ingress[0]["Port"], &ingress[0]["Protocol"]), (&json!(8888), &json!("tcp")));
     let nameless = cluster.get("/v1/catalog/gateway-services/").await;
-    assert_eq!(nameless.error(), (400, "Missing gateway name"));
+    assert_eq!(nameless.status_and_body(), (400, "Missing gateway name"));
 }
 
 #[tokio::test]
@@ -79,8 +86,11 @@ async fn lists_intentions_of_gateway_services() {
     let cluster = cluster_with_gateways().await;
     for (name, source) in [("redis", "web"), ("web", "in"), ("*", "cron")] {
         let sources = json!([{"Name": source, "Action": "allow"}]);
-        write(&cluster, json!({"Kind": "service-intentions", "Name": name, "Sources": sources}))
-            .await;
+        put_config_entry(
+            &cluster,
+            json!({"Kind": "service-intentions", "Name": name, "Sources": sources}),
+        )
+        .await;
     }
     let intentions = cluster.get("/v1/internal/ui/gateway-intentions/out").await.json();
     let pairs: Vec<(&Value, &Value)> = intentions
@@ -94,7 +104,7 @@ async fn lists_intentions_of_gateway_services() {
 
 #[tokio::test]
 async fn federation_state_lists_mesh_gateways() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let gateways = "/v1/internal/federation-states/mesh-gateways";
     assert_eq!(cluster.get(gateways).await.json(), json!({}));
     register(&cluster, json!({"Kind": "mesh-gateway", "Service": "mesh", "Port": 8443})).await;
@@ -103,5 +113,5 @@ async fn federation_state_lists_mesh_gateways() {
     assert_eq!((&all[0]["Datacenter"], all.as_array().unwrap().len()), (&json!("dc1"), 1));
     let one = cluster.get("/v1/internal/federation-state/dc1").await.json();
     assert_eq!(one["State"]["MeshGateways"][0]["Service"]["Port"], 8443);
-    assert_eq!(cluster.get("/v1/internal/federation-state/dc2").await.error(), (404, ""));
+    assert_eq!(cluster.get("/v1/internal/federation-state/dc2").await.status_and_body(), (404, ""));
 }

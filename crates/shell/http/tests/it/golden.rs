@@ -41,7 +41,8 @@ const IGNORED_HEADERS: [&str; 11] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn walkthrough_matches_consul_recording() {
-    let mut clusters = [Cluster::recorded("alpha").await, Cluster::recorded("beta").await];
+    let mut clusters =
+        [Cluster::start_recorded("alpha").await, Cluster::start_recorded("beta").await];
     let [alpha, beta] = &mut clusters;
     beta.map_ports_of(alpha);
     let mut tokens: BTreeMap<String, String> = BTreeMap::new();
@@ -61,7 +62,7 @@ async fn walkthrough_matches_consul_recording() {
                 let token = response.json()["PeeringToken"].as_str().map(str::to_owned);
                 tokens.insert(name.to_owned(), token.expect("a token"));
             }
-            if let Some(difference) = difference(&step, &response) {
+            if let Some(difference) = describe_mismatch(&step, &response) {
                 mismatches.push(format!("{chapter}: {} {}\n{difference}", step.method, step.path));
             }
         }
@@ -83,7 +84,7 @@ async fn run_step(cluster: &Cluster, step: &Step, deadline: Instant) -> TestResp
     loop {
         ticker.tick().await;
         let response = cluster.call(&step.method, &step.path, step.body.trim_end()).await;
-        let done = step.method != "GET" || difference(step, &response).is_none();
+        let done = step.method != "GET" || describe_mismatch(step, &response).is_none();
         if done || Instant::now() > deadline {
             return response;
         }
@@ -91,7 +92,7 @@ async fn run_step(cluster: &Cluster, step: &Step, deadline: Instant) -> TestResp
 }
 
 /// Describes the difference from the recording, if any.
-fn difference(step: &Step, response: &TestResponse) -> Option<String> {
+fn describe_mismatch(step: &Step, response: &TestResponse) -> Option<String> {
     let (recorded, actual) = (recorded_headers(step), actual_headers(response));
     if response.status != step.status {
         return Some(format!(
@@ -109,22 +110,22 @@ fn difference(step: &Step, response: &TestResponse) -> Option<String> {
     }
     let sort_lists = step.path.starts_with("/v1/catalog/services");
     let (recorded, actual) =
-        (mask::body(recorded, sort_lists), mask::body(&response.body, sort_lists));
+        (mask::mask_body(recorded, sort_lists), mask::mask_body(&response.body, sort_lists));
     (recorded != actual).then(|| first_difference("", &recorded, &actual))
 }
 
 fn recorded_headers(step: &Step) -> BTreeMap<String, String> {
     let pairs = step.headers.iter().filter_map(|line| line.split_once(": "));
-    pairs.map(|(name, value)| header(&name.to_ascii_lowercase(), value)).collect()
+    pairs.map(|(name, value)| masked_header(&name.to_ascii_lowercase(), value)).collect()
 }
 
 fn actual_headers(response: &TestResponse) -> BTreeMap<String, String> {
     let compared =
         response.headers.iter().filter(|(name, _)| !IGNORED_HEADERS.contains(&name.as_str()));
-    compared.map(|(name, value)| header(name, value)).collect()
+    compared.map(|(name, value)| masked_header(name, value)).collect()
 }
 
-fn header(name: &str, value: &str) -> (String, String) {
+fn masked_header(name: &str, value: &str) -> (String, String) {
     let value = if name == "x-consul-index" { "*" } else { value };
     (name.to_owned(), value.to_owned())
 }

@@ -4,13 +4,13 @@ use serde_json::json;
 
 use crate::cluster::Cluster;
 
-const EXACT: &str = "/v1/connect/intentions/exact?source=web&destination=db";
+const EXACT_PATH: &str = "/v1/connect/intentions/exact?source=web&destination=db";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exact_intention_crud() {
-    let cluster = Cluster::with("").await;
-    assert_eq!(cluster.get(EXACT).await.error(), (404, "Intention not found"));
-    let put = cluster.put(EXACT, r#"{"Action": "deny"}"#).await;
+    let cluster = Cluster::with_config("").await;
+    assert_eq!(cluster.get(EXACT_PATH).await.status_and_body(), (404, "Intention not found"));
+    let put = cluster.put(EXACT_PATH, r#"{"Action": "deny"}"#).await;
     assert_eq!((put.status, put.json()), (200, json!(true)), "{put:?}");
     let other = "/v1/connect/intentions/exact?source=peer:east/web&destination=default/db";
     let permissions = json!({"Permissions": [{"Action": "allow", "HTTP": {"PathPrefix": "/"}}]});
@@ -25,12 +25,12 @@ async fn exact_intention_crud() {
     assert!(read.get("Action").is_none(), "{read}");
     let check = "/v1/connect/intentions/check?source=web&destination=db";
     assert_eq!(cluster.get(check).await.json(), json!({"Allowed": false}));
-    cluster.put(EXACT, r#"{"Action": "allow", "SourceName": "web"}"#).await;
+    cluster.put(EXACT_PATH, r#"{"Action": "allow", "SourceName": "web"}"#).await;
     assert_eq!(cluster.get(check).await.json(), json!({"Allowed": true}));
-    let mismatched = cluster.put(EXACT, r#"{"Action": "allow", "SourceName": "api"}"#).await;
+    let mismatched = cluster.put(EXACT_PATH, r#"{"Action": "allow", "SourceName": "api"}"#).await;
     assert_eq!(mismatched.status, 400, "{mismatched:?}");
 
-    for path in [EXACT, EXACT, other] {
+    for path in [EXACT_PATH, EXACT_PATH, other] {
         assert_eq!(cluster.call("DELETE", path, "").await.json(), json!(true));
     }
     assert_eq!(cluster.get("/v1/config/service-intentions/db").await.status, 404);
@@ -39,7 +39,7 @@ async fn exact_intention_crud() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn legacy_intention_crud_by_id() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let create = |source: &str| {
         let body = json!({
             "SourceName": source, "DestinationName": "db", "Action": "allow", "Meta": {"k": "v"},
@@ -54,7 +54,7 @@ async fn legacy_intention_crud_by_id() {
     assert_eq!((&read["SourceName"], &read["Meta"]["k"]), (&json!("web"), &json!("v")));
     assert!(read["CreatedAt"].is_string(), "{read}");
     let again = create("web").await;
-    assert_eq!(again.error(), (500, "duplicate intention found: web => db"));
+    assert_eq!(again.status_and_body(), (500, "duplicate intention found: web => db"));
     assert_eq!(create("api").await.status, 200);
 
     let update = |path: &str, source: &str, destination: &str| {
@@ -83,7 +83,7 @@ async fn legacy_intention_crud_by_id() {
     assert_eq!(cluster.call("DELETE", &path, "").await.json(), json!(true));
     assert_eq!(cluster.get(&path).await.status, 404);
     assert_eq!(cluster.get("/v1/connect/intentions/nope").await.status, 400);
-    cluster.put(EXACT, r#"{"Action": "deny"}"#).await;
+    cluster.put(EXACT_PATH, r#"{"Action": "deny"}"#).await;
     let mixed = create("ui").await;
     assert!(mixed.status == 500 && mixed.body.contains("legacy intention API"), "{mixed:?}");
     cluster.agent.shutdown().await;

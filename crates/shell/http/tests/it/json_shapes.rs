@@ -13,7 +13,7 @@ async fn read_and_explain_service(cluster: &Cluster, query: &Value, name: &str) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn prepared_query_distinguishes_empty_from_absent() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let service = json!({
         "Service": "web", "SamenessGroup": "",
         "Failover": {"NearestN": 0, "Datacenters": [], "Targets": null},
@@ -32,7 +32,7 @@ async fn prepared_query_distinguishes_empty_from_absent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn legacy_intention_hash_tracks_content() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let mut body = json!({"SourceName": "web", "DestinationName": "db", "Action": "allow"});
     let created = cluster.call("POST", "/v1/connect/intentions", &body.to_string()).await.json();
     let path = format!("/v1/connect/intentions/{}", created["ID"].as_str().unwrap());

@@ -53,15 +53,15 @@ impl Body for DeferredBody {
     }
 }
 
-fn put<B>(path: &str, token: &str, body: B) -> Request<B> {
+fn put_request<B>(path: &str, token: &str, body: B) -> Request<B> {
     Request::put(path).header("x-consul-token", token).body(body).unwrap()
 }
 
 /// Sends a body of this size. Returns the status and whether the body was polled.
-async fn attempt(cluster: &Cluster, path: &str, token: &str, size: u64) -> (u16, bool) {
+async fn send_deferred_body(cluster: &Cluster, path: &str, token: &str, size: u64) -> (u16, bool) {
     let (body, read, send) = deferred_body(size);
     drop(send);
-    let status = cluster.api.respond(put(path, token, body)).await.status();
+    let status = cluster.api.respond(put_request(path, token, body)).await.status();
     (status.as_u16(), read.await.is_ok())
 }
 
@@ -83,15 +83,15 @@ async fn acl_cluster() -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn does_not_read_snapshot_or_value_without_permission() {
     let cluster = acl_cluster().await;
-    assert_eq!(attempt(&cluster, "/v1/snapshot", "", 100 << 20).await, (403, false));
-    assert_eq!(attempt(&cluster, "/v1/kv/a", "", 32 << 20).await, (403, false));
-    assert_eq!(attempt(&cluster, "/v1/kv/a", TOKEN, 32 << 20).await, (200, true));
+    assert_eq!(send_deferred_body(&cluster, "/v1/snapshot", "", 100 << 20).await, (403, false));
+    assert_eq!(send_deferred_body(&cluster, "/v1/kv/a", "", 32 << 20).await, (403, false));
+    assert_eq!(send_deferred_body(&cluster, "/v1/kv/a", TOKEN, 32 << 20).await, (200, true));
     let too_large = state::MAX_ARCHIVE_BYTES + 1;
-    assert_eq!(attempt(&cluster, "/v1/snapshot", TOKEN, too_large).await, (413, false));
-    assert_eq!(attempt(&cluster, "/v1/snapshot", TOKEN, 1 << 30).await, (500, true));
-    let denied = |size| cluster.send(put("/v1/kv/a", "", Full::from(vec![0; size])));
+    assert_eq!(send_deferred_body(&cluster, "/v1/snapshot", TOKEN, too_large).await, (413, false));
+    assert_eq!(send_deferred_body(&cluster, "/v1/snapshot", TOKEN, 1 << 30).await, (500, true));
+    let denied = |size| cluster.send(put_request("/v1/kv/a", "", Full::from(vec![0; size])));
     let (small, large) = (denied(1).await, denied(1 << 20).await);
-    assert_eq!(large.error(), small.error());
+    assert_eq!(large.status_and_body(), small.status_and_body());
     cluster.agent.shutdown().await;
 }
 
@@ -101,18 +101,21 @@ async fn limits_large_bodies_per_client() {
     let mut stalled = Vec::new();
     for _ in 0..8 {
         let (body, read, send) = deferred_body(32 << 20);
-        let request = tokio::spawn(cluster.api.respond(put("/v1/txn", "", body)));
+        let request = tokio::spawn(cluster.api.respond(put_request("/v1/txn", "", body)));
         read.await.unwrap();
         stalled.push((request, send));
     }
-    assert_eq!(attempt(&cluster, "/v1/txn", "", 32 << 20).await, (429, false));
-    assert_eq!(attempt(&cluster, "/v1/catalog/register", "", 1 << 20).await.0, 429);
-    assert_eq!(attempt(&cluster, "/v1/kv/small", "", 10).await.0, 403);
-    assert_eq!(attempt(&cluster, "/v1/kv/large", TOKEN, 32 << 20).await.0, 200);
+    assert_eq!(send_deferred_body(&cluster, "/v1/txn", "", 32 << 20).await, (429, false));
+    assert_eq!(send_deferred_body(&cluster, "/v1/catalog/register", "", 1 << 20).await.0, 429);
+    assert_eq!(send_deferred_body(&cluster, "/v1/kv/small", "", 10).await.0, 403);
+    assert_eq!(send_deferred_body(&cluster, "/v1/kv/large", TOKEN, 32 << 20).await.0, 200);
     let (request, send) = stalled.pop().unwrap();
     drop(send);
     request.await.unwrap();
-    assert!(attempt(&cluster, "/v1/txn", "", 32 << 20).await.1, "the budget is released");
+    assert!(
+        send_deferred_body(&cluster, "/v1/txn", "", 32 << 20).await.1,
+        "the budget is released"
+    );
     cluster.agent.shutdown().await;
 }
 
@@ -128,7 +131,7 @@ async fn rejects_restore_if_token_is_deleted_during_upload() {
     let archive = saved.into_body().collect().await.unwrap().to_bytes();
 
     let (body, read, send) = deferred_body(archive.len() as u64);
-    let restore = tokio::spawn(api.respond(put("/v1/snapshot", secret, body)));
+    let restore = tokio::spawn(api.respond(put_request("/v1/snapshot", secret, body)));
     read.await.unwrap();
     let path = format!("/v1/acl/token/{accessor}");
     assert_eq!(acl_cluster.call("DELETE", &path, Value::Null).await.status, 200);

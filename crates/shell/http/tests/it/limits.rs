@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use product_tests::{dns::over_udp, scratch::Scratch};
+use product_tests::{dns::query_udp, scratch::Scratch};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
@@ -10,12 +10,12 @@ use crate::cluster::Cluster;
 /// A rate at which a bucket holds one token, and does not refill during a test.
 const ONE_SHOT_RATE: f64 = 0.000_01;
 
-fn limits(mode: &str, read_rate: f64, write_rate: f64) -> String {
+fn limits_json(mode: &str, read_rate: f64, write_rate: f64) -> String {
     let limits = json!({"mode": mode, "read_rate": read_rate, "write_rate": write_rate});
     json!({"limits": {"request_limits": limits}}).to_string()
 }
 
-fn exceeded(cluster: &Cluster) -> Vec<String> {
+fn exceeded_counters(cluster: &Cluster) -> Vec<String> {
     let (_, readings) = cluster.agent.metrics().read();
     let matching =
         readings.iter().filter(|reading| reading.series.name == "rpc.rate_limit.exceeded");
@@ -33,7 +33,7 @@ fn exceeded(cluster: &Cluster) -> Vec<String> {
 async fn request_limits_are_enforced_counted_and_reloaded() {
     let scratch = Scratch::new("request-limits").unwrap();
     let file = scratch.path("limits.json");
-    fs::write(&file, limits("disabled", 0.0, 0.0)).unwrap();
+    fs::write(&file, limits_json("disabled", 0.0, 0.0)).unwrap();
     let cluster = Cluster::from_file(&file).await;
     let reload = async |settings: String| {
         fs::write(&file, settings).unwrap();
@@ -42,7 +42,7 @@ async fn request_limits_are_enforced_counted_and_reloaded() {
     let txn = |verb: &str| json!([{"KV": {"Verb": verb, "Key": "a"}}]).to_string();
     assert_eq!(cluster.put("/v1/kv/a", "0").await.status, 200);
 
-    assert_eq!(reload(limits("enforcing", -1.0, ONE_SHOT_RATE)).await.status, 200);
+    assert_eq!(reload(limits_json("enforcing", -1.0, ONE_SHOT_RATE)).await.status, 200);
     assert_eq!(cluster.put("/v1/kv/a", "1").await.status, 200);
     let write = cluster.put("/v1/kv/a", "2").await;
     assert!(write.status == 503 && write.body.starts_with("rate limit exceeded for"), "{write:?}");
@@ -50,8 +50,12 @@ async fn request_limits_are_enforced_counted_and_reloaded() {
     assert_eq!(cluster.put("/v1/txn", &txn("get")).await.status, 200);
     assert_eq!(cluster.get("/v1/kv/a?raw").await.body, "1");
 
-    reload(limits("enforcing", 0.0, ONE_SHOT_RATE)).await;
-    assert_eq!(cluster.put("/v1/kv/a", "2").await.status, 503, "a reload must not refill the bucket");
+    reload(limits_json("enforcing", 0.0, ONE_SHOT_RATE)).await;
+    assert_eq!(
+        cluster.put("/v1/kv/a", "2").await.status,
+        503,
+        "a reload must not refill the bucket"
+    );
     let read = cluster.get("/v1/kv/a").await;
     assert!(read.status == 429 && read.body.starts_with("rate limit exceeded, try"), "{read:?}");
     assert_eq!(cluster.get("/ui/dc1/services").await.status, 429);
@@ -62,10 +66,10 @@ async fn request_limits_are_enforced_counted_and_reloaded() {
     assert_eq!(debug_config["RequestLimitsMode"], 2);
     assert_eq!(debug_config["RequestLimitsWriteRate"].as_f64(), Some(ONE_SHOT_RATE));
 
-    reload(limits("permissive", 0.0, ONE_SHOT_RATE)).await;
+    reload(limits_json("permissive", 0.0, ONE_SHOT_RATE)).await;
     assert_eq!(cluster.put("/v1/kv/a", "3").await.status, 200);
     assert_eq!(
-        exceeded(&cluster),
+        exceeded_counters(&cluster),
         [
             "limit_type=global/read,op=Internal.UIPage,mode=enforcing 1",
             "limit_type=global/read,op=KVS.Get,mode=enforcing 1",
@@ -74,7 +78,7 @@ async fn request_limits_are_enforced_counted_and_reloaded() {
             "limit_type=global/write,op=KVS.Apply,mode=permissive 1",
         ]
     );
-    let misspelt = reload(limits("enforce", 0.0, 0.0)).await;
+    let misspelt = reload(limits_json("enforce", 0.0, 0.0)).await;
     assert!(misspelt.body.contains("limits.request_limits.mode must be"), "{misspelt:?}");
     assert_eq!(cluster.get("/v1/kv/a?raw").await.body, "3");
 }
@@ -91,11 +95,11 @@ async fn dns_query_counts_as_one_read_and_servfails_over_limit() {
     let args = config::parse_args(&args).unwrap();
     let (config, _) = agent::load(&args).unwrap();
     let (agent, _) = agent::Agent::start(args, config).await.unwrap();
-    let question = b"\0\x01\0\0\0\x01\0\0\0\0\0\0\x06consul\x07service\x06consul\0\0\x21\0\x01";
-    let code = || over_udp(port, question).unwrap()[3] & 0xf;
+    let dns_query = b"\0\x01\0\0\0\x01\0\0\0\0\0\0\x06consul\x07service\x06consul\0\0\x21\0\x01";
+    let code = || query_udp(port, dns_query).unwrap()[3] & 0xf;
     let is_registered = || (code() == NO_ERROR).then_some(()).ok_or("not registered");
     product_tests::poll::until(product_tests::poll::WAIT_TIMEOUT, is_registered).unwrap();
-    fs::write(&file, limits("enforcing", ONE_SHOT_RATE, -1.0)).unwrap();
+    fs::write(&file, limits_json("enforcing", ONE_SHOT_RATE, -1.0)).unwrap();
     agent.reload().await.unwrap();
     assert_eq!([code(), code()], [NO_ERROR, SERVFAIL]);
     agent.shutdown().await;
@@ -103,7 +107,7 @@ async fn dns_query_counts_as_one_read_and_servfails_over_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn filters_and_templates_accept_go_regexes_within_limits() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let node = json!({"Node": "n", "Address": "192.0.2.1", "Service": {"Service": "web"}});
     assert_eq!(cluster.put("/v1/catalog/register", &node.to_string()).await.status, 200);
     let filtered = async |filter: String| {
@@ -127,7 +131,7 @@ async fn filters_and_templates_accept_go_regexes_within_limits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lone_surrogate_becomes_replacement_character() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     cluster.put("/v1/agent/check/register", r#"{"Name": "disk", "TTL": "10m"}"#).await;
     let report = r#"{"Status": "passing", "Output": "\ud83d\ude00 \ud83d"}"#;
     assert_eq!(cluster.put("/v1/agent/check/update/disk", report).await.status, 200);
@@ -136,7 +140,7 @@ async fn lone_surrogate_becomes_replacement_character() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn undecodable_txn_returns_400() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let set = |value: &str| json!({"KV": {"Verb": "set", "Key": "a", "Value": value}});
     let bad = cluster.put("/v1/txn", &json!([set("YQ=="), set("plain text")]).to_string()).await;
     let start = "Failed to parse body: the Value of operation 1 is not valid base64";

@@ -16,7 +16,7 @@ use crate::cluster::Cluster;
 
 /// Starts a cluster that serves its API on a TCP socket.
 async fn start_listening(settings: &str) -> (Cluster, SocketAddr) {
-    let cluster = Cluster::with(settings).await;
+    let cluster = Cluster::with_config(settings).await;
     let address = serve(&cluster).await;
     (cluster, address)
 }
@@ -144,7 +144,7 @@ async fn shutdown_ends_blocking_queries_and_idle_connections() {
         tokio::join!(cluster.get(&blocked), cluster.agent.shutdown())
     });
     let (response, ()) = stopped.await.expect("the agent stops");
-    assert_eq!(response.error(), (503, "the agent is shutting down"));
+    assert_eq!(response.status_and_body(), (503, "the agent is shutting down"));
     exchange(&mut idle, b"").await;
     assert!(TcpStream::connect(address).await.is_err(), "the listener is closed");
 }

@@ -14,31 +14,31 @@ const VOLATILE_KEYS: [&str; 5] =
 const IGNORED_KEYS: [&str; 2] = ["Hash", "consul-virtual"];
 
 /// Normalizes a body for comparison. JSON is fully masked; in plain text, only UUIDs are.
-pub(crate) fn body(text: &str, sort_lists: bool) -> Value {
+pub(crate) fn mask_body(text: &str, sort_lists: bool) -> Value {
     match serde_json::from_str(text) {
-        Ok(json) => value(json, sort_lists),
+        Ok(json) => mask_value(json, sort_lists),
         Err(_) => Value::from(mask_uuids(text.trim_end())),
     }
 }
 
-fn value(json: Value, sort_lists: bool) -> Value {
+fn mask_value(json: Value, sort_lists: bool) -> Value {
     match json {
-        Value::Object(map) => Value::Object(object(map, sort_lists)),
+        Value::Object(map) => Value::Object(mask_object(map, sort_lists)),
         Value::Array(items) => {
             let mut items: Vec<Value> =
-                items.into_iter().map(|item| value(item, sort_lists)).collect();
+                items.into_iter().map(|item| mask_value(item, sort_lists)).collect();
             if sort_lists {
                 items.sort_by_key(Value::to_string);
             }
             Value::Array(items)
         }
-        Value::String(text) => Value::from(masked(&text)),
+        Value::String(text) => Value::from(mask_string(&text)),
         other => other,
     }
 }
 
 /// Masks an object; its keys are sorted.
-fn object(map: Map<String, Value>, sort_lists: bool) -> Map<String, Value> {
+fn mask_object(map: Map<String, Value>, sort_lists: bool) -> Map<String, Value> {
     // A proxy's port check first runs at a random time, so its output varies.
     let is_proxy_check =
         map.get("CheckID").and_then(Value::as_str).is_some_and(|id| id.ends_with("-proxy:1"));
@@ -50,7 +50,7 @@ fn object(map: Map<String, Value>, sort_lists: bool) -> Map<String, Value> {
                 key if INDEX_KEYS.contains(&key) => Value::from(0),
                 key if VOLATILE_KEYS.contains(&key) => Value::Null,
                 "Output" if is_proxy_check => Value::from(MASKED),
-                _ => value(json, sort_lists),
+                _ => mask_value(json, sort_lists),
             };
             (key, masked)
         })
@@ -59,7 +59,7 @@ fn object(map: Map<String, Value>, sort_lists: bool) -> Map<String, Value> {
     pairs.into_iter().collect()
 }
 
-fn masked(text: &str) -> String {
+fn mask_string(text: &str) -> String {
     let colons = text.split(':').all(|pair| pair.len() == 2 && is_hex(pair));
     if text.starts_with("-----BEGIN") || text == "(certificate)" || (colons && text.len() > 30) {
         MASKED.to_owned()
@@ -108,9 +108,9 @@ fn is_time(text: &str) -> bool {
 fn masks_only_volatile_values() {
     let a = r#"{"ID":"1f8caec7-8465-d58c-2783-68251ea7f217","CreateIndex":7,"Name":"x","Hash":1}"#;
     let b = r#"{"Name":"x","ID":"00000000-8465-d58c-2783-68251ea7f217","CreateIndex":9}"#;
-    assert_eq!(body(a, false), body(b, false));
-    assert_ne!(body(a, false), body(&b.replace("\"x\"", "\"y\""), false));
-    assert_ne!(body("[1,2]", false), body("[2,1]", false));
-    assert_eq!(body("[1,2]", true), body("[2,1]", true));
-    assert_ne!(body("{\"Meta\":{}}", false), body("{\"Meta\":null}", false));
+    assert_eq!(mask_body(a, false), mask_body(b, false));
+    assert_ne!(mask_body(a, false), mask_body(&b.replace("\"x\"", "\"y\""), false));
+    assert_ne!(mask_body("[1,2]", false), mask_body("[2,1]", false));
+    assert_eq!(mask_body("[1,2]", true), mask_body("[2,1]", true));
+    assert_ne!(mask_body("{\"Meta\":{}}", false), mask_body("{\"Meta\":null}", false));
 }

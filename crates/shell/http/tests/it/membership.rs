@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn join_and_force_leave_accept_only_local_server() {
-    let cluster = Cluster::with("node_name = \"alpha\"").await;
+    let cluster = Cluster::with_config("node_name = \"alpha\"").await;
     for path in [
         "/v1/agent/join/127.0.0.1",
         "/v1/agent/join/127.0.0.1:18301",
@@ -19,15 +19,15 @@ async fn join_and_force_leave_accept_only_local_server() {
     }
     let other = cluster.put("/v1/agent/join/127.0.0.1:18302", "").await;
     let text = "1 error occurred:\n\t* Failed to join 127.0.0.1:18302: this version cannot form a cluster with other agents\n\n";
-    assert_eq!(other.error(), (500, text));
+    assert_eq!(other.status_and_body(), (500, text));
     let unknown = cluster.put("/v1/agent/force-leave/beta", "").await;
-    assert_eq!(unknown.error(), (500, "agent: No node found with name 'beta'"));
+    assert_eq!(unknown.status_and_body(), (500, "agent: No node found with name 'beta'"));
     let members = cluster.get("/v1/agent/members").await.json();
     assert_eq!((members[0]["Name"].as_str(), &members[0]["Status"]), (Some("alpha"), &1.into()));
     // The request that `consul members -wan` sends.
     let wan = cluster.get("/v1/agent/members?segment=_all&wan=1").await;
     assert_eq!((wan.status, wan.json()[0]["Name"].as_str()), (200, Some("alpha.dc1")));
     let segment = cluster.get("/v1/agent/members?segment=a&wan=1").await;
-    assert_eq!(segment.error(), (400, "Cannot provide a segment with wan=true"));
+    assert_eq!(segment.status_and_body(), (400, "Cannot provide a segment with wan=true"));
     cluster.agent.shutdown().await;
 }

@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 
-const LEAF: &str = "/v1/agent/connect/ca/leaf/web";
+const LEAF_PATH: &str = "/v1/agent/connect/ca/leaf/web";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leaf_is_cached_until_root_rotation() {
-    let cluster = Cluster::with("").await;
-    let first = cluster.get(LEAF).await;
+    let cluster = Cluster::with_config("").await;
+    let first = cluster.get(LEAF_PATH).await;
     let leaf = first.json();
     assert_eq!((first.status, &leaf["Service"]), (200, &json!("web")), "{first:?}");
     assert!(leaf["ServiceURI"].as_str().unwrap().ends_with(".consul/ns/default/dc/dc1/svc/web"));
@@ -21,16 +21,16 @@ async fn leaf_is_cached_until_root_rotation() {
     let key = model::Secret::new(pem("PrivateKeyPEM"));
     let identity = pki::ServiceIdentity::new(&pem("CertPEM"), &key).unwrap();
     assert_eq!(identity.uri(), leaf["ServiceURI"]);
-    assert_eq!(cluster.get(LEAF).await.json(), leaf);
+    assert_eq!(cluster.get(LEAF_PATH).await.json(), leaf);
 
     // A blocking query returns the renewed certificate.
-    let blocked = format!("{LEAF}?index={}&wait=60s", first.index());
+    let blocked = format!("{LEAF_PATH}?index={}&wait=60s", first.index());
     let rotated =
         json!({"Provider": "consul", "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": 384}});
     let (woken, renewed) = tokio::join!(cluster.get(&blocked), async {
         let put = cluster.put("/v1/connect/ca/configuration", &rotated.to_string()).await;
         assert_eq!(put.status, 200, "{put:?}");
-        cluster.get(LEAF).await
+        cluster.get(LEAF_PATH).await
     });
     assert_eq!(woken.json(), renewed.json());
     assert_ne!(renewed.json()["SerialNumber"], leaf["SerialNumber"]);
@@ -40,7 +40,7 @@ async fn leaf_is_cached_until_root_rotation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn plan_tracks_registration_and_intentions() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let path = "/v1/agent/connect/plan/web-sidecar-proxy";
     let none = cluster.get(path).await;
     assert_eq!(none.status, 404, "{none:?}");

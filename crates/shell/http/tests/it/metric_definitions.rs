@@ -6,7 +6,7 @@ use metrics::Kind;
 use metrics::definitions::{Definition, GROUPS, MetricType};
 use serde_json::{Value, json};
 
-use crate::{cluster::Cluster, peers::peered};
+use crate::{cluster::Cluster, peers::start_peered_clusters};
 
 const TOKEN: &str = "7d1f3a52-9c0e-4b6a-8f21-5e4d3c2b1a09";
 
@@ -30,7 +30,7 @@ fn definitions() -> impl Iterator<Item = &'static Definition> {
 }
 
 /// Asserts that each emitted series matches its definition, and returns the names.
-async fn emitted(cluster: &Cluster) -> BTreeSet<&'static str> {
+async fn check_emitted_metrics(cluster: &Cluster) -> BTreeSet<&'static str> {
     let (_, readings) = cluster.agent.metrics().read();
     let series = readings.into_iter().map(|reading| {
         let kind = match reading.kind {
@@ -60,7 +60,7 @@ async fn request(cluster: &Cluster, method: &str, path: &str, body: Value) -> Va
     serde_json::from_str(&response.body).unwrap_or_default()
 }
 
-async fn exercise(cluster: &Cluster) {
+async fn exercise_endpoints(cluster: &Cluster) {
     let put = async |path: &str, body: Value| request(cluster, "PUT", path, body).await;
     let delete = async |path: &str| request(cluster, "DELETE", path, Value::Null).await;
     put("kv/a", json!(1)).await;
@@ -95,17 +95,17 @@ async fn exercise(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn definitions_match_emitted_metrics() {
     let with_acls = Cluster::with_token("dc1", TOKEN).await;
-    exercise(&with_acls).await;
+    exercise_endpoints(&with_acls).await;
 
     let limits = r#"limits { request_limits { mode = "permissive" read_rate = 0 } }"#;
-    let limited = Cluster::with(limits).await;
+    let limited = Cluster::with_config(limits).await;
 
-    let (exporter, importer) = peered().await;
+    let (exporter, importer) = start_peered_clusters().await;
     importer.eventually("/v1/agent/metrics", |got| got.body.contains("seconds_since_proof")).await;
 
     let mut names = BTreeSet::new();
     for cluster in [with_acls, limited, importer, exporter] {
-        names.extend(emitted(&cluster).await);
+        names.extend(check_emitted_metrics(&cluster).await);
         cluster.agent.shutdown().await;
     }
     let missing: Vec<_> = definitions()

@@ -10,10 +10,10 @@ use tokio::{
 
 use crate::cluster::Cluster;
 
-const PROXY: &str = "/v1/internal/ui/metrics-proxy";
+const PROXY_PATH: &str = "/v1/internal/ui/metrics-proxy";
 
 /// Starts a mock backend. Returns its port and the recorded requests.
-async fn backend(tasks: &mut JoinSet<()>) -> (u16, Arc<Mutex<Vec<String>>>) {
+async fn start_backend(tasks: &mut JoinSet<()>) -> (u16, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let requests = Arc::new(Mutex::new(Vec::new()));
@@ -36,29 +36,33 @@ async fn backend(tasks: &mut JoinSet<()>) -> (u16, Arc<Mutex<Vec<String>>>) {
 #[tokio::test]
 async fn proxies_only_allowed_paths_to_configured_backend() {
     let mut tasks = JoinSet::new();
-    let (port, requests) = backend(&mut tasks).await;
-    let cluster = Cluster::with(&format!(
+    let (port, requests) = start_backend(&mut tasks).await;
+    let cluster = Cluster::with_config(&format!(
         "ui_config {{ enabled = true metrics_provider = \"prometheus\" metrics_proxy {{
             base_url = \"http://127.0.0.1:{port}\"
             add_headers = [{{ name = \"authorization\" value = \"Bearer backend\" }}] }} }}"
     ))
     .await;
-    let proxied = cluster.get(&format!("{PROXY}/api/v1/query?query=up%7B%7D&token=mine")).await;
+    let proxied =
+        cluster.get(&format!("{PROXY_PATH}/api/v1/query?query=up%7B%7D&token=mine")).await;
     assert_eq!((proxied.status, &*proxied.body, &*proxied.headers["x-own"]), (200, "{}", "1"));
     let request = requests.lock().unwrap().pop().unwrap();
     assert!(request.starts_with("GET /api/v1/query?query=up%7B%7D HTTP/1.1\r\n"), "{request}");
     assert!(request.contains("authorization: Bearer backend\r\n"), "{request}");
     for (path, status) in [("/api/v1/admin", 403), ("/api/v1/query%2F..%2Fadmin", 400)] {
-        assert_eq!(cluster.get(&format!("{PROXY}{path}")).await.status, status, "{path}");
+        assert_eq!(cluster.get(&format!("{PROXY_PATH}{path}")).await.status, status, "{path}");
     }
     assert!(requests.lock().unwrap().is_empty());
 }
 
 #[tokio::test]
 async fn returns_404_when_proxy_or_ui_is_disabled() {
-    let cluster = Cluster::with("").await;
-    let disabled = cluster.get(&format!("{PROXY}/x")).await;
-    assert_eq!(disabled.error(), (404, "Metrics proxy is not enabled"));
-    let cluster = Cluster::with("ui_config { enabled = false }").await;
-    assert_eq!(cluster.get(&format!("{PROXY}/x")).await.error(), (404, "UI is not enabled"));
+    let cluster = Cluster::with_config("").await;
+    let disabled = cluster.get(&format!("{PROXY_PATH}/x")).await;
+    assert_eq!(disabled.status_and_body(), (404, "Metrics proxy is not enabled"));
+    let cluster = Cluster::with_config("ui_config { enabled = false }").await;
+    assert_eq!(
+        cluster.get(&format!("{PROXY_PATH}/x")).await.status_and_body(),
+        (404, "UI is not enabled")
+    );
 }

@@ -10,10 +10,10 @@ use model::connect::CaSettings;
 use serde_json::{Value, json};
 use tracing::Level;
 
-use crate::{cluster::Cluster, peers::peered};
+use crate::{cluster::Cluster, peers::start_peered_clusters};
 
 /// Returns the rows of `list` with this metric name.
-fn named(metrics: &Value, list: &str, name: &str) -> Vec<Value> {
+fn metrics_named(metrics: &Value, list: &str, name: &str) -> Vec<Value> {
     let rows = metrics[list].as_array().unwrap().iter();
     rows.filter(|row| row["Name"] == name).cloned().collect()
 }
@@ -21,13 +21,13 @@ fn named(metrics: &Value, list: &str, name: &str) -> Vec<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_count_requests_commands_and_rows() {
     let settings = "telemetry { prometheus_retention_time = \"60s\" disable_hostname = true }";
-    let cluster = Cluster::with(settings).await;
+    let cluster = Cluster::with_config(settings).await;
     cluster.put("/v1/kv/a", "1").await;
     let is_put = |row: &Value| row["Labels"] == json!({"method": "PUT", "path": "v1_kv_"});
     // Samples are reported until the next 10-second interval ends.
     let path = "/v1/agent/metrics";
     let metrics = cluster.eventually(path, |response| {
-        named(&response.json(), "Samples", "consul.api.http").iter().any(is_put)
+        metrics_named(&response.json(), "Samples", "consul.api.http").iter().any(is_put)
     });
     let metrics = metrics.await.json();
     for (list, name) in [
@@ -36,9 +36,12 @@ async fn metrics_count_requests_commands_and_rows() {
         ("Samples", "consul.raft.commitTime"),
         ("Samples", "consul.kvs.apply"),
     ] {
-        assert!(named(&metrics, list, name)[0]["Count"].as_u64() > Some(0), "{name}: {metrics}");
+        assert!(
+            metrics_named(&metrics, list, name)[0]["Count"].as_u64() > Some(0),
+            "{name}: {metrics}"
+        );
     }
-    let gauge = |name: &str| named(&metrics, "Gauges", name)[0].clone();
+    let gauge = |name: &str| metrics_named(&metrics, "Gauges", name)[0].clone();
     let keys = gauge("consul.state.kv_entries");
     assert_eq!((&keys["Value"], &keys["Labels"]["datacenter"]), (&1.into(), &"dc1".into()));
     assert_eq!(gauge("consul.autopilot.healthy")["Value"], 1);
@@ -48,7 +51,7 @@ async fn metrics_count_requests_commands_and_rows() {
     assert!(text.body.contains("\nconsul_kvs_apply_count 1\n"), "{text:?}");
     cluster.agent.shutdown().await;
 
-    let cluster = Cluster::with("telemetry { prefix_filter = [\"-consul.api\"] }").await;
+    let cluster = Cluster::with_config("telemetry { prefix_filter = [\"-consul.api\"] }").await;
     let response = cluster.get("/v1/agent/metrics?format=prometheus").await;
     assert_eq!((response.status, &*response.body), (200, ""));
     let reason = &response.headers["x-consul-reason"];
@@ -63,7 +66,7 @@ async fn metrics_count_requests_commands_and_rows() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_report_unhealthy_peering() {
-    let (alpha, beta) = peered().await;
+    let (alpha, beta) = start_peered_clusters().await;
     let gauge = |metrics: &Value, name: &str| {
         let all = metrics["Gauges"].as_array().unwrap().iter();
         let suffix = format!(".peering.{name}");
@@ -87,11 +90,11 @@ async fn metrics_report_unhealthy_peering() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn monitor_streams_log_until_shutdown() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let feed = LogFeed::default();
     cluster.agent.set_log_feed(feed.clone());
     assert_eq!(
-        cluster.get("/v1/agent/monitor?loglevel=loud").await.error(),
+        cluster.get("/v1/agent/monitor?loglevel=loud").await.status_and_body(),
         (400, "Unknown log level: loud")
     );
     let request = Request::get("/v1/agent/monitor?loglevel=warn");
@@ -121,7 +124,7 @@ fn custom_root_config(without_cross_signing: Option<bool>) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_and_updates_ca_configuration() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let response = cluster.get("/v1/connect/ca/configuration").await;
     assert!(!response.headers.contains_key("x-consul-index"), "{response:?}");
     let json = response.json();
@@ -156,7 +159,9 @@ async fn reads_and_updates_ca_configuration() {
     assert_eq!(configuration["CreateIndex"], json["CreateIndex"]);
 
     let nothing_to_keep = r#"{"Provider": "consul", "Config": {"PrivateKey": "(kept)"}}"#;
-    assert!(set(nothing_to_keep).await.body.ends_with("but the CA has no user-provided key to keep"));
+    assert!(
+        set(nothing_to_keep).await.body.ends_with("but the CA has no user-provided key to keep")
+    );
     let custom = set(&custom_root_config(None)).await;
     assert_eq!(custom.status, 200, "{custom:?}");
     let third = roots().await;
@@ -202,13 +207,13 @@ async fn reads_and_updates_ca_configuration() {
     assert_eq!(roots().await, second);
     let register = r#"{"Node": "n", "Address": "10.0.0.1", "ID": "no-uuid"}"#;
     let rejected = cluster.put("/v1/catalog/register", register).await;
-    assert_eq!(rejected.error(), (500, "Bad node ID: uuid string is wrong length"));
+    assert_eq!(rejected.status_and_body(), (500, "Bad node ID: uuid string is wrong length"));
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn usage_counts_instances_by_mesh_kind() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     for (id, service, extra_fields) in [
         ("redis1", "redis", "{}"),
         ("redis2", "redis", "{}"),

@@ -4,46 +4,55 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 
-const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
+const AUTOPILOT_CONFIG_PATH: &str = "/v1/operator/autopilot/configuration";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn autopilot_config_starts_from_agent_config_and_supports_cas() {
     let cluster =
-        Cluster::with("autopilot { min_quorum = 3 last_contact_threshold = \"1s\" }").await;
-    let first = cluster.eventually(CONFIGURATION, |response| response.status == 200).await.json();
+        Cluster::with_config("autopilot { min_quorum = 3 last_contact_threshold = \"1s\" }").await;
+    let first =
+        cluster.eventually(AUTOPILOT_CONFIG_PATH, |response| response.status == 200).await.json();
     assert_eq!((&first["MinQuorum"], &first["LastContactThreshold"]), (&3.into(), &"1s".into()));
     assert_eq!(first["CleanupDeadServers"], true);
     let index = first["ModifyIndex"].as_u64().unwrap();
 
-    let stale = cluster.put(&format!("{CONFIGURATION}?cas={}", index - 1), "{}").await;
+    let stale = cluster.put(&format!("{AUTOPILOT_CONFIG_PATH}?cas={}", index - 1), "{}").await;
     assert_eq!(stale.json(), json!(false));
-    let current = format!("{CONFIGURATION}?cas={index}");
+    let current = format!("{AUTOPILOT_CONFIG_PATH}?cas={index}");
     let changed = cluster.put(&current, r#"{"MaxTrailingLogs": 500, "ModifyIndex": 1}"#).await;
     assert_eq!(changed.json(), json!(true));
-    let second = cluster.get(CONFIGURATION).await.json();
+    let second = cluster.get(AUTOPILOT_CONFIG_PATH).await.json();
     // Omitted fields reset to their defaults.
     assert_eq!((&second["MaxTrailingLogs"], &second["MinQuorum"]), (&500.into(), &0.into()));
     assert_eq!(second["CreateIndex"], first["CreateIndex"]);
 
     for (path, body, text) in [
-        (format!("{CONFIGURATION}?cas=x"), "{}", "Error parsing cas value: strconv.ParseUint"),
         (
-            CONFIGURATION.to_owned(),
+            format!("{AUTOPILOT_CONFIG_PATH}?cas=x"),
+            "{}",
+            "Error parsing cas value: strconv.ParseUint",
+        ),
+        (
+            AUTOPILOT_CONFIG_PATH.to_owned(),
             r#"{"LastContactThreshold": "soon"}"#,
             "Error parsing autopilot config: ",
         ),
-        (CONFIGURATION.to_owned(), r#"{"MinQorum": 1}"#, "Error parsing autopilot config: "),
+        (
+            AUTOPILOT_CONFIG_PATH.to_owned(),
+            r#"{"MinQorum": 1}"#,
+            "Error parsing autopilot config: ",
+        ),
     ] {
         let rejected = cluster.put(&path, body).await;
         assert!(rejected.status == 400 && rejected.body.starts_with(text), "{rejected:?}");
     }
-    assert_eq!(cluster.get(CONFIGURATION).await.json(), second);
+    assert_eq!(cluster.get(AUTOPILOT_CONFIG_PATH).await.json(), second);
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_server_is_healthy_and_cannot_be_removed() {
-    let cluster = Cluster::with("node_name = \"s1\"").await;
+    let cluster = Cluster::with_config("node_name = \"s1\"").await;
     let health = cluster.get("/v1/operator/autopilot/health").await;
     let server = &health.json()["Servers"][0];
     assert_eq!((health.status, &health.json()["Healthy"]), (200, &true.into()));
@@ -79,18 +88,18 @@ async fn keyring_operations_apply_to_lan_and_wan() {
     const PATH: &str = "/v1/operator/keyring";
     const OLD: &str = "d8wu8CSUrqgtjVsvcBPmhQ==";
     const NEW: &str = "qxycTi/SsePj/TZzCBmNXw==";
-    let cluster = Cluster::with(&format!("encrypt = \"{OLD}\" node_name = \"s1\"")).await;
+    let cluster = Cluster::with_config(&format!("encrypt = \"{OLD}\" node_name = \"s1\"")).await;
     let change = async |method: &str, key: &str| {
         cluster.call(method, PATH, &json!({"Key": key}).to_string()).await
     };
-    assert_eq!(change("POST", NEW).await.error(), (200, ""));
+    assert_eq!(change("POST", NEW).await.status_and_body(), (200, ""));
     let rejected = change("DELETE", OLD).await;
     let primary = "Removing the primary key is not allowed";
     let expected = format!(
         "4 errors occurred:\n\t* WAN error: 1/1 nodes reported failure\n\t* s1.dc1: {primary}\n\
          \t* dc1 (LAN) error: 1/1 nodes reported failure\n\t* s1: {primary}\n\n"
     );
-    assert_eq!(rejected.error(), (500, &*expected));
+    assert_eq!(rejected.status_and_body(), (500, &*expected));
     assert_eq!(change("PUT", NEW).await.status, 200);
     let listed = cluster.get(PATH).await.json();
     let pool = |wan: bool| {
@@ -107,10 +116,10 @@ async fn keyring_operations_apply_to_lan_and_wan() {
     assert!(short.body.contains("WAN error: illegal base64 data at input byte 4"), "{short:?}");
     let relays = cluster.get(&format!("{PATH}?relay-factor=9")).await;
     let range = "Invalid relay-factor: Relay factor must be in range: [0, 5]";
-    assert_eq!(relays.error(), (400, range));
+    assert_eq!(relays.status_and_body(), (400, range));
     cluster.agent.shutdown().await;
 
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let none = cluster.get(PATH).await;
     assert!(none.body.contains("Keyring is empty (encryption not enabled)"), "{none:?}");
     cluster.agent.shutdown().await;
@@ -118,13 +127,14 @@ async fn keyring_operations_apply_to_lan_and_wan() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_applies_autopilot_config_from_consul_snapshot() {
-    let cluster = Cluster::with("autopilot { min_quorum = 3 }").await;
-    let before = cluster.eventually(CONFIGURATION, |response| response.status == 200).await.json();
+    let cluster = Cluster::with_config("autopilot { min_quorum = 3 }").await;
+    let before =
+        cluster.eventually(AUTOPILOT_CONFIG_PATH, |response| response.status == 200).await.json();
     let archive = include_bytes!("../../../../pure/state/tests/archives/1.22-accepts.snap");
     let request = http::Request::put("/v1/snapshot").body(archive.to_vec().into()).unwrap();
     let restored = cluster.send(request).await;
     assert_eq!(restored.status, 200, "{restored:?}");
-    let after = cluster.get(CONFIGURATION).await.json();
+    let after = cluster.get(AUTOPILOT_CONFIG_PATH).await.json();
     // Consul snapshots carry their own autopilot settings, which take effect.
     assert_eq!((&before["MinQuorum"], &after["MinQuorum"]), (&3.into(), &0.into()));
     assert_eq!(after["LastContactThreshold"], "200ms");

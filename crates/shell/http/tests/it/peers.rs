@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 
 /// Starts two peered clusters: `beta` imports `web` from `alpha`, under the peer name `east`.
-pub(crate) async fn peered() -> (Cluster, Cluster) {
-    let (alpha, beta) = (Cluster::recorded("alpha").await, Cluster::recorded("beta").await);
+pub(crate) async fn start_peered_clusters() -> (Cluster, Cluster) {
+    let (alpha, beta) =
+        (Cluster::start_recorded("alpha").await, Cluster::start_recorded("beta").await);
     let service =
         r#"{"Name":"web","Port":80,"Tags":["t"],"Check":{"TTL":"10m","Status":"passing"}}"#;
     assert_eq!(alpha.put("/v1/agent/service/register", service).await.status, 200);
@@ -25,7 +26,7 @@ pub(crate) async fn peered() -> (Cluster, Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_reads_honor_peer_parameter() {
-    let (alpha, beta) = peered().await;
+    let (alpha, beta) = start_peered_clusters().await;
     // The freshness proof arrives shortly after the rows.
     let peer_health_path = "/v1/health/service/?peer=east";
     beta.eventually(peer_health_path, |response| {
@@ -37,7 +38,7 @@ async fn all_reads_honor_peer_parameter() {
     assert_eq!(all.headers["x-consul-peer-state"], "ACTIVE");
     assert!(all.headers["x-consul-peer-age-ms"].parse::<u64>().unwrap() < 60_000);
     let none = beta.get("/v1/health/service/?peer=nobody").await;
-    assert_eq!(none.error(), (404, "Peering not found for \"nobody\""));
+    assert_eq!(none.status_and_body(), (404, "Peering not found for \"nobody\""));
     let tagged = beta.get("/v1/health/service/?peer=east&tag=none").await;
     assert_eq!(tagged.json(), json!([]));
 
@@ -78,7 +79,7 @@ async fn all_reads_honor_peer_parameter() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn endpoints_fail_when_peering_is_disabled() {
-    let cluster = Cluster::with("peering { enabled = false }").await;
+    let cluster = Cluster::with_config("peering { enabled = false }").await;
     for (method, path, body) in [
         ("GET", "/v1/peerings", ""),
         ("GET", "/v1/peering/a", ""),
@@ -97,7 +98,7 @@ async fn endpoints_fail_when_peering_is_disabled() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_when_token_address_has_no_listener() {
-    let acceptor = Cluster::with("advertise_addr = \"198.51.100.7\"").await;
+    let acceptor = Cluster::with_config("advertise_addr = \"198.51.100.7\"").await;
     let request = r#"{"PeerName":"west"}"#;
     let response = acceptor.call("POST", "/v1/peering/token", request).await;
     assert_eq!(response.status, 200, "{response:?}");
@@ -114,14 +115,14 @@ async fn warns_when_token_address_has_no_listener() {
     assert_eq!((response.status, response.headers.get("x-consul-warning")), (200, None));
 
     let wildcard_bound =
-        Cluster::with("advertise_addr = \"198.51.100.7\" client_addr = \"0.0.0.0\"").await;
+        Cluster::with_config("advertise_addr = \"198.51.100.7\" client_addr = \"0.0.0.0\"").await;
     let response = wildcard_bound.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
     assert_eq!((response.status, response.headers.get("x-consul-warning")), (200, None));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_on_export_of_unknown_service_or_peer() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     assert_eq!(cluster.put("/v1/agent/service/register", r#"{"Name":"web"}"#).await.status, 200);
     assert_eq!(
         cluster.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await.status,
@@ -147,12 +148,14 @@ async fn warns_on_export_of_unknown_service_or_peer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejects_external_address_without_port() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let request = r#"{"PeerName":"west","ServerExternalAddresses":["lb.example.com"]}"#;
     let response = cluster.call("POST", "/v1/peering/token", request).await;
     assert_eq!(response.status, 500, "{response:?}");
     assert!(
-        response.body.starts_with("\"lb.example.com\" in ServerExternalAddresses is not a host:port")
+        response
+            .body
+            .starts_with("\"lb.example.com\" in ServerExternalAddresses is not a host:port")
     );
     assert_eq!(cluster.get("/v1/peerings").await.json(), json!([]));
     cluster.agent.shutdown().await;
@@ -161,7 +164,7 @@ async fn rejects_external_address_without_port() {
 /// `curl -f` on this path serves as a health check of the peering.
 #[tokio::test(flavor = "multi_thread")]
 async fn health_without_service_name_reports_peering_status() {
-    let (alpha, beta) = peered().await;
+    let (alpha, beta) = start_peered_clusters().await;
     let check = "/v1/health/service/?peer=east";
     assert_eq!(beta.get(check).await.status, 200);
     alpha.agent.shutdown().await;
@@ -177,7 +180,7 @@ async fn health_without_service_name_reports_peering_status() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_peerings_with_trailing_slash_and_across_partitions() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     assert_eq!(cluster.put("/v1/partition", r#"{"Name":"team"}"#).await.status, 200);
     for partition in ["default", "team"] {
         // `Peer` is an alias for `PeerName`.
@@ -209,7 +212,8 @@ async fn lists_peerings_with_trailing_slash_and_across_partitions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn token_lists_plaintext_port_last_if_reachable() {
     for (settings, ports) in [("", 1), ("client_addr = \"0.0.0.0\"", 2)] {
-        let cluster = Cluster::with(&format!("advertise_addr = \"198.51.100.7\" {settings}")).await;
+        let cluster =
+            Cluster::with_config(&format!("advertise_addr = \"198.51.100.7\" {settings}")).await;
         let response = cluster.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
         let token = response.json()["PeeringToken"].as_str().unwrap().to_owned();
         let token = model::PeeringToken::decode(&token).unwrap();
@@ -225,7 +229,7 @@ async fn token_lists_plaintext_port_last_if_reachable() {
 #[tokio::test(flavor = "multi_thread")]
 async fn wan_address_appears_in_token_and_catalog() {
     let settings = "advertise_addr_wan = \"198.51.100.7\" advertise_addr_ipv6 = \"2001:db8::7\"";
-    let cluster = Cluster::with(settings).await;
+    let cluster = Cluster::with_config(settings).await;
     let response = cluster.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
     let token = response.json()["PeeringToken"].as_str().unwrap().to_owned();
     let port = cluster.agent.config().ports.grpc_tls.unwrap();
@@ -242,7 +246,8 @@ async fn wan_address_appears_in_token_and_catalog() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_on_loopback_token_and_rejects_self_dial() {
-    let (dialer, acceptor) = (Cluster::recorded("alpha").await, Cluster::recorded("beta").await);
+    let (dialer, acceptor) =
+        (Cluster::start_recorded("alpha").await, Cluster::start_recorded("beta").await);
     let response = acceptor.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
     let warning = &response.headers["x-consul-warning"];
     assert!(warning.contains("which no other machine can reach"), "{warning}");

@@ -13,25 +13,25 @@ mod table;
 use std::{collections::BTreeMap, time::SystemTime};
 
 use agent::LogFeed;
-use cluster::{DenyCluster, MANAGEMENT};
+use cluster::{DenyCluster, MANAGEMENT_TOKEN};
 use http_body_util::BodyExt;
 use log_lines::Line;
 use model::Scope;
 use product_tests::poll::WAIT_TIMEOUT;
 use serde_json::json;
 use state::query;
-use table::{Row, rows};
+use table::{Row, parse_rows};
 use tokio::time::timeout;
 
-const TABLE: &str = include_str!("../data/rights.txt");
+const PERMISSION_TABLE: &str = include_str!("../data/rights.txt");
 
 /// Names from the table's fixtures that must never be visible to a token without permissions in
 /// their partition.
-const HIDDEN: [&str; 6] =
+const HIDDEN_NAMES: [&str; 6] =
     ["\"n2\"", "\"db-1\"", "\"api-1\"", "app/a", "web-ttl", "web-sidecar-proxy"];
 
 /// Classifies a response using the table's outcome names.
-fn outcome(response: &crate::cluster::TestResponse) -> String {
+fn classify_response(response: &crate::cluster::TestResponse) -> String {
     let lacks = |text: &str| {
         let (_, permission) = text.split_once(" lacks permission ")?;
         Some(permission.split(". The anonymous token").next()?.to_owned())
@@ -60,27 +60,27 @@ async fn every_request_requires_same_permission_as_consul() {
     let mut fixture = DenyCluster::start().await;
     fixture.create_tokens().await;
     let mut mismatches = Vec::new();
-    for (number, row) in rows(TABLE).into_iter().enumerate() {
+    for (number, row) in parse_rows(PERMISSION_TABLE).into_iter().enumerate() {
         let Row { request, setup, expected } = &row;
         if expected.is_empty() {
-            let response = fixture.send_row(request, number, Some(MANAGEMENT)).await;
+            let response = fixture.send_row(request, number, Some(MANAGEMENT_TOKEN)).await;
             assert!(response.status == 200, "{request:?}: {response:?}");
             continue;
         }
         let mut seen: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-        for (turn, name) in fixture.names().enumerate() {
+        for (turn, name) in fixture.token_names().enumerate() {
             let want = row.outcome_for(name);
             if let Some(setup) = setup {
-                fixture.send_row(setup, number, Some(MANAGEMENT)).await;
+                fixture.send_row(setup, number, Some(MANAGEMENT_TOKEN)).await;
             }
             let response =
                 fixture.send_row(request, number * 1_000 + turn, fixture.secret(name)).await;
             let is_unprivileged = name == "nobody" || name.starts_with("wrong-partition");
             let shows = |word: &&str| response.status == 200 && response.body.contains(word);
-            if let Some(word) = HIDDEN.into_iter().find(shows).filter(|_| is_unprivileged) {
+            if let Some(word) = HIDDEN_NAMES.into_iter().find(shows).filter(|_| is_unprivileged) {
                 seen.entry(format!("shows {word}")).or_default().push(name);
             }
-            let actual = outcome(&response);
+            let actual = classify_response(&response);
             if actual != want {
                 seen.entry(format!("{actual} instead of {want}")).or_default().push(name);
             }
@@ -110,7 +110,7 @@ async fn blocking_query(
     let change = async {
         // A round trip of another request ensures that the blocking query is registered.
         fixture.call("GET", "/v1/status/leader", String::new(), None).await;
-        fixture.call("PUT", "/v1/kv/elsewhere", "x".into(), Some(MANAGEMENT)).await;
+        fixture.call("PUT", "/v1/kv/elsewhere", "x".into(), Some(MANAGEMENT_TOKEN)).await;
     };
     let read = fixture.call("GET", &path, String::new(), Some(secret));
     tokio::join!(read, change).0
@@ -120,23 +120,30 @@ async fn blocking_query(
 #[tokio::test(flavor = "multi_thread")]
 async fn permission_change_wakes_blocking_queries() {
     let fixture = DenyCluster::start().await;
-    fixture.call("PUT", "/v1/kv/a/1", "x".into(), Some(MANAGEMENT)).await;
+    fixture.call("PUT", "/v1/kv/a/1", "x".into(), Some(MANAGEMENT_TOKEN)).await;
     let reads = "key_prefix \"\" { policy = \"read\" }";
     for (name, change) in [("emptied", ""), ("deleted", "delete")] {
-        let secret = fixture.token(name, reads, json!({})).await;
+        let secret = fixture.create_token(name, reads, json!({})).await;
         let policy = fixture
-            .call("GET", &format!("/v1/acl/policy/name/{name}"), String::new(), Some(MANAGEMENT))
+            .call(
+                "GET",
+                &format!("/v1/acl/policy/name/{name}"),
+                String::new(),
+                Some(MANAGEMENT_TOKEN),
+            )
             .await;
         let id = policy.json()["ID"].as_str().unwrap().to_owned();
-        let own_path = fixture.token_path(&secret).await;
+        let token_path = fixture.token_path(&secret).await;
         let change = async {
             match change {
                 "" => {
                     let body = json!({"Name": name, "Rules": ""}).to_string();
                     let path = format!("/v1/acl/policy/{id}");
-                    fixture.call("PUT", &path, body, Some(MANAGEMENT)).await
+                    fixture.call("PUT", &path, body, Some(MANAGEMENT_TOKEN)).await
                 }
-                _ => fixture.call("DELETE", &own_path, String::new(), Some(MANAGEMENT)).await,
+                _ => {
+                    fixture.call("DELETE", &token_path, String::new(), Some(MANAGEMENT_TOKEN)).await
+                }
             }
         };
         let (list, one, changed) = tokio::join!(
@@ -147,7 +154,7 @@ async fn permission_change_wakes_blocking_queries() {
         assert_eq!(changed.status, 200, "{changed:?}");
         assert_eq!(one.status, 403, "{name}: {one:?}");
         let expected = if name == "emptied" { "cut" } else { "unknown" };
-        assert_eq!(outcome(&list), expected, "{name}: {list:?}");
+        assert_eq!(classify_response(&list), expected, "{name}: {list:?}");
     }
     fixture.agent.shutdown().await;
 }
@@ -157,10 +164,10 @@ async fn permission_change_wakes_blocking_queries() {
 async fn permission_change_wakes_service_plan_and_leaf_queries() {
     let fixture = DenyCluster::start().await;
     let web = json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}).to_string();
-    fixture.call("PUT", "/v1/agent/service/register", web, Some(MANAGEMENT)).await;
+    fixture.call("PUT", "/v1/agent/service/register", web, Some(MANAGEMENT_TOKEN)).await;
     let identity = json!({"ServiceIdentities": [{"ServiceName": "web"}]});
-    let secret = fixture.token("web", "", identity).await;
-    let own_path = fixture.token_path(&secret).await;
+    let secret = fixture.create_token("web", "", identity).await;
+    let token_path = fixture.token_path(&secret).await;
     let mut paths = Vec::new();
     for (path, param, header) in [
         ("/v1/agent/service/web", "hash", "x-consul-contenthash"),
@@ -180,7 +187,7 @@ async fn permission_change_wakes_service_plan_and_leaf_queries() {
     let change = async {
         // A round trip of another request ensures that the blocking queries are registered.
         fixture.call("GET", "/v1/status/leader", String::new(), None).await;
-        fixture.call("PUT", &own_path, "{}".to_owned(), Some(MANAGEMENT)).await
+        fixture.call("PUT", &token_path, "{}".to_owned(), Some(MANAGEMENT_TOKEN)).await
     };
     let (service, plan, leaf, changed) =
         tokio::join!(wait(&paths[0]), wait(&paths[1]), wait(&paths[2]), change);
@@ -195,11 +202,12 @@ async fn monitor_stream_ends_when_permission_is_revoked() {
     let feed = LogFeed::default();
     fixture.agent.set_log_feed(feed.clone());
     let rules = "agent_prefix \"\" { policy = \"read\" }";
-    let secret = fixture.token("follows", rules, json!({})).await;
-    let own_path = fixture.token_path(&secret).await;
-    let mut log = fixture.open("/v1/agent/monitor", &secret).await;
+    let secret = fixture.create_token("follows", rules, json!({})).await;
+    let token_path = fixture.token_path(&secret).await;
+    let mut log = fixture.open_stream("/v1/agent/monitor", &secret).await;
     let put = async |change: serde_json::Value| {
-        let put = fixture.call("PUT", &own_path, change.to_string(), Some(MANAGEMENT)).await;
+        let put =
+            fixture.call("PUT", &token_path, change.to_string(), Some(MANAGEMENT_TOKEN)).await;
         assert_eq!(put.status, 200, "{put:?}");
     };
     // The stream survives a token update that keeps the permission.
@@ -218,7 +226,7 @@ async fn monitor_stream_ends_when_permission_is_revoked() {
 async fn namespace_tokens_can_read_their_namespace() {
     let fixture = DenyCluster::start().await;
     let put = async |path: &str, body: serde_json::Value| {
-        let response = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT)).await;
+        let response = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT_TOKEN)).await;
         assert_eq!(response.status, 200, "{path}: {response:?}");
         response.json()
     };
@@ -246,7 +254,7 @@ async fn namespace_tokens_can_read_their_namespace() {
         assert_eq!(shared.status, 200, "{links}: {shared:?}");
     }
     let node = json!({"NodeIdentities": [{"NodeName": "n2", "Datacenter": "dc1"}]}).to_string();
-    let rejected = fixture.call("PUT", "/v1/acl/token?ns=team", node, Some(MANAGEMENT)).await;
+    let rejected = fixture.call("PUT", "/v1/acl/token?ns=team", node, Some(MANAGEMENT_TOKEN)).await;
     assert!(rejected.body.contains("in the default namespace"), "{rejected:?}");
     fixture.agent.shutdown().await;
 }
@@ -255,16 +263,16 @@ async fn namespace_tokens_can_read_their_namespace() {
 async fn namespace_role_defaults_apply_to_its_tokens() {
     let fixture = DenyCluster::start().await;
     let put = async |path: &str, body: serde_json::Value| {
-        let response = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT)).await;
+        let response = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT_TOKEN)).await;
         assert_eq!(response.status, 200, "{path}: {response:?}");
         response.json()
     };
     put("/v1/namespace", json!({"Name": "team"})).await;
-    let own_path = "key \"own\" { policy = \"read\" }";
+    let own_rules = "key \"own\" { policy = \"read\" }";
     let shared = "namespace \"team\" { key \"shared\" { policy = \"read\" } }";
     // One role is in the namespace; the other is in `default`, whose policies can cover any
     // namespace.
-    for (ns_query, name, rules) in [("?ns=team", "own", own_path), ("", "shared", shared)] {
+    for (ns_query, name, rules) in [("?ns=team", "own", own_rules), ("", "shared", shared)] {
         put(&format!("/v1/acl/policy{ns_query}"), json!({"Name": name, "Rules": rules})).await;
         let role = json!({"Name": name, "Policies": [{"Name": name}]});
         put(&format!("/v1/acl/role{ns_query}"), role).await;
@@ -298,18 +306,18 @@ async fn anonymous_secret_is_equivalent_to_no_token() {
     let fixture = DenyCluster::start().await;
     for secret in [Some("anonymous"), None] {
         let response = fixture.call("GET", "/v1/catalog/nodes", String::new(), secret).await;
-        assert_eq!(outcome(&response), "ok", "{response:?}");
+        assert_eq!(classify_response(&response), "ok", "{response:?}");
     }
-    let own_path =
+    let self_token =
         fixture.call("GET", "/v1/acl/token/self", String::new(), Some("anonymous")).await;
-    assert_eq!(own_path.json()["Description"], "Anonymous Token");
+    assert_eq!(self_token.json()["Description"], "Anonymous Token");
 
     // Policies of the anonymous token apply to all requests without a token, including DNS.
     let lookups = json!({"Name": "lookups", "Rules": "node_prefix \"\" { policy = \"read\" }"});
-    let token = format!("/v1/acl/token/{}", own_path.json()["AccessorID"].as_str().unwrap());
+    let token = format!("/v1/acl/token/{}", self_token.json()["AccessorID"].as_str().unwrap());
     let links = json!({"Policies": [{"Name": "lookups"}]});
     for (path, body) in [("/v1/acl/policy", lookups), (&*token, links)] {
-        let put = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT)).await;
+        let put = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT_TOKEN)).await;
         assert_eq!(put.status, 200, "{put:?}");
     }
     for secret in [Some("anonymous"), None] {
@@ -327,12 +335,13 @@ async fn anonymous_secret_is_equivalent_to_no_token() {
 async fn filter_does_not_reveal_hidden_rows() {
     let fixture = DenyCluster::start().await;
     let node = json!({"Node": "n2", "Address": "10.0.0.2"}).to_string();
-    fixture.call("PUT", "/v1/catalog/register", node, Some(MANAGEMENT)).await;
-    let secret = fixture.token("one", "node \"alpha-node\" { policy = \"read\" }", json!({})).await;
+    fixture.call("PUT", "/v1/catalog/register", node, Some(MANAGEMENT_TOKEN)).await;
+    let secret =
+        fixture.create_token("one", "node \"alpha-node\" { policy = \"read\" }", json!({})).await;
     let query_node = async |node: &str| {
         let path = format!("/v1/catalog/nodes?filter=Node==%22{node}%22");
         let response = fixture.call("GET", &path, String::new(), Some(&secret)).await;
-        (response.json().as_array().unwrap().len(), outcome(&response))
+        (response.json().as_array().unwrap().len(), classify_response(&response))
     };
     // The filtered-by-ACLs header does not depend on the filter expression.
     assert_eq!(query_node("alpha-node").await, (1, "cut".to_owned()));
@@ -348,9 +357,10 @@ async fn intention_match_is_identical_with_and_without_cache() {
         let path =
             format!("/v1/connect/intentions/exact?source={source}&destination={destination}");
         let body = json!({"Action": "allow"}).to_string();
-        assert_eq!(fixture.call("PUT", &path, body, Some(MANAGEMENT)).await.status, 200);
+        assert_eq!(fixture.call("PUT", &path, body, Some(MANAGEMENT_TOKEN)).await.status, 200);
     }
-    let secret = fixture.token("web", "service \"web\" { policy = \"read\" }", json!({})).await;
+    let secret =
+        fixture.create_token("web", "service \"web\" { policy = \"read\" }", json!({})).await;
     for (by, other_end, want) in
         [("source", "DestinationName", ["db", "*"]), ("destination", "SourceName", ["shop", "*"])]
     {
@@ -370,10 +380,11 @@ async fn intention_match_is_identical_with_and_without_cache() {
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_without_tokens_syncs_catalog() {
     let fixture = DenyCluster::start().await;
-    let secret = fixture.token("shop", "service \"shop\" { policy = \"write\" }", json!({})).await;
+    let secret =
+        fixture.create_token("shop", "service \"shop\" { policy = \"write\" }", json!({})).await;
     let is_registered = async || {
         let path = "/v1/catalog/services";
-        fixture.call("GET", path, String::new(), Some(MANAGEMENT)).await.body.contains("shop")
+        fixture.call("GET", path, String::new(), Some(MANAGEMENT_TOKEN)).await.body.contains("shop")
     };
     let service = json!({"Name": "shop", "Port": 80}).to_string();
     let put = async |path: &str, body: &str, secret: &str| {
@@ -384,9 +395,9 @@ async fn agent_without_tokens_syncs_catalog() {
     assert!(is_registered().await);
     // Deregistration must work after the registering token was deleted.
     let path = fixture.token_path(&secret).await;
-    let deleted = fixture.call("DELETE", &path, String::new(), Some(MANAGEMENT)).await;
+    let deleted = fixture.call("DELETE", &path, String::new(), Some(MANAGEMENT_TOKEN)).await;
     assert_eq!(deleted.status, 200, "{deleted:?}");
-    put("/v1/agent/service/deregister/shop", "", MANAGEMENT).await;
+    put("/v1/agent/service/deregister/shop", "", MANAGEMENT_TOKEN).await;
     assert!(!is_registered().await);
     fixture.agent.shutdown().await;
 }

@@ -17,13 +17,13 @@ use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn serves_profiles_only_with_enable_debug() {
-    let cluster = Cluster::with("enable_debug = false").await;
+    let cluster = Cluster::with_config("enable_debug = false").await;
     for path in ["/debug/pprof/", "/debug/pprof/heap", "/debug/pprof/nothing"] {
-        assert_eq!(cluster.get(path).await.error(), (404, ""), "{path}");
+        assert_eq!(cluster.get(path).await.status_and_body(), (404, ""), "{path}");
     }
     cluster.agent.shutdown().await;
 
-    let cluster = Cluster::with("enable_debug = true").await;
+    let cluster = Cluster::with_config("enable_debug = true").await;
     let index = cluster.get("/debug/pprof/").await;
     assert!(index.status == 200 && index.body.contains("href=\"heap?debug=1\""), "{index:?}");
     assert_eq!(cluster.get("/debug/pprof/nothing").await.status, 404);
@@ -41,7 +41,7 @@ async fn serves_profiles_only_with_enable_debug() {
     for seconds in ["x", "-1", "NaN", "1e300", "3601"] {
         let rejected = cluster.get(&format!("/debug/pprof/profile?seconds={seconds}")).await;
         let text = format!("invalid ?seconds={seconds}: expected a number up to 3600");
-        assert_eq!(rejected.error(), (400, &*text));
+        assert_eq!(rejected.status_and_body(), (400, &*text));
     }
     cluster.agent.shutdown().await;
 }
@@ -62,7 +62,7 @@ async fn reload_disables_profiles() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trace_contains_threads_requests_and_logs() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let feed = LogFeed::default();
     cluster.agent.set_log_feed(feed.clone());
     let request = Request::get("/debug/pprof/trace?seconds=0.2").body(Full::default()).unwrap();

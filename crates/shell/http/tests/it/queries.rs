@@ -2,15 +2,15 @@
 
 use serde_json::{Value, json};
 
-use crate::{cluster::Cluster, peers::peered};
+use crate::{cluster::Cluster, peers::start_peered_clusters};
 
-async fn create(cluster: &Cluster, query: &Value) -> String {
+async fn create_query(cluster: &Cluster, query: &Value) -> String {
     let response = cluster.call("POST", "/v1/query", &query.to_string()).await;
     response.json()["ID"].as_str().unwrap_or_else(|| panic!("{response:?}")).to_owned()
 }
 
 /// Registers `web` on these nodes.
-async fn register(cluster: &Cluster, nodes: &[&str]) {
+async fn register_web(cluster: &Cluster, nodes: &[&str]) {
     for node in nodes {
         let row = json!({"Node": node, "Address": "10.0.0.1", "Service": {"Service": "web"},
             "Check": {"Name": "up", "ServiceID": "web", "Status": "passing"}});
@@ -20,9 +20,9 @@ async fn register(cluster: &Cluster, nodes: &[&str]) {
 
 #[tokio::test]
 async fn prepared_query_crud_and_execute() {
-    let cluster = Cluster::with("").await;
-    register(&cluster, &["n1"]).await;
-    let id = create(&cluster, &json!({"Name": "geo", "Service": {"Service": "web"}})).await;
+    let cluster = Cluster::with_config("").await;
+    register_web(&cluster, &["n1"]).await;
+    let id = create_query(&cluster, &json!({"Name": "geo", "Service": {"Service": "web"}})).await;
     let path = format!("/v1/query/{id}");
     let read = cluster.get(&path).await;
     let index = read.index();
@@ -57,7 +57,7 @@ async fn prepared_query_crud_and_execute() {
     let deleted = cluster.call("DELETE", &path, "").await;
     assert_eq!((deleted.status, &*deleted.body), (200, ""));
     for path in [&*path, "/v1/query/geo/execute", "/v1/query/geo/explain"] {
-        assert_eq!(cluster.get(path).await.error(), (404, "Query not found"));
+        assert_eq!(cluster.get(path).await.status_and_body(), (404, "Query not found"));
     }
     assert_eq!(cluster.get("/v1/query").await.json(), json!([]));
     cluster.agent.shutdown().await;
@@ -65,11 +65,11 @@ async fn prepared_query_crud_and_execute() {
 
 #[tokio::test]
 async fn rejects_invalid_queries_with_one_line_errors() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let id = "bb402b62-edb1-4e2a-ad54-bdec1d4a27c8";
     let path = format!("/v1/query/{id}");
     let missing_error = format!("Cannot modify non-existent prepared query: '{id}'");
-    let known = create(&cluster, &json!({"Name": "a", "Service": {"Service": "web"}})).await;
+    let known = create_query(&cluster, &json!({"Name": "a", "Service": {"Service": "web"}})).await;
     let known = format!("/v1/query/{known}");
     for (method, path, body, status, text) in [
         ("POST", "/v1/query", r#"{"Nam": "a"}"#, 400, "unknown field \"Nam\""),
@@ -92,10 +92,10 @@ async fn rejects_invalid_queries_with_one_line_errors() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn query_fails_over_to_peer_and_reports_its_state() {
-    let (alpha, beta) = peered().await;
+    let (alpha, beta) = start_peered_clusters().await;
     let targets = json!([{"Datacenter": "dc9"}, {"Peer": "east"}]);
     let service = json!({"Service": "web", "Failover": {"Targets": targets}});
-    create(&beta, &json!({"Name": "web", "Service": service})).await;
+    create_query(&beta, &json!({"Name": "web", "Service": service})).await;
     let response = beta.get("/v1/query/web/execute").await;
     let found = response.json();
     assert_eq!(found["Nodes"][0]["Node"]["Node"], "alpha-node", "{found}");
@@ -103,7 +103,7 @@ async fn query_fails_over_to_peer_and_reports_its_state() {
     assert_eq!(fields, [&json!("east"), &json!(""), &json!(1)]);
     assert_eq!(response.headers["x-consul-peer-state"], "ACTIVE");
     // Local instances take precedence over failover targets.
-    register(&beta, &["n1"]).await;
+    register_web(&beta, &["n1"]).await;
     let found = beta.get("/v1/query/web/execute").await.json();
     assert_eq!(
         (&found["Nodes"][0]["Node"]["Node"], &found["PeerName"]),
@@ -124,8 +124,8 @@ async fn set_coordinate(cluster: &Cluster, node: &str, position: f64) {
 
 #[tokio::test]
 async fn stores_coordinates_and_sorts_by_near() {
-    let cluster = Cluster::with("node_name = \"own\"").await;
-    register(&cluster, &["a", "b", "c", "unknown"]).await;
+    let cluster = Cluster::with_config("node_name = \"own\"").await;
+    register_web(&cluster, &["a", "b", "c", "unknown"]).await;
     for (node, at) in [("a", 1.0), ("b", 9.0), ("c", 2.0), ("own", 10.0), ("nobody", 1.0)] {
         set_coordinate(&cluster, node, at).await;
     }
@@ -134,7 +134,7 @@ async fn stores_coordinates_and_sorts_by_near() {
     assert_eq!(names, ["a", "b", "c", "own"]);
     let one = cluster.get("/v1/coordinate/node/A").await.json();
     assert_eq!((&one[0]["Coord"]["Vec"][0], &one[0]["Coord"]["Height"]), (&json!(1), &json!(0.5)));
-    assert_eq!(cluster.get("/v1/coordinate/node/nobody").await.error(), (404, ""));
+    assert_eq!(cluster.get("/v1/coordinate/node/nobody").await.status_and_body(), (404, ""));
     let servers = cluster.get("/v1/coordinate/datacenters").await.json();
     assert_eq!(servers[0]["Coordinates"][0]["Node"], "own");
 
@@ -164,7 +164,7 @@ async fn stores_coordinates_and_sorts_by_near() {
 
 #[tokio::test]
 async fn rejects_invalid_or_disabled_coordinates() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     for (coordinate, text) in [
         (json!({"Vec": [0]}), "incompatible coordinate"),
         (json!({"Vec": [0], "Error": "x"}), "Request decode failed: "),
@@ -174,17 +174,17 @@ async fn rejects_invalid_or_disabled_coordinates() {
         assert!(response.status >= 400 && response.body.starts_with(text), "{response:?}");
     }
     cluster.agent.shutdown().await;
-    let disabled = Cluster::with("disable_coordinates = true").await;
+    let disabled = Cluster::with_config("disable_coordinates = true").await;
     for path in ["datacenters", "nodes", "node/a"] {
         let response = disabled.get(&format!("/v1/coordinate/{path}")).await;
-        assert_eq!(response.error(), (401, "Coordinate support disabled"));
+        assert_eq!(response.status_and_body(), (401, "Coordinate support disabled"));
     }
     disabled.agent.shutdown().await;
 }
 
 #[tokio::test]
 async fn agent_publishes_its_coordinate_after_delay() {
-    let cluster = Cluster::with("node_name = \"own\"").await;
+    let cluster = Cluster::with_config("node_name = \"own\"").await;
     assert_eq!(cluster.get("/v1/coordinate/nodes").await.json(), json!([]));
     tokio::time::pause();
     tokio::time::advance(std::time::Duration::from_secs(15)).await;
@@ -198,14 +198,14 @@ async fn agent_publishes_its_coordinate_after_delay() {
 
 #[tokio::test]
 async fn queries_are_scoped_to_partition() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     assert_eq!(cluster.put("/v1/partition", r#"{"Name":"team"}"#).await.status, 200);
     let row = json!({"Node": "n", "Address": "10.0.0.1", "Service": {"Service": "web"}});
     let path = "/v1/catalog/register?partition=team";
     assert_eq!(cluster.put(path, &row.to_string()).await.body, "true");
     for (partition, nodes) in [("team", 1), ("default", 0)] {
         let query = json!({"Name": "web", "Partition": partition, "Service": {"Service": "web"}});
-        create(&cluster, &query).await;
+        create_query(&cluster, &query).await;
         let query_path = |path: &str| format!("/v1/query{path}?partition={partition}");
         let listed = cluster.get(&query_path("")).await.json();
         assert_eq!(listed.as_array().unwrap().len(), 1, "{listed}");

@@ -12,14 +12,14 @@ use state::ServiceQuery;
 
 use crate::cluster::Cluster;
 
-fn names(json: &Value, key: &str) -> Vec<String> {
+fn field_values(json: &Value, key: &str) -> Vec<String> {
     let rows = json.as_array().unwrap().iter();
     rows.map(|row| row[key].as_str().unwrap().to_owned()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kv_keys_round_trip_verbatim() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     for key in ["a/b", "a%2Fc", "a%2F%2Fd", "a/%2E%2E/e", "a/gr%C3%BCn", "100%25"] {
         let put = cluster.put(&format!("/v1/kv/{key}?flags=7"), key).await;
         assert_eq!((put.status, put.json()), (200, json!(true)), "{key}");
@@ -40,9 +40,9 @@ async fn kv_keys_round_trip_verbatim() {
     assert_eq!(cluster.get("/v1/kv/?keys").await.json(), json!(["100%"]));
 
     let missing = cluster.get("/v1/kv/").await;
-    assert_eq!(missing.error(), (400, "Missing key name"));
+    assert_eq!(missing.status_and_body(), (400, "Missing key name"));
     let conflict = cluster.put("/v1/kv/a?cas=1&acquire=x", "1").await;
-    assert_eq!(conflict.error(), (400, "Conflicting flags: acquire=x&cas=1\n"));
+    assert_eq!(conflict.status_and_body(), (400, "Conflicting flags: acquire=x&cas=1\n"));
     let lock = cluster.put("/v1/kv/a?acquire=x", "1").await;
     assert_eq!((lock.status, cluster.get("/v1/kv/a").await.status), (500, 404));
     assert_eq!(cluster.put("/v1/kv/a?cas=x", "1").await.status, 500);
@@ -51,7 +51,7 @@ async fn kv_keys_round_trip_verbatim() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redirects_unclean_kv_path_unless_key_exists() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     for (path, to) in [
         ("/v1/kv//app/name?cas=0", "/v1/kv/app/name?cas=0"),
         ("/v1/kv/a/./b//c", "/v1/kv/a/b/c"),
@@ -82,7 +82,7 @@ async fn redirects_unclean_kv_path_unless_key_exists() {
 /// Compression dominates the cost of a read, and Go clients always request it.
 #[tokio::test(flavor = "multi_thread")]
 async fn caches_compressed_response() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     for number in 0..20 {
         let service = json!({"ID": format!("web-{number}"), "Name": "web", "Port": 8000 + number});
         cluster.put("/v1/agent/service/register", &service.to_string()).await;
@@ -113,7 +113,7 @@ async fn caches_compressed_response() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocking_query_wakes_only_for_watched_key() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let first = cluster.get("/v1/kv/watched").await;
     assert_eq!((first.status, &*first.body), (404, ""));
     let path = format!("/v1/kv/watched?index={}&wait=60s", first.index());
@@ -132,7 +132,7 @@ async fn blocking_query_wakes_only_for_watched_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn catalog_register_filter_and_deregister() {
-    let cluster = Cluster::with(r#"node_name = "own""#).await;
+    let cluster = Cluster::with_config(r#"node_name = "own""#).await;
     for (node, rack, status) in [("n1", "7", "passing"), ("n2", "8", "critical")] {
         let body = json!({
             "Node": node, "Address": "10.0.0.1", "NodeMeta": {"rack": rack},
@@ -143,9 +143,12 @@ async fn catalog_register_filter_and_deregister() {
         assert_eq!((put.status, put.json()), (200, json!(true)), "{put:?}");
     }
     let get = |path: &'static str| async { cluster.get(path).await.json() };
-    assert_eq!(names(&get("/v1/catalog/nodes?node-meta=rack:7").await, "Node"), ["n1"]);
-    assert_eq!(names(&get("/v1/catalog/nodes?filter=Meta.rack!=7").await, "Node"), ["n2", "own"]);
-    assert_eq!(names(&get("/v1/catalog/service/web?tag=8").await, "Node"), ["n2"]);
+    assert_eq!(field_values(&get("/v1/catalog/nodes?node-meta=rack:7").await, "Node"), ["n1"]);
+    assert_eq!(
+        field_values(&get("/v1/catalog/nodes?filter=Meta.rack!=7").await, "Node"),
+        ["n2", "own"]
+    );
+    assert_eq!(field_values(&get("/v1/catalog/service/web?tag=8").await, "Node"), ["n2"]);
     let services = get("/v1/catalog/services?node-meta=rack:7").await;
     assert_eq!(services, json!({"web": ["7", "t"]}));
     let services = get("/v1/catalog/services?filter=ServiceName==web").await;
@@ -154,8 +157,8 @@ async fn catalog_register_filter_and_deregister() {
     assert_eq!(passing.as_array().unwrap().len(), 1);
     let filtered = get("/v1/health/service/web?filter=Checks.Status==critical").await;
     assert_eq!(filtered[0]["Node"]["Node"], "n2");
-    assert_eq!(names(&get("/v1/health/state/critical").await, "Node"), ["n2"]);
-    assert_eq!(names(&get("/v1/health/checks/web?node-meta=rack:7").await, "Node"), ["n1"]);
+    assert_eq!(field_values(&get("/v1/health/state/critical").await, "Node"), ["n2"]);
+    assert_eq!(field_values(&get("/v1/health/checks/web?node-meta=rack:7").await, "Node"), ["n1"]);
     assert_eq!(get("/v1/catalog/node/none").await, json!(null));
     let none = get("/v1/catalog/node-services/none").await;
     assert_eq!(none, json!({"Node": null, "Services": null}));
@@ -165,9 +168,9 @@ async fn catalog_register_filter_and_deregister() {
 
     let gone = cluster.put("/v1/catalog/deregister", r#"{"Node":"n1","Address":"x"}"#).await;
     assert_eq!(gone.json(), json!(true));
-    assert_eq!(names(&get("/v1/catalog/service/web").await, "Node"), ["n2"]);
+    assert_eq!(field_values(&get("/v1/catalog/service/web").await, "Node"), ["n2"]);
     let peers = cluster.put("/v1/catalog/deregister", r#"{"Node":"n2","PeerName":"east"}"#).await;
-    assert_eq!(peers.error(), (500, "cannot deregister requests with PeerName in them"));
+    assert_eq!(peers.status_and_body(), (500, "cannot deregister requests with PeerName in them"));
     cluster.agent.shutdown().await;
 }
 
@@ -189,7 +192,7 @@ fn assert_has_keys_of(consul: &Value, actual: &Value, path: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn debug_config_has_all_consul_keys_and_no_secrets() {
-    let cluster = Cluster::with(
+    let cluster = Cluster::with_config(
         r#"log_json = true retry_join = ["provider=aws secret_access_key=hunter2"]
            acl { tokens { default = "hunter2" } } service { name = "web" token = "hunter2" }"#,
     )
@@ -209,7 +212,7 @@ async fn debug_config_has_all_consul_keys_and_no_secrets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_endpoints_describe_local_agent() {
-    let cluster = Cluster::with(r#"node_name = "own""#).await;
+    let cluster = Cluster::with_config(r#"node_name = "own""#).await;
     let agent_self = cluster.get("/v1/agent/self").await.json();
     assert_eq!(agent_self["Config"]["NodeName"], "own");
     assert_eq!(agent_self["Config"]["Version"], "1.22.0");
@@ -229,13 +232,13 @@ async fn agent_endpoints_describe_local_agent() {
     assert!(pem.body.starts_with("-----BEGIN CERTIFICATE-----"), "{pem:?}");
     assert_eq!(cluster.get("/v1/agent/connect/ca/roots").await.headers["x-cache"], "HIT");
     let unknown_dc = cluster.get("/v1/catalog/nodes?dc=dc9").await;
-    assert_eq!(unknown_dc.error(), (500, "No path to datacenter"));
+    assert_eq!(unknown_dc.status_and_body(), (500, "No path to datacenter"));
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_reads_hit_after_first_and_are_never_stale() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let body = |port: u16| {
         json!({"Node": "n", "Address": "10.0.0.1", "Locality": {"Region": "r", "Zone": "z"},
                "Service": {"Service": "a", "Port": port, "Locality": {"Region": "s"}}})
@@ -269,7 +272,7 @@ async fn cached_reads_hit_after_first_and_are_never_stale() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_service_lifecycle_and_hash_blocking() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let body = r#"{"Name":"web","Port":80,"Check":{"TTL":"10m","Status":"passing"}}"#;
     assert_eq!(cluster.put("/v1/agent/service/register", body).await.status, 200);
     // A registration is immediately visible in the catalog.
@@ -328,18 +331,18 @@ async fn agent_service_lifecycle_and_hash_blocking() {
             "Unknown check ID \"none\". Ensure that the check ID is passed, not the check name.",
         ),
     ] {
-        assert_eq!(cluster.put(path, body).await.error(), (status, text), "{path}");
+        assert_eq!(cluster.put(path, body).await.status_and_body(), (status, text), "{path}");
     }
     assert_eq!(cluster.put("/v1/agent/service/deregister/web", "").await.status, 200);
     assert_eq!(cluster.get("/v1/catalog/service/web").await.json(), json!([]));
     let gone = cluster.get("/v1/agent/service/web").await;
-    assert_eq!(gone.error(), (404, "unknown service ID: web"));
+    assert_eq!(gone.status_and_body(), (404, "unknown service ID: web"));
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn config_entries_and_intentions() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let entry = json!({"Kind": "service-intentions", "Name": "db",
         "Sources": [{"Name": "web", "Action": "allow"}, {"Name": "*", "Action": "deny"}]});
     assert_eq!(cluster.put("/v1/config?cas=0", &entry.to_string()).await.json(), json!(true));
@@ -347,13 +350,13 @@ async fn config_entries_and_intentions() {
     assert_eq!(cluster.put("/v1/config?cas=0", &entry.to_string()).await.json(), json!(true));
     let other = json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "x", "Action": "deny"}]});
     assert_eq!(cluster.put("/v1/config?cas=0", &other.to_string()).await.json(), json!(false));
-    assert_eq!(names(&cluster.get("/v1/config/").await.json(), "Name"), ["db"]);
+    assert_eq!(field_values(&cluster.get("/v1/config/").await.json(), "Name"), ["db"]);
     let absent = cluster.get("/v1/config/exported-services/x").await;
     let text = r#"Config entry not found for "exported-services" / "x""#;
-    assert_eq!((absent.error(), absent.index() > 0), ((404, text), true));
+    assert_eq!((absent.status_and_body(), absent.index() > 0), ((404, text), true));
 
     let list = cluster.get("/v1/connect/intentions?filter=Action==deny").await.json();
-    assert_eq!(names(&list, "SourceName"), ["*"]);
+    assert_eq!(field_values(&list, "SourceName"), ["*"]);
     let allowed = |source| {
         let path = format!("/v1/connect/intentions/check?source={source}&destination=db");
         let cluster = &cluster;
@@ -362,11 +365,11 @@ async fn config_entries_and_intentions() {
     assert!(allowed("web").await && !allowed("api").await);
     let by = cluster.get("/v1/connect/intentions/match?by=source&name=web&name=x").await.json();
     assert_eq!(
-        (names(&by["web"], "SourceName").len(), names(&by["x"], "SourceName").len()),
+        (field_values(&by["web"], "SourceName").len(), field_values(&by["x"], "SourceName").len()),
         (2, 1)
     );
     let missing = cluster.get("/v1/connect/intentions/match").await;
-    assert_eq!(missing.error(), (500, "required query parameter 'by' not set"));
+    assert_eq!(missing.status_and_body(), (500, "required query parameter 'by' not set"));
 
     let delete = |path| cluster.call("DELETE", path, "");
     assert_eq!(delete("/v1/config/service-intentions/db?cas=1").await.json(), json!(false));
@@ -382,7 +385,7 @@ async fn bootstrap_config_entries_are_written_once() {
             "config_entries {{ bootstrap {{ kind = \"service-defaults\" name = \"web\" protocol = \"{protocol}\" }} }}"
         )
     };
-    let cluster = Cluster::with(&entry("http")).await;
+    let cluster = Cluster::with_config(&entry("http")).await;
     let path = "/v1/config/service-defaults/web";
     let written = cluster.eventually(path, |response| response.status == 200).await.json();
     assert_eq!(written["Protocol"], "http");

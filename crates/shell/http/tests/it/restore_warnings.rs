@@ -10,7 +10,7 @@ async fn restores_consul_snapshot_with_p224_root_and_non_utf8_keys() {
     // Saved from Consul 1.22 with `private_key_bits = 224`, the key `plain`, and the 120 keys
     // `caf%E9/1` to `caf%E9/120`.
     let archive = include_bytes!("../data/archives/1.22-p224-latin1.snap");
-    let cluster = Cluster::with("node_name = \"own\"").await;
+    let cluster = Cluster::with_config("node_name = \"own\"").await;
     let request = Request::put("/v1/snapshot").body(Full::from(&archive[..])).unwrap();
     let (head, body) = cluster.api.respond(request).await.into_parts();
     let body = String::from_utf8(body.collect().await.unwrap().to_bytes().into()).unwrap();

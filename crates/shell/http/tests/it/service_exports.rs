@@ -8,7 +8,7 @@ const PATH: &str = "/api/multicluster/v2/exportedservices/e1";
 
 #[tokio::test]
 async fn exported_services_resource_crud() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let data = json!({"services": ["s1"], "consumers": [{"peer": "p1"}]});
     let written = cluster.put(PATH, &json!({"data": data}).to_string()).await;
     assert_eq!((written.status, &written.json()["id"]["name"]), (200, &json!("e1")));
@@ -22,7 +22,7 @@ async fn exported_services_resource_crud() {
     assert_eq!(cluster.put(PATH, &read.to_string()).await.status, 200);
     let stale = format!("{PATH}?version={}", read["version"].as_str().unwrap());
     assert_eq!(cluster.put(&stale, &read.to_string()).await.status, 409);
-    assert_eq!(cluster.call("DELETE", PATH, "").await.error(), (204, ""));
+    assert_eq!(cluster.call("DELETE", PATH, "").await.status_and_body(), (204, ""));
     assert_eq!(cluster.get(PATH).await.status, 404);
     assert_eq!(cluster.get("/v1/config/exported-services/default").await.status, 404);
     for (path, body) in

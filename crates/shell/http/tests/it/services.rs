@@ -4,9 +4,9 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::{cluster::Cluster, peers::peered};
+use crate::{cluster::Cluster, peers::start_peered_clusters};
 
-const REGISTER: &str = "/v1/agent/service/register";
+const REGISTER_PATH: &str = "/v1/agent/service/register";
 
 async fn put(cluster: &Cluster, path: &str, body: Value) {
     let response = cluster.put(path, &body.to_string()).await;
@@ -15,10 +15,10 @@ async fn put(cluster: &Cluster, path: &str, body: Value) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn named_ports_appear_in_agent_catalog_and_peer() {
-    let (alpha, beta) = peered().await;
+    let (alpha, beta) = start_peered_clusters().await;
     let ports = json!([{"Name": "metrics", "Port": 9102, "Default": false},
         {"Name": "http", "Port": 8080, "Default": true}]);
-    put(&alpha, REGISTER, json!({"Name": "web", "Ports": ports})).await;
+    put(&alpha, REGISTER_PATH, json!({"Name": "web", "Ports": ports})).await;
     let external = json!({"Service": "db", "Ports": ports});
     put(&alpha, "/v1/catalog/register", json!({"Node": "n", "Address": "a", "Service": external}))
         .await;
@@ -45,19 +45,19 @@ async fn named_ports_appear_in_agent_catalog_and_peer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn allocates_sidecar_ports_from_configured_range() {
     let cluster =
-        Cluster::with("ports { sidecar_min_port = 30000 sidecar_max_port = 30000 }").await;
+        Cluster::with_config("ports { sidecar_min_port = 30000 sidecar_max_port = 30000 }").await;
     let service =
         |name: &str| json!({"Name": name, "Connect": {"SidecarService": {"Check": {"TTL": "1h"}}}});
-    put(&cluster, REGISTER, service("web")).await;
+    put(&cluster, REGISTER_PATH, service("web")).await;
     assert_eq!(cluster.get("/v1/agent/service/web-sidecar-proxy").await.json()["Port"], 30_000);
-    let full = cluster.put(REGISTER, &service("db").to_string()).await;
+    let full = cluster.put(REGISTER_PATH, &service("db").to_string()).await;
     assert!(full.body.contains("none left in the configured range [30000, 30000]"), "{full:?}");
     cluster.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_id_resolves_to_renamed_node() {
-    let cluster = Cluster::recorded("alpha").await;
+    let cluster = Cluster::start_recorded("alpha").await;
     let id = "ab12cd34-2222-3333-4444-555555555555";
     for name in ["old", "new"] {
         put(&cluster, "/v1/catalog/register", json!({"ID": id, "Node": name, "Address": "a"}))

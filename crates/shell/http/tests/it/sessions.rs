@@ -4,23 +4,23 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, TestResponse};
 
-async fn cluster() -> Cluster {
-    Cluster::with("node_name = \"here\"").await
+async fn start_cluster() -> Cluster {
+    Cluster::with_config("node_name = \"here\"").await
 }
 
-async fn session(cluster: &Cluster, body: &str) -> String {
+async fn create_session(cluster: &Cluster, body: &str) -> String {
     let response = cluster.put("/v1/session/create", body).await;
     response.json()["ID"].as_str().unwrap_or_else(|| panic!("{response:?}")).to_owned()
 }
 
-async fn txn(cluster: &Cluster, operations: &Value) -> TestResponse {
+async fn send_txn(cluster: &Cluster, operations: &Value) -> TestResponse {
     cluster.put("/v1/txn", &operations.to_string()).await
 }
 
 #[tokio::test]
 async fn session_create_read_renew_and_destroy() {
-    let cluster = cluster().await;
-    let id = session(&cluster, "").await;
+    let cluster = start_cluster().await;
+    let id = create_session(&cluster, "").await;
     let info = cluster.get(&format!("/v1/session/info/{id}")).await;
     let expected = json!([{
         "ID": id, "Name": "", "Node": "here", "LockDelay": 15_000_000_000_u64,
@@ -37,13 +37,13 @@ async fn session_create_read_renew_and_destroy() {
     let ended = cluster.put(&format!("/v1/session/destroy/{id}"), "").await;
     assert_eq!((ended.status, ended.body.as_str()), (200, "true"));
     let gone = cluster.put(&format!("/v1/session/renew/{id}"), "").await;
-    assert_eq!(gone.error(), (404, &*format!("Session id '{id}' not found")));
+    assert_eq!(gone.status_and_body(), (404, &*format!("Session id '{id}' not found")));
     assert_eq!(cluster.get(&format!("/v1/session/info/{id}")).await.json(), json!([]));
 }
 
 #[tokio::test]
 async fn rejects_invalid_sessions() {
-    let cluster = cluster().await;
+    let cluster = start_cluster().await;
     for (body, status, text) in [
         (r#"{"Node": "there"}"#, 500, "Missing node registration"),
         (r#"{"NodeChecks": ["no"]}"#, 500, "Missing check 'no' registration"),
@@ -54,15 +54,18 @@ async fn rejects_invalid_sessions() {
             "Invalid Session TTL '1000000000', must be between [10s=24h0m0s]",
         ),
     ] {
-        assert_eq!(cluster.put("/v1/session/create", body).await.error(), (status, text));
+        assert_eq!(cluster.put("/v1/session/create", body).await.status_and_body(), (status, text));
     }
-    assert_eq!(cluster.put("/v1/session/destroy/", "").await.error(), (400, "Missing session"));
+    assert_eq!(
+        cluster.put("/v1/session/destroy/", "").await.status_and_body(),
+        (400, "Missing session")
+    );
 }
 
 #[tokio::test]
 async fn lock_release_wakes_waiter_and_allows_acquire() {
-    let cluster = cluster().await;
-    let [one, two] = [session(&cluster, "").await, session(&cluster, "").await];
+    let cluster = start_cluster().await;
+    let [one, two] = [create_session(&cluster, "").await, create_session(&cluster, "").await];
     let lock = |verb: &str, id: &str| format!("/v1/kv/leader?{verb}={id}&flags=7");
     assert_eq!(cluster.put(&lock("acquire", &one), "one").await.body, "true");
     assert_eq!(cluster.put(&lock("acquire", &two), "two").await.body, "false");
@@ -79,19 +82,19 @@ async fn lock_release_wakes_waiter_and_allows_acquire() {
     assert_eq!((free.json()[0].get("Session"), &free.json()[0]["LockIndex"]), (None, &json!(1)));
     assert_eq!(cluster.put(&lock("acquire", &two), "two").await.body, "true");
     let unknown = cluster.put(&lock("acquire", "nobody"), "").await;
-    assert_eq!(unknown.error(), (500, "invalid session \"nobody\""));
+    assert_eq!(unknown.status_and_body(), (500, "invalid session \"nobody\""));
 }
 
 #[tokio::test]
 async fn txn_returns_results_or_errors() {
-    let cluster = cluster().await;
+    let cluster = start_cluster().await;
     let set = json!([
         {"KV": {"Verb": "set", "Key": "a", "Value": "aGk=", "Flags": 7}},
         {"Node": {"Verb": "set", "Node": {"Node": "n", "Address": "10.0.0.1"}}},
         {"Service": {"Verb": "set", "Node": "n", "Service": {"Service": "web", "Weights": {}}}},
         {"Check": {"Verb": "set", "Check": {"Node": "n", "CheckID": "up", "Status": "passing"}}},
     ]);
-    let response = txn(&cluster, &set).await;
+    let response = send_txn(&cluster, &set).await;
     let (status, body) = (response.status, response.json());
     assert_eq!((status, &body["Errors"]), (200, &Value::Null));
     assert_eq!(body["Results"][0]["KV"]["Value"], Value::Null);
@@ -99,12 +102,12 @@ async fn txn_returns_results_or_errors() {
     assert_eq!(body["Results"][2]["Service"]["ID"], json!("web"));
     assert_eq!(body["Results"][3]["Check"]["CheckID"], json!("up"));
     let get = json!([{"KV": {"Verb": "get", "Key": "a"}}]);
-    assert_eq!(txn(&cluster, &get).await.json()["Results"][0]["KV"]["Value"], json!("aGk="));
+    assert_eq!(send_txn(&cluster, &get).await.json()["Results"][0]["KV"]["Value"], json!("aGk="));
     let failing = json!([
         {"KV": {"Verb": "set", "Key": "b", "Value": "aGk="}},
         {"KV": {"Verb": "get", "Key": "nothing"}},
     ]);
-    let response = txn(&cluster, &failing).await;
+    let response = send_txn(&cluster, &failing).await;
     let errors = json!([{"OpIndex": 1, "What": "key \"nothing\" doesn't exist"}]);
     assert_eq!(
         (response.status, response.json()),
@@ -115,15 +118,16 @@ async fn txn_returns_results_or_errors() {
 
 #[tokio::test]
 async fn txn_enforces_limits() {
-    let cluster = Cluster::with("limits { kv_max_value_size = 100 txn_max_req_len = 9000 }").await;
+    let cluster =
+        Cluster::with_config("limits { kv_max_value_size = 100 txn_max_req_len = 9000 }").await;
     let operation = json!({"KV": {"Verb": "get", "Key": "a"}});
-    let many = txn(&cluster, &vec![operation; 129].into()).await;
+    let many = send_txn(&cluster, &vec![operation; 129].into()).await;
     let text = "Transaction contains too many operations (129 > 128)";
-    assert_eq!(many.error(), (413, text));
+    assert_eq!(many.status_and_body(), (413, text));
     let value = "A".repeat(200);
     let long = json!([{"KV": {"Verb": "set", "Key": "a", "Value": value}}]);
     let text = "Value for key \"a\" is too large (150 > 100 bytes)";
-    assert_eq!(txn(&cluster, &long).await.error(), (413, text));
+    assert_eq!(send_txn(&cluster, &long).await.status_and_body(), (413, text));
     let body = format!("[{}]", " ".repeat(9000));
     let response = cluster.put("/v1/txn", &body).await;
     assert!(response.status == 413 && response.body.contains("#txn_max_req_len"), "{response:?}");
@@ -132,12 +136,12 @@ async fn txn_enforces_limits() {
         (json!({"KV": {"Verb": "set"}}), "Must provide key"),
         (json!({}), "unknown operation type"),
     ] {
-        let response = txn(&cluster, &json!([operation])).await;
+        let response = send_txn(&cluster, &json!([operation])).await;
         assert_eq!(
             (response.status, &response.json()["Errors"][0]["What"]),
             (409, &json!(message))
         );
     }
-    let typo = txn(&cluster, &json!([{"KV": {"Verb": "set", "Kee": "a"}}])).await;
+    let typo = send_txn(&cluster, &json!([{"KV": {"Verb": "set", "Kee": "a"}}])).await;
     assert!(typo.status == 400 && typo.body.contains("unknown field \"Kee\""), "{typo:?}");
 }

@@ -26,7 +26,7 @@ async fn restore(cluster: &Cluster, token: &str, archive: Vec<u8>) -> crate::clu
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restores_snapshot_into_another_cluster() {
-    let old = Cluster::with("node_name = \"old\"").await;
+    let old = Cluster::with_config("node_name = \"old\"").await;
     old.put("/v1/kv/a", "kept").await;
     old.put(
         "/v1/catalog/register",
@@ -36,7 +36,7 @@ async fn restores_snapshot_into_another_cluster() {
     let roots = old.get("/v1/connect/ca/roots").await.json();
     let archive = save_snapshot(&old, "").await;
 
-    let new = Cluster::with("node_name = \"new\"").await;
+    let new = Cluster::with_config("node_name = \"new\"").await;
     new.put("/v1/kv/b", "goes").await;
     let keys = new.get("/v1/kv/?keys").await;
     let path = format!("/v1/kv/?keys&index={}&wait=60s", keys.index());
@@ -81,9 +81,9 @@ const BLOCKING_PATHS: [&str; 16] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_wakes_blocking_queries_with_higher_index() {
-    let old = Cluster::with("node_name = \"own\"").await;
+    let old = Cluster::with_config("node_name = \"own\"").await;
     let archive = save_snapshot(&old, "").await;
-    let new = Cluster::with("node_name = \"own\"").await;
+    let new = Cluster::with_config("node_name = \"own\"").await;
     let service = json!({"Node": "gone", "Address": "10.0.0.1", "Service": {"Service": "gone"}});
     for number in 0..30 {
         new.put("/v1/kv/gone", &number.to_string()).await;
@@ -103,7 +103,8 @@ async fn restore_wakes_blocking_queries_with_higher_index() {
     });
     assert_eq!(restored.status, 200);
     for ((path, before), woken) in BLOCKING_PATHS.iter().zip(&before).zip(woken) {
-        let woken = woken.unwrap_or_else(|path| panic!("the blocking query on {path} did not wake"));
+        let woken =
+            woken.unwrap_or_else(|path| panic!("the blocking query on {path} did not wake"));
         assert!(woken.index() > before.index(), "{path}: {woken:?} after {before:?}");
         assert!(new.get(path).await.index() >= woken.index(), "{path}");
     }
@@ -113,7 +114,7 @@ async fn restore_wakes_blocking_queries_with_higher_index() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_agents_are_failed_members_until_force_leave() {
-    let old = Cluster::with("node_name = \"old\"").await;
+    let old = Cluster::with_config("node_name = \"old\"").await;
     for name in ["one", "two"] {
         let service = json!({"Service": "web", "Port": 80});
         let check = json!({"CheckID": "serfHealth", "Status": "passing"});
@@ -122,13 +123,13 @@ async fn restored_agents_are_failed_members_until_force_leave() {
     }
     let archive = save_snapshot(&old, "").await;
 
-    let new = Cluster::with("node_name = \"new\"").await;
+    let new = Cluster::with_config("node_name = \"new\"").await;
     let restore = async |grace: &str| {
         let request = Request::put(format!("/v1/snapshot?node-grace={grace}"));
         new.send(request.body(Full::from(archive.clone())).unwrap()).await
     };
     let text = "Invalid node-grace \"soon\": expected a duration such as 24h";
-    assert_eq!(restore("soon").await.error(), (400, text));
+    assert_eq!(restore("soon").await.status_and_body(), (400, text));
     let restored = restore("72h").await;
     let warning = &restored.headers["x-consul-warning"];
     assert!(warning.starts_with("2 nodes of other agents: kept with all services"), "{warning}");
@@ -158,28 +159,31 @@ async fn restored_agents_are_failed_members_until_force_leave() {
     let instances = new.get("/v1/health/service/web?passing").await.json();
     assert_eq!(instances.as_array().unwrap().len(), 1);
     let again = new.put("/v1/agent/force-leave/one", "").await;
-    assert_eq!(again.error(), (500, "agent: No node found with name 'one'"));
+    assert_eq!(again.status_and_body(), (500, "agent: No node found with name 'one'"));
     new.agent.shutdown().await;
     old.agent.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_warns_about_services_missing_from_local_agent() {
-    let old = Cluster::with("node_name = \"own\"").await;
+    let old = Cluster::with_config("node_name = \"own\"").await;
     for name in ["web", "db"] {
         let service = json!({"Name": name}).to_string();
         assert_eq!(old.put("/v1/agent/service/register", &service).await.status, 200);
     }
     old.eventually("/v1/catalog/services", |response| response.json().get("db").is_some()).await;
     let archive = save_snapshot(&old, "").await;
-    let in_place = restore(&old, "", archive.clone()).await;
-    assert_eq!(in_place.headers.get("x-consul-warning"), None, "the agent has both services");
+    let same_agent = restore(&old, "", archive.clone()).await;
+    assert_eq!(same_agent.headers.get("x-consul-warning"), None, "the agent has both services");
 
-    let new = Cluster::with("node_name = \"own\"").await;
+    let new = Cluster::with_config("node_name = \"own\"").await;
     new.put("/v1/agent/service/register", r#"{"Name": "WEB"}"#).await;
     let restored = restore(&new, "", archive).await;
     let warning = &restored.headers["x-consul-warning"];
-    assert!(warning.starts_with("1 of this node's restored services are not registered"), "{warning}");
+    assert!(
+        warning.starts_with("1 of this node's restored services are not registered"),
+        "{warning}"
+    );
     new.agent.shutdown().await;
     old.agent.shutdown().await;
 }
@@ -203,7 +207,7 @@ async fn restore_replaces_acl_tokens() {
     let restored = restore(&new.cluster, &new_secret, archive).await;
     assert_eq!((restored.status, &*restored.body), (200, ""));
 
-    assert_eq!(new.get("/v1/acl/auth-methods").await.error(), (403, "ACL not found"));
+    assert_eq!(new.get("/v1/acl/auth-methods").await.status_and_body(), (403, "ACL not found"));
     let methods = new.call_as(&old_secret, "GET", "/v1/acl/auth-methods", &Value::Null).await;
     let methods = methods.json();
     assert_eq!([&methods[0]["Name"], &methods[1]["Name"]], ["first", "second"]);
@@ -215,7 +219,7 @@ async fn restore_replaces_acl_tokens() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejects_corrupt_snapshot_without_changes() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     cluster.put("/v1/kv/a", "x").await;
     let intact = save_snapshot(&cluster, "").await;
     let mut damaged = intact.clone();
@@ -228,10 +232,10 @@ async fn rejects_corrupt_snapshot_without_changes() {
         (damaged, "the archive is damaged: it cannot be unpacked; copy or save it again"),
     ] {
         let rejected = restore(&cluster, "", archive).await;
-        assert_eq!(rejected.error(), (500, &*format!("nothing was restored: {text}")));
+        assert_eq!(rejected.status_and_body(), (500, &*format!("nothing was restored: {text}")));
     }
     let stale = cluster.put("/v1/snapshot?stale", "").await;
-    assert_eq!(stale.error(), (500, "stale not allowed for restore"));
+    assert_eq!(stale.status_and_body(), (500, "stale not allowed for restore"));
     let after = cluster.get("/v1/kv/a").await;
     assert_eq!((after.index(), after.json()), (before.index(), before.json()));
 }

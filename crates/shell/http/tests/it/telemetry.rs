@@ -6,10 +6,10 @@ use tokio::{net::UnixDatagram, time::timeout};
 
 use crate::cluster::Cluster;
 
-const PROMETHEUS: &str = "/v1/agent/metrics?format=prometheus";
+const PROMETHEUS_PATH: &str = "/v1/agent/metrics?format=prometheus";
 
 /// Returns the values of all series of a metric.
-fn values(page: &str, name: &str) -> Vec<f64> {
+fn metric_values(page: &str, name: &str) -> Vec<f64> {
     let has_name = |line: &&str| line.split(['{', ' ']).next() == Some(name);
     page.lines()
         .filter(has_name)
@@ -19,12 +19,12 @@ fn values(page: &str, name: &str) -> Vec<f64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exposes_metrics_used_by_common_dashboards() {
-    let cluster = Cluster::with("telemetry { prometheus_retention_time = \"60s\" }").await;
+    let cluster = Cluster::with_config("telemetry { prometheus_retention_time = \"60s\" }").await;
     cluster.put("/v1/kv/a", "1").await;
     for path in ["health/service/consul", "health/service/none", "catalog/service/consul"] {
         assert_eq!(cluster.get(&format!("/v1/{path}")).await.status, 200);
     }
-    let page = cluster.get(PROMETHEUS).await.body;
+    let page = cluster.get(PROMETHEUS_PATH).await.body;
     for line in [
         "consul_fsm_kvs_count{op=\"set\"} 1",
         "consul_health_service_query 2",
@@ -38,7 +38,7 @@ async fn exposes_metrics_used_by_common_dashboards() {
         consul_fsm_register_count process_cpu_seconds_total process_open_fds process_max_fds \
         process_resident_memory_bytes process_virtual_memory_bytes process_start_time_seconds";
     for name in positive.split(' ') {
-        assert!(matches!(*values(&page, name), [value] if value > 0.0), "{name}:\n{page}");
+        assert!(matches!(*metric_values(&page, name), [value] if value > 0.0), "{name}:\n{page}");
     }
     cluster.agent.shutdown().await;
 }
@@ -49,9 +49,9 @@ async fn gauge_names_are_stable_with_and_without_hostname() {
         let settings = format!(
             "telemetry {{ prometheus_retention_time = \"60s\" disable_hostname = {disable} }}"
         );
-        let cluster = Cluster::with(&settings).await;
+        let cluster = Cluster::with_config(&settings).await;
         cluster.put("/v1/kv/a", "1").await;
-        let page = cluster.get(PROMETHEUS).await.body;
+        let page = cluster.get(PROMETHEUS_PATH).await.body;
         let json = cluster.get("/v1/agent/metrics").await.body;
         for (name, expected) in [
             ("consul.state.nodes", 1.0),
@@ -62,11 +62,15 @@ async fn gauge_names_are_stable_with_and_without_hostname() {
             ("consul.state.peerings", 0.0),
             ("consul.server.isLeader", 1.0),
         ] {
-            assert_eq!(values(&page, &name.replace('.', "_")), [expected], "{name}:\n{page}");
+            assert_eq!(
+                metric_values(&page, &name.replace('.', "_")),
+                [expected],
+                "{name}:\n{page}"
+            );
             assert!(json.contains(&format!("\"{name}\"")), "{name}: {json}");
         }
         for name in ["consul_raft_applied_index", "consul_raft_last_index"] {
-            assert_eq!(values(&page, name).len(), 1, "{name}:\n{page}");
+            assert_eq!(metric_values(&page, name).len(), 1, "{name}:\n{page}");
         }
         let count = |suffix: &str| json.matches(&format!(".{suffix}\"")).count();
         let expected = if disable { [2, 2, 1] } else { [1, 1, 2] };
@@ -78,8 +82,8 @@ async fn gauge_names_are_stable_with_and_without_hostname() {
         for kind in ["service-defaults", "service-resolver"] {
             cluster.put("/v1/config", &format!(r#"{{"Kind": "{kind}", "Name": "web"}}"#)).await;
         }
-        let page = cluster.get(PROMETHEUS).await.body;
-        assert_eq!(values(&page, "consul_state_config_entries").iter().sum::<f64>(), 2.0);
+        let page = cluster.get(PROMETHEUS_PATH).await.body;
+        assert_eq!(metric_values(&page, "consul_state_config_entries").iter().sum::<f64>(), 2.0);
         cluster.agent.shutdown().await;
     }
 }
@@ -90,7 +94,7 @@ async fn dogstatsd_unix_socket_gets_gauges_without_hostname() {
     let path = directory.path().join("dsd.socket");
     let daemon = UnixDatagram::bind(&path).unwrap();
     let settings = format!("telemetry {{ dogstatsd_addr = \"unix://{}\" }}", path.display());
-    let cluster = Cluster::with(&settings).await;
+    let cluster = Cluster::with_config(&settings).await;
     let mut packet = vec![0; 2_000];
     let line = loop {
         let length = timeout(WAIT_TIMEOUT, daemon.recv(&mut packet)).await.unwrap().unwrap();

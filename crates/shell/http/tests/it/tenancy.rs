@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, TestResponse};
 
 #[tokio::test]
 async fn partition_and_namespace_fields_round_trip() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     assert_ok(&cluster.put("/v1/partition", r#"{"Name":"ops","DisableGossip":true}"#).await);
     assert_eq!(cluster.get("/v1/partition/ops").await.json()["DisableGossip"], true);
     let body = r#"{"Name":"blue","ACLs":{"PolicyDefaults":[{"Name":"readers"}]}}"#;
@@ -20,7 +20,7 @@ async fn partition_and_namespace_fields_round_trip() {
 
 /// Starts a cluster with the partition `team`, and a namespace `blue` in both `team` and `default`.
 async fn multi_tenant_cluster() -> Cluster {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let created = cluster.put("/v1/partition", r#"{"Name":"Team","Description":"a team"}"#).await;
     assert_eq!(created.status, 200, "{created:?}");
     assert_eq!(
@@ -47,7 +47,7 @@ fn assert_rejected(response: &TestResponse, parts: &[&str]) {
     assert!(parts.iter().all(|part| response.body.contains(part)), "{parts:?}: {response:?}");
 }
 
-async fn with_header(cluster: &Cluster, path: &str, header: (&str, &str)) -> TestResponse {
+async fn get_with_header(cluster: &Cluster, path: &str, header: (&str, &str)) -> TestResponse {
     let request = Request::builder().uri(path).header(header.0, header.1);
     cluster.send(request.body(Full::new(Bytes::new())).unwrap()).await
 }
@@ -129,21 +129,21 @@ async fn partition_and_namespace_crud() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rejects_conflicting_or_unknown_tenancy() {
     let cluster = multi_tenant_cluster().await;
-    let both = with_header(
+    let both = get_with_header(
         &cluster,
         "/v1/catalog/services?partition=team",
         ("X-Consul-Partition", "default"),
     )
     .await;
     assert_rejected(&both, &["\"team\"", "\"default\"", "\"partition\"", "\"X-Consul-Partition\""]);
-    let agreeing = with_header(
+    let agreeing = get_with_header(
         &cluster,
         "/v1/catalog/services?partition=team",
         ("X-Consul-Partition", "TEAM"),
     )
     .await;
     assert_eq!((agreeing.status, agreeing.json()), (200, json!({})));
-    let header = with_header(&cluster, "/v1/catalog/nodes", ("X-Consul-Namespace", "a")).await;
+    let header = get_with_header(&cluster, "/v1/catalog/nodes", ("X-Consul-Namespace", "a")).await;
     assert_rejected(
         &header,
         &["Invalid header: \"X-Consul-Namespace\"", "consul namespace create -name a"],
@@ -224,7 +224,10 @@ async fn rejects_conflicting_or_unknown_tenancy() {
         "/v1/health/service/web?ns=*",
         "/v1/config/service-defaults/web?ns=*",
     ] {
-        assert_rejected(&cluster.get(path).await, &["not allowed here; specify a single namespace"]);
+        assert_rejected(
+            &cluster.get(path).await,
+            &["not allowed here; specify a single namespace"],
+        );
     }
     cluster.agent.shutdown().await;
 }
@@ -430,7 +433,7 @@ async fn agent_allows_same_service_id_in_several_namespaces() {
 #[tokio::test(flavor = "multi_thread")]
 async fn peerings_belong_to_a_partition() {
     let alpha = multi_tenant_cluster().await;
-    let mut beta = Cluster::recorded("beta").await;
+    let mut beta = Cluster::start_recorded("beta").await;
     beta.map_ports_of(&alpha);
     for tenancy in ["", "?partition=team"] {
         let registration = json!({
@@ -484,7 +487,7 @@ async fn peerings_belong_to_a_partition() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partition_defaults_to_agent_partition() {
-    let cluster = Cluster::with("partition = \"Team\"").await;
+    let cluster = Cluster::with_config("partition = \"Team\"").await;
     assert_rejected(
         &cluster.get("/v1/catalog/services").await,
         &["this agent's partition \"team\" does not exist"],

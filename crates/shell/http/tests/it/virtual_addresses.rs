@@ -8,7 +8,7 @@ const PATH: &str = "/v1/internal/service-virtual-ip";
 
 #[tokio::test]
 async fn manual_vip_moves_between_services() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     for name in ["one", "two"] {
         let entry = json!({"Kind": "service-resolver", "Name": name}).to_string();
         assert_eq!(cluster.put("/v1/config", &entry).await.status, 200);
@@ -27,13 +27,13 @@ async fn manual_vip_moves_between_services() {
     let chain = cluster.get("/v1/discovery-chain/two").await.json();
     assert_eq!(chain["Chain"]["ManualVirtualIPs"], json!(["2.2.2.2"]));
     let rejected = assign("two", &["x"]).await;
-    assert_eq!(rejected.error(), (500, "\"x\" is not a valid IPv4 address"));
+    assert_eq!(rejected.status_and_body(), (500, "\"x\" is not a valid IPv4 address"));
     assert_eq!(cluster.get(PATH).await.status, 405);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reregistration_preserves_sidecar_virtual_ip() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let web = json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}).to_string();
     assert_eq!(cluster.put("/v1/agent/service/register", &web).await.status, 200);
     let path = "/v1/health/connect/web";

@@ -8,7 +8,7 @@ use tokio::time::{Instant, interval};
 use crate::cluster::Cluster;
 
 /// Waits until `file` has at least `count` lines, and returns them.
-async fn lines(file: &Path, count: usize) -> Vec<String> {
+async fn wait_for_lines(file: &Path, count: usize) -> Vec<String> {
     let (deadline, mut ticker) =
         (Instant::now() + WAIT_TIMEOUT, interval(Duration::from_millis(10)));
     loop {
@@ -17,7 +17,11 @@ async fn lines(file: &Path, count: usize) -> Vec<String> {
         if text.lines().count() >= count {
             return text.lines().map(str::to_owned).collect();
         }
-        assert!(Instant::now() < deadline, "timed out waiting for lines in {}: {text:?}", file.display());
+        assert!(
+            Instant::now() < deadline,
+            "timed out waiting for lines in {}: {text:?}",
+            file.display()
+        );
     }
 }
 
@@ -34,17 +38,17 @@ async fn key_watch_invokes_handler_and_reload_replaces_it() {
     write("a/../b c");
     let cluster = Cluster::from_file(&file).await;
     cluster.agent.spawn(agent::watches::run(cluster.agent.clone(), cluster.api.clone()));
-    assert_eq!(lines(&record, 1).await, ["null"]);
+    assert_eq!(wait_for_lines(&record, 1).await, ["null"]);
     cluster.put("/v1/kv/a%2F%2E%2E%2Fb%20c", "1").await;
-    let output = lines(&record, 2).await;
+    let output = wait_for_lines(&record, 2).await;
     assert!(output[1].contains(r#""Key":"a/../b c""#) && output[1].contains(r#""Value":"MQ==""#));
 
     write("other");
     cluster.agent.reload().await.unwrap();
-    assert_eq!(lines(&record, 3).await[2], "null");
+    assert_eq!(wait_for_lines(&record, 3).await[2], "null");
     cluster.put("/v1/kv/a%2F%2E%2E%2Fb%20c", "2").await;
     cluster.put("/v1/kv/other", "3").await;
-    let output = lines(&record, 4).await;
+    let output = wait_for_lines(&record, 4).await;
     assert!(output[3].contains(r#""Key":"other""#), "{output:?}");
     cluster.agent.shutdown().await;
 }

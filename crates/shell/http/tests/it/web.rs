@@ -13,7 +13,7 @@ use crate::{acl::AclCluster, cluster::Cluster};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_set_csp_and_no_store_headers() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let root = cluster.get("/").await;
     assert_eq!((root.status, &*root.headers["location"]), (301, "/ui/"));
     for address in ["/ui", "/ui/"] {
@@ -37,7 +37,7 @@ async fn pages_set_csp_and_no_store_headers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hashed_assets_are_cached_as_immutable() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let page = cluster.get("/ui/dc1/nodes").await.body;
     let (_, link) = page.split_once("type=\"module\" src=\"").unwrap();
     let script = cluster.get(link.split('"').next().unwrap()).await;
@@ -55,7 +55,7 @@ async fn hashed_assets_are_cached_as_immutable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ui_honors_content_path_and_enabled() {
-    let cluster = Cluster::with(r#"ui_config { content_path = "own/place" }"#).await;
+    let cluster = Cluster::with_config(r#"ui_config { content_path = "own/place" }"#).await;
     assert_eq!(cluster.get("/").await.headers["location"], "/own/place/");
     let page = cluster.get("/own/place/dc1/services").await;
     assert!(page.status == 200 && page.body.contains("href=\"/own/place/dc1/peers\""));
@@ -63,7 +63,7 @@ async fn ui_honors_content_path_and_enabled() {
     assert_eq!(cluster.get("/ui/dc1/services").await.status, 404);
     cluster.agent.shutdown().await;
 
-    let cluster = Cluster::with("ui_config { enabled = false }").await;
+    let cluster = Cluster::with_config("ui_config { enabled = false }").await;
     assert!(cluster.get("/").await.body.contains("set ui_config.enabled=true"));
     let page = cluster.get("/ui/dc1/services").await;
     assert!(page.status == 404 && page.body.contains("set ui_config.enabled=true"), "{page:?}");
@@ -98,7 +98,7 @@ async fn read_until(stream: &mut Response<ReplyBody>, text: &str) -> Option<Stri
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_page_updates_until_shutdown() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let mut stream = subscribe(&cluster, "dc1%2Fkv%2F%3Ffilter%3Dgree").await;
     assert_eq!(stream.headers()["content-type"], "text/event-stream");
     let first = read_until(&mut stream, "id=\"list\"").await.unwrap();
@@ -115,7 +115,7 @@ async fn streams_page_updates_until_shutdown() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn open_pages_share_one_fresh_result() {
-    let cluster = Cluster::with("").await;
+    let cluster = Cluster::with_config("").await;
     let query = || ui::Page::parse("dc1/kv/", "").unwrap();
     let server = cluster.agent.server();
     let first = server.cached_result(&query());

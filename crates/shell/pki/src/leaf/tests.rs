@@ -16,7 +16,7 @@ fn root() -> NewRoot {
 }
 
 fn issue(root: &NewRoot, datacenter: &str) -> Result<ServerLeaf, SignError> {
-    issue_server(&root.root, &root.private_key, datacenter, TRUST_DOMAIN, NOW, TTL)
+    issue_server_leaf(&root.root, &root.private_key, datacenter, TRUST_DOMAIN, NOW, TTL)
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn authority_key_id_matches_root() {
     assert_eq!(fingerprint::colon_hex(authority), root.root.signing_key_id);
     let subject_key_id = fingerprint::key_identifier(certificate.public_key().raw);
     assert_eq!(
-        describe(&leaf.chain_pem).unwrap().signing_key_id,
+        describe_certificate(&leaf.chain_pem).unwrap().signing_key_id,
         fingerprint::colon_hex(&subject_key_id)
     );
 }

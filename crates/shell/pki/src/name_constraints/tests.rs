@@ -9,8 +9,9 @@ use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 
 use super::*;
 use crate::{
-    NewRoot, PeeringCertificate, RootError, ServiceIdentity, ServiceRequest, attach_cross_signed,
-    issue_server, issue_service, new_root, peering_client_config, request_service, sni,
+    NewRoot, PeeringCertificate, RootError, ServiceCsr, ServiceIdentity, attach_cross_signed,
+    generate_service_csr, issue_server_leaf, issue_service_leaf, new_root, peering_client_config,
+    sni,
 };
 
 const DNS: u8 = 0x82;
@@ -20,17 +21,18 @@ fn now() -> u64 {
     rustls_pki_types::UnixTime::now().as_secs()
 }
 
-fn list(tag: u8, names: &[(u8, &str)]) -> Vec<u8> {
-    let subtree = |(kind, name): &(u8, &str)| encode(SEQUENCE, &encode(*kind, name.as_bytes()));
-    encode(tag, &names.iter().flat_map(subtree).collect::<Vec<u8>>())
+fn encode_subtrees(tag: u8, names: &[(u8, &str)]) -> Vec<u8> {
+    let subtree =
+        |(kind, name): &(u8, &str)| encode_der(SEQUENCE, &encode_der(*kind, name.as_bytes()));
+    encode_der(tag, &names.iter().flat_map(subtree).collect::<Vec<u8>>())
 }
 
 /// Imports an operator-provided root with the given constraints for `cluster`.
-fn constrained(cluster: &str, content: &[u8]) -> Result<NewRoot, RootError> {
+fn import_constrained_root(cluster: &str, content: &[u8]) -> Result<NewRoot, RootError> {
     let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let mut extension =
-        CustomExtension::from_oid_content(&[2, 5, 29, 30], encode(SEQUENCE, content));
+        CustomExtension::from_oid_content(&[2, 5, 29, 30], encode_der(SEQUENCE, content));
     extension.set_criticality(true);
     params.custom_extensions = vec![extension];
     let settings = CaSettings {
@@ -65,14 +67,15 @@ fn handshake_succeeds(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name
 
 /// Tests whether a service of `cluster` certified by `signer` is accepted by a peer that trusts
 /// `trusted`. Returns `[as client, as server]`.
-fn is_accepted(signer: &NewRoot, trusted: &NewRoot, cluster: &str) -> [bool; 2] {
+fn try_mutual_handshakes(signer: &NewRoot, trusted: &NewRoot, cluster: &str) -> [bool; 2] {
     let service = |root: &NewRoot, cluster: &str| {
         let uri = format!("spiffe://{cluster}.consul/ns/default/dc/dc1/svc/web");
-        let new = request_service(&uri).unwrap();
-        let request = ServiceRequest::read(&new.csr_pem).unwrap();
+        let new = generate_service_csr(&uri).unwrap();
+        let request = ServiceCsr::from_pem(&new.csr_pem).unwrap();
         let mut signing = root.root.clone();
         signing.external_trust_domain = cluster.to_owned();
-        let leaf = issue_service(&signing, &root.private_key, &request, "dc1", now(), TTL).unwrap();
+        let leaf =
+            issue_service_leaf(&signing, &root.private_key, &request, "dc1", now(), TTL).unwrap();
         ServiceIdentity::new(&leaf.chain_pem, &new.private_key).unwrap()
     };
     let bundle = |root: &NewRoot, cluster: &str| TrustBundle {
@@ -92,7 +95,8 @@ fn is_accepted(signer: &NewRoot, trusted: &NewRoot, cluster: &str) -> [bool; 2] 
 
 /// Returns `true` if a dialer that trusts `trusted` accepts a server of the cluster `home`.
 fn dialer_accepts(signer: &NewRoot, trusted: &NewRoot) -> bool {
-    let leaf = issue_server(&signer.root, &signer.private_key, "dc1", "home.consul", now(), TTL);
+    let leaf =
+        issue_server_leaf(&signer.root, &signer.private_key, "dc1", "home.consul", now(), TTL);
     let (leaf, certificate) = (leaf.unwrap(), Arc::new(PeeringCertificate::new()));
     certificate.replace(&leaf).unwrap();
     let server = ServerConfig::builder_with_provider(Arc::new(crate::tls::provider()))
@@ -106,21 +110,30 @@ fn dialer_accepts(signer: &NewRoot, trusted: &NewRoot) -> bool {
 
 #[test]
 fn uri_constrained_root_works_only_in_its_trust_domain() {
-    let root = constrained("home", &list(PERMITTED, &[(URI, "home.consul")])).unwrap();
-    assert_eq!(is_accepted(&root, &root, "home"), [true, true]);
-    assert_eq!(is_accepted(&root, &root, "east"), [false, false]);
+    let root =
+        import_constrained_root("home", &encode_subtrees(PERMITTED, &[(URI, "home.consul")]))
+            .unwrap();
+    assert_eq!(try_mutual_handshakes(&root, &root, "home"), [true, true]);
+    assert_eq!(try_mutual_handshakes(&root, &root, "east"), [false, false]);
     assert!(dialer_accepts(&root, &root));
 
-    let lists = [list(PERMITTED, &[(URI, ".consul")]), list(EXCLUDED, &[(URI, "east.consul")])];
-    let root = constrained("home", &lists.concat()).unwrap();
-    assert_eq!(is_accepted(&root, &root, "home"), [true, true]);
-    assert_eq!(is_accepted(&root, &root, "east"), [false, false]);
+    let lists = [
+        encode_subtrees(PERMITTED, &[(URI, ".consul")]),
+        encode_subtrees(EXCLUDED, &[(URI, "east.consul")]),
+    ];
+    let root = import_constrained_root("home", &lists.concat()).unwrap();
+    assert_eq!(try_mutual_handshakes(&root, &root, "home"), [true, true]);
+    assert_eq!(try_mutual_handshakes(&root, &root, "east"), [false, false]);
 }
 
 #[test]
 fn constraints_of_other_kinds_are_still_enforced() {
     for (dns, is_permitted) in [("consul", true), ("example.com", false)] {
-        let root = constrained("home", &list(PERMITTED, &[(URI, ".consul"), (DNS, dns)])).unwrap();
+        let root = import_constrained_root(
+            "home",
+            &encode_subtrees(PERMITTED, &[(URI, ".consul"), (DNS, dns)]),
+        )
+        .unwrap();
         assert_eq!(dialer_accepts(&root, &root), is_permitted, "{dns}");
     }
 }
@@ -128,20 +141,24 @@ fn constraints_of_other_kinds_are_still_enforced() {
 #[test]
 fn old_root_verifies_after_rotation_to_constrained_root() {
     let old = new_root("home", &CaSettings::default(), now()).unwrap();
-    let mut new = constrained("home", &list(PERMITTED, &[(URI, ".consul")])).unwrap();
+    let mut new =
+        import_constrained_root("home", &encode_subtrees(PERMITTED, &[(URI, ".consul")])).unwrap();
     attach_cross_signed(&old.root, &old.private_key, &mut new.root, now()).unwrap();
-    assert_eq!(is_accepted(&new, &old, "home"), [true, true]);
+    assert_eq!(try_mutual_handshakes(&new, &old, "home"), [true, true]);
     assert!(dialer_accepts(&new, &old));
 }
 
 #[test]
 fn rejects_root_that_cannot_certify_services() {
     for (content, reason) in [
-        (list(PERMITTED, &[(URI, "example.com")]), "reissue it with permitted;URI:home.consul"),
-        (list(EXCLUDED, &[(URI, ".consul")]), "do not permit the trust domain"),
-        (list(PERMITTED, &[(DIRECTORY_NAME, "0\0")]), "directory name constraints"),
+        (
+            encode_subtrees(PERMITTED, &[(URI, "example.com")]),
+            "reissue it with permitted;URI:home.consul",
+        ),
+        (encode_subtrees(EXCLUDED, &[(URI, ".consul")]), "do not permit the trust domain"),
+        (encode_subtrees(PERMITTED, &[(DIRECTORY_NAME, "0\0")]), "directory name constraints"),
     ] {
-        let error = constrained("home", &content).unwrap_err().to_string();
+        let error = import_constrained_root("home", &content).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
 }
@@ -164,15 +181,15 @@ fn constraints_match_whole_labels() {
 proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
-        for wrapped in [encode(PERMITTED, &encode(SEQUENCE, &bytes)), encode(EXCLUDED, &bytes)] {
-            let _ = without_uris(&encode(SEQUENCE, &wrapped));
+        for wrapped in [encode_der(PERMITTED, &encode_der(SEQUENCE, &bytes)), encode_der(EXCLUDED, &bytes)] {
+            let _ = without_uris(&encode_der(SEQUENCE, &wrapped));
         }
         let _ = without_uris(&bytes);
     }
 
     #[test]
     fn only_uri_subtrees_are_removed(dns in "[a-z.]{0,300}", uri in "[a-z.]{0,300}") {
-        let both = encode(SEQUENCE, &list(PERMITTED, &[(URI, &uri), (DNS, &dns)]));
-        prop_assert_eq!(without_uris(&both), Some(encode(SEQUENCE, &list(PERMITTED, &[(DNS, &dns)]))));
+        let both = encode_der(SEQUENCE, &encode_subtrees(PERMITTED, &[(URI, &uri), (DNS, &dns)]));
+        prop_assert_eq!(without_uris(&both), Some(encode_der(SEQUENCE, &encode_subtrees(PERMITTED, &[(DNS, &dns)]))));
     }
 }

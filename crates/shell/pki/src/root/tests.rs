@@ -46,7 +46,7 @@ fn key_identifier_matches_consul_method() {
     let consul_key_id = with_certificate(CONSUL_ROOT, |certificate| {
         fingerprint::colon_hex(&fingerprint::key_identifier(certificate.public_key().raw))
     });
-    assert_eq!(consul_key_id, describe(CONSUL_ROOT).unwrap().signing_key_id);
+    assert_eq!(consul_key_id, describe_certificate(CONSUL_ROOT).unwrap().signing_key_id);
 
     let generated = new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap().root;
     let expected = with_certificate(&generated.root_cert, |certificate| {
@@ -75,7 +75,7 @@ fn subject_follows_consul_pattern_and_is_self_signed() {
 fn fields_match_roots_endpoint() {
     let NewRoot { root, .. } =
         new_root(&CLUSTER_ID.to_ascii_uppercase(), &CaSettings::default(), NOW).unwrap();
-    let info = describe(&root.root_cert).unwrap();
+    let info = describe_certificate(&root.root_cert).unwrap();
     assert_eq!(root.id, info.id);
     assert_eq!(root.name, "Consul CA Primary Cert");
     assert_eq!(root.external_trust_domain, CLUSTER_ID);

@@ -15,19 +15,19 @@ fn root() -> NewRoot {
 }
 
 fn issue(root: &NewRoot, uri: &str, now: u64) -> Result<ServiceLeaf, IssueError> {
-    let request = ServiceRequest::read(&request_service(uri).unwrap().csr_pem).unwrap();
-    issue_service(&root.root, &root.private_key, &request, "dc1", now, TTL)
+    let csr = ServiceCsr::from_pem(&generate_service_csr(uri).unwrap().csr_pem).unwrap();
+    issue_service_leaf(&root.root, &root.private_key, &csr, "dc1", now, TTL)
 }
 
 /// Creates and parses a CSR with the given SANs.
-fn request(names: Vec<SanType>) -> Result<ServiceRequest, RequestError> {
+fn csr_with_sans(names: Vec<SanType>) -> Result<ServiceCsr, CsrError> {
     let mut params = CertificateParams::default();
     params.subject_alt_names = names;
     let key = KeyPair::generate().unwrap();
-    ServiceRequest::read(&params.serialize_request(&key).unwrap().pem().unwrap())
+    ServiceCsr::from_pem(&params.serialize_request(&key).unwrap().pem().unwrap())
 }
 
-fn uri(uri: &str) -> SanType {
+fn uri_san(uri: &str) -> SanType {
     SanType::URI(uri.try_into().unwrap())
 }
 
@@ -52,7 +52,7 @@ fn contents_match_consul_leaf() {
 
 #[test]
 fn key_is_sec1_pem_and_hidden_from_debug() {
-    let new = request_service(URI).unwrap();
+    let new = generate_service_csr(URI).unwrap();
     assert!(new.private_key.expose().starts_with("-----BEGIN EC PRIVATE KEY-----\n"));
     assert!(!format!("{new:?}").contains("PRIVATE"));
 }
@@ -71,18 +71,18 @@ fn rejects_foreign_services_and_expired_root() {
 
 #[test]
 fn leaf_contains_only_the_service_uri() {
-    assert!(request(vec![uri(URI)]).is_ok());
-    assert_eq!(request(vec![]).unwrap_err(), RequestError::Names);
-    assert_eq!(request(vec![uri(URI), uri(URI)]).unwrap_err(), RequestError::Names);
+    assert!(csr_with_sans(vec![uri_san(URI)]).is_ok());
+    assert_eq!(csr_with_sans(vec![]).unwrap_err(), CsrError::InvalidSans);
+    assert_eq!(csr_with_sans(vec![uri_san(URI), uri_san(URI)]).unwrap_err(), CsrError::InvalidSans);
     let email = SanType::Rfc822Name("a@b.c".try_into().unwrap());
-    assert_eq!(request(vec![uri(URI), email]).unwrap_err(), RequestError::Names);
-    let server = uri("spiffe://x.consul/agent/server/dc/dc1");
-    assert!(matches!(request(vec![server]), Err(RequestError::NotAService(_))));
+    assert_eq!(csr_with_sans(vec![uri_san(URI), email]).unwrap_err(), CsrError::InvalidSans);
+    let server = uri_san("spiffe://x.consul/agent/server/dc/dc1");
+    assert!(matches!(csr_with_sans(vec![server]), Err(CsrError::NotAService(_))));
 
     let dns = SanType::DnsName("server.dc1.peering.x.consul".try_into().unwrap());
-    let csr = request(vec![dns, uri(URI)]).unwrap();
+    let csr = csr_with_sans(vec![dns, uri_san(URI)]).unwrap();
     let root = root();
-    let leaf = issue_service(&root.root, &root.private_key, &csr, "dc1", NOW, TTL).unwrap();
+    let leaf = issue_service_leaf(&root.root, &root.private_key, &csr, "dc1", NOW, TTL).unwrap();
     let der = cert_info::first_certificate(&leaf.chain_pem).unwrap();
     let certificate = cert_info::parse(&der).unwrap();
     let names = certificate.subject_alternative_name().unwrap().unwrap();
@@ -91,12 +91,12 @@ fn leaf_contains_only_the_service_uri() {
 
 #[test]
 fn rejects_tampered_csr() {
-    let good = request_service(URI).unwrap().csr_pem;
+    let good = generate_service_csr(URI).unwrap().csr_pem;
     let mut der = pem::blocks(&good).next().unwrap().contents;
     let offset = der.windows(3).position(|window| window == b"web").unwrap();
     der[offset] = b'W';
     for bad in [pem::encode(CSR_LABEL, der), String::new(), good[..100].to_owned()] {
-        assert_eq!(ServiceRequest::read(&bad).unwrap_err(), RequestError::Unreadable);
+        assert_eq!(ServiceCsr::from_pem(&bad).unwrap_err(), CsrError::Malformed);
     }
 }
 
@@ -105,11 +105,11 @@ proptest::proptest! {
     fn corrupted_csr_never_panics(index: proptest::sample::Index, byte: u8) {
         static GOOD: std::sync::OnceLock<Vec<u8>> = std::sync::OnceLock::new();
         let good = GOOD.get_or_init(|| {
-            pem::blocks(&request_service(URI).unwrap().csr_pem).next().unwrap().contents
+            pem::blocks(&generate_service_csr(URI).unwrap().csr_pem).next().unwrap().contents
         });
         let mut der = good.clone();
         let index = index.index(der.len());
         der[index] = byte;
-        let _ = ServiceRequest::read(&pem::encode(CSR_LABEL, der));
+        let _ = ServiceCsr::from_pem(&pem::encode(CSR_LABEL, der));
     }
 }

@@ -5,7 +5,7 @@ use std::{error::Error, sync::Arc};
 use model::connect::{CaKeyKind, CaSettings};
 use pki::{
     ListenerConfigs, ListenerSettings, ListenerTls, NewRoot, PeeringCertificate, TlsError,
-    attach_cross_signed, new_root, peering_client_config, server_name,
+    attach_cross_signed, new_root, parse_server_name, peering_client_config,
 };
 use rustls::{
     CertificateError, ClientConfig, ClientConnection, ConnectionCommon, Error as RustlsError,
@@ -37,7 +37,7 @@ pub(crate) fn run_handshake(
     server: &Arc<ServerConfig>,
     name: &str,
 ) -> Result<(ClientConnection, ServerConnection), RustlsError> {
-    let mut client = ClientConnection::new(Arc::clone(client), server_name(name).unwrap())?;
+    let mut client = ClientConnection::new(Arc::clone(client), parse_server_name(name).unwrap())?;
     let mut server = ServerConnection::new(Arc::clone(server))?;
     loop {
         let sent = transfer(&mut client, &mut server)?;
@@ -51,12 +51,12 @@ pub(crate) fn run_handshake(
 
 /// Returns the gRPC listener's configuration without operator settings.
 fn default_grpc_config(certificate: &Arc<PeeringCertificate>) -> Arc<ServerConfig> {
-    let rules = ListenerSettings::default();
-    let configs = ListenerConfigs::new(&rules, &rules, certificate).unwrap();
+    let settings = ListenerSettings::default();
+    let configs = ListenerConfigs::new(&settings, &settings, certificate).unwrap();
     ListenerTls::new(Arc::clone(certificate), configs).grpc(None)
 }
 
-fn acceptor(root: &NewRoot) -> (Arc<PeeringCertificate>, Arc<ServerConfig>, String) {
+fn new_acceptor(root: &NewRoot) -> (Arc<PeeringCertificate>, Arc<ServerConfig>, String) {
     let certificate = Arc::new(PeeringCertificate::new());
     let leaf = leaf(root, "dc1");
     certificate.replace(&leaf).unwrap();
@@ -64,7 +64,7 @@ fn acceptor(root: &NewRoot) -> (Arc<PeeringCertificate>, Arc<ServerConfig>, Stri
     (certificate, config, leaf.server_name)
 }
 
-fn dialer(root: &NewRoot) -> Arc<ClientConfig> {
+fn dialer_config(root: &NewRoot) -> Arc<ClientConfig> {
     peering_client_config(std::slice::from_ref(&root.root.root_cert)).unwrap()
 }
 
@@ -72,8 +72,8 @@ fn dialer(root: &NewRoot) -> Arc<ClientConfig> {
 #[test]
 fn negotiates_h2_and_sends_sni() {
     let root = root();
-    let (_, server, name) = acceptor(&root);
-    let (client, server) = run_handshake(&dialer(&root), &server, &name).unwrap();
+    let (_, server, name) = new_acceptor(&root);
+    let (client, server) = run_handshake(&dialer_config(&root), &server, &name).unwrap();
     assert_eq!(client.alpn_protocol(), Some(&b"h2"[..]));
     assert_eq!(server.alpn_protocol(), Some(&b"h2"[..]));
     assert_eq!(server.server_name(), Some(name.as_str()));
@@ -83,8 +83,8 @@ fn negotiates_h2_and_sends_sni() {
 #[test]
 fn accepts_client_without_alpn() {
     let root = root();
-    let (_, server, name) = acceptor(&root);
-    let mut client = Arc::unwrap_or_clone(dialer(&root));
+    let (_, server, name) = new_acceptor(&root);
+    let mut client = Arc::unwrap_or_clone(dialer_config(&root));
     client.alpn_protocols.clear();
     let (_, server) = run_handshake(&Arc::new(client), &server, &name).unwrap();
     assert_eq!(server.alpn_protocol(), None);
@@ -94,17 +94,17 @@ fn accepts_client_without_alpn() {
 #[test]
 fn accepts_server_without_alpn() {
     let root = root();
-    let (_, server, name) = acceptor(&root);
+    let (_, server, name) = new_acceptor(&root);
     let mut server = Arc::unwrap_or_clone(server);
     server.alpn_protocols.clear();
-    let (client, _) = run_handshake(&dialer(&root), &Arc::new(server), &name).unwrap();
+    let (client, _) = run_handshake(&dialer_config(&root), &Arc::new(server), &name).unwrap();
     assert_eq!(client.alpn_protocol(), None);
 }
 
 #[test]
 fn supports_tls_1_2_and_1_3() {
     let root = root();
-    let (_, server, name) = acceptor(&root);
+    let (_, server, name) = new_acceptor(&root);
     for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
         let mut roots = rustls::RootCertStore::empty();
         let anchor =
@@ -130,12 +130,12 @@ fn old_root_verifies_cross_signed_leaves_of_any_key_type() {
     for key_kind in kinds {
         let settings = CaSettings { key_kind, ..CaSettings::default() };
         let mut new = new_root(CLUSTER_ID, &settings, now()).unwrap();
-        let (_, without_cross_sign, name) = acceptor(&new);
-        run_handshake(&dialer(&old), &without_cross_sign, &name).unwrap_err();
+        let (_, without_cross_sign, name) = new_acceptor(&new);
+        run_handshake(&dialer_config(&old), &without_cross_sign, &name).unwrap_err();
         attach_cross_signed(&old.root, &old.private_key, &mut new.root, now()).unwrap();
-        let (_, server, name) = acceptor(&new);
+        let (_, server, name) = new_acceptor(&new);
         for trusted in [&first, &old, &new] {
-            run_handshake(&dialer(trusted), &server, &name).unwrap();
+            run_handshake(&dialer_config(trusted), &server, &name).unwrap();
         }
         old = new;
     }
@@ -143,8 +143,8 @@ fn old_root_verifies_cross_signed_leaves_of_any_key_type() {
 
 #[test]
 fn rejects_untrusted_ca() {
-    let (_, server, name) = acceptor(&root());
-    let error = run_handshake(&dialer(&root()), &server, &name).unwrap_err();
+    let (_, server, name) = new_acceptor(&root());
+    let error = run_handshake(&dialer_config(&root()), &server, &name).unwrap_err();
     assert!(
         matches!(
             error,
@@ -159,7 +159,7 @@ fn rejects_untrusted_ca() {
 #[test]
 fn one_of_several_cas_suffices() {
     let (old, new) = (root(), root());
-    let (_, server, name) = acceptor(&new);
+    let (_, server, name) = new_acceptor(&new);
     let separate = [old.root.root_cert.clone(), new.root.root_cert.clone()];
     run_handshake(&peering_client_config(&separate).unwrap(), &server, &name).unwrap();
     let joined = [format!("{}{}", old.root.root_cert, new.root.root_cert)];
@@ -170,9 +170,9 @@ fn one_of_several_cas_suffices() {
 #[test]
 fn other_sni_gets_same_leaf_which_dialer_rejects() {
     let root = root();
-    let (_, server, name) = acceptor(&root);
+    let (_, server, name) = new_acceptor(&root);
     for other in [name.replace("dc1", "dc2").as_str(), "localhost", "127.0.0.1"] {
-        let error = run_handshake(&dialer(&root), &server, other).unwrap_err();
+        let error = run_handshake(&dialer_config(&root), &server, other).unwrap_err();
         assert!(
             matches!(
                 &error,
@@ -187,8 +187,8 @@ fn other_sni_gets_same_leaf_which_dialer_rejects() {
 #[test]
 fn replaced_leaf_applies_to_next_handshake() {
     let root = root();
-    let (certificate, server, name) = acceptor(&root);
-    let client = dialer(&root);
+    let (certificate, server, name) = new_acceptor(&root);
+    let client = dialer_config(&root);
     let (first, _) = run_handshake(&client, &server, &name).unwrap();
     let rotated = leaf(&root, "dc1");
     certificate.replace(&rotated).unwrap();
@@ -204,19 +204,19 @@ fn without_a_certificate_handshakes_fail() {
     assert!(!certificate.is_ready());
     let server = default_grpc_config(&certificate);
     let leaf = leaf(&root, "dc1");
-    run_handshake(&dialer(&root), &server, &leaf.server_name).unwrap_err();
+    run_handshake(&dialer_config(&root), &server, &leaf.server_name).unwrap_err();
     certificate.replace(&leaf).unwrap();
-    run_handshake(&dialer(&root), &server, &leaf.server_name).unwrap();
+    run_handshake(&dialer_config(&root), &server, &leaf.server_name).unwrap();
 }
 
 #[test]
 fn mismatched_leaf_is_rejected_and_old_one_kept() {
     let root = root();
-    let (certificate, server, name) = acceptor(&root);
+    let (certificate, server, name) = new_acceptor(&root);
     let mut mismatched = leaf(&root, "dc1");
     mismatched.private_key = leaf(&root, "dc1").private_key;
     assert!(matches!(certificate.replace(&mismatched), Err(TlsError::Rustls(_))));
-    run_handshake(&dialer(&root), &server, &name).unwrap();
+    run_handshake(&dialer_config(&root), &server, &name).unwrap();
 }
 
 #[test]

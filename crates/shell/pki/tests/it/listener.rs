@@ -20,19 +20,19 @@ use rustls_pki_types::{PrivateKeyDer, pem::PemObject};
 
 use crate::{handshake::run_handshake, leaf, root};
 
-const NAME: &str = "consul.example";
+const SERVER_NAME: &str = "consul.example";
 
 /// An operator's CA.
-struct Authority(CertifiedIssuer<'static, KeyPair>);
+struct TestCa(CertifiedIssuer<'static, KeyPair>);
 
-impl Authority {
+impl TestCa {
     fn new() -> Self {
-        Self::with(|_| {})
+        Self::with_params(|_| {})
     }
 
-    fn with(change: fn(&mut CertificateParams)) -> Self {
+    fn with_params(customize: fn(&mut CertificateParams)) -> Self {
         let mut params = CertificateParams::default();
-        change(&mut params);
+        customize(&mut params);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "operator");
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
@@ -41,7 +41,7 @@ impl Authority {
     /// Issues a PEM certificate and key.
     fn issue(&self) -> (String, String) {
         let key = KeyPair::generate().unwrap();
-        let mut params = CertificateParams::new(vec![NAME.to_owned()]).unwrap();
+        let mut params = CertificateParams::new(vec![SERVER_NAME.to_owned()]).unwrap();
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         (params.signed_by(&key, &self.0).unwrap().pem(), key.serialize_pem())
@@ -53,7 +53,7 @@ impl Authority {
         Some(chain.with_key(key.as_bytes()).unwrap())
     }
 
-    fn clients(&self) -> Option<ClientAuthority> {
+    fn client_ca(&self) -> Option<ClientAuthority> {
         let mut authority = ClientAuthority::new();
         authority.add_pem(self.0.pem().as_bytes()).unwrap();
         Some(authority)
@@ -96,7 +96,10 @@ fn client(
 }
 
 /// Returns a cluster's listeners, its peering server name and its root certificate.
-fn cluster(https: &ListenerSettings, grpc: &ListenerSettings) -> (ListenerTls, String, String) {
+fn cluster_listeners(
+    https: &ListenerSettings,
+    grpc: &ListenerSettings,
+) -> (ListenerTls, String, String) {
     let root = root();
     let leaf = leaf(&root, "dc1");
     let certificate = Arc::new(PeeringCertificate::new());
@@ -105,19 +108,19 @@ fn cluster(https: &ListenerSettings, grpc: &ListenerSettings) -> (ListenerTls, S
     (ListenerTls::new(certificate, configs), leaf.server_name, root.root.root_cert)
 }
 
-fn https_listener(rules: &ListenerSettings) -> ListenerTls {
-    cluster(rules, &ListenerSettings::default()).0
+fn https_listener(settings: &ListenerSettings) -> ListenerTls {
+    cluster_listeners(settings, &ListenerSettings::default()).0
 }
 
 type Connections = (ClientConnection, ServerConnection);
 
 fn connect(tls: &ListenerTls, client: &Arc<ClientConfig>) -> Result<Connections, Error> {
-    run_handshake(client, &tls.https(), NAME)
+    run_handshake(client, &tls.https(), SERVER_NAME)
 }
 
 #[test]
 fn presents_operator_certificate() {
-    let (operator, other) = (Authority::new(), Authority::new());
+    let (operator, other) = (TestCa::new(), TestCa::new());
     let tls =
         https_listener(&ListenerSettings { identity: operator.identity(), ..Default::default() });
     for version in [&TLS12, &TLS13] {
@@ -129,9 +132,9 @@ fn presents_operator_certificate() {
 
 #[test]
 fn client_ca_admits_only_its_clients() {
-    let (operator, other) = (Authority::new(), Authority::new());
-    let (identity, clients) = (operator.identity(), operator.clients());
-    let tls = https_listener(&ListenerSettings { identity, clients, ..Default::default() });
+    let (operator, other) = (TestCa::new(), TestCa::new());
+    let (identity, client_ca) = (operator.identity(), operator.client_ca());
+    let tls = https_listener(&ListenerSettings { identity, client_ca, ..Default::default() });
     for version in [&TLS12, &TLS13] {
         let client = |presented| client(operator.roots(), version, presented);
         let (_, server) = connect(&tls, &client(Some(operator.issue()))).unwrap();
@@ -144,11 +147,11 @@ fn client_ca_admits_only_its_clients() {
 
 #[test]
 fn client_may_present_ca_certificate_with_its_key() {
-    let (operator, other) = (Authority::new(), Authority::new());
-    let (identity, clients) = (operator.identity(), operator.clients());
-    let tls = https_listener(&ListenerSettings { identity, clients, ..Default::default() });
+    let (operator, other) = (TestCa::new(), TestCa::new());
+    let (identity, client_ca) = (operator.identity(), operator.client_ca());
+    let tls = https_listener(&ListenerSettings { identity, client_ca, ..Default::default() });
     for version in [&TLS12, &TLS13] {
-        let present = |certificate: &Authority, key: &Authority| {
+        let present = |certificate: &TestCa, key: &TestCa| {
             let presented = (certificate.0.pem(), key.0.key().serialize_pem());
             connect(&tls, &client(operator.roots(), version, Some(presented)))
         };
@@ -160,14 +163,14 @@ fn client_may_present_ca_certificate_with_its_key() {
 
 #[test]
 fn rejects_expired_or_server_only_ca_as_client() {
-    let operator = Authority::new();
-    let expired = Authority::with(|params| params.not_after = rcgen::date_time_ymd(2001, 1, 1));
-    let server_only = Authority::with(|params| {
+    let operator = TestCa::new();
+    let expired = TestCa::with_params(|params| params.not_after = rcgen::date_time_ymd(2001, 1, 1));
+    let server_only = TestCa::with_params(|params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
     });
     for ca in [expired, server_only] {
-        let (identity, clients) = (operator.identity(), ca.clients());
-        let tls = https_listener(&ListenerSettings { identity, clients, ..Default::default() });
+        let (identity, client_ca) = (operator.identity(), ca.client_ca());
+        let tls = https_listener(&ListenerSettings { identity, client_ca, ..Default::default() });
         let presented = Some((ca.0.pem(), ca.0.key().serialize_pem()));
         assert!(connect(&tls, &client(operator.roots(), &TLS13, presented)).is_err());
     }
@@ -175,9 +178,9 @@ fn rejects_expired_or_server_only_ca_as_client() {
 
 #[test]
 fn rejects_v1_client_certificate() {
-    let (operator, pair) = (Authority::new(), include_str!("../data/version-1.pem"));
-    let (identity, clients) = (operator.identity(), operator.clients());
-    let tls = https_listener(&ListenerSettings { identity, clients, ..Default::default() });
+    let (operator, pair) = (TestCa::new(), include_str!("../data/version-1.pem"));
+    let (identity, client_ca) = (operator.identity(), operator.client_ca());
+    let tls = https_listener(&ListenerSettings { identity, client_ca, ..Default::default() });
     let presented = Some((pair.to_owned(), pair.to_owned()));
     let error = connect(&tls, &client(operator.roots(), &TLS13, presented)).unwrap_err();
     assert!(error.to_string().contains("UnsupportedCertVersion"), "{error}");
@@ -209,7 +212,7 @@ fn renews_at_half_life_or_after_clock_rollback() {
 
 #[test]
 fn http_2_and_http_1_are_offered() {
-    let operator = Authority::new();
+    let operator = TestCa::new();
     let tls =
         https_listener(&ListenerSettings { identity: operator.identity(), ..Default::default() });
     for protocol in [&b"h2"[..], b"http/1.1"] {
@@ -222,8 +225,8 @@ fn http_2_and_http_1_are_offered() {
 
 #[test]
 fn falls_back_to_cluster_certificate() {
-    let rules = ListenerSettings::default();
-    let (tls, name, root) = cluster(&rules, &rules);
+    let settings = ListenerSettings::default();
+    let (tls, name, root) = cluster_listeners(&settings, &settings);
     let client = client(roots(&root), &TLS13, None);
     run_handshake(&client, &tls.https(), &name).unwrap();
     run_handshake(&client, &tls.grpc(Some("anything")), &name).unwrap();
@@ -231,14 +234,14 @@ fn falls_back_to_cluster_certificate() {
 
 #[test]
 fn enforces_min_version_and_cipher_suites() {
-    let operator = Authority::new();
-    let rules = ListenerSettings { identity: operator.identity(), ..Default::default() };
+    let operator = TestCa::new();
+    let settings = ListenerSettings { identity: operator.identity(), ..Default::default() };
     let old = client(operator.roots(), &TLS12, None);
-    let tls = https_listener(&ListenerSettings { only_tls13: true, ..rules.clone() });
+    let tls = https_listener(&ListenerSettings { tls13_only: true, ..settings.clone() });
     let error = connect(&tls, &old).unwrap_err();
     assert!(matches!(error, Error::PeerIncompatible(_) | Error::AlertReceived(_)), "{error}");
     let name = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256";
-    let tls = https_listener(&ListenerSettings { cipher_suites: vec![name], ..rules });
+    let tls = https_listener(&ListenerSettings { cipher_suites: vec![name], ..settings });
     let (connection, _) = connect(&tls, &old).unwrap();
     let suite = connection.negotiated_cipher_suite().unwrap().suite();
     assert_eq!(suite, CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256);
@@ -248,18 +251,18 @@ fn enforces_min_version_and_cipher_suites() {
 /// Covers trap `peering/T-15`.
 #[test]
 fn peers_get_cluster_certificate_without_client_auth() {
-    let operator = Authority::new();
-    let (identity, clients) = (operator.identity(), operator.clients());
-    let grpc = ListenerSettings { identity, clients, ..Default::default() };
-    let (tls, name, root) = cluster(&ListenerSettings::default(), &grpc);
+    let operator = TestCa::new();
+    let (identity, client_ca) = (operator.identity(), operator.client_ca());
+    let grpc = ListenerSettings { identity, client_ca, ..Default::default() };
+    let (tls, name, root) = cluster_listeners(&ListenerSettings::default(), &grpc);
     let peer = client(roots(&root), &TLS13, None);
     run_handshake(&peer, &tls.grpc(Some(&name)), &name).unwrap();
     run_handshake(&peer, &tls.grpc(Some(&name.to_uppercase())), &name).unwrap();
-    for other in [None, Some(NAME)] {
+    for other in [None, Some(SERVER_NAME)] {
         let server = tls.grpc(other);
-        let with = client(operator.roots(), &TLS13, Some(operator.issue()));
-        run_handshake(&with, &server, NAME).unwrap();
-        let error = run_handshake(&client(operator.roots(), &TLS13, None), &server, NAME);
+        let authenticated = client(operator.roots(), &TLS13, Some(operator.issue()));
+        run_handshake(&authenticated, &server, SERVER_NAME).unwrap();
+        let error = run_handshake(&client(operator.roots(), &TLS13, None), &server, SERVER_NAME);
         let error = error.unwrap_err();
         assert!(
             matches!(
@@ -274,20 +277,20 @@ fn peers_get_cluster_certificate_without_client_auth() {
 
 #[test]
 fn replaced_config_applies_to_next_handshake() {
-    let (before, after) = (Authority::new(), Authority::new());
-    let rules = |authority: &Authority| ListenerSettings {
+    let (before, after) = (TestCa::new(), TestCa::new());
+    let settings = |authority: &TestCa| ListenerSettings {
         identity: authority.identity(),
         ..Default::default()
     };
     let certificate = Arc::new(PeeringCertificate::new());
-    let configs = |authority: &Authority| {
+    let configs = |authority: &TestCa| {
         let none = ListenerSettings::default();
-        ListenerConfigs::new(&rules(authority), &none, &certificate).unwrap()
+        ListenerConfigs::new(&settings(authority), &none, &certificate).unwrap()
     };
     let tls = ListenerTls::new(Arc::clone(&certificate), configs(&before));
     let in_flight = tls.https();
     tls.replace(configs(&after));
     connect(&tls, &client(after.roots(), &TLS13, None)).unwrap();
     assert!(connect(&tls, &client(before.roots(), &TLS13, None)).is_err());
-    run_handshake(&client(before.roots(), &TLS13, None), &in_flight, NAME).unwrap();
+    run_handshake(&client(before.roots(), &TLS13, None), &in_flight, SERVER_NAME).unwrap();
 }

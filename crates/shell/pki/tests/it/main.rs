@@ -9,7 +9,7 @@ mod verifier;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use model::connect::CaSettings;
-use pki::{NewRoot, ServerLeaf, issue_server, new_root, trust_domain};
+use pki::{NewRoot, ServerLeaf, issue_server_leaf, new_root, trust_domain};
 
 const CLUSTER_ID: &str = "5090d317-eb97-c17c-debe-b4d8243f97f6";
 const TTL: Duration = Duration::from_secs(72 * 3600);
@@ -25,5 +25,5 @@ fn root() -> NewRoot {
 
 fn leaf(root: &NewRoot, datacenter: &str) -> ServerLeaf {
     let domain = trust_domain(CLUSTER_ID);
-    issue_server(&root.root, &root.private_key, datacenter, &domain, now(), TTL).unwrap()
+    issue_server_leaf(&root.root, &root.private_key, datacenter, &domain, now(), TTL).unwrap()
 }

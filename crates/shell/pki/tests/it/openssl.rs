@@ -3,14 +3,14 @@
 use std::{env, fs, io::ErrorKind, path::PathBuf, process::Command, time::Duration};
 
 use model::{Secret, connect::CaSettings};
-use pki::{attach_cross_signed, issue_server, new_root, trust_domain};
+use pki::{attach_cross_signed, issue_server_leaf, new_root, trust_domain};
 
 use crate::{CLUSTER_ID, leaf, now, root};
 
 /// A temporary directory, removed on drop.
-struct Scratch(PathBuf);
+struct TempDir(PathBuf);
 
-impl Scratch {
+impl TempDir {
     fn new(test: &str) -> Self {
         let path = env::temp_dir().join(format!("pki-{test}-{}", std::process::id()));
         fs::create_dir_all(&path).unwrap();
@@ -24,7 +24,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
@@ -32,7 +32,7 @@ impl Drop for Scratch {
 
 /// Runs openssl and returns its stdout and stderr, or `None` with a notice if it is not installed.
 #[allow(clippy::print_stderr, reason = "reports that the test is skipped")]
-fn openssl(arguments: &[&str]) -> Option<String> {
+fn run_openssl(arguments: &[&str]) -> Option<String> {
     let output = match Command::new("openssl").args(arguments).output() {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             eprintln!("skipped: openssl is not installed");
@@ -49,13 +49,13 @@ fn openssl(arguments: &[&str]) -> Option<String> {
 /// Covers trap `peering/T-43`.
 #[test]
 fn openssl_verifies_root_and_leaf() {
-    let scratch = Scratch::new("verify");
+    let dir = TempDir::new("verify");
     let root = root();
     let leaf = leaf(&root, "dc1");
-    let root_file = scratch.write("root.pem", &root.root.root_cert);
-    let leaf_file = scratch.write("leaf.pem", &leaf.chain_pem);
+    let root_file = dir.write("root.pem", &root.root.root_cert);
+    let leaf_file = dir.write("leaf.pem", &leaf.chain_pem);
     for purpose in ["sslserver", "sslclient"] {
-        let verified = openssl(&[
+        let verified = run_openssl(&[
             "verify",
             "-x509_strict",
             "-purpose",
@@ -71,15 +71,18 @@ fn openssl_verifies_root_and_leaf() {
     }
 }
 
-/// Generates a key and root with `openssl`. Returns `None` if it is not installed.
-fn openssl_root(scratch: &Scratch, subject: &str, extra_args: &[&str]) -> Option<CaSettings> {
-    let key_file = scratch.write("key.pem", "");
-    let root_file = scratch.write("root.pem", "");
-    openssl(&["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", &key_file])?;
+/// Generates a key and root with `run_openssl`. Returns `None` if it is not installed.
+fn openssl_root(dir: &TempDir, subject: &str, extra_args: &[&str]) -> Option<CaSettings> {
+    let key_file = dir.write("key.pem", "");
+    let root_file = dir.write("root.pem", "");
+    run_openssl(&["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", &key_file])?;
     let request = ["req", "-x509", "-new", "-key", &key_file, "-subj", subject, "-out", &root_file];
-    openssl(&[&request, extra_args].concat());
+    run_openssl(&[&request, extra_args].concat());
     let key = fs::read_to_string(&key_file).unwrap();
-    assert!(key.starts_with("-----BEGIN EC PRIVATE KEY-----"), "expected openssl to write a SEC 1 key");
+    assert!(
+        key.starts_with("-----BEGIN EC PRIVATE KEY-----"),
+        "expected openssl to write a SEC 1 key"
+    );
     Some(CaSettings {
         private_key: Some(Secret::new(key)),
         root_cert: Some(fs::read_to_string(&root_file).unwrap()),
@@ -89,53 +92,53 @@ fn openssl_root(scratch: &Scratch, subject: &str, extra_args: &[&str]) -> Option
 
 #[test]
 fn imported_root_with_sec1_key_signs_and_is_cross_signed() {
-    let scratch = Scratch::new("sec1");
+    let dir = TempDir::new("sec1");
     let subject = "/C=CH/O=Example Org/CN=Root of ours";
-    let Some(settings) = openssl_root(&scratch, subject, &[]) else { return };
+    let Some(settings) = openssl_root(&dir, subject, &[]) else { return };
     // One minute ahead, so that the backdated leaf does not predate its root.
     let time = now() + 60;
     let (old, mut imported) = (root(), new_root(CLUSTER_ID, &settings, time).unwrap());
     attach_cross_signed(&old.root, &old.private_key, &mut imported.root, time).unwrap();
     let (domain, hour) = (trust_domain(CLUSTER_ID), Duration::from_secs(3600));
-    let leaf =
-        issue_server(&imported.root, &imported.private_key, "dc1", &domain, time, hour).unwrap();
-    let leaf_file = scratch.write("leaf.pem", &leaf.chain_pem);
-    let imported_file = scratch.write("own.pem", &imported.root.root_cert);
-    let old_file = scratch.write("old.pem", &old.root.root_cert);
-    openssl(&["verify", "-CAfile", &imported_file, &leaf_file]);
-    openssl(&["verify", "-CAfile", &old_file, "-untrusted", &leaf_file, &leaf_file]);
+    let leaf = issue_server_leaf(&imported.root, &imported.private_key, "dc1", &domain, time, hour)
+        .unwrap();
+    let leaf_file = dir.write("leaf.pem", &leaf.chain_pem);
+    let imported_file = dir.write("own.pem", &imported.root.root_cert);
+    let old_file = dir.write("old.pem", &old.root.root_cert);
+    run_openssl(&["verify", "-CAfile", &imported_file, &leaf_file]);
+    run_openssl(&["verify", "-CAfile", &old_file, "-untrusted", &leaf_file, &leaf_file]);
 }
 
 #[test]
 fn rejects_unusable_roots_with_reason() {
-    let scratch = Scratch::new("unfit");
+    let dir = TempDir::new("unfit");
     let no_ca = ["-addext", "basicConstraints=critical,CA:FALSE"];
-    let Some(no_ca) = openssl_root(&scratch, "/CN=x", &no_ca) else { return };
+    let Some(no_ca) = openssl_root(&dir, "/CN=x", &no_ca) else { return };
     let error_message = |settings: &CaSettings, time| {
         new_root(CLUSTER_ID, settings, time).map(drop).unwrap_err().to_string()
     };
     let time = now() + 60;
     assert!(error_message(&no_ca, time).starts_with("the root certificate is not a CA"));
-    let imported = openssl_root(&scratch, "/CN=x", &[]).unwrap();
+    let imported = openssl_root(&dir, "/CN=x", &[]).unwrap();
     let other = CaSettings { private_key: no_ca.private_key, ..imported.clone() };
     assert!(error_message(&other, time).contains("does not match"));
     assert!(
         error_message(&imported, time + 365 * 86_400)
             .contains("(Unix time), but the current time is")
     );
-    let repeated_attribute = openssl_root(&scratch, "/DC=com/DC=example/CN=x", &[]).unwrap();
+    let repeated_attribute = openssl_root(&dir, "/DC=com/DC=example/CN=x", &[]).unwrap();
     let expected = "the root certificate cannot be used for signing: unsupported subject";
     assert!(error_message(&repeated_attribute, time).starts_with(expected));
     let no_signer = ["-addext", "keyUsage=critical,digitalSignature"];
-    let no_signer = openssl_root(&scratch, "/CN=x", &no_signer).unwrap();
+    let no_signer = openssl_root(&dir, "/CN=x", &no_signer).unwrap();
     assert!(error_message(&no_signer, time).starts_with("the root certificate is not a CA"));
 }
 
 /// Covers `cat root.pem key.pem`, and the parameters that `openssl ecparam` writes before a key.
 #[test]
 fn ignores_extra_pem_blocks() {
-    let scratch = Scratch::new("around");
-    let Some(imported) = openssl_root(&scratch, "/CN=x", &[]) else { return };
+    let dir = TempDir::new("around");
+    let Some(imported) = openssl_root(&dir, "/CN=x", &[]) else { return };
     let (key, root) = (imported.private_key.clone().unwrap(), imported.root_cert.clone().unwrap());
     let parameters =
         "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";

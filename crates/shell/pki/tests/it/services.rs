@@ -4,7 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use model::{connect::CaSettings, peering::TrustBundle};
 use pki::{
-    NewRoot, ServiceIdentity, ServiceRequest, issue_service, leaf_uri, new_root, request_service,
+    NewRoot, ServiceCsr, ServiceIdentity, generate_service_csr, issue_service_leaf, leaf_uri,
+    new_root,
 };
 use rustls::{ClientConfig, Error, ServerConfig};
 
@@ -15,10 +16,11 @@ fn root(cluster: &str) -> NewRoot {
 }
 
 fn identity(root: &NewRoot, uri: &str) -> ServiceIdentity {
-    let new = request_service(uri).unwrap();
-    let request = ServiceRequest::read(&new.csr_pem).unwrap();
+    let new = generate_service_csr(uri).unwrap();
+    let request = ServiceCsr::from_pem(&new.csr_pem).unwrap();
     let NewRoot { root, private_key } = root;
-    let leaf = issue_service(root, private_key, &request, "dc1", now(), Duration::from_secs(3_600));
+    let leaf =
+        issue_service_leaf(root, private_key, &request, "dc1", now(), Duration::from_secs(3_600));
     ServiceIdentity::new(&leaf.unwrap().chain_pem, &new.private_key).unwrap()
 }
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use pki::{NewRoot, ServerLeaf, server_name};
+use pki::{NewRoot, ServerLeaf, parse_server_name};
 use rustls::{
     CertificateError, Error, RootCertStore,
     client::{WebPkiServerVerifier, danger::ServerCertVerifier},
@@ -22,7 +22,13 @@ fn verify(root: &NewRoot, leaf: &ServerLeaf, name: &str, at: u64) -> Result<(), 
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
     let at = UnixTime::since_unix_epoch(Duration::from_secs(at));
     verifier
-        .verify_server_cert(&leaf.chain[0], &leaf.chain[1..], &server_name(name).unwrap(), &[], at)
+        .verify_server_cert(
+            &leaf.chain[0],
+            &leaf.chain[1..],
+            &parse_server_name(name).unwrap(),
+            &[],
+            at,
+        )
         .map(drop)
 }
 

@@ -10,7 +10,7 @@ use tokio_rustls::TlsConnector;
 
 use super::Route;
 use crate::{
-    connection::{Connections, MeshStream},
+    connection::{ConnectionContext, MeshStream},
     counters::increment,
     log_throttle::ThrottledLog,
     read_ahead::ReadAhead,
@@ -19,7 +19,7 @@ use crate::{
 
 #[derive(Debug)]
 pub(crate) struct Dialer {
-    pub(crate) connections: Connections,
+    pub(crate) connections: ConnectionContext,
     /// Recently unreachable endpoints, each with the time at which its ejection ends.
     ejected: Mutex<HashMap<Endpoint, Instant>>,
     failures: ThrottledLog,
@@ -27,7 +27,7 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    pub(crate) fn new(connections: Connections) -> Self {
+    pub(crate) fn new(connections: ConnectionContext) -> Self {
         Self {
             connections,
             ejected: Mutex::default(),
@@ -43,7 +43,8 @@ impl Dialer {
         let mut tried: Vec<&Endpoint> = Vec::new();
         while tried.len() < self.connections.limits.max_dial_attempts {
             let Some((callee, endpoint)) = self.pick_endpoint(route, &tried) else { break };
-            let (sni, config) = (&upstream.callees.get(callee)?.sni, route.tls.get(callee)?);
+            let (sni, config) =
+                (&upstream.endpoint_groups.get(callee)?.sni, route.tls.get(callee)?);
             let error = tokio::select! {
                 result = timeout(limit, connect(endpoint, sni, config)) => match result {
                     Ok(Ok(stream)) => {
@@ -61,7 +62,7 @@ impl Dialer {
             self.log_failure(route, &format!("{}:{}: {error}", endpoint.address, endpoint.port));
         }
         if tried.is_empty() {
-            let reason = upstream.obstacle.map(|obstacle| obstacle.to_string());
+            let reason = upstream.error.map(|obstacle| obstacle.to_string());
             self.log_failure(
                 route,
                 &reason.unwrap_or_else(|| "no trusted roots to verify its instances".to_owned()),

@@ -58,7 +58,9 @@ impl TlsConfigCache {
                 Some(config)
             }
             Err(error) => {
-                tracing::warn!("cannot build a TLS configuration for services of peer {peer:?}: {error}");
+                tracing::warn!(
+                    "cannot build a TLS configuration for services of peer {peer:?}: {error}"
+                );
                 None
             }
         }

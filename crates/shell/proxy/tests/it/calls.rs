@@ -5,16 +5,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::{
     backend::{Backend, round_trip},
     cluster::Cluster,
-    sidecar::{Sidecar, connect, free_port, open_plan, plan, upstream},
-    wait::{until, with_timeout},
+    sidecar::{Sidecar, allow_all_plan, connect, empty_plan, free_port, upstream},
+    wait::{poll_until, with_timeout},
 };
 
 #[tokio::test]
 async fn bytes_pass_unchanged_in_both_directions() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, local) = (free_port().await, free_port().await);
-    let db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
-    let mut web_plan = plan("web", &home);
+    let db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.identity("db"));
+    let mut web_plan = empty_plan("web", &home);
     web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
     let web = Sidecar::start(web_plan, home.identity("web"));
 
@@ -35,7 +35,7 @@ async fn bytes_pass_unchanged_in_both_directions() {
     assert!(received == sent);
     assert_eq!(backend.accepted(), 1);
 
-    until("both proxies count the connection as closed", || async {
+    poll_until("both proxies count the connection as closed", || async {
         (web.counters.read().open + db.counters.read().open == 0).then_some(())
     })
     .await;
@@ -49,8 +49,9 @@ async fn bytes_pass_unchanged_in_both_directions() {
 async fn half_closed_client_receives_response() {
     let (home, backend) = (Cluster::new("home"), Backend::start(", and good bye").await);
     let (public, local) = (free_port().await, free_port().await);
-    let _db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
-    let mut web_plan = plan("web", &home);
+    let _db =
+        Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.identity("db"));
+    let mut web_plan = empty_plan("web", &home);
     web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
     let _web = Sidecar::start(web_plan, home.identity("web"));
     assert_eq!(
@@ -64,11 +65,11 @@ async fn peer_upstream_is_verified_against_its_trust_domain() {
     let (home, east) = (Cluster::new("home"), Cluster::new("east"));
     let backend = Backend::start("").await;
     let (public, local, spoofed_local) = (free_port().await, free_port().await, free_port().await);
-    let mut db_plan = open_plan("db", &east, public, backend.port);
-    db_plan.inbound.as_mut().unwrap().default = mesh::DefaultPolicy::Set(true);
+    let mut db_plan = allow_all_plan("db", &east, public, backend.port);
+    db_plan.inbound.as_mut().unwrap().default = mesh::DefaultPolicy::Explicit(true);
     crate::sidecar::trust_peer(&mut db_plan, home.bundle("home-as-east-calls-it"));
     let _db = Sidecar::start(db_plan, east.identity("db"));
-    let mut web_plan = plan("web", &home);
+    let mut web_plan = empty_plan("web", &home);
     web_plan.trust.peers.insert("east".into(), east.bundle("east"));
     web_plan.upstreams = vec![
         upstream("db", "east", local, &east.uri("db"), &[public]),
@@ -85,8 +86,9 @@ async fn peer_upstream_is_verified_against_its_trust_domain() {
 async fn fails_over_to_next_instance() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, unreachable, local) = (free_port().await, free_port().await, free_port().await);
-    let _db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
-    let mut web_plan = plan("web", &home);
+    let _db =
+        Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.identity("db"));
+    let mut web_plan = empty_plan("web", &home);
     web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[unreachable, public])];
     let web = Sidecar::start(web_plan, home.identity("web"));
     drop(connect(public).await);
@@ -105,8 +107,8 @@ async fn rejects_upstream_with_wrong_identity() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, local) = (free_port().await, free_port().await);
     let _impostor =
-        Sidecar::start(open_plan("spy", &home, public, backend.port), home.identity("spy"));
-    let mut web_plan = plan("web", &home);
+        Sidecar::start(allow_all_plan("spy", &home, public, backend.port), home.identity("spy"));
+    let mut web_plan = empty_plan("web", &home);
     web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
     let _web = Sidecar::start(web_plan, home.identity("web"));
     drop(connect(public).await);

@@ -13,9 +13,10 @@ use crate::{
     backend::{Backend, round_trip},
     cluster::Cluster,
     sidecar::{
-        Sidecar, call, connect, connect_tls, free_port, open_plan, plan, trust_peer, upstream,
+        Sidecar, allow_all_plan, connect, connect_tls, empty_plan, free_port, send_hello,
+        trust_peer, upstream,
     },
-    wait::{until, with_timeout},
+    wait::{poll_until, with_timeout},
 };
 
 /// A fake control plane that can allow, deny or hang.
@@ -42,37 +43,40 @@ async fn falls_back_to_plan_when_authority_times_out() {
     let (authority, web) = (FakeAuthority::default(), home.identity("web"));
     let limits =
         Limits { authorize_timeout: std::time::Duration::from_millis(100), ..Limits::default() };
-    let plan = open_plan("db", &home, port, backend.port);
-    let db = Sidecar::with(plan, home.identity("db"), authority.clone(), limits);
-    assert!(call(port, &web, &home).await.is_err());
+    let plan = allow_all_plan("db", &home, port, backend.port);
+    let db = Sidecar::start_with(plan, home.identity("db"), authority.clone(), limits);
+    assert!(send_hello(port, &web, &home).await.is_err());
     assert_eq!((backend.accepted(), authority.requests.load(SeqCst)), (0, 1));
     authority.allows.store(true, SeqCst);
-    assert_eq!(call(port, &web, &home).await.unwrap(), "hello");
+    assert_eq!(send_hello(port, &web, &home).await.unwrap(), "hello");
     authority.hangs.store(true, SeqCst);
     authority.allows.store(false, SeqCst);
-    assert_eq!(call(port, &web, &home).await.unwrap(), "hello");
+    assert_eq!(send_hello(port, &web, &home).await.unwrap(), "hello");
     // The settings sender is dropped as well.
     let Sidecar { settings, stop: _stop, .. } = db;
     drop(settings);
-    assert_eq!(call(port, &web, &home).await.unwrap(), "hello");
+    assert_eq!(send_hello(port, &web, &home).await.unwrap(), "hello");
 }
 
 #[tokio::test]
 async fn denial_applies_immediately_and_closes_connections() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
-    let db = Sidecar::start(open_plan("db", &home, port, backend.port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, port, backend.port), home.identity("db"));
     let web = home.identity("web");
     let mut open = connect_tls(port, &web, &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
 
-    db.change(|plan| plan.inbound.as_mut().unwrap().default = DefaultPolicy::Set(false));
+    db.update_plan(|plan| plan.inbound.as_mut().unwrap().default = DefaultPolicy::Explicit(false));
     assert!(with_timeout("the connection is reset", open.read_u8()).await.is_err());
-    assert!(call(port, &web, &home).await.is_err());
+    assert!(send_hello(port, &web, &home).await.is_err());
     assert_eq!(backend.accepted(), 1);
-    db.change(|plan| plan.inbound.as_mut().unwrap().default = DefaultPolicy::Set(true));
+    db.update_plan(|plan| plan.inbound.as_mut().unwrap().default = DefaultPolicy::Explicit(true));
     assert_eq!(
-        until("the client is allowed again", || async { call(port, &web, &home).await.ok() }).await,
+        poll_until("the client is allowed again", || async {
+            send_hello(port, &web, &home).await.ok()
+        })
+        .await,
         "hello"
     );
     let counters = db.counters.read();
@@ -84,17 +88,17 @@ async fn denial_applies_immediately_and_closes_connections() {
 async fn unexporting_service_disconnects_peer() {
     let (home, east) = (Cluster::new("home"), Cluster::new("east"));
     let (backend, port) = (Backend::start("").await, free_port().await);
-    let mut db_plan = open_plan("db", &home, port, backend.port);
-    db_plan.inbound.as_mut().unwrap().default = DefaultPolicy::Set(true);
+    let mut db_plan = allow_all_plan("db", &home, port, backend.port);
+    db_plan.inbound.as_mut().unwrap().default = DefaultPolicy::Explicit(true);
     trust_peer(&mut db_plan, east.bundle("east"));
     let db = Sidecar::start(db_plan, home.identity("db"));
     let web = east.identity("web");
     let mut open = connect_tls(port, &web, &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
-    db.change(|plan| plan.trust.callers.clear());
+    db.update_plan(|plan| plan.trust.callers.clear());
     assert!(with_timeout("the connection is reset", open.read_u8()).await.is_err());
-    assert!(call(port, &web, &home).await.is_err());
+    assert!(send_hello(port, &web, &home).await.is_err());
     assert_eq!(backend.accepted(), 1);
 }
 
@@ -102,8 +106,8 @@ async fn unexporting_service_disconnects_peer() {
 async fn new_certificates_and_listen_address_keep_connections() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, local, next) = (free_port().await, free_port().await, free_port().await);
-    let db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
-    let mut web_plan = plan("web", &home);
+    let db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.identity("db"));
+    let mut web_plan = empty_plan("web", &home);
     web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
     let web = Sidecar::start(web_plan, home.identity("web"));
     let mut open = connect(local).await;
@@ -113,12 +117,12 @@ async fn new_certificates_and_listen_address_keep_connections() {
     for (sidecar, name) in [(&db, "db"), (&web, "web")] {
         sidecar.settings.send_modify(|settings| settings.identity = home.identity(name));
     }
-    web.change(|plan| {
-        plan.upstreams[0].spec.listen = mesh::Bind::Tcp(crate::sidecar::loopback(next))
+    web.update_plan(|plan| {
+        plan.upstreams[0].spec.listen = mesh::BindAddress::Tcp(crate::sidecar::loopback(next))
     });
     assert_eq!(round_trip(&mut connect(next).await, "hello").await.unwrap(), "hello");
     let is_gone = || async { tokio::net::TcpStream::connect(("127.0.0.1", local)).await.err() };
-    until("the old listener is gone", is_gone).await;
+    poll_until("the old listener is gone", is_gone).await;
     assert_eq!(round_trip(&mut open, "still here").await.unwrap(), "still here");
 }
 
@@ -126,11 +130,11 @@ async fn new_certificates_and_listen_address_keep_connections() {
 async fn root_rotation_on_both_sides_causes_no_failures() {
     let (mut home, mut east) = (Cluster::new("home"), Cluster::new("east"));
     let (backend, public, local) = (Backend::start("").await, free_port().await, free_port().await);
-    let mut db_plan = open_plan("db", &east, public, backend.port);
-    db_plan.inbound.as_mut().unwrap().default = DefaultPolicy::Set(true);
+    let mut db_plan = allow_all_plan("db", &east, public, backend.port);
+    db_plan.inbound.as_mut().unwrap().default = DefaultPolicy::Explicit(true);
     trust_peer(&mut db_plan, home.bundle("home"));
     let db = Sidecar::start(db_plan, east.identity("db"));
-    let mut web_plan = plan("web", &home);
+    let mut web_plan = empty_plan("web", &home);
     web_plan.trust.peers.insert("east".into(), east.bundle("east"));
     web_plan.upstreams = vec![upstream("db", "east", local, &east.uri("db"), &[public])];
     let web = Sidecar::start(web_plan, home.identity("web"));
@@ -149,7 +153,7 @@ async fn root_rotation_on_both_sides_causes_no_failures() {
     });
     let await_more_calls = || async {
         let target = calls.load(SeqCst) + 5;
-        until("more calls succeed", || async {
+        poll_until("more calls succeed", || async {
             (calls.load(SeqCst) >= target || traffic.is_finished()).then_some(())
         })
         .await;
@@ -170,9 +174,9 @@ async fn root_rotation_on_both_sides_causes_no_failures() {
     home.rotate();
     renew(&web, &home, "web");
     await_more_calls().await;
-    web.change(|plan| drop(plan.trust.peers.insert("east".into(), east.bundle("east"))));
+    web.update_plan(|plan| drop(plan.trust.peers.insert("east".into(), east.bundle("east"))));
     await_more_calls().await;
-    db.change(|plan| drop(plan.trust.peers.insert("home".into(), home.bundle("home"))));
+    db.update_plan(|plan| drop(plan.trust.peers.insert("home".into(), home.bundle("home"))));
     await_more_calls().await;
     is_done.store(true, SeqCst);
     traffic.await.unwrap();

@@ -6,7 +6,9 @@ use std::{
 };
 
 use model::{Secret, connect::CaSettings, peering::TrustBundle};
-use pki::{NewRoot, ServiceIdentity, ServiceRequest, issue_service, new_root, request_service};
+use pki::{
+    NewRoot, ServiceCsr, ServiceIdentity, generate_service_csr, issue_service_leaf, new_root,
+};
 
 const LIFETIME: Duration = Duration::from_secs(3_600);
 
@@ -56,17 +58,18 @@ impl Cluster {
     }
 
     pub(crate) fn identity(&self, service: &str) -> ServiceIdentity {
-        self.leaf(&self.uri(service), now()).identity()
+        self.issue_leaf(&self.uri(service), now()).identity()
     }
 
     /// Issues a one-hour certificate at the given time, in Unix seconds.
-    pub(crate) fn leaf(&self, uri: &str, issued_at: u64) -> Leaf {
-        let new = request_service(uri).unwrap();
-        let request = ServiceRequest::read(&new.csr_pem).unwrap();
+    pub(crate) fn issue_leaf(&self, uri: &str, issued_at: u64) -> Leaf {
+        let new = generate_service_csr(uri).unwrap();
+        let request = ServiceCsr::from_pem(&new.csr_pem).unwrap();
         let NewRoot { root, private_key } = self.roots.last().unwrap();
         let datacenter = request.service().datacenter.to_string();
         let leaf =
-            issue_service(root, private_key, &request, &datacenter, issued_at, LIFETIME).unwrap();
+            issue_service_leaf(root, private_key, &request, &datacenter, issued_at, LIFETIME)
+                .unwrap();
         Leaf { chain_pem: leaf.chain_pem, private_key: new.private_key }
     }
 }

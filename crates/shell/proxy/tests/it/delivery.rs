@@ -10,13 +10,13 @@ use tokio_rustls::client::TlsStream;
 
 use crate::{
     cluster::Cluster,
-    sidecar::{Sidecar, connect, connect_tls, free_port, open_plan, plan, upstream},
-    wait::{until, with_timeout},
+    sidecar::{Sidecar, allow_all_plan, connect, connect_tls, empty_plan, free_port, upstream},
+    wait::{poll_until, with_timeout},
 };
 
 /// Payload size in bytes. It exceeds the reader's receive buffer, so most of the payload waits in
 /// the proxy's send buffer.
-const SIZE: usize = 40_000;
+const PAYLOAD_SIZE: usize = 40_000;
 
 /// Creates a socket with a receive buffer of a few kilobytes.
 fn small_buffer_socket() -> TcpSocket {
@@ -28,45 +28,47 @@ fn small_buffer_socket() -> TcpSocket {
 /// Reads to the end, and returns the byte count and how the stream ended.
 async fn read_all(stream: &mut TcpStream) -> (usize, Result<(), ErrorKind>) {
     let mut bytes = Vec::new();
-    let end: io::Result<usize> = with_timeout("end of stream", stream.read_to_end(&mut bytes)).await;
+    let end: io::Result<usize> =
+        with_timeout("end of stream", stream.read_to_end(&mut bytes)).await;
     (bytes.len(), end.map(drop).map_err(|error| error.kind()))
 }
 
-/// Sets up a client that has sent [`SIZE`] bytes to an application that has read none.
-async fn upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
+/// Sets up a client that has sent [`PAYLOAD_SIZE`] bytes to an application that has read none.
+async fn start_unread_upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
     let (home, port, application) =
         (Cluster::new("home"), free_port().await, small_buffer_socket());
     application.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let application = application.listen(1).unwrap();
     let app_port = application.local_addr().unwrap().port();
-    let db = Sidecar::start(open_plan("db", &home, port, app_port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, port, app_port), home.identity("db"));
     let mut caller = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
-    let (mut stream, _) = with_timeout("the application accepts a connection", application.accept()).await.unwrap();
+    let (mut stream, _) =
+        with_timeout("the application accepts a connection", application.accept()).await.unwrap();
     // Make the client read once to consume any session tickets. Unread data would turn its close
     // into a reset.
     stream.write_all(b"x").await.unwrap();
     caller.read_u8().await.unwrap();
-    caller.write_all(&vec![7; SIZE]).await.unwrap();
+    caller.write_all(&vec![7; PAYLOAD_SIZE]).await.unwrap();
     caller.flush().await.unwrap();
     let is_relayed = || async { (db.counters.read().inbound_bytes_received > 0).then_some(()) };
-    until("the proxy relays", is_relayed).await;
+    poll_until("the proxy relays", is_relayed).await;
     (db, caller, stream)
 }
 
 #[tokio::test]
 async fn eof_without_close_notify_delivers_all_and_closes_cleanly() {
-    let (_db, caller, mut application) = upload().await;
+    let (_db, caller, mut application) = start_unread_upload().await;
     drop(caller.into_inner());
-    assert_eq!(read_all(&mut application).await, (SIZE, Ok(())));
+    assert_eq!(read_all(&mut application).await, (PAYLOAD_SIZE, Ok(())));
 }
 
 #[tokio::test]
 async fn eof_inside_record_delivers_complete_records_then_resets() {
-    let (_db, caller, mut application) = upload().await;
+    let (_db, caller, mut application) = start_unread_upload().await;
     let (mut tcp, _) = caller.into_inner();
     tcp.write_all(&[23, 3, 3, 1, 0, 7]).await.unwrap();
     drop(tcp);
-    assert_eq!(read_all(&mut application).await, (SIZE, Err(ErrorKind::ConnectionReset)));
+    assert_eq!(read_all(&mut application).await, (PAYLOAD_SIZE, Err(ErrorKind::ConnectionReset)));
 }
 
 #[tokio::test]
@@ -74,23 +76,27 @@ async fn response_before_reset_passes_both_proxies() {
     let (home, public, local) = (Cluster::new("home"), free_port().await, free_port().await);
     let application = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let app_port = application.local_addr().unwrap().port();
-    let db = Sidecar::start(open_plan("db", &home, public, app_port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, public, app_port), home.identity("db"));
     drop(connect(public).await);
-    let mut web_plan = plan("web", &home);
+    let mut web_plan = empty_plan("web", &home);
     web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
     let _web = Sidecar::start(web_plan, home.identity("web"));
     let dial =
         || async { small_buffer_socket().connect(([127, 0, 0, 1], local).into()).await.ok() };
-    let mut caller = until("connecting", dial).await;
-    let (mut stream, _) = with_timeout("the application accepts a connection", application.accept()).await.unwrap();
-    stream.write_all(&vec![7; SIZE]).await.unwrap();
+    let mut caller = poll_until("connecting", dial).await;
+    let (mut stream, _) =
+        with_timeout("the application accepts a connection", application.accept()).await.unwrap();
+    stream.write_all(&vec![7; PAYLOAD_SIZE]).await.unwrap();
     let is_relayed =
-        || async { (db.counters.read().inbound_bytes_sent == SIZE as u64).then_some(()) };
-    until("the response has left the application", is_relayed).await;
+        || async { (db.counters.read().inbound_bytes_sent == PAYLOAD_SIZE as u64).then_some(()) };
+    poll_until("the response has left the application", is_relayed).await;
     stream.set_zero_linger().unwrap();
     drop(stream);
-    until("the inbound proxy closes the connection", || async { (db.counters.read().open == 0).then_some(()) }).await;
+    poll_until("the inbound proxy closes the connection", || async {
+        (db.counters.read().open == 0).then_some(())
+    })
+    .await;
     // The caller is still sending its request.
     caller.write_all(b"more").await.unwrap();
-    assert_eq!(read_all(&mut caller).await, (SIZE, Err(ErrorKind::ConnectionReset)));
+    assert_eq!(read_all(&mut caller).await, (PAYLOAD_SIZE, Err(ErrorKind::ConnectionReset)));
 }

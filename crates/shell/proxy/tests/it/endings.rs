@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proxy::{Limits, PlanAlone};
+use proxy::{Limits, PlanOnly};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -11,20 +11,22 @@ use tokio::{
 use crate::{
     backend::{Backend, round_trip},
     cluster::Cluster,
-    sidecar::{Sidecar, connect, connect_tls, free_port, loopback, open_plan, plan, upstream},
+    sidecar::{
+        Sidecar, allow_all_plan, connect, connect_tls, empty_plan, free_port, loopback, upstream,
+    },
     wait::with_timeout,
 };
 
 #[tokio::test]
 async fn shutdown_drains_open_connections() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
-    let db = Sidecar::start(open_plan("db", &home, port, backend.port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, port, backend.port), home.identity("db"));
     let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
     drop(db.stop);
     let refused = || async { TcpStream::connect(("127.0.0.1", port)).await.err() };
-    crate::wait::until("the listener is closed", refused).await;
+    crate::wait::poll_until("the listener is closed", refused).await;
     assert_eq!(round_trip(&mut open, "last words").await.unwrap(), "last words");
     with_timeout("proxy shutdown", db.task).await.unwrap();
 }
@@ -32,9 +34,9 @@ async fn shutdown_drains_open_connections() {
 #[tokio::test]
 async fn shutdown_resets_connections_after_drain_timeout() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
-    let plan = open_plan("db", &home, port, backend.port);
-    let limits = Limits { drain: Duration::from_millis(50), ..Limits::default() };
-    let db = Sidecar::with(plan, home.identity("db"), PlanAlone, limits);
+    let plan = allow_all_plan("db", &home, port, backend.port);
+    let limits = Limits { drain_timeout: Duration::from_millis(50), ..Limits::default() };
+    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnly, limits);
     let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
@@ -49,12 +51,13 @@ async fn truncated_response_resets_client() {
     let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (public, local) = (free_port().await, free_port().await);
     let app_port = application.local_addr().unwrap().port();
-    let _db = Sidecar::start(open_plan("db", &home, public, app_port), home.identity("db"));
-    let mut web_plan = plan("web", &home);
+    let _db = Sidecar::start(allow_all_plan("db", &home, public, app_port), home.identity("db"));
+    let mut web_plan = empty_plan("web", &home);
     web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
     let _web = Sidecar::start(web_plan, home.identity("web"));
     let mut caller = connect(local).await;
-    let (mut stream, _) = with_timeout("the application accepts a connection", application.accept()).await.unwrap();
+    let (mut stream, _) =
+        with_timeout("the application accepts a connection", application.accept()).await.unwrap();
     stream.write_all(b"half").await.unwrap();
     let mut half = [0; 4];
     caller.read_exact(&mut half).await.unwrap();
@@ -70,7 +73,7 @@ async fn truncated_response_resets_client() {
 #[tokio::test]
 async fn unreachable_application_resets_client() {
     let (home, port, closed_port) = (Cluster::new("home"), free_port().await, free_port().await);
-    let db = Sidecar::start(open_plan("db", &home, port, closed_port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, port, closed_port), home.identity("db"));
     let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     assert!(with_timeout("the connection is reset", round_trip(&mut open, "hello")).await.is_err());
     assert_eq!(db.counters.read().failed_applications, 1);
@@ -81,13 +84,13 @@ async fn retries_bind_until_address_is_free() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let occupant = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = occupant.local_addr().unwrap().port();
-    let mut plan = open_plan("db", &home, port, backend.port);
+    let mut plan = allow_all_plan("db", &home, port, backend.port);
     plan.inbound.as_mut().unwrap().listen = loopback(port);
     let _db = Sidecar::start(plan, home.identity("db"));
     drop(occupant);
     let web = home.identity("web");
-    let response = crate::wait::until("a response", || async {
-        crate::sidecar::call(port, &web, &home).await.ok()
+    let response = crate::wait::poll_until("a response", || async {
+        crate::sidecar::send_hello(port, &web, &home).await.ok()
     });
     assert_eq!(response.await, "hello");
 }

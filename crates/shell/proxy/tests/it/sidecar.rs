@@ -3,12 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use mesh::{
-    Application, DefaultPolicy, Endpoint, EndpointGroup, Inbound, Listen, Plan, Trust, Upstream,
-    UpstreamSpec,
+    ApplicationAddress, DefaultPolicy, Endpoint, EndpointGroup, HostPort, Inbound, Plan, Trust,
+    Upstream, UpstreamSpec,
 };
 use model::{Tenancy, peering::TrustBundle};
 use pki::ServiceIdentity;
-use proxy::{Authority, Counters, Limits, PlanAlone, Proxy, Settings};
+use proxy::{Authority, Counters, Limits, PlanOnly, Proxy, Settings};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::watch,
@@ -17,7 +17,7 @@ use tokio::{
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::{backend::round_trip, cluster::Cluster, wait::until};
+use crate::{backend::round_trip, cluster::Cluster, wait::poll_until};
 
 pub(crate) struct Sidecar {
     pub(crate) settings: watch::Sender<Settings>,
@@ -29,10 +29,10 @@ pub(crate) struct Sidecar {
 
 impl Sidecar {
     pub(crate) fn start(plan: Plan, identity: ServiceIdentity) -> Self {
-        Self::with(plan, identity, PlanAlone, Limits::default())
+        Self::start_with(plan, identity, PlanOnly, Limits::default())
     }
 
-    pub(crate) fn with(
+    pub(crate) fn start_with(
         plan: Plan,
         identity: ServiceIdentity,
         authority: impl Authority,
@@ -43,14 +43,14 @@ impl Sidecar {
         let suspended = watch::Sender::new(false);
         let proxy = Proxy::new(receiver, authority)
             .with_limits(limits)
-            .suspended_while(suspended.subscribe());
+            .with_suspension(suspended.subscribe());
         let counters = proxy.counters();
         let task = tokio::spawn(proxy.run(stop.clone()));
         Self { settings, suspended, counters, stop: stop.drop_guard(), task }
     }
 
     /// Modifies the plan of the running proxy.
-    pub(crate) fn change(&self, change: impl FnOnce(&mut Plan)) {
+    pub(crate) fn update_plan(&self, change: impl FnOnce(&mut Plan)) {
         self.settings.send_modify(|settings| change(Arc::make_mut(&mut settings.plan)));
     }
 }
@@ -60,12 +60,12 @@ pub(crate) async fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
 }
 
-pub(crate) fn loopback(port: u16) -> Listen {
-    Listen { address: "127.0.0.1".into(), port }
+pub(crate) fn loopback(port: u16) -> HostPort {
+    HostPort { address: "127.0.0.1".into(), port }
 }
 
 /// Returns a plan with no listeners.
-pub(crate) fn plan(service: &str, cluster: &Cluster) -> Plan {
+pub(crate) fn empty_plan(service: &str, cluster: &Cluster) -> Plan {
     Plan {
         service: service.into(),
         tenancy: Tenancy::default(),
@@ -77,16 +77,21 @@ pub(crate) fn plan(service: &str, cluster: &Cluster) -> Plan {
 }
 
 /// Returns a plan that allows all services of the local cluster.
-pub(crate) fn open_plan(service: &str, cluster: &Cluster, port: u16, application: u16) -> Plan {
+pub(crate) fn allow_all_plan(
+    service: &str,
+    cluster: &Cluster,
+    port: u16,
+    application: u16,
+) -> Plan {
     let inbound = Inbound {
         listen: loopback(port),
-        application: Application::Tcp(loopback(application)),
+        application: ApplicationAddress::Tcp(loopback(application)),
         application_timeout: Duration::from_secs(20),
         handshake_timeout: Duration::from_secs(60),
         rules: Vec::new(),
         default: DefaultPolicy::Implied(true),
     };
-    Plan { inbound: Some(inbound), ..plan(service, cluster) }
+    Plan { inbound: Some(inbound), ..empty_plan(service, cluster) }
 }
 
 /// Returns an upstream with identity `id` and an instance at each of `ports`.
@@ -94,12 +99,12 @@ pub(crate) fn upstream(name: &str, peer: &str, local: u16, id: &str, ports: &[u1
     let endpoint = |port: &u16| Endpoint { address: "127.0.0.1".into(), port: *port, weight: 1 };
     let callee = EndpointGroup {
         sni: format!("{name}.default.dc1.internal.x").into(),
-        ids: vec![id.into()],
+        spiffe_ids: vec![id.into()],
         endpoints: ports.iter().map(endpoint).collect(),
     };
-    let mut spec = UpstreamSpec::plain(name, loopback(local));
+    let mut spec = UpstreamSpec::local(name, loopback(local));
     spec.peer = peer.into();
-    Upstream { spec, callees: vec![callee], obstacle: None }
+    Upstream { spec, endpoint_groups: vec![callee], error: None }
 }
 
 /// Trusts a peer's services as inbound clients.
@@ -110,7 +115,7 @@ pub(crate) fn trust_peer(plan: &mut Plan, bundle: Arc<TrustBundle>) {
 
 /// Connects to a port, retrying until it is listening.
 pub(crate) async fn connect(port: u16) -> TcpStream {
-    until("connecting", || async { TcpStream::connect(("127.0.0.1", port)).await.ok() }).await
+    poll_until("connecting", || async { TcpStream::connect(("127.0.0.1", port)).await.ok() }).await
 }
 
 /// Opens a mutual TLS connection as `identity`, expecting `service` of the cluster `callee`.
@@ -125,7 +130,7 @@ pub(crate) async fn connect_tls(
 }
 
 /// Sends "hello" to `db` over mutual TLS and returns the response.
-pub(crate) async fn call(
+pub(crate) async fn send_hello(
     port: u16,
     identity: &ServiceIdentity,
     callee: &Cluster,

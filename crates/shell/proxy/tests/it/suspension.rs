@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use proxy::{Limits, PlanAlone};
+use proxy::{Limits, PlanOnly};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -12,18 +12,21 @@ use tokio::{
 use crate::{
     backend::{Backend, round_trip},
     cluster::Cluster,
-    sidecar::{Sidecar, connect, free_port, open_plan, upstream},
-    wait::{TEST_TIMEOUT, until, with_timeout},
+    sidecar::{Sidecar, allow_all_plan, connect, free_port, upstream},
+    wait::{TEST_TIMEOUT, poll_until, with_timeout},
 };
 
 /// Starts a proxy that is its own upstream, opens a connection through it, and suspends it. Returns
 /// the proxy, the upstream's local port and the connection.
-async fn suspended(backend: &Backend, drain: Duration) -> (Sidecar, u16, TcpStream) {
+async fn start_and_suspend(
+    backend: &Backend,
+    drain_timeout: Duration,
+) -> (Sidecar, u16, TcpStream) {
     let (home, public, local) = (Cluster::new("home"), free_port().await, free_port().await);
-    let mut plan = open_plan("db", &home, public, backend.port);
+    let mut plan = allow_all_plan("db", &home, public, backend.port);
     plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let limits = Limits { drain, ..Limits::default() };
-    let db = Sidecar::with(plan, home.identity("db"), PlanAlone, limits);
+    let limits = Limits { drain_timeout, ..Limits::default() };
+    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnly, limits);
     drop(connect(public).await);
     let mut open = connect(local).await;
     open.write_all(b"x").await.unwrap();
@@ -31,7 +34,7 @@ async fn suspended(backend: &Backend, drain: Duration) -> (Sidecar, u16, TcpStre
     db.suspended.send_replace(true);
     for port in [public, local] {
         let refused = || async { TcpStream::connect(("127.0.0.1", port)).await.err() };
-        until("the listener is closed", refused).await;
+        poll_until("the listener is closed", refused).await;
     }
     (db, local, open)
 }
@@ -39,17 +42,17 @@ async fn suspended(backend: &Backend, drain: Duration) -> (Sidecar, u16, TcpStre
 #[tokio::test]
 async fn a_short_suspension_closes_listeners_and_keeps_connections() {
     let backend = Backend::start("").await;
-    let (db, local, mut open) = suspended(&backend, TEST_TIMEOUT).await;
+    let (db, local, mut open) = start_and_suspend(&backend, TEST_TIMEOUT).await;
     db.suspended.send_replace(false);
     let call = || async { round_trip(&mut connect(local).await, "new").await.ok() };
-    assert_eq!(until("calls work again", call).await, "new");
+    assert_eq!(poll_until("calls work again", call).await, "new");
     assert_eq!(round_trip(&mut open, "old").await.unwrap(), "old");
 }
 
 #[tokio::test]
 async fn a_long_suspension_resets_open_connections() {
     let backend = Backend::start("").await;
-    let (_db, _, mut open) = suspended(&backend, Duration::from_millis(50)).await;
+    let (_db, _, mut open) = start_and_suspend(&backend, Duration::from_millis(50)).await;
     let end = with_timeout("the connection is reset", open.read_u8()).await.unwrap_err();
     assert_eq!(end.kind(), std::io::ErrorKind::ConnectionReset);
 }

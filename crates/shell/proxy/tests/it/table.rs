@@ -7,13 +7,13 @@ use serde_json::Value;
 use crate::{
     backend::Backend,
     cluster::{Cluster, now},
-    sidecar::{Sidecar, call, free_port, open_plan, trust_peer},
+    sidecar::{Sidecar, allow_all_plan, free_port, send_hello, trust_peer},
     wait::with_timeout,
 };
 
-const TABLE: &str = include_str!("../../../../pure/mesh/tests/data/calls.json");
+const AUTHORIZATION_CASES: &str = include_str!("../../../../pure/mesh/tests/data/calls.json");
 
-fn entry(json: &Value) -> ConfigEntry {
+fn decode_entry(json: &Value) -> ConfigEntry {
     let mut entry = ConfigEntry::decode(json).unwrap();
     entry.set_tenancy(&Tenancy::default());
     entry.normalise().unwrap();
@@ -24,17 +24,17 @@ fn entry(json: &Value) -> ConfigEntry {
 async fn authorization_matches_mesh_test_table() {
     let clusters = ["home", "east", "west", "nowhere"].map(Cluster::new);
     let [home, east, ..] = &clusters;
-    let table: Value = serde_json::from_str(TABLE).unwrap();
+    let table: Value = serde_json::from_str(AUTHORIZATION_CASES).unwrap();
     for group in table["groups"].as_array().unwrap() {
         let (backend, public) = (Backend::start("").await, free_port().await);
-        let mut plan = open_plan("db", home, public, backend.port);
+        let mut plan = allow_all_plan("db", home, public, backend.port);
         trust_peer(&mut plan, east.bundle("east"));
         let entries: Vec<ConfigEntry> =
-            group["entries"].as_array().unwrap().iter().map(entry).collect();
+            group["entries"].as_array().unwrap().iter().map(decode_entry).collect();
         let inbound = plan.inbound.as_mut().unwrap();
         inbound.rules = mesh::rules(&entries, &Service::in_default_tenancy("db"));
         if let Some(policy) = group["policy"].as_str() {
-            inbound.default = DefaultPolicy::Set(policy == "allow");
+            inbound.default = DefaultPolicy::Explicit(policy == "allow");
         }
         let _db = Sidecar::start(plan, home.identity("db"));
         for case in group["calls"].as_array().unwrap() {
@@ -44,8 +44,8 @@ async fn authorization_matches_mesh_test_table() {
             let domain = format!("{}.consul", cluster.name);
             let uri = caller.replace(&format!("{{{}}}", cluster.name), &domain);
             let before = backend.accepted();
-            let identity = cluster.leaf(&uri, now()).identity();
-            let response = with_timeout("a response", call(public, &identity, home)).await;
+            let identity = cluster.issue_leaf(&uri, now()).identity();
+            let response = with_timeout("a response", send_hello(public, &identity, home)).await;
             let context = format!("{}: {case}: {response:?}", group["name"]);
             let allowed = case["allowed"].as_bool().unwrap();
             assert_eq!(response.is_ok_and(|response| response == "hello"), allowed, "{context}");

@@ -2,37 +2,38 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use mesh::Bind;
+use mesh::BindAddress;
 use tokio::net::UnixStream;
 
 use crate::{
     backend::{Backend, round_trip},
     cluster::Cluster,
-    sidecar::{Sidecar, connect, free_port, open_plan, plan, upstream},
-    wait::{until, with_timeout},
+    sidecar::{Sidecar, allow_all_plan, connect, empty_plan, free_port, upstream},
+    wait::{poll_until, with_timeout},
 };
 
 #[tokio::test]
 async fn replaces_stale_socket_but_keeps_other_files() {
     let (home, backend, public) =
         (Cluster::new("home"), Backend::start("").await, free_port().await);
-    let _db = Sidecar::start(open_plan("db", &home, public, backend.port), home.identity("db"));
+    let _db =
+        Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.identity("db"));
     drop(connect(public).await);
     let folder = tempfile::tempdir().unwrap();
     let [file, invalid, socket] =
         ["a-file", "b-invalid", "c-socket"].map(|name| folder.path().join(name));
     std::fs::write(&file, "data").unwrap();
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
-    let mut web_plan = plan("web", &home);
+    let mut web_plan = empty_plan("web", &home);
     for (path, mode) in [(&file, ""), (&invalid, "rw"), (&socket, "0640")] {
         let mut db_upstream = upstream("db", "", 0, &home.uri("db"), &[public]);
         db_upstream.spec.listen =
-            Bind::Unix { path: path.to_str().unwrap().into(), mode: mode.into() };
+            BindAddress::Unix { path: path.to_str().unwrap().into(), mode: mode.into() };
         web_plan.upstreams.push(db_upstream);
     }
     let web = Sidecar::start(web_plan, home.identity("web"));
     let mut caller =
-        until("connecting", || async { UnixStream::connect(&socket).await.ok() }).await;
+        poll_until("connecting", || async { UnixStream::connect(&socket).await.ok() }).await;
     assert_eq!(round_trip(&mut caller, "hello").await.unwrap(), "hello");
     assert_eq!(socket.metadata().unwrap().permissions().mode() & 0o777, 0o640);
     assert!(!invalid.exists());

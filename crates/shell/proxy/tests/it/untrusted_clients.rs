@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use pki::ServiceIdentity;
-use proxy::{Limits, PlanAlone};
+use proxy::{Limits, PlanOnly};
 use rustls::{
     ClientConfig, SignatureScheme,
     client::ResolvesClientCert,
@@ -17,8 +17,8 @@ use tokio_rustls::TlsConnector;
 use crate::{
     backend::{Backend, round_trip},
     cluster::{Cluster, now},
-    sidecar::{Sidecar, call, connect, free_port, open_plan, trust_peer},
-    wait::{until, with_timeout},
+    sidecar::{Sidecar, allow_all_plan, connect, free_port, send_hello, trust_peer},
+    wait::{poll_until, with_timeout},
 };
 
 struct Fixture {
@@ -32,13 +32,14 @@ impl Fixture {
     async fn new() -> Self {
         let (home, backend, port) =
             (Cluster::new("home"), Backend::start("").await, free_port().await);
-        let plan = open_plan("db", &home, port, backend.port);
+        let plan = allow_all_plan("db", &home, port, backend.port);
         let db = Sidecar::start(plan, home.identity("db"));
         Self { home, backend, port, db }
     }
 
     async fn assert_rejected(&self, identity: &ServiceIdentity) {
-        let response = with_timeout("a rejection", call(self.port, identity, &self.home)).await;
+        let response =
+            with_timeout("a rejection", send_hello(self.port, identity, &self.home)).await;
         assert!(response.is_err(), "{response:?}");
         self.assert_backend_not_reached().await;
     }
@@ -53,16 +54,16 @@ impl Fixture {
     }
 
     async fn assert_backend_not_reached(&self) {
-        until("the rejection is counted", || async {
+        poll_until("the rejection is counted", || async {
             (self.db.counters.read().failed_handshakes == 1).then_some(())
         })
         .await;
         assert_eq!(self.backend.accepted(), 0);
-        let response = call(self.port, &self.home.identity("web"), &self.home).await;
+        let response = send_hello(self.port, &self.home.identity("web"), &self.home).await;
         assert_eq!(response.unwrap(), "hello", "valid clients are still accepted");
     }
 
-    fn good_config(&self) -> ClientConfig {
+    fn valid_client_config(&self) -> ClientConfig {
         let ids = [self.home.uri("db").into()];
         let config = self.home.identity("web").client_config(&self.home.bundle(""), &ids).unwrap();
         ClientConfig::clone(&config)
@@ -94,21 +95,21 @@ async fn peer_ca_cannot_certify_local_identities() {
     let impostor = Cluster::new("home");
     let mut bundle = Arc::unwrap_or_clone(impostor.bundle("east"));
     bundle.trust_domain = "east.consul".into();
-    fixture.db.change(|plan| trust_peer(plan, Arc::new(bundle)));
+    fixture.db.update_plan(|plan| trust_peer(plan, Arc::new(bundle)));
     fixture.assert_rejected(&impostor.identity("web")).await;
 }
 
 #[tokio::test]
 async fn rejects_expired_certificate() {
     let fixture = Fixture::new().await;
-    let expired = fixture.home.leaf(&fixture.home.uri("web"), now() - 7_200).identity();
+    let expired = fixture.home.issue_leaf(&fixture.home.uri("web"), now() - 7_200).identity();
     fixture.assert_rejected(&expired).await;
 }
 
 #[tokio::test]
 async fn rejects_client_without_certificate() {
     let fixture = Fixture::new().await;
-    let mut config = fixture.good_config();
+    let mut config = fixture.valid_client_config();
     config.client_auth_cert_resolver = Arc::new(NoCertificate);
     fixture.assert_rejected_with(config).await;
 }
@@ -116,13 +117,13 @@ async fn rejects_client_without_certificate() {
 #[tokio::test]
 async fn rejects_certificate_without_matching_key() {
     let fixture = Fixture::new().await;
-    let leaf = fixture.home.leaf(&fixture.home.uri("web"), now());
-    let other = fixture.home.leaf(&fixture.home.uri("spy"), now());
+    let leaf = fixture.home.issue_leaf(&fixture.home.uri("web"), now());
+    let other = fixture.home.issue_leaf(&fixture.home.uri("spy"), now());
     assert!(ServiceIdentity::new(&leaf.chain_pem, &other.private_key).is_err());
     let chain = CertificateDer::pem_slice_iter(leaf.chain_pem.as_bytes()).map(Result::unwrap);
     let key = PrivateKeyDer::from_pem_slice(other.private_key.expose().as_bytes()).unwrap();
     let copied = CertifiedKey::new(chain.collect(), any_supported_type(&key).unwrap());
-    let mut config = fixture.good_config();
+    let mut config = fixture.valid_client_config();
     config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(copied));
     fixture.assert_rejected_with(config).await;
 }
@@ -130,13 +131,13 @@ async fn rejects_certificate_without_matching_key() {
 #[tokio::test]
 async fn stalled_handshake_times_out() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
-    let mut plan = open_plan("db", &home, port, backend.port);
+    let mut plan = allow_all_plan("db", &home, port, backend.port);
     plan.inbound.as_mut().unwrap().handshake_timeout = Duration::from_millis(200);
     let db = Sidecar::start(plan, home.identity("db"));
     let mut silent = connect(port).await;
     let ended = with_timeout("the idle client is disconnected", silent.read(&mut [0; 16])).await;
     assert!(matches!(ended, Ok(0) | Err(_)));
-    until("the rejection is counted", || async {
+    poll_until("the rejection is counted", || async {
         (db.counters.read().failed_handshakes == 1).then_some(())
     })
     .await;
@@ -146,9 +147,9 @@ async fn stalled_handshake_times_out() {
 #[tokio::test]
 async fn stalled_handshakes_do_not_block_new_clients() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
-    let plan = open_plan("db", &home, port, backend.port);
+    let plan = allow_all_plan("db", &home, port, backend.port);
     let limits = Limits { max_handshakes: 50, ..Limits::default() };
-    let db = Sidecar::with(plan, home.identity("db"), PlanAlone, limits);
+    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnly, limits);
     drop(connect(port).await);
     let mut silent = Vec::new();
     for _ in 0..400 {
@@ -156,11 +157,11 @@ async fn stalled_handshakes_do_not_block_new_clients() {
     }
     let response = with_timeout(
         "a response despite stalled handshakes",
-        call(port, &home.identity("web"), &home),
+        send_hello(port, &home.identity("web"), &home),
     )
     .await;
     assert_eq!(response.unwrap(), "hello");
-    until("the oldest handshakes are evicted", || async {
+    poll_until("the oldest handshakes are evicted", || async {
         (db.counters.read().failed_handshakes >= 350).then_some(())
     })
     .await;

@@ -9,7 +9,7 @@ use tokio::time::{interval, timeout};
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Polls `attempt` until it returns a value. Panics on timeout.
-pub(crate) async fn until<T, F: Future<Output = Option<T>>>(
+pub(crate) async fn poll_until<T, F: Future<Output = Option<T>>>(
     description: &str,
     mut attempt: impl FnMut() -> F,
 ) -> T {

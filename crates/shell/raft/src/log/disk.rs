@@ -23,18 +23,18 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     error::OpenError,
-    reclaim::{Reclaimer, Removed},
+    reclaim::{Reclaimable, Reclaimer},
     rt,
-    stored::{self, StoredError, StoredLogId, StoredVote},
+    stored::{self, RecordDecodeError, StoredLogId, StoredVote},
     types::{Entry, LogId},
 };
-use folder::{Directory, Folder, LogFileName, MemoryFolder};
-use opening::{RESTORE_HINT, create_log, damaged, io_error, load, missing_segment};
-use plan::Plan;
-use segment::{MetadataRows, Segment};
+use folder::{FsDirectory, LogDirectory, LogFileName, MemoryDirectory};
+use opening::{RESTORE_HINT, corruption_error, create_log, io_error, load, missing_segment};
+use plan::CommitPlan;
+use segment::{MetadataRecords, Segment};
 use watermark::Watermark;
 
-/// Default for [`Disk::segment_bytes`]; only tests override it.
+/// Default for [`DiskLog::segment_bytes`]; only tests override it.
 const SEGMENT_BYTES: u64 = 8 << 20;
 
 /// Maximum number of segments removed per commit.
@@ -44,7 +44,7 @@ const MAX_REMOVALS_PER_COMMIT: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum MetadataKey {
     /// This server's Raft ID, written when the log is created.
-    Server,
+    ServerId,
     /// This server's latest vote.
     Vote,
     /// Last entry known to be committed. A hint that may lag.
@@ -61,12 +61,12 @@ pub(super) enum Change {
     /// Removes the entry with this index and all after it.
     RemoveFrom(u64),
     /// Removes the entry with this index and all before it.
-    RemoveTo(u64),
+    RemoveThrough(u64),
 }
 
 /// The open log. It is locked against other processes until [`Self::close`].
 #[derive(Debug)]
-pub(crate) struct Disk {
+pub(crate) struct DiskLog {
     /// Path used in error messages.
     name: PathBuf,
     /// Size at which the active segment is rotated, in bytes.
@@ -81,21 +81,21 @@ pub(crate) struct Disk {
 
 /// Result of recovering an opened log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Recovered {
+pub(crate) struct RecoveredState {
     /// This server's Raft ID.
-    pub(crate) server: u64,
+    pub(crate) server_id: u64,
     /// Total size of the entries after the latest snapshot, in bytes.
-    pub(crate) unsnapshotted: u64,
+    pub(crate) unsnapshotted_bytes: u64,
 }
 
 /// In-memory index of the log files.
 #[derive(Clone, Debug)]
 struct Log {
-    folder: Arc<dyn Folder>,
+    folder: Arc<dyn LogDirectory>,
     /// Earlier segments, oldest first.
     older: Vec<Arc<Segment>>,
     current: Segment,
-    rows: MetadataRows,
+    metadata: MetadataRecords,
     /// `true` if the active segment may have bytes after its last complete frame.
     has_trailing_bytes: bool,
 }
@@ -103,34 +103,34 @@ struct Log {
 impl Log {
     /// Returns the next entry's index, which follows the last entry or, in an empty log, the purged
     /// index.
-    const fn end(&self) -> u64 {
+    const fn next_index(&self) -> u64 {
         self.current.entries.end
     }
 
-    fn purged(&self) -> Option<u64> {
-        purged(&self.rows)
+    fn purged_index(&self) -> Option<u64> {
+        purged_index(&self.metadata)
     }
 }
 
 /// Returns the index of the last purged entry.
-fn purged(rows: &MetadataRows) -> Option<u64> {
+fn purged_index(rows: &MetadataRecords) -> Option<u64> {
     let id = stored::decode::<StoredLogId>(rows.get(&MetadataKey::Purged)?).ok()?;
     Some(LogId::from(id).index)
 }
 
-impl Disk {
+impl DiskLog {
     /// Creates a log that is held only in memory.
     pub(crate) fn in_memory() -> Result<Self, OpenError> {
-        Self::open_in("raft log in memory".into(), Arc::new(MemoryFolder::default()))
+        Self::open_in("raft log in memory".into(), Arc::new(MemoryDirectory::default()))
     }
 
     /// Opens or creates the log whose active segment is at `path`.
     pub(crate) fn open(path: &Path) -> Result<Self, OpenError> {
-        Self::open_in(path.into(), Arc::new(Directory::new(path)))
+        Self::open_in(path.into(), Arc::new(FsDirectory::new(path)))
     }
 
     /// Opens or creates the log in `folder`. `name` is used in error messages.
-    pub(crate) fn open_in(name: PathBuf, folder: Arc<dyn Folder>) -> Result<Self, OpenError> {
+    pub(crate) fn open_in(name: PathBuf, folder: Arc<dyn LogDirectory>) -> Result<Self, OpenError> {
         let found = load(&folder, &name)?;
         watermark::check(&*folder, found.as_ref(), &name)?;
         let is_new = found.is_none();
@@ -148,13 +148,13 @@ impl Disk {
 
     /// Recovers the log's state and rejects a log inconsistent with `snapshot`, the index of the
     /// latest snapshot.
-    pub(crate) fn recover(&self, snapshot: Option<u64>) -> Result<Recovered, OpenError> {
+    pub(crate) fn recover(&self, snapshot: Option<u64>) -> Result<RecoveredState, OpenError> {
         let log = self.log().map_err(|source| io_error("read", &self.name, source))?;
         if let Some((number, lost)) = missing_segment(&log) {
             let reason = format!("the segment is missing, so log entries before {lost} are lost");
-            return Err(damaged(&LogFileName::Older(number).to_path(&self.name), reason));
+            return Err(corruption_error(&LogFileName::Older(number).to_path(&self.name), reason));
         }
-        let damaged = |reason| damaged(&self.name, reason);
+        let damaged = |reason| corruption_error(&self.name, reason);
         let recovered = self.try_recover(snapshot).map_err(|source| match source.kind() {
             io::ErrorKind::InvalidData => damaged(source.to_string()),
             _ => io_error("read", &self.name, source),
@@ -162,9 +162,9 @@ impl Disk {
         recovered.map_err(damaged)
     }
 
-    fn try_recover(&self, snapshot: Option<u64>) -> io::Result<Result<Recovered, String>> {
+    fn try_recover(&self, snapshot: Option<u64>) -> io::Result<Result<RecoveredState, String>> {
         let view = self.view()?;
-        let Some(server) = view.metadata(MetadataKey::Server)? else {
+        let Some(server_id) = view.metadata(MetadataKey::ServerId)? else {
             return Ok(Err("the server ID is missing".into()));
         };
         let vote: Option<StoredVote> = view.metadata(MetadataKey::Vote)?;
@@ -172,23 +172,26 @@ impl Disk {
             return Ok(Err(format!("it is empty, but there is a snapshot of entry {index}")));
         }
         let first = view.segments().next().map(|oldest| oldest.entries.start);
-        let begins_after = first.and_then(|first| first.checked_sub(1)).max(view.0.purged());
+        let begins_after = first.and_then(|first| first.checked_sub(1)).max(view.0.purged_index());
         if let Some(missing) = begins_after.filter(|index| snapshot < Some(*index)) {
             return Ok(Err(format!(
                 "it begins after entry {missing}, but no snapshot covers that entry"
             )));
         }
-        Ok(Ok(Recovered { server, unsnapshotted: view.bytes_after(snapshot)? }))
+        Ok(Ok(RecoveredState { server_id, unsnapshotted_bytes: view.bytes_after(snapshot)? }))
     }
 
     /// Checks that the log extends to `snapshot`, the index of a snapshot taken locally. A shorter
     /// log has lost entries.
     pub(crate) fn check_covers_snapshot(&self, snapshot: Option<u64>) -> Result<(), OpenError> {
-        let end = self.end().map_err(|source| io_error("read", &self.name, source))?;
+        let next_index =
+            self.next_index().map_err(|source| io_error("read", &self.name, source))?;
         match snapshot {
-            Some(index) if end <= index => Err(damaged(
+            Some(index) if next_index <= index => Err(corruption_error(
                 &self.name,
-                format!("it ends before entry {end}, but there is a snapshot of entry {index}"),
+                format!(
+                    "it ends before entry {next_index}, but there is a snapshot of entry {index}"
+                ),
             )),
             _ => Ok(()),
         }
@@ -196,8 +199,8 @@ impl Disk {
 
     /// Returns the next entry's index, which follows the last entry or, in an empty log, the purged
     /// index.
-    pub(crate) fn end(&self) -> io::Result<u64> {
-        Ok(self.log()?.end())
+    pub(crate) fn next_index(&self) -> io::Result<u64> {
+        Ok(self.log()?.next_index())
     }
 
     /// Reloads the files after an error, which may have left a partial commit. All entries before
@@ -211,10 +214,10 @@ impl Disk {
             OpenError::Io { source, .. } => source,
             error => io::Error::new(io::ErrorKind::InvalidData, error.to_string()),
         })?;
-        let end = reloaded.as_ref().map_or(0, Log::end);
-        if end < on_disk {
+        let next_index = reloaded.as_ref().map_or(0, Log::next_index);
+        if next_index < on_disk {
             let text = format!(
-                "entries before {on_disk} were acknowledged, but after an I/O error the log ends before entry {end}; {RESTORE_HINT}"
+                "entries before {on_disk} were acknowledged, but after an I/O error the log ends before entry {next_index}; {RESTORE_HINT}"
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
@@ -236,23 +239,24 @@ impl Disk {
     /// committing again.
     pub(super) fn commit(&self, changes: &[Change]) -> io::Result<()> {
         let mut log = self.log()?;
-        let plan = Plan::new(changes, log.end());
+        let plan = CommitPlan::new(changes, log.next_index());
         if log.has_trailing_bytes {
             // Truncate, or the remains of an old frame could follow a shorter new one.
             log.current.file.set_len(log.current.end)?;
         }
         // Update the metadata before rotating: a segment that starts after purged entries must
         // record the purge.
-        log.rows.extend(plan.rows.iter().map(|(row, data)| (*row, (*data).into())));
+        log.metadata.extend(plan.metadata.iter().map(|(row, data)| (*row, (*data).into())));
         if plan.new_segment_at.is_some() || log.current.end >= self.segment_bytes {
             log.rotate(plan.new_segment_at)?;
         }
-        let frame = log.current.frame(plan.items())?;
+        let frame = log.current.encode_frame(plan.items())?;
         fail::fail_point!("raft-before-commit", |_| Err(io::Error::other("failpoint")));
         log.current.write(&frame)?;
         fail::fail_point!("raft-after-commit", |_| Err(io::Error::other("failpoint")));
-        let end = log.current.end + frame.len() as u64;
-        log.current.record_append(plan.entries.len() as u64, (end, log.current.next_frame + 1));
+        let end_offset = log.current.end + frame.len() as u64;
+        log.current
+            .record_append(plan.entries.len() as u64, (end_offset, log.current.next_frame + 1));
         log.has_trailing_bytes = false;
         self.watermark.advance(&log);
         let removed = log.remove_purged_segments();
@@ -270,15 +274,15 @@ impl Disk {
 
     /// Closes the log, which releases its lock.
     pub(super) fn close(&self) {
-        let closed = self.lock().take();
-        if let Some(log) = closed {
+        let closed_log = self.lock().take();
+        if let Some(log) = closed_log {
             log.current.trim();
-            log.folder.release();
+            log.folder.unlock();
         }
     }
 
     fn log(&self) -> io::Result<Log> {
-        self.lock().clone().ok_or_else(closed)
+        self.lock().clone().ok_or_else(closed_error)
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Log>> {
@@ -289,15 +293,15 @@ impl Disk {
 impl Log {
     /// Starts a new active segment at index `first`, or at the next index if `None`.
     fn rotate(&mut self, first: Option<u64>) -> io::Result<()> {
-        let first = first.unwrap_or_else(|| self.end());
+        let first = first.unwrap_or_else(|| self.next_index());
         let (number, next_frame) = (self.current.number, self.current.next_frame);
         let file = self.folder.create(LogFileName::Temporary)?;
         let next = (number + 1, rt::random());
-        let segment = Segment::begin(file, next, (first, next_frame), &self.rows)?;
+        let segment = Segment::create(file, next, (first, next_frame), &self.metadata)?;
         self.folder.rename(LogFileName::Current, LogFileName::Older(number))?;
         self.folder.rename(LogFileName::Temporary, LogFileName::Current)?;
         self.older.push(Arc::new(std::mem::replace(&mut self.current, segment)));
-        limit(&mut self.older, first);
+        truncate_segments(&mut self.older, first);
         self.has_trailing_bytes = false;
         Ok(())
     }
@@ -306,10 +310,10 @@ impl Log {
     /// Returns the removed segments, whose files are still open.
     fn remove_purged_segments(&mut self) -> Vec<Arc<Segment>> {
         let mut removed = Vec::new();
-        let Some(purged) = self.purged() else { return removed };
+        let Some(purged_index) = self.purged_index() else { return removed };
         for _ in 0..MAX_REMOVALS_PER_COMMIT {
             let Some(oldest) = self.older.first() else { break };
-            if !oldest.entries.is_empty() && oldest.entries.end > purged.saturating_add(1) {
+            if !oldest.entries.is_empty() && oldest.entries.end > purged_index.saturating_add(1) {
                 break;
             }
             // This only wastes disk space; the next commit retries.
@@ -323,7 +327,7 @@ impl Log {
     }
 }
 
-impl Removed for Arc<Segment> {
+impl Reclaimable for Arc<Segment> {
     /// Frees the segment in one step. It is not truncated, since a [`View`] may still read it.
     fn free_chunk(self) -> Option<Self> {
         None
@@ -331,7 +335,7 @@ impl Removed for Arc<Segment> {
 }
 
 /// Invalidates the entries from `first` on in older segments.
-fn limit(older: &mut [Arc<Segment>], first: u64) {
+fn truncate_segments(older: &mut [Arc<Segment>], first: u64) {
     for segment in older.iter_mut().filter(|segment| segment.entries.end > first) {
         let segment = Arc::make_mut(segment);
         segment.entries.end = first.max(segment.entries.start);
@@ -342,19 +346,25 @@ fn limit(older: &mut [Arc<Segment>], first: u64) {
 pub(super) struct View(Log);
 
 impl View {
-    /// Reads consecutive entries in `start..end`, up to `limit` bytes but at least one.
-    pub(super) fn entries(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
+    /// Reads consecutive entries in `start..end`, up to `max_bytes` bytes but at least one.
+    pub(super) fn entries(
+        &self,
+        start: u64,
+        end_index: u64,
+        max_bytes: usize,
+    ) -> io::Result<Vec<Entry>> {
         let mut entries: Vec<Entry> = Vec::new();
         let mut size = 0;
         self.visit(start, |index, bytes| {
             size += bytes.len();
-            if index >= end || (size > limit && !entries.is_empty()) {
+            if index >= end_index || (size > max_bytes && !entries.is_empty()) {
                 return Ok(false);
             }
-            let entry = stored::decode_entry(bytes).map_err(|error| unreadable(index, error))?;
+            let entry = stored::decode_entry(bytes)
+                .map_err(|error| unreadable_entry_error(index, error))?;
             let expected = entries.last().map_or(index, |last| last.log_id.index + 1);
             if entry.log_id.index != index || index != expected {
-                return Err(unreadable(expected, StoredError::Damaged));
+                return Err(unreadable_entry_error(expected, RecordDecodeError::Corrupt));
             }
             entries.push(entry);
             Ok(true)
@@ -365,7 +375,7 @@ impl View {
     pub(super) fn last(&self) -> io::Result<Option<Entry>> {
         let last = self.segments().rev().find(|segment| !segment.entries.is_empty());
         let Some(last) = last.map(|segment| segment.entries.end - 1) else { return Ok(None) };
-        if self.0.purged() >= Some(last) {
+        if self.0.purged_index() >= Some(last) {
             return Ok(None);
         }
         Ok(self.entries(last, last + 1, usize::MAX)?.pop())
@@ -384,11 +394,14 @@ impl View {
     /// Reads a metadata record.
     pub(super) fn metadata<T: serde::de::DeserializeOwned>(
         &self,
-        row: MetadataKey,
+        key: MetadataKey,
     ) -> io::Result<Option<T>> {
-        let Some(value) = self.0.rows.get(&row) else { return Ok(None) };
+        let Some(value) = self.0.metadata.get(&key) else { return Ok(None) };
         stored::decode(value).map(Some).map_err(|error| {
-            io::Error::new(io::ErrorKind::InvalidData, format!("invalid metadata record {row:?}: {error}"))
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("invalid metadata record {key:?}: {error}"),
+            )
         })
     }
 
@@ -402,7 +415,10 @@ impl View {
         start: u64,
         mut each: impl FnMut(u64, &[u8]) -> io::Result<bool>,
     ) -> io::Result<()> {
-        let start = self.0.purged().map_or(start, |purged| start.max(purged.saturating_add(1)));
+        let start = self
+            .0
+            .purged_index()
+            .map_or(start, |purged_index| start.max(purged_index.saturating_add(1)));
         for segment in self.segments().filter(|segment| segment.entries.end > start) {
             if !segment.visit(start, &mut each)? {
                 break;
@@ -412,11 +428,11 @@ impl View {
     }
 }
 
-fn unreadable(index: u64, error: StoredError) -> io::Error {
+fn unreadable_entry_error(index: u64, error: RecordDecodeError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("log entry {index} cannot be read: {error}"))
 }
 
-fn closed() -> io::Error {
+fn closed_error() -> io::Error {
     io::Error::other("the raft log is closed")
 }
 

@@ -16,19 +16,19 @@ pub(super) struct Tail {
     entries: VecDeque<Entry>,
     bytes: usize,
     /// The index of the first entry that is not on disk.
-    unflushed: u64,
+    first_unflushed: u64,
     /// Last entry purged since startup. It and earlier entries may still be on disk.
     purged: Option<LogId>,
 }
 
 impl Tail {
     /// Creates an empty tail for a log whose next index is `on_disk`.
-    pub(super) const fn after(on_disk: u64) -> Self {
-        Self { entries: VecDeque::new(), bytes: 0, unflushed: on_disk, purged: None }
+    pub(super) const fn starting_at(on_disk: u64) -> Self {
+        Self { entries: VecDeque::new(), bytes: 0, first_unflushed: on_disk, purged: None }
     }
 
     pub(super) fn push(&mut self, entry: Entry) {
-        self.bytes += size(&entry);
+        self.bytes += entry_size(&entry);
         self.entries.push_back(entry);
     }
 
@@ -43,8 +43,8 @@ impl Tail {
     }
 
     /// Returns the index of the first entry not known to be durable.
-    pub(super) const fn on_disk(&self) -> u64 {
-        self.unflushed
+    pub(super) const fn first_unflushed_index(&self) -> u64 {
+        self.first_unflushed
     }
 
     pub(super) fn last(&self) -> Option<&Entry> {
@@ -60,7 +60,7 @@ impl Tail {
             .take_while(|entry| entry.log_id.index < end)
             .take_while(|entry| {
                 let is_first = bytes == 0;
-                bytes += size(entry);
+                bytes += entry_size(entry);
                 is_first || bytes <= limit
             })
             .cloned()
@@ -69,9 +69,9 @@ impl Tail {
 
     /// Marks the entries up to `index` as on disk.
     pub(super) fn mark_flushed(&mut self, index: u64) {
-        self.unflushed = self.unflushed.max(index + 1);
+        self.first_unflushed = self.first_unflushed.max(index + 1);
         while self.bytes > MAX_CACHED_BYTES
-            && self.first_index().is_some_and(|first| first < self.unflushed)
+            && self.first_index().is_some_and(|first| first < self.first_unflushed)
         {
             self.pop_front();
         }
@@ -80,9 +80,9 @@ impl Tail {
     /// Removes the entry with this index and all after it.
     pub(super) fn remove_from(&mut self, index: u64) {
         while let Some(last) = self.entries.pop_back_if(|last| last.log_id.index >= index) {
-            self.bytes -= size(&last);
+            self.bytes -= entry_size(&last);
         }
-        self.unflushed = self.unflushed.min(index);
+        self.first_unflushed = self.first_unflushed.min(index);
     }
 
     /// Removes the entry `upto` and all before it.
@@ -95,31 +95,31 @@ impl Tail {
 
     fn pop_front(&mut self) {
         if let Some(first) = self.entries.pop_front() {
-            self.bytes -= size(&first);
+            self.bytes -= entry_size(&first);
         }
     }
 }
 
 /// Returns the size charged for an entry, in bytes.
-pub(super) fn size(entry: &Entry) -> usize {
-    const FRAME: usize = 64;
+pub(super) fn entry_size(entry: &Entry) -> usize {
+    const ENTRY_OVERHEAD: usize = 64;
     match &entry.payload {
-        EntryPayload::Normal(write) => FRAME + write.0.len(),
-        EntryPayload::Blank | EntryPayload::Membership(_) => FRAME,
+        EntryPayload::Normal(write) => ENTRY_OVERHEAD + write.0.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => ENTRY_OVERHEAD,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{
-        super::super::types::{Write, log_id},
+        super::super::types::{EncodedCommand, log_id},
         *,
     };
 
     fn entry(index: u64, bytes: usize) -> Entry {
         Entry {
             log_id: log_id(1, index),
-            payload: EntryPayload::Normal(Write(vec![7; bytes].into())),
+            payload: EntryPayload::Normal(EncodedCommand(vec![7; bytes].into())),
         }
     }
 

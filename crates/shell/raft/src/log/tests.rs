@@ -14,25 +14,25 @@ use proptest::prelude::*;
 use super::{disk::folder::LogFileName, *};
 use crate::{
     error::OpenError,
-    types::{Write, log_id},
+    types::{EncodedCommand, log_id},
 };
 use simulated_disk::{Crash, Image, SimulatedDisk};
 
 fn entry(index: u64, bytes: usize) -> Entry {
     let text: Vec<u8> = index.to_be_bytes().into_iter().cycle().take(bytes).collect();
-    Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(Write(text.into())) }
+    Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(EncodedCommand(text.into())) }
 }
 
-fn store(disk: Disk) -> LogStore {
-    LogStore::start(disk, 0, Failure::default()).unwrap()
+fn store(disk: DiskLog) -> LogStore {
+    LogStore::start(disk, 0, HealthTracker::default()).unwrap()
 }
 
-fn open_disk(disk: &SimulatedDisk) -> Disk {
+fn open_disk(disk: &SimulatedDisk) -> DiskLog {
     try_open_disk(disk).unwrap()
 }
 
-fn try_open_disk(disk: &SimulatedDisk) -> Result<Disk, OpenError> {
-    Disk::open_in("raft.db".into(), Arc::new(disk.clone()))
+fn try_open_disk(disk: &SimulatedDisk) -> Result<DiskLog, OpenError> {
+    DiskLog::open_in("raft.db".into(), Arc::new(disk.clone()))
 }
 
 async fn all_entries(store: &mut LogStore) -> Vec<Entry> {
@@ -57,8 +57,8 @@ async fn append(
 async fn state_survives_reopen() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
-    let disk = Disk::open(&path).unwrap();
-    let server = disk.recover(None).unwrap().server;
+    let disk = DiskLog::open(&path).unwrap();
+    let server = disk.recover(None).unwrap().server_id;
     let mut log = store(disk);
     log.save_vote(&Vote::new_committed(7, server)).await.unwrap();
     log.blocking_append((0..20).map(|index| entry(index, 100))).await.unwrap();
@@ -68,10 +68,10 @@ async fn state_survives_reopen() {
     log.save_committed(Some(log_id(1, 16))).await.unwrap();
     log.close().await;
 
-    let disk = Disk::open(&path).unwrap();
+    let disk = DiskLog::open(&path).unwrap();
     let recovered = disk.recover(Some(6)).unwrap();
-    assert_eq!(recovered.server, server);
-    assert!((11 * 100..11 * 200).contains(&recovered.unsnapshotted), "{recovered:?}");
+    assert_eq!(recovered.server_id, server);
+    assert!((11 * 100..11 * 200).contains(&recovered.unsnapshotted_bytes), "{recovered:?}");
     let mut log = store(disk);
     let state = log.get_log_state().await.unwrap();
     assert_eq!(state.last_purged_log_id, Some(log_id(1, 4)));
@@ -87,7 +87,7 @@ async fn state_survives_reopen() {
 
 #[tokio::test]
 async fn purged_log_retains_last_log_id() {
-    let mut log = store(Disk::in_memory().unwrap());
+    let mut log = store(DiskLog::in_memory().unwrap());
     log.blocking_append((0..3).map(|index| entry(index, 10))).await.unwrap();
     log.purge(log_id(1, 2)).await.unwrap();
     assert_eq!(all_entries(&mut log).await, []);
@@ -98,7 +98,7 @@ async fn purged_log_retains_last_log_id() {
 
 #[tokio::test]
 async fn reads_span_disk_and_memory() {
-    let mut log = store(Disk::in_memory().unwrap());
+    let mut log = store(DiskLog::in_memory().unwrap());
     // 3 MB of entries, of which about the last third stays in memory.
     for index in 0..300 {
         log.blocking_append([entry(index, 10_000)]).await.unwrap();
@@ -115,17 +115,18 @@ async fn reads_span_disk_and_memory() {
 
         let limited = reader.limited_get_log_entries(start, end).await.unwrap();
         assert!(!limited.is_empty() && expected.starts_with(&indexes(&limited)));
-        let bytes: usize = limited.iter().map(tail::size).sum();
+        let bytes: usize = limited.iter().map(tail::entry_size).sum();
         assert!(
-            bytes <= READ_BYTES && (limited.len() == expected.len() || bytes > READ_BYTES - 20_000)
+            bytes <= MAX_READ_BYTES
+                && (limited.len() == expected.len() || bytes > MAX_READ_BYTES - 20_000)
         );
 
         let streamed: Vec<Entry> =
             reader.entries_stream(start..end).await.try_collect().await.unwrap();
         assert_eq!(indexes(&streamed), expected);
     }
-    let large = store(Disk::in_memory().unwrap());
-    large.clone().blocking_append([entry(0, READ_BYTES * 2), entry(1, 10)]).await.unwrap();
+    let large = store(DiskLog::in_memory().unwrap());
+    large.clone().blocking_append([entry(0, MAX_READ_BYTES * 2), entry(1, 10)]).await.unwrap();
     let limited = large.clone().get_log_reader().await.limited_get_log_entries(0, 2).await.unwrap();
     assert_eq!(indexes(&limited), [0]);
 }
@@ -151,7 +152,7 @@ async fn appends_queued_during_fsync_share_one_commit() {
 
 /// Waits until the writer reports a disk failure and returns the reason.
 async fn wait_for_disk_failure(log: &LogStore) -> Arc<str> {
-    tokio::time::timeout(Duration::from_secs(60), log.shared.failure.wait_for_rejection())
+    tokio::time::timeout(Duration::from_secs(60), log.shared.health.wait_for_rejection())
         .await
         .unwrap()
 }
@@ -164,7 +165,7 @@ async fn log_on_full_disk()
     for index in 0..40 {
         log.blocking_append([entry(index, 100_000)]).await.unwrap();
     }
-    disk.fill();
+    disk.set_full();
     let on_disk = append(&mut log, vec![entry(40, 10)]).await;
     wait_for_disk_failure(&log).await;
     (disk, log, on_disk)
@@ -176,7 +177,7 @@ async fn full_disk_blocks_writes_until_space_is_freed() {
     let mut log = store(open_disk(&disk));
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     log.blocking_append((0..10).map(|index| entry(index, 1000))).await.unwrap();
-    disk.fill();
+    disk.set_full();
     let mut on_disk = Box::pin(append(&mut log, vec![entry(10, 5000)]).await);
     let reason = wait_for_disk_failure(&log).await;
     assert!(reason.starts_with("cannot write \"raft.db\": "), "{reason}");
@@ -193,7 +194,7 @@ async fn full_disk_blocks_writes_until_space_is_freed() {
     on_disk.await.unwrap().unwrap();
     later.await.unwrap().unwrap();
     log.save_vote(&Vote::new(2, 1)).await.unwrap();
-    assert_eq!(log.shared.failure.rejection_reason(), None);
+    assert_eq!(log.shared.health.rejection_reason(), None);
     log.close().await;
 
     let disk = try_open_disk(&disk).unwrap();
@@ -252,11 +253,11 @@ async fn entries_truncated_in_same_batch_are_not_marked_flushed() {
         on_disk.await.unwrap().unwrap();
     }
     truncated.await.unwrap().unwrap();
-    assert_eq!(log.shared.tail().on_disk(), 5);
+    assert_eq!(log.shared.tail().first_unflushed_index(), 5);
 }
 
 /// Returns the total size of the log files, in bytes.
-fn size(directory: &tempfile::TempDir) -> u64 {
+fn log_files_size(directory: &tempfile::TempDir) -> u64 {
     fs::read_dir(directory).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum()
 }
 
@@ -264,9 +265,9 @@ fn size(directory: &tempfile::TempDir) -> u64 {
 async fn repeated_purges_bound_disk_usage() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
-    let mut log = store(Disk::open(&path).unwrap());
+    let mut log = store(DiskLog::open(&path).unwrap());
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
-    let length = || size(&directory);
+    let length = || log_files_size(&directory);
     let mut peak_size = 0;
     for index in 0..80 {
         log.blocking_append([entry(2 * index, 500_000), entry(2 * index + 1, 300_000)])
@@ -290,7 +291,7 @@ async fn shutdown_on_full_disk_fails_pending_appends() {
     let disk = SimulatedDisk::default();
     let mut log = store(open_disk(&disk));
     log.blocking_append((0..3).map(|index| entry(index, 1000))).await.unwrap();
-    disk.fill();
+    disk.set_full();
     let on_disk = append(&mut log, vec![entry(3, 10)]).await;
     wait_for_disk_failure(&log).await;
     let later = append(&mut log, vec![entry(4, 10)]).await;
@@ -319,7 +320,7 @@ async fn losing_acknowledged_entries_is_fatal() {
     disk.restore_syncs();
     let error = on_disk.await.unwrap().unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
-    assert_eq!(log.shared.failure.get().as_deref(), Some(&*error.to_string()));
+    assert_eq!(log.shared.health.fatal_reason().as_deref(), Some(&*error.to_string()));
 }
 
 #[tokio::test]
@@ -348,11 +349,11 @@ async fn a_transaction_is_bounded_in_bytes() {
 #[tokio::test]
 async fn acknowledged_entries_survive_any_crash() {
     for seed in 0..4 {
-        let acknowledged = Arc::new(AtomicU64::new(0));
+        let acknowledged_count = Arc::new(AtomicU64::new(0));
         let disk = SimulatedDisk::default();
         let mut log = store(open_disk(&disk));
         log.save_vote(&Vote::new(0, 1)).await.unwrap();
-        disk.record_crashes(seed, acknowledged.clone());
+        disk.record_crashes(seed, acknowledged_count.clone());
         let mut next = 0;
         for step in 0..60_u64 {
             let mut waiting = Vec::new();
@@ -368,7 +369,7 @@ async fn acknowledged_entries_survive_any_crash() {
             }
             for (end, on_disk) in waiting {
                 on_disk.await.unwrap().unwrap();
-                acknowledged.store(end, Ordering::SeqCst);
+                acknowledged_count.store(end, Ordering::SeqCst);
             }
             if step % 20 == 19 {
                 log.purge(log_id(1, next - 20)).await.unwrap();
@@ -376,15 +377,15 @@ async fn acknowledged_entries_survive_any_crash() {
         }
         log.close().await;
 
-        let crashes = disk.crashes();
+        let crashes = disk.take_crashes();
         assert!(crashes.len() > 50, "{}", crashes.len());
-        for Crash { image, acknowledged } in crashes {
+        for Crash { image, acknowledged_count } in crashes {
             let disk = try_open_disk(&SimulatedDisk::from_image(image)).unwrap();
-            disk.recover(Some(disk.end().unwrap()))
+            disk.recover(Some(disk.next_index().unwrap()))
                 .map(|_| ())
                 .or_else(|error| {
                     // A file without a vote may be incomplete, but then nothing was acknowledged.
-                    if acknowledged == 0 { Ok(()) } else { Err(error) }
+                    if acknowledged_count == 0 { Ok(()) } else { Err(error) }
                 })
                 .unwrap();
             let mut log = store(disk);
@@ -392,8 +393,8 @@ async fn acknowledged_entries_survive_any_crash() {
             let state = log.get_log_state().await.unwrap();
             let end = state.last_log_id.map_or(0, |last| last.index + 1);
             assert!(
-                end >= acknowledged,
-                "{acknowledged} entries were acknowledged, but only {end} exist"
+                end >= acknowledged_count,
+                "{acknowledged_count} entries were acknowledged, but only {end} exist"
             );
             for read in &actual {
                 let index = read.log_id.index;
@@ -409,21 +410,21 @@ async fn acknowledged_entries_survive_any_crash() {
 async fn purge_frees_disk_space() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
-    let mut log = store(Disk::open(&path).unwrap());
+    let mut log = store(DiskLog::open(&path).unwrap());
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     for index in 0..40 {
         log.blocking_append([entry(index, 500_000)]).await.unwrap();
     }
-    let before = size(&directory);
+    let before = log_files_size(&directory);
     log.purge(log_id(1, 35)).await.unwrap();
     log.close().await;
-    let mut log = store(Disk::open(&path).unwrap());
+    let mut log = store(DiskLog::open(&path).unwrap());
     assert_eq!(
         all_entries(&mut log).await,
         (36..40).map(|index| entry(index, 500_000)).collect::<Vec<_>>()
     );
     log.close().await;
-    let after = size(&directory);
+    let after = log_files_size(&directory);
     assert!(before > 20_000_000 && after < before / 3, "{before} {after}");
 }
 
@@ -434,19 +435,19 @@ fn leftover_temporary_file_is_replaced() {
     let unfinished = directory.path().join("raft.db.tmp");
     for left in [&b""[..], &[0; 4096], &[7; 100_000]] {
         fs::write(&unfinished, left).unwrap();
-        let disk = Disk::open(&path).unwrap();
-        let server = disk.recover(None).unwrap().server;
+        let disk = DiskLog::open(&path).unwrap();
+        let server = disk.recover(None).unwrap().server_id;
         disk.close();
         let files: Vec<_> =
             fs::read_dir(&directory).unwrap().map(|file| file.unwrap().path()).collect();
         assert_eq!(files, [path.as_path()]);
-        assert_eq!(Disk::open(&path).unwrap().recover(None).unwrap().server, server);
+        assert_eq!(DiskLog::open(&path).unwrap().recover(None).unwrap().server_id, server);
         fs::remove_file(&path).unwrap();
     }
 }
 
 fn open_error(path: &Path) -> String {
-    Disk::open(path).unwrap_err().to_string()
+    DiskLog::open(path).unwrap_err().to_string()
 }
 
 #[test]
@@ -478,13 +479,13 @@ fn rejects_second_open() {
     let raft = directory.path().join("raft");
     fs::create_dir(&raft).unwrap();
     let path = raft.join("raft.db");
-    let first = Disk::open(&path).unwrap();
+    let first = DiskLog::open(&path).unwrap();
     let error = open_error(&path);
     let expected =
         format!("data directory \"{}\" is in use by another agent (", directory.path().display());
     assert!(error.starts_with(&expected), "{error}");
     first.close();
-    Disk::open(&path).unwrap();
+    DiskLog::open(&path).unwrap();
 }
 
 #[tokio::test]
@@ -496,18 +497,18 @@ async fn rejects_log_inconsistent_with_snapshot() {
         open_error(&path(&directory)).contains("raft.db\" cannot be used: it is empty; restore")
     );
     fs::remove_file(path(&directory)).unwrap();
-    let error = Disk::open(&path(&directory)).unwrap().recover(Some(7)).unwrap_err();
+    let error = DiskLog::open(&path(&directory)).unwrap().recover(Some(7)).unwrap_err();
     assert!(
         error.to_string().contains("it is empty, but there is a snapshot of entry 7"),
         "{error}"
     );
 
-    let mut log = store(Disk::open(&path(&directory)).unwrap());
+    let mut log = store(DiskLog::open(&path(&directory)).unwrap());
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     log.blocking_append((0..10).map(|index| entry(index, 10))).await.unwrap();
     log.purge(log_id(1, 5)).await.unwrap();
     log.close().await;
-    let disk = Disk::open(&path(&directory)).unwrap();
+    let disk = DiskLog::open(&path(&directory)).unwrap();
     for snapshot in [None, Some(4)] {
         let error = disk.recover(snapshot).unwrap_err();
         assert!(error.to_string().contains("it begins after entry 5"), "{error}");
@@ -530,11 +531,11 @@ fn corruption_is_rejected_or_harmless_and_never_panics() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let image = runtime.block_on(image());
     let damage = (any::<prop::sample::Index>(), 1..=255_u8, 1..64_usize, any::<bool>());
-    proptest!(ProptestConfig::with_cases(300), |((at, bits, length, cut) in damage)| {
+    proptest!(ProptestConfig::with_cases(300), |((at, bits, length, truncate) in damage)| {
         let mut image = image.clone();
         let file = image.get_mut(&LogFileName::Current).unwrap();
         let at = at.index(file.len());
-        if cut {
+        if truncate {
             file.truncate(at);
         } else {
             let end = file.len().min(at + length);
@@ -556,7 +557,7 @@ fn corruption_is_rejected_or_harmless_and_never_panics() {
 
 #[tokio::test]
 async fn growth_is_counted_in_bytes() {
-    let mut log = store(Disk::in_memory().unwrap());
+    let mut log = store(DiskLog::in_memory().unwrap());
     let waiting = tokio::spawn({
         let log = log.clone();
         async move { log.wait_for_growth(10_000).await }
@@ -573,17 +574,17 @@ async fn growth_is_counted_in_bytes() {
 async fn recovered_entries_count_as_flushed() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
-    let reopened = || store(Disk::open(&path).unwrap());
+    let reopened = || store(DiskLog::open(&path).unwrap());
     let mut log = reopened();
-    assert_eq!(log.shared.tail().on_disk(), 0);
+    assert_eq!(log.shared.tail().first_unflushed_index(), 0);
     log.blocking_append((0..5).map(|index| entry(index, 10))).await.unwrap();
     log.close().await;
     drop(log);
     let mut log = reopened();
-    assert_eq!(log.shared.tail().on_disk(), 5);
+    assert_eq!(log.shared.tail().first_unflushed_index(), 5);
     log.purge(log_id(1, 7)).await.unwrap();
     log.save_vote(&Vote::new(2, 1)).await.unwrap();
     log.close().await;
     drop(log);
-    assert_eq!(reopened().shared.tail().on_disk(), 8);
+    assert_eq!(reopened().shared.tail().first_unflushed_index(), 8);
 }

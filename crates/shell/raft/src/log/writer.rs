@@ -23,7 +23,7 @@ use crate::{
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
 /// Batch size that triggers a commit, in bytes.
-const COMMIT_BYTES: usize = 4 << 20;
+const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// A request to the writer. Jobs run in submission order.
 pub(super) enum Job {
@@ -33,14 +33,14 @@ pub(super) enum Job {
     },
     SaveVote {
         vote: Vote,
-        done: Done,
+        done: CompletionSender,
     },
     /// Saves the committed log ID. It is only a hint, so it is written with the next commit and
     /// does not wake the writer.
     SaveCommitted(Option<LogId>),
     Truncate {
         from: u64,
-        done: Done,
+        done: CompletionSender,
     },
     /// Purges entries up to and including this ID. Completion is not reported.
     Purge(LogId),
@@ -50,7 +50,7 @@ pub(super) enum Job {
 pub(super) struct FlushCallback(Option<IOFlushed<TypeConfig>>);
 
 /// Completion channel of a job.
-pub(super) type Done = oneshot::Sender<io::Result<()>>;
+pub(super) type CompletionSender = oneshot::Sender<io::Result<()>>;
 
 impl FlushCallback {
     pub(super) const fn new(callback: IOFlushed<TypeConfig>) -> Self {
@@ -81,7 +81,7 @@ pub(super) struct Writer {
 
 enum Waiter {
     Raft(FlushCallback),
-    Caller(Done),
+    Caller(CompletionSender),
 }
 
 impl Writer {
@@ -97,17 +97,17 @@ impl Writer {
                 Job::SaveCommitted(id) => self.committed = Some(id),
                 job => batch.add(job),
             }
-            if batch.bytes >= COMMIT_BYTES {
-                self.finish(std::mem::take(&mut batch));
+            if batch.bytes >= MAX_BATCH_BYTES {
+                self.commit_and_notify(std::mem::take(&mut batch));
             }
         }
         if !batch.changes.is_empty() {
-            self.finish(batch);
+            self.commit_and_notify(batch);
         }
     }
 
-    fn finish(&mut self, batch: Batch) {
-        let Batch { changes, waiting, last_appended, .. } = batch;
+    fn commit_and_notify(&mut self, batch: Batch) {
+        let Batch { changes, waiters, last_appended, .. } = batch;
         let started_at = rt::now();
         let result = self.commit(changes);
         if let (Ok(()), Some(index)) = (&result, last_appended) {
@@ -116,9 +116,9 @@ impl Writer {
             }
             self.shared.tail().mark_flushed(index);
         }
-        for waiting in waiting {
+        for waiters in waiters {
             let result = result.as_ref().copied().map_err(clone_error);
-            match waiting {
+            match waiters {
                 Waiter::Raft(flushed) => flushed.complete(result),
                 // The caller may have been cancelled.
                 Waiter::Caller(done) => drop(done.send(result)),
@@ -131,30 +131,30 @@ impl Writer {
     fn commit(&mut self, changes: Vec<Change>) -> io::Result<()> {
         let changes = self.with_committed_hint(changes);
         let shared = &self.shared;
-        if let Some(reason) = shared.failure.get() {
+        if let Some(reason) = shared.health.fatal_reason() {
             return Err(io::Error::other(&*reason));
         }
-        let on_disk = shared.tail().on_disk();
+        let on_disk = shared.tail().first_unflushed_index();
         let mut pause = RETRY_BACKOFF.0;
         let mut result = shared.disk.commit(&changes);
         while let Err(error) = result {
             let name = shared.disk.name().display();
             if error.kind() == io::ErrorKind::InvalidData {
                 let text = format!("cannot write \"{name}\": {error}");
-                return Err(shared.failure.record_fatal(io::Error::new(error.kind(), text)));
+                return Err(shared.health.record_fatal(io::Error::new(error.kind(), text)));
             }
             let text = format!(
                 "cannot write \"{name}\": {error}; free disk space or fix the disk, and writes will resume automatically"
             );
-            shared.failure.set_degraded(&text);
-            if shared.retries.wait(pause) {
-                return Err(shared.failure.record_fatal(io::Error::new(error.kind(), text)));
+            shared.health.set_degraded(&text);
+            if shared.retry_delay.wait(pause) {
+                return Err(shared.health.record_fatal(io::Error::new(error.kind(), text)));
             }
             pause = RETRY_BACKOFF.1.min(pause * 2);
             result = shared.disk.reopen(on_disk).and_then(|()| shared.disk.commit(&changes));
         }
-        shared.failure.clear_degraded();
-        shared.count(&changes);
+        shared.health.clear_degraded();
+        shared.record_commit(&changes);
         Ok(())
     }
 
@@ -172,7 +172,7 @@ impl Writer {
 #[derive(Default)]
 struct Batch {
     changes: Vec<Change>,
-    waiting: Vec<Waiter>,
+    waiters: Vec<Waiter>,
     last_appended: Option<u64>,
     /// Total size of the appended entries, in bytes.
     bytes: usize,
@@ -188,12 +188,12 @@ impl Batch {
                     self.bytes += bytes.len();
                     self.changes.push(Change::Append(entry.log_id.index, bytes));
                 }
-                self.waiting.push(Waiter::Raft(flushed));
+                self.waiters.push(Waiter::Raft(flushed));
             }
             Job::SaveVote { vote, done } => {
                 let vote = StoredVote::from(&vote);
                 self.changes.push(Change::Set(MetadataKey::Vote, stored::encode(&vote)));
-                self.waiting.push(Waiter::Caller(done));
+                self.waiters.push(Waiter::Caller(done));
             }
             Job::Truncate { from, done } => {
                 self.changes.push(Change::RemoveFrom(from));
@@ -202,12 +202,12 @@ impl Batch {
                     (Some(appended), Some(last)) => Some(appended.min(last)),
                     _ => None,
                 };
-                self.waiting.push(Waiter::Caller(done));
+                self.waiters.push(Waiter::Caller(done));
             }
             Job::Purge(id) => {
                 let upto = StoredLogId::from(&id);
                 self.changes.push(Change::Set(MetadataKey::Purged, stored::encode(&upto)));
-                self.changes.push(Change::RemoveTo(id.index));
+                self.changes.push(Change::RemoveThrough(id.index));
             }
             // Held in [`Writer::committed`] until the next commit.
             Job::SaveCommitted(_) => {}
@@ -217,7 +217,7 @@ impl Batch {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        if self.committed.is_some() && self.shared.failure.rejection_reason().is_none() {
+        if self.committed.is_some() && self.shared.health.rejection_reason().is_none() {
             // Best effort: without this hint, the next startup applies these entries slightly
             // later.
             let changes = self.with_committed_hint(Vec::new());

@@ -4,36 +4,36 @@ use std::{io, sync::Arc};
 
 use metrics::Metrics;
 use openraft::{EntryPayload, storage::ApplyResponder};
-use state::{Envelope, Store, StoredBytesError, Touched};
+use state::{Envelope, EnvelopeError, Store, Touched};
 
 use crate::{
-    failure::Failure,
+    failure::HealthTracker,
     fsm_metrics::fsm_series,
     published::Publisher,
     rt::{self, channel::oneshot},
-    types::{Entry, LogId, Outcome, StoredMembership, TypeConfig, Write},
-    version::Version,
+    types::{EncodedCommand, Entry, LogId, Outcome, StoredMembership, TypeConfig},
+    version::StoreVersion,
 };
 
 /// Maximum size of a command that is applied inline, in bytes.
 const MAX_INLINE_BYTES: usize = 4096;
 
 pub(super) type Responder = Option<ApplyResponder<TypeConfig>>;
-pub(super) type Done = oneshot::Sender<io::Result<()>>;
+pub(super) type CompletionSender = oneshot::Sender<io::Result<()>>;
 
 /// A request to the apply thread.
 pub(super) enum Job {
-    Apply { entries: Vec<(Entry, Responder)>, done: Done },
-    Install { version: Version, done: Done },
+    Apply { entries: Vec<(Entry, Responder)>, done: CompletionSender },
+    Install { version: StoreVersion, done: CompletionSender },
 }
 
 /// Mutable apply state, used by the apply thread or inline.
 pub(super) struct Applier {
     /// Working copy of the store.
     store: Store,
-    newest: Version,
+    latest: StoreVersion,
     publisher: Arc<Publisher>,
-    failure: Failure,
+    health: HealthTracker,
     /// Highest apply version that this release supports.
     apply_version: u32,
     metrics: Arc<Metrics>,
@@ -41,10 +41,10 @@ pub(super) struct Applier {
 
 /// Rejects a store whose apply version is newer than this release supports.
 pub(crate) fn check_apply_version(store: &Store, supported: u32) -> Result<(), String> {
-    let agreed = store.apply_version();
-    if agreed > supported {
+    let cluster_version = store.apply_version();
+    if cluster_version > supported {
         return Err(format!(
-            "the cluster is at command version {agreed}, but this release supports up to {supported}; run the newer release"
+            "the cluster is at command version {cluster_version}, but this release supports up to {supported}; run the newer release"
         ));
     }
     Ok(())
@@ -53,13 +53,13 @@ pub(crate) fn check_apply_version(store: &Store, supported: u32) -> Result<(), S
 impl Applier {
     /// Creates an applier that continues from a published version.
     pub(super) fn new(
-        newest: Version,
+        latest: StoreVersion,
         publisher: Arc<Publisher>,
-        failure: Failure,
+        health: HealthTracker,
         apply_version: u32,
     ) -> Self {
-        let (store, metrics) = ((*newest.store).clone(), Arc::default());
-        Self { store, newest, publisher, failure, apply_version, metrics }
+        let (store, metrics) = ((*latest.store).clone(), Arc::default());
+        Self { store, latest, publisher, health, apply_version, metrics }
     }
 
     pub(super) fn set_metrics(&mut self, metrics: Arc<Metrics>) {
@@ -99,10 +99,10 @@ impl Applier {
                 break;
             }
             let outcome = match payload {
-                EntryPayload::Blank => Outcome::Nothing,
+                EntryPayload::Blank => Outcome::NoReply,
                 EntryPayload::Membership(servers) => {
-                    self.newest.servers = StoredMembership::new(Some(log_id), servers);
-                    Outcome::Nothing
+                    self.latest.membership = StoredMembership::new(Some(log_id), servers);
+                    Outcome::NoReply
                 }
                 EntryPayload::Normal(write) => {
                     match self.apply_command(log_id, &write, &mut touched) {
@@ -117,16 +117,16 @@ impl Applier {
                     }
                 }
             };
-            self.newest.applied = Some(log_id);
+            self.latest.applied = Some(log_id);
             replies.extend(responder.map(|responder| (responder, outcome)));
         }
         if has_commands {
-            self.newest.store = Arc::new(self.store.clone());
+            self.latest.store = Arc::new(self.store.clone());
         }
         if self.store.restored_at() == restored_at {
-            self.publisher.publish(self.newest.clone(), touched);
+            self.publisher.publish(self.latest.clone(), touched);
         } else {
-            self.publisher.replace(self.newest.clone());
+            self.publisher.replace(self.latest.clone());
         }
         for (responder, outcome) in replies {
             responder.send(outcome);
@@ -136,12 +136,12 @@ impl Applier {
 
     /// Checks that `id` directly follows the last applied entry.
     fn check_contiguous(&self, id: LogId) -> io::Result<()> {
-        match self.newest.applied {
+        match self.latest.applied {
             Some(last) if id.index != last.index + 1 => {
                 let (missing, found) = (last.index + 1, id.index);
                 let text =
                     format!("committed log entry {missing} is missing: found {found} instead");
-                Err(self.failure.record_fatal(io::Error::new(io::ErrorKind::NotFound, text)))
+                Err(self.health.record_fatal(io::Error::new(io::ErrorKind::NotFound, text)))
             }
             _ => Ok(()),
         }
@@ -150,21 +150,21 @@ impl Applier {
     fn apply_command(
         &mut self,
         id: LogId,
-        write: &Write,
+        write: &EncodedCommand,
         touched: &mut Vec<Touched>,
     ) -> io::Result<Outcome> {
         let started_at = rt::now();
         let (envelope, wall_clock) = Envelope::decode_with_wall_clock(&write.0).map_err(|error| {
             // Omit the decoder's message, which may quote a secret.
             let cause = match error {
-                StoredBytesError::Damaged(_) => "it is corrupt".to_owned(),
-                newer @ (StoredBytesError::Newer { .. } | StoredBytesError::UnknownCommand { .. }) => {
+                EnvelopeError::Damaged(_) => "it is corrupt".to_owned(),
+                newer @ (EnvelopeError::Newer { .. } | EnvelopeError::UnknownCommand { .. }) => {
                     newer.to_string()
                 }
             };
             let index = id.index;
             let text = format!("committed log entry {index} cannot be applied: {cause}; entries cannot be skipped, so this server has stopped applying the log");
-            self.failure.record_fatal(io::Error::new(io::ErrorKind::InvalidData, text))
+            self.health.record_fatal(io::Error::new(io::ErrorKind::InvalidData, text))
         })?;
         let applied = self.store.apply_with_wall_clock(id.index, &envelope, wall_clock);
         let took = rt::now().saturating_duration_since(started_at);
@@ -173,15 +173,15 @@ impl Applier {
             self.metrics.measure(series, took);
         }
         check_apply_version(&self.store, self.apply_version).map_err(|text| {
-            self.failure.record_fatal(io::Error::new(io::ErrorKind::InvalidData, text))
+            self.health.record_fatal(io::Error::new(io::ErrorKind::InvalidData, text))
         })?;
         touched.extend(applied.touched);
         Ok(Outcome::Reply(applied.reply))
     }
 
-    fn install(&mut self, version: Version) -> io::Result<()> {
+    fn install(&mut self, version: StoreVersion) -> io::Result<()> {
         self.store = (*version.store).clone();
-        self.newest = version.clone();
+        self.latest = version.clone();
         self.publisher.replace(version);
         Ok(())
     }

@@ -17,28 +17,34 @@ use crate::{
     },
     snapshot::{SnapshotData, Snapshots},
     types::TypeConfig,
-    version::Version,
+    version::StoreVersion,
 };
 
 /// Writes a snapshot of one version while later entries are applied.
 #[derive(Clone)]
-pub(crate) struct Builder {
-    version: Option<Arc<Version>>,
+pub(crate) struct SnapshotWriter {
+    version: Option<Arc<StoreVersion>>,
     snapshots: Snapshots,
-    finished: Arc<watch::Sender<u64>>,
-    built: Arc<AtomicU64>,
+    attempts: Arc<watch::Sender<u64>>,
+    written_count: Arc<AtomicU64>,
     /// Held while a snapshot is written.
-    running: Arc<Mutex<()>>,
+    write_lock: Arc<Mutex<()>>,
 }
 
-impl Builder {
+impl SnapshotWriter {
     pub(super) fn new(snapshots: Snapshots) -> Self {
-        let finished = Arc::new(watch::channel(0).0);
-        Self { version: None, snapshots, finished, built: Arc::default(), running: Arc::default() }
+        let attempts = Arc::new(watch::channel(0).0);
+        Self {
+            version: None,
+            snapshots,
+            attempts,
+            written_count: Arc::default(),
+            write_lock: Arc::default(),
+        }
     }
 
     /// Returns a builder that snapshots `version`.
-    pub(super) fn for_version(&self, version: Arc<Version>) -> Self {
+    pub(super) fn for_version(&self, version: Arc<StoreVersion>) -> Self {
         Self { version: Some(version), ..self.clone() }
     }
 
@@ -47,38 +53,38 @@ impl Builder {
     }
 
     /// Subscribes to the count of finished attempts, including failures.
-    pub(super) fn finished(&self) -> watch::Receiver<u64> {
-        self.finished.subscribe()
+    pub(super) fn attempts(&self) -> watch::Receiver<u64> {
+        self.attempts.subscribe()
     }
 
     /// Returns the number of snapshots written since startup.
-    pub(super) fn built(&self) -> u64 {
-        self.built.load(Ordering::Relaxed)
+    pub(super) fn written_count(&self) -> u64 {
+        self.written_count.load(Ordering::Relaxed)
     }
 
     /// Waits until no snapshot is being written.
-    pub(super) async fn idle(&self) {
-        drop(self.running.lock().await);
+    pub(super) async fn wait_until_idle(&self) {
+        drop(self.write_lock.lock().await);
     }
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
     type SnapshotData = SnapshotData;
 
     /// Builds the snapshot. A disk error is not fatal, because the log is still complete: Raft gets
     /// the previous snapshot, and compaction retries later.
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
-        let running = self.running.clone().lock_owned().await;
+        let write_lock = self.write_lock.clone().lock_owned().await;
         let (version, snapshots) =
             (self.version.take().unwrap_or_default(), self.snapshots.clone());
-        let written = rt::blocking(move || {
+        let written = rt::run_blocking(move || {
             let result = snapshots.save(&version);
-            drop(running);
+            drop(write_lock);
             result
         });
         match written.await {
             Ok(Ok(())) => {
-                self.built.fetch_add(1, Ordering::Relaxed);
+                self.written_count.fetch_add(1, Ordering::Relaxed);
             }
             Ok(Err(error)) => {
                 tracing::error!(%error, "failed to write a snapshot; the log is retained and the snapshot will be retried; free disk space or fix the disk");
@@ -86,10 +92,10 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             Err(closed) => tracing::error!(%closed, "failed to write a snapshot"),
         }
         let (meta, snapshot) = self.snapshots.newest().unwrap_or_else(|| {
-            let empty = Version::default();
+            let empty = StoreVersion::default();
             (empty.meta(), SnapshotData::Memory(empty.store))
         });
-        self.finished.send_modify(|count| *count += 1);
+        self.attempts.send_modify(|count| *count += 1);
         Ok(SnapshotOf::<TypeConfig, _> { meta, snapshot })
     }
 }

@@ -6,22 +6,22 @@ use parking_lot::{Condvar, Mutex};
 
 /// A thread sleep that can be cancelled permanently.
 #[derive(Debug, Default)]
-pub struct Pause {
-    ended: Mutex<bool>,
+pub struct CancellableSleep {
+    cancelled: Mutex<bool>,
     changed: Condvar,
 }
 
-impl Pause {
-    /// Blocks for `span` or until [`Self::end`] is called. Returns `true` if it was called.
-    pub fn wait(&self, span: Duration) -> bool {
-        let mut ended = self.ended.lock();
-        self.changed.wait_while_for(&mut ended, |ended| !*ended, span);
-        *ended
+impl CancellableSleep {
+    /// Blocks for `duration` or until [`Self::cancel`] is called. Returns `true` if it was called.
+    pub fn wait(&self, duration: Duration) -> bool {
+        let mut cancelled = self.cancelled.lock();
+        self.changed.wait_while_for(&mut cancelled, |cancelled| !*cancelled, duration);
+        *cancelled
     }
 
     /// Cancels all current and future waits.
-    pub fn end(&self) {
-        *self.ended.lock() = true;
+    pub fn cancel(&self) {
+        *self.cancelled.lock() = true;
         self.changed.notify_all();
     }
 }
@@ -32,9 +32,9 @@ mod tests {
 
     #[test]
     fn cancel_interrupts_later_waits() {
-        let pause = Pause::default();
+        let pause = CancellableSleep::default();
         assert!(!pause.wait(Duration::ZERO));
-        pause.end();
+        pause.cancel();
         assert!(pause.wait(Duration::from_secs(3600)));
     }
 }

@@ -13,16 +13,16 @@ use tokio::runtime::Handle;
 /// often wake another thread, which costs more than short work.
 ///
 /// It makes no progress until it is awaited or dropped.
-pub struct Uncancelled<T: Send + 'static>(Option<BoxFuture<'static, T>>);
+pub struct SpawnOnDrop<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 
-impl<T: Send + 'static> Uncancelled<T> {
+impl<T: Send + 'static> SpawnOnDrop<T> {
     /// Wraps `work`, which starts when the wrapper is awaited or dropped.
     pub fn new(work: impl Future<Output = T> + Send + 'static) -> Self {
         Self(Some(Box::pin(work)))
     }
 }
 
-impl<T: Send + 'static> Future for Uncancelled<T> {
+impl<T: Send + 'static> Future for SpawnOnDrop<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
@@ -36,7 +36,7 @@ impl<T: Send + 'static> Future for Uncancelled<T> {
     }
 }
 
-impl<T: Send + 'static> Drop for Uncancelled<T> {
+impl<T: Send + 'static> Drop for SpawnOnDrop<T> {
     fn drop(&mut self) {
         if let Some(work) = self.0.take()
             && let Ok(runtime) = Handle::try_current()
@@ -46,7 +46,7 @@ impl<T: Send + 'static> Drop for Uncancelled<T> {
     }
 }
 
-impl<T: Send + 'static> fmt::Debug for Uncancelled<T> {
+impl<T: Send + 'static> fmt::Debug for SpawnOnDrop<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SpawnOnDrop").finish_non_exhaustive()
     }
@@ -61,13 +61,13 @@ mod tests {
 
     #[test]
     fn awaited_work_runs_without_spawning() {
-        assert_eq!(Uncancelled::new(async { 7 }).now_or_never(), Some(7));
+        assert_eq!(SpawnOnDrop::new(async { 7 }).now_or_never(), Some(7));
     }
 
     #[tokio::test]
     async fn dropped_work_runs_to_completion() {
         let ((input_tx, input_rx), (finish, finished)) = (oneshot::channel(), oneshot::channel());
-        let work = Uncancelled::new(async move { finish.send(input_rx.await.unwrap()) });
+        let work = SpawnOnDrop::new(async move { finish.send(input_rx.await.unwrap()) });
         assert_eq!(work.now_or_never(), None);
         input_tx.send(7).unwrap();
         assert_eq!(finished.await, Ok(7));

@@ -21,7 +21,7 @@ pub struct Worker<M> {
 
 struct Queue<M> {
     state: Mutex<State<M>>,
-    filled: Condvar,
+    not_empty: Condvar,
 }
 
 struct State<M> {
@@ -29,7 +29,7 @@ struct State<M> {
     /// `true` if a queued message should trigger a batch.
     is_urgent: bool,
     /// `true` if the thread is parked and has not been notified.
-    is_asleep: bool,
+    is_parked: bool,
     closed: bool,
 }
 
@@ -40,10 +40,10 @@ impl<M: Send + 'static> Worker<M> {
             state: Mutex::new(State {
                 messages: Vec::new(),
                 is_urgent: false,
-                is_asleep: false,
+                is_parked: false,
                 closed: false,
             }),
-            filled: Condvar::new(),
+            not_empty: Condvar::new(),
         });
         let (end, ended) = watch::channel(());
         let closing = CloseGuard { queue: queue.clone(), _end: end };
@@ -52,7 +52,7 @@ impl<M: Send + 'static> Worker<M> {
             // even on panic.
             let closing = closing;
             let mut handle = handle;
-            while let Some(batch) = closing.queue.next() {
+            while let Some(batch) = closing.queue.next_batch() {
                 handle(batch);
             }
         })?;
@@ -95,19 +95,19 @@ impl<M> Queue<M> {
         state.messages.push(message);
         state.is_urgent |= is_urgent;
         // Skip the wakeup system call unless the thread is parked.
-        if is_urgent && mem::take(&mut state.is_asleep) {
+        if is_urgent && mem::take(&mut state.is_parked) {
             drop(state);
-            self.filled.notify_one();
+            self.not_empty.notify_one();
         }
         Ok(())
     }
 
     /// Waits for an urgent message and takes the whole queue. Returns `None` once closed and empty.
-    fn next(&self) -> Option<Vec<M>> {
+    fn next_batch(&self) -> Option<Vec<M>> {
         let mut state = self.lock();
         while !state.is_urgent && !state.closed {
-            state.is_asleep = true;
-            self.filled.wait(&mut state);
+            state.is_parked = true;
+            self.not_empty.wait(&mut state);
         }
         state.is_urgent = false;
         let batch = mem::take(&mut state.messages);
@@ -116,7 +116,7 @@ impl<M> Queue<M> {
 
     fn close(&self) {
         self.lock().closed = true;
-        self.filled.notify_one();
+        self.not_empty.notify_one();
     }
 }
 

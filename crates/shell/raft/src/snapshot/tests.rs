@@ -10,17 +10,17 @@ use super::*;
 use crate::types::{StoredMembership, log_id};
 
 /// Builds a version at `index` with one key.
-fn version(index: u64) -> Version {
+fn version(index: u64) -> StoreVersion {
     let entry = entry(index);
     let command = Command::KvPut { entry, cas: None };
     let envelope = Envelope { format: FORMAT, now: 5, request_id: RequestId(1, index), command };
     let mut store = Store::default();
     store.apply(index, &envelope);
     let servers: BTreeMap<u64, BasicNode> = BTreeMap::from([(7, BasicNode::new("10.0.0.1:8300"))]);
-    Version {
+    StoreVersion {
         store: Arc::new(store),
         applied: Some(log_id(3, index)),
-        servers: StoredMembership::new(Some(log_id(0, 0)), servers.into()),
+        membership: StoredMembership::new(Some(log_id(0, 0)), servers.into()),
     }
 }
 
@@ -44,13 +44,13 @@ fn kv_listing(store: &Store) -> (Vec<Arc<KvEntry>>, u64) {
     (kv_listing, index)
 }
 
-fn names(directory: &Path) -> Vec<String> {
-    let mut names: Vec<String> = fs::read_dir(directory)
+fn file_names(directory: &Path) -> Vec<String> {
+    let mut file_names: Vec<String> = fs::read_dir(directory)
         .unwrap()
         .map(|file| file.unwrap().file_name().into_string().unwrap())
         .collect();
-    names.sort();
-    names
+    file_names.sort();
+    file_names
 }
 
 #[test]
@@ -61,20 +61,20 @@ fn retains_latest_two_and_restores_latest() {
     assert_eq!(empty.applied, None);
     for (index, purgeable) in [(8, None), (9, Some(8)), (10, Some(9)), (110, Some(10))] {
         snapshots.save(&version(index)).unwrap();
-        assert_eq!(snapshots.purgeable(), purgeable);
+        assert_eq!(snapshots.purgeable_index(), purgeable);
         assert_eq!(snapshots.reclaimer.has_started(), index >= 10);
     }
     fs::write(path.join("snapshot-111.tmp"), "half").unwrap();
     fs::write(path.join("raft.db"), "").unwrap();
-    assert_eq!(names(path), ["raft.db", "snapshot-10", "snapshot-110", "snapshot-111.tmp"]);
+    assert_eq!(file_names(path), ["raft.db", "snapshot-10", "snapshot-110", "snapshot-111.tmp"]);
 
     let (snapshots, restored) = Snapshots::open(path).unwrap();
-    assert_eq!(names(path), ["raft.db", "snapshot-10", "snapshot-110"]);
+    assert_eq!(file_names(path), ["raft.db", "snapshot-10", "snapshot-110"]);
     let expected = version(110);
     assert_eq!(kv_listing(&restored.store), kv_listing(&expected.store));
     assert_eq!(restored.store.index(), 110);
     assert_eq!(restored.meta(), expected.meta());
-    assert_eq!(snapshots.purgeable(), Some(10));
+    assert_eq!(snapshots.purgeable_index(), Some(10));
     let (meta, data) = snapshots.newest().unwrap();
     assert_eq!(kv_listing(&load(&meta, data).unwrap().store), kv_listing(&expected.store));
 }
@@ -85,8 +85,8 @@ fn saving_same_index_twice_keeps_one_snapshot() {
     let (snapshots, _) = Snapshots::open(directory.path()).unwrap();
     snapshots.save(&version(8)).unwrap();
     snapshots.save(&version(8)).unwrap();
-    assert_eq!(snapshots.purgeable(), None);
-    assert_eq!(names(directory.path()), ["snapshot-8"]);
+    assert_eq!(snapshots.purgeable_index(), None);
+    assert_eq!(file_names(directory.path()), ["snapshot-8"]);
 }
 
 #[test]
@@ -115,7 +115,10 @@ fn corrupt_snapshot_is_named_and_previous_is_usable() {
     let mut newer = intact.clone();
     newer[11] += 1;
     let error = open_error(&newer);
-    assert!(error.contains("it uses snapshot format 2, but this release supports up to 1"), "{error}");
+    assert!(
+        error.contains("it uses snapshot format 2, but this release supports up to 1"),
+        "{error}"
+    );
     assert!(
         error.contains("move it elsewhere to recover from the previous snapshot and the log"),
         "{error}"
@@ -139,7 +142,7 @@ fn in_memory_snapshot_allows_full_purge() {
     let snapshots = Snapshots::in_memory();
     let saved = version(8);
     snapshots.save(&saved).unwrap();
-    assert_eq!(snapshots.purgeable(), Some(8));
+    assert_eq!(snapshots.purgeable_index(), Some(8));
     let (_, data) = snapshots.newest().unwrap();
     assert!(matches!(data, SnapshotData::Memory(store) if Arc::ptr_eq(&store, &saved.store)));
 }
@@ -156,7 +159,7 @@ fn failed_write_preserves_earlier_snapshots() {
     let error = snapshots.save(&version(9)).unwrap_err().to_string();
     assert!(error.starts_with("cannot write \"") && error.contains("snapshot-9\": "), "{error}");
     assert_eq!(snapshots.newest().unwrap().0.last_log_id, Some(log_id(3, 8)));
-    assert_eq!(names(&path), ["snapshot-8", "snapshot-9"]);
+    assert_eq!(file_names(&path), ["snapshot-8", "snapshot-9"]);
 }
 
 #[test]
@@ -167,7 +170,7 @@ fn failed_cleanup_does_not_fail_new_snapshot() {
     fs::create_dir(directory.path().join("snapshot-3")).unwrap();
     for (index, purgeable) in [(8, None), (9, Some(8)), (10, Some(9))] {
         snapshots.save(&version(index)).unwrap();
-        assert_eq!(snapshots.purgeable(), purgeable);
+        assert_eq!(snapshots.purgeable_index(), purgeable);
     }
-    assert_eq!(names(directory.path()), ["snapshot-10", "snapshot-3", "snapshot-9"]);
+    assert_eq!(file_names(directory.path()), ["snapshot-10", "snapshot-3", "snapshot-9"]);
 }

@@ -12,23 +12,27 @@ use state::{Command, Store, query};
 
 use crate::{
     Consensus, Health, Options, ProposeError, Storage,
-    log::{Disk, tests::simulated_disk::SimulatedDisk},
+    log::{DiskLog, tests::simulated_disk::SimulatedDisk},
     rt,
     snapshot::Snapshots,
     start::{self, OpenedStorage},
-    version::Version,
+    version::StoreVersion,
 };
 
 /// Timeout for every wait in these tests.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-async fn start_empty(disk: Disk, snapshots: Snapshots, options: Options) -> Consensus {
-    start_from(disk, (snapshots, Version::default()), options).await
+async fn start_empty(disk: DiskLog, snapshots: Snapshots, options: Options) -> Consensus {
+    start_from(disk, (snapshots, StoreVersion::default()), options).await
 }
 
-async fn start_from(disk: Disk, snapshots: (Snapshots, Version), options: Options) -> Consensus {
+async fn start_from(
+    disk: DiskLog,
+    snapshots: (Snapshots, StoreVersion),
+    options: Options,
+) -> Consensus {
     let opened = OpenedStorage::new(disk, snapshots.0, snapshots.1).unwrap();
-    let inner = Arc::new(start::run(opened, options).await.unwrap());
+    let inner = Arc::new(start::start_with_storage(opened, options).await.unwrap());
     let consensus = Consensus { inner };
     consensus.ready(rt::now() + TEST_TIMEOUT).await.unwrap();
     consensus
@@ -38,12 +42,12 @@ fn options() -> Options {
     Options::new(Storage::Memory, "10.0.0.1:8300")
 }
 
-fn log(disk: &SimulatedDisk) -> Disk {
-    Disk::open_in("raft.db".into(), Arc::new(disk.clone())).unwrap()
+fn open_log(disk: &SimulatedDisk) -> DiskLog {
+    DiskLog::open_in("raft.db".into(), Arc::new(disk.clone())).unwrap()
 }
 
 async fn start_on(disk: &SimulatedDisk) -> Consensus {
-    start_empty(log(disk), Snapshots::in_memory(), options()).await
+    start_empty(open_log(disk), Snapshots::in_memory(), options()).await
 }
 
 async fn put(consensus: &Consensus, key: &str, value: &[u8]) -> Result<(), ProposeError> {
@@ -76,17 +80,17 @@ async fn wait_until_healthy(consensus: &Consensus) {
 type DiskFault = (fn(&SimulatedDisk), fn(&SimulatedDisk));
 
 const DISK_FAULTS: [DiskFault; 2] = [
-    (SimulatedDisk::fill, SimulatedDisk::free_space),
+    (SimulatedDisk::set_full, SimulatedDisk::free_space),
     (SimulatedDisk::fail_syncs, SimulatedDisk::restore_syncs),
 ];
 
 #[tokio::test]
 async fn disk_fault_rejects_writes_and_recovers_without_restart() {
-    for (begin, end) in DISK_FAULTS {
+    for (inject_fault, clear_fault) in DISK_FAULTS {
         let disk = SimulatedDisk::default();
         let consensus = start_on(&disk).await;
         put(&consensus, "before", b"1").await.unwrap();
-        begin(&disk);
+        inject_fault(&disk);
         let in_flight = put(&consensus, "begun", &[7; 5000]).await.unwrap_err();
         assert!(matches!(in_flight, ProposeError::Unconfirmed { .. }), "{in_flight}");
         let text = in_flight.to_string();
@@ -109,7 +113,7 @@ async fn disk_fault_rejects_writes_and_recovers_without_restart() {
         consensus.ready(rt::now() + TEST_TIMEOUT).await.unwrap();
         assert_eq!(keys(&consensus.store()).into_keys().collect::<Vec<_>>(), ["before"]);
 
-        end(&disk);
+        clear_fault(&disk);
         wait_until_healthy(&consensus).await;
         put(&consensus, "after", b"2").await.unwrap();
         let expected: BTreeMap<String, Vec<u8>> = BTreeMap::from([
@@ -155,17 +159,17 @@ async fn acknowledged_writes_survive_repeated_disk_faults() {
         })
         .collect();
     for round in 0..12 {
-        let (begin, end) = DISK_FAULTS[round % 2];
-        let grown = consensus.store().index() + 20;
-        let mut leadership = consensus.subscribe();
-        while consensus.store().index() < grown {
-            assert!(leadership.next().await.is_some());
+        let (inject_fault, clear_fault) = DISK_FAULTS[round % 2];
+        let target_index = consensus.store().index() + 20;
+        let mut changes = consensus.subscribe();
+        while consensus.store().index() < target_index {
+            assert!(changes.next().await.is_some());
         }
-        begin(&disk);
+        inject_fault(&disk);
         let mut health = consensus.health();
         let degraded = health.wait_for(|health| health.rejection_reason().is_some());
         drop(tokio::time::timeout(TEST_TIMEOUT, degraded).await.unwrap().unwrap());
-        end(&disk);
+        clear_fault(&disk);
         wait_until_healthy(&consensus).await;
     }
     stop.send_replace(true);
@@ -193,7 +197,10 @@ async fn acknowledged_writes_survive_repeated_disk_faults() {
     }
     for (key, value) in &stored {
         assert_eq!(value, key.as_bytes(), "the value is complete");
-        assert!(acknowledged.contains(key) || unconfirmed.contains(key), "{key} is stored although its write was rejected");
+        assert!(
+            acknowledged.contains(key) || unconfirmed.contains(key),
+            "{key} is stored although its write was rejected"
+        );
     }
     consensus.shutdown().await;
 }
@@ -203,7 +210,7 @@ async fn full_disk_does_not_block_shutdown() {
     let disk = SimulatedDisk::default();
     let consensus = start_on(&disk).await;
     put(&consensus, "before", b"").await.unwrap();
-    disk.fill();
+    disk.set_full();
     put(&consensus, "begun", b"").await.unwrap_err();
     tokio::time::timeout(TEST_TIMEOUT, consensus.shutdown()).await.unwrap();
     disk.free_space();
@@ -223,7 +230,7 @@ async fn failed_snapshot_is_retried_without_blocking_writes() {
         snapshot_retry_after: Duration::from_millis(5),
         ..options()
     };
-    let consensus = start_empty(log(&SimulatedDisk::default()), snapshots, options).await;
+    let consensus = start_empty(open_log(&SimulatedDisk::default()), snapshots, options).await;
     fs::remove_dir(&snapshot_dir).unwrap();
     for number in 0..100 {
         put(&consensus, &number.to_string(), &[1; 1000]).await.unwrap();
@@ -248,7 +255,7 @@ async fn failed_snapshot_is_retried_without_blocking_writes() {
 async fn purge_interrupted_by_crash_resumes_at_startup() {
     let directory = tempfile::tempdir().unwrap();
     let disk = SimulatedDisk::default();
-    let opened = || log(&disk);
+    let opened = || open_log(&disk);
     let consensus =
         start_from(opened(), Snapshots::open(directory.path()).unwrap(), options()).await;
     for number in 0..3 {
@@ -256,7 +263,7 @@ async fn purge_interrupted_by_crash_resumes_at_startup() {
         let mut machine = consensus.inner.machine.clone();
         machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
     }
-    let older = consensus.inner.machine.purgeable();
+    let older = consensus.inner.machine.purgeable_index();
     let purged = async |consensus: &Consensus| {
         let state = consensus.inner.log.clone().get_log_state().await.unwrap();
         state.last_purged_log_id.map(|id| id.index)

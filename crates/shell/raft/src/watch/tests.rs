@@ -114,7 +114,12 @@ fn no_wake_up_is_lost() {
                         if version == seen {
                             tokio::time::timeout_at(deadline.into(), registration.changed())
                                 .await
-                                .unwrap_or_else(|_| panic!("the reader of {} missed a wakeup at version {seen}", NAMES[slot]));
+                                .unwrap_or_else(|_| {
+                                    panic!(
+                                        "the reader of {} missed a wakeup at version {seen}",
+                                        NAMES[slot]
+                                    )
+                                });
                         }
                         seen = versions[slot].load(Ordering::SeqCst);
                     }

@@ -75,7 +75,7 @@ fn keys(store: &Store, prefix: &str) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// Returns the sorted file names in a directory.
-fn files(directory: &Path) -> Vec<String> {
+fn file_names(directory: &Path) -> Vec<String> {
     let names =
         directory.read_dir().unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
     let mut names: Vec<String> = names.collect();
@@ -84,10 +84,10 @@ fn files(directory: &Path) -> Vec<String> {
 }
 
 /// Copies a data directory.
-fn copy(from: &Path, to: &Path) {
+fn copy_data_dir(from: &Path, to: &Path) {
     std::fs::create_dir_all(to.join("raft")).unwrap();
     // Copy the watermark before the log, in case a commit happens in between.
-    for name in files(&from.join("raft")).into_iter().rev() {
+    for name in file_names(&from.join("raft")).into_iter().rev() {
         std::fs::copy(from.join("raft").join(&name), to.join("raft").join(&name)).unwrap();
     }
 }

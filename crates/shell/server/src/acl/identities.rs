@@ -14,9 +14,9 @@ use crate::ServerOptions;
 const MAX_IDENTITIES: usize = 16_384;
 
 #[derive(Debug)]
-pub(crate) struct Identities {
+pub(crate) struct IdentityCache {
     /// Identity of callers that need no token.
-    pub(crate) unlimited: Arc<Identity>,
+    pub(crate) unrestricted: Arc<Identity>,
     /// Identity of this agent's recovery token.
     pub(crate) recovery: Arc<Identity>,
     /// Compiled rules, shared by the cached tokens.
@@ -25,12 +25,12 @@ pub(crate) struct Identities {
     cache: Mutex<HashMap<Str, Arc<Identity>>>,
 }
 
-impl Identities {
+impl IdentityCache {
     pub(crate) fn new(options: &ServerOptions) -> Self {
         let node = &options.node_name;
         Self {
-            unlimited: Arc::new(Identity::unlimited()),
-            recovery: Arc::new(Identity::fixed(
+            unrestricted: Arc::new(Identity::unrestricted()),
+            recovery: Arc::new(Identity::with_fixed_permissions(
                 format!("agent-recovery:{node}").into(),
                 Authorizer::recovery(node),
             )),

@@ -40,7 +40,7 @@ pub struct Identity {
 impl Identity {
     /// Returns the unrestricted identity, used for servers, agents, and all callers when ACLs are
     /// disabled.
-    pub(crate) fn unlimited() -> Self {
+    pub(crate) fn unrestricted() -> Self {
         Self {
             accessor: "".into(),
             authorizer: None,
@@ -53,13 +53,13 @@ impl Identity {
     }
 
     /// Creates an identity whose permissions never change.
-    pub(crate) fn fixed(accessor: Str, authorizer: Authorizer) -> Self {
-        Self { accessor, authorizer: Some(Arc::new(authorizer)), ..Self::unlimited() }
+    pub(crate) fn with_fixed_permissions(accessor: Str, authorizer: Authorizer) -> Self {
+        Self { accessor, authorizer: Some(Arc::new(authorizer)), ..Self::unrestricted() }
     }
 
     /// Creates the identity of a stored token, or the anonymous identity for `None`. `index` is the
     /// last change to its permissions, and `registration` fires on the next.
-    pub(crate) fn stored(
+    pub(crate) fn from_token(
         token: Option<Arc<Token>>,
         authorizer: Arc<Authorizer>,
         index: u64,
@@ -94,11 +94,11 @@ impl Identity {
         self.authorizer.as_ref().is_none_or(|authorizer| authorizer.allows(permission))
     }
 
-    pub fn sees_node(&self, scope: &Scope, name: &Str) -> bool {
+    pub fn can_read_node(&self, scope: &Scope, name: &Str) -> bool {
         self.authorizer.as_ref().is_none_or(|authorizer| authorizer.can_read_node(scope, name))
     }
 
-    pub fn sees_service(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
+    pub fn can_read_service(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
         self.authorizer
             .as_ref()
             .is_none_or(|authorizer| authorizer.can_read_service(scope, namespace, name))
@@ -133,7 +133,7 @@ impl Identity {
     ///
     /// # Errors
     /// [`RpcError::PermissionDenied`] with Consul's message, which names the missing permission.
-    pub(crate) fn permit(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
+    pub(crate) fn authorize(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
         let checked = required.check(caller, &|permission| self.allows(permission));
         checked.map_err(|missing: MissingPermission| {
             RpcError::PermissionDenied(missing.message(&self.accessor))

@@ -10,7 +10,7 @@ mod providers;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use auth::{Attributes, Binding, Method, bind, check_binding_rule, token_name};
+use auth::{Attributes, Binding, Method, apply_binding_rules, check_binding_rule, token_name};
 use model::{
     Secret, Str, Tenancy,
     acl::{AuthMethod, BindingRule, Token},
@@ -18,8 +18,8 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{AclCommand, RequestId, query};
 
-use super::{TokenWriter, provider_keys::ProviderKeys, resolve_id};
-use crate::{RpcError, error::invalid, replica::Replica};
+use super::{TokenWriter, provider_keys::ProviderKeyCache, resolve_id};
+use crate::{RpcError, error::invalid_request, replica::Replica};
 
 pub use self::oidc::BeginOidc;
 
@@ -57,12 +57,12 @@ pub enum Proof {
 pub(crate) struct LoginManager {
     replica: Replica,
     tokens: TokenWriter,
-    provider_keys: ProviderKeys,
+    provider_keys: ProviderKeyCache,
 }
 
 impl LoginManager {
     pub(crate) fn new(replica: Replica, tokens: TokenWriter) -> Self {
-        Self { provider_keys: ProviderKeys::default(), replica, tokens }
+        Self { provider_keys: ProviderKeyCache::default(), replica, tokens }
     }
 
     /// Verifies the credential and creates a token.
@@ -76,7 +76,7 @@ impl LoginManager {
     ) -> Result<Arc<Token>, RpcError> {
         self.replica.wait_ready().await?;
         let LogIn { tenancy, method, proof } = params;
-        let (method, provider) = self.provider(&tenancy, &method)?;
+        let (method, provider) = self.load_provider(&tenancy, &method)?;
         let (caller, meta) = match proof {
             Proof::Bearer { text, meta } => {
                 let caller =
@@ -85,17 +85,23 @@ impl LoginManager {
             }
             Proof::Code { code, state, nonce } => {
                 let settings = oidc::settings(&method, &provider)?;
-                let login = settings.login(&method.name, &state, nonce.expose(), providers::now());
-                let Some(login) = login else { return Err(oidc::unknown_state()) };
+                let login = settings.decode_state(
+                    &method.name,
+                    &state,
+                    nonce.expose(),
+                    providers::unix_seconds(),
+                );
+                let Some(login) = login else { return Err(oidc::unknown_state_error()) };
                 let key_cache = &self.provider_keys;
-                let caller = oidc::redeem(settings, key_cache, &login, &state, code.expose()).await;
+                let caller =
+                    oidc::complete_login(settings, key_cache, &login, &state, code.expose()).await;
                 (caller.map_err(RpcError::InvalidRequest)?, login.meta)
             }
         };
-        self.token_for(request, &method, &caller, &meta).await
+        self.issue_token(request, &method, &caller, &meta).await
     }
 
-    fn provider(
+    fn load_provider(
         &self,
         tenancy: &Tenancy,
         name: &Str,
@@ -104,11 +110,11 @@ impl LoginManager {
             let text = format!("ACL not found: auth method {name:?} not found");
             return Err(RpcError::PermissionDenied(text));
         };
-        let provider = Method::parse(&method).map_err(invalid)?;
+        let provider = Method::parse(&method).map_err(invalid_request)?;
         Ok((method, provider))
     }
 
-    async fn token_for(
+    async fn issue_token(
         &self,
         request: RequestId,
         method: &AuthMethod,
@@ -121,14 +127,15 @@ impl LoginManager {
         let rules = self.replica.store().query(&rules);
         let rules = rules.iter().map(|rule| &**rule);
         let Binding { grants, roles } =
-            bind(rules, caller, &self.replica.options().datacenter).map_err(invalid)?;
+            apply_binding_rules(rules, caller, &self.replica.options().datacenter)
+                .map_err(invalid_request)?;
         let mut token = Token::new(&tenancy, "".into(), Secret::default());
-        token.name = token_name(method, caller).map_err(invalid)?;
-        token.description = description(meta).into();
+        token.name = token_name(method, caller).map_err(invalid_request)?;
+        token.description = login_token_description(meta).into();
         token.local = &*method.token_locality != "global";
         token.auth_method = method.name.clone();
         (token.grants, token.roles) = (grants, roles);
-        let token = self.tokens.new_token(request, token, method.max_token_ttl.0)?;
+        let token = self.tokens.populate_new_token(request, token, method.max_token_ttl.0)?;
         self.tokens.write_token(request, token, true).await
     }
 
@@ -143,7 +150,7 @@ impl LoginManager {
         &self,
         mut method: AuthMethod,
     ) -> Result<AclCommand, RpcError> {
-        method.validate().map_err(invalid)?;
+        method.validate().map_err(invalid_request)?;
         if let Some(stored) = self.auth_method(&method.tenancy(), &method.name) {
             if method.kind.is_empty() {
                 method.kind = stored.kind.clone();
@@ -152,7 +159,7 @@ impl LoginManager {
                 return Err(RpcError::InvalidRequest(text.to_owned()));
             }
         }
-        let provider = Method::parse_strict(&method).map_err(invalid)?;
+        let provider = Method::parse_strict(&method).map_err(invalid_request)?;
         let unusable = |reason| RpcError::InvalidRequest(format!("Invalid Auth Method: {reason}"));
         providers::check_provider(&provider, &self.provider_keys).await.map_err(unusable)?;
         Ok(AclCommand::AuthMethodPut(method))
@@ -178,8 +185,8 @@ impl LoginManager {
         let Some(method) = self.auth_method(&rule.tenancy(), &rule.auth_method) else {
             return reject(format!("cannot find auth method with name {:?}", rule.auth_method));
         };
-        let provider = Method::parse(&method).map_err(invalid)?;
-        check_binding_rule(&rule, provider.blank_attributes()).map_err(invalid)?;
+        let provider = Method::parse(&method).map_err(invalid_request)?;
+        check_binding_rule(&rule, provider.blank_attributes()).map_err(invalid_request)?;
         Ok((AclCommand::BindingRulePut { rule, create }, query))
     }
 
@@ -189,12 +196,12 @@ impl LoginManager {
     /// Fails if the method's type is not `oidc` or the redirect URI is not allowed.
     pub(crate) async fn begin_oidc(&self, params: BeginOidc) -> Result<String, RpcError> {
         self.replica.wait_ready().await?;
-        let (method, provider) = self.provider(&params.tenancy, &params.method)?;
+        let (method, provider) = self.load_provider(&params.tenancy, &params.method)?;
         oidc::login_url(&method, &provider, params).await
     }
 }
 
-fn description(meta: &BTreeMap<Str, Str>) -> String {
+fn login_token_description(meta: &BTreeMap<Str, Str>) -> String {
     const TEXT: &str = "token created via login";
     match serde_json::to_string(meta) {
         Ok(json) if !meta.is_empty() => format!("{TEXT}: {json}"),

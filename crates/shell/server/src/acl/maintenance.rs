@@ -6,9 +6,9 @@ use model::{
     Secret, Str, Tenancy,
     acl::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, Policy, Token, builtin_policies},
 };
-use state::{Accepted, AclCommand, Command, TableId, WALL_CLOCK, query};
+use state::{Accepted, AclCommand, Command, TableId, WALL_CLOCK_VERSION, query};
 
-use super::tokens::management_link;
+use super::tokens::management_policy_link;
 use crate::{RpcError, replica::Replica, tasks::Term};
 
 /// Minimum interval between passes, so that tokens that expire close together are deleted in one
@@ -21,7 +21,7 @@ const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) async fn maintain_acls(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&[TableId::AclTokenEnds]);
     // Newly started servers agree on an apply version shortly after startup.
-    while replica.store().apply_version() < WALL_CLOCK {
+    while replica.store().apply_version() < WALL_CLOCK_VERSION {
         if !term.sleep(VERSION_POLL_INTERVAL).await {
             return;
         }
@@ -91,7 +91,7 @@ pub(crate) async fn write_builtin_acl(replica: &Replica) -> Result<(), RpcError>
     let accessor: Str = uuid::Uuid::new_v4().to_string().into();
     let mut token = Token::new(&Tenancy::default(), accessor, secret);
     token.description = "Initial Management Token".into();
-    token.grants.policies = vec![management_link()];
+    token.grants.policies = vec![management_policy_link()];
     token.create_time = replica.now();
     // If ACLs have not been bootstrapped yet, creating this token counts as the bootstrap.
     let command = match replica.store().acl_is_bootstrapped() {

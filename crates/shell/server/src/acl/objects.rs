@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use state::{AclCommand, Command, RequestId, Store, query};
 
 use super::{LoginManager, resolve_id};
-use crate::{RpcError, error::invalid, replica::Replica};
+use crate::{RpcError, error::invalid_request, replica::Replica};
 
 /// A request to write an ACL object. An empty ID creates a new one.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ impl AclObject {
 }
 
 impl SetAclObject {
-    pub(crate) fn requires(&self) -> Required {
+    pub(crate) fn required_permissions(&self) -> Required {
         Permission::unnamed(Resource::Acl, Write, &self.0.tenancy())
     }
 }
@@ -105,12 +105,12 @@ impl AclObjectWriter {
         request: RequestId,
         policy: &Policy,
     ) -> Result<(AclCommand, query::PolicyGet), RpcError> {
-        policy.validate().map_err(invalid)?;
+        policy.validate().map_err(invalid_request)?;
         let (id, create) = resolve_id(&policy.id, request, "Policy ID invalid UUID")?;
         if policy.is_builtin() {
-            check_builtin(policy, &self.replica.store())?;
+            validate_builtin_update(policy, &self.replica.store())?;
         }
-        Rules::parse_in(&policy.rules, &policy.tenancy()).map_err(invalid)?;
+        Rules::parse_in(&policy.rules, &policy.tenancy()).map_err(invalid_request)?;
         let query = query::PolicyGet { tenancy: policy.tenancy(), id: id.clone() };
         let policy = Policy { id, ..policy.clone() };
         Ok((AclCommand::PolicyPut { policy, create }, query))
@@ -119,13 +119,13 @@ impl AclObjectWriter {
 
 fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, query::RoleGet), RpcError> {
     let (id, create) = resolve_id(&role.id, request, "Role ID invalid UUID")?;
-    let role = Role { id, ..role.clone() }.normalised().map_err(invalid)?;
+    let role = Role { id, ..role.clone() }.normalised().map_err(invalid_request)?;
     let query = query::RoleGet { tenancy: role.tenancy(), id: role.id.clone() };
     Ok((AclCommand::RolePut { role, create }, query))
 }
 
 /// Rejects changes to a built-in policy other than to its name and description.
-fn check_builtin(policy: &Policy, store: &Store) -> Result<(), RpcError> {
+fn validate_builtin_update(policy: &Policy, store: &Store) -> Result<(), RpcError> {
     let query = query::PolicyGet { tenancy: policy.tenancy(), id: policy.id.clone() };
     let Some(stored) = store.query(&query) else { return Ok(()) };
     let reject =

@@ -8,18 +8,18 @@ use raft::rt::{self, Instant};
 
 /// Age at which a key set is refreshed. This bounds how long a key is accepted after a reachable
 /// provider revokes it.
-const LIFETIME: Duration = Duration::from_secs(300);
+const KEY_SET_TTL: Duration = Duration::from_secs(300);
 /// Maximum age up to which a cached key set is still used when refreshing it fails.
-const MAX_STALE: Duration = Duration::from_secs(24 * 3_600);
+const MAX_STALE_AGE: Duration = Duration::from_secs(24 * 3_600);
 /// Interval between attempts to refresh a stale set. Logins in between do not wait for a provider
 /// that is down.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of cached key sets.
-const MAX_SETS: usize = 32;
+const MAX_KEY_SETS: usize = 32;
 
 /// Cached key sets, one per source, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct ProviderKeys(Mutex<VecDeque<CachedKeySet>>);
+pub(crate) struct ProviderKeyCache(Mutex<VecDeque<CachedKeySet>>);
 
 #[derive(Debug)]
 struct CachedKeySet {
@@ -27,18 +27,18 @@ struct CachedKeySet {
     /// `None` after an invalidation.
     keys: Option<Arc<KeySet>>,
     /// Start time of the fetch, or time of the invalidation.
-    since: Instant,
+    updated_at: Instant,
     /// Time after which the next login refreshes the keys.
     refresh_at: Instant,
 }
 
-impl ProviderKeys {
+impl ProviderKeyCache {
     /// Returns the key set of `source` if the predicate accepts it, or `None` if it rejects the
     /// provider's current set. `published` is awaited if the cached set is due for a refresh or is
     /// rejected: the provider may have a new key, even under an old ID.
     ///
     /// # Errors
-    /// The error of `published`, unless a cached set no older than [`MAX_STALE`] matches.
+    /// The error of `published`, unless a cached set no older than [`MAX_STALE_AGE`] matches.
     pub(crate) async fn find_matching(
         &self,
         source: &KeySource,
@@ -56,7 +56,7 @@ impl ProviderKeys {
                 Ok(Some(keys).filter(|keys| is_match(keys)))
             }
             Err(error) => {
-                let stale = self.after_failure(source, &error, rt::now());
+                let stale = self.record_refresh_failure(source, &error, rt::now());
                 stale.filter(|keys| is_match(keys)).map(Some).ok_or(error)
             }
         }
@@ -69,10 +69,15 @@ impl ProviderKeys {
     }
 
     /// Postpones the next refresh after one has failed, and returns the keys that remain usable.
-    fn after_failure(&self, source: &KeySource, error: &str, now: Instant) -> Option<Arc<KeySet>> {
+    fn record_refresh_failure(
+        &self,
+        source: &KeySource,
+        error: &str,
+        now: Instant,
+    ) -> Option<Arc<KeySet>> {
         let mut sets = self.sets();
         let entry = sets.iter_mut().find(|entry| entry.source == *source)?;
-        let expires_at = entry.since + MAX_STALE;
+        let expires_at = entry.updated_at + MAX_STALE_AGE;
         let keys = entry.keys.clone().filter(|_| now < expires_at)?;
         if now >= entry.refresh_at {
             entry.refresh_at = expires_at.min(now + REFRESH_INTERVAL);
@@ -87,8 +92,13 @@ impl ProviderKeys {
 
     /// Caches keys, dated by the start of their fetch.
     fn put(&self, source: &KeySource, keys: Arc<KeySet>, requested_at: Instant) {
-        let (source, refresh_at) = (source.clone(), requested_at + LIFETIME);
-        self.insert(CachedKeySet { source, keys: Some(keys), since: requested_at, refresh_at });
+        let (source, refresh_at) = (source.clone(), requested_at + KEY_SET_TTL);
+        self.insert(CachedKeySet {
+            source,
+            keys: Some(keys),
+            updated_at: requested_at,
+            refresh_at,
+        });
     }
 
     /// Forces the next login to fetch the keys.
@@ -96,7 +106,7 @@ impl ProviderKeys {
         self.insert(CachedKeySet {
             source: source.clone(),
             keys: None,
-            since: now,
+            updated_at: now,
             refresh_at: now,
         });
     }
@@ -104,11 +114,12 @@ impl ProviderKeys {
     fn insert(&self, new: CachedKeySet) {
         let mut sets = self.sets();
         // A slow response must not restore a revoked key.
-        if sets.iter().any(|entry| entry.source == new.source && entry.since > new.since) {
+        if sets.iter().any(|entry| entry.source == new.source && entry.updated_at > new.updated_at)
+        {
             return;
         }
         sets.retain(|entry| entry.source != new.source);
-        if sets.len() == MAX_SETS {
+        if sets.len() == MAX_KEY_SETS {
             sets.pop_front();
         }
         sets.push_back(new);
@@ -126,7 +137,7 @@ mod tests {
     #[test]
     fn discards_keys_fetched_before_invalidation() {
         let source = KeySource::KeySet { url: "a".into(), ca: "".into() };
-        let (cache, requested_at) = (ProviderKeys::default(), rt::now());
+        let (cache, requested_at) = (ProviderKeyCache::default(), rt::now());
         let now = requested_at + Duration::from_secs(1);
         cache.invalidate(&source, now);
         cache.put(&source, Arc::default(), requested_at);
@@ -138,19 +149,19 @@ mod tests {
     #[test]
     fn cache_is_bounded_in_size_and_age() {
         let source = |n: usize| KeySource::KeySet { url: n.to_string().into(), ca: "".into() };
-        let (cache, now) = (ProviderKeys::default(), rt::now());
-        for n in 0..=MAX_SETS {
+        let (cache, now) = (ProviderKeyCache::default(), rt::now());
+        for n in 0..=MAX_KEY_SETS {
             cache.put(&source(n), Arc::default(), now);
         }
         assert!(cache.get(&source(0), now).is_none());
-        assert!(cache.get(&source(1), now + LIFETIME / 2).is_some());
-        assert!(cache.get(&source(1), now + LIFETIME).is_none());
+        assert!(cache.get(&source(1), now + KEY_SET_TTL / 2).is_some());
+        assert!(cache.get(&source(1), now + KEY_SET_TTL).is_none());
     }
 
     #[tokio::test(start_paused = true)]
     async fn serves_stale_keys_for_a_day_during_provider_outage() {
         let source = KeySource::KeySet { url: "a".into(), ca: "".into() };
-        let cache = ProviderKeys::default();
+        let cache = ProviderKeyCache::default();
         // Returns whether keys were found and whether a fetch was made.
         let log_in = async |is_up: bool, is_match: bool| {
             let mut was_fetched = false;
@@ -162,17 +173,21 @@ mod tests {
             (found.is_ok_and(|keys| keys.is_some()), was_fetched)
         };
         assert_eq!(log_in(true, true).await, (true, true));
-        tokio::time::advance(LIFETIME).await;
+        tokio::time::advance(KEY_SET_TTL).await;
         assert_eq!(log_in(false, true).await, (true, true));
         assert_eq!(
             log_in(false, true).await,
             (true, false),
             "logins skip the fetch during the backoff"
         );
-        assert_eq!(log_in(false, false).await, (false, true), "an unknown key must trigger a fetch");
+        assert_eq!(
+            log_in(false, false).await,
+            (false, true),
+            "an unknown key must trigger a fetch"
+        );
         tokio::time::advance(REFRESH_INTERVAL).await;
         assert_eq!(log_in(false, true).await, (true, true));
-        tokio::time::advance(MAX_STALE).await;
+        tokio::time::advance(MAX_STALE_AGE).await;
         assert_eq!(log_in(false, true).await, (false, true));
         assert_eq!(log_in(true, true).await, (true, true));
         cache.invalidate(&source, rt::now());

@@ -1,6 +1,6 @@
 //! Resolves a token's secret to its permissions.
 //!
-//! A secret is hashed and looked up in [`Identities`]. On a miss the token, its roles and their
+//! A secret is hashed and looked up in [`IdentityCache`]. On a miss the token, its roles and their
 //! policies are read from one version of the store, and a watch is registered on exactly those
 //! rows. The resulting [`Identity`] is valid until that watch fires or the token expires. There is
 //! no TTL: a revocation applies to the next request, and wakes the token's blocking queries through
@@ -19,7 +19,7 @@ use raft::rt;
 use state::{Reader, query};
 
 use super::{
-    identities::Identities,
+    identities::IdentityCache,
     identity::{Identity, token_deadline},
 };
 use crate::{RpcError, replica::Replica};
@@ -31,12 +31,12 @@ const LEGACY_ROOT_ACLS: [&str; 3] = ["allow", "deny", "manage"];
 #[derive(Debug)]
 pub(crate) struct AclResolver {
     replica: Replica,
-    identities: Identities,
+    identities: IdentityCache,
 }
 
 impl AclResolver {
     pub(crate) fn new(replica: Replica) -> Self {
-        Self { identities: Identities::new(replica.options()), replica }
+        Self { identities: IdentityCache::new(replica.options()), replica }
     }
 
     /// Resolves a caller to its identity.
@@ -46,10 +46,10 @@ impl AclResolver {
     pub(crate) fn resolve(&self, caller: &Caller) -> Result<Arc<Identity>, RpcError> {
         let identities = &self.identities;
         if !self.replica.options().acl.enabled {
-            return Ok(identities.unlimited.clone());
+            return Ok(identities.unrestricted.clone());
         }
         let secret = match caller {
-            Caller::Agent | Caller::Server => return Ok(identities.unlimited.clone()),
+            Caller::Agent | Caller::Server => return Ok(identities.unrestricted.clone()),
             Caller::Recovery => return Ok(identities.recovery.clone()),
             Caller::Client(secret) => secret.as_ref().map(|secret| secret.expose().as_str()),
         };
@@ -88,7 +88,7 @@ impl AclResolver {
         let authorizer = self.identities.rules.authorizer(&policies.unwrap_or_default())?;
         let expires_at = found.as_ref().and_then(|token| token_deadline(token, self.replica.now()));
         let token = found.filter(|_| !is_anonymous);
-        Ok(Identity::stored(token, authorizer, index, expires_at, registration))
+        Ok(Identity::from_token(token, authorizer, index, expires_at, registration))
     }
 }
 

@@ -18,9 +18,9 @@ use crate::RpcError;
 
 /// Minimum length of a policy that is cached in parsed form, in bytes. Shorter ones, such as the
 /// synthetic policies of service and node identities, are cheaper to parse again.
-const MIN_CACHED_TEXT: usize = 512;
+const MIN_CACHED_POLICY_BYTES: usize = 512;
 /// Minimum number of merged rule sets at which unused entries are pruned.
-const MIN_PRUNED: usize = 16;
+const MIN_PRUNE_THRESHOLD: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct RuleCache {
@@ -34,13 +34,13 @@ struct Entries {
     /// Parsed policies, keyed by [`Policy::cache_key`].
     parsed: HashMap<Str, Weak<Rules>>,
     /// Merged sets, keyed by a digest of their policies' sorted keys.
-    merged: HashMap<Str, Merged>,
+    merged: HashMap<Str, MergedRules>,
     /// The number of merged sets at which unused entries are next removed.
     prune_at: usize,
 }
 
 #[derive(Debug)]
-struct Merged {
+struct MergedRules {
     authorizer: Weak<Authorizer>,
     /// Keeps the parsed policies alive for other sets that include them.
     _parts: Vec<Arc<Rules>>,
@@ -76,20 +76,20 @@ impl RuleCache {
         // Parsing and merging happen outside the lock, so a large policy delays no other token.
         let (mut rules, mut parts) = (Rules::default(), Vec::new());
         for (key, policy) in keyed {
-            let part = self.parsed(key, policy)?;
+            let part = self.get_or_parse(key, policy)?;
             match policy.applies_in(datacenter) {
                 true => rules.merge(&part),
                 false => rules.merge(&part.without_grants()),
             }
-            if is_cached(policy) {
+            if should_cache(policy) {
                 parts.push(part);
             }
         }
         let authorizer = Arc::new(Authorizer::new(rules, self.default));
-        Ok(self.entries().share(key, authorizer, parts))
+        Ok(self.entries().get_or_insert(key, authorizer, parts))
     }
 
-    fn parsed(&self, key: Str, policy: &Policy) -> Result<Arc<Rules>, RpcError> {
+    fn get_or_parse(&self, key: Str, policy: &Policy) -> Result<Arc<Rules>, RpcError> {
         let cached = self.entries().parsed.get(&key).and_then(Weak::upgrade);
         if let Some(cached) = cached {
             return Ok(cached);
@@ -97,7 +97,7 @@ impl RuleCache {
         let rules = Arc::new(policy.load_rules().map_err(|error| {
             RpcError::Internal(format!("failed to parse policy \"{}\": {error}", policy.name))
         })?);
-        if is_cached(policy) {
+        if should_cache(policy) {
             self.entries().parsed.insert(key, Arc::downgrade(&rules));
         }
         Ok(rules)
@@ -110,7 +110,7 @@ impl RuleCache {
 
 impl Entries {
     /// Adds a set and returns it, or returns an equal one that another request added meanwhile.
-    fn share(
+    fn get_or_insert(
         &mut self,
         key: Str,
         authorizer: Arc<Authorizer>,
@@ -119,18 +119,19 @@ impl Entries {
         if let Some(cached) = self.merged.get(&key).and_then(|set| set.authorizer.upgrade()) {
             return cached;
         }
-        self.merged.insert(key, Merged { authorizer: Arc::downgrade(&authorizer), _parts: parts });
+        self.merged
+            .insert(key, MergedRules { authorizer: Arc::downgrade(&authorizer), _parts: parts });
         if self.merged.len() >= self.prune_at {
             self.merged.retain(|_, set| set.authorizer.strong_count() > 0);
             self.parsed.retain(|_, rules| rules.strong_count() > 0);
-            self.prune_at = (2 * self.merged.len()).max(MIN_PRUNED);
+            self.prune_at = (2 * self.merged.len()).max(MIN_PRUNE_THRESHOLD);
         }
         authorizer
     }
 }
 
-fn is_cached(policy: &Policy) -> bool {
-    policy.rules.len() >= MIN_CACHED_TEXT
+fn should_cache(policy: &Policy) -> bool {
+    policy.rules.len() >= MIN_CACHED_POLICY_BYTES
 }
 
 #[cfg(test)]
@@ -143,7 +144,7 @@ mod tests {
     use super::*;
 
     fn policy(label: &str, level: &str) -> Policy {
-        let padding = " ".repeat(MIN_CACHED_TEXT);
+        let padding = " ".repeat(MIN_CACHED_POLICY_BYTES);
         let rules = format!("key_prefix \"{label}\" {{ policy = \"{level}\" }}{padding}").into();
         Policy { id: label.into(), rules, ..Policy::new(&Tenancy::default()) }.with_hash()
     }
@@ -153,7 +154,7 @@ mod tests {
         cache.authorizer(&policies).unwrap()
     }
 
-    fn may_write(authorizer: &Authorizer, key: &str) -> bool {
+    fn can_write(authorizer: &Authorizer, key: &str) -> bool {
         let (resource, access, names) = (Resource::Key, Access::Write, Names::One(key.into()));
         authorizer.allows(&Permission { resource, access, names, tenancy: Tenancy::default() })
     }
@@ -165,7 +166,7 @@ mod tests {
         let both = resolve(&cache, &[&a, &b]);
         assert!(Arc::ptr_eq(&both, &resolve(&cache, &[&b, &a])));
         let one = resolve(&cache, &[&a]);
-        assert!(may_write(&both, "b") && may_write(&one, "a") && !may_write(&one, "b"));
+        assert!(can_write(&both, "b") && can_write(&one, "a") && !can_write(&one, "b"));
         assert_eq!(cache.entries().parsed[&a.cache_key()].strong_count(), 2);
     }
 
@@ -173,10 +174,10 @@ mod tests {
     fn cache_key_depends_on_rules_and_namespace() {
         let cache = RuleCache::new("dc1".into(), DefaultPolicy::Deny);
         let before = resolve(&cache, &[&policy("a", "write")]);
-        assert!(!may_write(&resolve(&cache, &[&policy("a", "read")]), "a"));
+        assert!(!can_write(&resolve(&cache, &[&policy("a", "read")]), "a"));
         let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
-        assert!(!may_write(&resolve(&cache, &[&policy("a", "write").placed(&team)]), "a"));
-        assert!(may_write(&before, "a"));
+        assert!(!can_write(&resolve(&cache, &[&policy("a", "write").with_tenancy(&team)]), "a"));
+        assert!(can_write(&before, "a"));
     }
 
     #[test]
@@ -186,7 +187,10 @@ mod tests {
             resolve(&cache, &[&policy(&n.to_string(), "read")]);
         }
         let entries = cache.entries();
-        assert!(entries.merged.len() <= MIN_PRUNED && entries.parsed.len() <= MIN_PRUNED);
+        assert!(
+            entries.merged.len() <= MIN_PRUNE_THRESHOLD
+                && entries.parsed.len() <= MIN_PRUNE_THRESHOLD
+        );
     }
 
     #[test]
@@ -195,6 +199,6 @@ mod tests {
         let scoped = |policy| Policy { datacenters: vec!["DC1".into()], ..policy }.with_hash();
         let (grant, denial) = (scoped(policy("a", "write")), scoped(policy("bb", "deny")));
         let authorizer = resolve(&cache, &[&grant, &denial, &policy("b", "write")]);
-        assert_eq!(["a", "b", "bb"].map(|key| may_write(&authorizer, key)), [false, true, false]);
+        assert_eq!(["a", "b", "bb"].map(|key| can_write(&authorizer, key)), [false, true, false]);
     }
 }

@@ -12,7 +12,7 @@ use state::{AclApplyError, AclCommand, ApplyError, Command, RequestId, query};
 
 use crate::{
     RpcError,
-    error::invalid,
+    error::invalid_request,
     replica::{Replica, uuid_from_request},
 };
 
@@ -55,7 +55,7 @@ pub struct BootstrapAcl {
 }
 
 impl SetToken {
-    pub(crate) fn requires(&self) -> Required {
+    pub(crate) fn required_permissions(&self) -> Required {
         let tenancy = match self {
             Self::Create { token, .. } | Self::Update { token, .. } => &token.tenancy(),
             Self::Clone { tenancy, .. } => tenancy,
@@ -91,12 +91,12 @@ impl TokenWriter {
                     let text = "AuthMethod field is disallowed outside of login";
                     return Err(RpcError::InvalidRequest(text.to_owned()));
                 }
-                (self.new_token(request, token, ttl)?, true)
+                (self.populate_new_token(request, token, ttl)?, true)
             }
-            SetToken::Update { token, ttl } => (self.changed_token(token, ttl)?, false),
+            SetToken::Update { token, ttl } => (self.build_updated_token(token, ttl)?, false),
             SetToken::Clone { tenancy, accessor, description } => {
-                let token = self.copied_token(&tenancy, &accessor, &description)?;
-                (self.new_token(request, token, 0)?, true)
+                let token = self.build_cloned_token(&tenancy, &accessor, &description)?;
+                (self.populate_new_token(request, token, 0)?, true)
             }
         };
         self.write_token(request, token, create).await
@@ -109,14 +109,14 @@ impl TokenWriter {
         token: Token,
         create: bool,
     ) -> Result<Arc<Token>, RpcError> {
-        let token = token.normalised().map_err(invalid)?;
+        let token = token.normalised().map_err(invalid_request)?;
         let (tenancy, accessor) = (token.tenancy(), token.accessor_id.clone());
         self.replica.commit(request, Command::Acl(AclCommand::TokenPut { token, create })).await?;
         self.stored_token(&tenancy, &accessor)
     }
 
     /// Fills in a new token's missing IDs, creation time and expiry.
-    pub(super) fn new_token(
+    pub(super) fn populate_new_token(
         &self,
         request: RequestId,
         mut token: Token,
@@ -124,18 +124,18 @@ impl TokenWriter {
     ) -> Result<Token, RpcError> {
         match &*token.accessor_id {
             "" => token.accessor_id = uuid_from_request(request),
-            id => Token::check_id("AccessorID", id).map_err(invalid)?,
+            id => Token::check_id("AccessorID", id).map_err(invalid_request)?,
         }
         match &**token.secret_id.expose() {
             "" => token.secret_id = new_secret(),
-            id => Token::check_id("SecretID", id).map_err(invalid)?,
+            id => Token::check_id("SecretID", id).map_err(invalid_request)?,
         }
         token.create_time = self.replica.now();
         let expiry = token.expiration_time.take();
-        token.with_expiration(ttl, expiry).map_err(invalid)
+        token.with_expiration(ttl, expiry).map_err(invalid_request)
     }
 
-    fn changed_token(&self, token: Token, ttl: i64) -> Result<Token, RpcError> {
+    fn build_updated_token(&self, token: Token, ttl: i64) -> Result<Token, RpcError> {
         let reject = |text: String| Err(RpcError::InvalidRequest(text));
         let accessor = &token.accessor_id;
         if !is_uuid(accessor) {
@@ -147,7 +147,7 @@ impl TokenWriter {
             return reject(format!("Cannot find token {accessor:?}"));
         };
         let secret = token.secret_id.expose();
-        if !secret.is_empty() && !stored.secret_id.matches(&token.secret_id) {
+        if !secret.is_empty() && !stored.secret_id.constant_time_eq(&token.secret_id) {
             return reject("Changing a token's SecretID is not permitted".to_owned());
         }
         if token.local != stored.local {
@@ -167,7 +167,7 @@ impl TokenWriter {
         Ok(Token { name, description, grants, roles, ..Token::clone(&stored) })
     }
 
-    fn copied_token(
+    fn build_cloned_token(
         &self,
         tenancy: &Tenancy,
         accessor: &str,
@@ -230,11 +230,11 @@ impl TokenWriter {
         };
         let mut token = Token::new(&Tenancy::default(), uuid_from_request(request), secret);
         token.description = "Bootstrap Token (Global Management)".into();
-        token.grants.policies = vec![management_link()];
+        token.grants.policies = vec![management_policy_link()];
         token.create_time = self.replica.now();
         let accessor = token.accessor_id.clone();
         self.wait_for_management_policy().await?;
-        let reset = self.reset_index().await?;
+        let reset = self.take_reset_index().await?;
         self.replica.commit(request, Command::Acl(AclCommand::Bootstrap { token, reset })).await?;
         tracing::info!(accessor = %accessor, "ACL bootstrap completed");
         self.stored_token(&Tenancy::default(), &accessor)
@@ -244,7 +244,8 @@ impl TokenWriter {
     async fn wait_for_management_policy(&self) -> Result<(), RpcError> {
         let mut changes = self.replica.consensus().subscribe();
         let deadline = rt::now() + self.replica.options().rpc_hold_timeout;
-        let query = query::PolicyGet { tenancy: Tenancy::default(), id: management_link().id };
+        let query =
+            query::PolicyGet { tenancy: Tenancy::default(), id: management_policy_link().id };
         let exists = || self.replica.store().query(&query).is_some();
         while !exists() {
             if !matches!(rt::timeout_at(deadline, changes.next()).await, Ok(Some(_))) {
@@ -258,18 +259,19 @@ impl TokenWriter {
     /// Returns the reset index if an operator has written it to the data directory. The file is
     /// removed before the token is created, so that restoring a snapshot cannot re-enable
     /// bootstrap.
-    async fn reset_index(&self) -> Result<Option<u64>, RpcError> {
+    async fn take_reset_index(&self) -> Result<Option<u64>, RpcError> {
         let (Some(last), Some(directory)) =
             (self.replica.store().acl_bootstrap_index(), self.replica.options().data_dir.clone())
         else {
             return Ok(None);
         };
-        let read = rt::blocking(move || take_reset(directory.join(RESET_FILE), last)).await;
+        let read =
+            rt::run_blocking(move || consume_reset_file(directory.join(RESET_FILE), last)).await;
         read.map_err(|error| RpcError::internal(&error))?
     }
 }
 
-fn take_reset(path: PathBuf, last: u64) -> Result<Option<u64>, RpcError> {
+fn consume_reset_file(path: PathBuf, last: u64) -> Result<Option<u64>, RpcError> {
     let failed = |error: io::Error| RpcError::Internal(format!("{}: {error}", path.display()));
     let text = match std::fs::read_to_string(&path) {
         Ok(text) => text,
@@ -292,7 +294,7 @@ fn take_reset(path: PathBuf, last: u64) -> Result<Option<u64>, RpcError> {
 }
 
 /// Returns a link to the `global-management` policy.
-pub(super) fn management_link() -> Link {
+pub(super) fn management_policy_link() -> Link {
     let [policy, _] = model::acl::builtin_policies();
     Link { id: policy.id, name: "".into() }
 }
@@ -314,7 +316,7 @@ mod tests {
     fn bootstrap_reset_file_is_consumed_once() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(RESET_FILE);
-        let take = || take_reset(path.clone(), 7).map_err(|error| error.to_string());
+        let take = || consume_reset_file(path.clone(), 7).map_err(|error| error.to_string());
         assert_eq!(take(), Ok(None));
         for (text, expected) in [("6", "(specified 6, reset index: 7)"), ("x", "the number 7")] {
             std::fs::write(&path, text).unwrap();

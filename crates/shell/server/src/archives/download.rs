@@ -13,7 +13,7 @@ use futures_util::{
 use raft::rt::{self, channel::mpsc};
 
 /// Maximum size of a chunk, in bytes. A few chunks are buffered.
-const CHUNK_BYTES: usize = 128 << 10;
+const MAX_CHUNK_BYTES: usize = 128 << 10;
 
 /// Runs `write` on a blocking thread and yields what it writes. Its writes fail once the stream is
 /// dropped, or has not been read for `stall_timeout`. An incomplete stream ends with an error.
@@ -24,8 +24,9 @@ pub(super) fn chunks(
     let (to_reader, chunks) = mpsc::channel(1);
     let task = rt::spawn(async move {
         let (sender, written) = mpsc::channel(1);
-        let writing = rt::blocking(move || write(&mut ChunkWriter(sender)));
-        let (result, forwarded) = tokio::join!(writing, forward(written, to_reader, stall_timeout));
+        let writing = rt::run_blocking(move || write(&mut ChunkWriter(sender)));
+        let (result, forwarded) =
+            tokio::join!(writing, forward_chunks(written, to_reader, stall_timeout));
         let result = forwarded.and_then(|()| result.map_err(io::Error::other)?);
         if let Err(error) = &result {
             tracing::warn!(%error, "snapshot download did not complete");
@@ -41,7 +42,7 @@ pub(super) fn chunks(
 
 /// Forwards chunks to the reader and enforces the stall timeout, because the blocking thread cannot
 /// use async timers.
-async fn forward(
+async fn forward_chunks(
     mut from: mpsc::Receiver<Bytes>,
     to: mpsc::Sender<Bytes>,
     stall_timeout: Duration,
@@ -49,15 +50,18 @@ async fn forward(
     while let Some(chunk) = from.recv().await {
         let sent = rt::timeout_at(rt::now() + stall_timeout, to.send(chunk)).await;
         let stalled = |_| {
-            let text = format!("timed out after the client read no data for {} s", stall_timeout.as_secs());
+            let text = format!(
+                "timed out after the client read no data for {} s",
+                stall_timeout.as_secs()
+            );
             io::Error::new(io::ErrorKind::TimedOut, text)
         };
-        sent.map_err(stalled)?.map_err(|_| disconnected())?;
+        sent.map_err(stalled)?.map_err(|_| disconnected_error())?;
     }
     Ok(())
 }
 
-fn disconnected() -> io::Error {
+fn disconnected_error() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the client disconnected")
 }
 
@@ -65,8 +69,8 @@ struct ChunkWriter(mpsc::Sender<Bytes>);
 
 impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let chunk = &bytes[..bytes.len().min(CHUNK_BYTES)];
-        self.0.blocking_send(Bytes::copy_from_slice(chunk)).map_err(|_| disconnected())?;
+        let chunk = &bytes[..bytes.len().min(MAX_CHUNK_BYTES)];
+        self.0.blocking_send(Bytes::copy_from_slice(chunk)).map_err(|_| disconnected_error())?;
         Ok(chunk.len())
     }
 
@@ -82,7 +86,7 @@ mod tests {
 
     /// Returns an endless stream, and a receiver for the number of chunks written before the writer
     /// was stopped.
-    fn endless(
+    fn endless_stream(
         stall_timeout: Duration,
     ) -> (BoxStream<'static, io::Result<Bytes>>, oneshot::Receiver<usize>) {
         let (report, stopped) = oneshot::channel();
@@ -95,7 +99,7 @@ mod tests {
 
     #[tokio::test]
     async fn stalled_reader_stops_writer_with_error() {
-        let (stream, stopped) = endless(Duration::from_millis(10));
+        let (stream, stopped) = endless_stream(Duration::from_millis(10));
         assert!(stopped.await.unwrap() <= 3, "only a few chunks are buffered");
         let last = stream.collect::<Vec<_>>().await.pop().unwrap();
         assert_eq!(last.unwrap_err().kind(), io::ErrorKind::TimedOut);
@@ -103,7 +107,7 @@ mod tests {
 
     #[tokio::test]
     async fn dropped_stream_stops_writer() {
-        let (stream, stopped) = endless(Duration::from_secs(3_600));
+        let (stream, stopped) = endless_stream(Duration::from_secs(3_600));
         drop(stream);
         assert!(stopped.await.unwrap() <= 3);
     }
@@ -111,11 +115,11 @@ mod tests {
     #[tokio::test]
     async fn writer_error_follows_written_bytes() {
         let stream = chunks(Duration::from_secs(3_600), |to| {
-            to.write_all(&vec![7; CHUNK_BYTES + 1])?;
+            to.write_all(&vec![7; MAX_CHUNK_BYTES + 1])?;
             Err(io::ErrorKind::InvalidData.into())
         });
         let items = stream.map(|item| item.map(|chunk| chunk.len()).map_err(|error| error.kind()));
-        let expected = [Ok(CHUNK_BYTES), Ok(1), Err(io::ErrorKind::InvalidData)];
+        let expected = [Ok(MAX_CHUNK_BYTES), Ok(1), Err(io::ErrorKind::InvalidData)];
         assert_eq!(items.collect::<Vec<_>>().await, expected);
     }
 }

@@ -5,11 +5,14 @@
 use std::{sync::Arc, time::Duration};
 
 use model::{
-    Scope, Secret, Str, Timestamp, agent::ScopedId, catalog::CONSUL, tenancy::ALL_NAMESPACES,
+    Scope, Secret, Str, Timestamp, agent::ScopedId, catalog::CONSUL_SERVICE_NAME,
+    tenancy::ALL_NAMESPACES,
 };
 use raft::rt::{self, channel::Mutex};
 use serde_bytes::ByteBuf;
-use state::{Archive, ArchiveError, Command, NODE_GRACE, Restored, Store, pack_for_log, query};
+use state::{
+    Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, Restored, Store, pack_for_log, query,
+};
 
 use super::upload::ArchiveUpload;
 use crate::{
@@ -22,20 +25,23 @@ const PART_BYTES: usize = 512 << 10;
 
 /// The options of a restore.
 #[derive(Clone, Debug)]
-pub struct RestoreArchive {
+pub struct RestoreOptions {
     /// Grace period before nodes whose agents do not rejoin are removed.
     node_grace: Duration,
     /// Namespaces and IDs of the local agent's services.
     local_services: Vec<(Str, Str)>,
 }
 
-impl Default for RestoreArchive {
+impl Default for RestoreOptions {
     fn default() -> Self {
-        Self { node_grace: Duration::from_millis(NODE_GRACE), local_services: Vec::new() }
+        Self {
+            node_grace: Duration::from_millis(DEFAULT_NODE_GRACE_MS),
+            local_services: Vec::new(),
+        }
     }
 }
 
-impl RestoreArchive {
+impl RestoreOptions {
     /// Sets the services registered with the local agent.
     #[must_use]
     pub fn with_local_services(self, services: impl IntoIterator<Item = ScopedId>) -> Self {
@@ -59,7 +65,7 @@ pub(crate) struct SnapshotRestorer {
     initial_state: Arc<InitialState>,
     peerings: PeeringManager,
     /// Lock that serializes restores and their cleanup.
-    restoring: Arc<Mutex<()>>,
+    restore_lock: Arc<Mutex<()>>,
 }
 
 impl SnapshotRestorer {
@@ -70,7 +76,7 @@ impl SnapshotRestorer {
         initial_state: Arc<InitialState>,
         peerings: PeeringManager,
     ) -> Self {
-        Self { restoring: Arc::default(), replica, tasks, membership, initial_state, peerings }
+        Self { restore_lock: Arc::default(), replica, tasks, membership, initial_state, peerings }
     }
 
     /// Restores an archive and returns one-line warnings.
@@ -80,7 +86,7 @@ impl SnapshotRestorer {
     pub(crate) async fn restore_archive(
         self: Arc<Self>,
         upload: ArchiveUpload,
-        params: RestoreArchive,
+        params: RestoreOptions,
     ) -> Result<Vec<String>, RpcError> {
         let (spool, restore_lock) = (upload.spool, upload.lock);
         let registration = self.membership.local_registration();
@@ -89,11 +95,11 @@ impl SnapshotRestorer {
         let until = now.saturating_add(node_grace);
         // The decoded store is dropped in this closure, before the state machine builds a second
         // copy.
-        let prepared = rt::blocking(move || {
+        let prepared = rt::run_blocking(move || {
             let archive = Archive::open_for_restore(Box::new(spool))?;
-            let Restored { mut store, mut warnings } = archive.restored()?;
+            let Restored { mut store, mut warnings } = archive.to_store()?;
             warnings.extend(state::chain_warnings(&store));
-            warnings.extend(check_ca(&mut store, Timestamp::from_millis(now)));
+            warnings.extend(discard_unusable_ca(&mut store, Timestamp::from_millis(now)));
             warnings.extend(former_servers_warning(&state::restore::servers_other_than(
                 &store,
                 &registration.node.node,
@@ -149,13 +155,13 @@ impl SnapshotRestorer {
     pub(crate) async fn clean_up_interrupted_restore(&self) {
         tokio::select! {
             // A new restore may already be running; let it finish first.
-            _restore_lock = self.restoring.lock() => self.discard_parts().await,
+            _restore_lock = self.restore_lock.lock() => self.discard_parts().await,
             () = self.tasks.stopping() => {}
         }
     }
 
     async fn discard_parts(&self) {
-        if !state::restore::is_being_restored(&self.replica.store()) {
+        if !state::restore::has_staged_restore(&self.replica.store()) {
             return;
         }
         let command = Command::Restore { restore: "".into(), parts: 0, node_grace: 0 };
@@ -182,16 +188,16 @@ impl SnapshotRestorer {
 
     /// Starts an upload, waiting for any running restore to finish.
     pub(crate) async fn begin_upload(&self) -> ArchiveUpload {
-        let lock = self.restoring.clone().lock_owned().await;
+        let lock = self.restore_lock.clone().lock_owned().await;
         ArchiveUpload::new(lock, self.replica.options().data_dir.clone())
     }
 }
 
 /// Discards a CA that cannot sign, such as one with a P-224 key or a mismatched key, so that the
 /// leader creates a new one. Returns a warning if the CA was discarded or its root has expired.
-fn check_ca(store: &mut Store, now: Timestamp) -> Option<String> {
+fn discard_unusable_ca(store: &mut Store, now: Timestamp) -> Option<String> {
     let ca = store.ca_state()?;
-    let Some(root) = ca.active().filter(|root| pki::is_key_of(&ca.private_key, root)) else {
+    let Some(root) = ca.active_root().filter(|root| pki::is_key_of(&ca.private_key, root)) else {
         state::restore::discard_ca(store);
         return Some(
             "the CA in the archive cannot sign, because its key is of an unsupported type (such as P-224) or does not belong to its active root: this cluster has a new CA, and peers need new tokens".to_owned(),
@@ -218,7 +224,11 @@ fn former_servers_warning(nodes: &[String]) -> Option<String> {
 
 /// Returns the warning about restored services of this node that the local agent lacks and will
 /// therefore deregister.
-fn lost_services_warning(store: &Store, node: &Str, known: &[(Str, Str)]) -> Option<String> {
+fn lost_services_warning(
+    store: &Store,
+    node: &Str,
+    local_services: &[(Str, Str)],
+) -> Option<String> {
     let query = query::NodeServices {
         scope: Scope::default(),
         namespace: ALL_NAMESPACES.into(),
@@ -226,8 +236,8 @@ fn lost_services_warning(store: &Store, node: &Str, known: &[(Str, Str)]) -> Opt
     };
     let (_, services) = store.query(&query)?;
     let is_known = |id: &ScopedId| {
-        &*id.id == CONSUL
-            || known.iter().any(|(namespace, service_id)| {
+        &*id.id == CONSUL_SERVICE_NAME
+            || local_services.iter().any(|(namespace, service_id)| {
                 id.eq_ignore_case(&ScopedId::new(namespace, service_id))
             })
     };
@@ -249,7 +259,9 @@ fn absent_agents_warning(nodes: usize, grace: u64, until: u64) -> Option<String>
         _ => format!("{nodes} nodes of other agents"),
     };
     if grace == 0 {
-        return Some(format!("{nodes}: removed with all services, because the rejoin grace period is zero"));
+        return Some(format!(
+            "{nodes}: removed with all services, because the rejoin grace period is zero"
+        ));
     }
     let until = Timestamp::from_millis(until / 1_000 * 1_000);
     Some(format!(

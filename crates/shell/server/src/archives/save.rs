@@ -62,7 +62,7 @@ impl SnapshotSaver {
         // The blocking thread holds the permit, because it keeps running if the request is
         // cancelled.
         let prepared =
-            rt::blocking(move || (store.prepare_archive(term, rt::unix_millis()), permit));
+            rt::run_blocking(move || (store.prepare_archive(term, rt::unix_millis()), permit));
         let (prepared, permit) = prepared.await.map_err(|error| RpcError::internal(&error))?;
         let prepared = prepared.map_err(|error| RpcError::internal(&error))?;
         let (index, warning) = (prepared.meta().index, size_warning(prepared.meta().size));

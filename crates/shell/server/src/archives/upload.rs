@@ -64,7 +64,7 @@ impl ArchiveUpload {
         let Some(directory) = self.data_dir.as_ref().filter(|_| is_full).cloned() else {
             return Ok(self);
         };
-        let written = rt::blocking(move || match self.spool.write_buffer(&directory) {
+        let written = rt::run_blocking(move || match self.spool.write_buffer(&directory) {
             Ok(()) => Ok(self),
             Err(error) => Err(RpcError::Unavailable(format!(
                 "nothing was restored: the archive cannot be written to {}: {error}; check the free disk space",
@@ -85,7 +85,7 @@ impl Spool {
     fn write_buffer(&mut self, directory: &Path) -> io::Result<()> {
         let file = match self.file.take() {
             Some(file) => file,
-            None => unlinked_file(directory)?,
+            None => create_unlinked_file(directory)?,
         };
         self.file.insert(file).write_all(&self.buffer)?;
         self.buffer.clear();
@@ -102,7 +102,7 @@ impl ArchiveSource for Spool {
 }
 
 /// Creates an unlinked file, so that a crash leaves no secrets behind.
-fn unlinked_file(directory: &Path) -> io::Result<File> {
+fn create_unlinked_file(directory: &Path) -> io::Result<File> {
     let path = directory.join(format!("restore-{:016x}.tmp", rt::random()));
     let file =
         OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(&path)?;

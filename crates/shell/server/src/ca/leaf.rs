@@ -4,13 +4,13 @@ use model::{
     Tenancy, Timestamp,
     acl::{Access::Write, Permission, Required, Resource},
 };
-use pki::ServiceRequest;
+use pki::ServiceCsr;
 use serde::{Deserialize, Serialize};
 
 /// A certificate signing request. The private key stays on the requesting agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SignLeaf {
-    /// PKCS#10 PEM that names the service: see [`pki::request_service`].
+    /// PKCS#10 PEM that names the service: see [`pki::generate_service_csr`].
     pub csr_pem: String,
 }
 
@@ -34,8 +34,8 @@ pub struct SignedLeaf {
 impl SignLeaf {
     /// Requires `service:write`, except for agents, which renew certificates on behalf of already
     /// authorized callers.
-    pub(crate) fn requires(&self) -> Required {
-        match ServiceRequest::read(&self.csr_pem) {
+    pub(crate) fn required_permissions(&self) -> Required {
+        match ServiceCsr::from_pem(&self.csr_pem) {
             Ok(request) => {
                 let service = request.service();
                 let tenancy = Tenancy {

@@ -17,7 +17,7 @@ pub struct SetCa {
 }
 
 /// Replaces the generic advice of a "too large" error with advice that applies to the CA.
-pub(super) fn with_advice(error: RpcError, roots: usize) -> RpcError {
+pub(super) fn explain_too_large(error: RpcError, roots: usize) -> RpcError {
     match error {
         RpcError::TooLarge(_) => RpcError::TooLarge(format!(
             "the CA with its {roots} roots is too large for one Raft entry; old roots are pruned twice LeafCertTTL after their rotation: wait until then, lower LeafCertTTL, or use a smaller RootCert"
@@ -33,7 +33,7 @@ pub(super) fn updated_ca(
     now: u64,
 ) -> Result<Option<CaState>, RpcError> {
     let SetCa { settings, without_cross_signing, .. } = request;
-    let next = requested_root(ca, &settings, now / 1_000)?;
+    let next = create_root_if_needed(ca, &settings, now / 1_000)?;
     if next.is_none() && has_same_settings(ca, &settings) {
         return Ok(None);
     }
@@ -46,23 +46,25 @@ pub(super) fn updated_ca(
 
 /// Returns `true` if the settings equal the CA's once defaults are applied.
 fn has_same_settings(ca: &CaState, settings: &CaSettings) -> bool {
-    let key = ca.active().map_or(("", 0), |root| (&*root.private_key_type, root.private_key_bits));
+    let key =
+        ca.active_root().map_or(("", 0), |root| (&*root.private_key_type, root.private_key_bits));
     settings.effective_config(key) == ca.settings().effective_config(key)
 }
 
 /// Creates the root that the settings require; `None` if the active root satisfies them.
-fn requested_root(
+fn create_root_if_needed(
     ca: &CaState,
     settings: &CaSettings,
     now: u64,
 ) -> Result<Option<NewRoot>, RpcError> {
-    let active = ca.active().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
+    let active =
+        ca.active_root().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
     let has_custom_key = ca.config.get("PrivateKey").is_some_and(|key| key == KEY_PLACEHOLDER);
     let mut settings = settings.clone();
     match settings.private_key.take() {
         None => {
             let kind = (active.private_key_type.as_str(), active.private_key_bits);
-            if !has_custom_key && kind == settings.key_kind.describe() {
+            if !has_custom_key && kind == settings.key_kind.type_and_bits() {
                 return Ok(None);
             }
         }
@@ -93,7 +95,7 @@ fn replace_root(
     without_cross_signing: bool,
     now: u64,
 ) -> Result<(), RpcError> {
-    if let Some(active) = ca.active().filter(|_| !without_cross_signing) {
+    if let Some(active) = ca.active_root().filter(|_| !without_cross_signing) {
         pki::attach_cross_signed(active, &ca.private_key, &mut next.root, now / 1_000).map_err(|error| {
             let text = format!("the old root cannot cross-sign the new one, and ForceWithoutCrossSigning is not set: {error}");
             RpcError::InvalidRequest(text)
@@ -139,7 +141,8 @@ mod tests {
 
     #[test]
     fn oversized_ca_error_suggests_fix() {
-        let error = with_advice(RpcError::TooLarge("make it smaller".into()), 500).to_string();
+        let error =
+            explain_too_large(RpcError::TooLarge("make it smaller".into()), 500).to_string();
         assert!(error.contains("500 roots") && error.contains("lower LeafCertTTL"), "{error}");
     }
 }

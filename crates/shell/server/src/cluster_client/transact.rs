@@ -11,14 +11,14 @@ use crate::{Consistency, Identity, RpcError, acl::AclResolver, replica::Replica}
 
 /// The result of a successful transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Transacted {
+pub struct TxnOutcome {
     /// The rows that the caller may see.
     pub results: Vec<TxnResult>,
     /// Set if ACLs removed rows. Never set for anonymous callers.
     pub filtered_by_acls: bool,
 }
 
-impl Transacted {
+impl TxnOutcome {
     fn filtered(mut results: Vec<TxnResult>, filtered_by_acls: bool, identity: &Identity) -> Self {
         let total = results.len();
         results.retain(|row| {
@@ -36,13 +36,16 @@ struct VisibleOperations {
     /// Index of each operation in the original request.
     original_indexes: Vec<u32>,
     /// "Not found" errors for operations on rows that are hidden from the caller.
-    absent: Vec<TxnError>,
+    absent_errors: Vec<TxnError>,
 }
 
 impl VisibleOperations {
     fn new(all: Vec<TxnOperation>, store: &Store, identity: &Identity) -> Self {
-        let mut visible =
-            Self { operations: Vec::new(), original_indexes: Vec::new(), absent: Vec::new() };
+        let mut visible = Self {
+            operations: Vec::new(),
+            original_indexes: Vec::new(),
+            absent_errors: Vec::new(),
+        };
         for (position, operation) in (0..).zip(all) {
             let visibility =
                 |authorizer: &Arc<Authorizer>| store.txn_visibility(&operation, authorizer);
@@ -54,7 +57,7 @@ impl VisibleOperations {
                 TxnVisibility::Absent => {
                     let errors = Store::default().read_txn(&[operation]).err().unwrap_or_default();
                     let at_position = |error| TxnError { op_index: position, ..error };
-                    visible.absent.extend(errors.into_iter().map(at_position));
+                    visible.absent_errors.extend(errors.into_iter().map(at_position));
                 }
                 TxnVisibility::Denied => {}
             }
@@ -70,7 +73,7 @@ pub(super) async fn execute(
     caller: &Caller,
     operations: Vec<TxnOperation>,
     consistency: Consistency,
-) -> Result<Result<Transacted, Vec<TxnError>>, RpcError> {
+) -> Result<Result<TxnOutcome, Vec<TxnError>>, RpcError> {
     let (count, writes) = (operations.len(), operations.iter().any(TxnOperation::is_write));
     if writes || consistency != Consistency::Stale {
         replica.wait_ready().await?;
@@ -81,16 +84,17 @@ pub(super) async fn execute(
         .iter()
         .enumerate()
         .filter_map(|(position, operation)| {
-            let error = identity.permit(caller, &store.required_for(operation)).err()?;
+            let error =
+                identity.authorize(caller, &store.txn_operation_permissions(operation)).err()?;
             Some(TxnError::new(position, error))
         })
         .collect();
     if !forbidden.is_empty() {
         return Ok(Err(forbidden));
     }
-    let VisibleOperations { operations, original_indexes, absent } =
+    let VisibleOperations { operations, original_indexes, absent_errors } =
         VisibleOperations::new(operations, &store, &identity);
-    let filtered_by_acls = original_indexes.len() + absent.len() < count;
+    let filtered_by_acls = original_indexes.len() + absent_errors.len() < count;
     let renumbered = |mut errors: Vec<TxnError>| {
         for error in &mut errors {
             let position =
@@ -99,22 +103,24 @@ pub(super) async fn execute(
         }
         errors
     };
-    if !absent.is_empty() {
+    if !absent_errors.is_empty() {
         // Nothing is executed, but the response lists every error.
         let mut errors = store.read_txn(&operations).map_or_else(renumbered, |_| Vec::new());
-        errors.extend(absent);
+        errors.extend(absent_errors);
         errors.sort_by_key(|error| error.op_index);
         return Ok(Err(errors));
     }
     if !writes {
         let read = store.read_txn(&operations).map_err(renumbered);
-        return Ok(read.map(|rows| Transacted::filtered(rows, filtered_by_acls, &identity)));
+        return Ok(read.map(|rows| TxnOutcome::filtered(rows, filtered_by_acls, &identity)));
     }
     match replica.commit(rt::request_id(), Command::Txn(operations)).await {
         Ok(Accepted::Results(results)) => {
-            Ok(Ok(Transacted::filtered(results, filtered_by_acls, &identity)))
+            Ok(Ok(TxnOutcome::filtered(results, filtered_by_acls, &identity)))
         }
-        Ok(_) => Err(RpcError::Internal("the transaction returned no results; please report this bug".into())),
+        Ok(_) => Err(RpcError::Internal(
+            "the transaction returned no results; please report this bug".into(),
+        )),
         Err(RpcError::Rejected(ApplyError::Txn(errors))) => Ok(Err(renumbered(errors))),
         Err(error) => Err(error),
     }

@@ -6,7 +6,7 @@ use hyper_util::client::proxy::matcher::Intercept;
 use tokio::net::TcpStream;
 
 /// Chooses the proxy for a URL; `None` connects directly.
-pub(super) type ChooseProxy<'p> = &'p (dyn Fn(&Uri) -> Option<Intercept> + Sync);
+pub(super) type ProxySelector<'p> = &'p (dyn Fn(&Uri) -> Option<Intercept> + Sync);
 
 /// Returns the proxy that the environment configures for `uri`.
 pub(super) fn from_environment(uri: &Uri) -> Option<Intercept> {

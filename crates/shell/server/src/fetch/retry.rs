@@ -12,11 +12,11 @@ const MAX_RETRIES: u32 = 10;
 /// for its login.
 const MAX_ELAPSED: Duration = Duration::from_secs(30);
 /// Delay before the first retry, unless the server names one. It doubles with each retry.
-const FIRST_DELAY: Duration = Duration::from_millis(500);
+const INITIAL_DELAY: Duration = Duration::from_millis(500);
 
 /// A retry policy. Status 429 and 5xx other than 501 count as transient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Retry {
+pub(crate) enum RetryPolicy {
     Never,
     /// Retries up to this many times after a transient status or a connection failure.
     Times(u32),
@@ -24,7 +24,7 @@ pub(crate) enum Retry {
     OnRetryAfter,
 }
 
-impl Retry {
+impl RetryPolicy {
     /// Returns the delay before the next attempt, after `retries` retries; `None` to give up.
     pub(super) fn delay(
         self,
@@ -42,7 +42,7 @@ impl Retry {
         let requested_delay = response.and_then(retry_after);
         let delay = match self {
             Self::Times(limit) if retries < limit => {
-                requested_delay.unwrap_or_else(|| FIRST_DELAY * 2_u32.pow(retries))
+                requested_delay.unwrap_or_else(|| INITIAL_DELAY * 2_u32.pow(retries))
             }
             Self::OnRetryAfter => requested_delay?,
             Self::Times(_) | Self::Never => return None,

@@ -11,12 +11,12 @@ use tokio::{
 use super::*;
 
 /// A server that records request heads in lower case.
-struct Mock {
+struct MockServer {
     url: String,
     requests: Arc<Mutex<Vec<String>>>,
 }
 
-impl Mock {
+impl MockServer {
     /// Sends these response heads in turn, one for each connection, and repeats the last one.
     async fn start(heads: &[&str]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -44,17 +44,20 @@ impl Mock {
     }
 }
 
-fn authorized(url: &str) -> Fetch<'_> {
-    Fetch { headers: vec![("Authorization".to_owned(), "s".to_owned())], ..Fetch::get(url, "") }
+fn authorized_request(url: &str) -> FetchRequest<'_> {
+    FetchRequest {
+        headers: vec![("Authorization".to_owned(), "s".to_owned())],
+        ..FetchRequest::get(url, "")
+    }
 }
 
 #[tokio::test]
 async fn get_follows_redirects_and_drops_cross_origin_credentials() {
-    let other = Mock::start(&["200 OK"]).await;
-    let away = format!("307 x\r\nlocation: {}/keys", other.url);
-    let first = Mock::start(&["301 x\r\nlocation: ../new", &away]).await;
+    let other = MockServer::start(&["200 OK"]).await;
+    let cross_origin_redirect = format!("307 x\r\nlocation: {}/keys", other.url);
+    let first = MockServer::start(&["301 x\r\nlocation: ../new", &cross_origin_redirect]).await;
     let url = format!("{}/a/b/old", first.url);
-    assert_eq!(authorized(&url).send(Retry::Never).await.unwrap().status, 200);
+    assert_eq!(authorized_request(&url).send(RetryPolicy::Never).await.unwrap().status, 200);
     let (second, third) = (&first.requests()[1], &other.requests()[0]);
     assert!(second.starts_with("get /a/new ") && second.contains("authorization: s"), "{second}");
     assert!(third.starts_with("get /keys ") && !third.contains("authorization"), "{third}");
@@ -63,11 +66,11 @@ async fn get_follows_redirects_and_drops_cross_origin_credentials() {
 
 #[tokio::test]
 async fn post_is_not_redirected_and_redirect_loops_end() {
-    let mock = Mock::start(&["307 x\r\nlocation: /"]).await;
-    let post = Fetch { method: Method::POST, ..Fetch::get(&mock.url, "") };
-    assert_eq!(post.send(Retry::Never).await.unwrap().status, 307);
+    let mock = MockServer::start(&["307 x\r\nlocation: /"]).await;
+    let post = FetchRequest { method: Method::POST, ..FetchRequest::get(&mock.url, "") };
+    assert_eq!(post.send(RetryPolicy::Never).await.unwrap().status, 307);
     assert_eq!(mock.requests().len(), 1);
-    let error = Fetch::get(&mock.url, "").send(Retry::Never).await.err();
+    let error = FetchRequest::get(&mock.url, "").send(RetryPolicy::Never).await.err();
     assert_eq!(error.as_deref(), Some("stopped after 10 redirects"));
 }
 
@@ -95,17 +98,20 @@ fn reads_proxy_and_exceptions_from_environment() {
 
 #[tokio::test]
 async fn proxy_receives_absolute_url_or_connect() {
-    let target = Mock::start(&["500 x"]).await;
-    let mock = Mock::start(&["200 OK", "403 Forbidden"]).await;
+    let target = MockServer::start(&["500 x"]).await;
+    let mock = MockServer::start(&["200 OK", "403 Forbidden"]).await;
     let with_password = mock.url.replace("//", "//user:pw@");
     let proxies = proxy::matcher(|name| {
         (name != "NO_PROXY" && name != "no_proxy").then(|| with_password.clone())
     });
     let always = |uri: &Uri| proxies.intercept(uri);
     let plain = format!("{}/keys", target.url);
-    assert_eq!(Fetch::get(&plain, "").follow(&always).await.unwrap().status, 200);
+    assert_eq!(
+        FetchRequest::get(&plain, "").send_with_redirects(&always).await.unwrap().status,
+        200
+    );
     let secure = plain.replace("http:", "https:");
-    let error = authorized(&secure).follow(&always).await.err().unwrap();
+    let error = authorized_request(&secure).send_with_redirects(&always).await.err().unwrap();
     assert!(error.starts_with("proxy: ") && !error.contains("pw"), "{error}");
     let requests = mock.requests();
     assert!(requests[0].starts_with(&format!("get {plain} ")), "{requests:?}");
@@ -117,21 +123,21 @@ async fn proxy_receives_absolute_url_or_connect() {
 
 #[test]
 fn retries_are_bounded_in_number_and_time() {
-    let delay = |retry: Retry, retries, status: u16, after: Option<&'static str>| {
+    let delay = |retry: RetryPolicy, retries, status: u16, after: Option<&'static str>| {
         let header =
             after.map(|after| (http::header::RETRY_AFTER, HeaderValue::from_static(after)));
         let (status, headers) = (status.try_into().unwrap(), header.into_iter().collect());
         let response = FetchResponse { status, headers, body: Bytes::new() };
         retry.delay(retries, Duration::ZERO, Some(&response)).map(|delay| delay.as_millis())
     };
-    let backoff = [0, 1, 2].map(|retries| delay(Retry::Times(2), retries, 503, None));
+    let backoff = [0, 1, 2].map(|retries| delay(RetryPolicy::Times(2), retries, 503, None));
     assert_eq!(backoff, [Some(500), Some(1_000), None]);
-    assert_eq!(delay(Retry::Times(2), 0, 403, None), None);
-    assert_eq!(delay(Retry::Never, 0, 503, Some("1")), None);
-    assert_eq!(delay(Retry::OnRetryAfter, 0, 429, Some("2")), Some(2_000));
-    assert_eq!(delay(Retry::OnRetryAfter, 0, 429, None), None);
-    assert_eq!(delay(Retry::OnRetryAfter, 0, 429, Some("31")), None);
-    assert_eq!(delay(Retry::Times(u32::MAX), 10, 503, Some("0")), None);
-    assert!(Retry::Times(1).delay(0, Duration::ZERO, None).is_some());
-    assert!(Retry::Times(1).delay(0, Duration::from_secs(30), None).is_none());
+    assert_eq!(delay(RetryPolicy::Times(2), 0, 403, None), None);
+    assert_eq!(delay(RetryPolicy::Never, 0, 503, Some("1")), None);
+    assert_eq!(delay(RetryPolicy::OnRetryAfter, 0, 429, Some("2")), Some(2_000));
+    assert_eq!(delay(RetryPolicy::OnRetryAfter, 0, 429, None), None);
+    assert_eq!(delay(RetryPolicy::OnRetryAfter, 0, 429, Some("31")), None);
+    assert_eq!(delay(RetryPolicy::Times(u32::MAX), 10, 503, Some("0")), None);
+    assert!(RetryPolicy::Times(1).delay(0, Duration::ZERO, None).is_some());
+    assert!(RetryPolicy::Times(1).delay(0, Duration::from_secs(30), None).is_none());
 }

@@ -12,7 +12,7 @@ use tonic::{Status, body::Body, codegen::http::Request};
 
 /// Maximum size of the first message, in bytes. An ID, a secret, and partition and datacenter names
 /// take a few hundred.
-const MAX_BYTES: u32 = 64 << 10;
+const MAX_FIRST_MESSAGE_BYTES: u32 = 64 << 10;
 
 /// Size of the gRPC message prefix: a compression flag and a four-byte length.
 const HEADER_BYTES: usize = 5;
@@ -26,7 +26,7 @@ struct LimitedBody {
 }
 
 /// Applies the size limit to the first message of a call.
-pub(super) fn limit(request: Request<Body>) -> Request<Body> {
+pub(super) fn apply_limit(request: Request<Body>) -> Request<Body> {
     request.map(|body| Body::new(LimitedBody { body, header: [0; HEADER_BYTES], header_len: 0 }))
 }
 
@@ -41,9 +41,9 @@ impl LimitedBody {
         }
         let [_, length @ ..] = self.header;
         let length = u32::from_be_bytes(length);
-        if self.header_len == HEADER_BYTES && length > MAX_BYTES {
+        if self.header_len == HEADER_BYTES && length > MAX_FIRST_MESSAGE_BYTES {
             return Err(Status::out_of_range(format!(
-                "the first message has {length} bytes, which exceeds the limit of {MAX_BYTES}"
+                "the first message has {length} bytes, which exceeds the limit of {MAX_FIRST_MESSAGE_BYTES}"
             )));
         }
         Ok(())

@@ -9,10 +9,10 @@ use crate::{RpcError, replica::Replica, tasks::Term};
 const WATCHED_TABLES: [TableId; 3] = [TableId::Partitions, TableId::Namespaces, TableId::Peerings];
 
 /// Runs until this server loses leadership.
-pub(super) async fn empty_deleted_tenancies(replica: &Replica, term: &Term) {
+pub(super) async fn purge_deleted_tenancies(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&WATCHED_TABLES);
     loop {
-        let emptied = empty_marked(replica).await;
+        let emptied = purge_marked_tenancies(replica).await;
         if let Err(error) = &emptied {
             tracing::warn!(%error, "failed to purge a deleted partition or namespace; retrying");
         }
@@ -22,18 +22,22 @@ pub(super) async fn empty_deleted_tenancies(replica: &Replica, term: &Term) {
     }
 }
 
-async fn empty_marked(replica: &Replica) -> Result<(), RpcError> {
+async fn purge_marked_tenancies(replica: &Replica) -> Result<(), RpcError> {
     let store = replica.store();
-    for Tenancy { partition, namespace } in state::tenancy::marked_namespaces(&store) {
-        empty(replica, partition, Some(namespace)).await?;
+    for Tenancy { partition, namespace } in state::tenancy::namespaces_pending_deletion(&store) {
+        purge_tenancy(replica, partition, Some(namespace)).await?;
     }
-    for partition in state::tenancy::marked_partitions(&store) {
-        empty(replica, partition, None).await?;
+    for partition in state::tenancy::partitions_pending_deletion(&store) {
+        purge_tenancy(replica, partition, None).await?;
     }
     Ok(())
 }
 
-async fn empty(replica: &Replica, partition: Str, namespace: Option<Str>) -> Result<(), RpcError> {
+async fn purge_tenancy(
+    replica: &Replica,
+    partition: Str,
+    namespace: Option<Str>,
+) -> Result<(), RpcError> {
     let command =
         || Command::TenancyCleanup { partition: partition.clone(), namespace: namespace.clone() };
     while replica.command(command()).await? == Accepted::Bool(true) {}

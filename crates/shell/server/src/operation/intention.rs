@@ -23,7 +23,7 @@ pub struct ChangeIntention(pub IntentionChange);
 impl ChangeIntention {
     /// Requires intention write access to the destination. An unknown UUID requires nothing,
     /// because the change fails anyway.
-    pub(super) fn requires(&self, store: &Store) -> Required {
+    pub(super) fn required_permissions(&self, store: &Store) -> Required {
         match destination(&self.0, store) {
             Ok(Service { name, tenancy }) => {
                 Permission::named(Resource::Intention, Write, &tenancy, &name).concealed()
@@ -65,7 +65,7 @@ pub(super) async fn change_intention(
                 Command::ConfigPut { tenancy, entry, cas }
             }
         };
-        if replica.commit(id, command).await?.is_done() {
+        if replica.commit(id, command).await?.is_success() {
             return Ok(());
         }
     }

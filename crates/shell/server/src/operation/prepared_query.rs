@@ -15,8 +15,8 @@ use crate::{
 pub struct SetPreparedQuery(pub PreparedQuery);
 
 impl SetPreparedQuery {
-    pub(super) fn requires(&self, store: &Store) -> Required {
-        store.required_for_query(&self.0)
+    pub(super) fn required_permissions(&self, store: &Store) -> Required {
+        store.prepared_query_permissions(&self.0)
     }
 }
 

@@ -6,7 +6,7 @@ use model::{
     ConfigEntry, PeeringToken, Secret,
     connect::CaSettings,
     intention::{IntentionChange, Service},
-    peering::PeeringSwitch,
+    peering::PeeringEnabled,
     tenancy::default_name,
 };
 use raft::rt;
@@ -36,7 +36,7 @@ async fn server() -> Server {
         autopilot: Default::default(),
         rpc_hold_timeout: Duration::from_secs(30),
         acl: model::acl::AclSettings::default(),
-        peering: PeeringSwitch::On,
+        peering: PeeringEnabled::On,
         connect: true,
         version: "1.22.0",
         metrics: Default::default(),
@@ -50,7 +50,7 @@ async fn server() -> Server {
     server
 }
 
-async fn token(server: &Server, request: RequestId) -> String {
+async fn generate_test_token(server: &Server, request: RequestId) -> String {
     let params = GenerateToken {
         peer_name: "east".into(),
         partition: default_name(),
@@ -66,11 +66,14 @@ async fn token(server: &Server, request: RequestId) -> String {
 async fn repeated_request_returns_same_peering_token() {
     let server = server().await;
     let (first, second) = (rt::request_id(), rt::request_id());
-    let original = token(&server, first).await;
-    assert_eq!(token(&server, first).await, original);
+    let original = generate_test_token(&server, first).await;
+    assert_eq!(generate_test_token(&server, first).await, original);
     let secret = |text: &str| PeeringToken::decode(text).unwrap().establishment_secret;
-    let newer = token(&server, second).await;
-    assert!(!secret(&newer).matches(&secret(&original)), "a different request ID must produce a different token");
+    let newer = generate_test_token(&server, second).await;
+    assert!(
+        !secret(&newer).constant_time_eq(&secret(&original)),
+        "a different request ID must produce a different token"
+    );
     server.shutdown().await;
 }
 

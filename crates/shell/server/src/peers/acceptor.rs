@@ -22,7 +22,7 @@ use wire_grpc::PeerStreamService;
 
 use super::{
     PeeringManager,
-    pump::{OUTBOUND_FRAMES, Pump},
+    pump::{OUTBOUND_QUEUE_CAPACITY, Pump},
 };
 use crate::RpcError;
 
@@ -32,7 +32,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// (`peering/T-19`).
 const REJECT_DELAY: Duration = Duration::from_millis(250);
 
-type Frames = Pin<Box<dyn Stream<Item = Result<ReplicationMessage, Status>> + Send>>;
+type FrameStream = Pin<Box<dyn Stream<Item = Result<ReplicationMessage, Status>> + Send>>;
 
 pub(crate) struct PeerStreamHandler {
     peerings: PeeringManager,
@@ -46,7 +46,7 @@ impl PeerStreamHandler {
 
 #[tonic::async_trait]
 impl PeerStreamService for PeerStreamHandler {
-    type StreamResourcesStream = Frames;
+    type StreamResourcesStream = FrameStream;
 
     async fn exchange_secret(
         &self,
@@ -66,7 +66,7 @@ impl PeerStreamService for PeerStreamHandler {
             Ok(_) => Ok(Response::new(ExchangeSecretResponse {
                 stream_secret: pending.expose().clone(),
             })),
-            Err(RpcError::Rejected(ApplyError::EstablishmentSecret)) => {
+            Err(RpcError::Rejected(ApplyError::InvalidEstablishmentSecret)) => {
                 Err(Status::permission_denied("invalid peering establishment secret"))
             }
             Err(error) => {
@@ -78,7 +78,7 @@ impl PeerStreamService for PeerStreamHandler {
     async fn stream_resources(
         &self,
         request: Request<Streaming<ReplicationMessage>>,
-    ) -> Result<Response<Frames>, Status> {
+    ) -> Result<Response<FrameStream>, Status> {
         let accepting = async {
             match self.accept(request.into_inner()).await {
                 Ok(frames) => Ok(Response::new(frames)),
@@ -109,7 +109,8 @@ impl PeerStreamHandler {
             .map_err(|error| Status::internal(format!("failed to read peering secret: {error}")))?;
         let secrets = self.peerings.replica.store().peering_secrets(id);
         let stored = secrets.as_ref().and_then(|secrets| secrets.establishment.as_ref());
-        if !presented.expose().is_empty() && stored.is_some_and(|stored| stored.matches(presented))
+        if !presented.expose().is_empty()
+            && stored.is_some_and(|stored| stored.constant_time_eq(presented))
         {
             return Ok(());
         }
@@ -126,14 +127,17 @@ impl PeerStreamHandler {
             .map_err(|error| Status::failed_precondition(error.to_string()))
     }
 
-    async fn accept(&self, mut inbound: Streaming<ReplicationMessage>) -> Result<Frames, Status> {
+    async fn accept(
+        &self,
+        mut inbound: Streaming<ReplicationMessage>,
+    ) -> Result<FrameStream, Status> {
         self.require_peering()?;
         if !self.peerings.replica.is_leader() {
             return Err(Status::failed_precondition(
                 "cannot establish a peering stream on a follower node",
             ));
         }
-        let open = first_message(&mut inbound).await?;
+        let open = receive_open(&mut inbound).await?;
         if self.is_deleted(&open.peer_id) {
             rt::sleep(REJECT_DELAY).await;
             return Ok(terminated_stream(&open.peer_id));
@@ -154,7 +158,7 @@ impl PeerStreamHandler {
         {
             return Err(Status::unavailable("Connect CA is not yet initialized"));
         }
-        self.start(&row, inbound).await
+        self.start_stream(&row, inbound).await
     }
 
     fn find_peering(&self, open: &Open) -> Result<StoredPeering, Status> {
@@ -168,7 +172,7 @@ impl PeerStreamHandler {
             let truncated: String = id.chars().take(64).collect();
             return Err(Status::internal(format!("failed to find PeerID: {truncated}")));
         }
-        let row = self.peerings.replica.store().peering_with_id(id);
+        let row = self.peerings.replica.store().peering_by_id(id);
         row.map(|row| StoredPeering::clone(&row)).ok_or_else(|| {
             Status::invalid_argument(format!("initial subscription for unknown PeerID: {id}"))
         })
@@ -182,7 +186,7 @@ impl PeerStreamHandler {
         })?;
         let presented = Secret::new(open.stream_secret_id.clone());
         let is_match = |stored: &Option<Secret<String>>| {
-            stored.as_ref().is_some_and(|stored| stored.matches(&presented))
+            stored.as_ref().is_some_and(|stored| stored.constant_time_eq(&presented))
         };
         if presented.expose().is_empty()
             || !(is_match(&secrets.active) || is_match(&secrets.pending))
@@ -208,43 +212,45 @@ impl PeerStreamHandler {
                 Ok(())
             }
             // A concurrent stream may have promoted this secret already.
-            Err(RpcError::Rejected(ApplyError::StreamSecret)) if self.is_active(id, &presented) => {
+            Err(RpcError::Rejected(ApplyError::InvalidStreamSecret))
+                if self.is_active_secret(id, &presented) =>
+            {
                 Ok(())
             }
-            Err(RpcError::Rejected(ApplyError::StreamSecret)) => {
+            Err(RpcError::Rejected(ApplyError::InvalidStreamSecret)) => {
                 Err(Status::permission_denied("invalid peering stream secret"))
             }
             Err(error) => Err(Status::internal(format!("failed to persist peering: {error}"))),
         }
     }
 
-    fn is_active(&self, id: &str, presented: &Secret<String>) -> bool {
+    fn is_active_secret(&self, id: &str, presented: &Secret<String>) -> bool {
         let secrets = self.peerings.replica.store().peering_secrets(id);
         let active = secrets.as_ref().and_then(|secrets| secrets.active.as_ref());
-        active.is_some_and(|active| active.matches(presented))
+        active.is_some_and(|active| active.constant_time_eq(presented))
     }
 
     /// Returns `true` if the peering was deleted, locally or by its dialer. Tombstones cover
     /// dialers that were offline at the time.
     fn is_deleted(&self, id: &str) -> bool {
         let store = self.peerings.replica.store();
-        match store.peering_with_id(id) {
+        match store.peering_by_id(id) {
             Some(row) => !row.peering.state.is_live(),
             None => state::peering_tombstones::get(&store, id).is_some(),
         }
     }
 
     /// Returns the termination frames if the peering was deleted while the stream was opening.
-    fn terminate_if_deleted(&self, id: &str) -> Option<Frames> {
-        let is_gone = self.peerings.replica.store().peering_with_id(id).is_none();
-        (is_gone || self.is_deleted(id)).then(|| terminated_stream(id))
+    fn terminate_if_deleted(&self, id: &str) -> Option<FrameStream> {
+        let is_removed = self.peerings.replica.store().peering_by_id(id).is_none();
+        (is_removed || self.is_deleted(id)).then(|| terminated_stream(id))
     }
 
-    async fn start(
+    async fn start_stream(
         &self,
         row: &StoredPeering,
         inbound: Streaming<ReplicationMessage>,
-    ) -> Result<Frames, Status> {
+    ) -> Result<FrameStream, Status> {
         let StoredPeering { peering, .. } = row;
         let (id, peer_name) = (peering.id.clone(), peering.name.clone());
         let partition = peering.partition.clone();
@@ -256,7 +262,7 @@ impl PeerStreamHandler {
                 return self.terminate_if_deleted(&id).ok_or(rejection);
             }
         };
-        let (outbound, frames) = mpsc::channel(OUTBOUND_FRAMES);
+        let (outbound, frames) = mpsc::channel(OUTBOUND_QUEUE_CAPACITY);
         let options = LinkOptions {
             role: Role::Acceptor,
             peer_name: peer_name.clone(),
@@ -281,10 +287,12 @@ impl PeerStreamHandler {
     }
 }
 
-async fn first_message(inbound: &mut Streaming<ReplicationMessage>) -> Result<Open, Status> {
+async fn receive_open(inbound: &mut Streaming<ReplicationMessage>) -> Result<Open, Status> {
     let first =
         rt::timeout_at(rt::now() + OPEN_TIMEOUT, inbound.message()).await.map_err(|_| {
-            Status::deadline_exceeded("timed out after 10 s waiting for the first message of the stream")
+            Status::deadline_exceeded(
+                "timed out after 10 s waiting for the first message of the stream",
+            )
         })?;
     let Some(first) = first? else {
         // The client half-closed the stream without sending a message.
@@ -299,7 +307,7 @@ async fn first_message(inbound: &mut Streaming<ReplicationMessage>) -> Result<Op
 /// Returns frames that notify a dialer that its peering is terminated. This is redundant if this
 /// dialer deleted the peering itself, but necessary if it was deleted by another cluster that
 /// replaced this dialer using a later token.
-fn terminated_stream(id: &str) -> Frames {
+fn terminated_stream(id: &str) -> FrameStream {
     let terminated = ReplicationMessage { payload: Some(Payload::Terminated(Terminated {})) };
     let aborted = Status::aborted(format!("peering is marked as deleted: {id}"));
     Box::pin(stream::iter([Ok(terminated), Err(aborted)]))

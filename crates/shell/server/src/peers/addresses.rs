@@ -8,7 +8,7 @@ use state::{ServiceQuery, Store};
 use crate::ServerOptions;
 
 /// Returns the function that lists the server addresses advertised to peers.
-pub(crate) fn peering_addresses(options: &ServerOptions) -> fn(&Store) -> Vec<String> {
+pub(crate) fn peering_address_lister(options: &ServerOptions) -> fn(&Store) -> Vec<String> {
     let plain = options.grpc_port.unwrap_or_default();
     let mut listeners = options.peering_listeners.iter();
     // A firewall set up per the Consul guides may allow only the plaintext port, which also accepts
@@ -61,7 +61,7 @@ fn address(server: &CheckServiceNode, port: &str) -> Option<String> {
 
 /// Returns a warning if `addresses` are unreachable from other machines: either all are loopback
 /// addresses, or they include this server's address and no listener serves it.
-pub(crate) fn unreachable_addresses(options: &ServerOptions, addresses: &[String]) -> Vec<String> {
+pub(crate) fn reachability_warnings(options: &ServerOptions, addresses: &[String]) -> Vec<String> {
     let is_loopback = |address: &String| {
         address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
     };

@@ -20,7 +20,8 @@ use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
 const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Error message for an address that does not respond.
-pub(crate) const TIMEOUT_MESSAGE: &str = "timed out; check that the address is reachable from this server";
+pub(crate) const TIMEOUT_MESSAGE: &str =
+    "timed out; check that the address is reachable from this server";
 /// Interval between HTTP/2 pings. Consul acceptors close connections that ping more often than
 /// every 15 s (`peering/T-9`).
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -29,7 +30,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An address to dial, with the TLS identity expected there.
 #[derive(Clone, Debug)]
-pub(crate) struct Target {
+pub(crate) struct DialTarget {
     /// `host:port`; IPv6 with or without brackets (`peering/T-17`).
     pub(crate) address: String,
     /// SNI and the name in the certificate.
@@ -58,12 +59,13 @@ impl ConnectError {
 
 /// Connects to a peer. Uses HTTP/2 even if the server negotiates no ALPN protocol (`peering/T-1`).
 pub(crate) async fn connect(
-    target: &Target,
+    target: &DialTarget,
 ) -> Result<PeerStreamServiceClient<Channel>, ConnectError> {
     let address: Str = target.address.as_str().into();
     let protocol_error = |error: &dyn std::error::Error| {
         let reason = error_chain(error);
-        let finding = Finding::NoPeerThere { address: address.clone(), reason: reason.clone() };
+        let finding =
+            Finding::PeeringUnsupported { address: address.clone(), reason: reason.clone() };
         ConnectError::new(finding, reason)
     };
     let transport = connect_transport(target).await?;
@@ -95,12 +97,12 @@ pub(crate) async fn connect(
 }
 
 /// Opens the TCP connection and completes the TLS handshake, without sending a request.
-pub(crate) async fn connect_transport(target: &Target) -> Result<PeerTransport, ConnectError> {
+pub(crate) async fn connect_transport(target: &DialTarget) -> Result<PeerTransport, ConnectError> {
     let address: Str = target.address.as_str().into();
     let (host, port) = split_host_port(&target.address)?;
     let timed_out = || ConnectError {
         is_deadline_exceeded: true,
-        ..ConnectError::new(Finding::NoAnswer { address: address.clone() }, TIMEOUT_MESSAGE)
+        ..ConnectError::new(Finding::ConnectTimeout { address: address.clone() }, TIMEOUT_MESSAGE)
     };
     let connecting = connector::connect((host, port));
     let tcp = rt::timeout_at(rt::now() + TCP_CONNECT_TIMEOUT, connecting)
@@ -112,12 +114,14 @@ pub(crate) async fn connect_transport(target: &Target) -> Result<PeerTransport, 
         return Ok(PeerTransport::Plain(tcp));
     }
     let untrusted = |reason: String| {
-        let finding = Finding::Stranger { address: address.clone(), reason: reason.clone() };
+        let finding =
+            Finding::UntrustedCertificate { address: address.clone(), reason: reason.clone() };
         ConnectError::new(finding, reason)
     };
     let config =
         pki::peering_client_config(&target.ca_pems).map_err(|e| untrusted(error_chain(&e)))?;
-    let name = pki::server_name(&target.server_name).map_err(|e| untrusted(error_chain(&e)))?;
+    let name =
+        pki::parse_server_name(&target.server_name).map_err(|e| untrusted(error_chain(&e)))?;
     let handshake = TlsConnector::from(config).connect(name, tcp);
     let tls = rt::timeout_at(rt::now() + TLS_HANDSHAKE_TIMEOUT, handshake)
         .await
@@ -143,8 +147,8 @@ fn split_host_port(address: &str) -> Result<(&str, u16), ConnectError> {
 fn tcp_error(address: &Str, error: &io::Error) -> ConnectError {
     let (address, reason) = (address.clone(), error.to_string());
     let finding = match error.kind() {
-        ErrorKind::ConnectionRefused => Finding::NobodyListens { address },
-        ErrorKind::TimedOut => Finding::NoAnswer { address },
+        ErrorKind::ConnectionRefused => Finding::ConnectionRefused { address },
+        ErrorKind::TimedOut => Finding::ConnectTimeout { address },
         // Name resolution errors have no OS error code.
         _ if error.raw_os_error().is_none() => {
             Finding::NoSuchHost { address, reason: reason.clone() }
@@ -152,7 +156,7 @@ fn tcp_error(address: &Str, error: &io::Error) -> ConnectError {
         _ => Finding::Unreachable { address, reason: reason.clone() },
     };
     let text = match &finding {
-        Finding::NobodyListens { .. } => format!("no server is listening: {reason}"),
+        Finding::ConnectionRefused { .. } => format!("no server is listening: {reason}"),
         _ => format!("tcp connect error: {reason}"),
     };
     ConnectError::new(finding, text)
@@ -165,26 +169,28 @@ fn tls_error(address: &Str, error: &io::Error) -> ConnectError {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     let finding = match cause {
         Some(rustls::Error::InvalidCertificate(problem)) => match problem {
-            CertificateError::NotValidYetContext { time, not_before } => Finding::ClocksDiffer {
+            CertificateError::NotValidYetContext { time, not_before } => Finding::ClockSkew {
                 address,
-                begins: timestamp(*not_before),
-                here: timestamp(*time),
+                not_before: timestamp(*not_before),
+                local_time: timestamp(*time),
             },
-            CertificateError::ExpiredContext { time, not_after } => Finding::CertificateEnded {
+            CertificateError::ExpiredContext { time, not_after } => Finding::CertificateExpired {
                 address,
-                ended: timestamp(*not_after),
-                here: timestamp(*time),
+                not_after: timestamp(*not_after),
+                local_time: timestamp(*time),
             },
-            _ => Finding::Stranger { address, reason: reason.clone() },
+            _ => Finding::UntrustedCertificate { address, reason: reason.clone() },
         },
         // A Proconsul server sends this alert until its first certificate is issued.
         Some(rustls::Error::AlertReceived(AlertDescription::AccessDenied)) => {
-            Finding::Starting { address }
+            Finding::PeerStarting { address }
         }
-        _ => Finding::NoPeerThere { address, reason: reason.clone() },
+        _ => Finding::PeeringUnsupported { address, reason: reason.clone() },
     };
     let text = match finding {
-        Finding::Starting { .. } => "the peer is still starting and has no certificate yet".to_owned(),
+        Finding::PeerStarting { .. } => {
+            "the peer is still starting and has no certificate yet".to_owned()
+        }
         _ => reason,
     };
     ConnectError::new(finding, text)

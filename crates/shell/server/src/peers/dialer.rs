@@ -8,7 +8,7 @@ use model::{
     peering::{Finding, PeeringTombstone, StoredPeering},
 };
 use peering::{
-    Backoff, Event, Link, LinkOptions, Role, diagnosis::classify_rejection, link::DRAIN_MS,
+    Backoff, Event, Link, LinkOptions, Role, diagnosis::classify_rejection, link::DRAIN_TIMEOUT_MS,
 };
 use raft::rt::{self, channel::mpsc};
 use state::{Command, Store};
@@ -20,8 +20,8 @@ use wire_grpc::PeerStreamServiceClient;
 
 use super::{
     PeeringManager,
-    channel::{self, Target},
-    pump::{OUTBOUND_FRAMES, Outbound, Pump, StreamEnd},
+    channel::{self, DialTarget},
+    pump::{OUTBOUND_QUEUE_CAPACITY, Outbound, Pump, StreamEnd},
     streams::DialFailure,
 };
 
@@ -51,7 +51,7 @@ pub(super) struct DialConfig {
 
 impl DialConfig {
     /// Returns the parameters of all peerings and tombstones to dial, by ID.
-    pub(super) fn all(store: &Store) -> BTreeMap<Str, Self> {
+    pub(super) fn load_all(store: &Store) -> BTreeMap<Str, Self> {
         let rows = store.all_peerings();
         let live = rows.iter().filter_map(|row| Self::from_row(store, row));
         let deleted = state::peering_tombstones::all(store).filter_map(Self::from_tombstone);
@@ -60,7 +60,7 @@ impl DialConfig {
 
     /// Returns the current parameters of a peering; `None` if it is no longer dialed.
     fn load(store: &Store, id: &str) -> Option<Self> {
-        let row = store.peering_with_id(id);
+        let row = store.peering_by_id(id);
         row.and_then(|row| Self::from_row(store, &row))
             .or_else(|| state::peering_tombstones::get(store, id).and_then(Self::from_tombstone))
     }
@@ -104,16 +104,16 @@ impl AttemptError {
     fn from_status(address: &str, status: Status) -> Self {
         let is_lost = matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled);
         if is_lost {
-            Self::lost(address, status)
+            Self::connection_lost(address, status)
         } else {
             let finding = classify_rejection(address, status.message());
             Self { status, finding }
         }
     }
 
-    fn lost(address: &str, status: Status) -> Self {
+    fn connection_lost(address: &str, status: Status) -> Self {
         let reason = status.message().to_owned();
-        Self { status, finding: Finding::Lost { address: address.into(), reason } }
+        Self { status, finding: Finding::StreamLost { address: address.into(), reason } }
     }
 }
 
@@ -154,15 +154,17 @@ pub(super) async fn dial_loop(
         let address = dial.addresses[attempt % dial.addresses.len()].clone();
         // Cancellable only until the epoch is proposed: a proposal can commit after its caller is
         // dropped, and would make a newer stream's epoch stale.
-        let Some(opened) = opened(peerings, &dial, &address, stop).await else { return };
-        let (started, is_open) = (rt::now(), opened.is_ok());
-        let end = match opened {
-            Ok(opened) => {
+        let Some(open_result) = open_with_timeout(peerings, &dial, &address, stop).await else {
+            return;
+        };
+        let (started, is_open) = (rt::now(), open_result.is_ok());
+        let end = match open_result {
+            Ok(open_result) => {
                 let end = match dial.is_deleted {
-                    true => send_termination(peerings, &dial, opened).await,
-                    false => pump_dialed(peerings, &dial, opened).await,
+                    true => send_termination(peerings, &dial, open_result).await,
+                    false => run_dialed_stream(peerings, &dial, open_result).await,
                 };
-                end.map_err(|status| AttemptError::lost(&address, status))
+                end.map_err(|status| AttemptError::connection_lost(&address, status))
             }
             Err(failed) => Err(failed),
         };
@@ -180,7 +182,7 @@ pub(super) async fn dial_loop(
             }
             Err(failed) => failed,
         };
-        if dial.is_deleted && is_deletion_settled(&failed.status) {
+        if dial.is_deleted && is_deletion_acknowledged(&failed.status) {
             return on_stream_done(peerings, &dial, true).await;
         }
         if stop.is_cancelled() {
@@ -211,7 +213,7 @@ pub(super) async fn dial_loop(
             );
         }
         let failure = DialFailure { address, text, finding: failed.finding };
-        peerings.streams.dial_failed(&dial.id, failure, peerings.replica.clock().millis());
+        peerings.streams.record_dial_failure(&dial.id, failure, peerings.replica.clock().millis());
     }
 }
 
@@ -221,7 +223,7 @@ async fn wait_to_dial(
     wait: Duration,
     stop: &CancellationToken,
 ) -> Wakeup {
-    let redial = peerings.streams.redial(id);
+    let redial = peerings.streams.redial_signal(id);
     tokio::select! {
         () = rt::sleep(wait) => Wakeup::Elapsed,
         () = redial.notified() => Wakeup::Requested,
@@ -231,22 +233,22 @@ async fn wait_to_dial(
 }
 
 /// Opens the stream with a timeout; `None` if cancelled.
-async fn opened(
+async fn open_with_timeout(
     peerings: &PeeringManager,
     dial: &DialConfig,
     address: &str,
     stop: &CancellationToken,
 ) -> Option<Result<OpenStream, AttemptError>> {
     let opening = rt::timeout_at(rt::now() + OPEN_TIMEOUT, open_stream(peerings, dial, address));
-    let opened = tokio::select! {
-        opened = opening => opened,
+    let open_result = tokio::select! {
+        open_result = opening => open_result,
         () = peerings.tasks.stopping() => return None,
         () = stop.cancelled() => return None,
     };
-    Some(opened.unwrap_or_else(|_| {
+    Some(open_result.unwrap_or_else(|_| {
         Err(AttemptError {
             status: Status::deadline_exceeded("timed out waiting for the peer"),
-            finding: Finding::NoAnswer { address: address.into() },
+            finding: Finding::ConnectTimeout { address: address.into() },
         })
     }))
 }
@@ -270,7 +272,7 @@ async fn open_stream(
     dial: &DialConfig,
     address: &str,
 ) -> Result<OpenStream, AttemptError> {
-    let target = Target {
+    let target = DialTarget {
         address: address.to_owned(),
         server_name: dial.server_name.to_string(),
         ca_pems: dial.ca_pems.clone(),
@@ -279,11 +281,11 @@ async fn open_stream(
         status: Status::unavailable(error.to_string()),
         finding: error.finding,
     })?;
-    let opened = open_on(peerings, client, dial).await;
-    opened.map_err(|status| AttemptError::from_status(address, status))
+    let open_result = open_stream_on_client(peerings, client, dial).await;
+    open_result.map_err(|status| AttemptError::from_status(address, status))
 }
 
-async fn open_on(
+async fn open_stream_on_client(
     peerings: &PeeringManager,
     mut client: PeerStreamServiceClient<Channel>,
     dial: &DialConfig,
@@ -300,7 +302,7 @@ async fn open_on(
         },
         peerings.replica.clock().millis(),
     );
-    let (outbound, frames) = mpsc::channel(OUTBOUND_FRAMES);
+    let (outbound, frames) = mpsc::channel(OUTBOUND_QUEUE_CAPACITY);
     // The acceptor sends nothing, not even headers, until it receives Open (`peering/T-4`).
     let source = peerings.exports_to(&dial.partition, &dial.peer_name);
     let open = link.poll_transmit(peerings.replica.clock().millis(), &source);
@@ -313,20 +315,20 @@ async fn open_on(
     Ok(OpenStream { link, inbound, outbound })
 }
 
-async fn pump_dialed(
+async fn run_dialed_stream(
     peerings: &PeeringManager,
     dial: &DialConfig,
-    opened: OpenStream,
+    stream: OpenStream,
 ) -> Result<StreamEnd, Status> {
     let changes = peerings.replica.consensus().subscribe();
     let epoch = match peerings.begin_import(&dial.id, Some(&dial.remote_id)).await {
         Ok(epoch) => epoch,
         Err(_) if !peerings.is_live(&dial.id) => {
-            return send_termination(peerings, dial, opened).await;
+            return send_termination(peerings, dial, stream).await;
         }
         Err(error) => return Err(Status::aborted(error.to_string())),
     };
-    let OpenStream { link, inbound, outbound } = opened;
+    let OpenStream { link, inbound, outbound } = stream;
     let pump = Pump {
         control: peerings.streams.begin(&dial.id, epoch),
         link,
@@ -346,9 +348,9 @@ async fn pump_dialed(
 async fn send_termination(
     peerings: &PeeringManager,
     dial: &DialConfig,
-    opened: OpenStream,
+    stream: OpenStream,
 ) -> Result<StreamEnd, Status> {
-    let OpenStream { mut link, mut inbound, outbound } = opened;
+    let OpenStream { mut link, mut inbound, outbound } = stream;
     link.handle(Event::LocalDelete, peerings.replica.clock().millis());
     let exports = peerings.exports_to(&dial.partition, &dial.peer_name);
     let mut is_sent = true;
@@ -363,11 +365,13 @@ async fn send_termination(
         while inbound.message().await?.is_some() {}
         match is_sent {
             true => Ok(StreamEnd::Done { peer_notified: true }),
-            false => Err(Status::unavailable("the stream closed before the termination message was sent")),
+            false => Err(Status::unavailable(
+                "the stream closed before the termination message was sent",
+            )),
         }
     };
     tokio::select! {
-        end = rt::timeout_at(rt::now() + Duration::from_millis(DRAIN_MS), drained) => {
+        end = rt::timeout_at(rt::now() + Duration::from_millis(DRAIN_TIMEOUT_MS), drained) => {
             end.unwrap_or_else(|_| Err(Status::deadline_exceeded("timed out waiting for the peer")))
         }
         () = peerings.tasks.stopping() => Ok(StreamEnd::Replaced),
@@ -376,7 +380,7 @@ async fn send_termination(
 
 /// Returns `true` if the status shows that the acceptor needs no notice of the deletion: it has
 /// processed it, has no such peering, or now peers with another cluster.
-fn is_deletion_settled(status: &Status) -> bool {
+fn is_deletion_acknowledged(status: &Status) -> bool {
     matches!(status.code(), Code::Aborted | Code::InvalidArgument | Code::PermissionDenied)
 }
 

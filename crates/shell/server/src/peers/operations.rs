@@ -17,6 +17,6 @@ pub(crate) use establish::establish;
 pub(crate) use generate::generate_token;
 pub use generate::{GenerateToken, GeneratedToken};
 pub use proof::AskForProof;
-pub(crate) use proof::ask_for_proof;
+pub(crate) use proof::request_proof;
 pub use retry::RetryPeering;
 pub(crate) use retry::retry_peering;

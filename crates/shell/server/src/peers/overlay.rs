@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use model::{
     PeeringState, QualifiedName, Str, Timestamp,
-    peering::{Freshness, Live, Peering, StoredPeering, StreamStatus},
+    peering::{Freshness, LiveStatus, Peering, StoredPeering, StreamStatus},
 };
 use peering::{LinkStatus, ServiceName, StreamRecord, VerifiedProof, reported_state};
 use state::query::LeaderView;
 
 use super::{
     StreamWatch,
-    streams::{DialFailure, Registry},
+    streams::{DialFailure, StreamRegistry},
 };
 use crate::replica::Replica;
 
@@ -20,7 +20,7 @@ use crate::replica::Replica;
 #[derive(Clone, Debug)]
 pub(crate) struct StreamOverlay {
     replica: Replica,
-    streams: Arc<Registry>,
+    streams: Arc<StreamRegistry>,
 }
 
 impl LeaderView for StreamOverlay {
@@ -38,7 +38,7 @@ impl LeaderView for StreamOverlay {
 }
 
 impl StreamOverlay {
-    pub(super) const fn new(replica: Replica, streams: Arc<Registry>) -> Self {
+    pub(super) const fn new(replica: Replica, streams: Arc<StreamRegistry>) -> Self {
         Self { replica, streams }
     }
 
@@ -62,7 +62,7 @@ impl StreamOverlay {
     pub(crate) fn live_state(&self, row: &StoredPeering) -> (StoredPeering, Option<LinkStatus>) {
         let mut row = row.clone();
         let (store, streams) = (self.replica.store(), &self.streams);
-        let had_stream = state::peering::had_stream(&store, &row.peering);
+        let had_stream = state::peering::has_ever_connected(&store, &row.peering);
         let record = match streams.record(&row.peering.id) {
             Some(record) => record,
             None if had_stream && row.peering.state.is_live() => StreamRecord::default(),
@@ -90,7 +90,7 @@ impl StreamOverlay {
     /// Returns the stored imported services, named as in the peer's export list.
     fn stored_services(&self, row: &StoredPeering) -> Vec<Str> {
         let Peering { partition, name, remote, .. } = &row.peering;
-        let names = self.replica.store().imported_from(partition, name).into_iter();
+        let names = self.replica.store().imported_services(partition, name).into_iter();
         let named = |QualifiedName { namespace, name }| {
             ServiceName { partition: remote.partition.clone(), namespace, name }.to_string().into()
         };
@@ -110,15 +110,15 @@ fn live(
     dial_failure: Option<DialFailure>,
     index: u64,
     clock_offset: i64,
-) -> Live {
+) -> LiveStatus {
     let wall = |at: u64| Timestamp::from_millis(at.saturating_add_signed(clock_offset));
-    let last_heard =
-        |link: &LinkStatus| link.last_frame.map(|at| Freshness::Heard { at: wall(at) });
+    let last_contact =
+        |link: &LinkStatus| link.last_frame.map(|at| Freshness::Unverified { at: wall(at) });
     let proved = |proof: Option<VerifiedProof>| {
         let VerifiedProof { at, index, .. } = proof?;
         Some(Freshness::Verified { at: wall(at), index })
     };
-    let freshness = proved(record.verified).or_else(|| record.link.as_ref().and_then(last_heard));
+    let freshness = proved(record.verified).or_else(|| record.link.as_ref().and_then(last_contact));
     let link = record.link.as_ref();
     // The last proof does not cover updates received or rejected after it.
     let received = |link: &LinkStatus| match link.supports_proofs {
@@ -153,10 +153,10 @@ fn live(
             )
         })
     };
-    Live {
+    LiveStatus {
         freshness,
-        proved_before: proved(record.previous_verified),
-        answered: link
+        previous_proof: proved(record.previous_verified),
+        last_verified_request: link
             .filter(|link| link.supports_proofs)
             .map(|link| link.verified.map_or(0, |proof| proof.request_number)),
         synced: record.connected
@@ -234,7 +234,10 @@ mod tests {
         assert_eq!(reported(LinkStatus { importing: true, ..healthy.clone() }), (false, None));
         let too_large = [("web".into(), 9_000_000)].into();
         let (synced, trouble) = reported(LinkStatus { sent_all: false, too_large, ..healthy });
-        assert!(!synced && trouble.unwrap().starts_with("web is not exported: its size of 9000000 bytes"));
+        assert!(
+            !synced
+                && trouble.unwrap().starts_with("web is not exported: its size of 9000000 bytes")
+        );
     }
 
     #[test]

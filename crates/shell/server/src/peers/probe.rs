@@ -12,7 +12,7 @@ use raft::rt;
 
 use super::{
     PeeringManager,
-    channel::{self, Target},
+    channel::{self, DialTarget},
 };
 
 /// Timeout for any message from the peer after a probe.
@@ -49,7 +49,7 @@ pub(super) async fn dial_now(peerings: &PeeringManager, row: &StoredPeering) -> 
     let id = &row.peering.id;
     let attempts = u64::try_from(row.dial_addresses().len()).unwrap_or(u64::MAX);
     let mut failure_limit = peerings.streams.failed_dials(id).saturating_add(attempts);
-    peerings.streams.redial(id).notify_one();
+    peerings.streams.redial_signal(id).notify_one();
     let deadline = rt::now() + DIAL_TIMEOUT;
     loop {
         let watch = peerings.streams.watch();
@@ -67,14 +67,14 @@ pub(super) async fn dial_now(peerings: &PeeringManager, row: &StoredPeering) -> 
         }
         let failures = peerings.streams.dial_failures(id);
         let is_starting =
-            failures.iter().any(|failure| matches!(failure.finding, Finding::Starting { .. }));
+            failures.iter().any(|failure| matches!(failure.finding, Finding::PeerStarting { .. }));
         if !is_starting || rt::now() + STARTUP_RETRY_DELAY >= deadline {
             return false;
         }
         // A starting server will be ready shortly.
         rt::sleep(STARTUP_RETRY_DELAY).await;
         failure_limit = peerings.streams.failed_dials(id).saturating_add(attempts);
-        peerings.streams.redial(id).notify_one();
+        peerings.streams.redial_signal(id).notify_one();
     }
 }
 
@@ -82,12 +82,12 @@ pub(super) async fn dial_now(peerings: &PeeringManager, row: &StoredPeering) -> 
 /// if any address is reachable.
 pub(super) async fn probe_addresses(row: &StoredPeering) -> Vec<Finding> {
     let peering = &row.peering;
-    let target = |address: &Str| Target {
+    let target = |address: &Str| DialTarget {
         address: address.to_string(),
         server_name: peering.peer_server_name.to_string(),
         ca_pems: peering.peer_ca_pems.clone(),
     };
-    let targets: Vec<Target> = row.dial_addresses().iter().map(target).collect();
+    let targets: Vec<DialTarget> = row.dial_addresses().iter().map(target).collect();
     let reached = join_all(targets.iter().map(channel::connect_transport)).await;
     let mut findings = Vec::new();
     for attempt in reached {

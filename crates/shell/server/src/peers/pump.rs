@@ -24,7 +24,7 @@ use super::{PeeringManager, streams::Control};
 use crate::RpcError;
 
 /// Capacity of the queue of frames that wait for the transport.
-pub(crate) const OUTBOUND_FRAMES: usize = 16;
+pub(crate) const OUTBOUND_QUEUE_CAPACITY: usize = 16;
 
 /// The reason why a stream ended.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub(crate) enum StreamEnd {
 pub(crate) type Outbound = mpsc::Sender<Result<ReplicationMessage, Status>>;
 
 /// An in-flight commit.
-type Commit = Pin<Box<dyn Future<Output = Result<(), WriteError>> + Send>>;
+type PendingCommit = Pin<Box<dyn Future<Output = Result<(), WriteError>> + Send>>;
 
 /// One running stream.
 pub(crate) struct Pump {
@@ -84,7 +84,7 @@ impl Pump {
 
     async fn pump(&mut self) -> StreamEnd {
         let mut writer = self.writer();
-        let mut commit: Option<Commit> = None;
+        let mut commit: Option<PendingCommit> = None;
         let mut peer_open = true;
         // Later changes are reported incrementally.
         let index = self.peerings.replica.store().index();
@@ -97,7 +97,7 @@ impl Pump {
                 }
                 Err(end) => return end,
             };
-            match self.import(&mut writer, &mut commit) {
+            match self.drive_imports(&mut writer, &mut commit) {
                 // The link may have responses to send.
                 Ok(true) => continue,
                 Ok(false) => {}
@@ -128,14 +128,14 @@ impl Pump {
                     Some(change) => self.exports_changed(&change),
                     None => return StreamEnd::Replaced,
                 },
-                result = pending(&mut commit) => {
+                result = await_commit(&mut commit) => {
                     commit = None;
                     writer.on_write_result(result, &self.peerings.replica.store());
                     continue;
                 }
                 control = self.control.recv() => match control {
                     Some(Control::Delete) => Event::LocalDelete,
-                    Some(Control::AskForProof { number }) => Event::RequestProof { number },
+                    Some(Control::RequestProof { number }) => Event::RequestProof { number },
                     Some(Control::Replaced) | None => return StreamEnd::Replaced,
                 },
                 () = sleep_until(timeout) => Event::Timer,
@@ -162,10 +162,10 @@ impl Pump {
 
     /// Runs the writer until it waits for a commit or is idle. Returns `true` if the link received
     /// an event.
-    fn import(
+    fn drive_imports(
         &mut self,
         writer: &mut ImportWriter,
-        commit: &mut Option<Commit>,
+        commit: &mut Option<PendingCommit>,
     ) -> Result<bool, StreamEnd> {
         let mut has_notified = false;
         let store = self.peerings.replica.store();
@@ -195,14 +195,14 @@ impl Pump {
     async fn flush_during_commit(
         &mut self,
         writer: &mut ImportWriter,
-        commit: &mut Option<Commit>,
+        commit: &mut Option<PendingCommit>,
     ) -> Result<bool, StreamEnd> {
         let (flushed, written) = {
             let mut flushing = std::pin::pin!(self.flush(writer));
             tokio::select! {
                 biased;
                 flushed = &mut flushing => return flushed,
-                written = pending(commit) => (flushing.await, written),
+                written = await_commit(commit) => (flushing.await, written),
             }
         };
         *commit = None;
@@ -218,17 +218,18 @@ impl Pump {
                 self.apply_effect(effect, writer).await?;
             }
             let (sent, blocked) = self.transmit()?;
-            let arrival = self.peerings.streams.update(&self.id, self.epoch, self.link.status());
-            self.log_arrival(arrival);
+            let connect_event =
+                self.peerings.streams.update(&self.id, self.epoch, self.link.status());
+            self.log_connect_event(connect_event);
             if blocked || !sent {
                 return Ok(blocked);
             }
         }
     }
 
-    fn log_arrival(&self, arrival: Option<ConnectEvent>) {
+    fn log_connect_event(&self, connect_event: Option<ConnectEvent>) {
         let peer = &self.peer_name;
-        match arrival.filter(|_| self.peerings.is_live(&self.id)) {
+        match connect_event.filter(|_| self.peerings.is_live(&self.id)) {
             None => {}
             Some(ConnectEvent::Connected) => tracing::info!("peer {peer} is connected"),
             Some(ConnectEvent::Reconnected { downtime_ms }) => {
@@ -306,7 +307,7 @@ impl Pump {
             Change::Batch(batch) => ExportsChanged::from_affected(
                 &self.partition,
                 batch.store.index(),
-                Affected::by(&batch.store, &self.partition, &batch.touched),
+                Affected::from_touched(&batch.store, &self.partition, &batch.touched),
             ),
             Change::Rescan => ExportsChanged::everything(
                 &self.peerings.replica.store(),
@@ -346,7 +347,7 @@ async fn commit_after_delay(
     }
 }
 
-async fn pending(commit: &mut Option<Commit>) -> Result<(), WriteError> {
+async fn await_commit(commit: &mut Option<PendingCommit>) -> Result<(), WriteError> {
     match commit {
         Some(commit) => commit.await,
         None => std::future::pending().await,

@@ -32,8 +32,8 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
         if peerings.peering_enabled() {
             dial_peers(peerings, &store, &mut dialing, term);
         }
-        let is_clean = clean_up(peerings, &store).await;
-        peerings.streams.retain(|id| peerings.replica.store().peering_with_id(id).is_some());
+        let is_clean = clean_up_ended_peerings(peerings, &store).await;
+        peerings.streams.retain(|id| peerings.replica.store().peering_by_id(id).is_some());
         tokio::select! {
             is_leader = term.next_change(&mut changes, !is_clean) => {
                 if !is_leader {
@@ -51,7 +51,7 @@ fn dial_peers(
     dialing: &mut BTreeMap<Str, DialLoop>,
     term: &Term,
 ) {
-    let desired = DialConfig::all(store);
+    let desired = DialConfig::load_all(store);
     dialing.retain(|id, running| {
         if running.stop.is_cancelled() {
             return false;
@@ -70,10 +70,10 @@ fn dial_peers(
     for (id, dial) in desired {
         dialing.entry(id).or_insert_with(|| {
             let stop = term.child_token();
-            let (owned, token, next) = (peerings.clone(), stop.clone(), dial.clone());
+            let (manager, token, next) = (peerings.clone(), stop.clone(), dial.clone());
             peerings.tasks.spawn(async move {
-                let _guard = DialLoopGuard { peerings: owned.clone(), token: token.clone() };
-                Box::pin(dial_loop(&owned, next, &token)).await;
+                let _guard = DialLoopGuard { peerings: manager.clone(), token: token.clone() };
+                Box::pin(dial_loop(&manager, next, &token)).await;
             });
             DialLoop { dial, stop }
         });
@@ -81,9 +81,9 @@ fn dial_peers(
 }
 
 /// Closes the streams of ended peerings and removes their imports. Returns `true` on success.
-async fn clean_up(peerings: &PeeringManager, store: &Store) -> bool {
-    for id in peerings.streams.running() {
-        if store.peering_with_id(&id).is_none_or(|row| !row.peering.state.is_live()) {
+async fn clean_up_ended_peerings(peerings: &PeeringManager, store: &Store) -> bool {
+    for id in peerings.streams.running_ids() {
+        if store.peering_by_id(&id).is_none_or(|row| !row.peering.state.is_live()) {
             peerings.streams.send_control(&id, Control::Delete);
         }
     }

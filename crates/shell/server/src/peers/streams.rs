@@ -23,7 +23,7 @@ pub(crate) enum Control {
     /// The peering was deleted locally.
     Delete,
     /// Requests a proof that the imported data is current.
-    AskForProof {
+    RequestProof {
         /// Monotonically increasing sequence number.
         number: u64,
     },
@@ -50,7 +50,7 @@ struct StreamEntry {
     /// Total number of failed dial attempts.
     failed_dials: u64,
     /// Wakes the dial loop from its backoff.
-    redial: Arc<Notify>,
+    redial_signal: Arc<Notify>,
     /// The epoch of the running stream, and its control queue.
     running: Option<(u64, mpsc::Sender<Control>)>,
     /// Epoch of a stream to a cluster that is no longer the peer. Its status is ignored.
@@ -59,12 +59,12 @@ struct StreamEntry {
 
 /// Capacity of a stream's control queue.
 const CONTROL_QUEUE_CAPACITY: usize = 4;
-/// Control queue slots reserved for `Delete` and `Replaced`; `AskForProof` may not use them.
+/// Control queue slots reserved for `Delete` and `Replaced`; `RequestProof` may not use them.
 const RESERVED_CONTROL_SLOTS: usize = 2;
 
 /// This leader's streams, keyed by local peering ID. Not persisted.
 #[derive(Debug, Default)]
-pub(crate) struct Registry {
+pub(crate) struct StreamRegistry {
     entries: Mutex<BTreeMap<Str, StreamEntry>>,
     changed: Notify,
     /// Incremented whenever stream status visible to readers changes.
@@ -85,28 +85,28 @@ const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct StreamWatch {
     version: watch::Receiver<u64>,
-    until: Instant,
+    expires_at: Instant,
 }
 
 impl StreamWatch {
     /// Returns `true` if the observed status is still current.
     pub(crate) fn is_current(&self) -> bool {
-        !self.version.has_changed().unwrap_or(true) && rt::now() < self.until
+        !self.version.has_changed().unwrap_or(true) && rt::now() < self.expires_at
     }
 
     /// Waits until the observed status may be outdated.
     pub(crate) async fn changed(&self) {
         let mut version = self.version.clone();
-        if let Ok(Ok(())) = rt::timeout_at(self.until, version.changed()).await {
+        if let Ok(Ok(())) = rt::timeout_at(self.expires_at, version.changed()).await {
             rt::sleep(DEBOUNCE_INTERVAL).await;
         }
     }
 }
 
-impl Registry {
+impl StreamRegistry {
     /// Returns a watch that starts at the current status.
     pub(crate) fn watch(&self) -> StreamWatch {
-        StreamWatch { version: self.version.subscribe(), until: rt::now() + STATUS_TTL }
+        StreamWatch { version: self.version.subscribe(), expires_at: rt::now() + STATUS_TTL }
     }
 
     fn notify_readers(&self) {
@@ -145,10 +145,10 @@ impl Registry {
         if !is_current || entry.ignored_epoch == Some(epoch) {
             return None;
         }
-        let arrival = entry.record.update(status);
+        let connect_event = entry.record.update(status);
         drop(entries);
         self.notify_readers();
-        arrival
+        connect_event
     }
 
     /// Records the end of a stream and its error, if any. `now` is on the streams' clock.
@@ -166,7 +166,7 @@ impl Registry {
     }
 
     /// Records a failed dial, so that readers of the peering can see the reason.
-    pub(crate) fn dial_failed(&self, id: &Str, failure: DialFailure, now: u64) {
+    pub(crate) fn record_dial_failure(&self, id: &Str, failure: DialFailure, now: u64) {
         let mut entries = self.entries();
         let entry = entries.entry(id.clone()).or_default();
         entry.dial_failures.retain(|previous| previous.address != failure.address);
@@ -188,8 +188,8 @@ impl Registry {
     }
 
     /// Returns the signal that wakes this peering's dial loop from its backoff.
-    pub(crate) fn redial(&self, id: &Str) -> Arc<Notify> {
-        Arc::clone(&self.entries().entry(id.clone()).or_default().redial)
+    pub(crate) fn redial_signal(&self, id: &Str) -> Arc<Notify> {
+        Arc::clone(&self.entries().entry(id.clone()).or_default().redial_signal)
     }
 
     /// Sends a control message to a peering's stream. Returns `false` if none is running or its
@@ -198,7 +198,7 @@ impl Registry {
         let entries = self.entries();
         let running = entries.get(id).and_then(|entry| entry.running.as_ref());
         running.is_some_and(|(_, sender)| {
-            let is_proof_request = matches!(control, Control::AskForProof { .. });
+            let is_proof_request = matches!(control, Control::RequestProof { .. });
             let has_capacity = !is_proof_request || sender.capacity() > RESERVED_CONTROL_SLOTS;
             has_capacity && sender.try_send(control).is_ok()
         })
@@ -208,7 +208,7 @@ impl Registry {
     /// higher number satisfies the request.
     pub(crate) fn request_proof(&self, id: &str) -> u64 {
         let number = self.last_proof_request.fetch_add(1, Ordering::Relaxed) + 1;
-        self.send_control(id, Control::AskForProof { number });
+        self.send_control(id, Control::RequestProof { number });
         number
     }
 
@@ -241,7 +241,7 @@ impl Registry {
     }
 
     /// Returns the IDs of the peerings with a running stream.
-    pub(crate) fn running(&self) -> Vec<Str> {
+    pub(crate) fn running_ids(&self) -> Vec<Str> {
         let entries = self.entries();
         entries
             .iter()
@@ -268,7 +268,7 @@ mod tests {
 
     use super::*;
 
-    fn proved(at: u64) -> LinkStatus {
+    fn status_with_proof(at: u64) -> LinkStatus {
         LinkStatus {
             last_frame: Some(at),
             verified: Some(VerifiedProof { at, index: 9, request_number: 0 }),
@@ -278,22 +278,22 @@ mod tests {
 
     #[test]
     fn ignores_proofs_from_previous_peer() {
-        let (registry, id) = (Registry::default(), Str::from("id"));
+        let (registry, id) = (StreamRegistry::default(), Str::from("id"));
         let _old = registry.begin(&id, 1);
-        registry.update(&id, 1, &proved(1_000));
+        registry.update(&id, 1, &status_with_proof(1_000));
         assert!(registry.record("id").unwrap().verified.is_some());
         registry.reset_proof("id");
         // The old stream runs until it receives `Replaced`.
-        registry.update(&id, 1, &proved(2_000));
+        registry.update(&id, 1, &status_with_proof(2_000));
         assert_eq!(registry.record("id"), Some(StreamRecord::default()));
         let _new = registry.begin(&id, 2);
-        registry.update(&id, 2, &proved(3_000));
+        registry.update(&id, 2, &status_with_proof(3_000));
         assert_eq!(registry.record("id").unwrap().verified.unwrap().at, 3_000);
     }
 
     #[test]
     fn removes_entry_of_peering_deleted_during_stream_start() {
-        let (registry, id) = (Registry::default(), Str::from("id"));
+        let (registry, id) = (StreamRegistry::default(), Str::from("id"));
         registry.retain(|_| false);
         let _control = registry.begin(&id, 1);
         registry.retain(|_| false);
@@ -305,7 +305,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn watch_expires_on_change_or_timeout() {
-        let (registry, id) = (Registry::default(), Str::from("id"));
+        let (registry, id) = (StreamRegistry::default(), Str::from("id"));
         let before = registry.watch();
         assert!(before.is_current());
         let _control = registry.begin(&id, 1);
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn proof_requests_leave_capacity_for_delete() {
-        let (registry, id) = (Registry::default(), Str::from("id"));
+        let (registry, id) = (StreamRegistry::default(), Str::from("id"));
         let mut control = registry.begin(&id, 1);
         assert_eq!((1..=100).map(|_| registry.request_proof("id")).last(), Some(100));
         assert!(registry.send_control("id", Control::Delete));

@@ -37,7 +37,8 @@ impl<T> CachedResult<T> {
     }
 
     pub(super) fn shared(value: T, watch: ResultWatch, budget: Arc<Semaphore>) -> Arc<Self> {
-        let encodings = Encodings(Some(Arc::new(EncodingCache { budget, all: Mutex::default() })));
+        let encodings =
+            Encodings(Some(Arc::new(EncodingCache { budget, entries: Mutex::default() })));
         Self::new(value, watch.index, Some(Arc::new(watch)), encodings)
     }
 
@@ -112,7 +113,7 @@ impl<T> CachedResult<T> {
     }
 
     pub(super) fn watched_keys(&self) -> usize {
-        self.watch.as_ref().map_or(0, |watch| watch.registration.watched())
+        self.watch.as_ref().map_or(0, |watch| watch.registration.watch_count())
     }
 }
 
@@ -164,7 +165,7 @@ pub struct Encodings(Option<Arc<EncodingCache>>);
 struct EncodingCache {
     /// One permit per byte, shared by all results.
     budget: Arc<Semaphore>,
-    all: Mutex<Vec<Encoding>>,
+    entries: Mutex<Vec<Encoding>>,
 }
 
 #[derive(Debug)]
@@ -192,7 +193,7 @@ impl Encodings {
 
     /// Returns the cached encoding called `name`, if any.
     pub fn get(&self, name: &str) -> Option<Bytes> {
-        let all = self.0.as_ref()?.all.lock();
+        let all = self.0.as_ref()?.entries.lock();
         all.iter().find(|cached| *cached.name == *name).map(|cached| cached.bytes.clone())
     }
 
@@ -204,7 +205,7 @@ impl Encodings {
             && let Ok(size) = u32::try_from(bytes.len())
             && let Ok(permit) = Arc::clone(&cache.budget).try_acquire_many_owned(size)
         {
-            let mut all = cache.all.lock();
+            let mut all = cache.entries.lock();
             // Another reader may have inserted the same encoding meanwhile.
             if all.len() < MAX_ENCODINGS && all.iter().all(|cached| *cached.name != *name) {
                 all.push(Encoding { name: name.into(), bytes: bytes.clone(), _permit: permit });

@@ -32,13 +32,13 @@ impl<T> FilteredResults<T> {
     /// Returns the result for `permissions`, calling `filter` unless a caller with equal rules
     /// still holds one. `filter` runs under the slot's lock, so concurrent callers wait instead of
     /// repeating the work.
-    pub(crate) fn get(
+    pub(crate) fn get_or_compute(
         &self,
         permissions: &Arc<Authorizer>,
         filter: impl FnOnce() -> (Arc<T>, bool),
     ) -> (Arc<T>, bool) {
         let slot = self.slot(permissions);
-        let mut cached = locked(&slot);
+        let mut cached = lock_mutex(&slot);
         if let Some(result) = cached.0.upgrade() {
             return (result, cached.1);
         }
@@ -48,10 +48,10 @@ impl<T> FilteredResults<T> {
     }
 
     fn slot(&self, permissions: &Arc<Authorizer>) -> Arc<Slot<T>> {
-        let mut slots = locked(&self.slots);
+        let mut slots = lock_mutex(&self.slots);
         // A slot without another owner is not locked, so this never waits for a filter.
         slots.retain(|entry| {
-            Arc::strong_count(&entry.slot) > 1 || locked(&entry.slot).0.strong_count() > 0
+            Arc::strong_count(&entry.slot) > 1 || lock_mutex(&entry.slot).0.strong_count() > 0
         });
         // The rules are compared in full: a hash collision would leak a result to the wrong token.
         if let Some(entry) = slots.iter().find(|entry| entry.permissions == *permissions) {
@@ -63,6 +63,6 @@ impl<T> FilteredResults<T> {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+fn lock_mutex<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock()
 }

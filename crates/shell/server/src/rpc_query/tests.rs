@@ -9,7 +9,7 @@ use model::{
     peering::StoredPeering,
 };
 use serde::de::DeserializeOwned;
-use state::{Execution, Reader, ServiceQuery, Store, query::*};
+use state::{ExecuteRequest, Reader, ServiceQuery, Store, query::*};
 
 use super::*;
 
@@ -37,12 +37,12 @@ fn round_trip<T: Serialize + DeserializeOwned>(value: &T) -> T {
     rmp_serde::from_slice(&rmp_serde::to_vec_named(value).unwrap()).unwrap()
 }
 
-struct Checker {
+struct RoundTripChecker {
     store: Store,
     variants: BTreeSet<String>,
 }
 
-impl Checker {
+impl RoundTripChecker {
     fn check<Q: RpcQuery>(&mut self, query: Q) -> Q {
         let request: QueryRequest = query.clone().into();
         assert_eq!(round_trip(&request), request);
@@ -62,53 +62,58 @@ fn scope() -> Scope {
     Scope::default()
 }
 
-fn default() -> Str {
+fn default_name() -> Str {
     "default".into()
 }
 
-fn check_catalog(c: &mut Checker) {
+fn check_catalog(c: &mut RoundTripChecker) {
     let (node, web) = (|| Str::from("node-1"), || Str::from("web"));
     let nodes = c.check(NodeList { scope: scope() });
-    let names = c.check(ServiceList { scope: scope(), namespace: default() });
-    let services = c.check(NodeServices { scope: scope(), namespace: default(), node: node() });
+    let names = c.check(ServiceList { scope: scope(), namespace: default_name() });
+    let services =
+        c.check(NodeServices { scope: scope(), namespace: default_name(), node: node() });
     let by_id = c.check(NodeServicesByNameOrId {
         scope: scope(),
-        namespace: default(),
+        namespace: default_name(),
         node: "5c9c".into(),
     });
-    let checks = c.check(NodeChecks { scope: scope(), namespace: default(), node: node() });
-    let all = c.check(InstanceList { scope: scope(), namespace: default() });
+    let checks = c.check(NodeChecks { scope: scope(), namespace: default_name(), node: node() });
+    let all = c.check(InstanceList { scope: scope(), namespace: default_name() });
     let tags = vec!["v1".into()];
     let instances = c.check(ServiceQuery {
         scope: scope(),
-        namespace: default(),
+        namespace: default_name(),
         name: web(),
         connect: false,
         tags,
     });
     let ingress = c.check(IngressInstances { tenancy: tenancy(), service: web() });
     let gateway = c.check(GatewayServices { tenancy: tenancy(), gateway: "in".into() });
-    let gateways = c.check(AllGatewayServices { partition: default() });
-    let peerings = c.check(PeeringList { partition: default() });
+    let gateways = c.check(AllGatewayServices { partition: default_name() });
+    let peerings = c.check(PeeringList { partition: default_name() });
     let intentions = c.check(IntentionList { tenancy: tenancy() });
     let kind = || Str::from("exported-services");
-    let entry = c.check(ConfigEntryGet { tenancy: tenancy(), kind: kind(), name: default() });
+    let entry = c.check(ConfigEntryGet { tenancy: tenancy(), kind: kind(), name: default_name() });
     let entries = c.check(ConfigEntryList { tenancy: tenancy(), kind: kind() });
     let dump = c.check(CatalogDump {
-        partition: default(),
+        partition: default_name(),
         peer: "".into(),
-        namespace: default(),
+        namespace: default_name(),
         tables: CatalogTables::All,
     });
-    c.check(AwaitedNodes { partition: default() });
+    c.check(AwaitedNodes { partition: default_name() });
     c.check(InstancesOfKind { scope: scope(), kind: "mesh-gateway".into() });
-    c.check(ImportedInstances { partition: default(), namespace: default(), peer: "beta".into() });
-    c.check(AllImportedInstances { partition: default(), namespace: default() });
-    c.check(ServiceChecks { scope: scope(), namespace: default(), service: web() });
-    c.check(ChecksInState { scope: scope(), namespace: default(), state: "any".into() });
-    c.check(CatalogOverview { scope: scope(), namespace: default() });
-    c.check(CoordinateList { partition: default() });
-    c.check(NodeCoordinates { partition: default(), node: node() });
+    c.check(ImportedInstances {
+        partition: default_name(),
+        namespace: default_name(),
+        peer: "beta".into(),
+    });
+    c.check(AllImportedInstances { partition: default_name(), namespace: default_name() });
+    c.check(ServiceChecks { scope: scope(), namespace: default_name(), service: web() });
+    c.check(ChecksInState { scope: scope(), namespace: default_name(), state: "any".into() });
+    c.check(CatalogOverview { scope: scope(), namespace: default_name() });
+    c.check(CoordinateList { partition: default_name() });
+    c.check(NodeCoordinates { partition: default_name(), node: node() });
     c.check(MergeCentralConfig(instances));
     c.check(MergeCentralConfig(ingress));
     c.check(MergeCentralConfig(by_id));
@@ -123,18 +128,22 @@ fn check_catalog(c: &mut Checker) {
     c.check(((intentions, entry.clone(), entry), (Some(gateways), None, dump)));
 }
 
-fn check_mesh(c: &mut Checker) {
+fn check_mesh(c: &mut RoundTripChecker) {
     let peer = || Str::from("beta");
     c.check(IntentionsTo { services: vec![Service::in_default_tenancy("web")] });
-    c.check(ExportedServices { partition: default() });
-    c.check(ExportedToPeer { partition: default(), peer: peer() });
+    c.check(ExportedServices { partition: default_name() });
+    c.check(ExportedToPeer { partition: default_name(), peer: peer() });
     c.check(ServiceExportList { tenancy: tenancy(), name: "".into(), is_exact: false });
-    c.check(PeeringGet { partition: default(), name: peer() });
+    c.check(PeeringGet { partition: default_name(), name: peer() });
     c.check(PeerState { scope: Scope::peer("default", "beta") });
-    c.check(TrustBundleGet { partition: default(), peer: peer() });
+    c.check(TrustBundleGet { partition: default_name(), peer: peer() });
     c.check(CaRootsGet);
     c.check(CaConfigurationGet);
-    c.check(VirtualAddressGet { scope: scope(), namespace: default(), service: "shop".into() });
+    c.check(VirtualAddressGet {
+        scope: scope(),
+        namespace: default_name(),
+        service: "shop".into(),
+    });
     let service = ServiceId { tenancy: tenancy(), name: "shop".into() };
     c.check(ChainRequest { service, datacenter: "dc1".into(), overrides: Overrides::default() });
     c.check(mesh::CallersQuery { service: Service::in_default_tenancy("web") });
@@ -143,10 +152,10 @@ fn check_mesh(c: &mut Checker) {
         node: "node-1".into(),
         id: "web-sidecar-proxy".into(),
     };
-    c.check(mesh::PlanQuery { proxy, default: mesh::DefaultPolicy::Set(false) });
+    c.check(mesh::PlanQuery { proxy, default: mesh::DefaultPolicy::Explicit(false) });
 }
 
-fn check_acls(c: &mut Checker) {
+fn check_acls(c: &mut RoundTripChecker) {
     let policies = c.check(PolicyList { tenancy: tenancy() });
     let policy = c.store.query(&policies).remove(0);
     c.check(PolicyGet { tenancy: tenancy(), id: policy.id.clone() });
@@ -169,27 +178,27 @@ fn check_acls(c: &mut Checker) {
     });
 }
 
-fn check_the_rest(c: &mut Checker) {
+fn check_remaining_queries(c: &mut RoundTripChecker) {
     c.check(KvGet { tenancy: tenancy(), key: "app/name".into() });
     c.check(KvList { tenancy: tenancy(), prefix: "app/".into() });
     c.check(KvListKeys { tenancy: tenancy(), prefix: "app/".into(), separator: "/".into() });
     c.check(SessionGet { tenancy: tenancy(), id: "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d".into() });
     c.check(SessionList { tenancy: tenancy() });
     c.check(NodeSessions { tenancy: tenancy(), node: "node-1".into() });
-    c.check(PartitionGet { name: default() });
+    c.check(PartitionGet { name: default_name() });
     c.check(PartitionList);
     c.check(NamespaceGet { tenancy: tenancy() });
-    c.check(NamespaceList { partition: default() });
+    c.check(NamespaceList { partition: default_name() });
     c.check(AutopilotGet);
-    c.check(PreparedQueryList { partition: default() });
+    c.check(PreparedQueryList { partition: default_name() });
     c.check(PreparedQueryGet {
-        partition: default(),
+        partition: default_name(),
         id: "4f3e2d1c-0b9a-4887-9665-544332211000".into(),
     });
     let name = || Str::from("4f3e2d1c-0b9a-x887-9665-544332211000");
-    c.check(PreparedQueryResolve { partition: default(), name: name() });
-    c.check(Execution {
-        partition: default(),
+    c.check(PreparedQueryResolve { partition: default_name(), name: name() });
+    c.check(ExecuteRequest {
+        partition: default_name(),
         query: name(),
         limit: 1,
         connect: false,
@@ -203,11 +212,11 @@ fn check_the_rest(c: &mut Checker) {
 #[test]
 fn every_query_and_its_result_round_trip_through_msgpack() {
     let store = Store::read_snapshot(SNAPSHOT).unwrap();
-    let mut checker = Checker { store, variants: BTreeSet::new() };
+    let mut checker = RoundTripChecker { store, variants: BTreeSet::new() };
     check_catalog(&mut checker);
     check_mesh(&mut checker);
     check_acls(&mut checker);
-    check_the_rest(&mut checker);
+    check_remaining_queries(&mut checker);
     let missing: Vec<_> =
         VARIANTS.iter().filter(|name| !checker.variants.contains(**name)).collect();
     assert!(missing.is_empty(), "add a sample of {missing:?}");

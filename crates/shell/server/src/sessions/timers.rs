@@ -44,7 +44,7 @@ impl SessionTimers {
             .collect();
         removed.iter().for_each(|key| timers.stop(key));
         for (key, session) in store.sessions() {
-            timers.begin(key, session, now);
+            timers.start_if_absent(key, session, now);
         }
     }
 
@@ -52,7 +52,7 @@ impl SessionTimers {
     pub(crate) fn apply_changes(&self, store: &Store, touched: &[Touched], now: Instant) {
         for Touched { key, .. } in touched.iter().filter(|row| row.table == TableId::Sessions) {
             match store.session_at(key) {
-                Some(session) => self.lock().begin(key, session, now),
+                Some(session) => self.lock().start_if_absent(key, session, now),
                 None => self.lock().stop(key),
             }
         }
@@ -65,7 +65,7 @@ impl SessionTimers {
             return false;
         }
         timers.stop(key);
-        timers.begin(key, session, now);
+        timers.start_if_absent(key, session, now);
         true
     }
 
@@ -114,7 +114,7 @@ impl SessionTimers {
 }
 
 impl Timers {
-    fn begin(&mut self, key: &Key, session: &Session, now: Instant) {
+    fn start_if_absent(&mut self, key: &Key, session: &Session, now: Instant) {
         if let Some(ttl) = session.ttl()
             && !self.deadlines.contains_key(key)
             && !self.expiring.contains(key)

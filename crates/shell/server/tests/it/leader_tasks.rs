@@ -9,20 +9,20 @@ use model::{
     acl::{AclSettings, DefaultPolicy},
     catalog::Deregistration,
     connect::CaSettings,
-    peering::PeeringSwitch,
+    peering::PeeringEnabled,
     tenancy::default_name,
 };
 use server::{
-    CreateSession, RenewSession, RestoreArchive, RpcError, SaveArchive, Server, ServerOptions,
+    CreateSession, RenewSession, RestoreOptions, RpcError, SaveArchive, Server, ServerOptions,
     SetPreparedQuery,
 };
 use state::{Command, Envelope, FORMAT, RequestId, Store, query};
 
-const FIRST: &str = "11111111-1111-1111-1111-111111111111";
-const SECOND: &str = "22222222-2222-2222-2222-222222222222";
+const FIRST_NODE_ID: &str = "11111111-1111-1111-1111-111111111111";
+const SECOND_NODE_ID: &str = "22222222-2222-2222-2222-222222222222";
 
 /// Copies the Raft files of a running server, as a crash would leave them.
-fn copy(from: &Path, to: &Path) {
+fn copy_raft_files(from: &Path, to: &Path) {
     std::fs::create_dir_all(to.join("raft")).unwrap();
     let files = from.join("raft").read_dir().unwrap();
     let mut names: Vec<_> = files.map(|file| file.unwrap().file_name()).collect();
@@ -33,11 +33,11 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-async fn started(directory: &Path, node_id: &str) -> Server {
-    started_with(directory, node_id, AclSettings::default()).await
+async fn start_server(directory: &Path, node_id: &str) -> Server {
+    start_server_with_acl(directory, node_id, AclSettings::default()).await
 }
 
-async fn started_with(directory: &Path, node_id: &str, acl: AclSettings) -> Server {
+async fn start_server_with_acl(directory: &Path, node_id: &str, acl: AclSettings) -> Server {
     Server::open(options(directory, node_id, acl)).await.unwrap()
 }
 
@@ -62,7 +62,7 @@ fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
         autopilot: Default::default(),
         rpc_hold_timeout: Duration::from_secs(7),
         acl,
-        peering: PeeringSwitch::On,
+        peering: PeeringEnabled::On,
         connect: true,
         version: "1.22.0",
         metrics: Default::default(),
@@ -100,14 +100,18 @@ async fn advance_time(duration: Duration) {
 #[tokio::test]
 async fn retries_failed_self_registration() {
     let directory = tempfile::tempdir().unwrap();
-    let server = started(directory.path(), FIRST).await;
+    let server = start_server(directory.path(), FIRST_NODE_ID).await;
     wait_until("the server registers itself", || node_id(&server).is_some()).await;
     server.shutdown().await;
     drop(server);
 
-    let server = started(directory.path(), SECOND).await;
+    let server = start_server(directory.path(), SECOND_NODE_ID).await;
     wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
-    assert_eq!(node_id(&server).as_deref(), Some(FIRST), "the node name must still belong to the first ID");
+    assert_eq!(
+        node_id(&server).as_deref(),
+        Some(FIRST_NODE_ID),
+        "the node name must still belong to the first ID"
+    );
     let command = Command::Deregister(Deregistration {
         scope: Scope::default(),
         node: "n".into(),
@@ -117,14 +121,17 @@ async fn retries_failed_self_registration() {
     });
     server.cluster().command(&Caller::Server, command).await.unwrap();
     advance_time(Duration::from_secs(60)).await;
-    wait_until("the server registers under its new ID", || node_id(&server).as_deref() == Some(SECOND)).await;
+    wait_until("the server registers under its new ID", || {
+        node_id(&server).as_deref() == Some(SECOND_NODE_ID)
+    })
+    .await;
     server.shutdown().await;
 }
 
 #[tokio::test]
 async fn expires_only_unrenewed_sessions() {
     let directory = tempfile::tempdir().unwrap();
-    let server = started(directory.path(), FIRST).await;
+    let server = start_server(directory.path(), FIRST_NODE_ID).await;
     // Leader tasks start only after the certificate is issued.
     wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
     let (client, tenancy) = (server.cluster(), model::Tenancy::default());
@@ -158,7 +165,7 @@ async fn authorizes_against_latest_write_after_crash() {
         let query = serde_json::json!({"ID": id, "Name": name, "Service": {"Service": "web"}});
         SetPreparedQuery(serde_json::from_value(query).unwrap())
     };
-    let server = started_with(first.path(), FIRST, acl()).await;
+    let server = start_server_with_acl(first.path(), FIRST_NODE_ID, acl()).await;
     wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
     let mut id = "".into();
     // A write is recorded as committed only by the next one.
@@ -166,10 +173,10 @@ async fn authorizes_against_latest_write_after_crash() {
         let query = query("", &format!("theirs-{number}"));
         id = server.cluster().operate(&Caller::Server, query).await.unwrap();
     }
-    copy(first.path(), crashed.path());
+    copy_raft_files(first.path(), crashed.path());
     server.shutdown().await;
 
-    let server = started_with(crashed.path(), FIRST, acl()).await;
+    let server = start_server_with_acl(crashed.path(), FIRST_NODE_ID, acl()).await;
     // An unnamed query needs only its ID, but the stored query has a name and so requires a
     // permission.
     let taken = server.cluster().operate(&Caller::ANONYMOUS, query(&id, "")).await;
@@ -180,7 +187,7 @@ async fn authorizes_against_latest_write_after_crash() {
 #[tokio::test]
 async fn restored_node_expires_after_a_day_across_restart() {
     let directory = tempfile::tempdir().unwrap();
-    let server = started(directory.path(), FIRST).await;
+    let server = start_server(directory.path(), FIRST_NODE_ID).await;
     wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
     let register = serde_json::json!({"Register": {
         "scope": {"partition": "default", "peer": ""}, "skip_node_update": false,
@@ -198,7 +205,7 @@ async fn restored_node_expires_after_a_day_across_restart() {
     server.shutdown().await;
     drop((client, server));
 
-    let server = started(directory.path(), FIRST).await;
+    let server = start_server(directory.path(), FIRST_NODE_ID).await;
     wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
     let end = || state::awaited_nodes::next_node_deadline(&server.store());
     advance_time(Duration::from_secs(23 * 3_600)).await;
@@ -231,22 +238,22 @@ async fn restore(
     archive: Vec<u8>,
 ) -> Result<Vec<String>, RpcError> {
     let upload = client.begin_restore(&Caller::Server).await?.append(&archive).await?;
-    client.finish_restore(&Caller::Server, upload, RestoreArchive::default()).await
+    client.finish_restore(&Caller::Server, upload, RestoreOptions::default()).await
 }
 
 #[tokio::test]
 async fn restore_completes_after_client_disconnects() {
     let directory = tempfile::tempdir().unwrap();
-    let server = started(directory.path(), FIRST).await;
+    let server = start_server(directory.path(), FIRST_NODE_ID).await;
     let client = server.cluster();
     let upload = client.begin_restore(&Caller::Server).await.unwrap();
     let upload = upload.append(&archive("one")).await.unwrap();
-    let finishing = client.finish_restore(&Caller::Server, upload, RestoreArchive::default());
+    let finishing = client.finish_restore(&Caller::Server, upload, RestoreOptions::default());
     assert!(futures_util::FutureExt::now_or_never(finishing).is_none());
     // The next restore can begin only after the abandoned one has completed.
     drop(client.begin_restore(&Caller::Server).await.unwrap());
     assert!(
-        server.store().restored_at() > 0 && !state::restore::is_being_restored(&server.store())
+        server.store().restored_at() > 0 && !state::restore::has_staged_restore(&server.store())
     );
     server.shutdown().await;
 }
@@ -254,7 +261,7 @@ async fn restore_completes_after_client_disconnects() {
 #[tokio::test]
 async fn concurrent_restores_are_serialized() {
     let directory = tempfile::tempdir().unwrap();
-    let server = started(directory.path(), FIRST).await;
+    let server = start_server(directory.path(), FIRST_NODE_ID).await;
     let client = server.cluster();
     let (one, two) =
         tokio::join!(restore(&client, archive("one")), restore(&client, archive("two")));

@@ -56,7 +56,7 @@ fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
     }
 }
 
-fn base() -> Settings {
+fn base_settings() -> Settings {
     // Enable every listener so that a changed address is visible in each.
     settings(
         &[],
@@ -76,9 +76,11 @@ fn effective_config(settings: Settings) -> AgentConfig {
 
 #[test]
 fn every_supported_key_has_an_effect() {
-    let before = effective_config(base());
-    for key in keys::all().filter(|key| key.support == Support::Supported && key.into.is_empty()) {
-        let mut changed = base();
+    let before = effective_config(base_settings());
+    for key in
+        keys::all().filter(|key| key.support == Support::Supported && key.forwards_to.is_empty())
+    {
+        let mut changed = base_settings();
         let value = different_value(
             key.path,
             key.kind,
@@ -104,7 +106,7 @@ proptest! {
         number: i64,
         dev: bool,
     ) {
-        let all: Vec<_> = keys::all().filter(|key| key.into.is_empty()).collect();
+        let all: Vec<_> = keys::all().filter(|key| key.forwards_to.is_empty()).collect();
         let key = all[index.index(all.len())];
         let value = match key.kind {
             Kind::Bool => json!(number % 2 == 0),
@@ -114,7 +116,7 @@ proptest! {
             Kind::StringMap => json!({text: "x"}),
             Kind::Blocks => json!([{text: 1}]),
         };
-        let mut changed = if dev { settings(&["-dev"], Format::Hcl, "") } else { base() };
+        let mut changed = if dev { settings(&["-dev"], Format::Hcl, "") } else { base_settings() };
         let (path, origin) = (key.path.to_owned(), Origin::Flag("test"));
         let setting = Setting { key, path, value, origin };
         changed.overlay(Source { settings: vec![setting], warnings: vec![] });

@@ -3,8 +3,8 @@
 use super::*;
 
 /// Flags of a valid client agent.
-const CLIENT: &[&str] = &["-data-dir", "/d", "-bind", "10.0.0.1"];
-const DEV: &[&str] = &["-dev"];
+const CLIENT_FLAGS: &[&str] = &["-data-dir", "/d", "-bind", "10.0.0.1"];
+const DEV_FLAGS: &[&str] = &["-dev"];
 
 fn build_error(flags: &[&str], hcl: &str) -> String {
     match build(flags, hcl) {
@@ -19,80 +19,80 @@ fn node_and_bootstrap_errors_match_consul() {
     let many: String = (0..65).map(|n| format!("k{n} = \"v\" ")).collect();
     let cases: &[(&[&str], &str, &str)] = &[
         (&[], "bind_addr = \"10.0.0.1\"", "data_dir cannot be empty"),
-        (CLIENT, "datacenter = \"\"", "datacenter cannot be empty"),
+        (CLIENT_FLAGS, "datacenter = \"\"", "datacenter cannot be empty"),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "datacenter = \"a b\"",
             "datacenter can only contain lowercase alphanumeric, - or _ characters. received: \"a b\"",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "primary_datacenter = \"a.b\"",
             "primary_datacenter can only contain lowercase alphanumeric",
         ),
-        (CLIENT, "node_name = \" \"", "node_name cannot be empty"),
-        (CLIENT, "node_id = \"x\"", "specified NodeID is invalid: \"x\" is not a UUID"),
+        (CLIENT_FLAGS, "node_name = \" \"", "node_name cannot be empty"),
+        (CLIENT_FLAGS, "node_id = \"x\"", "specified NodeID is invalid: \"x\" is not a UUID"),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "node_meta { \"a b\" = \"c\" }",
             "node_meta invalid: Couldn't load metadata pair ('a b', 'c'): Key contains invalid characters",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "node_meta { consul-x = \"c\" }",
             "node_meta invalid: Couldn't load metadata pair ('consul-x', 'c'): Key prefix 'consul-' is reserved for internal use",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "node_meta { \"\" = \"c\" }",
             "node_meta invalid: Couldn't load metadata pair ('', 'c'): Key cannot be blank",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             &format!("node_meta {{ a = \"{long}\" }}"),
             "node_meta invalid: Couldn't load metadata pair ('a', '",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             &format!("node_meta {{ {long} = \"b\" }}"),
             "node_meta invalid: Couldn't load metadata pair ('aaa",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             &format!("node_meta {{ {many} }}"),
             "node_meta invalid: Node metadata cannot contain more than 64 key/value pairs",
         ),
-        (CLIENT, "bootstrap = true", "'bootstrap = true' requires 'server = true'"),
-        (CLIENT, "bootstrap_expect = 1", "'bootstrap = true' requires 'server = true'"),
+        (CLIENT_FLAGS, "bootstrap = true", "'bootstrap = true' requires 'server = true'"),
+        (CLIENT_FLAGS, "bootstrap_expect = 1", "'bootstrap = true' requires 'server = true'"),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "bootstrap_expect = -1",
             "bootstrap_expect cannot be -1. Must be greater than or equal to zero",
         ),
-        (CLIENT, "bootstrap_expect = 3", "'bootstrap_expect > 0' requires 'server = true'"),
-        (DEV, "bootstrap_expect = 3", "'bootstrap_expect > 0' not allowed in dev mode"),
+        (CLIENT_FLAGS, "bootstrap_expect = 3", "'bootstrap_expect > 0' requires 'server = true'"),
+        (DEV_FLAGS, "bootstrap_expect = 3", "'bootstrap_expect > 0' not allowed in dev mode"),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "server = true bootstrap = true bootstrap_expect = 3",
             "'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "server = true bootstrap_expect = 9999999999",
             "bootstrap_expect cannot be 9999999999: the value is too large",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "check_output_max_size = 0",
             "check_output_max_size must be positive, to discard check output use the discard_check_output flag",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "performance { raft_multiplier = 0 }",
             "performance.raft_multiplier cannot be 0. Must be between 1 and 10",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "performance { raft_multiplier = 20 }",
             "performance.raft_multiplier cannot be 20. Must be between 1 and 10",
         ),
@@ -104,74 +104,78 @@ fn node_and_bootstrap_errors_match_consul() {
 fn feature_errors_match_consul() {
     let cases: &[(&[&str], &str, &str)] = &[
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "performance { grpc_keepalive_interval = \"10ms\" }",
             "performance.grpc_keepalive_interval: duration '10ms' cannot be less than: 1s",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "raft_protocol = 2",
             "raft_protocol version 2 is not supported by this version of Consul",
         ),
-        (CLIENT, "log_level = \"loud\"", "Invalid log level: loud. Valid log levels are: [TRACE"),
         (
-            CLIENT,
+            CLIENT_FLAGS,
+            "log_level = \"loud\"",
+            "Invalid log level: loud. Valid log levels are: [TRACE",
+        ),
+        (
+            CLIENT_FLAGS,
             "check_update_interval = \"soon\"",
             "check_update_interval: invalid duration: \"soon\": time: invalid duration \"soon\" (a.hcl line 1)",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "retry_interval = \"1\"",
             "retry_interval: invalid duration: \"1\": time: missing unit in duration \"1\"",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "max_query_time = \"-1s\"",
             "max_query_time: duration '-1s' cannot be less than: 0s",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "limits { kv_max_value_size = -1 }",
             "limits.kv_max_value_size cannot be -1. Must be greater than or equal to zero",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "dns_config { udp_answer_limit = -1 }",
             "dns_config.udp_answer_limit cannot be -1. Must be greater than or equal to zero",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "dns_config { a_record_limit = -1 }",
             "dns_config.a_record_limit cannot be -1. Must be greater than or equal to zero",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "dns_config { service_ttl { web = \"x\" } }",
             "dns_config.service_ttl[\"web\"]: invalid duration: \"x\"",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "dns_config { recursor_strategy = \"x\" }",
             "dns_config.recursor_strategy must be \"sequential\" or \"random\", not \"x\"",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "alt_domain = \"service.x.\"",
             "alt_domain cannot start with {service,connect,node,query,addr,dc1}",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "alt_domain = \"a.x.\" datacenter = \"a\"",
             "alt_domain cannot start with {service,connect,node,query,addr,a}",
         ),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "default_intention_policy = \"maybe\"",
             "default_intention_policy must be \"allow\" or \"deny\", not \"maybe\"",
         ),
-        (CLIENT, "connect { ca_provider = \"x\" }", "x is not a valid CA provider"),
+        (CLIENT_FLAGS, "connect { ca_provider = \"x\" }", "x is not a valid CA provider"),
         (
-            CLIENT,
+            CLIENT_FLAGS,
             "connect { ca_provider = \"vault\" }",
             "connect.ca_provider \"vault\" is not supported by this version",
         ),
@@ -182,73 +186,89 @@ fn feature_errors_match_consul() {
 #[test]
 fn address_errors_match_consul() {
     let cases: &[(&[&str], &str, &str)] = &[
-        (DEV, "bind_addr = \"\"", "bind_addr cannot be empty"),
+        (DEV_FLAGS, "bind_addr = \"\"", "bind_addr cannot be empty"),
         (
-            DEV,
+            DEV_FLAGS,
             "bind_addr = \"1.1.1.1 2.2.2.2\"",
             "bind_addr cannot contain multiple addresses. Use 'addresses.{dns,http,https}' instead.",
         ),
-        (DEV, "bind_addr = \"unix:///x\"", "bind_addr cannot be a unix socket"),
-        (DEV, "bind_addr = \"localhost\"", "bind_addr: invalid ip address: localhost"),
-        (DEV, "advertise_addr = \"0.0.0.0\"", "Advertise address cannot be 0.0.0.0, :: or [::]"),
+        (DEV_FLAGS, "bind_addr = \"unix:///x\"", "bind_addr cannot be a unix socket"),
+        (DEV_FLAGS, "bind_addr = \"localhost\"", "bind_addr: invalid ip address: localhost"),
         (
-            DEV,
+            DEV_FLAGS,
+            "advertise_addr = \"0.0.0.0\"",
+            "Advertise address cannot be 0.0.0.0, :: or [::]",
+        ),
+        (
+            DEV_FLAGS,
             "advertise_addr_wan = \"[::]\"",
             "Advertise WAN address cannot be 0.0.0.0, :: or [::]",
         ),
         (
-            DEV,
+            DEV_FLAGS,
             "advertise_addr = \"1.1.1.1 2.2.2.2\"",
             "advertise_addr: multiple addresses found: 1.1.1.1 2.2.2.2",
         ),
-        (DEV, "advertise_addr_ipv4 = \"::1\"", "advertise_addr_ipv4 must be an ipv4 address"),
+        (DEV_FLAGS, "advertise_addr_ipv4 = \"::1\"", "advertise_addr_ipv4 must be an ipv4 address"),
         (
-            DEV,
+            DEV_FLAGS,
             "advertise_addr_wan_ipv6 = \"1.1.1.1\"",
             "advertise_addr_wan_ipv6 must be an ipv6 address",
         ),
-        (DEV, "bind_addr = \"::\"", "No public IPv6 address found"),
-        (DEV, "client_addr = \"unix:///x\"", "client_addr cannot be a unix socket"),
-        (DEV, "addresses { dns = \"unix:///x\" }", "DNS address cannot be a unix socket"),
-        (DEV, "recursors = [\"0.0.0.0\"]", "DNS recursor address cannot be 0.0.0.0, :: or [::]"),
-        (DEV, "recursors = [\"unix://x\"]", "DNS Recursors cannot be unix sockets: unix://x"),
-        (DEV, "recursors = [\"dns.example\"]", "recursors: invalid recursor address: dns.example"),
-        (DEV, "ports { http = 70000 }", "ports.http: invalid port: 70000"),
-        (DEV, "ports { sidecar_min_port = 70000 }", "ports.sidecar_min_port: invalid port: 70000"),
-        (DEV, "ports { server = 0 }", "server-port must be greater than zero"),
-        (DEV, "ports { serf_lan = -1 }", "serf-lan-port must be greater than zero"),
+        (DEV_FLAGS, "bind_addr = \"::\"", "No public IPv6 address found"),
+        (DEV_FLAGS, "client_addr = \"unix:///x\"", "client_addr cannot be a unix socket"),
+        (DEV_FLAGS, "addresses { dns = \"unix:///x\" }", "DNS address cannot be a unix socket"),
         (
-            DEV,
+            DEV_FLAGS,
+            "recursors = [\"0.0.0.0\"]",
+            "DNS recursor address cannot be 0.0.0.0, :: or [::]",
+        ),
+        (DEV_FLAGS, "recursors = [\"unix://x\"]", "DNS Recursors cannot be unix sockets: unix://x"),
+        (
+            DEV_FLAGS,
+            "recursors = [\"dns.example\"]",
+            "recursors: invalid recursor address: dns.example",
+        ),
+        (DEV_FLAGS, "ports { http = 70000 }", "ports.http: invalid port: 70000"),
+        (
+            DEV_FLAGS,
+            "ports { sidecar_min_port = 70000 }",
+            "ports.sidecar_min_port: invalid port: 70000",
+        ),
+        (DEV_FLAGS, "ports { server = 0 }", "server-port must be greater than zero"),
+        (DEV_FLAGS, "ports { serf_lan = -1 }", "serf-lan-port must be greater than zero"),
+        (
+            DEV_FLAGS,
             "ports { dns = 1000 http = 1000 }",
             "HTTP address 127.0.0.1:1000 already configured for DNS",
         ),
         (
-            DEV,
+            DEV_FLAGS,
             "ports { dns = 1000 https = 1000 }",
             "HTTPS address 127.0.0.1:1000 already configured for DNS",
         ),
         (
-            DEV,
+            DEV_FLAGS,
             "ports { http = 1000 https = 1000 }",
             "HTTPS address 127.0.0.1:1000 already configured for HTTP",
         ),
         (
-            DEV,
+            DEV_FLAGS,
             "ports { http = 1000 grpc = 1000 }",
             "gRPC address 127.0.0.1:1000 already configured for HTTP",
         ),
         (
-            DEV,
+            DEV_FLAGS,
             "ports { http = 1000 server = 1000 }",
             "RPC Advertise address 127.0.0.1:1000 already configured for HTTP",
         ),
         (
-            DEV,
+            DEV_FLAGS,
             "ports { server = 1000 serf_lan = 1000 }",
             "Serf Advertise LAN address 127.0.0.1:1000 already configured for RPC Advertise",
         ),
         (
-            DEV,
+            DEV_FLAGS,
             "ports { server = 1000 serf_wan = 1000 }",
             "Serf Advertise WAN address 127.0.0.1:1000 already configured for RPC Advertise",
         ),
@@ -295,7 +315,7 @@ fn detects_advertise_addr_and_lists_alternatives() {
 
 #[test]
 fn resolves_templates_in_all_address_settings() {
-    const MACHINE: &str = "lo 127.0.0.1/8\neth0 10.0.0.9/24 default\neth1 203.0.114.5/24";
+    const HOST_INTERFACES: &str = "lo 127.0.0.1/8\neth0 10.0.0.9/24 default\neth1 203.0.114.5/24";
     let template = |interface: &str| format!("{{{{ GetInterfaceIP \\\"{interface}\\\" }}}}");
     let settings = settings(
         &["-data-dir", "/d"],
@@ -307,9 +327,9 @@ fn resolves_templates_in_all_address_settings() {
             template("eth1")
         ),
     );
-    let environment = Environment { interfaces: interfaces(MACHINE), ..test_environment() };
+    let environment = Environment { interfaces: interfaces(HOST_INTERFACES), ..test_environment() };
     let (config, warnings) = AgentConfig::build(settings, &environment).unwrap();
-    assert!(matches!(warnings[..], [Warning::OpenApi { .. }]), "{warnings:?}");
+    assert!(matches!(warnings[..], [Warning::UnprotectedApi { .. }]), "{warnings:?}");
     assert_eq!(config.cluster.rpc_bind.to_string(), "10.0.0.9:8300");
     assert_eq!(config.cluster.advertise_wan.to_string(), "203.0.114.5");
     assert_eq!(addr_strings(&config.listeners.http), ["127.0.0.1:8500", "10.0.0.9:8500"]);
@@ -319,22 +339,22 @@ fn resolves_templates_in_all_address_settings() {
 
 #[test]
 fn template_must_yield_required_number_of_addresses() {
-    const MACHINE: &str = "eth0 10.0.0.9/24 default\neth1 10.1.0.9/24";
+    const HOST_INTERFACES: &str = "eth0 10.0.0.9/24 default\neth1 10.1.0.9/24";
     let several = "bind_addr = \"{{ GetPrivateIPs }}\"";
     assert!(
-        advertise_on_host(MACHINE, several)
+        advertise_on_host(HOST_INTERFACES, several)
             .unwrap_err()
             .starts_with("bind_addr cannot contain multiple")
     );
     let several = "advertise_addr = \"{{ GetPrivateIPs }}\"";
     let text = "advertise_addr: multiple addresses found: 10.0.0.9 10.1.0.9";
-    assert_eq!(advertise_on_host(MACHINE, several), Err(text.into()));
+    assert_eq!(advertise_on_host(HOST_INTERFACES, several), Err(text.into()));
     let none = "bind_addr = \"{{ GetPublicIP }}\"";
     let text = "bind_addr: \"{{ GetPublicIP }}\" matches no address on this host";
-    assert_eq!(advertise_on_host(MACHINE, none), Err(text.into()));
+    assert_eq!(advertise_on_host(HOST_INTERFACES, none), Err(text.into()));
     let unknown = "bind_addr = \"{{ GetPrivatIP }}\"";
     let text = "bind_addr: error parsing \"{{ GetPrivatIP }}\": unknown function GetPrivatIP; did you mean GetPrivateIP?";
-    assert_eq!(advertise_on_host(MACHINE, unknown), Err(text.into()));
+    assert_eq!(advertise_on_host(HOST_INTERFACES, unknown), Err(text.into()));
     // Validating a file for another host does not require templates to match an address.
     let settings = settings(&["-data-dir", "/d"], Format::Hcl, none);
     assert!(
@@ -343,7 +363,7 @@ fn template_must_yield_required_number_of_addresses() {
     );
     // For other keys, a template that matches nothing is treated as unset.
     let none = "bind_addr = \"10.1.0.9\" advertise_addr = \"{{ GetPublicIP }}\"";
-    let (address, warnings) = advertise_on_host(MACHINE, none).unwrap();
+    let (address, warnings) = advertise_on_host(HOST_INTERFACES, none).unwrap();
     assert_eq!((address.as_str(), warnings.len()), ("10.1.0.9", 1));
 }
 
@@ -351,7 +371,7 @@ fn template_must_yield_required_number_of_addresses() {
 fn lists_all_unsupported_security_settings_without_values() {
     assert_eq!(
         build_error(
-            CLIENT,
+            CLIENT_FLAGS,
             "serf_lan_allowed_cidrs = [\"c2VjcmV0\"]\nauto_encrypt { tls = true }\n"
         ),
         "these security settings are not supported by this version; remove them to start \
@@ -374,7 +394,7 @@ fn rejects_each_unsupported_security_setting() {
         "unix_sockets { mode = \"0600\" }",
     ] {
         assert!(
-            build_error(CLIENT, hcl).starts_with("these security settings are not supported"),
+            build_error(CLIENT_FLAGS, hcl).starts_with("these security settings are not supported"),
             "{hcl}"
         );
     }
@@ -384,7 +404,7 @@ fn rejects_each_unsupported_security_setting() {
 fn invalid_gossip_key_is_not_echoed() {
     let invalid = build_error(&["-dev", "-encrypt", "hunter2!"], "");
     assert_eq!(invalid, "encrypt has invalid key: illegal base64 data at input byte 7");
-    let short = build_error(CLIENT, "encrypt = \"c2VjcmV0\"");
+    let short = build_error(CLIENT_FLAGS, "encrypt = \"c2VjcmV0\"");
     assert_eq!(short, "encrypt has invalid key: key size must be 16, 24 or 32 bytes");
 }
 

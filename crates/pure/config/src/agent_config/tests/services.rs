@@ -47,7 +47,7 @@ fn named_ports_are_read_in_every_syntax() {
             2,
         ),
     ] {
-        let definitions = FileDefinitions::read(&client(text)).unwrap();
+        let definitions = FileDefinitions::read(&client_config(text)).unwrap();
         assert_eq!(
             (definitions.services[0].port, definitions.services[0].ports.len()),
             (80, count),
@@ -59,9 +59,9 @@ fn named_ports_are_read_in_every_syntax() {
 #[test]
 fn validates_sidecar_port_range() {
     let hcl = |min, max| format!("ports {{ sidecar_min_port = {min} sidecar_max_port = {max} }}");
-    assert_eq!(client("").ports.sidecar, Some(21_000..=21_255));
-    assert_eq!(client(&hcl(30_000, 30_000)).ports.sidecar, Some(30_000..=30_000));
-    assert_eq!(client(&hcl(0, 0)).ports.sidecar, None);
+    assert_eq!(client_config("").ports.sidecar, Some(21_000..=21_255));
+    assert_eq!(client_config(&hcl(30_000, 30_000)).ports.sidecar, Some(30_000..=30_000));
+    assert_eq!(client_config(&hcl(0, 0)).ports.sidecar, None);
     let error = build(&["-data-dir", "/d"], &hcl(30_001, 30_000)).unwrap_err().to_string();
     assert!(error.ends_with("(min: 30001, max: 30000)"), "{error}");
 }

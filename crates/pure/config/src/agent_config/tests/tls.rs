@@ -2,18 +2,18 @@
 
 use super::*;
 
-const HTTPS_ON: &str = "server = true data_dir = \"/d\" ports { https = 8501 }\n";
+const HTTPS_SERVER_HCL: &str = "server = true data_dir = \"/d\" ports { https = 8501 }\n";
 
 fn build_tls(tls: &str) -> (TlsConfig, Vec<String>) {
-    let (config, warnings) = build(&[], &format!("{HTTPS_ON}{tls}")).unwrap();
+    let (config, warnings) = build(&[], &format!("{HTTPS_SERVER_HCL}{tls}")).unwrap();
     (config.tls, warnings)
 }
 
 fn tls_error(tls: &str) -> String {
-    build(&[], &format!("{HTTPS_ON}{tls}")).unwrap_err().to_string()
+    build(&[], &format!("{HTTPS_SERVER_HCL}{tls}")).unwrap_err().to_string()
 }
 
-fn file(key: &'static str, path: &str) -> TlsFile {
+fn tls_file(key: &'static str, path: &str) -> TlsFile {
     TlsFile { key, path: path.into() }
 }
 
@@ -26,9 +26,9 @@ fn sections_override_defaults() {
            grpc { ca_file = \"/ca.pem\" use_auto_cert = true }
          }",
     );
-    let certificate = file("tls.https.cert_file", "/c2");
-    let key = file("tls.https.key_file", "/k2");
-    let authority = TlsAuthority::Directory(file("tls.defaults.ca_path", "/ca"));
+    let certificate = tls_file("tls.https.cert_file", "/c2");
+    let key = tls_file("tls.https.key_file", "/k2");
+    let authority = TlsAuthority::Directory(tls_file("tls.defaults.ca_path", "/ca"));
     assert_eq!(
         tls.https,
         TlsSection {
@@ -40,11 +40,14 @@ fn sections_override_defaults() {
         }
     );
     let identity = TlsIdentity {
-        certificate: file("tls.defaults.cert_file", "/c"),
-        key: file("tls.defaults.key_file", "/k"),
+        certificate: tls_file("tls.defaults.cert_file", "/c"),
+        key: tls_file("tls.defaults.key_file", "/k"),
     };
     assert_eq!(tls.grpc.identity, Some(identity));
-    assert_eq!(tls.grpc.authority, Some(TlsAuthority::File(file("tls.grpc.ca_file", "/ca.pem"))));
+    assert_eq!(
+        tls.grpc.authority,
+        Some(TlsAuthority::File(tls_file("tls.grpc.ca_file", "/ca.pem")))
+    );
     assert!(tls.grpc.verify_incoming && tls.internal_rpc.verify_incoming);
     assert_eq!(tls.grpc.min_version, TlsVersion::V1_3);
     assert_eq!(tls.internal_rpc.authority, Some(authority));

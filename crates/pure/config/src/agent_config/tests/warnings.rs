@@ -21,5 +21,8 @@ fn open_api_warning_names_responsible_settings() {
 fn warns_about_audit_log_without_sink() {
     let (config, warnings) = build(&["-data-dir", "/d"], "audit { enabled = true }").unwrap();
     assert!(config.audit.is_empty());
-    assert!(warnings.iter().any(|warning| warning.contains("no audit log will be written")), "{warnings:?}");
+    assert!(
+        warnings.iter().any(|warning| warning.contains("no audit log will be written")),
+        "{warnings:?}"
+    );
 }

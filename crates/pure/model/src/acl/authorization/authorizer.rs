@@ -40,7 +40,7 @@ impl Authorizer {
         block.add_rule(Resource::Agent, false, node, Level::Write);
         block.add_rule(Resource::Node, true, "", Level::Read);
         Self {
-            blocks: vec![(TenancyPattern::everywhere(), block)],
+            blocks: vec![(TenancyPattern::wildcard(), block)],
             restrictions: Vec::new(),
             default: DefaultPolicy::Deny,
         }
@@ -65,7 +65,7 @@ impl Authorizer {
     pub fn has_rules_for(&self, partition: &str, namespace: Option<&str>) -> bool {
         self.blocks
             .iter()
-            .any(|(tenancy_pattern, _)| tenancy_pattern.names_exactly(partition, namespace))
+            .any(|(tenancy_pattern, _)| tenancy_pattern.is_exact_match(partition, namespace))
     }
 
     /// Returns `true` if the node is readable. Imported nodes are not checked by name: they require
@@ -127,7 +127,7 @@ impl Authorizer {
 
 fn decide(blocks: &[(TenancyPattern, Block)], permission: &Permission) -> Option<bool> {
     if is_all_namespaces(&permission.tenancy) {
-        return decide_everywhere(blocks, permission);
+        return decide_across_namespaces(blocks, permission);
     }
     let matching =
         blocks.iter().filter(|(tenancy_pattern, _)| tenancy_pattern.matches(&permission.tenancy));
@@ -136,7 +136,10 @@ fn decide(blocks: &[(TenancyPattern, Block)], permission: &Permission) -> Option
 
 /// Decides across all namespaces of a partition. For [`Names::Any`], a grant in any block allows
 /// the request; otherwise, a denial in any block denies it.
-fn decide_everywhere(blocks: &[(TenancyPattern, Block)], permission: &Permission) -> Option<bool> {
+fn decide_across_namespaces(
+    blocks: &[(TenancyPattern, Block)],
+    permission: &Permission,
+) -> Option<bool> {
     let decisive = permission.names == Names::Any;
     let partition = &permission.tenancy.partition;
     let matching =

@@ -20,9 +20,12 @@ impl LabelRules {
     }
 
     /// Adds a rule. On a duplicate label, the more restrictive level wins.
-    pub(super) fn narrow(&mut self, is_prefix: bool, label: &Str, level: Level) {
+    pub(super) fn add_restrictive(&mut self, is_prefix: bool, label: &Str, level: Level) {
         let rules = if is_prefix { &mut self.prefix } else { &mut self.exact };
-        rules.entry(label.clone()).and_modify(|old| *old = level.narrower(*old)).or_insert(level);
+        rules
+            .entry(label.clone())
+            .and_modify(|old| *old = level.most_restrictive(*old))
+            .or_insert(level);
     }
 
     /// Adds a rule unless the label already has one.
@@ -55,7 +58,7 @@ impl LabelRules {
             let lower = label.to_lowercase();
             // Shares the label's allocation in the usual case.
             let lower = if *lower == **label { label.clone() } else { lower.into() };
-            lowercased.narrow(is_prefix, &lower, level);
+            lowercased.add_restrictive(is_prefix, &lower, level);
         }
         lowercased
     }
@@ -63,11 +66,11 @@ impl LabelRules {
     /// Returns the level that decides for `name`: the exact match, or else the longest prefix
     /// match, even if another rule would grant more.
     pub(super) fn level_for(&self, name: &str) -> Option<Level> {
-        self.exact.get(name).copied().or_else(|| self.longest_prefix(name))
+        self.exact.get(name).copied().or_else(|| self.longest_prefix_level(name))
     }
 
     /// Returns the level of the longest prefix match.
-    fn longest_prefix(&self, name: &str) -> Option<Level> {
+    fn longest_prefix_level(&self, name: &str) -> Option<Level> {
         let mut upper = name;
         loop {
             let range = (Bound::Unbounded, Bound::Included(upper));
@@ -82,21 +85,21 @@ impl LabelRules {
         }
     }
 
-    fn all(&self) -> impl Iterator<Item = Level> {
+    fn levels(&self) -> impl Iterator<Item = Level> {
         self.exact.values().chain(self.prefix.values()).copied()
     }
 
     /// Decides whether `access` is granted on at least one name.
-    pub(super) fn any(&self, access: Access) -> Option<bool> {
-        match self.all().any(|level| level.grants(access)) {
+    pub(super) fn decide_any(&self, access: Access) -> Option<bool> {
+        match self.levels().any(|level| level.grants(access)) {
             true => Some(true),
             false => self.prefix.get("").map(|_| false),
         }
     }
 
     /// Decides whether `access` is granted on every possible name.
-    pub(super) fn every(&self, access: Access) -> Option<bool> {
-        match self.all().all(|level| level.grants(access)) {
+    pub(super) fn decide_every(&self, access: Access) -> Option<bool> {
+        match self.levels().all(|level| level.grants(access)) {
             true => self.prefix.get("").map(|_| true),
             false => Some(false),
         }
@@ -104,8 +107,9 @@ impl LabelRules {
 
     /// Decides whether `access` is granted on all names under `prefix`. Access is denied if any
     /// rule under the prefix denies it.
-    pub(super) fn under_prefix(&self, prefix: &str, access: Access) -> Option<bool> {
-        let longest_prefix = self.longest_prefix(prefix).map(|level| level.grants(access));
+    pub(super) fn decide_prefix(&self, prefix: &str, access: Access) -> Option<bool> {
+        let longest_prefix_level =
+            self.longest_prefix_level(prefix).map(|level| level.grants(access));
         let denies = |rules: &BTreeMap<Str, Level>| {
             rules
                 .range::<str, _>((Bound::Included(prefix), Bound::Unbounded))
@@ -114,7 +118,7 @@ impl LabelRules {
         };
         match denies(&self.exact) || denies(&self.prefix) {
             true => Some(false),
-            false => longest_prefix,
+            false => longest_prefix_level,
         }
     }
 }

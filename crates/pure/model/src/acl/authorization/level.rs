@@ -25,12 +25,12 @@ impl Level {
         ];
         levels
             .into_iter()
-            .find(|(known, _)| name.eq_ignore_ascii_case(known))
+            .find(|(level_name, _)| name.eq_ignore_ascii_case(level_name))
             .map(|(_, level)| level)
     }
 
     /// Returns the more restrictive of two levels.
-    pub(super) fn narrower(self, other: Self) -> Self {
+    pub(super) fn most_restrictive(self, other: Self) -> Self {
         if self == Self::Deny {
             self
         } else if other == Self::Deny {

@@ -27,7 +27,7 @@ use crate::{Tenancy, tenancy::ALL_NAMESPACES};
 pub struct Rules {
     blocks: BTreeMap<TenancyPattern, Block>,
     /// Rules that grant nothing, but deny whatever they would deny if they were in `blocks`.
-    limits: BTreeMap<TenancyPattern, Block>,
+    restrictions: BTreeMap<TenancyPattern, Block>,
 }
 
 /// The rules for one tenancy pattern.
@@ -93,7 +93,7 @@ impl Rules {
         let (mut rules, mut restricting) = (Self::default(), Self::default());
         for statement in statements {
             let rules = if statement.only_restricts { &mut restricting } else { &mut rules };
-            rules.block(&statement.tenancy).add_statement(statement);
+            rules.block_mut(&statement.tenancy).add_statement(statement);
         }
         rules.merge(&restricting.without_grants());
         rules
@@ -102,9 +102,9 @@ impl Rules {
     /// Returns a restrict-only copy, which can deny access but not grant it.
     #[must_use]
     pub fn without_grants(&self) -> Self {
-        let mut rules = Self { blocks: BTreeMap::new(), limits: self.limits.clone() };
+        let mut rules = Self { blocks: BTreeMap::new(), restrictions: self.restrictions.clone() };
         for (pattern, block) in &self.blocks {
-            rules.limits.entry(pattern.clone()).or_default().add_all(block);
+            rules.restrictions.entry(pattern.clone()).or_default().add_all(block);
             let denials = block.denials();
             if denials != Block::default() {
                 rules.blocks.insert(pattern.clone(), denials);
@@ -116,7 +116,7 @@ impl Rules {
     /// Adds the rules of another policy.
     pub fn merge(&mut self, other: &Self) {
         for (target, others) in
-            [(&mut self.blocks, &other.blocks), (&mut self.limits, &other.limits)]
+            [(&mut self.blocks, &other.blocks), (&mut self.restrictions, &other.restrictions)]
         {
             for (pattern, block) in others {
                 target.entry(pattern.clone()).or_default().add_all(block);
@@ -132,14 +132,14 @@ impl Rules {
     }
 
     /// Extends the rules to all partitions and namespaces, as needed for built-in policies.
-    pub fn everywhere(mut self) -> Self {
+    pub fn for_all_tenancies(mut self) -> Self {
         let all: Vec<Block> = self.blocks.values().cloned().collect();
-        let everywhere = self.block(&TenancyPattern::everywhere());
+        let everywhere = self.block_mut(&TenancyPattern::wildcard());
         all.iter().for_each(|block| everywhere.add_all(block));
         self
     }
 
-    fn block(&mut self, pattern: &TenancyPattern) -> &mut Block {
+    fn block_mut(&mut self, pattern: &TenancyPattern) -> &mut Block {
         self.blocks.entry(pattern.clone()).or_default()
     }
 
@@ -147,12 +147,12 @@ impl Rules {
     pub(super) fn into_blocks(mut self) -> [Vec<(TenancyPattern, Block)>; 2] {
         // A restrict-only rule may be superseded by other rules: `mesh = "READ"` overrides
         // `operator = "write"`, but is overridden by `mesh = "write"`.
-        if !self.limits.is_empty() {
+        if !self.restrictions.is_empty() {
             for (pattern, block) in &self.blocks {
-                self.limits.entry(pattern.clone()).or_default().add_all(block);
+                self.restrictions.entry(pattern.clone()).or_default().add_all(block);
             }
         }
-        [self.blocks, self.limits].map(|blocks| {
+        [self.blocks, self.restrictions].map(|blocks| {
             let finalized = blocks.into_iter().map(|(pattern, block)| (pattern, block.finalized()));
             let mut blocks: Vec<_> = finalized.collect();
             blocks.sort_by_key(|(pattern, _)| std::cmp::Reverse(pattern.specificity()));
@@ -174,7 +174,7 @@ impl Block {
         match intentions {
             Some(intentions) => self.add_setting(Resource::Intention, label, intentions),
             None if resource == Resource::Service => {
-                self.weak.entry(Resource::Intention).or_default().narrow(
+                self.weak.entry(Resource::Intention).or_default().add_restrictive(
                     label.is_prefix,
                     &label.text,
                     Level::Deny,
@@ -188,8 +188,12 @@ impl Block {
         let Label { text, is_prefix } = label;
         match setting.is_weak() {
             // Consul keeps the first of two weak rules, in an order that depends on policy IDs.
-            true => self.weak.entry(resource).or_default().narrow(*is_prefix, text, setting.level),
-            false => self.labels(resource).add(*is_prefix, text, setting.level),
+            true => self.weak.entry(resource).or_default().add_restrictive(
+                *is_prefix,
+                text,
+                setting.level,
+            ),
+            false => self.labels_mut(resource).add(*is_prefix, text, setting.level),
         }
     }
 
@@ -202,7 +206,7 @@ impl Block {
         for (resource, labels) in &self.named {
             for (is_prefix, label, _) in labels.rules().filter(|(.., level)| *level == Level::Deny)
             {
-                denials.labels(*resource).add(is_prefix, label, Level::Deny);
+                denials.labels_mut(*resource).add(is_prefix, label, Level::Deny);
             }
         }
         denials
@@ -216,23 +220,23 @@ impl Block {
         label: &str,
         level: Level,
     ) {
-        self.labels(resource).add(is_prefix, &label.into(), level);
+        self.labels_mut(resource).add(is_prefix, &label.into(), level);
     }
 
-    fn labels(&mut self, resource: Resource) -> &mut LabelRules {
+    fn labels_mut(&mut self, resource: Resource) -> &mut LabelRules {
         self.named.entry(resource).or_default()
     }
 
     fn add_all(&mut self, others: &Self) {
         others.unnamed.iter().for_each(|(resource, level)| self.add(*resource, *level));
         for (resource, labels) in &others.named {
-            self.labels(*resource).add_all(labels);
+            self.labels_mut(*resource).add_all(labels);
         }
         for (resource, labels) in &others.weak {
             let weak = self.weak.entry(*resource).or_default();
-            labels
-                .rules()
-                .for_each(|(is_prefix, label, level)| weak.narrow(is_prefix, label, level));
+            labels.rules().for_each(|(is_prefix, label, level)| {
+                weak.add_restrictive(is_prefix, label, level)
+            });
         }
     }
 
@@ -242,7 +246,7 @@ impl Block {
         self.imply_intentions();
         for (resource, weak) in std::mem::take(&mut self.weak) {
             // This also denies the intentions of a weak service rule that does not set them.
-            let labels = self.labels(resource);
+            let labels = self.labels_mut(resource);
             weak.rules().for_each(|(is_prefix, label, level)| {
                 labels.add_if_absent(is_prefix, label, level)
             });
@@ -277,8 +281,8 @@ impl Block {
             // `*` is not a service name: it stands for all services.
             Names::One(name) if permission.resource == Resource::Intention && &**name == "*" => {
                 match access {
-                    Access::Write => labels()?.every(access),
-                    _ => labels()?.any(access),
+                    Access::Write => labels()?.decide_every(access),
+                    _ => labels()?.decide_any(access),
                 }
             }
             // A rule for a different letter case refers to the same object. It may deny, or
@@ -287,9 +291,9 @@ impl Block {
                 Some(false)
             }
             Names::One(name) => labels()?.level_for(name).map(|level| level.grants(access)),
-            Names::Prefix(prefix) => labels()?.under_prefix(prefix, access),
-            Names::Any => labels()?.any(access),
-            Names::Every => labels()?.every(access),
+            Names::Prefix(prefix) => labels()?.decide_prefix(prefix, access),
+            Names::Any => labels()?.decide_any(access),
+            Names::Every => labels()?.decide_every(access),
         }
     }
 

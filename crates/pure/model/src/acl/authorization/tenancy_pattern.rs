@@ -35,7 +35,7 @@ impl Pattern {
 
 impl TenancyPattern {
     /// Matches all partitions and namespaces.
-    pub(super) fn everywhere() -> Self {
+    pub(super) fn wildcard() -> Self {
         let all = || Pattern::Prefix("".into());
         Self { partition: all(), namespace: all() }
     }
@@ -54,7 +54,7 @@ impl TenancyPattern {
     }
 
     /// Returns `true` if the pattern names this partition and, if given, namespace exactly.
-    pub(super) fn names_exactly(&self, partition: &str, namespace: Option<&str>) -> bool {
+    pub(super) fn is_exact_match(&self, partition: &str, namespace: Option<&str>) -> bool {
         let is_exact = |pattern: &Pattern, name: &str| matches!(pattern, Pattern::Exact(exact) if **exact == *name);
         is_exact(&self.partition, partition)
             && namespace.is_none_or(|name| is_exact(&self.namespace, name))

@@ -8,7 +8,7 @@ mod defects;
 mod generated;
 mod recorded;
 
-fn permission(text: &str) -> Permission {
+fn parse_permission(text: &str) -> Permission {
     let (head, name) = text.split_once(' ').unwrap_or((text, ""));
     let (resource, access) = head.split_once(':').unwrap();
     let resources = [
@@ -26,7 +26,7 @@ fn permission(text: &str) -> Permission {
         Resource::Service,
         Resource::Session,
     ];
-    let resource = resources.into_iter().find(|known| known.as_str() == resource).unwrap();
+    let resource = resources.into_iter().find(|candidate| candidate.as_str() == resource).unwrap();
     let name = Str::from(name);
     let (access, names) = match access {
         "read" => (Access::Read, Names::One(name)),
@@ -45,7 +45,7 @@ fn permission(text: &str) -> Permission {
 
 fn decide(texts: &[&str], request: &str) -> Option<bool> {
     let all: Vec<Rules> = texts.iter().map(|text| Rules::parse(text).unwrap()).collect();
-    Authorizer::new(Rules::merged(&all), DefaultPolicy::Deny).decide(&permission(request))
+    Authorizer::new(Rules::merged(&all), DefaultPolicy::Deny).decide(&parse_permission(request))
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn any_needs_one_permission_and_all_needs_each() {
         || Permission::named(Resource::Node, Access::Write, &Tenancy::default(), &"n".into());
     let service =
         || Permission::named(Resource::Service, Access::Write, &Tenancy::default(), &"web".into());
-    let only_nodes = |permission: &Permission| permission.resource == Resource::Node;
+    let only_nodes = |parse_permission: &Permission| parse_permission.resource == Resource::Node;
     let met = |required: Required| required.is_met(&Caller::ANONYMOUS, &only_nodes);
     assert!(met(node()) && !met(service()));
     assert!(met(Required::Any(vec![service(), node()])));
@@ -117,7 +117,7 @@ fn letter_case_neither_bypasses_denials_nor_grants_access() {
     }
     let default_allow = Rules::parse(r#"service "payments" { policy = "deny" }"#).unwrap();
     let default_allow = Authorizer::new(default_allow, DefaultPolicy::Allow);
-    assert!(!default_allow.allows(&permission("service:read PAYMENTS")));
+    assert!(!default_allow.allows(&parse_permission("service:read PAYMENTS")));
     assert_eq!(decide(&[r#"service "web" { policy = "write" }"#], "service:write Web"), None);
 }
 
@@ -159,13 +159,16 @@ fn policies_are_merged_before_names_are_looked_up() {
 #[test]
 fn specific_rule_overrides_management_policy() {
     let [management, _] = crate::acl::builtin_policies();
-    let management = Rules::parse(&management.rules).unwrap().everywhere();
+    let management = Rules::parse(&management.rules).unwrap().for_all_tenancies();
     let limited = Rules::parse(r#"service "web" { policy = "read" }"#).unwrap();
     let both = Authorizer::new(Rules::merged([&management, &limited]), DefaultPolicy::Deny);
-    assert!(both.allows(&permission("service:write api")) && both.allows(&permission("acl:write")));
     assert!(
-        both.allows(&permission("service:read web"))
-            && !both.allows(&permission("service:write web"))
+        both.allows(&parse_permission("service:write api"))
+            && both.allows(&parse_permission("acl:write"))
+    );
+    assert!(
+        both.allows(&parse_permission("service:read web"))
+            && !both.allows(&parse_permission("service:write web"))
     );
 }
 
@@ -242,7 +245,7 @@ fn imported_rows_require_service_write_or_read_on_all() {
 #[test]
 fn default_allow_does_not_grant_acl_access() {
     let default_allow = Authorizer::new(Rules::default(), DefaultPolicy::Allow);
-    let allows = |request: &str| default_allow.allows(&permission(request));
+    let allows = |request: &str| default_allow.allows(&parse_permission(request));
     assert!(allows("operator:write") && allows("key:write a") && allows("service:write-any"));
     assert!(allows("mesh:write") && allows("peering:write"));
     assert!(!allows("acl:read") && !allows("acl:write"));
@@ -252,7 +255,7 @@ fn default_allow_does_not_grant_acl_access() {
 #[test]
 fn recovery_token_is_limited_to_its_agent() {
     let recovery = Authorizer::recovery("n1");
-    let allows = |request: &str| recovery.allows(&permission(request));
+    let allows = |request: &str| recovery.allows(&parse_permission(request));
     assert!(allows("agent:write n1") && allows("node:read n2"));
     for request in ["agent:read n2", "node:write n1", "service:read web", "key:read a", "acl:read"]
     {
@@ -271,7 +274,7 @@ fn most_specific_tenancy_block_decides() {
     let authorizer = Authorizer::new(Rules::parse(text).unwrap(), DefaultPolicy::Deny);
     let allows = |partition: &str, namespace: &str, request: &str| {
         let tenancy = Tenancy { partition: partition.into(), namespace: namespace.into() };
-        authorizer.allows(&Permission { tenancy, ..permission(request) })
+        authorizer.allows(&Permission { tenancy, ..parse_permission(request) })
     };
     assert!(!allows("default", "default", "service:write web"));
     assert!(allows("default", "team", "service:write web"));
@@ -287,8 +290,10 @@ fn namespaced_policy_applies_only_to_its_namespace() {
     let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
     let rules = Rules::parse_in(r#"key_prefix "" { policy = "write" }"#, &team).unwrap();
     let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
-    assert!(authorizer.allows(&Permission { tenancy: team.clone(), ..permission("key:write a") }));
-    assert!(!authorizer.allows(&permission("key:write a")));
+    assert!(
+        authorizer.allows(&Permission { tenancy: team.clone(), ..parse_permission("key:write a") })
+    );
+    assert!(!authorizer.allows(&parse_permission("key:write a")));
     for text in [r#"operator = "write""#, r#"namespace "default" { acl = "write" }"#] {
         assert!(Rules::parse_in(text, &team).is_err(), "{text}");
     }
@@ -298,7 +303,7 @@ fn namespaced_policy_applies_only_to_its_namespace() {
 #[test]
 fn denial_messages_match_consul() {
     let denial = |request: &str, accessor: &str| {
-        MissingPermission::Permission(permission(request)).message(accessor)
+        MissingPermission::Permission(parse_permission(request)).message(accessor)
     };
     assert_eq!(
         denial("service:read web", "1"),

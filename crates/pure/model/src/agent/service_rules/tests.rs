@@ -11,12 +11,12 @@ fn validation_message(json: Value) -> String {
     }
 }
 
-fn proxy(proxy: Value) -> Value {
-    json!({"Name": "p", "Kind": "connect-proxy", "Port": 1, "Proxy": proxy})
+fn proxy_definition(settings: Value) -> Value {
+    json!({"Name": "p", "Kind": "connect-proxy", "Port": 1, "Proxy": settings})
 }
 
-fn upstreams(upstreams: Value) -> Value {
-    proxy(json!({"DestinationServiceName": "web", "Upstreams": upstreams}))
+fn proxy_with_upstreams(upstreams: Value) -> Value {
+    proxy_definition(json!({"DestinationServiceName": "web", "Upstreams": upstreams}))
 }
 
 #[test]
@@ -136,13 +136,13 @@ fn validates_proxies_and_upstreams() {
         ),
     ];
     for (list, expected) in cases {
-        assert_eq!(validation_message(upstreams(list)), single_error(expected));
+        assert_eq!(validation_message(proxy_with_upstreams(list)), single_error(expected));
     }
 }
 
 #[test]
 fn validates_exposed_paths() {
-    let json = proxy(json!({"DestinationServiceName": "web", "Expose": {"Paths": [
+    let json = proxy_definition(json!({"DestinationServiceName": "web", "Expose": {"Paths": [
         {"Path": "/a", "ListenerPort": 1}, {"Path": "", "ListenerPort": 1, "Protocol": "tcp"}]}}));
     assert_eq!(
         validation_message(json),

@@ -2,7 +2,7 @@
 
 use crate::{
     Nullable, Str,
-    config_entry::{service_intentions::METHODS, settings::settings},
+    config_entry::{service_intentions::HTTP_METHODS, settings::settings},
 };
 
 settings! {
@@ -41,7 +41,7 @@ settings! {
     }
 }
 
-const NO_NAME: &str = "missing required Name field";
+const MISSING_NAME: &str = "missing required Name field";
 
 impl HttpMatch {
     pub(super) fn normalise(&mut self) {
@@ -52,12 +52,12 @@ impl HttpMatch {
     }
 
     pub(super) fn problem(&self) -> Option<String> {
-        if !self.method.is_empty() && !METHODS.contains(&&*self.method) {
+        if !self.method.is_empty() && !HTTP_METHODS.contains(&&*self.method) {
             return Some(format!("Method contains an invalid method {:?}", &*self.method));
         }
         for (i, HttpQueryMatch { kind, name, .. }) in self.query.iter().enumerate() {
             if name.is_empty() {
-                return Some(format!("Query[{i}], {NO_NAME}"));
+                return Some(format!("Query[{i}], {MISSING_NAME}"));
             }
             if !matches!(&**kind, "exact" | "present" | "regex") {
                 return Some(format!(
@@ -67,7 +67,7 @@ impl HttpMatch {
         }
         for (i, HttpHeaderMatch { kind, name, .. }) in self.headers.iter().enumerate() {
             if name.is_empty() {
-                return Some(format!("Headers[{i}], {NO_NAME}"));
+                return Some(format!("Headers[{i}], {MISSING_NAME}"));
             }
             if !matches!(&**kind, "exact" | "prefix" | "present" | "regex" | "suffix") {
                 return Some(format!(

@@ -7,7 +7,7 @@ use syntax::decoder::Fields;
 use crate::{
     Str,
     config_entry::{
-        reading::flag,
+        reading::read_bool,
         validation::{InvalidEntry, reject},
     },
 };
@@ -57,7 +57,7 @@ pub struct RequestNormalization {
 impl MeshHttp {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
-            sanitize_x_forwarded_client_cert: flag(fields, "SanitizeXForwardedClientCert"),
+            sanitize_x_forwarded_client_cert: read_bool(fields, "SanitizeXForwardedClientCert"),
             incoming: fields.nested("Incoming", |fields| MeshDirectionalHttp {
                 request_normalization: fields
                     .nested("RequestNormalization", RequestNormalization::read),
@@ -65,7 +65,7 @@ impl MeshHttp {
         }
     }
 
-    pub(super) fn check(&self) -> Result<(), InvalidEntry> {
+    pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         let incoming = self.incoming.as_ref();
         let Some(rules) = incoming.and_then(|incoming| incoming.request_normalization.as_ref())
         else {
@@ -83,12 +83,12 @@ impl MeshHttp {
                 &UNDERSCORE_ACTIONS,
             ),
         ];
-        for (name, action, known) in actions {
-            if !action.is_empty() && !known.contains(&action) {
-                let known = known.join(", ");
+        for (name, action, valid_actions) in actions {
+            if !action.is_empty() && !valid_actions.contains(&action) {
+                let valid_actions = valid_actions.join(", ");
                 return reject(format!(
                     "error in HTTP incoming request normalization configuration: no matching {name} value found for \
-                     {action}, please specify one of [{known}]"
+                     {action}, please specify one of [{valid_actions}]"
                 ));
             }
         }
@@ -99,8 +99,11 @@ impl MeshHttp {
 impl RequestNormalization {
     fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
-            insecure_disable_path_normalization: flag(fields, "InsecureDisablePathNormalization"),
-            merge_slashes: flag(fields, "MergeSlashes"),
+            insecure_disable_path_normalization: read_bool(
+                fields,
+                "InsecureDisablePathNormalization",
+            ),
+            merge_slashes: read_bool(fields, "MergeSlashes"),
             path_with_escaped_slashes_action: fields.text("PathWithEscapedSlashesAction"),
             headers_with_underscores_action: fields.text("HeadersWithUnderscoresAction"),
         }

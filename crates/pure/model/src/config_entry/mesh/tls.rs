@@ -9,11 +9,11 @@ use crate::{
 };
 
 /// Accepted TLS versions in the order used in error messages: `TLS_AUTO`, then oldest to newest.
-const VERSIONS: [&str; 5] = ["TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"];
+const TLS_VERSIONS: [&str; 5] = ["TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"];
 /// Lets the proxy choose the version.
-const AUTO: &str = VERSIONS[0];
+const TLS_AUTO: &str = TLS_VERSIONS[0];
 /// Cipher suites are not configurable for this version.
-const TLS_1_3: &str = VERSIONS[4];
+const TLS_1_3: &str = TLS_VERSIONS[4];
 
 /// IANA names of the cipher suites that Envoy supports.
 const CIPHER_SUITES: [&str; 14] = [
@@ -68,7 +68,7 @@ impl MeshTls {
         }
     }
 
-    pub(super) fn check(&self) -> Result<(), InvalidEntry> {
+    pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         for (direction, tls) in [("incoming", &self.incoming), ("outgoing", &self.outgoing)] {
             if let Some(problem) = tls.as_ref().and_then(MeshDirectionalTls::problem) {
                 return reject(format!("error in {direction} TLS configuration: {problem}"));
@@ -94,14 +94,14 @@ impl MeshDirectionalTls {
 
 /// Returns an error message if the TLS versions or cipher suites are unknown or incompatible.
 pub(in crate::config_entry) fn tls_problem(min: &str, max: &str, suites: &[Str]) -> Option<String> {
-    let unknown = |version: &&&str| !version.is_empty() && !VERSIONS.contains(version);
+    let unknown = |version: &&&str| !version.is_empty() && !TLS_VERSIONS.contains(version);
     if let Some(version) = [min, max].iter().find(unknown) {
-        let known = VERSIONS.join(", ");
+        let known = TLS_VERSIONS.join(", ");
         return Some(format!(
             "no matching TLS version found for {version}, please specify one of [{known}]"
         ));
     }
-    let is_concrete = |version: &str| !matches!(version, "" | AUTO);
+    let is_concrete = |version: &str| !matches!(version, "" | TLS_AUTO);
     // The names sort lexicographically in version order.
     if is_concrete(min) && is_concrete(max) && max < min {
         return Some(format!(

@@ -7,9 +7,9 @@ use syntax::decoder::Fields;
 
 use crate::{Str, shape};
 
-const PORTS: std::ops::RangeInclusive<i64> = 1..=65_535;
-const MAX_LABEL: usize = 63;
-const MAX_HOST: usize = 254;
+const VALID_PORTS: std::ops::RangeInclusive<i64> = 1..=65_535;
+const MAX_LABEL_LEN: usize = 63;
+const MAX_HOSTNAME_LEN: usize = 254;
 
 /// Addresses and port of an external service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -37,14 +37,14 @@ impl Destination {
         for address in &self.addresses {
             if !seen.insert(address) {
                 problems.push(format!("Duplicate address '{address}' is not allowed"));
-            } else if address.parse::<IpAddr>().is_err() && !is_host(address) {
+            } else if address.parse::<IpAddr>().is_err() && !is_valid_hostname(address) {
                 problems.push(format!(
                     "Destination address '{address}' is invalid Could not validate address {address} as an IP or \
                      Hostname"
                 ));
             }
         }
-        if !PORTS.contains(&self.port) {
+        if !VALID_PORTS.contains(&self.port) {
             problems.push(format!("Invalid Port number {}", self.port));
         }
         problems
@@ -53,8 +53,8 @@ impl Destination {
 
 /// Returns `true` for a domain name (RFC 1035) without wildcards. Other characters are not
 /// restricted.
-fn is_host(address: &str) -> bool {
+fn is_valid_hostname(address: &str) -> bool {
     let name = address.strip_suffix('.').unwrap_or(address);
-    let is_label = |label: &str| (1..=MAX_LABEL).contains(&label.len());
-    name.len() <= MAX_HOST && !name.contains('*') && name.split('.').all(is_label)
+    let is_label = |label: &str| (1..=MAX_LABEL_LEN).contains(&label.len());
+    name.len() <= MAX_HOSTNAME_LEN && !name.contains('*') && name.split('.').all(is_label)
 }

@@ -8,12 +8,12 @@ use super::is_balance_strategy;
 use crate::{
     Str,
     catalog::MeshGatewayMode,
-    config_entry::reading::number,
+    config_entry::reading::read_optional_number,
     shape,
     stored_times::{nanoseconds, optional_nanoseconds},
 };
 
-const PERCENT: u32 = 100;
+const MAX_PERCENT: u32 = 100;
 
 /// The `UpstreamConfig` block.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -152,12 +152,12 @@ impl UpstreamSettings {
             protocol: fields.text("Protocol"),
             connect_timeout_ms: fields.number("ConnectTimeoutMs"),
             limits: fields.nested("Limits", |fields| UpstreamLimits {
-                max_connections: number(fields, "MaxConnections"),
-                max_pending_requests: number(fields, "MaxPendingRequests"),
-                max_concurrent_requests: number(fields, "MaxConcurrentRequests"),
+                max_connections: read_optional_number(fields, "MaxConnections"),
+                max_pending_requests: read_optional_number(fields, "MaxPendingRequests"),
+                max_concurrent_requests: read_optional_number(fields, "MaxConcurrentRequests"),
             }),
             passive_health_check: fields.nested("PassiveHealthCheck", PassiveHealthCheck::read),
-            mesh_gateway: MeshGatewayMode::read_in(fields),
+            mesh_gateway: MeshGatewayMode::read_from_parent(fields),
             balance_outbound_connections: fields.text("BalanceOutboundConnections"),
         }
     }
@@ -202,14 +202,15 @@ impl PassiveHealthCheck {
         Self {
             interval: fields.duration("Interval").unwrap_or_default(),
             max_failures: fields.number("MaxFailures"),
-            enforcing_consecutive_5xx: number(fields, "EnforcingConsecutive5xx"),
-            max_ejection_percent: number(fields, "MaxEjectionPercent"),
+            enforcing_consecutive_5xx: read_optional_number(fields, "EnforcingConsecutive5xx"),
+            max_ejection_percent: read_optional_number(fields, "MaxEjectionPercent"),
             base_ejection_time: fields.duration("BaseEjectionTime"),
         }
     }
 
     fn problem(&self) -> Option<&'static str> {
-        let exceeds_100 = |percent: Option<u32>| percent.is_some_and(|percent| percent > PERCENT);
+        let exceeds_100 =
+            |percent: Option<u32>| percent.is_some_and(|percent| percent > MAX_PERCENT);
         if self.interval < GoDuration::ZERO {
             Some("passive health check interval cannot be negative")
         } else if exceeds_100(self.enforcing_consecutive_5xx) {

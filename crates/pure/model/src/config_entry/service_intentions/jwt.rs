@@ -54,7 +54,7 @@ impl JwtRequirement {
         }
     }
 
-    pub(super) fn check(&self) -> Result<(), InvalidEntry> {
+    pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         let nameless = self.providers.iter().filter(|provider| provider.name.is_empty());
         let problems: Vec<String> =
             nameless.map(|_| "JWT provider name is required".to_owned()).collect();

@@ -9,14 +9,14 @@ use super::{Action, JwtRequirement};
 use crate::{
     Str,
     config_entry::{
-        reading::flag,
+        reading::read_bool,
         validation::{InvalidEntry, reject},
     },
     shape,
 };
 
 /// Valid HTTP methods.
-pub(in crate::config_entry) const METHODS: [&str; 9] =
+pub(in crate::config_entry) const HTTP_METHODS: [&str; 9] =
     ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE"];
 
 /// Allows or denies the HTTP requests that match.
@@ -81,7 +81,7 @@ pub struct HeaderPermission {
 impl IntentionPermission {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
-            action: Action::read(&fields.text("Action")),
+            action: Action::parse(&fields.text("Action")),
             http: fields.nested("HTTP", HttpPermission::read),
             jwt: fields.nested("JWT", JwtRequirement::read),
         }
@@ -93,15 +93,15 @@ impl IntentionPermission {
         }
     }
 
-    pub(super) fn check(&self, field_path: &str) -> Result<(), InvalidEntry> {
+    pub(super) fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
         if self.action.is_none() {
             return reject(format!("{field_path}.Action must be set to 'allow' or 'deny'"));
         }
         let Some(http) = &self.http else {
             return reject(format!("{field_path}.HTTP is required"));
         };
-        http.check(&format!("{field_path}.HTTP"))?;
-        self.jwt.as_ref().map_or(Ok(()), JwtRequirement::check)
+        http.validate(&format!("{field_path}.HTTP"))?;
+        self.jwt.as_ref().map_or(Ok(()), JwtRequirement::validate)
     }
 }
 
@@ -116,7 +116,7 @@ impl HttpPermission {
         }
     }
 
-    fn check(&self, field_path: &str) -> Result<(), InvalidEntry> {
+    fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
         for (name, path) in [("PathExact", &self.path_exact), ("PathPrefix", &self.path_prefix)] {
             if !path.is_empty() && !path.starts_with('/') {
                 return reject(format!("{field_path}.{name} doesn't start with '/': {path:?}"));
@@ -136,7 +136,7 @@ impl HttpPermission {
         }
         let mut seen = BTreeSet::new();
         for method in &self.methods {
-            if !METHODS.contains(&&**method) {
+            if !HTTP_METHODS.contains(&&**method) {
                 return reject(format!(
                     "{field_path}.Methods contains an invalid method {method:?}"
                 ));
@@ -156,14 +156,14 @@ impl HeaderPermission {
     fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
             name: fields.text("Name"),
-            present: flag(fields, "Present"),
+            present: read_bool(fields, "Present"),
             exact: fields.text("Exact"),
             prefix: fields.text("Prefix"),
             suffix: fields.text("Suffix"),
             contains: fields.text("Contains"),
             regex: fields.text("Regex"),
-            invert: flag(fields, "Invert"),
-            ignore_case: flag(fields, "IgnoreCase"),
+            invert: read_bool(fields, "Invert"),
+            ignore_case: read_bool(fields, "IgnoreCase"),
         }
     }
 

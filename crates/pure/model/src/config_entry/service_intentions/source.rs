@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use syntax::decoder::{Fields, Problem};
 
-use super::{IntentionPermission, partial_wildcard, precedence};
+use super::{IntentionPermission, partial_wildcard_problem, precedence};
 use crate::{
     Str, Timestamp,
     config_entry::{
         EntryTenancy,
-        reading::time,
-        validation::{InvalidEntry, MAX_META_VALUE, reject},
+        reading::read_timestamp,
+        validation::{InvalidEntry, MAX_META_VALUE_LEN, reject},
     },
     stored_times::optional_time_text,
     tenancy::DEFAULT,
 };
 
 /// The only valid source `Type`, denoting catalog services.
-const KIND: &str = "consul";
+const SOURCE_TYPE: &str = "consul";
 
 /// The action of an intention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +79,7 @@ pub struct Source {
 
 impl Action {
     /// Parses `allow` or `deny`, returning `None` for anything else.
-    pub(super) fn read(text: &str) -> Option<Self> {
+    pub(super) fn parse(text: &str) -> Option<Self> {
         match text {
             "allow" => Some(Self::Allow),
             "deny" => Some(Self::Deny),
@@ -98,15 +98,15 @@ impl Source {
         let invalid_action = (!text.is_empty() && !permissions.is_empty()).then_some(Action::Deny);
         Self {
             name: fields.text("Name"),
-            action: Action::read(&text).or(invalid_action),
+            action: Action::parse(&text).or(invalid_action),
             permissions,
             precedence: 0,
             legacy_id: fields.text("LegacyID"),
             kind: fields.text("Type"),
             description: fields.text("Description"),
             legacy_meta: fields.text_map("LegacyMeta"),
-            legacy_create_time: time(fields, "LegacyCreateTime", problems),
-            legacy_update_time: time(fields, "LegacyUpdateTime", problems),
+            legacy_create_time: read_timestamp(fields, "LegacyCreateTime", problems),
+            legacy_update_time: read_timestamp(fields, "LegacyUpdateTime", problems),
             namespace: fields.text("Namespace"),
             partition: fields.text("Partition"),
             peer: fields.text("Peer"),
@@ -118,7 +118,7 @@ impl Source {
     /// `LegacyMeta`, which fails validation so that it is not lost.
     pub(super) fn normalise(&mut self, destination: &str, tenancy: &EntryTenancy) {
         if self.kind.is_empty() {
-            self.kind = KIND.into();
+            self.kind = SOURCE_TYPE.into();
         }
         let implied_namespace = match self.peer.is_empty() {
             true => &**tenancy.namespace(),
@@ -137,15 +137,15 @@ impl Source {
         self.permissions.iter_mut().for_each(IntentionPermission::normalise);
     }
 
-    pub(super) fn check(&self, i: usize, destination: &str) -> Result<(), InvalidEntry> {
+    pub(super) fn validate(&self, i: usize, destination: &str) -> Result<(), InvalidEntry> {
         let at = format_args!("Sources[{i}]");
         let problem = if self.name.is_empty() {
             ".Name is required"
         } else if !self.sameness_group.is_empty() {
             ".SamenessGroup: Sameness groups are a Consul Enterprise feature. "
-        } else if let Some(text) = partial_wildcard(&self.name) {
+        } else if let Some(text) = partial_wildcard_problem(&self.name) {
             return reject(format!("{at}.Name: {text}"));
-        } else if let Some(text) = partial_wildcard(&self.namespace) {
+        } else if let Some(text) = partial_wildcard_problem(&self.namespace) {
             return reject(format!("{at}.Namespace: {text}"));
         } else if &*self.namespace == "*" && &*self.name != "*" {
             return reject(format!(
@@ -157,8 +157,8 @@ impl Source {
             ".Partition: cannot use wildcard '*' in partition"
         } else if self.peer.contains('*') {
             ".Peer: cannot use wildcard '*' in peer"
-        } else if self.description.len() > MAX_META_VALUE {
-            return reject(format!("{at}.Description exceeds maximum length {MAX_META_VALUE}"));
+        } else if self.description.len() > MAX_META_VALUE_LEN {
+            return reject(format!("{at}.Description exceeds maximum length {MAX_META_VALUE_LEN}"));
         } else if !self.legacy_meta.is_empty() {
             ".LegacyMeta must be omitted"
         } else if self.permissions.is_empty() && self.action.is_none() {
@@ -167,11 +167,11 @@ impl Source {
             ".Action must be omitted if Permissions are specified"
         } else if !self.permissions.is_empty() && destination == "*" {
             ".Permissions cannot be specified on intentions with wildcarded destinations"
-        } else if &*self.kind != KIND {
+        } else if &*self.kind != SOURCE_TYPE {
             ".Type must be set to 'consul'"
         } else {
             for (j, permission) in self.permissions.iter().enumerate() {
-                permission.check(&format!("{at}.Permissions[{j}]"))?;
+                permission.validate(&format!("{at}.Permissions[{j}]"))?;
             }
             return Ok(());
         };

@@ -70,7 +70,11 @@ impl Failover {
         }
     }
 
-    pub(super) fn check(&self, subset: &str, entry: &ServiceResolver) -> Result<(), InvalidEntry> {
+    pub(super) fn validate(
+        &self,
+        subset: &str,
+        entry: &ServiceResolver,
+    ) -> Result<(), InvalidEntry> {
         let prefix = format!("Bad Failover[{subset:?}]");
         if !self.sameness_group.is_empty() {
             return reject(format!("{prefix}: Setting SamenessGroup requires Consul Enterprise"));

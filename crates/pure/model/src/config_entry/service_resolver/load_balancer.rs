@@ -6,7 +6,7 @@ use syntax::{decoder::Fields, duration::GoDuration};
 use crate::{
     Str,
     config_entry::{
-        reading::flag,
+        reading::read_bool,
         validation::{InvalidEntry, reject},
     },
     shape,
@@ -110,7 +110,7 @@ impl LoadBalancer {
         }
     }
 
-    pub(super) fn check(&self) -> Result<(), InvalidEntry> {
+    pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         let policy = &*self.policy;
         if !matches!(policy, "" | "random" | "round_robin" | LEAST_REQUEST | RING_HASH | MAGLEV) {
             return reject(format!("Bad LoadBalancer policy: {policy:?} is not supported"));
@@ -147,12 +147,12 @@ impl HashPolicy {
             field: fields.text("Field"),
             field_value: fields.text("FieldValue"),
             cookie_config: fields.nested("CookieConfig", |fields| CookieConfig {
-                session: flag(fields, "Session"),
+                session: read_bool(fields, "Session"),
                 ttl: fields.duration("TTL").unwrap_or_default(),
                 path: fields.text("Path"),
             }),
-            source_ip: flag(fields, "SourceIP"),
-            terminal: flag(fields, "Terminal"),
+            source_ip: read_bool(fields, "SourceIP"),
+            terminal: read_bool(fields, "Terminal"),
         }
     }
 

@@ -34,7 +34,7 @@ impl FailoverPolicy {
         Self { mode: fields.text("Mode"), regions: fields.texts("Regions") }
     }
 
-    pub(in crate::config_entry) fn check(&self) -> Result<(), InvalidEntry> {
+    pub(in crate::config_entry) fn validate(&self) -> Result<(), InvalidEntry> {
         match &*self.mode {
             "" | "sequential" | "order-by-locality" => Ok(()),
             _ => reject(
@@ -49,7 +49,7 @@ impl PrioritizeByLocality {
         Self { mode: fields.text("Mode") }
     }
 
-    pub(in crate::config_entry) fn check(&self) -> Result<(), InvalidEntry> {
+    pub(in crate::config_entry) fn validate(&self) -> Result<(), InvalidEntry> {
         if self.mode.is_empty() {
             return Ok(());
         }

@@ -48,7 +48,7 @@ impl Redirect {
         }
     }
 
-    pub(super) fn check(&self, entry: &ServiceResolver) -> Result<(), InvalidEntry> {
+    pub(super) fn validate(&self, entry: &ServiceResolver) -> Result<(), InvalidEntry> {
         if !self.sameness_group.is_empty() {
             return reject("Redirect: Setting SamenessGroup requires Consul Enterprise");
         }

@@ -9,14 +9,14 @@ use syntax::{
 use crate::{
     Str,
     config_entry::{
-        reading::flag,
+        reading::read_bool,
         validation::{InvalidEntry, reject},
     },
-    label::is_label,
+    label::is_dns_label,
     shape,
 };
 
-const MAX_NAME: usize = 63;
+const MAX_NAME_LEN: usize = 63;
 
 /// Selects the instances of a subset.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -32,10 +32,10 @@ pub struct Subset {
 
 impl Subset {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self { filter: fields.text("Filter"), only_passing: flag(fields, "OnlyPassing") }
+        Self { filter: fields.text("Filter"), only_passing: read_bool(fields, "OnlyPassing") }
     }
 
-    pub(super) fn check(&self, name: &str) -> Result<(), InvalidEntry> {
+    pub(super) fn validate(&self, name: &str) -> Result<(), InvalidEntry> {
         if name.is_empty() {
             return reject("Subset defined with empty name");
         }
@@ -57,10 +57,10 @@ impl Subset {
 
 /// Subset names must be DNS labels, because they appear in SNI names.
 fn name_problem(name: &str) -> Option<&'static str> {
-    if name.len() > MAX_NAME {
+    if name.len() > MAX_NAME_LEN {
         return Some("must be non-empty and 63 characters or fewer");
     }
-    (!is_label(name)).then_some(
+    (!is_dns_label(name)).then_some(
         "must be 63 characters or fewer, begin or end with lower case alphanumeric characters, and contain lower case \
          alphanumeric characters or '-' in between",
     )

@@ -18,7 +18,7 @@ impl Weight {
     }
 
     /// Returns this percentage of `whole`, rounded.
-    pub(crate) fn of(self, whole: Self) -> Self {
+    pub(crate) fn percentage_of(self, whole: Self) -> Self {
         let product = i64::from(self.0) * i64::from(whole.0);
         let rounded = (product + 5_000).div_euclid(10_000);
         Self(i32::try_from(rounded).unwrap_or(i32::MAX))

@@ -5,24 +5,24 @@ use serde_json::{Map, Value};
 
 use super::{ConfigEntry, KINDS, samples};
 
-const TEXTS: [&str; 11] =
+const SAMPLE_STRINGS: [&str; 11] =
     ["", "*", "allow", "web", "5s", "-1s", "-1", "maglev", "file", "1.2.3.4", "TLSv1_3"];
 
 /// Returns every key in the samples, plus an unknown one.
-fn keys() -> Vec<String> {
-    fn collect(value: &Value, keys: &mut Vec<String>) {
+fn known_keys() -> Vec<String> {
+    fn collect_keys(value: &Value, keys: &mut Vec<String>) {
         match value {
             Value::Object(map) => map.iter().for_each(|(key, value)| {
                 keys.push(key.clone());
-                collect(value, keys);
+                collect_keys(value, keys);
             }),
-            Value::Array(items) => items.iter().for_each(|item| collect(item, keys)),
+            Value::Array(items) => items.iter().for_each(|item| collect_keys(item, keys)),
             _ => {}
         }
     }
     let mut keys = vec!["Nope".to_owned(), "Partition".to_owned(), "RateLimits".to_owned()];
     for entry in samples::all() {
-        collect(&serde_json::to_value(&entry).unwrap(), &mut keys);
+        collect_keys(&serde_json::to_value(&entry).unwrap(), &mut keys);
     }
     keys.sort();
     keys.dedup();
@@ -36,24 +36,24 @@ fn any_value() -> impl Strategy<Value = Value> {
         any::<i64>().prop_map(Value::from),
         any::<f64>().prop_map(Value::from),
         (-2_i64..3).prop_map(Value::from),
-        select(&TEXTS[..]).prop_map(Value::from),
+        select(&SAMPLE_STRINGS[..]).prop_map(Value::from),
         any::<String>().prop_map(Value::from),
     ];
     single.prop_recursive(4, 24, 3, |inner| {
-        let object = vec((select(keys()), inner.clone()), 0..5)
+        let object = vec((select(known_keys()), inner.clone()), 0..5)
             .prop_map(|pairs| Value::Object(Map::from_iter(pairs)));
         prop_oneof![3 => object, 1 => vec(inner, 0..3).prop_map(Value::Array)]
     })
 }
 
 /// Generates a sample with one value replaced.
-fn mutated() -> impl Strategy<Value = Value> {
+fn any_mutated_sample() -> impl Strategy<Value = Value> {
     let samples: Vec<Value> =
         samples::all().iter().map(|entry| serde_json::to_value(entry).unwrap()).collect();
     (select(samples), any::<prop::sample::Index>(), any_value()).prop_map(
         |(mut json, index, new)| {
             let mut paths = Vec::new();
-            pointers("", &json, &mut paths);
+            collect_json_pointers("", &json, &mut paths);
             if let Some(value) = json.pointer_mut(index.get::<String>(&paths)) {
                 *value = new;
             }
@@ -62,14 +62,14 @@ fn mutated() -> impl Strategy<Value = Value> {
     )
 }
 
-fn pointers(path: &str, value: &Value, paths: &mut Vec<String>) {
+fn collect_json_pointers(path: &str, value: &Value, paths: &mut Vec<String>) {
     match value {
         Value::Object(map) => map.iter().for_each(|(key, value)| {
             let key = key.replace('~', "~0").replace('/', "~1");
-            pointers(&format!("{path}/{key}"), value, paths);
+            collect_json_pointers(&format!("{path}/{key}"), value, paths);
         }),
         Value::Array(items) => items.iter().enumerate().for_each(|(i, item)| {
-            pointers(&format!("{path}/{i}"), item, paths);
+            collect_json_pointers(&format!("{path}/{i}"), item, paths);
         }),
         _ => {}
     }
@@ -78,7 +78,7 @@ fn pointers(path: &str, value: &Value, paths: &mut Vec<String>) {
 
 /// Checks that decoding does not panic, and that a valid entry round-trips through MessagePack and
 /// JSON.
-fn check(json: &Value) {
+fn assert_round_trips_if_valid(json: &Value) {
     let Ok(mut entry) = ConfigEntry::decode(json) else { return };
     if entry.normalise().is_err() {
         return;
@@ -100,11 +100,11 @@ proptest! {
         if let Some(map) = json.as_object_mut() {
             map.insert("Kind".to_owned(), kind.into());
         }
-        check(&json);
+        assert_round_trips_if_valid(&json);
     }
 
     #[test]
-    fn mutated_entries_fail_cleanly_or_round_trip(json in mutated()) {
-        check(&json);
+    fn mutated_entries_fail_cleanly_or_round_trip(json in any_mutated_sample()) {
+        assert_round_trips_if_valid(&json);
     }
 }

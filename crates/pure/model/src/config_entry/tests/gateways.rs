@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::{hcl, routing::to_json, validation_error};
+use super::{decode_hcl, routing::to_json, validation_error};
 
-const INGRESS: &str = r#"
+const INGRESS_GATEWAY: &str = r#"
 Kind = "ingress-gateway"
 Name = "us-east-ingress"
 TLS { Enabled = true TLSMinVersion = "TLSv1_2" }
@@ -24,7 +24,7 @@ Listeners = [
 ]
 "#;
 
-const TERMINATING: &str = r#"
+const TERMINATING_GATEWAY: &str = r#"
 Kind = "terminating-gateway"
 Name = "us-west-gateway"
 Services = [
@@ -33,7 +33,7 @@ Services = [
 ]
 "#;
 
-const API: &str = r#"
+const API_GATEWAY: &str = r#"
 Kind = "api-gateway"
 Name = "my-gateway"
 Listeners = [
@@ -95,12 +95,19 @@ Certificate = "/etc/gateway/cert.pem"
 PrivateKey = "/etc/gateway/key.pem"
 "#;
 
-pub(super) const ALL: [&str; 7] =
-    [INGRESS, TERMINATING, API, HTTP_ROUTE, TCP_ROUTE, INLINE_CERTIFICATE, FILE_CERTIFICATE];
+pub(super) const ALL: [&str; 7] = [
+    INGRESS_GATEWAY,
+    TERMINATING_GATEWAY,
+    API_GATEWAY,
+    HTTP_ROUTE,
+    TCP_ROUTE,
+    INLINE_CERTIFICATE,
+    FILE_CERTIFICATE,
+];
 
 #[test]
 fn gateways_serialize_with_consul_keys_and_defaults() {
-    let ingress = to_json(INGRESS);
+    let ingress = to_json(INGRESS_GATEWAY);
     assert_eq!(ingress["TLS"], json!({"Enabled": true, "TLSMinVersion": "TLSv1_2"}));
     assert_eq!(ingress["Defaults"]["MaxPendingRequests"], 0);
     assert_eq!(
@@ -109,14 +116,14 @@ fn gateways_serialize_with_consul_keys_and_defaults() {
     );
     assert_eq!(ingress["Listeners"][1]["Protocol"], "http");
     assert_eq!(
-        to_json(TERMINATING)["Services"],
+        to_json(TERMINATING_GATEWAY)["Services"],
         json!([
             {"Name": "billing", "CAFile": "/etc/ca.pem", "CertFile": "/etc/cert.pem",
                 "KeyFile": "/etc/key.pem", "SNI": "billing.example.com"},
             {"Name": "*", "CAFile": "/etc/common-ca.pem", "DisableAutoHostRewrite": true},
         ])
     );
-    let api = to_json(API);
+    let api = to_json(API_GATEWAY);
     assert_eq!(api["Status"], json!({"Conditions": null}));
     let certificate =
         json!({"Kind": "inline-certificate", "Name": "my-certificate", "SectionName": ""});
@@ -157,7 +164,7 @@ fn routes_serialize_with_consul_keys_and_defaults() {
 
 #[test]
 fn private_key_is_serialized_but_redacted_in_debug() {
-    let entry = hcl(INLINE_CERTIFICATE).unwrap();
+    let entry = decode_hcl(INLINE_CERTIFICATE).unwrap();
     let key = "bm90IGEgcmVhbCBrZXk=";
     assert!(to_json(INLINE_CERTIFICATE)["PrivateKey"].as_str().unwrap().contains(key));
     assert!(!format!("{entry:?}").contains(key));

@@ -6,17 +6,17 @@ use super::*;
 
 #[test]
 fn name_is_implicit() {
-    assert_eq!(&**entry(json!({"Kind": "mesh"})).name(), "mesh");
+    assert_eq!(&**valid_entry(json!({"Kind": "mesh"})).name(), "mesh");
     let error = ConfigEntry::decode(&json!({"Kind": "mesh", "Name": "mesh"})).unwrap_err();
     assert_eq!(error.to_string(), "1 error occurred:\n\t* invalid config key \"Name\"\n\n");
-    let bytes = rmp_serde::to_vec_named(&entry(json!({"Kind": "mesh"}))).unwrap();
+    let bytes = rmp_serde::to_vec_named(&valid_entry(json!({"Kind": "mesh"}))).unwrap();
     let decoded: ConfigEntry = rmp_serde::from_slice(&bytes).unwrap();
     assert_eq!(&**decoded.name(), "mesh");
 }
 
 #[test]
 fn peering_through_gateways_is_opt_in() {
-    let uses_gateways = |json: Value| match entry(json) {
+    let uses_gateways = |json: Value| match valid_entry(json) {
         ConfigEntry::Mesh(mesh) => mesh.peer_through_mesh_gateways(),
         other => panic!("{other:?}"),
     };

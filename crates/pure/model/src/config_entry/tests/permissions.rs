@@ -4,13 +4,13 @@ use serde_json::json;
 
 use super::*;
 
-fn source(source: Value) -> String {
+fn source_error(source: Value) -> String {
     validation_error(json!({"Kind": "service-intentions", "Name": "api", "Sources": [source]}))
 }
 
-fn http(http: Value) -> String {
+fn http_permission_error(http: Value) -> String {
     let permission = json!({"Action": "allow", "HTTP": http});
-    let text = source(json!({"Name": "web", "Permissions": [permission]}));
+    let text = source_error(json!({"Name": "web", "Permissions": [permission]}));
     text.strip_prefix("Sources[0].Permissions[0].HTTP").unwrap_or(&text).to_owned()
 }
 
@@ -19,7 +19,7 @@ fn rejects_invalid_sources() {
     let web = |key: &str, value: Value| {
         let mut web = json!({"Name": "web", "Action": "allow"});
         web[key] = value;
-        source(web)
+        source_error(web)
     };
     assert_eq!(web("Name", json!("")), "Sources[0].Name is required");
     assert_eq!(
@@ -41,7 +41,7 @@ fn rejects_invalid_sources() {
     let conflict = "Sources[0].Action must be omitted if Permissions are specified";
     assert_eq!(web("Permissions", permissions.clone()), conflict);
     let unknown_action = json!({"Name": "web", "Action": "log", "Permissions": permissions});
-    assert_eq!(source(unknown_action), conflict);
+    assert_eq!(source_error(unknown_action), conflict);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn error_indexes_refer_to_sorted_sources() {
 #[test]
 fn rejects_invalid_http_permissions() {
     let permission = |permission: Value| {
-        source(
+        source_error(
             json!({"Name": "web", "Permissions": [{"Action": "deny", "HTTP": {"PathExact": "/"}}, permission]}),
         )
     };
@@ -112,26 +112,34 @@ fn rejects_invalid_http_permissions() {
         ),
         error_list(&["JWT provider name is required"])
     );
-    assert_eq!(http(json!({})), " should not be empty");
-    assert_eq!(http(json!({"PathExact": "x"})), r#".PathExact doesn't start with '/': "x""#);
-    assert_eq!(http(json!({"PathPrefix": "x"})), r#".PathPrefix doesn't start with '/': "x""#);
+    assert_eq!(http_permission_error(json!({})), " should not be empty");
     assert_eq!(
-        http(json!({"PathPrefix": "/", "PathRegex": "x"})),
+        http_permission_error(json!({"PathExact": "x"})),
+        r#".PathExact doesn't start with '/': "x""#
+    );
+    assert_eq!(
+        http_permission_error(json!({"PathPrefix": "x"})),
+        r#".PathPrefix doesn't start with '/': "x""#
+    );
+    assert_eq!(
+        http_permission_error(json!({"PathPrefix": "/", "PathRegex": "x"})),
         " should only contain at most one of PathExact, PathPrefix, or PathRegex"
     );
     assert_eq!(
-        http(json!({"Methods": ["get", "brew"]})),
+        http_permission_error(json!({"Methods": ["get", "brew"]})),
         r#".Methods contains an invalid method "BREW""#
     );
     assert_eq!(
-        http(json!({"Methods": ["get", "GET"]})),
+        http_permission_error(json!({"Methods": ["get", "GET"]})),
         r#".Methods contains "GET" more than once"#
     );
 }
 
 #[test]
 fn header_requires_exactly_one_matcher() {
-    let header = |header: Value| http(json!({"Header": [{"Name": "x", "Exact": "y"}, header]}));
+    let header = |header: Value| {
+        http_permission_error(json!({"Header": [{"Name": "x", "Exact": "y"}, header]}))
+    };
     assert_eq!(header(json!({"Exact": "y"})), ".Header[1] missing required Name field");
     let exactly_one =
         ".Header[1] should only contain one of Present, Exact, Prefix, Suffix, Contains, or Regex";
@@ -145,24 +153,29 @@ fn header_requires_exactly_one_matcher() {
 
 #[test]
 fn clears_legacy_fields_and_validates_their_timestamps() {
-    let source = |time: &str| {
+    let source_error = |time: &str| {
         json!({"Kind": "service-intentions", "Name": "api", "Sources": [
             {"Name": "web", "Action": "allow", "legacy_id": "x", "LegacyUpdateTime": time}]})
     };
-    let ConfigEntry::ServiceIntentions(intentions) = entry(source("2020-01-02T03:04:05Z")) else {
+    let ConfigEntry::ServiceIntentions(intentions) =
+        valid_entry(source_error("2020-01-02T03:04:05Z"))
+    else {
         panic!("wrong kind")
     };
     assert_eq!(&*intentions.sources[0].legacy_id, "");
     assert_eq!(intentions.sources[0].legacy_update_time, None);
     assert_eq!(
-        ConfigEntry::decode(&source("yesterday")).unwrap_err().to_string(),
-        error_list(&["\"Sources[0].LegacyUpdateTime\" expected an RFC 3339 timestamp, got a string"])
+        ConfigEntry::decode(&source_error("yesterday")).unwrap_err().to_string(),
+        error_list(&[
+            "\"Sources[0].LegacyUpdateTime\" expected an RFC 3339 timestamp, got a string"
+        ])
     );
 }
 
 #[test]
 fn collects_referenced_jwt_providers() {
-    let ConfigEntry::ServiceIntentions(intentions) = samples::sample(samples::SERVICE_INTENTIONS)
+    let ConfigEntry::ServiceIntentions(intentions) =
+        samples::parse_sample(samples::SERVICE_INTENTIONS)
     else {
         panic!("wrong kind")
     };

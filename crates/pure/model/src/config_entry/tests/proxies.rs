@@ -4,13 +4,13 @@ use serde_json::json;
 
 use super::*;
 
-fn proxy(key: &str, value: Value) -> String {
+fn proxy_defaults_error(key: &str, value: Value) -> String {
     let mut json = json!({"Kind": "proxy-defaults"});
     json[key] = value;
     validation_error(json)
 }
 
-fn service(key: &str, value: Value) -> String {
+fn service_defaults_error(key: &str, value: Value) -> String {
     let mut json = json!({"Kind": "service-defaults", "Name": "web"});
     json[key] = value;
     validation_error(json)
@@ -18,28 +18,31 @@ fn service(key: &str, value: Value) -> String {
 
 #[test]
 fn rejects_invalid_proxy_defaults() {
-    assert_eq!(proxy("Name", json!("web")), r#"invalid name ("web"), only "global" is supported"#);
+    assert_eq!(
+        proxy_defaults_error("Name", json!("web")),
+        r#"invalid name ("web"), only "global" is supported"#
+    );
     let dir = json!({"envoy_hcp_metrics_bind_socket_dir": "d".repeat(71)});
     assert_eq!(
-        proxy("Config", dir),
+        proxy_defaults_error("Config", dir),
         "Config: envoy_hcp_metrics_bind_socket_dir length 71 exceeds max 70"
     );
     assert_eq!(
-        proxy("FailoverPolicy", json!({"Mode": "x"})),
+        proxy_defaults_error("FailoverPolicy", json!({"Mode": "x"})),
         "Failover-policy mode must be one of '', 'sequential', or 'order-by-locality'"
     );
     assert_eq!(
-        proxy("PrioritizeByLocality", json!({"Mode": "failover"})),
+        proxy_defaults_error("PrioritizeByLocality", json!({"Mode": "failover"})),
         "Prioritize-by-locality requires Consul Enterprise "
     );
     let mode = r#"Invalid MutualTLSMode "x". Must be one of "", "strict", or "permissive"."#;
-    assert_eq!(proxy("MutualTLSMode", json!("x")), mode);
-    assert_eq!(service("MutualTLSMode", json!("x")), mode);
+    assert_eq!(proxy_defaults_error("MutualTLSMode", json!("x")), mode);
+    assert_eq!(service_defaults_error("MutualTLSMode", json!("x")), mode);
 }
 
 #[test]
 fn rejects_invalid_access_logs() {
-    let logs = |logs: Value| proxy("AccessLogs", logs);
+    let logs = |logs: Value| proxy_defaults_error("AccessLogs", logs);
     assert_eq!(logs(json!({"Type": "stdin"})), "invalid access log type: stdin");
     assert_eq!(
         logs(json!({"Type": "file"})),
@@ -56,7 +59,7 @@ fn rejects_invalid_access_logs() {
 
 #[test]
 fn opaque_config_unwraps_single_element_lists() {
-    let config = |text: &str| match hcl(text).unwrap() {
+    let config = |text: &str| match decode_hcl(text).unwrap() {
         ConfigEntry::ProxyDefaults(entry) => Value::from(entry.config.unwrap()),
         other => panic!("{other:?}"),
     };
@@ -67,17 +70,17 @@ fn opaque_config_unwraps_single_element_lists() {
     );
     let text = r#"{"Kind": "proxy-defaults", "Config": {"big": 18446744073709551615, "n": null, "x": -1.5}}"#;
     assert_eq!(config(text), json!({"big": u64::MAX, "n": null, "x": -1.5}));
-    let error = hcl(r#"Kind = "proxy-defaults" Config = "http""#).unwrap_err().to_string();
+    let error = decode_hcl(r#"Kind = "proxy-defaults" Config = "http""#).unwrap_err().to_string();
     assert_eq!(error, error_list(&["\"Config\" expected an object, got a string"]));
 }
 
 #[test]
 fn protocol_key_is_case_insensitive() {
-    let protocol = |config: Value| match entry(json!({"Kind": "proxy-defaults", "Config": config}))
-    {
-        ConfigEntry::ProxyDefaults(entry) => entry.protocol().to_owned(),
-        other => panic!("{other:?}"),
-    };
+    let protocol =
+        |config: Value| match valid_entry(json!({"Kind": "proxy-defaults", "Config": config})) {
+            ConfigEntry::ProxyDefaults(entry) => entry.protocol().to_owned(),
+            other => panic!("{other:?}"),
+        };
     assert_eq!(protocol(json!({"Protocol": "http"})), "http");
     assert_eq!((protocol(json!({})), protocol(Value::Null)), (String::new(), String::new()));
 }
@@ -94,8 +97,8 @@ fn rejects_invalid_envoy_extensions() {
         "invalid EnvoyExtensions[2].EnvoyVersion: Malformed constraint: a",
         "invalid EnvoyExtensions[3].ConsulVersion: Malformed constraint: >> 1",
     ]);
-    assert_eq!(proxy("EnvoyExtensions", extensions.clone()), text);
-    assert_eq!(service("EnvoyExtensions", extensions), text);
+    assert_eq!(proxy_defaults_error("EnvoyExtensions", extensions.clone()), text);
+    assert_eq!(service_defaults_error("EnvoyExtensions", extensions), text);
     let bad =
         json!({"Kind": "proxy-defaults", "EnvoyExtensions": [{"Name": "x"}, {"Arguments": 5}]});
     assert_eq!(
@@ -106,9 +109,9 @@ fn rejects_invalid_envoy_extensions() {
 
 #[test]
 fn rejects_invalid_service_defaults() {
-    assert_eq!(service("Name", json!("")), "Name is required");
+    assert_eq!(service_defaults_error("Name", json!("")), "Name is required");
     assert_eq!(
-        service("Name", json!("*")),
+        service_defaults_error("Name", json!("*")),
         "service-defaults name must be the name of a service, and not a wildcard"
     );
     assert_eq!(
@@ -138,7 +141,7 @@ fn rejects_invalid_service_defaults() {
 
 #[test]
 fn destination_requires_valid_addresses_and_port() {
-    let destination = |destination: Value| service("Destination", destination);
+    let destination = |destination: Value| service_defaults_error("Destination", destination);
     assert_eq!(
         destination(json!({})),
         error_list(&[
@@ -166,7 +169,10 @@ fn destination_requires_valid_addresses_and_port() {
 #[test]
 fn rejects_invalid_upstream_config() {
     let upstreams = |overrides: Value, defaults: Value| {
-        service("UpstreamConfig", json!({"Overrides": overrides, "Defaults": defaults}))
+        service_defaults_error(
+            "UpstreamConfig",
+            json!({"Overrides": overrides, "Defaults": defaults}),
+        )
     };
     let negative = error_list(&["max pending requests cannot be negative"]);
     let several = error_list(&[

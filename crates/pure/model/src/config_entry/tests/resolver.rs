@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::*;
 
-fn resolver(overrides: Value) -> String {
+fn resolver_error(overrides: Value) -> String {
     let mut json = json!({"Kind": "service-resolver", "Name": "web", "Subsets": {"v1": {}}});
     json.as_object_mut().unwrap().extend(overrides.as_object().unwrap().clone());
     validation_error(json)
@@ -12,31 +12,31 @@ fn resolver(overrides: Value) -> String {
 
 #[test]
 fn rejects_invalid_subsets() {
-    assert_eq!(resolver(json!({"Name": ""})), "Name is required");
-    assert_eq!(resolver(json!({"Subsets": {"": {}}})), "Subset defined with empty name");
+    assert_eq!(resolver_error(json!({"Name": ""})), "Name is required");
+    assert_eq!(resolver_error(json!({"Subsets": {"": {}}})), "Subset defined with empty name");
     assert_eq!(
-        resolver(json!({"Subsets": {"V1": {}}})),
+        resolver_error(json!({"Subsets": {"V1": {}}})),
         "Subset \"V1\" is invalid: must be 63 characters or fewer, begin or end with lower case alphanumeric characters, \
          and contain lower case alphanumeric characters or '-' in between"
     );
     let long = "x".repeat(64);
     assert_eq!(
-        resolver(json!({"Subsets": {&long: {}}})),
+        resolver_error(json!({"Subsets": {&long: {}}})),
         format!("Subset {long:?} is invalid: must be non-empty and 63 characters or fewer")
     );
-    let text = resolver(json!({"Subsets": {"v1": {"Filter": "Service.Meta =="}}}));
+    let text = resolver_error(json!({"Subsets": {"v1": {"Filter": "Service.Meta =="}}}));
     assert!(text.starts_with("Filter for subset \"v1\" is not a valid expression: "), "{text}");
     assert_eq!(
-        resolver(json!({"DefaultSubset": "v2"})),
+        resolver_error(json!({"DefaultSubset": "v2"})),
         "DefaultSubset \"v2\" is not a valid subset"
     );
-    entry(json!({"Kind": "service-resolver", "Name": "web",
+    valid_entry(json!({"Kind": "service-resolver", "Name": "web",
         "Subsets": {"v1": {"Filter": "Nobody.Knows matches `(`"}}}));
 }
 
 #[test]
 fn rejects_invalid_redirects() {
-    let redirect = |redirect: Value| resolver(json!({"Redirect": redirect}));
+    let redirect = |redirect: Value| resolver_error(json!({"Redirect": redirect}));
     assert_eq!(redirect(json!({})), "Redirect is empty");
     assert_eq!(
         redirect(json!({"Service": "db", "SamenessGroup": "x"})),
@@ -47,7 +47,7 @@ fn rejects_invalid_redirects() {
         "Redirect.Peer cannot be set with Redirect.Partition"
     );
     assert_eq!(
-        resolver(json!({"Redirect": {"Service": "db"}, "Failover": {"*": {"Service": "x"}}})),
+        resolver_error(json!({"Redirect": {"Service": "db"}, "Failover": {"*": {"Service": "x"}}})),
         "Redirect and Failover cannot both be set"
     );
     assert_eq!(
@@ -71,18 +71,18 @@ fn rejects_invalid_redirects() {
         json!({"Datacenter": "dc2"}),
         json!({"Service": "db", "Partition": "team", "Namespace": "dev"}),
     ] {
-        entry(json!({"Kind": "service-resolver", "Name": "web", "Redirect": redirect}));
+        valid_entry(json!({"Kind": "service-resolver", "Name": "web", "Redirect": redirect}));
     }
 }
 
 #[test]
 fn rejects_invalid_failover() {
     let failover = |failover: Value| {
-        let text = resolver(json!({"Failover": {"*": failover}}));
+        let text = resolver_error(json!({"Failover": {"*": failover}}));
         text.strip_prefix("Bad Failover[\"*\"]").unwrap_or(&text).to_owned()
     };
     assert_eq!(
-        resolver(json!({"Failover": {"v2": {"Service": "x"}}})),
+        resolver_error(json!({"Failover": {"v2": {"Service": "x"}}})),
         "Bad Failover[\"v2\"]: not a valid subset subset"
     );
     let empty_error = ": one of Service, ServiceSubset, Namespace, Targets, SamenessGroup, or Datacenters is required";
@@ -119,7 +119,8 @@ fn rejects_invalid_failover() {
 #[test]
 fn rejects_conflicting_failover_target_fields() {
     let target = |target: Value| {
-        let text = resolver(json!({"Failover": {"v1": {"Targets": [{"Peer": "west"}, target]}}}));
+        let text =
+            resolver_error(json!({"Failover": {"v1": {"Targets": [{"Peer": "west"}, target]}}}));
         text.strip_prefix("Bad Failover[\"v1\"].Targets[1]: ").unwrap_or(&text).to_owned()
     };
     assert_eq!(
@@ -143,12 +144,15 @@ fn rejects_conflicting_failover_target_fields() {
 #[test]
 fn rejects_invalid_timeouts_and_locality_mode() {
     assert_eq!(
-        resolver(json!({"ConnectTimeout": "-1.5s"})),
+        resolver_error(json!({"ConnectTimeout": "-1.5s"})),
         "Bad ConnectTimeout '-1.5s', must be >= 0"
     );
-    assert_eq!(resolver(json!({"request_timeout": -1})), "Bad RequestTimeout '-1ns', must be >= 0");
     assert_eq!(
-        resolver(json!({"PrioritizeByLocality": {"Mode": "none"}})),
+        resolver_error(json!({"request_timeout": -1})),
+        "Bad RequestTimeout '-1ns', must be >= 0"
+    );
+    assert_eq!(
+        resolver_error(json!({"PrioritizeByLocality": {"Mode": "none"}})),
         "Prioritize-by-locality requires Consul Enterprise "
     );
     let bad = json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": "soon"});
@@ -157,7 +161,7 @@ fn rejects_invalid_timeouts_and_locality_mode() {
 
 #[test]
 fn rejects_inconsistent_load_balancers() {
-    let balancer = |balancer: Value| resolver(json!({"LoadBalancer": balancer}));
+    let balancer = |balancer: Value| resolver_error(json!({"LoadBalancer": balancer}));
     assert_eq!(balancer(json!({"Policy": "x"})), "Bad LoadBalancer policy: \"x\" is not supported");
     assert_eq!(
         balancer(json!({"Policy": "maglev", "RingHashConfig": {}})),

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{entry, hcl, validation_error};
+use super::{decode_hcl, valid_entry, validation_error};
 
 const ROUTER: &str = r#"
 Kind = "service-router"
@@ -45,7 +45,7 @@ splits = [
 ]
 "#;
 
-const ISSUER: &str = r#"
+const REMOTE_JWT_PROVIDER: &str = r#"
 Kind = "jwt-provider"
 Name = "okta"
 Issuer = "okta"
@@ -68,18 +68,18 @@ Forwarding = { HeaderName = "x-token" }
 CacheConfig = { Size = 100 }
 "#;
 
-const LOCAL_ISSUER: &str = r#"
+const LOCAL_JWT_PROVIDER: &str = r#"
 kind = "jwt-provider"
 name = "local"
 json_web_key_set { local { jwks = "eyJrZXlzIjogW119" } }
 clock_skew_seconds = 15
 "#;
 
-pub(super) const ALL: [&str; 4] = [ROUTER, SPLITTER, ISSUER, LOCAL_ISSUER];
+pub(super) const ALL: [&str; 4] = [ROUTER, SPLITTER, REMOTE_JWT_PROVIDER, LOCAL_JWT_PROVIDER];
 
 /// Returns an entry's JSON without the hash and indexes.
 pub(super) fn to_json(text: &str) -> Value {
-    let mut entry = hcl(text).unwrap();
+    let mut entry = decode_hcl(text).unwrap();
     entry.normalise().unwrap();
     let mut json = serde_json::to_value(entry).unwrap();
     let fields = json.as_object_mut().unwrap();
@@ -172,12 +172,14 @@ fn splitter_weights_are_percentages() {
     );
     // A split that modifies headers is not a duplicate.
     let marked = json!({"Weight": 50, "RequestHeaders": {"Set": {"x-new": "1"}}});
-    entry(json!({"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 50}, marked]}));
+    valid_entry(
+        json!({"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 50}, marked]}),
+    );
 }
 
 #[test]
 fn jwt_provider_serializes_with_consul_keys_and_defaults() {
-    let json = to_json(ISSUER);
+    let json = to_json(REMOTE_JWT_PROVIDER);
     assert_eq!(json["ClockSkewSeconds"], 30);
     assert_eq!(json["JSONWebKeySet"]["Remote"]["CacheDuration"], 1_800_000_000_000_i64);
     assert_eq!(json["JSONWebKeySet"]["Remote"]["JWKSCluster"]["DiscoveryType"], "STATIC");
@@ -186,7 +188,7 @@ fn jwt_provider_serializes_with_consul_keys_and_defaults() {
         json!({"HeaderName": "x-token", "PadForwardPayloadHeader": false})
     );
     assert_eq!(
-        to_json(LOCAL_ISSUER),
+        to_json(LOCAL_JWT_PROVIDER),
         json!({"Kind": "jwt-provider", "Name": "local", "ClockSkewSeconds": 15,
             "JSONWebKeySet": {"Local": {"JWKS": "eyJrZXlzIjogW119"}}})
     );
@@ -223,12 +225,14 @@ fn jwt_provider_errors_match_consul() {
 
 #[test]
 fn warns_about_entries_without_effect() {
-    let warning = |text: &str| hcl(text).unwrap().no_effect_warning();
+    let warning = |text: &str| decode_hcl(text).unwrap().no_effect_warning();
     assert_eq!(
         warning(SPLITTER).unwrap(),
         "service-splitter \"web\" is stored and has no effect: traffic is not split by weight"
     );
     assert!(ALL.into_iter().chain(super::gateways::ALL).all(|text| warning(text).is_some()));
     let others = ["mesh", "proxy-defaults", "exported-services"];
-    assert!(others.iter().all(|kind| entry(json!({"Kind": kind})).no_effect_warning().is_none()));
+    assert!(
+        others.iter().all(|kind| valid_entry(json!({"Kind": kind})).no_effect_warning().is_none())
+    );
 }

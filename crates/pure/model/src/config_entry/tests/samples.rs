@@ -1,6 +1,6 @@
 //! HCL samples that cover every entry kind and every accepted setting.
 
-use super::{ConfigEntry, gateways, hcl, routing};
+use super::{ConfigEntry, decode_hcl, gateways, routing};
 use crate::Indexed;
 
 pub(super) const EXPORTED_SERVICES: &str = r#"
@@ -189,12 +189,12 @@ pub(super) fn all() -> Vec<ConfigEntry> {
         REDIRECT,
         MESH,
     ];
-    texts.into_iter().chain(gateways::ALL).chain(routing::ALL).map(sample).collect()
+    texts.into_iter().chain(gateways::ALL).chain(routing::ALL).map(parse_sample).collect()
 }
 
 /// Parses and normalises a sample, and sets its indexes.
-pub(super) fn sample(text: &str) -> ConfigEntry {
-    let mut entry = hcl(text).unwrap();
+pub(super) fn parse_sample(text: &str) -> ConfigEntry {
+    let mut entry = decode_hcl(text).unwrap();
     entry.normalise().unwrap();
     entry.set_indexes(37, 1_000_000);
     entry

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{
-    KINDS, entry,
-    samples::{all, sample},
-    *,
+    KINDS,
+    samples::{all, parse_sample},
+    valid_entry, *,
 };
 use crate::Indexed;
 
@@ -44,7 +44,8 @@ fn every_kind_round_trips_through_msgpack() {
 
 #[test]
 fn legacy_intention_fields_round_trip_through_msgpack() {
-    let ConfigEntry::ServiceIntentions(mut intentions) = sample(samples::SERVICE_INTENTIONS) else {
+    let ConfigEntry::ServiceIntentions(mut intentions) = parse_sample(samples::SERVICE_INTENTIONS)
+    else {
         panic!("wrong kind")
     };
     intentions.sources[0].legacy_id = "b40faaf3".into();
@@ -72,20 +73,20 @@ fn json_output_decodes_to_the_same_entry() {
 #[test]
 fn hash_depends_only_on_content() {
     let web = |timeout: &str| {
-        entry(json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": timeout}))
+        valid_entry(json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": timeout}))
     };
     let (one, mut same, other) = (web("5s"), web("5000ms"), web("6s"));
     same.set_indexes(7, 8);
     assert_eq!(one.content_hash(), same.content_hash());
     assert_ne!(one.content_hash(), other.content_hash());
-    let config = |config: Value| entry(json!({"Kind": "proxy-defaults", "Config": config}));
+    let config = |config: Value| valid_entry(json!({"Kind": "proxy-defaults", "Config": config}));
     let (ab, ba) = (
         config(json!({"a": 1, "b": {"c": 1, "d": 2}})),
         config(json!({"b": {"d": 2, "c": 1}, "a": 1})),
     );
     assert_eq!(ab.content_hash(), ba.content_hash(), "key order does not affect the hash");
     assert_eq!(
-        entry(json!({"Kind": "mesh"})).content_hash(),
+        valid_entry(json!({"Kind": "mesh"})).content_hash(),
         fnv1a(br#"{"Kind":"mesh","TransparentProxy":{"MeshDestinationsOnly":false}}"#)
     );
 }
@@ -100,7 +101,7 @@ fn fnv1a(bytes: &[u8]) -> u64 {
 
 #[test]
 fn warns_about_permissive_mtls() {
-    let warning_count = |json: Value| entry(json).warnings().len();
+    let warning_count = |json: Value| valid_entry(json).warnings().len();
     assert_eq!(warning_count(json!({"Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true})), 1);
     for (kind, name) in [("service-defaults", "web"), ("proxy-defaults", "global")] {
         let mode = |mode: &str| json!({"Kind": kind, "Name": name, "MutualTLSMode": mode});

@@ -3,13 +3,13 @@
 use serde_json::Value;
 
 use super::{
-    entry,
-    samples::{self, sample},
+    samples::{self, parse_sample},
+    valid_entry,
 };
 
 /// Returns the JSON of a sample up to its hash, which is tested separately.
-fn shape(text: &str) -> String {
-    let json = serde_json::to_string(&sample(text)).unwrap();
+fn json_before_hash(text: &str) -> String {
+    let json = serde_json::to_string(&parse_sample(text)).unwrap();
     let (content, tail) = json.rsplit_once(r#","Hash":"#).unwrap();
     let (hash, indexes) = tail.split_once(',').unwrap();
     hash.parse::<u64>().unwrap();
@@ -20,7 +20,7 @@ fn shape(text: &str) -> String {
 #[test]
 fn exported_services_json() {
     assert_eq!(
-        shape(samples::EXPORTED_SERVICES),
+        json_before_hash(samples::EXPORTED_SERVICES),
         r#"{"Kind":"exported-services","Name":"default","Services":[{"Name":"web","Consumers":[{"Peer":"east"},{"Partition":"default"}]},{"Name":"*","Consumers":[{"Peer":"west"}]}],"Meta":{"team":"shop"}"#
     );
 }
@@ -28,7 +28,7 @@ fn exported_services_json() {
 #[test]
 fn service_intentions_json() {
     assert_eq!(
-        shape(samples::SERVICE_INTENTIONS),
+        json_before_hash(samples::SERVICE_INTENTIONS),
         concat!(
             r#"{"Kind":"service-intentions","Name":"api","Sources":["#,
             r#"{"Name":"web","Permissions":["#,
@@ -49,7 +49,7 @@ fn service_intentions_json() {
 #[test]
 fn proxy_defaults_json() {
     assert_eq!(
-        shape(samples::PROXY_DEFAULTS),
+        json_before_hash(samples::PROXY_DEFAULTS),
         concat!(
             r#"{"Kind":"proxy-defaults","Name":"global","#,
             r#""Config":{"protocol":"http","local_connect_timeout_ms":1000,"ratio":0.5,"nested":{"deep":{"yes":true}}},"#,
@@ -69,7 +69,7 @@ fn proxy_defaults_json() {
 #[test]
 fn service_defaults_json() {
     assert_eq!(
-        shape(samples::SERVICE_DEFAULTS),
+        json_before_hash(samples::SERVICE_DEFAULTS),
         concat!(
             r#"{"Kind":"service-defaults","Name":"web","Protocol":"http","Mode":"direct","#,
             r#""TransparentProxy":{"DialedDirectly":true},"MutualTLSMode":"permissive","MeshGateway":{"Mode":"remote"},"#,
@@ -85,7 +85,7 @@ fn service_defaults_json() {
         )
     );
     assert_eq!(
-        shape(samples::EXTERNAL_SERVICE),
+        json_before_hash(samples::EXTERNAL_SERVICE),
         r#"{"Kind":"service-defaults","Name":"payments","Protocol":"","TransparentProxy":{},"MeshGateway":{},"Expose":{},"Destination":{"Addresses":["payments.example.com.","10.1.2.3","2001:db8::1"],"Port":443}"#
     );
 }
@@ -93,7 +93,7 @@ fn service_defaults_json() {
 #[test]
 fn service_resolver_json() {
     assert_eq!(
-        shape(samples::SERVICE_RESOLVER),
+        json_before_hash(samples::SERVICE_RESOLVER),
         concat!(
             r#"{"Kind":"service-resolver","Name":"web","DefaultSubset":"v1","Subsets":{"canary":{},"#,
             r#""v1":{"Filter":"Service.Meta.version == v1"},"v2":{"Filter":"Service.Meta.version == v2","OnlyPassing":true}},"#,
@@ -107,7 +107,7 @@ fn service_resolver_json() {
         )
     );
     assert_eq!(
-        shape(samples::REDIRECT),
+        json_before_hash(samples::REDIRECT),
         r#"{"Kind":"service-resolver","Name":"db","Redirect":{"Service":"db","Peer":"east"},"LoadBalancer":{"Policy":"least_request","LeastRequestConfig":{"ChoiceCount":7}}"#
     );
 }
@@ -115,7 +115,7 @@ fn service_resolver_json() {
 #[test]
 fn mesh_json() {
     assert_eq!(
-        shape(samples::MESH),
+        json_before_hash(samples::MESH),
         concat!(
             r#"{"Kind":"mesh","TransparentProxy":{"MeshDestinationsOnly":true},"#,
             r#""AllowEnablingPermissiveMutualTLS":true,"ValidateClusters":true,"#,
@@ -135,7 +135,7 @@ fn empty_entries_serialize_mandatory_keys() {
     let serialized = |kind: &str, name: Option<&str>| {
         let mut json = serde_json::Map::from_iter([("Kind".to_owned(), Value::from(kind))]);
         json.extend(name.map(|name| ("Name".to_owned(), name.into())));
-        let mut serialized = serde_json::to_value(entry(json.into())).unwrap();
+        let mut serialized = serde_json::to_value(valid_entry(json.into())).unwrap();
         serialized.as_object_mut().unwrap().shift_remove("Hash");
         serialized.to_string()
     };

@@ -4,27 +4,27 @@ use serde_json::json;
 
 use super::*;
 
-fn read(config: Value) -> Result<CaSettings, String> {
+fn read_settings(config: Value) -> Result<CaSettings, String> {
     CaSettings::read("Config", &config).map_err(|error| error.to_string())
 }
 
 #[test]
 fn unset_values_use_consul_defaults() {
     let settings = CaSettings::default();
-    assert_eq!(read(json!(default_config())).unwrap(), settings);
+    assert_eq!(read_settings(json!(default_config())).unwrap(), settings);
     assert_eq!(
-        read(json!({})).unwrap(),
+        read_settings(json!({})).unwrap(),
         CaSettings { config: BTreeMap::new(), ..settings.clone() }
     );
     assert_eq!(settings.leaf_cert_ttl.to_string(), "72h0m0s");
     assert_eq!(settings.root_cert_ttl.to_string(), "87600h0m0s");
-    assert_eq!(settings.key_kind.describe(), ("ec", 256));
+    assert_eq!(settings.key_kind.type_and_bits(), ("ec", 256));
     assert_eq!(settings.private_key, None);
 }
 
 #[test]
 fn accepts_snake_case_keys_and_go_client_numbers() {
-    let settings = read(json!({
+    let settings = read_settings(json!({
         "leaf_cert_ttl": "1h", "IntermediateCertTTL": 25_920_000_000_000_000_i64, "private_key_bits": "384",
         "PrivateKey": "", "RootCert": null, "csr_max_per_second": 50,
     }));
@@ -37,23 +37,24 @@ fn accepts_snake_case_keys_and_go_client_numbers() {
 
 #[test]
 fn effective_config_includes_defaults_and_round_trips() {
-    let settings = read(json!({ "LeafCertTTL": "5h" })).unwrap();
+    let settings = read_settings(json!({ "LeafCertTTL": "5h" })).unwrap();
     let returned = settings.effective_config(("ec", 384));
     let expected = json!({
         "IntermediateCertTTL": "8760h0m0s", "LeafCertTTL": "5h", "PrivateKeyBits": 384,
         "PrivateKeyType": "ec", "RootCertTTL": "87600h0m0s",
     });
     assert_eq!(json!(returned), expected);
-    assert_eq!(read(json!(returned)).unwrap().effective_config(("rsa", 2048)), returned);
-    assert_eq!(settings.overlap().to_string(), "10h0m0s");
-    let with_key = read(json!({ "PrivateKey": "x" })).unwrap().effective_config(("ec", 256));
+    assert_eq!(read_settings(json!(returned)).unwrap().effective_config(("rsa", 2048)), returned);
+    assert_eq!(settings.root_overlap().to_string(), "10h0m0s");
+    let with_key =
+        read_settings(json!({ "PrivateKey": "x" })).unwrap().effective_config(("ec", 256));
     assert!(!with_key.contains_key("PrivateKeyType"));
 }
 
 #[test]
 fn returns_ignored_settings_unchanged() {
     let input = json!({ "RotationPeriod": "2160h", "CSRMaxPerSecond": 50 });
-    assert_eq!(json!(read(input.clone()).unwrap().config), input);
+    assert_eq!(json!(read_settings(input.clone()).unwrap().config), input);
 }
 
 #[test]
@@ -64,9 +65,9 @@ fn rate_limit_takes_precedence_over_concurrency() {
         (json!({ "csr_max_per_second": 0, "CSRMaxConcurrent": 3 }), SigningLimit::Concurrent(3)),
         (json!({ "CSRMaxPerSecond": 0 }), SigningLimit::None),
     ] {
-        assert_eq!(read(input).unwrap().signing_limit(), limit);
+        assert_eq!(read_settings(input).unwrap().signing_limit(), limit);
     }
-    assert!(read(json!({ "CSRMaxPerSecond": "many" })).is_err());
+    assert!(read_settings(json!({ "CSRMaxPerSecond": "many" })).is_err());
 }
 
 #[test]
@@ -99,7 +100,7 @@ fn errors_name_the_setting_and_valid_range() {
         ),
     ];
     for (config, expected) in cases {
-        assert_eq!(read(config), Err(expected.to_owned()));
+        assert_eq!(read_settings(config), Err(expected.to_owned()));
     }
 }
 
@@ -110,7 +111,7 @@ fn private_key_is_never_exposed() {
     // Either file may contain both the key and the certificate.
     let both = format!("{KEY}\n{ROOT}\n{KEY}\n");
     let input = json!({"private_key": both, "root_cert": both, "LeafCertTTL": "2h"});
-    let settings = read(input).unwrap();
+    let settings = read_settings(input).unwrap();
     assert_eq!(settings.root_cert.as_deref(), Some(ROOT));
     let returned = json!(settings.config);
     assert_eq!(
@@ -118,13 +119,13 @@ fn private_key_is_never_exposed() {
         json!({"PrivateKey": KEY_PLACEHOLDER, "RootCert": ROOT, "LeafCertTTL": "2h"})
     );
     assert_eq!(
-        json!(read(returned.clone()).unwrap().config),
+        json!(read_settings(returned.clone()).unwrap().config),
         returned,
         "the returned config can be written back"
     );
     assert!(!format!("{settings:?}").contains("hunter2"));
     for non_string in [json!(1), json!([both]), json!({"a": both})] {
-        let returned = read(json!({"PrivateKey": non_string, "RootCert": non_string}));
+        let returned = read_settings(json!({"PrivateKey": non_string, "RootCert": non_string}));
         assert!(!format!("{returned:?}").contains("hunter2"), "{returned:?}");
     }
 }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::{CachedEntries, merged};
+use super::{CachedEntries, merge_central_config};
 use crate::{ConfigEntry, NodeService};
 
 /// Returns the merged `Proxy` of a sidecar for `web` registered with `settings`.
-fn proxy(settings: Value, entries: &[Value]) -> Value {
+fn merged_proxy_json(settings: Value, entries: &[Value]) -> Value {
     let mut service = json!({"Kind": "connect-proxy", "ID": "p", "Service": "web-sidecar-proxy"});
     service["Proxy"] = settings;
     service["Proxy"]["DestinationServiceName"] = "web".into();
@@ -19,15 +19,15 @@ fn proxy(settings: Value, entries: &[Value]) -> Value {
         Arc::new(entry)
     };
     let entries: CachedEntries = entries.iter().map(read).collect();
-    serde_json::to_value(merged(&entries, &service).unwrap().proxy).unwrap()
+    serde_json::to_value(merge_central_config(&entries, &service).unwrap().proxy).unwrap()
 }
 
 #[test]
 fn merges_only_proxies_and_gateways() {
     let typical = NodeService::new("web".into(), "web".into());
-    assert_eq!(merged(&CachedEntries::default(), &typical), None);
+    assert_eq!(merge_central_config(&CachedEntries::default(), &typical), None);
     let gateway = NodeService { kind: "mesh-gateway".into(), ..typical };
-    assert_eq!(merged(&CachedEntries::default(), &gateway), Some(gateway));
+    assert_eq!(merge_central_config(&CachedEntries::default(), &gateway), Some(gateway));
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn registration_overrides_service_and_proxy_defaults() {
         json!({"Kind": "service-defaults", "Name": "web", "Protocol": "grpc",
             "MaxInboundConnections": 9, "Expose": {"Checks": true}}),
     ];
-    let merged = proxy(json!({"Config": {"a": 2, "b": 0, "deep": {"x": 2}}}), &entries);
+    let merged = merged_proxy_json(json!({"Config": {"a": 2, "b": 0, "deep": {"x": 2}}}), &entries);
     assert_eq!(
         merged["Config"],
         json!({"protocol": "grpc", "a": 2, "b": 1, "deep": {"x": 2, "y": 1},
@@ -54,8 +54,10 @@ fn registration_overrides_service_and_proxy_defaults() {
     assert_eq!(merged["Expose"], json!({"Checks": true}));
     assert_eq!(merged["AccessLogs"], json!({"Enabled": true}));
     assert_eq!(merged["EnvoyExtensions"][0]["Name"], "builtin/lua");
-    let overridden =
-        proxy(json!({"Mode": "transparent", "MeshGateway": {"Mode": "local"}}), &entries);
+    let overridden = merged_proxy_json(
+        json!({"Mode": "transparent", "MeshGateway": {"Mode": "local"}}),
+        &entries,
+    );
     assert_eq!(
         (&overridden["Mode"], &overridden["MeshGateway"]["Mode"]),
         (&json!("transparent"), &json!("local"))
@@ -77,7 +79,7 @@ fn merges_upstream_defaults_and_overrides() {
         {"DestinationName": "there", "DestinationPeer": "east", "LocalBindPort": 2},
         {"DestinationType": "prepared_query", "DestinationName": "q", "LocalBindPort": 3},
         {"DestinationName": "few", "LocalBindPort": 4, "Config": {"limits": {"max_connections": 3}}}]);
-    let merged = proxy(json!({"Upstreams": upstreams}), &entries);
+    let merged = merged_proxy_json(json!({"Upstreams": upstreams}), &entries);
     let all = merged["Upstreams"].as_array().unwrap();
     assert_eq!(all.len(), 4);
     assert_eq!(
@@ -94,7 +96,8 @@ fn merges_upstream_defaults_and_overrides() {
     );
 
     // A transparent proxy also gets the upstreams that only the entries name.
-    let merged = proxy(json!({"Mode": "transparent", "Upstreams": upstreams}), &entries);
+    let merged =
+        merged_proxy_json(json!({"Mode": "transparent", "Upstreams": upstreams}), &entries);
     let central = &merged["Upstreams"].as_array().unwrap()[4..];
     let names: Vec<&Value> = central.iter().map(|upstream| &upstream["DestinationName"]).collect();
     assert_eq!(names, ["*", "far"]);

@@ -16,9 +16,9 @@ const WILDCARD: &str = "*";
 
 /// Opaque config key that carries the mesh gateway mode during merging, although upstreams have a
 /// typed field for it.
-const MESH_GATEWAY: &str = "mesh_gateway";
+const MESH_GATEWAY_KEY: &str = "mesh_gateway";
 
-const PROTOCOL: &str = "protocol";
+const PROTOCOL_KEY: &str = "protocol";
 
 /// Config keys that are not deep-merged: the value is taken whole from either the registration or
 /// the config entries.
@@ -45,7 +45,13 @@ pub(super) fn fill_upstreams(
     if upstream_id.is_empty() && !is_transparent {
         return;
     }
-    let mut configs = configs(entries, defaults, tenancy, &proxy.mesh_gateway, upstream_id.clone());
+    let mut configs = resolve_upstream_configs(
+        entries,
+        defaults,
+        tenancy,
+        &proxy.mesh_gateway,
+        upstream_id.clone(),
+    );
     for upstream in &mut proxy.upstreams {
         let config = target_id(upstream, tenancy).and_then(|upstream_id| configs.get(&upstream_id));
         if let Some(config) = config {
@@ -59,7 +65,7 @@ pub(super) fn fill_upstreams(
             destination_partition: upstream_id.tenancy.partition,
             destination_peer: upstream_id.peer,
             destination_name: upstream_id.name,
-            mesh_gateway: gateway_in(&config),
+            mesh_gateway: gateway_mode_from_config(&config),
             config,
             centrally_configured: true,
             ..Upstream::default()
@@ -86,9 +92,9 @@ fn target_id(upstream: &Upstream, local: &Tenancy) -> Option<UpstreamId> {
 
 fn fill_upstream(upstream: &mut Upstream, config: &Map<String, Value>) {
     if upstream.mesh_gateway.mode.is_empty() {
-        upstream.mesh_gateway = gateway_in(config);
+        upstream.mesh_gateway = gateway_mode_from_config(config);
     }
-    let protocol = upstream.config.get(PROTOCOL).cloned();
+    let protocol = upstream.config.get(PROTOCOL_KEY).cloned();
     let has = |name: &str| upstream.config.get(name).is_some_and(|value| !is_zero_json(value));
     let inherited =
         config.iter().filter(|(name, _)| !(ATOMIC_KEYS.contains(&name.as_str()) && has(name)));
@@ -97,10 +103,10 @@ fn fill_upstream(upstream: &mut Upstream, config: &Map<String, Value>) {
     merge_defaults(&mut upstream.config, &inherited);
     if !upstream.destination_peer.is_empty() {
         // The peer determines the protocol of an imported service.
-        upstream.config.remove(PROTOCOL);
-        upstream.config.extend(protocol.map(|protocol| (PROTOCOL.to_owned(), protocol)));
+        upstream.config.remove(PROTOCOL_KEY);
+        upstream.config.extend(protocol.map(|protocol| (PROTOCOL_KEY.to_owned(), protocol)));
     }
-    upstream.config.remove(MESH_GATEWAY);
+    upstream.config.remove(MESH_GATEWAY_KEY);
 }
 
 /// Resolves the config of every upstream that is registered or named by an override.
@@ -108,7 +114,7 @@ fn fill_upstream(upstream: &mut Upstream, config: &Map<String, Value>) {
 /// In increasing precedence: `proxy-defaults`, the upstream service's protocol, the local service's
 /// defaults, `UpstreamConfig.Defaults`, the registration's mesh gateway mode, and
 /// `UpstreamConfig.Overrides`.
-fn configs(
+fn resolve_upstream_configs(
     entries: &impl Entries,
     defaults: &Defaults<'_>,
     tenancy: &Tenancy,
@@ -116,7 +122,8 @@ fn configs(
     mut upstream_ids: BTreeSet<UpstreamId>,
 ) -> BTreeMap<UpstreamId, Map<String, Value>> {
     let default_gateway = defaults.settings().mesh_gateway;
-    let upstream_config = defaults.service.and_then(|own| own.upstream_config.as_ref());
+    let upstream_config =
+        defaults.service.and_then(|service_defaults| service_defaults.upstream_config.as_ref());
     let upstream_defaults = upstream_config.and_then(|settings| settings.defaults.clone());
     let upstream_defaults = upstream_defaults.map(|mut settings| {
         if settings.mesh_gateway.mode.is_empty() {
@@ -136,8 +143,8 @@ fn configs(
 
     let global = defaults.global.and_then(|global| global.config.as_ref());
     let mut wildcard: Map<String, Value> = Map::new();
-    let opaque = global.and_then(|config| config.get(MESH_GATEWAY));
-    wildcard.extend(opaque.map(|gateway| (MESH_GATEWAY.to_owned(), gateway.clone())));
+    let opaque = global.and_then(|config| config.get(MESH_GATEWAY_KEY));
+    wildcard.extend(opaque.map(|gateway| (MESH_GATEWAY_KEY.to_owned(), gateway.clone())));
     set_gateway(&mut wildcard, &default_gateway);
     if let Some(settings) = &upstream_defaults {
         settings.write_to(&mut wildcard);
@@ -176,18 +183,18 @@ fn configs(
 
 fn set_protocol(config: &mut Map<String, Value>, protocol: &str) {
     if !protocol.is_empty() {
-        config.insert(PROTOCOL.to_owned(), protocol.into());
+        config.insert(PROTOCOL_KEY.to_owned(), protocol.into());
     }
 }
 
 fn set_gateway(config: &mut Map<String, Value>, gateway: &MeshGatewayMode) {
     if !gateway.mode.is_empty() {
-        config.insert(MESH_GATEWAY.to_owned(), json!({"Mode": &*gateway.mode}));
+        config.insert(MESH_GATEWAY_KEY.to_owned(), json!({"Mode": &*gateway.mode}));
     }
 }
 
-fn gateway_in(config: &Map<String, Value>) -> MeshGatewayMode {
-    let gateway = config.get(MESH_GATEWAY).and_then(Value::as_object);
+fn gateway_mode_from_config(config: &Map<String, Value>) -> MeshGatewayMode {
+    let gateway = config.get(MESH_GATEWAY_KEY).and_then(Value::as_object);
     let mode = gateway.and_then(|gateway| gateway.get("Mode").or_else(|| gateway.get("mode")));
     MeshGatewayMode { mode: mode.and_then(Value::as_str).unwrap_or_default().into() }
 }

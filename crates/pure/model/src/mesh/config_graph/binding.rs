@@ -15,19 +15,19 @@ const ACCEPTED: &str = "Accepted";
 const BOUND: &str = "Bound";
 
 /// Cache of compiled chain protocols, so that each service's chain is compiled once.
-type Protocols = BTreeMap<ServiceId, Result<Str, InvalidEntry>>;
+type ProtocolCache = BTreeMap<ServiceId, Result<Str, InvalidEntry>>;
 
 /// Returns the gateways and routes whose `Status` is out of date, each with its new status.
 pub fn reconcile_gateway_status(entries: &impl Entries, now: Timestamp) -> Vec<ConfigEntry> {
     let gateways = entries.entries(ApiGateway::KIND).into_iter();
     let mut gateways: Vec<Gateway<'_>> =
         gateways.filter_map(|entry| Gateway::from_entry(entry, entries)).collect();
-    let (mut updated, mut protocols) = (Vec::new(), Protocols::new());
+    let (mut updated, mut protocols) = (Vec::new(), ProtocolCache::new());
     for kind in [HttpRoute::KIND, TcpRoute::KIND] {
         for entry in entries.entries(kind) {
             let Some(route) = Route::from_entry(entry) else { continue };
-            let conditions =
-                route.conditions(route.problem(entries, &mut protocols), &mut gateways);
+            let conditions = route
+                .bind_and_build_conditions(route.problem(entries, &mut protocols), &mut gateways);
             updated.extend(entry.with_conditions(conditions, now));
         }
     }
@@ -93,7 +93,7 @@ struct Listener<'e> {
     /// Name of a referenced certificate that does not exist.
     missing_certificate: Option<&'e Str>,
     /// Number of bound routes.
-    routes: usize,
+    bound_route_count: usize,
 }
 
 impl<'e> Gateway<'e> {
@@ -113,7 +113,7 @@ impl<'e> Gateway<'e> {
             Listener {
                 settings,
                 missing_certificate: missing.map(|certificate| &certificate.name),
-                routes: 0,
+                bound_route_count: 0,
             }
         });
         Some(Self { entry, listeners: listeners.collect(), id })
@@ -136,7 +136,7 @@ impl<'e> Gateway<'e> {
             let listener_ref = self.listener_ref(listener);
             // A TCP listener cannot choose between several routes, because a connection has no
             // hostname or path to match on.
-            match &*listener.settings.protocol == "tcp" && listener.routes > 1 {
+            match &*listener.settings.protocol == "tcp" && listener.bound_route_count > 1 {
                 true => condition(
                     "Conflicted",
                     true,
@@ -209,7 +209,7 @@ impl<'e> Route<'e> {
     }
 
     /// Returns the route's conditions, and increments the route count of each listener it binds to.
-    fn conditions(
+    fn bind_and_build_conditions(
         &self,
         problem: Option<(&str, String)>,
         gateways: &mut [Gateway<'_>],
@@ -240,7 +240,7 @@ impl<'e> Route<'e> {
     fn problem(
         &self,
         entries: &impl Entries,
-        protocols: &mut Protocols,
+        protocols: &mut ProtocolCache,
     ) -> Option<(&'static str, String)> {
         if self.services.is_empty() {
             let message = "route must target at least one upstream service".to_owned();
@@ -286,9 +286,12 @@ impl<'e> Route<'e> {
                 reason =
                     format!("listener {} is not a {} listener", &*settings.name, self.protocol);
             } else if !self.matches_hostname(&settings.hostname) {
-                reason = format!("listener {} does not match any of the route's hostnames", &*settings.name);
+                reason = format!(
+                    "listener {} does not match any of the route's hostnames",
+                    &*settings.name
+                );
             } else {
-                listener.routes += 1;
+                listener.bound_route_count += 1;
                 is_bound = true;
             }
         }

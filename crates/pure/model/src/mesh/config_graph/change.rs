@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     exports::{Exports, check_exported_chain},
-    gateways::{check_clash, check_listeners},
-    links::{CHAIN_KINDS, Links, callers_of, entry_service_id, linked_services},
+    gateways::{check_listeners, check_name_conflict},
+    links::{CHAIN_KINDS, ReverseLookup, entry_service_id, linked_services, transitive_referrers},
 };
 use crate::{
     ConfigEntry, Str, Tenancy,
@@ -23,7 +23,7 @@ use crate::{
 /// Returns the first invariant that the change violates.
 pub fn check_change(
     before: &impl Entries,
-    after: &impl Links,
+    after: &impl ReverseLookup,
     tenancy: &Tenancy,
     kind: &str,
     name: &Str,
@@ -45,11 +45,11 @@ pub fn check_change(
             vec![entry]
         }
         ("ingress-gateway", Some(ConfigEntry::IngressGateway(entry))) => {
-            check_clash(after, &changed, kind, "terminating-gateway")?;
+            check_name_conflict(after, &changed, kind, "terminating-gateway")?;
             return check_listeners(after, entry);
         }
         ("terminating-gateway", Some(_)) => {
-            return check_clash(after, &changed, kind, "ingress-gateway");
+            return check_name_conflict(after, &changed, kind, "ingress-gateway");
         }
         ("jwt-provider", None) => return check_provider_is_unused(name, after, partition),
         ("proxy-defaults", _) => {
@@ -62,7 +62,8 @@ pub fn check_change(
             let is_changed = |other: &ServiceId| {
                 other.tenancy == changed.tenancy && other.name.eq_ignore_ascii_case(&changed.name)
             };
-            let linked = CHAIN_KINDS.iter().flat_map(|kind| after.leading_to(kind, &changed));
+            let linked =
+                CHAIN_KINDS.iter().flat_map(|kind| after.entries_referencing(kind, &changed));
             let linked = linked
                 .filter(|entry| linked_services(entry).iter().any(is_changed))
                 .map(entry_service_id);
@@ -75,7 +76,7 @@ pub fn check_change(
     let exact = intentions.iter().filter(|entry| &*entry.name != "*");
     chains.extend(exact.map(|entry| ServiceId::from(*entry)));
     let protocols = check_chains(before, after, &changed, chains)?;
-    intentions.into_iter().try_for_each(|entry| check_permissions(before, entry, &protocols))
+    intentions.into_iter().try_for_each(|entry| check_l7_permissions(before, entry, &protocols))
 }
 
 /// Returns `true` if a change to a defaults entry cannot affect any chain's validity, protocol or
@@ -93,9 +94,10 @@ pub(super) fn keeps_chains_valid(
         tenancy: &Tenancy,
         name: Option<&str>,
     ) -> (String, bool) {
-        let own = name.and_then(|name| entries.service_defaults(tenancy, name));
-        let is_external = own.is_some_and(|own| !own.external_sni.is_empty());
-        (protocol(own, entries.proxy_defaults(&tenancy.partition)), is_external)
+        let service_defaults = name.and_then(|name| entries.service_defaults(tenancy, name));
+        let is_external = service_defaults
+            .is_some_and(|service_defaults| !service_defaults.external_sni.is_empty());
+        (protocol(service_defaults, entries.proxy_defaults(&tenancy.partition)), is_external)
     }
     let name = match kind {
         "proxy-defaults" => None,
@@ -119,9 +121,9 @@ pub fn broken_chains(entries: &impl Entries) -> Vec<(ServiceId, InvalidEntry)> {
 /// to it. These are the only intentions that a change to the service's entries can affect.
 fn affected_intentions<'e>(
     service: &ServiceId,
-    entries: &'e impl Links,
+    entries: &'e impl ReverseLookup,
 ) -> Vec<&'e ServiceIntentions> {
-    let found = callers_of(service, &[ServiceResolver::KIND], entries);
+    let found = transitive_referrers(service, &[ServiceResolver::KIND], entries);
     let in_partition = found.iter().filter(|id| id.tenancy.partition == service.tenancy.partition);
     in_partition.filter_map(|ServiceId { tenancy, name }| entries.entry_as(tenancy, name)).collect()
 }
@@ -239,19 +241,19 @@ fn check_provider_is_unused(
 
 /// Checks that L7 permissions are used only with HTTP-like protocols. As with chains, an existing
 /// violation is tolerated.
-fn check_permissions(
+fn check_l7_permissions(
     before: &impl Entries,
     entry: &ServiceIntentions,
     protocols: &BTreeMap<ServiceId, Str>,
 ) -> Result<(), InvalidEntry> {
     let service = ServiceId::from(entry);
     let Some(protocol) = protocols.get(&service) else { return Ok(()) };
-    if !has_permissions(entry) || is_http_like(protocol) {
+    if !has_l7_permissions(entry) || is_http_like(protocol) {
         return Ok(());
     }
     let old = before.entry(&service.tenancy, "service-intentions", &service.name);
     let had_permissions =
-        matches!(old, Some(ConfigEntry::ServiceIntentions(old)) if has_permissions(old));
+        matches!(old, Some(ConfigEntry::ServiceIntentions(old)) if has_l7_permissions(old));
     if had_permissions
         && compile_for_validation(before, &service).is_ok_and(|old| old.protocol == *protocol)
     {
@@ -263,6 +265,6 @@ fn check_permissions(
     ))
 }
 
-fn has_permissions(entry: &ServiceIntentions) -> bool {
+fn has_l7_permissions(entry: &ServiceIntentions) -> bool {
     entry.sources.iter().any(|source| !source.permissions.is_empty())
 }

@@ -11,7 +11,9 @@ use crate::{
     config_entry::{
         Entries, ExportedService, ExportedServices, InvalidEntry, ServiceResolver, reject,
     },
-    mesh::discovery_chain::{Chain, ServiceId, compile_for_validation, is_http_like, resolvers},
+    mesh::discovery_chain::{
+        Chain, ServiceId, compile_for_validation, is_http_like, resolvers_from,
+    },
     tenancy::namespace_matches,
 };
 
@@ -48,28 +50,28 @@ impl<'e> Exports<'e> {
 
     pub(super) fn contains(&self, service: &ServiceId, entries: &impl Entries) -> bool {
         let ServiceId { tenancy, name } = service;
-        self.is_named(service)
+        self.is_explicitly_exported(service)
             || self.is_wildcard_exported(service)
                 && entries.service_resolver(tenancy, name).is_some()
     }
 
     /// Iterates over the explicitly exported services as (namespace, name).
-    fn named(&self) -> impl Iterator<Item = (&'e str, &'e str)> {
+    fn explicit_exports(&self) -> impl Iterator<Item = (&'e str, &'e str)> {
         let named = self.services.iter().filter(|service| &*service.name != WILDCARD);
         named
             .filter(|service| has_peer_consumer(service))
             .map(|service| (&*service.namespace, &*service.name))
     }
 
-    fn is_named(&self, service: &ServiceId) -> bool {
+    fn is_explicitly_exported(&self, service: &ServiceId) -> bool {
         let name = (&*service.tenancy.namespace, &*service.name);
         if *service.tenancy.partition != *self.partition {
             return false;
         }
         if !self.was_queried.replace(true) {
-            return self.named().any(|named| named == name);
+            return self.explicit_exports().any(|named| named == name);
         }
-        self.names.get_or_init(|| self.named().collect()).contains(&name)
+        self.names.get_or_init(|| self.explicit_exports().collect()).contains(&name)
     }
 
     fn is_wildcard_exported(&self, service: &ServiceId) -> bool {
@@ -86,10 +88,10 @@ impl<'e> Exports<'e> {
             tenancy: Tenancy { partition: self.partition.into(), namespace: namespace.into() },
             name: name.into(),
         };
-        let mut services: BTreeSet<ServiceId> = self.named().map(id).collect();
+        let mut services: BTreeSet<ServiceId> = self.explicit_exports().map(id).collect();
         let with_resolver = entries.service_resolvers().into_iter().map(ServiceId::from);
         services.extend(with_resolver.filter(|service| self.is_wildcard_exported(service)));
-        services.iter().try_for_each(|service| check_local(entries, service))
+        services.iter().try_for_each(|service| check_resolves_locally(entries, service))
     }
 }
 
@@ -106,7 +108,7 @@ pub(super) fn check_exported_chain(
     service: &ServiceId,
     chain: &Chain,
 ) -> Result<(), InvalidEntry> {
-    check_local(after, service)?;
+    check_resolves_locally(after, service)?;
     if is_http_like(&chain.protocol) {
         return Ok(());
     }
@@ -123,8 +125,9 @@ pub(super) fn check_exported_chain(
     ))
 }
 
-fn check_local(entries: &impl Entries, service: &ServiceId) -> Result<(), InvalidEntry> {
-    let problem = resolvers(entries, service).into_values().flatten().find_map(non_local_target);
+fn check_resolves_locally(entries: &impl Entries, service: &ServiceId) -> Result<(), InvalidEntry> {
+    let problem =
+        resolvers_from(entries, service).into_values().flatten().find_map(non_local_target);
     problem.map_or(Ok(()), |problem| {
         let text = service.to_string();
         reject(format!("peer exported service {text:?} contains {problem}"))

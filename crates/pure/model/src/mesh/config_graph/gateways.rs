@@ -1,6 +1,6 @@
 //! Validates gateway entries against their services and against other gateways.
 
-use super::{Links, change::keeps_chains_valid};
+use super::{ReverseLookup, change::keeps_chains_valid};
 use crate::{
     Str, Tenancy,
     config_entry::{
@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Rejects a gateway entry if a gateway of kind `other` has the same name.
-pub(super) fn check_clash(
+pub(super) fn check_name_conflict(
     entries: &impl Entries,
     gateway: &ServiceId,
     kind: &str,
@@ -34,7 +34,7 @@ pub(super) fn check_listeners(
     for (listener, service) in listener_services(gateway) {
         let actual_protocol = compile_for_validation(entries, &service)?.protocol;
         if actual_protocol != listener.protocol {
-            return reject(mismatch(&service, &actual_protocol, listener));
+            return reject(protocol_mismatch_message(&service, &actual_protocol, listener));
         }
     }
     Ok(())
@@ -47,7 +47,7 @@ pub(super) fn check_listeners(
 /// Returns the first new mismatch between a service and its listener.
 pub fn check_ingress(
     before: &impl Entries,
-    after: &impl Links,
+    after: &impl ReverseLookup,
     tenancy: &Tenancy,
     kind: &str,
     name: &Str,
@@ -59,7 +59,7 @@ pub fn check_ingress(
         "proxy-defaults" => after.entries(IngressGateway::KIND),
         "service-defaults" | "service-resolver" | "service-router" | "service-splitter" => {
             let changed = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
-            after.leading_to(IngressGateway::KIND, &changed)
+            after.entries_referencing(IngressGateway::KIND, &changed)
         }
         _ => return Ok(()),
     };
@@ -108,10 +108,14 @@ fn protocol_conflict(
     };
     let is_compatible = actual_protocol == listener.protocol
         || (&*listener.protocol == "tcp" && has_no_l7_routing());
-    (!is_compatible).then(|| mismatch(service, &actual_protocol, listener))
+    (!is_compatible).then(|| protocol_mismatch_message(service, &actual_protocol, listener))
 }
 
-fn mismatch(service: &ServiceId, actual_protocol: &str, listener: &IngressListener) -> String {
+fn protocol_mismatch_message(
+    service: &ServiceId,
+    actual_protocol: &str,
+    listener: &IngressListener,
+) -> String {
     let (text, expected) = (service.to_string(), &*listener.protocol);
     format!(
         "service {text:?} has protocol {actual_protocol:?}, which does not match defined listener protocol {expected:?}"

@@ -9,7 +9,7 @@ use crate::{
         Entries, EntryKind, HttpRoute, ServiceResolver, ServiceRouter, ServiceSplitter, TcpRoute,
     },
     mesh::{
-        discovery_chain::{ServiceId, resolver_services, router_services, split},
+        discovery_chain::{ServiceId, resolver_services, router_services, splitter_services},
         gateway_service::gateway_service_ids,
     },
 };
@@ -20,10 +20,10 @@ pub(super) const CHAIN_KINDS: [&str; 3] =
     [ServiceResolver::KIND, ServiceRouter::KIND, ServiceSplitter::KIND];
 
 /// Reverse lookup of entries by the services they send traffic to.
-pub trait Links: Entries {
+pub trait ReverseLookup: Entries {
     /// Returns the entries of `kind` whose [`linked_services`] include `service`, ignoring case, in
     /// the order of [`Entries::entries`]. The default implementation scans the whole kind.
-    fn leading_to(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
+    fn entries_referencing(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
         let target = lowercased(service.clone());
         let mut entries = self.entries(kind);
         entries.retain(|entry| {
@@ -38,7 +38,7 @@ pub fn linked_services(entry: &ConfigEntry) -> Vec<ServiceId> {
     match entry {
         ConfigEntry::ServiceResolver(resolver) => resolver_services(resolver).into_iter().collect(),
         ConfigEntry::ServiceRouter(router) => router_services(router),
-        ConfigEntry::ServiceSplitter(splitter) => split(splitter),
+        ConfigEntry::ServiceSplitter(splitter) => splitter_services(splitter),
         ConfigEntry::HttpRoute(_) | ConfigEntry::TcpRoute(_) => route_services(entry),
         _ => gateway_service_ids(entry),
     }
@@ -46,28 +46,29 @@ pub fn linked_services(entry: &ConfigEntry) -> Vec<ServiceId> {
 
 /// Returns `true` if writing or deleting `changed` can affect the status of an API gateway or
 /// route.
-pub fn reaches_gateway_route(changed: &ConfigEntry, entries: &impl Links) -> bool {
+pub fn reaches_gateway_route(changed: &ConfigEntry, entries: &impl ReverseLookup) -> bool {
     if changed.kind() != "service-defaults" && !CHAIN_KINDS.contains(&changed.kind()) {
         return changed.affects_gateway_status();
     }
     let has_route = |service: &ServiceId| {
         let kinds = [HttpRoute::KIND, TcpRoute::KIND];
-        kinds.iter().any(|kind| !entries.leading_to(kind, service).is_empty())
+        kinds.iter().any(|kind| !entries.entries_referencing(kind, service).is_empty())
     };
-    callers_of(&entry_service_id(changed), &CHAIN_KINDS, entries).iter().any(has_route)
+    transitive_referrers(&entry_service_id(changed), &CHAIN_KINDS, entries).iter().any(has_route)
 }
 
 /// Returns `service` and all services that transitively lead to it through entries of `kinds`, with
 /// lowercased names.
-pub(super) fn callers_of(
+pub(super) fn transitive_referrers(
     service: &ServiceId,
     kinds: &[&str],
-    entries: &impl Links,
+    entries: &impl ReverseLookup,
 ) -> BTreeSet<ServiceId> {
     let (mut found, mut pending) = (BTreeSet::new(), vec![lowercased(service.clone())]);
     while let Some(service) = pending.pop() {
         if !found.contains(&service) {
-            let referrers = kinds.iter().flat_map(|kind| entries.leading_to(kind, &service));
+            let referrers =
+                kinds.iter().flat_map(|kind| entries.entries_referencing(kind, &service));
             pending.extend(referrers.map(|entry| lowercased(entry_service_id(entry))));
             found.insert(service);
         }

@@ -6,7 +6,7 @@ use std::{cell::Cell, collections::BTreeMap, rc::Rc};
 
 use serde_json::{Value, json};
 
-use super::{Links, check_change, check_ingress};
+use super::{ReverseLookup, check_change, check_ingress};
 use crate::{ConfigEntry, Tenancy, config_entry::Entries, tenancy::DEFAULT};
 
 type Key = (Tenancy, String, String);
@@ -18,7 +18,7 @@ struct TestEntries {
     reads: Rc<Cell<usize>>,
 }
 
-impl Links for TestEntries {}
+impl ReverseLookup for TestEntries {}
 
 impl Entries for TestEntries {
     fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {
@@ -70,20 +70,20 @@ impl TestEntries {
         }
     }
 
-    fn resolver(&mut self, name: &str, rest: &Value) -> String {
-        self.put(&with(json!({"Kind": "service-resolver", "Name": name}), rest))
+    fn put_resolver(&mut self, name: &str, rest: &Value) -> String {
+        self.put(&merge_json(json!({"Kind": "service-resolver", "Name": name}), rest))
     }
 
-    fn defaults(&mut self, name: &str, rest: &Value) -> String {
-        self.put(&with(json!({"Kind": "service-defaults", "Name": name}), rest))
+    fn put_service_defaults(&mut self, name: &str, rest: &Value) -> String {
+        self.put(&merge_json(json!({"Kind": "service-defaults", "Name": name}), rest))
     }
 
-    fn global(&mut self, protocol: &str) -> String {
+    fn put_global_protocol(&mut self, protocol: &str) -> String {
         self.put(&json!({"Kind": "proxy-defaults", "Name": "global",
             "Config": {"protocol": protocol}}))
     }
 
-    fn export(&mut self, names: &[&str]) -> String {
+    fn put_exports(&mut self, names: &[&str]) -> String {
         let service = |name: &&str| json!({"Name": name, "Consumers": [{"Peer": "x"}]});
         let services: Vec<Value> = names.iter().map(service).collect();
         self.put(&json!({"Kind": "exported-services", "Name": "default", "Services": services}))
@@ -95,12 +95,12 @@ fn delete_namespace(store: &mut TestEntries, namespace: &str) {
     store.entries.retain(|(tenancy, ..), _| *tenancy.namespace != *namespace);
 }
 
-fn with(mut json: Value, rest: &Value) -> Value {
+fn merge_json(mut json: Value, rest: &Value) -> Value {
     json.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
     json
 }
 
-fn to(service: &str) -> Value {
+fn redirect_to(service: &str) -> Value {
     json!({"Redirect": {"Service": service}})
 }
 
@@ -109,14 +109,17 @@ fn switching_to_permissive_mtls_requires_mesh_opt_in() {
     let mut store = TestEntries::default();
     let mode = json!({"MutualTLSMode": "permissive"});
     let error = "cannot set MutualTLSMode=permissive because AllowEnablingPermissiveMutualTLS=false in the mesh config entry";
-    assert_eq!(store.defaults("a", &mode), error);
-    let global = with(json!({"Kind": "proxy-defaults", "Name": "global"}), &mode);
+    assert_eq!(store.put_service_defaults("a", &mode), error);
+    let global = merge_json(json!({"Kind": "proxy-defaults", "Name": "global"}), &mode);
     assert_eq!(store.put(&global), error);
     store.put(&json!({"Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true}));
-    assert_eq!(store.defaults("a", &mode), "fine");
+    assert_eq!(store.put_service_defaults("a", &mode), "fine");
     assert_eq!(store.delete("mesh", "mesh"), "fine");
-    assert_eq!(store.defaults("a", &with(mode.clone(), &json!({"Meta": {"x": "y"}}))), "fine");
-    assert_eq!(store.defaults("b", &mode), error);
+    assert_eq!(
+        store.put_service_defaults("a", &merge_json(mode.clone(), &json!({"Meta": {"x": "y"}}))),
+        "fine"
+    );
+    assert_eq!(store.put_service_defaults("b", &mode), error);
 }
 
 #[test]
@@ -136,16 +139,16 @@ fn rejects_circular_redirects() {
     let cycle =
         |ids: &[&str]| format!("detected circular resolver redirect: [{}]", ids.join(" -> "));
     let [a, b, c] = ["a", "b", "c"].map(|name| format!("{name}.default.default.dc1"));
-    assert_eq!(store.resolver("a", &to("b")), "fine");
-    assert_eq!(store.resolver("b", &to("a")), cycle(&[&b, &a, &b]));
-    assert_eq!(store.resolver("b", &to("c")), "fine");
-    assert_eq!(store.resolver("c", &to("a")), cycle(&[&c, &a, &b, &c]));
-    assert_eq!(store.resolver("d", &to("d")), "fine");
+    assert_eq!(store.put_resolver("a", &redirect_to("b")), "fine");
+    assert_eq!(store.put_resolver("b", &redirect_to("a")), cycle(&[&b, &a, &b]));
+    assert_eq!(store.put_resolver("b", &redirect_to("c")), "fine");
+    assert_eq!(store.put_resolver("c", &redirect_to("a")), cycle(&[&c, &a, &b, &c]));
+    assert_eq!(store.put_resolver("d", &redirect_to("d")), "fine");
     let to_peer = json!({"Redirect": {"Service": "b", "Peer": "x"}});
-    assert_eq!(store.resolver("d", &to_peer), "fine");
+    assert_eq!(store.put_resolver("d", &to_peer), "fine");
     let cross_datacenter = json!({"Redirect": {"Service": "d", "Datacenter": "dc2"}});
     let ids = [&c, "d.default.default.dc2", "b.default.default.external.x", &c];
-    assert_eq!(store.resolver("c", &cross_datacenter), cycle(&ids));
+    assert_eq!(store.put_resolver("c", &cross_datacenter), cycle(&ids));
 }
 
 #[test]
@@ -154,23 +157,26 @@ fn referenced_subsets_must_exist() {
     let missing_subset =
         |subset: &str| format!("service \"b\" does not have a subset named {subset:?}");
     let subset = json!({"Redirect": {"Service": "b", "ServiceSubset": "v1"}});
-    assert_eq!(store.resolver("a", &subset), missing_subset("v1"));
-    assert_eq!(store.resolver("b", &json!({"Subsets": {"v1": {}}})), "fine");
-    assert_eq!(store.resolver("a", &subset), "fine");
-    assert_eq!(store.resolver("b", &json!({"Subsets": {"v2": {}}})), missing_subset("v1"));
+    assert_eq!(store.put_resolver("a", &subset), missing_subset("v1"));
+    assert_eq!(store.put_resolver("b", &json!({"Subsets": {"v1": {}}})), "fine");
+    assert_eq!(store.put_resolver("a", &subset), "fine");
+    assert_eq!(store.put_resolver("b", &json!({"Subsets": {"v2": {}}})), missing_subset("v1"));
     assert_eq!(store.delete("service-resolver", "b"), missing_subset("v1"));
     let target = json!({"Service": "b", "ServiceSubset": "v9"});
-    assert_eq!(store.resolver("c", &json!({"Failover": {"*": target}})), missing_subset("v9"));
+    assert_eq!(store.put_resolver("c", &json!({"Failover": {"*": target}})), missing_subset("v9"));
     assert_eq!(
-        store.resolver("c", &json!({"Failover": {"*": {"Targets": [target]}}})),
+        store.put_resolver("c", &json!({"Failover": {"*": {"Targets": [target]}}})),
         missing_subset("v9")
     );
     let remote_targets = json!([{"Service": "b", "Peer": "x"}, {"Datacenter": "dc2"}]);
     assert_eq!(
-        store.resolver("c", &json!({"Failover": {"*": {"Targets": remote_targets}}})),
+        store.put_resolver("c", &json!({"Failover": {"*": {"Targets": remote_targets}}})),
         "fine"
     );
-    assert_eq!(store.resolver("d", &json!({"Subsets": {"v1": {}}, "DefaultSubset": "v1"})), "fine");
+    assert_eq!(
+        store.put_resolver("d", &json!({"Subsets": {"v1": {}}, "DefaultSubset": "v1"})),
+        "fine"
+    );
 }
 
 #[test]
@@ -181,34 +187,37 @@ fn chain_requires_a_consistent_protocol() {
             "discovery chain \"a\" uses inconsistent protocols; service \"b\" has {of:?} which is not {other:?}"
         )
     };
-    store.defaults("b", &json!({"Protocol": "http"}));
-    assert_eq!(store.resolver("a", &to("b")), mismatch("http", "tcp"));
+    store.put_service_defaults("b", &json!({"Protocol": "http"}));
+    assert_eq!(store.put_resolver("a", &redirect_to("b")), mismatch("http", "tcp"));
     let failover = json!({"Failover": {"*": {"Service": "b"}}});
-    assert_eq!(store.resolver("a", &failover), mismatch("http", "tcp"));
-    assert_eq!(store.defaults("a", &json!({"Protocol": "http"})), "fine");
-    assert_eq!(store.resolver("a", &to("b")), "fine");
-    assert_eq!(store.defaults("b", &json!({"Protocol": "grpc"})), mismatch("grpc", "http"));
+    assert_eq!(store.put_resolver("a", &failover), mismatch("http", "tcp"));
+    assert_eq!(store.put_service_defaults("a", &json!({"Protocol": "http"})), "fine");
+    assert_eq!(store.put_resolver("a", &redirect_to("b")), "fine");
+    assert_eq!(
+        store.put_service_defaults("b", &json!({"Protocol": "grpc"})),
+        mismatch("grpc", "http")
+    );
     assert_eq!(store.delete("service-defaults", "b"), mismatch("tcp", "http"));
-    assert_eq!(store.global("http"), "fine");
+    assert_eq!(store.put_global_protocol("http"), "fine");
     assert_eq!(store.delete("service-defaults", "b"), "fine");
-    assert_eq!(store.global("grpc"), mismatch("grpc", "http"));
+    assert_eq!(store.put_global_protocol("grpc"), mismatch("grpc", "http"));
     assert_eq!(store.delete("proxy-defaults", "global"), mismatch("tcp", "http"));
     // Service defaults without a protocol shadow the one in `proxy-defaults`.
-    assert_eq!(store.defaults("b", &json!({})), mismatch("tcp", "http"));
+    assert_eq!(store.put_service_defaults("b", &json!({})), mismatch("tcp", "http"));
 }
 
 #[test]
 fn external_services_reject_resolver_features() {
     let mut store = TestEntries::default();
-    store.defaults("a", &json!({"ExternalSNI": "x.example"}));
+    store.put_service_defaults("a", &json!({"ExternalSNI": "x.example"}));
     let external = |what: &str| {
         format!("service \"a\" has an external SNI set; cannot define {what} for external services")
     };
-    assert_eq!(store.resolver("a", &to("a")), external("redirects"));
-    assert_eq!(store.resolver("a", &json!({"Subsets": {"v1": {}}})), external("subsets"));
+    assert_eq!(store.put_resolver("a", &redirect_to("a")), external("redirects"));
+    assert_eq!(store.put_resolver("a", &json!({"Subsets": {"v1": {}}})), external("subsets"));
     let failover = json!({"Failover": {"*": {"Service": "b"}}});
-    assert_eq!(store.resolver("a", &failover), external("failover"));
-    assert_eq!(store.resolver("a", &to("b")), "fine");
+    assert_eq!(store.put_resolver("a", &failover), external("failover"));
+    assert_eq!(store.put_resolver("a", &redirect_to("b")), "fine");
 }
 
 #[test]
@@ -220,9 +229,9 @@ fn l7_permissions_require_http_protocol() {
     let error =
         r#"service "a" has protocol "tcp", which is incompatible with L7 intentions permissions"#;
     assert_eq!(store.put(&intentions), error);
-    assert_eq!(store.defaults("a", &json!({"Protocol": "http"})), "fine");
+    assert_eq!(store.put_service_defaults("a", &json!({"Protocol": "http"})), "fine");
     assert_eq!(store.put(&intentions), "fine");
-    assert_eq!(store.defaults("a", &json!({"Protocol": "tcp"})), error);
+    assert_eq!(store.put_service_defaults("a", &json!({"Protocol": "tcp"})), error);
     assert_eq!(store.delete("service-defaults", "a"), error);
     assert_eq!(store.delete("service-intentions", "a"), "fine");
     assert_eq!(store.delete("service-defaults", "a"), "fine");
@@ -232,40 +241,40 @@ fn l7_permissions_require_http_protocol() {
 fn exported_services_must_resolve_locally() {
     let mut store = TestEntries::default();
     let contains = |what: &str| format!("peer exported service \"a\" contains {what}");
-    store.resolver("a", &json!({"Redirect": {"Datacenter": "dc2"}}));
-    assert_eq!(store.export(&["a"]), contains("cross-datacenter resolver redirect"));
-    store.resolver("a", &json!({"Redirect": {"Service": "b", "Peer": "y"}}));
-    assert_eq!(store.export(&["*"]), contains("cross-peer resolver redirect"));
+    store.put_resolver("a", &json!({"Redirect": {"Datacenter": "dc2"}}));
+    assert_eq!(store.put_exports(&["a"]), contains("cross-datacenter resolver redirect"));
+    store.put_resolver("a", &json!({"Redirect": {"Service": "b", "Peer": "y"}}));
+    assert_eq!(store.put_exports(&["*"]), contains("cross-peer resolver redirect"));
     let all = json!({"Name": "*", "Namespace": "*", "Consumers": [{"Peer": "x"}]});
     let all = json!({"Kind": "exported-services", "Name": "default", "Services": [all]});
     assert_eq!(store.put(&all), contains("cross-peer resolver redirect"));
-    store.resolver("a", &json!({"Failover": {"*": {"Datacenters": ["dc2"]}}}));
-    assert_eq!(store.export(&["a"]), contains("cross-datacenter failover"));
+    store.put_resolver("a", &json!({"Failover": {"*": {"Datacenters": ["dc2"]}}}));
+    assert_eq!(store.put_exports(&["a"]), contains("cross-datacenter failover"));
     assert_eq!(store.delete("service-resolver", "a"), "fine");
-    assert_eq!(store.export(&["a", "d"]), "fine");
+    assert_eq!(store.put_exports(&["a", "d"]), "fine");
     let cross_datacenter = json!({"Failover": {"*": {"Targets": [{"Datacenter": "dc2"}]}}});
-    assert_eq!(store.resolver("a", &cross_datacenter), contains("cross-datacenter failover"));
+    assert_eq!(store.put_resolver("a", &cross_datacenter), contains("cross-datacenter failover"));
 }
 
 #[test]
 fn exported_tcp_service_cannot_change_identity() {
     let mut store = TestEntries::default();
-    store.export(&["a"]);
+    store.put_exports(&["a"]);
     let error = |target: &str| {
         format!(
             "peer exported service \"a\" uses protocol=\"tcp\" and cannot introduce new discovery chain targets like {target:?}"
         )
     };
-    assert_eq!(store.resolver("a", &to("b")), error("b.default.default.dc1"));
-    assert_eq!(store.resolver("b", &json!({"Subsets": {"v1": {}}})), "fine");
+    assert_eq!(store.put_resolver("a", &redirect_to("b")), error("b.default.default.dc1"));
+    assert_eq!(store.put_resolver("b", &json!({"Subsets": {"v1": {}}})), "fine");
     let subset = json!({"Service": "b", "ServiceSubset": "v1"});
     let redirect = json!({"Redirect": subset});
-    assert_eq!(store.resolver("a", &redirect), error("v1.b.default.default.dc1"));
-    assert_eq!(store.resolver("a", &json!({"Failover": {"*": subset}})), "fine");
-    assert_eq!(store.global("http"), "fine");
-    assert_eq!(store.resolver("a", &redirect), "fine");
+    assert_eq!(store.put_resolver("a", &redirect), error("v1.b.default.default.dc1"));
+    assert_eq!(store.put_resolver("a", &json!({"Failover": {"*": subset}})), "fine");
+    assert_eq!(store.put_global_protocol("http"), "fine");
+    assert_eq!(store.put_resolver("a", &redirect), "fine");
     assert_eq!(
-        store.resolver("b", &json!({"Redirect": {"Datacenter": "dc3"}})),
+        store.put_resolver("b", &json!({"Redirect": {"Datacenter": "dc3"}})),
         "service \"b\" does not have a subset named \"v1\""
     );
     assert_eq!(store.delete("proxy-defaults", "global"), "fine");
@@ -275,50 +284,56 @@ fn exported_tcp_service_cannot_change_identity() {
 fn chains_distinguish_namespaces_and_partitions() {
     let mut store = TestEntries::default();
     let redirect = json!({"Redirect": {"Service": "a", "Namespace": "team", "Partition": "p2"}});
-    assert_eq!(store.resolver("a", &redirect), "fine");
+    assert_eq!(store.put_resolver("a", &redirect), "fine");
     let back = json!({"Namespace": "team", "Partition": "p2",
         "Redirect": {"Service": "a", "Namespace": "default", "Partition": "default"}});
     assert_eq!(
-        store.resolver("a", &back),
+        store.put_resolver("a", &back),
         "detected circular resolver redirect: [a.team.p2.dc1 -> a.default.default.dc1 -> a.team.p2.dc1]"
     );
     let http = json!({"Namespace": "team", "Partition": "p2", "Protocol": "http"});
     assert_eq!(
-        store.defaults("a", &http),
+        store.put_service_defaults("a", &http),
         r#"discovery chain "a" uses inconsistent protocols; service "p2/team/a" has "http" which is not "tcp""#
     );
     assert_eq!(
-        store.export(&["a"]),
+        store.put_exports(&["a"]),
         "peer exported service \"a\" contains cross-partition resolver redirect"
     );
 }
 
 /// Builds a broken chain: the HTTP service `a` redirects to a subset of `team/b`, and then `team`
 /// is deleted.
-fn broken() -> TestEntries {
+fn store_with_broken_chain() -> TestEntries {
     let mut store = TestEntries::default();
     let team = json!({"Namespace": "team", "Protocol": "http"});
-    assert_eq!(store.defaults("b", &team), "fine");
-    assert_eq!(store.resolver("b", &json!({"Namespace": "team", "Subsets": {"v1": {}}})), "fine");
-    assert_eq!(store.defaults("a", &json!({"Protocol": "http"})), "fine");
+    assert_eq!(store.put_service_defaults("b", &team), "fine");
+    assert_eq!(
+        store.put_resolver("b", &json!({"Namespace": "team", "Subsets": {"v1": {}}})),
+        "fine"
+    );
+    assert_eq!(store.put_service_defaults("a", &json!({"Protocol": "http"})), "fine");
     let redirect =
         json!({"Redirect": {"Service": "b", "Namespace": "team", "ServiceSubset": "v1"}});
-    assert_eq!(store.resolver("a", &redirect), "fine");
+    assert_eq!(store.put_resolver("a", &redirect), "fine");
     delete_namespace(&mut store, "team");
     store
 }
 
 #[test]
 fn chain_broken_by_namespace_deletion_does_not_block_writes() {
-    let mut store = broken();
+    let mut store = store_with_broken_chain();
     assert_eq!(store.put(&json!({"Kind": "proxy-defaults", "Name": "global"})), "fine");
     assert_eq!(store.delete("proxy-defaults", "global"), "fine");
-    assert_eq!(store.defaults("c", &json!({"Protocol": "http"})), "fine");
+    assert_eq!(store.put_service_defaults("c", &json!({"Protocol": "http"})), "fine");
     let redirect =
         json!({"Redirect": {"Service": "b", "Namespace": "team", "ServiceSubset": "v1"}});
-    assert_eq!(store.resolver("a", &with(redirect, &json!({"Meta": {"k": "v"}}))), "fine");
     assert_eq!(
-        store.resolver("d", &to("a")),
+        store.put_resolver("a", &merge_json(redirect, &json!({"Meta": {"k": "v"}}))),
+        "fine"
+    );
+    assert_eq!(
+        store.put_resolver("d", &redirect_to("a")),
         "discovery chain \"d\" uses inconsistent protocols; service \"a\" has \"http\" which is not \"tcp\"",
         "a new chain must be valid"
     );
@@ -326,12 +341,12 @@ fn chain_broken_by_namespace_deletion_does_not_block_writes() {
     let subset = json!({"Namespace": "team", "Subsets": {"v1": {}}});
     let protocol = json!({"Namespace": "team", "Protocol": "http"});
     let mut other = store.clone();
-    assert_eq!(store.resolver("b", &subset), "fine");
-    assert_eq!(store.defaults("b", &protocol), "fine");
-    assert_eq!(other.defaults("b", &protocol), "fine");
-    assert_eq!(other.resolver("b", &subset), "fine");
+    assert_eq!(store.put_resolver("b", &subset), "fine");
+    assert_eq!(store.put_service_defaults("b", &protocol), "fine");
+    assert_eq!(other.put_service_defaults("b", &protocol), "fine");
+    assert_eq!(other.put_resolver("b", &subset), "fine");
     assert_eq!(
-        other.resolver("b", &json!({"Namespace": "team"})),
+        other.put_resolver("b", &json!({"Namespace": "team"})),
         "service \"b\" does not have a subset named \"v1\"",
         "the repaired chain is validated again"
     );
@@ -339,30 +354,30 @@ fn chain_broken_by_namespace_deletion_does_not_block_writes() {
 
 #[test]
 fn rejects_new_error_in_already_broken_chain() {
-    let mut store = broken();
+    let mut store = store_with_broken_chain();
     assert_eq!(
-        store.resolver("a", &to("z")),
+        store.put_resolver("a", &redirect_to("z")),
         "discovery chain \"a\" uses inconsistent protocols; service \"z\" has \"tcp\" which is not \"http\""
     );
-    assert_eq!(store.resolver("a", &json!({})), "fine");
+    assert_eq!(store.put_resolver("a", &json!({})), "fine");
 }
 
 #[test]
 fn broken_exported_chain_can_be_fixed_or_deleted() {
     let mut store = TestEntries::default();
     let subset = json!({"Namespace": "team", "Subsets": {"v1": {}}});
-    store.resolver("b", &subset);
+    store.put_resolver("b", &subset);
     let redirect =
         json!({"Redirect": {"Service": "b", "Namespace": "team", "ServiceSubset": "v1"}});
-    assert_eq!(store.resolver("a", &redirect), "fine");
-    assert_eq!(store.export(&["a"]), "fine");
+    assert_eq!(store.put_resolver("a", &redirect), "fine");
+    assert_eq!(store.put_exports(&["a"]), "fine");
     delete_namespace(&mut store, "team");
     assert_eq!(store.clone().delete("service-resolver", "a"), "fine");
-    assert_eq!(store.clone().resolver("b", &subset), "fine");
+    assert_eq!(store.clone().put_resolver("b", &subset), "fine");
     assert_eq!(store.put(&json!({"Kind": "proxy-defaults", "Name": "global"})), "fine");
     let cross_datacenter = json!({"Redirect": {"Datacenter": "dc2"}});
     assert_eq!(
-        store.resolver("a", &cross_datacenter),
+        store.put_resolver("a", &cross_datacenter),
         "peer exported service \"a\" contains cross-datacenter resolver redirect"
     );
 }
@@ -375,13 +390,17 @@ fn existing_l7_protocol_violation_does_not_block_writes() {
         json!({"Kind": "service-intentions", "Name": "b", "Namespace": "team",
             "Sources": [{"Name": "x", "Permissions": [permission]}, {"Name": "y", "Action": action}]})
     };
-    store.defaults("b", &json!({"Namespace": "team", "Protocol": "http"}));
+    store.put_service_defaults("b", &json!({"Namespace": "team", "Protocol": "http"}));
     assert_eq!(store.put(&intentions("allow")), "fine");
     // Simulate a partially deleted namespace.
     store.entries.retain(|(_, kind, _), _| kind == "service-intentions");
-    assert_eq!(store.defaults("c", &json!({"Protocol": "http"})), "fine");
+    assert_eq!(store.put_service_defaults("c", &json!({"Protocol": "http"})), "fine");
     assert_eq!(store.put(&intentions("deny")), "fine");
-    assert_eq!(store.global("http2"), "fine", "http2 is compatible with L7 permissions");
+    assert_eq!(
+        store.put_global_protocol("http2"),
+        "fine",
+        "http2 is compatible with L7 permissions"
+    );
     let error = "service \"default/team/b\" has protocol \"tcp\", which is incompatible with L7 intentions permissions";
     assert_eq!(store.delete("proxy-defaults", "global"), error);
 }
@@ -396,7 +415,7 @@ fn count_reads(count: usize, write: impl FnOnce(&mut TestEntries) -> String) -> 
         let intention = json!({"Kind": "service-intentions", "Name": name, "Sources": sources});
         assert_eq!(store.put(&intention), "fine");
     }
-    assert_eq!(store.export(&names.iter().map(String::as_str).collect::<Vec<_>>()), "fine");
+    assert_eq!(store.put_exports(&names.iter().map(String::as_str).collect::<Vec<_>>()), "fine");
     store.reads.set(0);
     assert_eq!(write(&mut store), "fine");
     store.reads.get()
@@ -408,7 +427,8 @@ fn validation_cost_is_independent_of_unrelated_entries() {
         let sources = json!([{"Name": "web", "Action": "deny"}]);
         store.put(&json!({"Kind": "service-intentions", "Name": "db", "Sources": sources}))
     };
-    let defaults = |store: &mut TestEntries| store.defaults("db", &json!({"Protocol": "http"}));
+    let defaults =
+        |store: &mut TestEntries| store.put_service_defaults("db", &json!({"Protocol": "http"}));
     assert_eq!(count_reads(3, intention), count_reads(300, intention));
     assert_eq!(count_reads(3, defaults), count_reads(300, defaults));
 }
@@ -417,39 +437,39 @@ fn validation_cost_is_independent_of_unrelated_entries() {
 fn protocol_change_is_validated_against_referring_chains() {
     let mut store = TestEntries::default();
     for name in ["a", "b", "c"] {
-        assert_eq!(store.defaults(name, &json!({"Protocol": "http"})), "fine");
+        assert_eq!(store.put_service_defaults(name, &json!({"Protocol": "http"})), "fine");
     }
-    for (name, to) in [("b", "c"), ("a", "b")] {
-        assert_eq!(store.resolver(name, &json!({"Redirect": {"Service": to}})), "fine");
+    for (name, target) in [("b", "c"), ("a", "b")] {
+        assert_eq!(store.put_resolver(name, &json!({"Redirect": {"Service": target}})), "fine");
     }
     let permissions = json!([{"Action": "allow", "HTTP": {"PathExact": "/"}}]);
     let sources = json!([{"Name": "web", "Permissions": permissions}]);
     let intention = json!({"Kind": "service-intentions", "Name": "a", "Sources": sources});
     assert_eq!(store.put(&intention), "fine");
-    let error = store.defaults("c", &json!({"Protocol": "tcp"}));
+    let error = store.put_service_defaults("c", &json!({"Protocol": "tcp"}));
     assert!(error.contains("inconsistent protocols"), "{error}");
 }
 
 #[test]
 fn routers_and_splitters_require_http_targets() {
     let mut store = TestEntries::default();
-    let split = |name: &str, to: &str| json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 60}, {"Weight": 40, "Service": to}]});
+    let split = |name: &str, target: &str| json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 60}, {"Weight": 40, "Service": target}]});
     let route = json!({"Kind": "service-router", "Name": "web", "Routes": [{"Destination": {"Service": "admin", "ServiceSubset": "v1"}}]});
     let tcp = "discovery chain \"web\" uses a protocol \"tcp\" that does not permit advanced routing or splitting behavior";
     assert_eq!(store.put(&split("web", "canary")), tcp);
     let http = json!({"Protocol": "http"});
-    assert_eq!(store.defaults("web", &http), "fine");
+    assert_eq!(store.put_service_defaults("web", &http), "fine");
     let mixed = store.put(&split("web", "canary"));
     assert!(mixed.starts_with("discovery chain \"web\" uses inconsistent protocols;"), "{mixed}");
-    assert_eq!(store.defaults("canary", &http), "fine");
+    assert_eq!(store.put_service_defaults("canary", &http), "fine");
     assert_eq!(store.put(&split("web", "canary")), "fine");
     let cycle = store.put(&split("canary", "web"));
     assert!(cycle.starts_with("detected circular reference: [splitter:"), "{cycle}");
-    let broken = store.defaults("canary", &json!({"Protocol": "tcp"}));
-    assert!(broken.starts_with("discovery chain \"web\" uses inconsistent protocols;"), "{broken}");
-    assert_eq!(store.defaults("admin", &http), "fine");
+    let error = store.put_service_defaults("canary", &json!({"Protocol": "tcp"}));
+    assert!(error.starts_with("discovery chain \"web\" uses inconsistent protocols;"), "{error}");
+    assert_eq!(store.put_service_defaults("admin", &http), "fine");
     assert_eq!(store.put(&route), "service \"admin\" does not have a subset named \"v1\"");
-    assert_eq!(store.resolver("admin", &json!({"Subsets": {"v1": {}}})), "fine");
+    assert_eq!(store.put_resolver("admin", &json!({"Subsets": {"v1": {}}})), "fine");
     assert_eq!(store.put(&route), "fine");
     assert_eq!(store.delete("service-splitter", "web"), "fine");
 }
@@ -463,7 +483,7 @@ fn ingress_gateway_checks_protocols_and_name_clashes() {
         store.put(&ingress),
         "service \"web\" has protocol \"tcp\", which does not match defined listener protocol \"http\""
     );
-    assert_eq!(store.defaults("web", &json!({"Protocol": "http"})), "fine");
+    assert_eq!(store.put_service_defaults("web", &json!({"Protocol": "http"})), "fine");
     assert_eq!(store.put(&ingress), "fine");
     assert_eq!(
         store.put(&json!({"Kind": "terminating-gateway", "Name": "edge"})),

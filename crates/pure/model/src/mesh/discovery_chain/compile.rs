@@ -7,7 +7,7 @@ use super::{
     Chain, ChainRequest, Overrides, ServiceId,
     graph::{ChainNode, ChainRoute, ChainSplit, ChainTarget},
     reach::{Resolvers, reachable_resolvers},
-    splitters::{flatten, retain_used, topological_order},
+    splitters::{flatten, retain_reachable, reverse_topological_order},
     step::Step,
 };
 use crate::{
@@ -38,17 +38,17 @@ pub(super) fn compile(
         trust_domain,
         resolvers: reachable_resolvers(entries, &request.service),
         default_resolver: &default_resolver,
-        is_routed: override_protocol.is_empty() || is_http_like(override_protocol),
+        is_routing_enabled: override_protocol.is_empty() || is_http_like(override_protocol),
         protocol: None,
-        effective: Overrides::default(),
-        detours: 0,
+        effective_overrides: Overrides::default(),
+        failover_and_redirect_count: 0,
         splitters: Vec::new(),
         step_nodes: BTreeMap::new(),
         nodes: BTreeMap::new(),
         targets: BTreeMap::new(),
     };
-    let start = compiler.start();
-    let (size, mut splits) = (compiler.resolvers.len() + compiler.detours, 0);
+    let start = compiler.build_nodes();
+    let (size, mut splits) = (compiler.resolvers.len() + compiler.failover_and_redirect_count, 0);
     let chain = start.and_then(|start| compiler.finish(start, &mut splits));
     if let Some(budget) = budget {
         budget.charge(size + splits);
@@ -66,13 +66,13 @@ pub(super) struct Compiler<'e, E> {
     /// Used for services without a resolver.
     pub(super) default_resolver: &'e ServiceResolver,
     /// `false` if a non-HTTP protocol override disables routers and splitters.
-    is_routed: bool,
+    is_routing_enabled: bool,
     /// Protocol of the services visited so far.
     pub(super) protocol: Option<String>,
     /// The overrides that affected the result.
-    pub(super) effective: Overrides,
+    pub(super) effective_overrides: Overrides,
     /// Number of failover targets and redirects followed so far.
-    pub(super) detours: usize,
+    pub(super) failover_and_redirect_count: usize,
     splitters: Vec<&'e ServiceSplitter>,
     /// Key of the node that each step leads to.
     step_nodes: BTreeMap<Step, Str>,
@@ -82,17 +82,17 @@ pub(super) struct Compiler<'e, E> {
 
 impl<E: Entries> Compiler<'_, E> {
     /// Builds all nodes and returns the key of the start node.
-    fn start(&mut self) -> Result<Str, InvalidEntry> {
+    fn build_nodes(&mut self) -> Result<Str, InvalidEntry> {
         let service = &self.request.service;
-        let catch_all = Step::to(service.clone());
+        let catch_all = Step::for_service(service.clone());
         let router = self.entries.entry_as::<ServiceRouter>(&service.tenancy, &service.name);
-        let Some(router) = self.if_routed(router) else {
-            self.walk(vec![catch_all.clone()])?;
+        let Some(router) = self.filter_if_routing_enabled(router) else {
+            self.build_reachable_nodes(vec![catch_all.clone()])?;
             return Ok(self.node_key(&catch_all));
         };
         self.record_protocol(service)?;
         let routes = router.routes.iter().map(|route| Step::from_route(router, route));
-        self.walk(routes.chain([catch_all.clone()]).collect())?;
+        self.build_reachable_nodes(routes.chain([catch_all.clone()]).collect())?;
         let route = |route: &ServiceRoute| ChainRoute {
             next_node: self.node_key(&Step::from_route(router, route)),
             definition: route.clone(),
@@ -102,7 +102,7 @@ impl<E: Entries> Compiler<'_, E> {
             definition: catch_all_route(service),
             next_node: self.node_key(&catch_all),
         });
-        let name = dotted(service);
+        let name = dotted_name(service);
         let key = Str::from(format!("router:{name}"));
         self.nodes.insert(key.clone(), ChainNode::Router { name, routes });
         Ok(key)
@@ -110,26 +110,26 @@ impl<E: Entries> Compiler<'_, E> {
 
     /// Drops a router or splitter if the protocol override disables it, and records that the
     /// override had an effect.
-    fn if_routed<T>(&mut self, entry: Option<T>) -> Option<T> {
-        if entry.is_some() && !self.is_routed {
-            self.effective.protocol = self.request.overrides.protocol.clone();
+    fn filter_if_routing_enabled<T>(&mut self, entry: Option<T>) -> Option<T> {
+        if entry.is_some() && !self.is_routing_enabled {
+            self.effective_overrides.protocol = self.request.overrides.protocol.clone();
         }
-        entry.filter(|_| self.is_routed)
+        entry.filter(|_| self.is_routing_enabled)
     }
 
     /// Follows `pending` and all steps reachable from it, building their nodes.
-    fn walk(&mut self, mut pending: Vec<Step>) -> Result<(), InvalidEntry> {
+    fn build_reachable_nodes(&mut self, mut pending: Vec<Step>) -> Result<(), InvalidEntry> {
         pending.reverse();
         while let Some(step) = pending.pop() {
             if self.step_nodes.contains_key(&step) {
                 continue;
             }
             let ServiceId { tenancy, name } = &step.service;
-            let splitter = match step.is_split {
+            let splitter = match step.applies_splitter {
                 true => self.entries.entry_as::<ServiceSplitter>(tenancy, name),
                 false => None,
             };
-            let key = match self.if_routed(splitter) {
+            let key = match self.filter_if_routing_enabled(splitter) {
                 None => self.resolver_node(&step)?,
                 Some(splitter) => {
                     let splits = splitter.splits.iter().rev();
@@ -166,7 +166,7 @@ impl<E: Entries> Compiler<'_, E> {
                 }
                 _ => None,
             });
-        let name = dotted(&ServiceId::in_tenancy(&splitter.tenancy, &splitter.name));
+        let name = dotted_name(&ServiceId::in_tenancy(&splitter.tenancy, &splitter.name));
         ChainNode::Splitter { name, splits, load_balancer }
     }
 
@@ -176,9 +176,9 @@ impl<E: Entries> Compiler<'_, E> {
         let is_l7 = |node: &ChainNode| !matches!(node, ChainNode::Resolver { .. });
         let is_advanced = self.nodes.values().any(is_l7);
         if is_advanced {
-            let order = topological_order(&self.nodes, &start_node)?;
+            let order = reverse_topological_order(&self.nodes, &start_node)?;
             flatten(&mut self.nodes, &order, splits)?;
-            retain_used(&mut self.nodes, &start_node);
+            retain_reachable(&mut self.nodes, &start_node);
         }
         let mut protocol = self.protocol.unwrap_or_default();
         if is_advanced && !is_http_like(&protocol) {
@@ -190,7 +190,7 @@ impl<E: Entries> Compiler<'_, E> {
         let override_protocol = &self.request.overrides.protocol;
         if !override_protocol.is_empty() && **override_protocol != *protocol {
             protocol = override_protocol.to_string();
-            self.effective.protocol = override_protocol.clone();
+            self.effective_overrides.protocol = override_protocol.clone();
         }
         let defaults = self.entries.service_defaults(tenancy, name);
         let global = self.entries.proxy_defaults(&tenancy.partition);
@@ -202,7 +202,7 @@ impl<E: Entries> Compiler<'_, E> {
             namespace: tenancy.namespace.clone(),
             partition: tenancy.partition.clone(),
             datacenter: self.request.datacenter.clone(),
-            customization_hash: self.effective.hash(),
+            customization_hash: self.effective_overrides.hash(),
             protocol: protocol.into(),
             service_meta: defaults.map(|defaults| defaults.meta.clone()).unwrap_or_default(),
             envoy_extensions: extensions.chain(service_extensions).cloned().collect(),
@@ -225,12 +225,12 @@ impl<E: Entries> Compiler<'_, E> {
 }
 
 /// Formats a service as `name.namespace.partition`, for node keys and messages.
-fn dotted(ServiceId { tenancy, name }: &ServiceId) -> Str {
+fn dotted_name(ServiceId { tenancy, name }: &ServiceId) -> Str {
     format!("{name}.{}.{}", tenancy.namespace, tenancy.partition).into()
 }
 
 fn splitter_key(splitter: &ServiceSplitter) -> Str {
-    let name = dotted(&ServiceId::in_tenancy(&splitter.tenancy, &splitter.name));
+    let name = dotted_name(&ServiceId::in_tenancy(&splitter.tenancy, &splitter.name));
     format!("splitter:{name}").into()
 }
 

@@ -6,7 +6,7 @@ use syntax::{decoder::Fields, duration::GoDuration};
 use crate::{
     Str,
     shape::is_zero,
-    struct_hash::{StructHash, number, text},
+    struct_hash::{StructHash, hash_i64, hash_str},
 };
 
 /// Overrides that apply to a whole chain. Empty or zero fields keep the configured values.
@@ -33,7 +33,7 @@ impl Overrides {
     }
 
     /// Validates the mesh gateway mode, with Consul's error message.
-    pub fn check(&self) -> Result<(), &'static str> {
+    pub fn validate(&self) -> Result<(), &'static str> {
         match &*self.mesh_gateway {
             "" | "none" | "local" | "remote" => Ok(()),
             _ => Err("Invalid OverrideMeshGateway.Mode parameter"),
@@ -47,11 +47,11 @@ impl Overrides {
             return String::new();
         }
         let gateway =
-            StructHash::named("MeshGatewayConfig").field("Mode", text(&self.mesh_gateway));
+            StructHash::named("MeshGatewayConfig").field("Mode", hash_str(&self.mesh_gateway));
         let hash = StructHash::named("")
             .field("OverrideMeshGateway", gateway.hash)
-            .field("OverrideProtocol", text(&self.protocol))
-            .field("OverrideConnectTimeout", number(self.connect_timeout))
+            .field("OverrideProtocol", hash_str(&self.protocol))
+            .field("OverrideConnectTimeout", hash_i64(self.connect_timeout))
             .hash;
         let digits = format!("{hash:x}");
         digits.get(..8).unwrap_or(&digits).to_owned()

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
-use super::{ServiceId, router_services, split};
+use super::{ServiceId, router_services, splitter_services};
 use crate::config_entry::{Entries, ServiceResolver, ServiceRouter, ServiceSplitter};
 
 /// The services of a chain, each with its resolver if it has one.
@@ -47,7 +47,7 @@ fn follow_resolvers<'e>(entries: &'e impl Entries, services: Vec<ServiceId>) -> 
 }
 
 /// Returns `service` and all services reachable through its resolver.
-pub fn resolvers<'e>(entries: &'e impl Entries, service: &ServiceId) -> Resolvers<'e> {
+pub fn resolvers_from<'e>(entries: &'e impl Entries, service: &ServiceId) -> Resolvers<'e> {
     follow_resolvers(entries, vec![service.clone()])
 }
 
@@ -66,7 +66,7 @@ pub(super) fn reachable_resolvers<'e>(
             continue;
         }
         let splitter = entries.entry_as::<ServiceSplitter>(&service.tenancy, &service.name);
-        pending.extend(splitter.into_iter().flat_map(split));
+        pending.extend(splitter.into_iter().flat_map(splitter_services));
         found.insert(service);
     }
     follow_resolvers(entries, found.into_iter().collect())

@@ -26,24 +26,27 @@ pub struct ChainRequest {
 pub enum ChainError {
     /// The CA is not initialized, so there is no trust domain for SNI names.
     #[error("no cluster ca config setup")]
-    NoAuthority,
+    #[serde(rename = "NoAuthority")]
+    CaNotInitialized,
     /// The entries are inconsistent, for example after a namespace deletion.
     #[error("failed to compile discovery chain: {0}")]
-    Broken(String),
+    #[serde(rename = "Broken")]
+    CompileFailed(String),
     /// The caller is not allowed to read the service. Stands in for a single chain in a response
     /// that contains several.
     #[error("the token lacks read permission on the service")]
-    Hidden,
+    #[serde(rename = "Hidden")]
+    PermissionDenied,
 }
 
 impl ChainRequest {
     /// Compiles the chain for the cluster with `trust_domain`.
     ///
     /// # Errors
-    /// Returns [`ChainError::Broken`] if the entries are inconsistent.
+    /// Returns [`ChainError::CompileFailed`] if the entries are inconsistent.
     pub fn compile(&self, entries: &impl Entries, trust_domain: &Str) -> Result<Chain, ChainError> {
         compile(entries, self, trust_domain)
-            .map_err(|InvalidEntry(problem)| ChainError::Broken(problem))
+            .map_err(|InvalidEntry(problem)| ChainError::CompileFailed(problem))
     }
 }
 

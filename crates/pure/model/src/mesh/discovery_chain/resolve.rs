@@ -31,8 +31,8 @@ impl<'e, E: Entries> Compiler<'e, E> {
         if self.nodes.contains_key(&key) {
             return Ok(key);
         }
-        let entry = self.resolver(&target.service);
-        let failover = self.failover(&target, entry)?;
+        let entry = self.resolver_for(&target.service);
+        let failover = self.resolve_failover(&target, entry)?;
         let resolver = ChainResolver {
             connect_timeout: self.connect_timeout(entry),
             is_default: entry.is_default(),
@@ -52,7 +52,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
             if target.peer.is_empty() {
                 self.record_protocol(&target.service)?;
             }
-            let resolver = self.resolver(&target.service);
+            let resolver = self.resolver_for(&target.service);
             let id = target.id();
             path.push(id.clone());
             if !visited.insert(id.clone()) {
@@ -62,7 +62,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
             if let Some(redirect) = &resolver.redirect {
                 let other = target.rewritten(&Rewrite::from(redirect), self.request);
                 if other.id() != id {
-                    self.count_detours(1)?;
+                    self.count_failovers_and_redirects(1)?;
                     target = other;
                     continue;
                 }
@@ -84,10 +84,10 @@ impl<'e, E: Entries> Compiler<'e, E> {
         }
     }
 
-    fn count_detours(&mut self, count: usize) -> Result<(), InvalidEntry> {
-        self.detours += count;
-        let limit = self.entries.max_chain_detours();
-        if self.detours <= limit {
+    fn count_failovers_and_redirects(&mut self, count: usize) -> Result<(), InvalidEntry> {
+        self.failover_and_redirect_count += count;
+        let limit = self.entries.max_failovers_and_redirects();
+        if self.failover_and_redirect_count <= limit {
             return Ok(());
         }
         reject(format!(
@@ -96,7 +96,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         ))
     }
 
-    fn resolver(&self, service: &ServiceId) -> &'e ServiceResolver {
+    fn resolver_for(&self, service: &ServiceId) -> &'e ServiceResolver {
         self.resolvers.get(service).copied().flatten().unwrap_or(self.default_resolver)
     }
 
@@ -107,7 +107,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         };
         match self.request.overrides.connect_timeout() {
             Some(requested) if requested != configured => {
-                self.effective.connect_timeout = requested.0;
+                self.effective_overrides.connect_timeout = requested.0;
                 requested
             }
             _ => configured,
@@ -209,7 +209,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         let requested = &self.request.overrides.mesh_gateway;
         if !requested.is_empty() && *requested != mode {
             mode = requested.clone();
-            self.effective.mesh_gateway = requested.clone();
+            self.effective_overrides.mesh_gateway = requested.clone();
         }
         let dialed_directly = layers().any(|settings| settings.transparent_proxy.dialed_directly);
         let transparent_proxy = TransparentProxy { dialed_directly, ..Default::default() };
@@ -217,7 +217,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
     }
 
     /// Resolves the failover targets of `target`.
-    fn failover(
+    fn resolve_failover(
         &mut self,
         target: &Target,
         resolver: &ServiceResolver,
@@ -229,7 +229,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         let id = target.id();
         let mut targets = Vec::new();
         let rewrites = Rewrite::from_failover(failover);
-        self.count_detours(rewrites.len())?;
+        self.count_failovers_and_redirects(rewrites.len())?;
         for rewrite in rewrites {
             let other = target.rewritten(&rewrite, self.request);
             if other.id() != id {

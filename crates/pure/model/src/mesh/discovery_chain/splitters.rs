@@ -13,7 +13,7 @@ use crate::{
 const MAX_SPLITS: usize = 10_000;
 
 /// Returns the router and splitter nodes in reverse topological order, failing on a cycle.
-pub(super) fn topological_order(
+pub(super) fn reverse_topological_order(
     nodes: &BTreeMap<Str, ChainNode>,
     start: &Str,
 ) -> Result<Vec<Str>, InvalidEntry> {
@@ -47,7 +47,7 @@ pub(super) fn topological_order(
 }
 
 /// Replaces each split that leads to a splitter with that splitter's splits. `order` comes from
-/// [`topological_order`]. `count` accumulates the total checked against [`MAX_SPLITS`].
+/// [`reverse_topological_order`]. `count` accumulates the total checked against [`MAX_SPLITS`].
 pub(super) fn flatten(
     nodes: &mut BTreeMap<Str, ChainNode>,
     order: &[Str],
@@ -59,8 +59,9 @@ pub(super) fn flatten(
         for split in splits {
             match nodes.get(&split.next_node) {
                 Some(ChainNode::Splitter { splits: inner, .. }) => {
-                    let changes = changed_headers(split);
-                    let costs = inner.iter().map(|inner| 1 + changes + changed_headers(inner));
+                    let changes = header_modifier_count(split);
+                    let costs =
+                        inner.iter().map(|inner| 1 + changes + header_modifier_count(inner));
                     *count += costs.sum::<usize>();
                     if *count > MAX_SPLITS {
                         return reject(format!(
@@ -80,7 +81,7 @@ pub(super) fn flatten(
     Ok(())
 }
 
-fn changed_headers(split: &ChainSplit) -> usize {
+fn header_modifier_count(split: &ChainSplit) -> usize {
     let ServiceSplit { request_headers, response_headers, .. } = &split.definition;
     [request_headers, response_headers].into_iter().flatten().map(HeaderModifiers::count).sum()
 }
@@ -97,13 +98,13 @@ fn nested_split(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
             response_headers: HeaderModifiers::merged(response.0, response.1),
             ..after.clone()
         },
-        weight: inner.weight.of(outer.weight),
+        weight: inner.weight.percentage_of(outer.weight),
         next_node: inner.next_node.clone(),
     }
 }
 
 /// Removes nodes that are no longer reachable from `start`.
-pub(super) fn retain_used(nodes: &mut BTreeMap<Str, ChainNode>, start: &Str) {
+pub(super) fn retain_reachable(nodes: &mut BTreeMap<Str, ChainNode>, start: &Str) {
     let (mut used, mut pending) = (BTreeSet::new(), vec![start.clone()]);
     while let Some(key) = pending.pop() {
         if !used.contains(&key) {

@@ -13,24 +13,24 @@ pub(super) struct Step {
     /// Empty selects the default subset.
     pub(super) subset: Str,
     /// Set if the destination service's splitter, if any, applies.
-    pub(super) is_split: bool,
+    pub(super) applies_splitter: bool,
 }
 
 impl Step {
     /// Creates a step to a service as a whole.
-    pub(super) fn to(service: ServiceId) -> Self {
-        Self { service, subset: "".into(), is_split: true }
+    pub(super) fn for_service(service: ServiceId) -> Self {
+        Self { service, subset: "".into(), applies_splitter: true }
     }
 
     pub(super) fn from_route(router: &ServiceRouter, route: &ServiceRoute) -> Self {
         let source = ServiceId::in_tenancy(&router.tenancy, &router.name);
-        let Some(destination) = &route.destination else { return Self::to(source) };
+        let Some(destination) = &route.destination else { return Self::for_service(source) };
         let RouteDestination { partition, namespace, service, service_subset: subset, .. } =
             destination;
         Self {
             service: source.with_overrides(partition, namespace, service),
             subset: subset.clone(),
-            is_split: subset.is_empty(),
+            applies_splitter: subset.is_empty(),
         }
     }
 
@@ -39,8 +39,8 @@ impl Step {
         let service = source.with_overrides(&split.partition, &split.namespace, &split.service);
         let subset = split.service_subset.clone();
         // A split to the splitter's own service is not split again.
-        let is_split = subset.is_empty() && service != source;
-        Self { service, subset, is_split }
+        let applies_splitter = subset.is_empty() && service != source;
+        Self { service, subset, applies_splitter }
     }
 }
 
@@ -52,6 +52,6 @@ pub(crate) fn router_services(router: &ServiceRouter) -> Vec<ServiceId> {
 }
 
 /// Returns the services that a splitter sends traffic to.
-pub(crate) fn split(splitter: &ServiceSplitter) -> Vec<ServiceId> {
+pub(crate) fn splitter_services(splitter: &ServiceSplitter) -> Vec<ServiceId> {
     splitter.splits.iter().map(|split| Step::from_split(splitter, split).service).collect()
 }

@@ -33,7 +33,7 @@ fn test_entries(entries: &[Value]) -> TestEntries {
     TestEntries(entries.iter().map(read).collect())
 }
 
-fn request(service: &str) -> ChainRequest {
+fn chain_request(service: &str) -> ChainRequest {
     ChainRequest {
         service: ServiceId { tenancy: Tenancy::default(), name: service.into() },
         datacenter: "dc1".into(),
@@ -41,7 +41,7 @@ fn request(service: &str) -> ChainRequest {
     }
 }
 
-fn chain(entries: &[Value], request: &ChainRequest) -> Value {
+fn compile_to_json(entries: &[Value], request: &ChainRequest) -> Value {
     let chain = request.compile(&test_entries(entries), &"1.consul".into()).unwrap();
     let json = serde_json::to_value(&chain).unwrap();
     assert_eq!(
@@ -52,11 +52,14 @@ fn chain(entries: &[Value], request: &ChainRequest) -> Value {
     json
 }
 
-fn problem(entries: &[Value], service: &str) -> String {
-    request(service).compile(&test_entries(entries), &"1.consul".into()).unwrap_err().to_string()
+fn compile_error(entries: &[Value], service: &str) -> String {
+    chain_request(service)
+        .compile(&test_entries(entries), &"1.consul".into())
+        .unwrap_err()
+        .to_string()
 }
 
-fn http() -> Value {
+fn http_proxy_defaults() -> Value {
     json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})
 }
 
@@ -65,7 +68,7 @@ fn service_without_entries_has_default_chain() {
     let id = "web.default.default.dc1";
     let sni = "web.default.dc1.internal.1.consul";
     assert_eq!(
-        chain(&[], &request("web")),
+        compile_to_json(&[], &chain_request("web")),
         json!({
             "ServiceName": "web", "Namespace": "default", "Partition": "default",
             "Datacenter": "dc1", "Default": true, "Protocol": "tcp",
@@ -88,8 +91,8 @@ fn overrides_apply_and_set_customization_hash() {
         protocol: "grpc".into(),
         connect_timeout: 22_000_000_000,
     };
-    let other = ChainRequest { datacenter: "dc2".into(), overrides, ..request("web") };
-    let chain = chain(&[resolver], &other);
+    let other = ChainRequest { datacenter: "dc2".into(), overrides, ..chain_request("web") };
+    let chain = compile_to_json(&[resolver], &other);
     assert_eq!(chain["CustomizationHash"], "98809527");
     assert_eq!((&chain["Protocol"], chain.get("Default")), (&json!("grpc"), None));
     let target = &chain["Targets"]["web.default.default.dc2"];
@@ -98,8 +101,8 @@ fn overrides_apply_and_set_customization_hash() {
     assert_eq!(target["SNI"], "web.default.dc2.internal.1.consul");
     // An override equal to the configured value has no effect.
     let same = Overrides { protocol: "tcp".into(), ..Overrides::default() };
-    let same = ChainRequest { overrides: same, ..request("web") };
-    let plain = request("web");
+    let same = ChainRequest { overrides: same, ..chain_request("web") };
+    let plain = chain_request("web");
     assert_eq!(
         same.compile(&test_entries(&[]), &"".into()),
         plain.compile(&test_entries(&[]), &"".into())
@@ -109,7 +112,7 @@ fn overrides_apply_and_set_customization_hash() {
 #[test]
 fn compiles_router_with_nested_splitters() {
     let entries = [
-        http(),
+        http_proxy_defaults(),
         json!({"Kind": "service-router", "Name": "web", "Routes": [
             {"Match": {"HTTP": {"PathPrefix": "/admin"}}, "Destination": {"Service": "admin"}}]}),
         json!({"Kind": "service-splitter", "Name": "web", "Splits": [
@@ -121,7 +124,7 @@ fn compiles_router_with_nested_splitters() {
             "Subsets": {"v1": {"Filter": "Service.Meta.version == v1"}},
             "LoadBalancer": {"Policy": "maglev"}}),
     ];
-    let compiled = chain(&entries, &request("web"));
+    let compiled = compile_to_json(&entries, &chain_request("web"));
     assert_eq!(compiled["StartNode"], "router:web.default.default");
     let routes = &compiled["Nodes"]["router:web.default.default"]["Routes"];
     assert_eq!(routes[0]["NextNode"], "resolver:admin.default.default.dc1");
@@ -150,7 +153,7 @@ fn compiles_router_with_nested_splitters() {
 
     // A non-HTTP protocol override bypasses routers and splitters.
     let overrides = Overrides { protocol: "tcp".into(), ..Overrides::default() };
-    let plain = chain(&entries, &ChainRequest { overrides, ..request("web") });
+    let plain = compile_to_json(&entries, &ChainRequest { overrides, ..chain_request("web") });
     assert_eq!(plain["StartNode"], "resolver:web.default.default.dc1");
     assert_eq!(plain["Protocol"], "tcp");
 }
@@ -160,7 +163,7 @@ fn compiles_failover_to_peer_and_datacenter() {
     let targets = json!([{"Service": "web", "Peer": "east"}, {"Datacenter": "dc2"}]);
     let resolver = json!({"Kind": "service-resolver", "Name": "web",
         "Failover": {"*": {"Targets": targets}}});
-    let compiled = chain(&[resolver], &request("web"));
+    let compiled = compile_to_json(&[resolver], &chain_request("web"));
     let resolver = &compiled["Nodes"]["resolver:web.default.default.dc1"]["Resolver"];
     let (peer, remote) = ("web.default.default.external.east", "web.default.default.dc2");
     assert_eq!(resolver["Failover"], json!({"Targets": [peer, remote]}));
@@ -181,12 +184,12 @@ fn defaults_configure_targets() {
             "MeshGateway": {"Mode": "local"}}),
         json!({"Kind": "service-defaults", "Name": "far", "ExternalSNI": "far.example"}),
     ];
-    let compiled = chain(&entries, &request("web"));
+    let compiled = compile_to_json(&entries, &chain_request("web"));
     let target = &compiled["Targets"]["web.default.default.dc1"];
     assert_eq!(target["MeshGateway"], json!({"Mode": "local"}));
     assert_eq!(target["TransparentProxy"], json!({"DialedDirectly": true}));
     assert_eq!(compiled["ServiceMeta"], json!({"team": "a"}));
-    let compiled = chain(&entries, &request("far"));
+    let compiled = compile_to_json(&entries, &chain_request("far"));
     let target = &compiled["Targets"]["far.default.default.dc1"];
     assert_eq!((&target["SNI"], &target["External"]), (&json!("far.example"), &json!(true)));
     assert_eq!(target["Name"], "far.default.dc1.internal.1.consul");
@@ -197,7 +200,7 @@ fn defaults_configure_targets() {
 fn rejects_circular_splitters() {
     let split = |name: &str, to: &str| json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 100, "Service": to}]});
     assert_eq!(
-        problem(&[http(), split("a", "b"), split("b", "a")], "a"),
+        compile_error(&[http_proxy_defaults(), split("a", "b"), split("b", "a")], "a"),
         "failed to compile discovery chain: detected circular reference: \
          [splitter:a.default.default -> splitter:b.default.default -> splitter:a.default.default]"
     );
@@ -205,7 +208,7 @@ fn rejects_circular_splitters() {
 
 #[test]
 fn limits_the_size_of_flattened_splitters() {
-    let mut entries = vec![http()];
+    let mut entries = vec![http_proxy_defaults()];
     for level in 0..40 {
         for side in ["a", "b"] {
             let to = |side: &str| json!({"Weight": 50, "Service": format!("{side}{}", level + 1)});
@@ -223,23 +226,20 @@ fn limits_the_size_of_flattened_splitters() {
         json!({"Kind": "service-splitter", "Name": "many", "Splits": splits}),
     ]);
     for service in ["a0", "headers"] {
-        let problem = problem(&entries, service);
-        assert!(
-            problem.ends_with("than 10000 nested splits and header modifiers"),
-            "{problem}"
-        );
+        let error = compile_error(&entries, service);
+        assert!(error.ends_with("than 10000 nested splits and header modifiers"), "{error}");
     }
 }
 
 #[test]
 fn deep_splitter_nesting_does_not_overflow_the_stack() {
-    let mut entries = vec![http()];
+    let mut entries = vec![http_proxy_defaults()];
     for level in 0..3_000 {
         let to = format!("s{}", level + 1);
         entries.push(json!({"Kind": "service-splitter", "Name": format!("s{level}"),
             "Splits": [{"Weight": 100, "Service": to}]}));
     }
-    let compiled = chain(&entries, &request("s0"));
+    let compiled = compile_to_json(&entries, &chain_request("s0"));
     let splitter = &compiled["Nodes"]["splitter:s0.default.default"];
     assert_eq!(splitter["Splits"][0]["NextNode"], "resolver:s3000.default.default.dc1");
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn token() -> PeeringToken {
+fn sample_token() -> PeeringToken {
     PeeringToken {
         ca: vec!["-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n".into()],
         manual_server_addresses: Vec::new(),
@@ -12,16 +12,16 @@ fn token() -> PeeringToken {
         server_name: "server.dc1.peering.x.consul".into(),
         peer_id: "1f8caec7-8465-d58c-2783-68251ea7f217".into(),
         establishment_secret: Secret::new("s3cret".into()),
-        remote: Some(Remote { partition: String::new(), datacenter: "dc1".into() }),
+        remote: Some(TokenRemoteInfo { partition: String::new(), datacenter: "dc1".into() }),
     }
 }
 
 #[test]
 fn token_round_trips() {
-    let text = token().encode();
-    assert_eq!(PeeringToken::decode(&text).unwrap(), token());
-    assert_eq!(PeeringToken::decode(&format!("\n {text}\n")).unwrap(), token());
-    assert_eq!(PeeringToken::decode(&format!("\"{text}\"\n")).unwrap(), token());
+    let text = sample_token().encode();
+    assert_eq!(PeeringToken::decode(&text).unwrap(), sample_token());
+    assert_eq!(PeeringToken::decode(&format!("\n {text}\n")).unwrap(), sample_token());
+    assert_eq!(PeeringToken::decode(&format!("\"{text}\"\n")).unwrap(), sample_token());
 }
 
 /// peering/T-28, peering/T-39, peering/I-36
@@ -43,7 +43,7 @@ fn errors_explain_the_cause_without_leaking_content() {
         placeholder.contains("this is not a peering token; generate one with"),
         "{placeholder}"
     );
-    let encoded = token().encode();
+    let encoded = sample_token().encode();
     for end in 40..44 {
         // Includes a cut at a multiple of four, which leaves valid base64.
         let truncated = decode(&encoded[..end]);
@@ -64,13 +64,14 @@ fn errors_explain_the_cause_without_leaking_content() {
     assert!(decode(jwt).contains("this looks like a JWT, not a peering token"));
     let truncated = STANDARD.encode(r#"{"EstablishmentSecret":"s3cret"#);
     assert!(
-        decode(&truncated).contains("unexpected end of input") && !decode(&truncated).contains("s3cret")
+        decode(&truncated).contains("unexpected end of input")
+            && !decode(&truncated).contains("s3cret")
     );
 
     let empty = PeeringToken::decode("e30=").unwrap().validate().unwrap_err();
-    assert_eq!(empty, TokenError::NoAddresses);
+    assert_eq!(empty, TokenError::MissingAddresses);
     let error = |change: fn(&mut PeeringToken)| {
-        let mut token = token();
+        let mut token = sample_token();
         change(&mut token);
         token.validate().unwrap_err()
     };
@@ -78,8 +79,8 @@ fn errors_explain_the_cause_without_leaking_content() {
         error(|t| t.server_addresses = vec!["1.2.3.4".into()]),
         TokenError::Address("1.2.3.4".into())
     );
-    assert_eq!(error(|t| t.server_name.clear()), TokenError::NoServerName);
-    assert_eq!(error(|t| t.peer_id.clear()), TokenError::NoPeerId);
+    assert_eq!(error(|t| t.server_name.clear()), TokenError::MissingServerName);
+    assert_eq!(error(|t| t.peer_id.clear()), TokenError::MissingPeerId);
 }
 
 /// peering/T-17
@@ -95,7 +96,7 @@ fn accepts_ipv6_addresses_without_brackets() {
         ("host:0", false),
         ("host:65536", false),
     ] {
-        let token = PeeringToken { server_addresses: vec![address.into()], ..token() };
+        let token = PeeringToken { server_addresses: vec![address.into()], ..sample_token() };
         assert_eq!(token.validate().is_ok(), valid, "{address}");
     }
 }
@@ -103,7 +104,7 @@ fn accepts_ipv6_addresses_without_brackets() {
 /// peering/T-29
 #[test]
 fn uses_standard_base64_with_padding() {
-    let mut special_chars = token();
+    let mut special_chars = sample_token();
     special_chars.server_name = "\u{3ff}\u{7ff}??>>~~".repeat(9);
     while !special_chars.encode().ends_with('=') {
         special_chars.server_name.push('x');

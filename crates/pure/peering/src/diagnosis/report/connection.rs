@@ -28,18 +28,18 @@ pub(super) fn merge_reports(reports: impl Iterator<Item = Report>) -> Report {
 /// Describes the stale data that is served while the peer is disconnected.
 pub(super) fn stale_data_notice(context: &ReportContext<'_>) -> Option<String> {
     let names = context.imported.iter().map(|service| &*service.name);
-    let number = names.len();
-    if number == 0 {
+    let count = names.len();
+    if count == 0 {
         return None;
     }
-    let are = if number == 1 { "is" } else { "are" };
-    let it = if number == 1 { "it was" } else { "they were" };
+    let are = if count == 1 { "is" } else { "are" };
+    let it = if count == 1 { "it was" } else { "they were" };
     let age = context.freshness.map(|fresh| fresh.age_millis(context.now).cast_unsigned());
     let when =
         age.map_or_else(|| "at the last contact".to_owned(), |age| format!("{} ago", Elapsed(age)));
     Some(format!(
         "Until it reconnects, {} {are} served as {it} {when}: {}.",
-        pluralize(number, "service"),
+        pluralize(count, "service"),
         join_names(names)
     ))
 }
@@ -48,122 +48,122 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
     let peer = context.peer;
     let on_peer = format!("On {peer}:");
     match finding {
-        Finding::NobodyListens { address } => connection_refused(address, &on_peer),
-        Finding::NoAnswer { address } => connection_timeout(address, &on_peer),
+        Finding::ConnectionRefused { address } => render_connection_refused(address, &on_peer),
+        Finding::ConnectTimeout { address } => render_connection_timeout(address, &on_peer),
         Finding::Unreachable { address, reason } => {
             let (host, _) = split_host_port(address);
             Report::new(format!("{address} cannot be reached ({reason})"))
-                .detail("This machine has no route to that address, or a router or firewall rejects the connection.")
-                .step("From here:", format!("ip route get {}", quoted(host)), "shows the route")
+                .with_detail("This machine has no route to that address, or a router or firewall rejects the connection.")
+                .with_step("From here:", format!("ip route get {}", quoted(host)), "shows the route")
         }
         Finding::NoSuchHost { address, reason } => {
             let (host, _) = split_host_port(address);
             Report::new(format!("cannot resolve {host} ({reason})"))
-                .detail(format!("The address {address} came from a peering token of {peer} or from an \
+                .with_detail(format!("The address {address} came from a peering token of {peer} or from an \
                      operator."))
-                .step("From here:", format!("getent hosts {}", quoted(host)), "checks name resolution")
+                .with_step("From here:", format!("getent hosts {}", quoted(host)), "checks name resolution")
         }
-        Finding::ClocksDiffer { address, begins, here } => {
-            let skew = begins.0.saturating_sub(here.0).max(0).cast_unsigned() / 1_000_000;
-            Report::new(format!("the clocks differ by about {}", format_approx(skew)))
-                .detail(format!(
+        Finding::ClockSkew { address, not_before, local_time } => {
+            let skew = not_before.0.saturating_sub(local_time.0).max(0).cast_unsigned() / 1_000_000;
+            Report::new(format!("the clocks differ by about {}", format_approx_duration(skew)))
+                .with_detail(format!(
                     "The certificate of {address} is not valid before {}; the local time is {}.",
-                    format_minute(*begins),
-                    format_minute(*here)
+                    format_minute(*not_before),
+                    format_minute(*local_time)
                 ))
-                .detail("One of the two clocks is wrong. Once it is corrected, the peering reconnects within minutes.")
-                .step("On both clusters:", "timedatectl", "")
+                .with_detail("One of the two clocks is wrong. Once it is corrected, the peering reconnects within minutes.")
+                .with_step("On both clusters:", "timedatectl", "")
         }
-        Finding::CertificateEnded { address, ended, here } => {
+        Finding::CertificateExpired { address, not_after, local_time } => {
             Report::new(format!("the certificate of {address} has expired"))
-                .detail(format!("It expired on {}; the local time is {}.", format_minute(*ended), format_minute(*here)))
-                .detail("Servers renew it well in advance, so one of the two clocks is wrong or that server is unhealthy.")
-                .step("On both clusters:", "timedatectl", "")
-                .step(&on_peer, "consul members", "checks that the server is running")
+                .with_detail(format!("It expired on {}; the local time is {}.", format_minute(*not_after), format_minute(*local_time)))
+                .with_detail("Servers renew it well in advance, so one of the two clocks is wrong or that server is unhealthy.")
+                .with_step("On both clusters:", "timedatectl", "")
+                .with_step(&on_peer, "consul members", "checks that the server is running")
         }
-        Finding::Stranger { address, reason } => with_reestablish_steps(
+        Finding::UntrustedCertificate { address, reason } => with_reestablish_steps(
             Report::new(format!("the server at {address} is not {peer}"))
-                .detail(format!("Its certificate was not issued by {peer} ({reason}):"))
-                .detail(format!("another cluster is listening there, or {peer} was rebuilt.")),
+                .with_detail(format!("Its certificate was not issued by {peer} ({reason}):"))
+                .with_detail(format!("another cluster is listening there, or {peer} was rebuilt.")),
             context,
         ),
-        Finding::Starting { address } => {
+        Finding::PeerStarting { address } => {
             Report::new(format!("the server at {address} has just started"))
-                .detail("It has no certificate yet; try again shortly.")
+                .with_detail("It has no certificate yet; try again shortly.")
         }
-        Finding::NoPeerThere { address, reason } => {
+        Finding::PeeringUnsupported { address, reason } => {
             Report::new(format!("{address} is not a peering endpoint"))
-                .detail(format!("Error: {reason}."))
-                .detail("Something else is listening there. The peering port is ports.grpc_tls, 8503 by default.")
-                .step(&on_peer, "consul peering generate-token -name x", "the token contains the correct port")
+                .with_detail(format!("Error: {reason}."))
+                .with_detail("Something else is listening there. The peering port is ports.grpc_tls, 8503 by default.")
+                .with_step(&on_peer, "consul peering generate-token -name x", "the token contains the correct port")
         }
-        Finding::Forgotten { .. } => with_reestablish_steps(
+        Finding::UnknownToPeer { .. } => with_reestablish_steps(
             Report::new(format!("{peer} no longer recognizes this peering"))
-                .detail("It is reachable, but the peering was deleted there while this server was disconnected, or an older")
-                .detail("snapshot was restored.")
-                .detail(remaining_imports(context)),
+                .with_detail("It is reachable, but the peering was deleted there while this server was disconnected, or an older")
+                .with_detail("snapshot was restored.")
+                .with_detail(describe_remaining_imports(context)),
             context,
         ),
-        Finding::DeletedThere => {
+        Finding::DeletedByPeer => {
             with_reestablish_steps(Report::new(format!("{peer} has deleted this peering")), context)
         }
         Finding::Superseded { .. } => with_reestablish_steps(
             Report::new(format!("{peer} no longer accepts this cluster's secret"))
-                .detail("Another cluster used a newer token for this peering and has replaced this cluster."),
+                .with_detail("Another cluster used a newer token for this peering and has replaced this cluster."),
             context,
         ),
-        Finding::Refused { address, reason } => Report::new(format!("{peer} rejects the stream: {reason}"))
-            .detail(format!("Its server is reachable at {address}."))
-            .step(&on_peer, context.remote_command("doctor"), "shows the peer's diagnosis"),
-        Finding::Lost { address, reason } => {
+        Finding::StreamRejected { address, reason } => Report::new(format!("{peer} rejects the stream: {reason}"))
+            .with_detail(format!("Its server is reachable at {address}."))
+            .with_step(&on_peer, context.remote_command("doctor"), "shows the peer's diagnosis"),
+        Finding::StreamLost { address, reason } => {
             Report::new(format!("the stream to {address} keeps failing: {reason}"))
-                .detail("Its server is reachable, but the stream cannot be opened or closes immediately.")
-                .step("Here:", "consul monitor -log-level=debug", "logs each connection attempt")
-                .step(&on_peer, context.remote_command("doctor"), "shows the peer's diagnosis")
+                .with_detail("Its server is reachable, but the stream cannot be opened or closes immediately.")
+                .with_step("Here:", "consul monitor -log-level=debug", "logs each connection attempt")
+                .with_step(&on_peer, context.remote_command("doctor"), "shows the peer's diagnosis")
         }
-        Finding::Away => Report::new(format!("{peer} is not connected"))
-            .detail("The peer is the dialer, so the cause can only be diagnosed there.")
-            .step(&on_peer, context.remote_command("doctor"), "shows why it cannot connect"),
-        Finding::Silent => Report::new(format!("the stream is open, but {peer} is not responding"))
-            .detail("Its server is hung, or packets are being dropped. After two minutes without a message the stream")
-            .detail("is closed.")
-            .step(&on_peer, "consul members", "checks that the server is responding"),
+        Finding::DialerDisconnected => Report::new(format!("{peer} is not connected"))
+            .with_detail("The peer is the dialer, so the cause can only be diagnosed there.")
+            .with_step(&on_peer, context.remote_command("doctor"), "shows why it cannot connect"),
+        Finding::StreamSilent => Report::new(format!("the stream is open, but {peer} is not responding"))
+            .with_detail("Its server is hung, or packets are being dropped. After two minutes without a message the stream")
+            .with_detail("is closed.")
+            .with_step(&on_peer, "consul members", "checks that the server is responding"),
         Finding::TokenUnused => {
             let establish =
                 format!("consul peering establish -name {} -peering-token @token", context.local_name);
             Report::new("the other cluster has not used its token yet".to_owned())
-                .step("On the other cluster:", establish, "")
-                .step("If the token is lost:", context.local_command("generate-token"), "")
+                .with_step("On the other cluster:", establish, "")
+                .with_step("If the token is lost:", context.local_command("generate-token"), "")
         }
-        Finding::OwnAddresses { reason } => {
-            Report::default().detail(format!("Unless external addresses were given, {reason}."))
+        Finding::UnusableAdvertisedAddresses { reason } => {
+            Report::default().with_detail(format!("Unless external addresses were given, {reason}."))
         }
-        Finding::DeletedHere => {
+        Finding::DeletedLocally => {
             Report::new("it was deleted here, and its imported services are being removed".to_owned())
         }
         _ => Report::new("unknown finding (not supported by this version)".to_owned()),
     }
 }
 
-fn connection_refused(address: &str, on_peer: &str) -> Report {
+fn render_connection_refused(address: &str, on_peer: &str) -> Report {
     let report = Report::new(format!("nothing is listening at {address} (connection refused)"))
-        .detail("The host is reachable but the port is closed: the server is stopped, or it listens on another address.")
-        .step(on_peer, "consul members", "checks that the server is running");
+        .with_detail("The host is reachable but the port is closed: the server is stopped, or it listens on another address.")
+        .with_step(on_peer, "consul members", "checks that the server is running");
     match split_host_port(address).0.parse::<IpAddr>() {
         Ok(ip) if !ip.is_loopback() => {
             let setting = format!("addresses {{ grpc_tls = \"{ip}\" }}");
-            report.step("", setting, "must be in its configuration")
+            report.with_step("", setting, "must be in its configuration")
         }
         _ => report,
     }
 }
 
-fn connection_timeout(address: &str, on_peer: &str) -> Report {
+fn render_connection_timeout(address: &str, on_peer: &str) -> Report {
     let (host, port) = split_host_port(address);
     Report::new(format!("no response from {address}"))
-        .detail("The connection timed out: the host is down, or a firewall between the clusters drops the packets.")
-        .step(on_peer, "consul members", "checks that the server is running")
-        .step("From here:", format!("nc -vz -w 5 {} {}", quoted(host), quoted(port)), "tests TCP connectivity")
+        .with_detail("The connection timed out: the host is down, or a firewall between the clusters drops the packets.")
+        .with_step(on_peer, "consul members", "checks that the server is running")
+        .with_step("From here:", format!("nc -vz -w 5 {} {}", quoted(host), quoted(port)), "tests TCP connectivity")
 }
 
 /// Appends the steps to delete or re-establish a peering that has ended.
@@ -171,16 +171,16 @@ fn with_reestablish_steps(report: Report, context: &ReportContext<'_>) -> Report
     let ReportContext { peer, local_name, .. } = context;
     let on_peer = format!("on {peer}");
     report
-        .step("To remove it:", context.local_command("delete"), "")
-        .step_at(
+        .with_step("To remove it:", context.local_command("delete"), "")
+        .with_step_at(
             "To peer again:",
             &on_peer,
             format!("{} -name {local_name} > token", context.remote_command("generate-token")),
         )
-        .step_at("", "here", context.local_command("establish") + " -peering-token @token")
+        .with_step_at("", "here", context.local_command("establish") + " -peering-token @token")
 }
 
-fn remaining_imports(context: &ReportContext<'_>) -> String {
+fn describe_remaining_imports(context: &ReportContext<'_>) -> String {
     match context.imported.len() {
         0 => "No services imported from it are served here.".to_owned(),
         _ => {
@@ -204,7 +204,7 @@ fn format_minute(at: Timestamp) -> String {
 }
 
 /// Formats an approximate duration: `2 days`, `3 h`, `12 min`.
-fn format_approx(millis: u64) -> String {
+fn format_approx_duration(millis: u64) -> String {
     let minutes = (millis / 1_000 + 30) / 60;
     match minutes {
         0..2 => Elapsed(millis).to_string(),

@@ -30,10 +30,10 @@ pub(super) fn render_healthy(context: &ReportContext<'_>) -> Report {
     };
     let rows = context.imported.iter().take(MAX_NAMES).map(row);
     let rows: Vec<_> = rows.chain(context.exported.iter().take(MAX_NAMES).map(row)).collect();
-    let mut report = table(&rows).into_iter().fold(report, Report::detail);
+    let mut report = format_table(&rows).into_iter().fold(report, Report::with_detail);
     let omitted = imported.saturating_sub(MAX_NAMES) + exported.saturating_sub(MAX_NAMES);
     if omitted > 0 {
-        report = report.detail(format!("and {omitted} more"));
+        report = report.with_detail(format!("and {omitted} more"));
     }
     report
 }
@@ -41,21 +41,21 @@ pub(super) fn render_healthy(context: &ReportContext<'_>) -> Report {
 pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
     let peer = context.peer;
     match finding {
-        Finding::Rejected { reason } => Report::new("an update was rejected".to_owned())
-            .detail(format!("{}.", reason.trim_end_matches('.')))
-            .detail("The importing cluster keeps its previous data for the rejected update."),
-        Finding::NoPeering { exported, meant: suggestion } => {
-            no_peering(context, exported, suggestion.as_deref())
+        Finding::ResourceRejected { reason } => Report::new("an update was rejected".to_owned())
+            .with_detail(format!("{}.", reason.trim_end_matches('.')))
+            .with_detail("The importing cluster keeps its previous data for the rejected update."),
+        Finding::ExportedToUnknownPeer { exported, suggestion } => {
+            render_unknown_peer(context, exported, suggestion.as_deref())
         }
-        Finding::ExportsNothing { of: total, services } => {
-            unregistered_exports(context, *total, services)
+        Finding::ExportsUnregistered { total, services } => {
+            render_unregistered_exports(context, *total, services)
         }
-        Finding::ExportsCritical { of: total, services } => {
+        Finding::ExportsCritical { total, services } => {
             let report =
                 Report::new(format_ratio(services.len(), *total, "export", "healthy instance"));
             with_capped_details(services.iter().flat_map(failure_lines).collect(), report)
         }
-        Finding::ImportsCritical { of: total, services } => {
+        Finding::ImportsCritical { total, services } => {
             let report =
                 Report::new(format_ratio(services.len(), *total, "service", "healthy instance"));
             let rows = services.iter().map(|service| {
@@ -71,13 +71,13 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
                 [service.name.to_string(), text]
             });
             let purpose = format!("To see the cause, run this on {peer}:");
-            with_capped_details(table(&rows.collect::<Vec<_>>()), report).step(
+            with_capped_details(format_table(&rows.collect::<Vec<_>>()), report).with_step(
                 &purpose,
                 context.remote_command("doctor"),
                 "",
             )
         }
-        Finding::NobodyMayCall { services } => Report::default().detail(format!(
+        Finding::NoAllowingIntention { services } => Report::default().with_detail(format!(
             "No intention allows a service of {peer} to call these through the mesh: {}.",
             join_names(services.iter().map(|name| &**name))
         )),
@@ -85,7 +85,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
     }
 }
 
-fn no_peering(
+fn render_unknown_peer(
     context: &ReportContext<'_>,
     exported: &[model::Str],
     suggestion: Option<&str>,
@@ -100,39 +100,44 @@ fn no_peering(
     });
     match suggestion {
         Some(suggestion) => {
-            with_export_steps(report, exports(context).into_iter(), suggestion, context)
+            with_export_steps(report, exported_names(context).into_iter(), suggestion, context)
         }
-        None => report.step("To create the peering:", context.local_command("generate-token"), ""),
+        None => {
+            report.with_step("To create the peering:", context.local_command("generate-token"), "")
+        }
     }
 }
 
-fn unregistered_exports(
+fn render_unregistered_exports(
     context: &ReportContext<'_>,
     total: usize,
     services: &[UnregisteredService],
 ) -> Report {
     let report = Report::new(format_ratio(services.len(), total, "export", "service"));
     let rows = services.iter().map(|service| {
-        let hint = service.meant.as_ref().map(|suggestion| format!(" Did you mean: {suggestion}?"));
+        let hint =
+            service.suggestion.as_ref().map(|suggestion| format!(" Did you mean: {suggestion}?"));
         let hint = hint.unwrap_or_default();
         let text = format!("is exported, but not registered.{hint}");
         [service.name.to_string(), text]
     });
-    let report = with_capped_details(table(&rows.collect::<Vec<_>>()), report);
-    let exports = exports(context);
+    let report = with_capped_details(format_table(&rows.collect::<Vec<_>>()), report);
+    let exported_names = exported_names(context);
     let suggestion = |service: &UnregisteredService| {
-        let name = service.meant.clone()?;
-        let typed = exports.iter().find(|export| export.to_string() == *service.name)?;
+        let name = service.suggestion.clone()?;
+        let typed = exported_names.iter().find(|export| export.to_string() == *service.name)?;
         Some(QualifiedName { namespace: typed.namespace.clone(), name })
     };
-    let new =
-        services.iter().filter_map(suggestion).filter(|suggestion| !exports.contains(suggestion));
+    let new = services
+        .iter()
+        .filter_map(suggestion)
+        .filter(|suggestion| !exported_names.contains(suggestion));
     with_export_steps(report, new, context.peer, context)
 }
 
 /// Returns the services exported to the peer. Findings hold only display names, which are
 /// ambiguous: `team/web` may itself be a service name.
-fn exports(context: &ReportContext<'_>) -> Vec<QualifiedName> {
+fn exported_names(context: &ReportContext<'_>) -> Vec<QualifiedName> {
     Reader::new(context.store).exports_to(context.partition, context.peer)
 }
 
@@ -145,17 +150,15 @@ fn with_export_steps(
     context: &ReportContext<'_>,
 ) -> Report {
     let export =
-        |report: Report, service| report.step("", context.export_command(&service, peer), "");
+        |report: Report, service| report.with_step("", context.export_command(&service, peer), "");
     let report = services.take(MAX_NAMES).fold(report, export);
     let (partition, flag) = (context.partition, partition_flag(context.store, context.partition));
     let read = format!(
         "consul config read{flag} -kind exported-services -name {partition} > exports.json"
     );
-    report.step("To remove a wrong name:", read, "then delete the name from that file").step(
-        "",
-        format!("consul config write{flag} exports.json"),
-        "",
-    )
+    report
+        .with_step("To remove a wrong name:", read, "then delete the name from that file")
+        .with_step("", format!("consul config write{flag} exports.json"), "")
 }
 
 /// Formats a summary such as `1 of 3 exports has no service`.
@@ -183,14 +186,14 @@ fn failure_lines(service: &UnhealthyService) -> Vec<String> {
 
 /// Appends up to [`MAX_NAMES`] lines as details, followed by a count of the rest.
 fn with_capped_details(mut lines: Vec<String>, report: Report) -> Report {
-    let more = lines.len().saturating_sub(MAX_NAMES);
+    let omitted = lines.len().saturating_sub(MAX_NAMES);
     lines.truncate(MAX_NAMES);
-    let report = lines.into_iter().fold(report, Report::detail);
-    if more == 0 { report } else { report.detail(format!("and {more} more")) }
+    let report = lines.into_iter().fold(report, Report::with_detail);
+    if omitted == 0 { report } else { report.with_detail(format!("and {omitted} more")) }
 }
 
 /// Aligns rows in columns three spaces apart. The last column is not padded.
-fn table<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
+fn format_table<const N: usize>(rows: &[[String; N]]) -> Vec<String> {
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max()
     };

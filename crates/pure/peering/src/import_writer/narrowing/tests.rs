@@ -41,7 +41,7 @@ impl Cluster {
         reply
     }
 
-    fn message(&self, name: &str, instances: Vec<CheckServiceNode>) -> Command {
+    fn import_command(&self, name: &str, instances: Vec<CheckServiceNode>) -> Command {
         let service = ImportedService {
             namespace: "default".into(),
             name: name.into(),
@@ -53,14 +53,14 @@ impl Cluster {
     }
 
     /// Returns all imported rows, and the query indexes of each service and of the node list.
-    fn rows(&self) -> (Option<Vec<CheckServiceNode>>, Vec<u64>) {
+    fn imported_rows(&self) -> (Option<Vec<CheckServiceNode>>, Vec<u64>) {
         let all = query::ImportedInstances {
             partition: "default".into(),
             namespace: model::tenancy::ALL_NAMESPACES.into(),
             peer: "east".into(),
         };
         let scope = Scope::peer("default", "east");
-        let of = |name: &str| ServiceQuery {
+        let query_for = |name: &str| ServiceQuery {
             scope: scope.clone(),
             namespace: "default".into(),
             name: name.into(),
@@ -68,8 +68,11 @@ impl Cluster {
             tags: Vec::new(),
         };
         let nodes = self.store.query_tracked(&query::NodeList { scope: scope.clone() }).1;
-        let indexes =
-            [self.store.query_tracked(&of("web")).1, self.store.query_tracked(&of("api")).1, nodes];
+        let indexes = [
+            self.store.query_tracked(&query_for("web")).1,
+            self.store.query_tracked(&query_for("api")).1,
+            nodes,
+        ];
         (self.store.query(&all), indexes.into())
     }
 }
@@ -141,7 +144,7 @@ fn instance() -> impl Strategy<Value = Instance> {
 
 /// Generates an update: the service it affects, the removed instances, and the added or changed
 /// ones.
-fn message() -> impl Strategy<Value = (bool, Vec<(u8, u8)>, Vec<Instance>)> {
+fn update_strategy() -> impl Strategy<Value = (bool, Vec<(u8, u8)>, Vec<Instance>)> {
     let removed = prop::collection::vec((0u8..12, 0u8..2), 0..3);
     (any::<bool>(), removed, prop::collection::vec(instance(), 0..3))
 }
@@ -151,7 +154,7 @@ proptest! {
     #[test]
     fn narrowed_import_is_equivalent_to_full_import(
         start in prop::collection::vec(instance(), 0..24),
-        messages in prop::collection::vec(message(), 1..30),
+        messages in prop::collection::vec(update_strategy(), 1..30),
     ) {
         let (mut full, mut narrow) = (Cluster::new(), Cluster::new());
         let mut narrowing = Narrowing::new("default", "east");
@@ -159,17 +162,17 @@ proptest! {
         for (is_web, removed, changed) in messages {
             let name = if is_web { "web" } else { "api" };
             let instances = sent.get_mut(&is_web).unwrap();
-            let replaced = |of: &Instance| {
-                removed.contains(&(of.node, of.number))
-                    || changed.iter().any(|new| (new.node, new.number) == (of.node, of.number))
+            let replaced = |query_for: &Instance| {
+                removed.contains(&(query_for.node, query_for.number))
+                    || changed.iter().any(|new| (new.node, new.number) == (query_for.node, query_for.number))
             };
             instances.retain(|instance| !replaced(instance));
             instances.splice(0..0, changed);
-            let command = full.message(name, rows(name, instances));
-            let narrowed = narrowing.narrowed(&command, &narrow.store);
+            let command = full.import_command(name, rows(name, instances));
+            let narrowed = narrowing.narrow(&command, &narrow.store);
             narrow.apply(narrowed.unwrap_or_else(|| command.clone()));
             full.apply(command);
-            prop_assert_eq!(full.rows(), narrow.rows());
+            prop_assert_eq!(full.imported_rows(), narrow.imported_rows());
         }
     }
 }
@@ -199,19 +202,27 @@ fn web_instances(changed: u8) -> Vec<CheckServiceNode> {
 fn writes_only_the_changed_instance() {
     let mut cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
-    let first = cluster.message("web", web_instances(0));
-    assert_eq!(narrowing.narrowed(&first, &cluster.store), None, "the first update must be written in full");
+    let first = cluster.import_command("web", web_instances(0));
+    assert_eq!(
+        narrowing.narrow(&first, &cluster.store),
+        None,
+        "the first update must be written in full"
+    );
     cluster.apply(first);
-    let again = cluster.message("web", web_instances(0));
-    assert_eq!(services(narrowing.narrowed(&again, &cluster.store)), Some(Vec::new()));
-    let change = cluster.message("web", web_instances(1));
-    let parts = services(narrowing.narrowed(&change, &cluster.store)).unwrap();
+    let again = cluster.import_command("web", web_instances(0));
+    assert_eq!(services(narrowing.narrow(&again, &cluster.store)), Some(Vec::new()));
+    let change = cluster.import_command("web", web_instances(1));
+    let parts = services(narrowing.narrow(&change, &cluster.store)).unwrap();
     let [ImportedService { instances, from, until, .. }] = &parts[..] else { panic!("{parts:?}") };
     assert_eq!(instances[..], web_instances(1)[..1]);
     assert_eq!(*from, Some(("n00".into(), "".into())));
     assert_eq!(*until, Some(("n00\0".into(), "".into())));
-    let change = cluster.message("web", web_instances(22));
-    assert_eq!(narrowing.narrowed(&change, &cluster.store), None, "an update that changes every instance must be written in full");
+    let change = cluster.import_command("web", web_instances(22));
+    assert_eq!(
+        narrowing.narrow(&change, &cluster.store),
+        None,
+        "an update that changes every instance must be written in full"
+    );
 }
 
 #[test]
@@ -227,11 +238,11 @@ fn ignores_local_virtual_address_when_comparing() {
         rows
     };
     let mut narrowing = Narrowing::new("default", "east");
-    let first = cluster.message("web", sidecars(0));
-    assert_eq!(narrowing.narrowed(&first, &cluster.store), None);
+    let first = cluster.import_command("web", sidecars(0));
+    assert_eq!(narrowing.narrow(&first, &cluster.store), None);
     cluster.apply(first);
-    let change = cluster.message("web", sidecars(1));
-    let parts = services(narrowing.narrowed(&change, &cluster.store)).unwrap();
+    let change = cluster.import_command("web", sidecars(1));
+    let parts = services(narrowing.narrow(&change, &cluster.store)).unwrap();
     assert_eq!(parts[0].instances[..], sidecars(1)[..1]);
 }
 
@@ -240,8 +251,8 @@ fn writes_in_full_once_a_quarter_is_replaced() {
     let mut cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
     for changed in 0..=20 {
-        let full = cluster.message("web", web_instances(changed));
-        let narrowed = narrowing.narrowed(&full, &cluster.store);
+        let full = cluster.import_command("web", web_instances(changed));
+        let narrowed = narrowing.narrow(&full, &cluster.store);
         let is_full = narrowed.is_none();
         // Five of 22 instances is less than a quarter; the sixth replacement exceeds it and
         // triggers a full write.
@@ -254,14 +265,14 @@ fn writes_in_full_once_a_quarter_is_replaced() {
 fn removal_writes_only_the_affected_node() {
     let mut cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
-    let first = cluster.message("web", web_instances(0));
-    assert_eq!(narrowing.narrowed(&first, &cluster.store), None);
+    let first = cluster.import_command("web", web_instances(0));
+    assert_eq!(narrowing.narrow(&first, &cluster.store), None);
     cluster.apply(first);
-    let fewer = cluster.message("web", web_instances(0).split_off(1));
-    let narrowed = narrowing.narrowed(&fewer, &cluster.store).unwrap();
+    let fewer = cluster.import_command("web", web_instances(0).split_off(1));
+    let narrowed = narrowing.narrow(&fewer, &cluster.store).unwrap();
     assert_eq!(services(Some(narrowed.clone())).unwrap()[0].instances, []);
     cluster.apply(narrowed);
-    let (Some(rows), _) = cluster.rows() else { panic!("no rows") };
+    let (Some(rows), _) = cluster.imported_rows() else { panic!("no rows") };
     assert_eq!(rows.len(), 21);
 }
 
@@ -280,10 +291,10 @@ fn multi_service_command_is_not_narrowed() {
         });
         let (id, services) = ("id".into(), services.collect());
         let command = Command::ReplaceImported { id, epoch: full.epoch, services };
-        let narrowed = narrowing.narrowed(&command, &narrow.store);
+        let narrowed = narrowing.narrow(&command, &narrow.store);
         narrow.apply(narrowed.unwrap_or_else(|| command.clone()));
         full.apply(command);
-        assert_eq!(full.rows(), narrow.rows());
+        assert_eq!(full.imported_rows(), narrow.imported_rows());
     }
 }
 
@@ -292,10 +303,13 @@ fn removed_services_are_no_longer_tracked() {
     let cluster = Cluster::new();
     let mut narrowing = Narrowing::new("default", "east");
     for name in ["web", "Web-sidecar-proxy", "api", "api-sidecar-proxy"] {
-        narrowing.narrowed(&cluster.message(name, web_instances(0)), &cluster.store);
+        narrowing.narrow(&cluster.import_command(name, web_instances(0)), &cluster.store);
     }
     for name in ["API", "api-sidecar-proxy"] {
-        assert_eq!(narrowing.narrowed(&cluster.message(name, Vec::new()), &cluster.store), None);
+        assert_eq!(
+            narrowing.narrow(&cluster.import_command(name, Vec::new()), &cluster.store),
+            None
+        );
     }
     let tracked: Vec<&str> = narrowing.full_writes.keys().map(|name| &*name.name).collect();
     assert_eq!(tracked, ["web", "web-sidecar-proxy"]);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use model::{Str, Tenancy, acl::Link};
 
-use crate::{ApplyError, Store, apply_error::conflict, keys::acl_key};
+use crate::{ApplyError, Store, apply_error::acl_conflict, keys::acl_key};
 
 /// Resolves `links` to deduplicated, ID-only links.
 pub(super) fn resolve(
@@ -19,7 +19,7 @@ pub(super) fn resolve(
         let id = (target.find)(store, tenancy, link);
         let Some(id) = id else {
             let type_name = target.type_name;
-            return conflict(match &*link.id {
+            return acl_conflict(match &*link.id {
                 "" => format!("No such ACL {type_name} with name {:?}", link.name),
                 id => format!("No such ACL {type_name} with ID {id:?}"),
             });

@@ -9,11 +9,11 @@ use super::tokens;
 use crate::{
     AclApplyError, ApplyError, Key, Reply,
     apply::{tenancy, transaction::Transaction},
-    apply_error::conflict,
+    apply_error::acl_conflict,
     keys::{acl_key, acl_prefix},
 };
 
-pub(super) fn auth_method_put(
+pub(super) fn put_auth_method(
     tx: &mut Transaction<'_>,
     method: &AuthMethod,
 ) -> Result<Reply, ApplyError> {
@@ -23,7 +23,7 @@ pub(super) fn auth_method_put(
     let mut method = method.clone();
     if let Some(stored) = tx.store.acl_auth_methods.get(&key) {
         if stored.kind != method.kind {
-            return conflict("the Type field of an Auth Method is immutable");
+            return acl_conflict("the Type field of an Auth Method is immutable");
         }
         // Keep the stored casing, which rules and tokens refer to.
         method.name = stored.name.clone();
@@ -32,7 +32,7 @@ pub(super) fn auth_method_put(
     Ok(Reply::Done)
 }
 
-pub(super) fn auth_method_delete(
+pub(super) fn delete_auth_method(
     tx: &mut Transaction<'_>,
     tenancy: &Tenancy,
     name: &Str,
@@ -63,7 +63,7 @@ pub(super) fn auth_method_delete(
     Ok(Reply::Done)
 }
 
-pub(super) fn binding_rule_put(
+pub(super) fn put_binding_rule(
     tx: &mut Transaction<'_>,
     rule: &BindingRule,
     create: bool,
@@ -74,13 +74,13 @@ pub(super) fn binding_rule_put(
     let method = acl_key(&tenancy, &rule.auth_method.to_lowercase());
     let Some(method) = tx.store.acl_auth_methods.get(&method) else {
         let name = &rule.auth_method;
-        return conflict(format!("cannot find auth method with name {name:?}"));
+        return acl_conflict(format!("cannot find auth method with name {name:?}"));
     };
     let rule = BindingRule { auth_method: method.name.clone(), ..rule.clone() };
     match tx.store.acl_binding_rules.get(&key) {
-        None if !create => return conflict(format!("cannot find binding rule {}", rule.id)),
+        None if !create => return acl_conflict(format!("cannot find binding rule {}", rule.id)),
         Some(stored) if !stored.auth_method.eq_ignore_ascii_case(&rule.auth_method) => {
-            return conflict("the AuthMethod field of an Binding Rule is immutable");
+            return acl_conflict("the AuthMethod field of an Binding Rule is immutable");
         }
         _ => {}
     }
@@ -88,7 +88,7 @@ pub(super) fn binding_rule_put(
     Ok(Reply::Done)
 }
 
-pub(super) fn binding_rule_delete(
+pub(super) fn delete_binding_rule(
     tx: &mut Transaction<'_>,
     key: &Key,
 ) -> Result<Reply, ApplyError> {

@@ -12,7 +12,7 @@ use super::links::{self, LinkTarget};
 use crate::{
     AclApplyError, ApplyError, Key, Reply,
     apply::{tenancy, transaction::Transaction},
-    apply_error::conflict,
+    apply_error::acl_conflict,
     keys::acl_key,
 };
 
@@ -48,7 +48,7 @@ pub(super) fn put(
         {
             let id = Key::of(&[&fingerprint(id)]);
             if tx.store.acl_token_ids.get(&id).is_some() {
-                return conflict(format!("Invalid Token: {field} is already in use"));
+                return acl_conflict(format!("Invalid Token: {field} is already in use"));
             }
             tx.put(|store| &mut store.acl_token_ids, id, key.clone());
         }
@@ -57,7 +57,7 @@ pub(super) fn put(
             tx.put(|store| &mut store.acl_token_ends, expiry, key.clone());
         }
     } else if tx.store.acl_tokens.get(&key).is_none_or(|stored| stored.is_expired(tx.now())) {
-        return conflict(format!("Cannot find token {:?}", token.accessor_id));
+        return acl_conflict(format!("Cannot find token {:?}", token.accessor_id));
     }
     tx.put_row(|store| &mut store.acl_tokens, key, token.with_hash());
     Ok(Reply::Done)
@@ -70,10 +70,10 @@ pub(super) fn delete(
 ) -> Result<Reply, ApplyError> {
     let stored = tx.store.acl_tokens.get(key).ok_or(ApplyError::Acl(AclApplyError::NotFound))?;
     if &*stored.accessor_id == ANONYMOUS_ACCESSOR {
-        return conflict("Delete operation not permitted on the anonymous token");
+        return acl_conflict("Delete operation not permitted on the anonymous token");
     }
     if caller_fingerprint == Some(&*fingerprint(stored.secret_id.expose())) {
-        return conflict("Deletion of the request's authorization token is not permitted");
+        return acl_conflict("Deletion of the request's authorization token is not permitted");
     }
     remove(tx, key);
     Ok(Reply::Done)
@@ -115,7 +115,8 @@ pub(super) fn bootstrap(
 
 pub(super) fn expire(tx: &mut Transaction<'_>) -> Reply {
     // Exclusive upper bound: covers all expiration times up to and including now.
-    let until = Key::with_partial(&[], &sortable(Timestamp(tx.now().0.saturating_add(1))));
+    let until =
+        Key::with_partial(&[], &sortable_timestamp(Timestamp(tx.now().0.saturating_add(1))));
     let expired: Vec<Arc<Key>> = tx
         .store
         .acl_token_ends
@@ -142,10 +143,10 @@ pub(in crate::apply) fn remove(tx: &mut Transaction<'_>, key: &Key) {
 
 /// Returns the token's key in the expiration index.
 fn expiry_key(expiry: Timestamp, token: &Token) -> Key {
-    Key::of(&[&sortable(expiry), &token.accessor_id])
+    Key::of(&[&sortable_timestamp(expiry), &token.accessor_id])
 }
 
 /// Formats `time` so that lexicographic order is chronological. Times before 1970 are clamped.
-fn sortable(time: Timestamp) -> String {
+fn sortable_timestamp(time: Timestamp) -> String {
     format!("{:020}", time.0.max(0))
 }

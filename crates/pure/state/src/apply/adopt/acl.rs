@@ -13,7 +13,7 @@ use model::{
 use serde_json::Value as Json;
 use syntax::duration::GoDuration;
 
-use super::{SnapshotImport, fields, row, set_create_index};
+use super::{SnapshotImport, decode_row, object_fields, set_create_index};
 use crate::{
     AclCommand, ApplyError, Key, Reply,
     acl_warnings::{binding_rule_warning, method_warning, policy_warning},
@@ -24,11 +24,11 @@ use crate::{
 };
 
 /// Key of Consul's index record for the ACL bootstrap.
-const BOOTSTRAP: &str = "acl-token-bootstrap";
+const BOOTSTRAP_INDEX_KEY: &str = "acl-token-bootstrap";
 
 /// Returns the record's fields without `Hash`, which is recomputed.
 fn fields_without_hash(record: &Value<'_>) -> Result<Json, String> {
-    let mut fields = fields(record)?;
+    let mut fields = object_fields(record)?;
     if let Some(fields) = fields.as_object_mut() {
         fields.remove("Hash");
     }
@@ -51,12 +51,12 @@ fn normalize_variables(variables: Option<&mut Json>) {
 }
 
 impl SnapshotImport<'_> {
-    pub(super) fn policy(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let mut policy: Policy = row(fields_without_hash(record)?)?;
+    pub(super) fn import_policy(&mut self, record: &Value<'_>) -> Result<(), String> {
+        let mut policy: Policy = decode_row(fields_without_hash(record)?)?;
         // Only Consul Enterprise stores a namespace. It honors namespace blocks as Proconsul does,
         // so its policies need no rewriting.
         if record.text("Namespace").is_empty()
-            && let Some(rewritten) = Rules::rewritten_from_consul(&policy.rules)
+            && let Some(rewritten) = Rules::rewrite_from_consul(&policy.rules)
         {
             let (name, reason) = (&policy.name, rewritten.reason);
             self.warn(&format!("the policy \"{name}\" was rewritten to grant the same permissions as in Consul; its original rules are kept as a comment: {reason}"));
@@ -75,12 +75,12 @@ impl SnapshotImport<'_> {
         Ok(())
     }
 
-    pub(super) fn role(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let mut role: Role = row(fields_without_hash(record)?)?;
+    pub(super) fn import_role(&mut self, record: &Value<'_>) -> Result<(), String> {
+        let mut role: Role = decode_row(fields_without_hash(record)?)?;
         let ((create, modify), key) = (role.indexes(), acl_key(&role.tenancy(), &role.id));
         drop_dangling_links(&self.store.acl_policies, &mut role.grants.policies);
         let name = role.name.clone();
-        self.check_grants(&role.grants, "role", &name);
+        self.warn_about_grants(&role.grants, "role", &name);
         let result =
             self.write_at(modify, |tx| acl::apply(tx, &AclCommand::RolePut { role, create: true }));
         if self.check_imported(result, "role", &name) {
@@ -89,12 +89,12 @@ impl SnapshotImport<'_> {
         Ok(())
     }
 
-    pub(super) fn auth_method(&mut self, record: &Value<'_>) -> Result<(), String> {
+    pub(super) fn import_auth_method(&mut self, record: &Value<'_>) -> Result<(), String> {
         let mut fields = fields_without_hash(record)?;
         if let Some(ttl) = fields["MaxTokenTTL"].as_i64() {
             fields["MaxTokenTTL"] = GoDuration(ttl).to_string().into();
         }
-        let method: AuthMethod = row(fields)?;
+        let method: AuthMethod = decode_row(fields)?;
         let (create, modify) = method.indexes();
         let key = acl_key(&method.tenancy(), &method.name.to_lowercase());
         let name = method.name.clone();
@@ -108,8 +108,8 @@ impl SnapshotImport<'_> {
         Ok(())
     }
 
-    pub(super) fn binding_rule(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let rule: BindingRule = row(fields_without_hash(record)?)?;
+    pub(super) fn import_binding_rule(&mut self, record: &Value<'_>) -> Result<(), String> {
+        let rule: BindingRule = decode_row(fields_without_hash(record)?)?;
         let ((create, modify), key) = (rule.indexes(), acl_key(&rule.tenancy(), &rule.id));
         let id = rule.id.clone();
         if let Some(warning) = binding_rule_warning(&self.store, &rule) {
@@ -124,7 +124,7 @@ impl SnapshotImport<'_> {
         Ok(())
     }
 
-    pub(super) fn token(&mut self, record: &Value<'_>) -> Result<(), String> {
+    pub(super) fn import_token(&mut self, record: &Value<'_>) -> Result<(), String> {
         let mut fields = fields_without_hash(record)?;
         let accessor = record.text("AccessorID");
         if accessor.is_empty() {
@@ -143,21 +143,21 @@ impl SnapshotImport<'_> {
         }
         let mut roles: Vec<Link> = match fields["Roles"].take() {
             Json::Null => Vec::new(),
-            roles => row(roles)?,
+            roles => decode_row(roles)?,
         };
         let time = |field: &Json| match field {
             Json::Null => Ok(None),
-            time => row(time.clone()).map(Some),
+            time => decode_row(time.clone()).map(Some),
         };
         let secret = Secret::new(record.text("SecretID").to_owned());
         let number = |field| record.get(field).and_then(Value::number).unwrap_or_default();
-        let mut grants: Grants = row(fields.clone())?;
+        let mut grants: Grants = decode_row(fields.clone())?;
         drop_dangling_links(&self.store.acl_policies, &mut grants.policies);
         drop_dangling_links(&self.store.acl_roles, &mut roles);
-        self.check_grants(&grants, "token", accessor);
+        self.warn_about_grants(&grants, "token", accessor);
         let role = |link: &Link| self.store.acl_roles.get(&acl_key(&Tenancy::default(), &link.id));
         let role_grants = roles.iter().filter_map(role).map(|role| &role.grants);
-        if let Some(flattened) = scoped_grants::flattened(&grants, role_grants.collect()) {
+        if let Some(flattened) = scoped_grants::merge_like_consul(&grants, role_grants.collect()) {
             (grants, roles) = (flattened, Vec::new());
             self.warn(&format!("the roles of the token {accessor} were replaced by their contents: an identity or templated policy is repeated with different datacenters, which would grant more permissions than in Consul"));
         }
@@ -183,8 +183,8 @@ impl SnapshotImport<'_> {
     }
 
     /// Imports the ACL bootstrap index. All other index records can be derived from rows.
-    pub(super) fn index(&mut self, record: &Value<'_>) {
-        if record.text("Key") == BOOTSTRAP
+    pub(super) fn import_bootstrap_index(&mut self, record: &Value<'_>) {
+        if record.text("Key") == BOOTSTRAP_INDEX_KEY
             && let Some(index) = record.get("Value").and_then(Value::number)
         {
             self.write_at(index, |tx| {
@@ -193,7 +193,7 @@ impl SnapshotImport<'_> {
         }
     }
 
-    fn check_grants(&mut self, grants: &Grants, type_name: &str, name: &str) {
+    fn warn_about_grants(&mut self, grants: &Grants, type_name: &str, name: &str) {
         let invalid = grants.templated_policies.iter().find_map(|policy| policy.validate().err());
         for warning in invalid.map(|error| error.0).into_iter().chain(grants.warning()) {
             self.warn(&format!("the {type_name} {name}: {warning}"));

@@ -8,7 +8,7 @@ use model::{
     connect::{CaRoot, CaSettings, CaState},
 };
 
-use super::{SnapshotImport, json, row};
+use super::{SnapshotImport, decode_row, to_json};
 use crate::{
     Key,
     consul_snapshot::{Value, kinds},
@@ -46,7 +46,7 @@ impl SnapshotImport<'_> {
         };
         let mut parsed_roots: Vec<CaRoot> = Vec::new();
         for root in &roots {
-            match row(json(root)) {
+            match decode_row(to_json(root)) {
                 Ok(root) => parsed_roots.push(root),
                 Err(reason) => {
                     self.warn(&format!("skipped: the CA root {}: {reason}", root.text("ID")));
@@ -74,13 +74,13 @@ impl SnapshotImport<'_> {
             let since = root.get("RotatedOutAt")?.json()?;
             Some((root.text("ID").to_owned(), serde_json::from_value(since).ok()?))
         };
-        let settings = config.get("Config").map(json).unwrap_or_default();
+        let settings = config.get("Config").map(to_json).unwrap_or_default();
         if settings.is_object() && CaSettings::read("", &settings).is_err() {
             self.warn(
                 "changed: the CA configuration is not valid in this release, so the defaults apply; review it with consul connect ca get-config",
             );
         }
-        let settings: BTreeMap<Str, serde_json::Value> = row(settings).unwrap_or_default();
+        let settings: BTreeMap<Str, serde_json::Value> = decode_row(settings).unwrap_or_default();
         let number = |field| config.get(field).and_then(Value::number).unwrap_or_default();
         let ca = CaState {
             cluster_id: config.text("ClusterID").to_owned(),
@@ -95,6 +95,8 @@ impl SnapshotImport<'_> {
     }
 
     fn warn_new_ca(&mut self, reason: &str) {
-        self.warn(&format!("{reason}: this cluster uses a new CA, and peers need new peering tokens"));
+        self.warn(&format!(
+            "{reason}: this cluster uses a new CA, and peers need new peering tokens"
+        ));
     }
 }

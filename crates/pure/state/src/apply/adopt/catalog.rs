@@ -3,7 +3,7 @@
 use model::{HealthCheck, Indexed, KvEntry, Node, NodeService, Scope, Session, tenancy::DEFAULT};
 use serde_json::Value as Json;
 
-use super::{SnapshotImport, fields, json, row, set_create_index};
+use super::{SnapshotImport, decode_row, object_fields, set_create_index, to_json};
 use crate::{
     apply::{catalog, kv, session},
     consul_snapshot::Value,
@@ -12,31 +12,31 @@ use crate::{
 
 impl SnapshotImport<'_> {
     /// Imports a node, or one service or check on it. Every such record repeats the node's fields.
-    pub(super) fn register(&mut self, record: &Value<'_>) -> Result<(), String> {
+    pub(super) fn import_registration(&mut self, record: &Value<'_>) -> Result<(), String> {
         let scope = Scope::peer(DEFAULT, record.text("PeerName"));
         let name = record.text("Node");
         let non_nil = |field| record.get(field).filter(|value| **value != Value::Nil);
         if let Some(service) = non_nil("Service") {
-            let service: NodeService = row(json(service))?;
+            let service: NodeService = decode_row(to_json(service))?;
             let (create, modify) = service.indexes();
             let key = service_key(&scope, name, &service.namespace, &service.id);
             self.write_at(modify, |tx| catalog::put_service(tx, &scope, name, service));
             set_create_index(&mut self.store.services, &key, create);
         } else if let Some(check) = non_nil("Check") {
-            let mut fields = fields(check)?;
+            let mut fields = object_fields(check)?;
             if let Some(definition) = fields.get_mut("Definition") {
                 *definition = convert_definition(definition);
             }
-            let check: HealthCheck = row(fields)?;
+            let check: HealthCheck = decode_row(fields)?;
             let (create, modify) = check.indexes();
             let key = check_key(&scope, name, &check.namespace, &check.check_id);
             let result = self.write_at(modify, |tx| catalog::put_check(tx, &scope, name, check));
             result.map_err(|error| error.to_string())?;
             set_create_index(&mut self.store.checks, &key, create);
         } else {
-            let mut fields = fields(record)?;
+            let mut fields = object_fields(record)?;
             fields["Meta"] = fields["NodeMeta"].take();
-            let node: Node = row(fields)?;
+            let node: Node = decode_row(fields)?;
             let ((create, modify), key) = (node.indexes(), node_key(&scope, name));
             self.write_at(modify, |tx| catalog::put_node(tx, &scope, node));
             set_create_index(&mut self.store.nodes, &key, create);
@@ -44,8 +44,8 @@ impl SnapshotImport<'_> {
         Ok(())
     }
 
-    pub(super) fn session(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let session: Session = row(json(record))?;
+    pub(super) fn import_session(&mut self, record: &Value<'_>) -> Result<(), String> {
+        let session: Session = decode_row(to_json(record))?;
         let (create, modify) = session.indexes();
         let key = session_key(&session.tenancy(), &session.id);
         self.write_at(modify, |tx| session::insert_session(tx, &session));
@@ -53,11 +53,11 @@ impl SnapshotImport<'_> {
         Ok(())
     }
 
-    pub(super) fn key(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let mut fields = fields(record)?;
+    pub(super) fn import_kv_entry(&mut self, record: &Value<'_>) -> Result<(), String> {
+        let mut fields = object_fields(record)?;
         // The value is arbitrary bytes, so it bypasses JSON.
         fields["Value"] = Json::Null;
-        let mut entry: KvEntry = row(fields)?;
+        let mut entry: KvEntry = decode_row(fields)?;
         entry.value = record.get("Value").and_then(Value::bytes).unwrap_or_default().to_vec();
         let ((create, modify), key) = (entry.indexes(), kv_key(&entry.tenancy(), &entry.key));
         self.write_at(modify, |tx| kv::put_entry(tx, entry));

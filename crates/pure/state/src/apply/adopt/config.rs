@@ -3,28 +3,28 @@
 use model::{ConfigEntry, Tenancy, intention};
 use serde_json::Value as Json;
 
-use super::{SnapshotImport, fields, set_create_index};
+use super::{SnapshotImport, object_fields, set_create_index};
 use crate::{
     consul_snapshot::{Value, kinds},
     keys::config_key,
 };
 
 /// Kinds that servers derive from other entries, and that are therefore not imported.
-const DERIVED: [&str; 1] = ["bound-api-gateway"];
+const DERIVED_KINDS: [&str; 1] = ["bound-api-gateway"];
 
 /// Fields with user-defined keys and values: metadata, opaque config and HTTP headers. Empty
 /// strings are significant in them.
-const USER_MAPS: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "Add", "Set"];
+const USER_MAP_FIELDS: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "Add", "Set"];
 
 impl SnapshotImport<'_> {
     /// Imports a config entry. The record is a byte string of two values: the kind, and a request
     /// whose entry may itself be a nested byte string.
-    pub(super) fn config_entry(&mut self, record: &Value<'_>) -> Result<(), String> {
+    pub(super) fn import_config_entry(&mut self, record: &Value<'_>) -> Result<(), String> {
         let unreadable = |_| "it is corrupt".to_owned();
         let mut bytes = record.bytes().ok_or("it is corrupt")?;
         let kind = Value::read(&mut bytes).map_err(unreadable)?;
         let kind = kind.bytes().and_then(|kind| std::str::from_utf8(kind).ok()).unwrap_or_default();
-        if DERIVED.contains(&kind) {
+        if DERIVED_KINDS.contains(&kind) {
             return Ok(());
         }
         let request = Value::read(&mut bytes).map_err(unreadable)?;
@@ -33,12 +33,12 @@ impl SnapshotImport<'_> {
             Some(entry) => entry.clone(),
             None => return Err("it is corrupt".into()),
         };
-        if !self.accepts_text(kinds::CONFIG_ENTRY, &entry) {
+        if !self.check_utf8(kinds::CONFIG_ENTRY, &entry) {
             return Ok(());
         }
         let number = |field| entry.get(field).and_then(Value::number).unwrap_or_default();
         let (create, modify) = (number("CreateIndex"), number("ModifyIndex"));
-        let mut fields = fields(&entry)?;
+        let mut fields = object_fields(&entry)?;
         drop_empty_strings(&mut fields);
         fields["Kind"] = kind.into();
         if kind == "proxy-defaults"
@@ -74,8 +74,8 @@ impl SnapshotImport<'_> {
 
 fn normalise(entry: &mut ConfigEntry) -> Result<(), String> {
     if let ConfigEntry::ServiceIntentions(intentions) = entry {
-        let normalised =
-            intention::normalised(intentions.clone()).map_err(|error| error.to_string())?;
+        let normalised = intention::normalise_keeping_legacy_fields(intentions.clone())
+            .map_err(|error| error.to_string())?;
         *intentions = normalised;
         return Ok(());
     }
@@ -88,7 +88,7 @@ fn drop_empty_strings(value: &mut Json) {
         Json::Object(fields) => {
             fields.retain(|_, value| value != "");
             for (name, value) in fields {
-                if !USER_MAPS.contains(&name.as_str()) {
+                if !USER_MAP_FIELDS.contains(&name.as_str()) {
                     drop_empty_strings(value);
                 }
             }

@@ -15,18 +15,18 @@ use crate::{
     keys::peering_key,
 };
 
-fn message<'b>(record: &Value<'b>) -> Result<Message<'b>, String> {
+fn decode_message<'b>(record: &Value<'b>) -> Result<Message<'b>, String> {
     let read = record.bytes().map(Message::read);
     read.and_then(Result::ok).ok_or_else(|| "it is corrupt".to_owned())
 }
 
-fn owned(texts: &mut dyn Iterator<Item = &str>) -> Vec<Str> {
+fn to_owned_strs(texts: &mut dyn Iterator<Item = &str>) -> Vec<Str> {
     texts.map(Str::from).collect()
 }
 
 impl SnapshotImport<'_> {
-    pub(super) fn peering(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let row = message(record)?;
+    pub(super) fn import_peering(&mut self, record: &Value<'_>) -> Result<(), String> {
+        let row = decode_message(record)?;
         let damaged = |_| "it is corrupt".to_owned();
         let remote = row.message(17).map_err(damaged)?;
         let deleted = row.message(4).map_err(damaged)?;
@@ -39,7 +39,7 @@ impl SnapshotImport<'_> {
                 let seconds = i64::try_from(deleted.number(1)).unwrap_or_default();
                 Timestamp(seconds.saturating_mul(1_000_000_000))
             }),
-            meta: row.pairs(5).map_err(damaged)?,
+            meta: row.string_map(5).map_err(damaged)?,
             // Only these states are stored; the others derive from the stream status.
             state: match row.number(6) {
                 2 => PeeringState::Establishing,
@@ -50,7 +50,7 @@ impl SnapshotImport<'_> {
             peer_id: row.text(7).into(),
             peer_ca_pems: row.texts(8).map(str::to_owned).collect(),
             peer_server_name: row.text(9).into(),
-            peer_server_addresses: owned(&mut row.texts(10)),
+            peer_server_addresses: to_owned_strs(&mut row.texts(10)),
             stream_status: StreamStatus::default(),
             create_index: 0,
             modify_index: 0,
@@ -60,15 +60,15 @@ impl SnapshotImport<'_> {
             },
         };
         let key = peering_key(DEFAULT, &peering.name);
-        let manual_addresses = owned(&mut row.texts(18));
+        let manual_addresses = to_owned_strs(&mut row.texts(18));
         let row = StoredPeering { peering, manual_addresses, live: None };
         self.write_at(modify, |tx| peering::put_peering(tx, row));
         set_create_index(&mut self.store.peerings, &key, create);
         Ok(())
     }
 
-    pub(super) fn bundle(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let row = message(record)?;
+    pub(super) fn import_trust_bundle(&mut self, record: &Value<'_>) -> Result<(), String> {
+        let row = decode_message(record)?;
         let (create, modify) = (row.number(6), row.number(7));
         let key = peering_key(DEFAULT, row.text(2));
         let bundle = TrustBundle {
@@ -87,8 +87,8 @@ impl SnapshotImport<'_> {
         Ok(())
     }
 
-    pub(super) fn secrets(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let row = message(record)?;
+    pub(super) fn import_peering_secrets(&mut self, record: &Value<'_>) -> Result<(), String> {
+        let row = decode_message(record)?;
         let damaged = |_| "it is corrupt".to_owned();
         let (token, stream) = (row.message(2).map_err(damaged)?, row.message(3).map_err(damaged)?);
         let secret = |text: &str| (!text.is_empty()).then(|| Secret::new(text.to_owned()));

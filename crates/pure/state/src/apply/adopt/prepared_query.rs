@@ -2,7 +2,7 @@
 
 use model::{NodeCoordinate, PreparedQuery, sanitize_name, tenancy::default_name};
 
-use super::{SnapshotImport, fields, json, row, set_create_index};
+use super::{SnapshotImport, decode_row, object_fields, set_create_index, to_json};
 use crate::{
     apply::{coordinates, prepared_query},
     consul_snapshot::Value,
@@ -11,8 +11,8 @@ use crate::{
 
 impl SnapshotImport<'_> {
     /// Imports a prepared query, even if it fails current validation.
-    pub(super) fn prepared_query(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let query: PreparedQuery = row(fields(record)?)?;
+    pub(super) fn import_prepared_query(&mut self, record: &Value<'_>) -> Result<(), String> {
+        let query: PreparedQuery = decode_row(object_fields(record)?)?;
         if let Err(error) = query.validate() {
             // An unnamed query is protected only by its ID, so the ID is not shown.
             let name = sanitize_name(&query.name);
@@ -26,8 +26,8 @@ impl SnapshotImport<'_> {
     }
 
     /// Imports a batch of coordinates. They carry no index, so the archive's last index is used.
-    pub(super) fn coordinates(&mut self, record: &Value<'_>) -> Result<(), String> {
-        let rows: Vec<NodeCoordinate> = row(json(record))?;
+    pub(super) fn import_coordinates(&mut self, record: &Value<'_>) -> Result<(), String> {
+        let rows: Vec<NodeCoordinate> = decode_row(to_json(record))?;
         let usable = rows.into_iter().filter(|row| row.coord.validate().is_ok());
         let coordinates = usable.map(|row| NodeCoordinate { partition: default_name(), ..row });
         let last = self.last_index;

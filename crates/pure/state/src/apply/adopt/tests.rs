@@ -4,7 +4,7 @@ mod reported;
 
 use model::Tenancy;
 
-use super::adopt;
+use super::import_consul_snapshot;
 use crate::{Archive, ArchiveError, consul_snapshot::kinds, query};
 
 const ARCHIVES: [&[u8]; 4] = [
@@ -18,18 +18,18 @@ const ARCHIVES: [&[u8]; 4] = [
 fn imports_archives_of_several_consul_releases() {
     for packed in ARCHIVES {
         let archive = Archive::read(packed).unwrap();
-        let restored = archive.restored().unwrap();
+        let restored = archive.to_store().unwrap();
         let store = &restored.store;
         assert!(store.index() >= archive.meta().index);
         let ca = store.ca_state().unwrap();
-        assert!(ca.active().is_some() && !ca.private_key.expose().is_empty());
+        assert!(ca.active_root().is_some() && !ca.private_key.expose().is_empty());
         assert!(!store.all_peerings().is_empty());
         for row in store.all_peerings() {
             assert!(store.peering_secrets(&row.peering.id).is_some());
         }
-        let left_out = "skipped records that this release does not support: ";
+        let skipped_prefix = "skipped records that this release does not support: ";
         assert!(
-            restored.warnings.iter().all(|warning| warning.starts_with(left_out)),
+            restored.warnings.iter().all(|warning| warning.starts_with(skipped_prefix)),
             "{restored:?}"
         );
     }
@@ -40,7 +40,7 @@ fn imports_archives_of_several_consul_releases() {
 #[test]
 fn imports_retired_root_with_rotation_time() {
     for packed in [ARCHIVES[0], ARCHIVES[2]] {
-        let store = Archive::read(packed).unwrap().restored().unwrap().store;
+        let store = Archive::read(packed).unwrap().to_store().unwrap().store;
         let ca = store.ca_state().unwrap();
         let former = ca.roots.iter().find(|root| !root.active).unwrap();
         assert!(ca.retired[&former.id] >= former.not_before);
@@ -49,7 +49,7 @@ fn imports_retired_root_with_rotation_time() {
 
 #[test]
 fn rows_keep_their_indexes_and_bytes() {
-    let store = Archive::read(ARCHIVES[2]).unwrap().restored().unwrap().store;
+    let store = Archive::read(ARCHIVES[2]).unwrap().to_store().unwrap().store;
     let query = query::KvGet { tenancy: Tenancy::default(), key: "app/binary".into() };
     let key = store.query(&query).unwrap();
     assert_eq!((key.flags, key.create_index, key.modify_index), (u64::MAX, 54, 54));
@@ -66,7 +66,7 @@ fn state(kind: u8, row: &[u8]) -> Vec<u8> {
 fn skips_token_without_accessor() {
     let token = serde_json::json!({"SecretID": "anonymous", "Type": "client"});
     let state = state(kinds::ACL_TOKEN, &rmp_serde::to_vec_named(&token).unwrap());
-    let restored = adopt(1, &state).unwrap();
+    let restored = import_consul_snapshot(1, &state).unwrap();
     assert!(restored.store.acl_token("anonymous", model::Timestamp(0)).is_none());
     let text = ": 1 legacy (pre-1.4) tokens without an accessor ID";
     assert!(
@@ -81,7 +81,7 @@ fn rejects_non_map_records() {
     // A string, a number, an array and nil.
     for row in [&b"\xa1x"[..], b"\x07", b"\x90", b"\xc0"] {
         for kind in 0..=u8::MAX {
-            let adopted = adopt(1, &state(kind, row));
+            let adopted = import_consul_snapshot(1, &state(kind, row));
             if [kinds::REGISTER, kinds::KEY, kinds::SESSION, kinds::ACL_TOKEN].contains(&kind) {
                 assert!(matches!(adopted, Err(ArchiveError::Damaged(_))), "{kind}: {adopted:?}");
             }

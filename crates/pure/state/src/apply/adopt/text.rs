@@ -11,7 +11,9 @@ const MAX_NAME_BYTES: usize = 256;
 
 /// Returns the fields that identify a row of this kind, as label and path, or `None` if the kind
 /// has no restored text. Never includes secrets or session IDs.
-const fn names(kind: u8) -> Option<&'static [(&'static str, &'static [&'static str])]> {
+const fn identifying_fields(
+    kind: u8,
+) -> Option<&'static [(&'static str, &'static [&'static str])]> {
     Some(match kind {
         kinds::KEY => &[("key", &["Key"])],
         kinds::REGISTER => &[
@@ -39,11 +41,11 @@ impl SnapshotImport<'_> {
     /// Returns `true` if the row can be restored. A row whose name is not UTF-8 is skipped, because
     /// repairing the name would change its identity. Elsewhere invalid bytes become U+FFFD, as in
     /// Consul's JSON API. Both cases are reported.
-    pub(super) fn accepts_text(&mut self, kind: u8, row: &Value<'_>) -> bool {
-        let Some(names) = names(kind) else { return true };
+    pub(super) fn check_utf8(&mut self, kind: u8, row: &Value<'_>) -> bool {
+        let Some(name_fields) = identifying_fields(kind) else { return true };
         let Some(field) = row.field_with_invalid_text() else { return true };
         let (mut described, mut has_valid_name) = (Vec::new(), true);
-        for (type_name, path) in names {
+        for (type_name, path) in name_fields {
             let name = path.iter().try_fold(row, |value, field| value.get(field));
             if let Some(name) = name.and_then(Value::bytes).filter(|name| !name.is_empty()) {
                 has_valid_name &= std::str::from_utf8(name).is_ok();
@@ -70,6 +72,6 @@ impl SnapshotImport<'_> {
 /// Percent-encodes `name`, truncated to `MAX_NAME_BYTES`.
 fn percent_encoded(name: &[u8]) -> String {
     const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
-    let shown = percent_encode(&name[..name.len().min(MAX_NAME_BYTES)], ESCAPED).to_string();
-    if name.len() > MAX_NAME_BYTES { format!("{shown}...") } else { shown }
+    let encoded = percent_encode(&name[..name.len().min(MAX_NAME_BYTES)], ESCAPED).to_string();
+    if name.len() > MAX_NAME_BYTES { format!("{encoded}...") } else { encoded }
 }

@@ -6,17 +6,17 @@ use model::{
     tenancy::{DEFAULT, default_name},
 };
 
-use super::{SnapshotImport, json};
+use super::{SnapshotImport, to_json};
 use crate::{apply::virtual_addresses, consul_snapshot::Value};
 
 impl SnapshotImport<'_> {
-    pub(super) fn virtual_address(&mut self, record: &Value<'_>) -> Result<(), String> {
+    pub(super) fn import_virtual_ip(&mut self, record: &Value<'_>) -> Result<(), String> {
         let service = record.get("Service").ok_or("the service is missing")?;
         let name = service.get("ServiceName").map_or("", |name| name.text("Name"));
         // Consul stores the offset from the start of the range, in IPv6 form.
         let bytes = record.get("IP").and_then(Value::bytes).unwrap_or_default();
         let number = bytes.last_chunk().map_or(0, |last| u32::from_be_bytes(*last));
-        let manual = json(record).get("ManualIPs").cloned().unwrap_or_default();
+        let manual = to_json(record).get("ManualIPs").cloned().unwrap_or_default();
         let manual: Vec<Str> = serde_json::from_value(manual).unwrap_or_default();
         let index = |field| record.get(field).and_then(Value::number).unwrap_or_default();
         let row = VirtualAddress {

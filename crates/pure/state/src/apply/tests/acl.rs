@@ -12,8 +12,8 @@ use crate::{
     query::{self, TokenFilter},
 };
 
-fn run(store: &mut Store, command: AclCommand) -> Result<(), String> {
-    let accepted = apply(store, Command::Acl(command)).reply.accepted();
+fn apply_acl(store: &mut Store, command: AclCommand) -> Result<(), String> {
+    let accepted = apply(store, Command::Acl(command)).reply.into_result();
     accepted.map(|_| ()).map_err(|error| error.to_string())
 }
 
@@ -24,7 +24,7 @@ fn policy(id: &str, name: &str, rules: &str) -> Policy {
 
 fn put_policy(store: &mut Store, id: &str, name: &str) -> Result<(), String> {
     let command = AclCommand::PolicyPut { policy: policy(id, name, name), create: true };
-    run(store, command)
+    apply_acl(store, command)
 }
 
 fn link(id: &str, name: &str) -> Link {
@@ -40,7 +40,7 @@ fn token(accessor: &str, policies: &[Link]) -> Token {
 }
 
 fn put_token(store: &mut Store, token: Token) -> Result<(), String> {
-    run(store, AclCommand::TokenPut { token, create: true })
+    apply_acl(store, AclCommand::TokenPut { token, create: true })
 }
 
 fn tokens(store: &Store) -> Vec<Arc<Token>> {
@@ -62,19 +62,24 @@ fn names_are_unique_and_released_on_rename() {
     let taken = put_policy(&mut store, "2", "Readers").unwrap_err();
     assert_eq!(taken, "Invalid Policy: A Policy with Name \"Readers\" already exists");
     let renamed = AclCommand::PolicyPut { policy: policy("1", "writers", ""), create: false };
-    assert_eq!(run(&mut store, renamed), Ok(()));
+    assert_eq!(apply_acl(&mut store, renamed), Ok(()));
     assert_eq!(put_policy(&mut store, "2", "readers"), Ok(()));
     let absent = AclCommand::PolicyPut { policy: policy("9", "x", ""), create: false };
-    assert_eq!(run(&mut store, absent).unwrap_err(), "cannot find policy 9");
+    assert_eq!(apply_acl(&mut store, absent).unwrap_err(), "cannot find policy 9");
     let role = |id: &str, name: &str| Role {
         id: id.into(),
         name: name.into(),
         ..Role::new(&Tenancy::default())
     };
-    assert_eq!(run(&mut store, AclCommand::RolePut { role: role("1", "a"), create: true }), Ok(()));
+    assert_eq!(
+        apply_acl(&mut store, AclCommand::RolePut { role: role("1", "a"), create: true }),
+        Ok(())
+    );
     let duplicate = AclCommand::RolePut { role: role("2", "a"), create: true };
     assert!(
-        run(&mut store, duplicate).unwrap_err().contains("A Role with Name \"a\" already exists")
+        apply_acl(&mut store, duplicate)
+            .unwrap_err()
+            .contains("A Role with Name \"a\" already exists")
     );
 }
 
@@ -86,7 +91,7 @@ fn links_resolve_by_name_and_follow_renames() {
     put_token(&mut store, token("a", &links)).unwrap();
     assert_eq!(tokens(&store)[0].grants.policies, [link("1", "readers")]);
     let renamed = AclCommand::PolicyPut { policy: policy("1", "all", ""), create: false };
-    run(&mut store, renamed).unwrap();
+    apply_acl(&mut store, renamed).unwrap();
     assert_eq!(tokens(&store)[0].grants.policies, [link("1", "all")]);
     let absent = put_token(&mut store, token("b", &[link("", "absent")])).unwrap_err();
     assert_eq!(absent, "No such ACL policy with name \"absent\"");
@@ -98,7 +103,7 @@ fn links_resolve_by_name_and_follow_renames() {
 fn permissions_combine_policies_roles_and_identities_by_datacenter() {
     let mut store = Store::default();
     let elsewhere = Policy { datacenters: vec!["dc2".into()], ..policy("1", "far", "far") };
-    run(&mut store, AclCommand::PolicyPut { policy: elsewhere, create: true }).unwrap();
+    apply_acl(&mut store, AclCommand::PolicyPut { policy: elsewhere, create: true }).unwrap();
     put_policy(&mut store, "2", "near").unwrap();
     let grants = Grants {
         policies: vec![link("2", "")],
@@ -106,7 +111,7 @@ fn permissions_combine_policies_roles_and_identities_by_datacenter() {
         ..Grants::default()
     };
     let role = Role { id: "r".into(), name: "r".into(), grants, ..Role::new(&Tenancy::default()) };
-    run(&mut store, AclCommand::RolePut { role, create: true }).unwrap();
+    apply_acl(&mut store, AclCommand::RolePut { role, create: true }).unwrap();
     let mut token = token("a", &[link("1", "")]);
     token.roles = vec![link("", "r")];
     token.grants.service_identities =
@@ -120,7 +125,7 @@ fn permissions_combine_policies_roles_and_identities_by_datacenter() {
         "{local_rules:?}"
     );
     assert_eq!(effective_rules(&store, "a", "dc2").len(), 4);
-    run(&mut store, AclCommand::RoleDelete { tenancy: Tenancy::default(), id: "r".into() })
+    apply_acl(&mut store, AclCommand::RoleDelete { tenancy: Tenancy::default(), id: "r".into() })
         .unwrap();
     assert_eq!(effective_rules(&store, "a", "dc1").len(), 1);
 }
@@ -147,15 +152,18 @@ fn bootstrap_succeeds_once_or_with_reset_index() {
     let mut store = Store::default();
     let bootstrap = |accessor, reset| AclCommand::Bootstrap { token: token(accessor, &[]), reset };
     assert!(!store.acl_is_bootstrapped());
-    run(&mut store, bootstrap("a", None)).unwrap();
+    apply_acl(&mut store, bootstrap("a", None)).unwrap();
     let index = store.index();
     assert!(store.acl_is_bootstrapped());
     for reset in [None, Some(index + 1)] {
-        let rejected = apply(&mut store, Command::Acl(bootstrap("b", reset))).reply.accepted();
+        let rejected = apply(&mut store, Command::Acl(bootstrap("b", reset))).reply.into_result();
         assert_eq!(rejected, Err(ApplyError::Acl(AclApplyError::Bootstrapped(index))));
     }
-    run(&mut store, bootstrap("b", Some(index))).unwrap();
-    assert!(run(&mut store, bootstrap("c", Some(index))).is_err(), "a reset index works only once");
+    apply_acl(&mut store, bootstrap("b", Some(index))).unwrap();
+    assert!(
+        apply_acl(&mut store, bootstrap("c", Some(index))).is_err(),
+        "a reset index works only once"
+    );
     assert_eq!(tokens(&store).len(), 2);
 }
 
@@ -178,8 +186,8 @@ fn expired_tokens_are_removed_in_order() {
         "a token is invalid from its expiration time"
     );
     let change = AclCommand::TokenPut { token: expiring("soon", 5), create: false };
-    assert_eq!(run(&mut store, change).unwrap_err(), "Cannot find token \"soon\"");
-    run(&mut store, AclCommand::Expire).unwrap();
+    assert_eq!(apply_acl(&mut store, change).unwrap_err(), "Cannot find token \"soon\"");
+    apply_acl(&mut store, AclCommand::Expire).unwrap();
     assert_eq!(tokens(&store).len(), 2);
     assert_eq!(store.next_acl_token_expiration(), Some(Timestamp(1_000_000_000_000)));
     put_token(&mut store, token("soon", &[])).unwrap();
@@ -212,7 +220,7 @@ fn rejects_login_without_permissions() {
     let rejected = put_token(&mut store, login(&[link("", "absent")]));
     assert_eq!((rejected.unwrap_err(), tokens(&store).len()), ("Permission denied".into(), 0));
     let role = Role { id: "r".into(), name: "r".into(), ..Role::new(&Tenancy::default()) };
-    run(&mut store, AclCommand::RolePut { role, create: true }).unwrap();
+    apply_acl(&mut store, AclCommand::RolePut { role, create: true }).unwrap();
     put_token(&mut store, login(&[link("", "absent"), link("", "r")])).unwrap();
     assert_eq!(tokens(&store)[0].roles, [link("r", "r")]);
 }
@@ -228,12 +236,13 @@ fn rejects_deleting_anonymous_or_own_token() {
         accessor: accessor.into(),
         caller_fingerprint: Some(model::acl::fingerprint(secret)),
     };
-    let anonymous = run(&mut store, delete(model::acl::ANONYMOUS_ACCESSOR, "sa")).unwrap_err();
+    let anonymous =
+        apply_acl(&mut store, delete(model::acl::ANONYMOUS_ACCESSOR, "sa")).unwrap_err();
     assert_eq!(anonymous, "Delete operation not permitted on the anonymous token");
-    let self_delete = run(&mut store, delete("a", "sa")).unwrap_err();
+    let self_delete = apply_acl(&mut store, delete("a", "sa")).unwrap_err();
     assert_eq!(self_delete, "Deletion of the request's authorization token is not permitted");
-    assert_eq!(run(&mut store, delete("a", "sb")), Ok(()));
-    assert_eq!(run(&mut store, delete("a", "sb")).unwrap_err(), "ACL not found");
+    assert_eq!(apply_acl(&mut store, delete("a", "sb")), Ok(()));
+    assert_eq!(apply_acl(&mut store, delete("a", "sb")).unwrap_err(), "ACL not found");
 }
 
 /// Covers acl/A-37.
@@ -244,10 +253,10 @@ fn deleting_auth_method_deletes_its_rules_and_tokens() {
     let tenancy = Tenancy::default();
     let method = |name: &str| AuthMethod { name: name.into(), ..AuthMethod::new(&tenancy) };
     for name in ["m", "other"] {
-        run(&mut store, AclCommand::AuthMethodPut(method(name))).unwrap();
+        apply_acl(&mut store, AclCommand::AuthMethodPut(method(name))).unwrap();
         let rule =
             BindingRule { id: name.into(), auth_method: name.into(), ..BindingRule::new(&tenancy) };
-        run(&mut store, AclCommand::BindingRulePut { rule, create: true }).unwrap();
+        apply_acl(&mut store, AclCommand::BindingRulePut { rule, create: true }).unwrap();
         let mut token = Token { auth_method: name.into(), ..token(name, &[]) };
         assert_eq!(put_token(&mut store, token.clone()).unwrap_err(), "Permission denied");
         token.grants.node_identities =
@@ -255,42 +264,47 @@ fn deleting_auth_method_deletes_its_rules_and_tokens() {
         put_token(&mut store, token).unwrap();
     }
     // A different casing updates the same method, which keeps its rules and tokens.
-    run(&mut store, AclCommand::AuthMethodPut(method("M"))).unwrap();
+    apply_acl(&mut store, AclCommand::AuthMethodPut(method("M"))).unwrap();
     let rule =
         BindingRule { id: "m2".into(), auth_method: "M".into(), ..BindingRule::new(&tenancy) };
-    run(&mut store, AclCommand::BindingRulePut { rule, create: true }).unwrap();
+    apply_acl(&mut store, AclCommand::BindingRulePut { rule, create: true }).unwrap();
     put_token(&mut store, token("made", &[])).unwrap();
     let logout = |accessor: &str| AclCommand::Logout {
         secret: model::acl::fingerprint(&format!("s{accessor}")),
     };
-    assert!(run(&mut store, logout("made")).unwrap_err().contains("wasn't created via login"));
-    run(&mut store, AclCommand::AuthMethodDelete { tenancy: tenancy.clone(), name: "m".into() })
-        .unwrap();
+    assert!(
+        apply_acl(&mut store, logout("made")).unwrap_err().contains("wasn't created via login")
+    );
+    apply_acl(
+        &mut store,
+        AclCommand::AuthMethodDelete { tenancy: tenancy.clone(), name: "m".into() },
+    )
+    .unwrap();
     let remaining: Vec<_> =
         tokens(&store).iter().map(|token| token.accessor_id.to_string()).collect();
     assert_eq!(remaining, ["made", "other"]);
     let rules = query::BindingRuleList { tenancy, method: "".into() };
     let rules = store.query(&rules);
     assert_eq!(rules.len(), 1);
-    assert_eq!(run(&mut store, logout("other")), Ok(()));
-    assert_eq!(run(&mut store, logout("other")).unwrap_err(), "ACL not found");
+    assert_eq!(apply_acl(&mut store, logout("other")), Ok(()));
+    assert_eq!(apply_acl(&mut store, logout("other")).unwrap_err(), "ACL not found");
 }
 
 #[derive(Clone, Debug)]
 enum Step {
-    Policy(u8),
-    DropPolicy(u8),
-    Token(u8, u8, u8),
-    DropToken(u8),
+    PutPolicy(u8),
+    DeletePolicy(u8),
+    PutToken(u8, u8, u8),
+    DeleteToken(u8),
 }
 
 fn step() -> impl Strategy<Value = Step> {
     let id = 0..4_u8;
     prop_oneof![
-        id.clone().prop_map(Step::Policy),
-        id.clone().prop_map(Step::DropPolicy),
-        (id.clone(), id.clone(), id.clone()).prop_map(|(a, s, p)| Step::Token(a, s, p)),
-        id.prop_map(Step::DropToken),
+        id.clone().prop_map(Step::PutPolicy),
+        id.clone().prop_map(Step::DeletePolicy),
+        (id.clone(), id.clone(), id.clone()).prop_map(|(a, s, p)| Step::PutToken(a, s, p)),
+        id.prop_map(Step::DeleteToken),
     ]
 }
 
@@ -304,24 +318,24 @@ proptest! {
         let mut policies = std::collections::BTreeSet::new();
         for step in steps {
             match step {
-                Step::Policy(id) => {
+                Step::PutPolicy(id) => {
                     policies.insert(id.to_string());
                     let _ = put_policy(&mut store, &id.to_string(), &format!("p{id}"));
                 }
-                Step::DropPolicy(id) => {
+                Step::DeletePolicy(id) => {
                     policies.remove(&id.to_string());
                     let (tenancy, id) = (tenancy.clone(), id.to_string().into());
-                    let _ = run(&mut store, AclCommand::PolicyDelete { tenancy, id });
+                    let _ = apply_acl(&mut store, AclCommand::PolicyDelete { tenancy, id });
                 }
-                Step::Token(accessor, secret, policy) => {
+                Step::PutToken(accessor, secret, policy) => {
                     let mut token = token(&accessor.to_string(), &[link(&policy.to_string(), "")]);
                     token.secret_id = Secret::new(secret.to_string());
                     let _ = put_token(&mut store, token);
                 }
-                Step::DropToken(id) => {
+                Step::DeleteToken(id) => {
                     let (tenancy, accessor) = (tenancy.clone(), id.to_string().into());
                     let command = AclCommand::TokenDelete { tenancy, accessor, caller_fingerprint: None };
-                    let _ = run(&mut store, command);
+                    let _ = apply_acl(&mut store, command);
                 }
             }
             let tokens = tokens(&store);

@@ -3,7 +3,7 @@
 use model::{Session, Str};
 
 use super::{tenancies::partition_put, *};
-use crate::{NODE_GRACE, RequestId, pack_for_log};
+use crate::{DEFAULT_NODE_GRACE_MS, RequestId, pack_for_log};
 
 const HOUR: u64 = 3_600_000;
 
@@ -32,7 +32,7 @@ fn apply_at(store: &mut Store, now: u64, command: Command) -> Reply {
 
 /// Builds a store restored at hour 100. It has a server, the nodes `One` and `two` with absent
 /// agents, and the agentless node `outside`. A session on `One` holds the key `lock`.
-fn restored(node_grace: u64) -> Store {
+fn restored_store(node_grace: u64) -> Store {
     let mut old = Store::default();
     for command in [
         register_member("old-server", "consul", "passing"),
@@ -61,17 +61,20 @@ fn restored(node_grace: u64) -> Store {
     store
 }
 
-fn names(store: &Store, query: &impl query::StoreQuery<Rows = Vec<Arc<Node>>>) -> Vec<Str> {
+fn query_node_names(
+    store: &Store,
+    query: &impl query::StoreQuery<Rows = Vec<Arc<Node>>>,
+) -> Vec<Str> {
     let nodes = store.query(query);
     nodes.iter().map(|node| node.node.clone()).collect()
 }
 
 fn nodes(store: &Store) -> Vec<Str> {
-    names(store, &query::NodeList { scope: Scope::default() })
+    query_node_names(store, &query::NodeList { scope: Scope::default() })
 }
 
 fn awaited(store: &Store) -> Vec<Str> {
-    names(store, &query::AwaitedNodes { partition: "default".into() })
+    query_node_names(store, &query::AwaitedNodes { partition: "default".into() })
 }
 
 /// Returns `true` if the key `lock` is held.
@@ -82,7 +85,7 @@ fn is_locked(store: &Store) -> bool {
 
 #[test]
 fn awaited_nodes_are_kept_until_grace_period_ends() {
-    let mut store = restored(NODE_GRACE);
+    let mut store = restored_store(DEFAULT_NODE_GRACE_MS);
     assert_eq!(nodes(&store), ["One".into(), "outside".into(), "server".into(), Str::from("two")]);
     assert_eq!(awaited(&store), ["One".into(), Str::from("two")]);
     assert_eq!(crate::awaited_nodes::next_node_deadline(&store), Some(124 * HOUR));
@@ -108,7 +111,8 @@ fn awaited_nodes_are_kept_until_grace_period_ends() {
 #[test]
 fn restore_without_grace_field_uses_default() {
     let decoded = command(json!({"Restore": {"restore": "r", "parts": 1}}));
-    let expected = Command::Restore { restore: "r".into(), parts: 1, node_grace: NODE_GRACE };
+    let expected =
+        Command::Restore { restore: "r".into(), parts: 1, node_grace: DEFAULT_NODE_GRACE_MS };
     assert_eq!(decoded, expected);
 }
 
@@ -122,13 +126,13 @@ fn awaits_node_named_like_server_in_other_partition() {
     };
     same_name.scope = Scope::local("team");
     apply(&mut old, Command::Register(same_name));
-    let awaited = crate::awaited_nodes::nodes_of_absent_agents(&old);
+    let awaited = crate::awaited_nodes::client_agent_nodes(&old);
     assert_eq!(awaited, [Key::of(&["team", "", "server"])]);
 }
 
 #[test]
 fn joining_agent_ends_grace_period_regardless_of_node_id() {
-    let mut store = restored(NODE_GRACE);
+    let mut store = restored_store(DEFAULT_NODE_GRACE_MS);
     let mut joined = json!({"Register": {
         "scope": {"partition": "default", "peer": ""}, "skip_node_update": false,
         "node": {"Node": "one", "Address": "10.0.0.9", "ID": "00000000-0000-4000-8000-000000000001"}, "service": null,
@@ -146,7 +150,7 @@ fn joining_agent_ends_grace_period_regardless_of_node_id() {
 
 #[test]
 fn force_leave_removes_only_awaited_nodes() {
-    let mut store = restored(NODE_GRACE);
+    let mut store = restored_store(DEFAULT_NODE_GRACE_MS);
     let mut leave = |node: &str| {
         let command = Command::NodeForceLeave { partition: "default".into(), node: node.into() };
         apply_at(&mut store, 101 * HOUR, command)
@@ -161,7 +165,7 @@ fn force_leave_removes_only_awaited_nodes() {
 
 #[test]
 fn zero_grace_expires_nodes_immediately_in_batches() {
-    let mut store = restored(0);
+    let mut store = restored_store(0);
     assert_eq!(crate::awaited_nodes::next_node_deadline(&store), Some(100 * HOUR));
     assert_eq!(apply_at(&mut store, 100 * HOUR, Command::NodesExpire), Reply::Bool(false));
     assert_eq!(nodes(&store), ["outside".into(), Str::from("server")]);

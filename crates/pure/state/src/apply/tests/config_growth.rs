@@ -5,7 +5,7 @@ use model::{
     Timestamp,
     config_entry::Entries,
     mesh::{
-        config_graph::{Links, reconcile_gateway_status},
+        config_graph::{ReverseLookup, reconcile_gateway_status},
         discovery_chain::ServiceId,
     },
 };
@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use serde_json::Value;
 
 use super::*;
-use crate::{APPLY_VERSION, apply_version::CHAIN_DETOURS, table::visits};
+use crate::{APPLY_VERSION, apply_version::CHAIN_LIMITS_VERSION, table::visits};
 
 fn put_in(store: &mut Store, namespace: &str, json: &Value) -> Reply {
     let tenancy = Tenancy { namespace: namespace.into(), ..Tenancy::default() };
@@ -32,7 +32,7 @@ fn delete(store: &mut Store, kind: &str, name: &str) -> Reply {
     apply(store, Command::ConfigDelete { tenancy, kind, name, cas: None }).reply
 }
 
-fn http_cluster(version: u32) -> Store {
+fn http_store(version: u32) -> Store {
     let mut store = Store::default();
     apply(&mut store, Command::RaiseApplyVersion { version });
     let global =
@@ -43,7 +43,7 @@ fn http_cluster(version: u32) -> Store {
 
 /// Builds one entry of each kind that references `to` from `name`, followed by the service defaults
 /// of `name`.
-fn entries(name: &str, to: &str, protocol: &str) -> [Value; 7] {
+fn referencing_entries(name: &str, to: &str, protocol: &str) -> [Value; 7] {
     [
         json!({"Kind": "service-resolver", "Name": name, "Failover": {"*": {"Service": to}}}),
         json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 100, "Service": to}]}),
@@ -59,17 +59,17 @@ fn entries(name: &str, to: &str, protocol: &str) -> [Value; 7] {
 #[test]
 fn write_cost_is_independent_of_unrelated_entries() {
     let visited = |count: usize| {
-        let mut store = http_cluster(APPLY_VERSION);
+        let mut store = http_store(APPLY_VERSION);
         for number in 0..count {
             let name = format!("other-{number}");
             let namespace = serde_json::from_value(json!({"Name": name})).unwrap();
             apply(&mut store, Command::NamespacePut { namespace, create: true });
-            for entry in entries(&name, &format!("{name}-v2"), "http") {
+            for entry in referencing_entries(&name, &format!("{name}-v2"), "http") {
                 assert_eq!(put_in(&mut store, &name, &entry), Reply::Bool(true), "{entry}");
             }
         }
-        let [resolver, splitter, .., defaults] = entries("web", "db", "http");
-        visits::of(|| {
+        let [resolver, splitter, .., defaults] = referencing_entries("web", "db", "http");
+        visits::count_during(|| {
             for entry in [&resolver, &splitter, &defaults] {
                 assert_eq!(put(&mut store, entry), Reply::Bool(true));
             }
@@ -82,7 +82,7 @@ fn write_cost_is_independent_of_unrelated_entries() {
 }
 
 /// Writes a resolver with `count` subsets and failover targets, and a router to each subset.
-fn route_to_subsets(store: &mut Store, count: usize) -> Reply {
+fn put_subset_router(store: &mut Store, count: usize) -> Reply {
     let names = || (0..count).map(|number| format!("v{number}"));
     let subsets: Value = names().map(|name| (name, json!({}))).collect();
     let targets: Value = names().map(|name| json!({"Service": name})).collect();
@@ -96,8 +96,8 @@ fn route_to_subsets(store: &mut Store, count: usize) -> Reply {
 
 #[test]
 fn subsets_times_failover_targets_count_against_a_limit() {
-    assert_eq!(route_to_subsets(&mut http_cluster(APPLY_VERSION), 99), Reply::Bool(true));
-    let Reply::Rejected(error) = route_to_subsets(&mut http_cluster(APPLY_VERSION), 101) else {
+    assert_eq!(put_subset_router(&mut http_store(APPLY_VERSION), 99), Reply::Bool(true));
+    let Reply::Rejected(error) = put_subset_router(&mut http_store(APPLY_VERSION), 101) else {
         panic!("the router was accepted");
     };
     assert!(error.to_string().contains("more than 10000 failover targets"), "{error}");
@@ -105,21 +105,23 @@ fn subsets_times_failover_targets_count_against_a_limit() {
 
 #[test]
 fn log_predating_chain_limit_replays_unchanged() {
-    let mut store = http_cluster(CHAIN_DETOURS - 1);
-    assert_eq!(route_to_subsets(&mut store, 101), Reply::Bool(true));
+    let mut store = http_store(CHAIN_LIMITS_VERSION - 1);
+    assert_eq!(put_subset_router(&mut store, 101), Reply::Bool(true));
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
     assert_eq!(delete(&mut store, "service-router", "web"), Reply::Bool(true));
 }
 
 #[test]
 fn oversized_stored_chain_loads_with_warning() {
-    let mut old = http_cluster(CHAIN_DETOURS - 1);
-    assert_eq!(route_to_subsets(&mut old, 101), Reply::Bool(true));
+    let mut old = http_store(CHAIN_LIMITS_VERSION - 1);
+    assert_eq!(put_subset_router(&mut old, 101), Reply::Bool(true));
     let mut bytes = Vec::new();
     old.write_snapshot_to(&mut bytes).unwrap();
     let mut store = Store::read_snapshot(&bytes).unwrap();
     assert_eq!(store.config.entries("service-router"), old.config.entries("service-router"));
-    let [warning] = &crate::chain_warnings(&store)[..] else { panic!("expected exactly one warning") };
+    let [warning] = &crate::chain_warnings(&store)[..] else {
+        panic!("expected exactly one warning")
+    };
     assert!(warning.starts_with("the config entries of the service \"web\" are kept"), "{warning}");
     assert!(warning.contains("more than 10000 failover targets"), "{warning}");
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
@@ -129,7 +131,7 @@ fn oversized_stored_chain_loads_with_warning() {
 
 /// Writes `count` splitters that all reference the service `shared`. Each of their chains has 9,000
 /// nested splits.
-fn lead_to_shared(store: &mut Store, count: usize) {
+fn put_splitters_to_shared(store: &mut Store, count: usize) {
     let inner = (0..10).map(|at| json!({"Weight": 10, "Service": format!("v{at}")}));
     let shared =
         json!({"Kind": "service-splitter", "Name": "shared", "Splits": inner.collect::<Value>()});
@@ -147,13 +149,15 @@ fn lead_to_shared(store: &mut Store, count: usize) {
 #[test]
 fn rejects_write_affecting_too_many_large_chains() {
     let resolver = json!({"Kind": "service-resolver", "Name": "shared", "ConnectTimeout": "1s"});
-    let mut old = http_cluster(CHAIN_DETOURS - 1);
-    lead_to_shared(&mut old, 8);
+    let mut old = http_store(CHAIN_LIMITS_VERSION - 1);
+    put_splitters_to_shared(&mut old, 8);
     assert_eq!(put(&mut old, &resolver), Reply::Bool(true), "an old log replays as it was applied");
 
-    let mut store = http_cluster(APPLY_VERSION);
-    lead_to_shared(&mut store, 8);
-    let Reply::Rejected(error) = put(&mut store, &resolver) else { panic!("the resolver was accepted") };
+    let mut store = http_store(APPLY_VERSION);
+    put_splitters_to_shared(&mut store, 8);
+    let Reply::Rejected(error) = put(&mut store, &resolver) else {
+        panic!("the resolver was accepted")
+    };
     assert!(error.to_string().contains("too many large discovery chains"), "{error}");
     assert!(store.config.entries("service-resolver").is_empty());
     // Defaults that leave the protocol unchanged do not cause any chain to be compiled.
@@ -176,9 +180,9 @@ proptest! {
     fn index_matches_scan_and_route_status_is_current(
         steps in prop::collection::vec((0..7_usize, "[abcB]", "[abcB]", "http|tcp", 0..4), 1..30),
     ) {
-        let mut store = http_cluster(APPLY_VERSION);
+        let mut store = http_store(APPLY_VERSION);
         for (kind, name, to, protocol, action) in steps {
-            let entry = &entries(&name, &to, &protocol)[kind];
+            let entry = &referencing_entries(&name, &to, &protocol)[kind];
             let kind = entry["Kind"].as_str().unwrap();
             match action {
                 0 => delete(&mut store, kind, entry["Name"].as_str().unwrap()),
@@ -189,7 +193,7 @@ proptest! {
             for name in ["a", "B", "c"] {
                 let service = ServiceId { tenancy: Tenancy::default(), name: name.into() };
                 let found = store.config_index.leading_to(kind, &service);
-                prop_assert_eq!(found, store.config.leading_to(kind, &service));
+                prop_assert_eq!(found, store.config.entries_referencing(kind, &service));
             }
             prop_assert_eq!(reconcile_gateway_status(&store.config, Timestamp(0)), []);
         }

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Builds a store with `count` passing instances.
-fn filled(count: usize) -> Store {
+fn store_with_instances(count: usize) -> Store {
     let mut store = Store::default();
     for number in 0..count {
         let (node, id) = (format!("n{number}"), format!("web-{number}"));
@@ -29,7 +29,7 @@ fn export_everything(store: &mut Store) {
     apply(store, Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None });
 }
 
-fn in_state(store: &Store, state: &str) -> usize {
+fn count_checks_in_state(store: &Store, state: &str) -> usize {
     let (scope, namespace) = (Scope::default(), "default".into());
     store.query(&query::ChecksInState { scope, namespace, state: state.into() }).len()
 }
@@ -37,12 +37,13 @@ fn in_state(store: &Store, state: &str) -> usize {
 #[test]
 fn critical_check_query_scales_with_matches() {
     let visited = |count: usize| {
-        let mut store = filled(count);
+        let mut store = store_with_instances(count);
         apply(&mut store, register("x", "db", "db-1", "critical"));
         apply(&mut store, register("x", "db", "db-2", "critical"));
         apply(&mut store, register("x", "db", "db-2", "passing"));
-        let visited = visits::of(|| assert_eq!(in_state(&store, "critical"), 1));
-        assert_eq!(in_state(&store, "any"), count + 2);
+        let visited =
+            visits::count_during(|| assert_eq!(count_checks_in_state(&store, "critical"), 1));
+        assert_eq!(count_checks_in_state(&store, "any"), count + 2);
         visited
     };
     assert_eq!(visited(10), visited(300));
@@ -51,9 +52,9 @@ fn critical_check_query_scales_with_matches() {
 #[test]
 fn wildcard_export_scales_with_names_not_instances() {
     let visited = |count: usize| {
-        let mut store = filled(count);
+        let mut store = store_with_instances(count);
         export_everything(&mut store);
-        visits::of(|| {
+        visits::count_during(|| {
             let names = crate::Reader::new(&store).exports_to("default", "beta");
             assert_eq!(names, [QualifiedName::in_default_namespace("web")]);
         })
@@ -71,7 +72,7 @@ fn single_export_lookup_skips_other_services() {
         export_everything(&mut store);
         let candidates =
             ["web-7", "absent", "consul"].map(QualifiedName::in_default_namespace).into();
-        visits::of(|| {
+        visits::count_during(|| {
             let among =
                 |peer| crate::Reader::new(&store).exports_among("default", peer, &candidates);
             assert_eq!(among("beta"), [QualifiedName::in_default_namespace("Web-7")]);
@@ -85,13 +86,13 @@ fn single_export_lookup_skips_other_services() {
 fn removing_imported_instance_skips_others_on_node() {
     let visited = |count: usize| {
         let mut store = Store::default();
-        let epoch = peered(&mut store, "beta", "id-1");
+        let epoch = start_peering(&mut store, "beta", "id-1");
         for name in (0..count).map(|number| format!("web-{number}")) {
             let instances = vec![instance("n", &name, &name, "passing")];
             apply(&mut store, import("id-1", epoch, &name, instances));
         }
         let removal = import("id-1", epoch, "web-0", Vec::new());
-        let visited = visits::of(|| drop(apply(&mut store, removal)));
+        let visited = visits::count_during(|| drop(apply(&mut store, removal)));
         let has = |name| {
             store.has_imported("default", "beta", &QualifiedName::in_default_namespace(name))
         };
@@ -103,14 +104,15 @@ fn removing_imported_instance_skips_others_on_node() {
 
 #[test]
 fn only_the_first_and_the_last_instance_change_what_is_exported() {
-    let mut store = filled(200);
+    let mut store = store_with_instances(200);
     export_everything(&mut store);
     let lists = |store: &mut Store, command: Command| {
         let touched: Vec<Touched> = apply(store, command).touched;
         let mut affected = Affected::default();
-        let visited = visits::of(|| affected = Affected::by(store, "default", &touched));
-        assert!(visited < 20 && !affected.list, "{visited} {affected:?}");
-        affected.relisted.iter().map(ToString::to_string).collect::<String>()
+        let visited =
+            visits::count_during(|| affected = Affected::from_touched(store, "default", &touched));
+        assert!(visited < 20 && !affected.export_list, "{visited} {affected:?}");
+        affected.listing_changed.iter().map(ToString::to_string).collect::<String>()
     };
     let proxy = |id: &str| {
         let Command::Register(mut registration) =
@@ -152,7 +154,7 @@ fn only_the_first_and_the_last_instance_change_what_is_exported() {
 fn retain_imported_scales_with_names_and_removals() {
     let visited = |count: usize| {
         let mut store = Store::default();
-        let epoch = peered(&mut store, "beta", "id-1");
+        let epoch = start_peering(&mut store, "beta", "id-1");
         let rows = |name: &str, count: usize| {
             let row = |number| {
                 instance(&format!("n{number}"), name, &format!("{name}-{number}"), "passing")
@@ -163,7 +165,7 @@ fn retain_imported_scales_with_names_and_removals() {
         apply(&mut store, rows("db", 3));
         let services = vec![QualifiedName::in_default_namespace("web")];
         let retain = Command::RetainImported { id: "id-1".into(), epoch, services };
-        let visited = visits::of(|| drop(apply(&mut store, retain)));
+        let visited = visits::count_during(|| drop(apply(&mut store, retain)));
         let remaining = store.imported_names("default", "beta");
         assert_eq!(remaining, [QualifiedName::in_default_namespace("web")]);
         visited
@@ -174,7 +176,7 @@ fn retain_imported_scales_with_names_and_removals() {
 /// Simulates a snapshot from a release without these indexes.
 #[test]
 fn backfills_indexes_missing_from_snapshot() {
-    let mut store = filled(5);
+    let mut store = store_with_instances(5);
     apply(&mut store, register("n1", "Web", "other", "critical"));
     apply(&mut store, register("n1", "Web", "other", "passing"));
     let index = |store: &Store| {
@@ -189,8 +191,8 @@ fn backfills_indexes_missing_from_snapshot() {
     old.checks_by_status = Table::new(crate::TableId::ChecksByStatus);
     old.service_names = Table::new(crate::TableId::ServiceNames);
     let read = Store::read_snapshot(&old.write_snapshot().unwrap()).unwrap();
-    assert_eq!(in_state(&read, "critical"), 0);
-    assert_eq!(in_state(&read, "passing"), in_state(&store, "passing"));
+    assert_eq!(count_checks_in_state(&read, "critical"), 0);
+    assert_eq!(count_checks_in_state(&read, "passing"), count_checks_in_state(&store, "passing"));
     assert!(index(&read) >= index(&store), "a blocking query would miss the change");
     assert!(read.service_names.rows.keys().eq(store.service_names.rows.keys()));
 }
@@ -205,7 +207,7 @@ fn key_listing_scales_with_folder_count() {
         apply(&mut store, kv_put("web/x", ""));
         let (prefix, separator) = ("".into(), "/".into());
         let query = query::KvListKeys { tenancy: Tenancy::default(), prefix, separator };
-        visits::of(|| {
+        visits::count_during(|| {
             let listed = store.query(&query);
             assert_eq!(listed.len(), 2);
         })
@@ -228,7 +230,7 @@ fn individual_kv_tombstones_are_scanned_in_blocks() {
         apply(&mut store, kv_put("other", ""));
         let (tenancy, prefix) = (Tenancy::default(), "app/".into());
         let query = query::KvList { tenancy, prefix };
-        visits::of(|| assert_eq!(store.query_tracked(&query).1, index))
+        visits::count_during(|| assert_eq!(store.query_tracked(&query).1, index))
     };
     assert!(visited(2_000) < visited(100) + 1_000);
 }
@@ -258,7 +260,7 @@ fn recursive_delete_adds_constant_read_cost() {
             assert_eq!(read(prefix), index, "{prefix}");
         }
         assert!(read("other") > index && read("apps") < index);
-        visits::of(|| assert_eq!(read("app/"), index))
+        visits::count_during(|| assert_eq!(read("app/"), index))
     };
     assert_eq!(visited(10), visited(300));
 }
@@ -278,7 +280,7 @@ fn unrelated_config_write_skips_gateway_routes() {
             put(json!({"Kind": "tcp-route", "Name": format!("r-{number}"),
                 "Services": [{"Name": "web"}]}));
         }
-        visits::of(|| {
+        visits::count_during(|| {
             put(json!({"Kind": "service-intentions", "Name": "web",
                 "Sources": [{"Name": "*", "Action": "allow"}]}));
         })
@@ -300,7 +302,7 @@ fn intention_query_skips_other_services() {
         }
         let services =
             ["db", "DB", "*", "unknown"].map(model::intention::Service::in_default_tenancy);
-        visits::of(|| {
+        visits::count_during(|| {
             let found = store.query(&query::IntentionsTo { services: services.into() });
             assert_eq!(found.iter().map(|entry| &**entry.name()).collect::<Vec<_>>(), ["*", "Db"]);
         })

@@ -125,12 +125,18 @@ pub(super) fn check_invariants(
         let touched = apply(&mut store, command.clone()).touched;
         for (query, (previous_result, index, dependencies)) in queries.iter().zip(before) {
             let (result, next, _) = query.probe(&store);
-            prop_assert!(next >= index, "the index of {query:?} decreased from {index} to {next} after {command:?}");
+            prop_assert!(
+                next >= index,
+                "the index of {query:?} decreased from {index} to {next} after {command:?}"
+            );
             if result != previous_result {
                 let fired =
                     dependencies.iter().any(|d| touched.iter().any(|t| d.is_triggered_by(t)));
                 prop_assert!(fired, "{query:?} changed without firing its watch after {command:?}");
-                prop_assert!(next > index, "{query:?} changed but its index stayed at {index} after {command:?}");
+                prop_assert!(
+                    next > index,
+                    "{query:?} changed but its index stayed at {index} after {command:?}"
+                );
             }
         }
     }

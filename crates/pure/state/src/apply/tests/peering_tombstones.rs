@@ -3,7 +3,7 @@
 use super::*;
 use crate::apply::peering_tombstones;
 
-const DAY: u64 = 24 * 60 * 60 * 1000;
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 fn current_store() -> Store {
     let mut store = Store::default();
@@ -16,7 +16,7 @@ fn delete(store: &mut Store, name: &str) {
     apply(store, Command::PeeringDelete { partition: "default".into(), name });
 }
 
-fn dialer(name: &str, id: &str, peer_id: &str) -> Command {
+fn establish_dialer(name: &str, id: &str, peer_id: &str) -> Command {
     let mut row = peering(name, id);
     row.peering.peer_id = peer_id.into();
     row.peering.peer_ca_pems = vec!["PEM\n".into()];
@@ -31,17 +31,17 @@ fn clean_up(store: &mut Store, id: &str) {
 #[test]
 fn tombstone_is_kept_until_peer_is_notified() {
     let mut store = current_store();
-    peered(&mut store, "beta", "id-1");
-    apply(&mut store, dialer("gamma", "id-2", "far"));
+    start_peering(&mut store, "beta", "id-1");
+    apply(&mut store, establish_dialer("gamma", "id-2", "far"));
     for (name, id) in [("beta", "id-1"), ("gamma", "id-2")] {
         delete(&mut store, name);
         clean_up(&mut store, id);
-        assert!(store.peering_with_id(id).is_none());
+        assert!(store.peering_by_id(id).is_none());
     }
     // An acceptor's tombstone needs no secret; a dialer's keeps everything required to dial.
     assert_eq!(peering_tombstones::get(&store, "id-1").unwrap().secret, None);
     let tombstone = peering_tombstones::get(&store, "id-2").unwrap();
-    assert!(tombstone.secret.as_ref().unwrap().matches(&secret("stream")));
+    assert!(tombstone.secret.as_ref().unwrap().constant_time_eq(&secret("stream")));
     assert_eq!(tombstone.row.dial_addresses(), ["192.0.2.1:8503".into()]);
     assert_eq!(tombstone.row.peering.peer_ca_pems, ["PEM\n"]);
     let snapshot = Store::read_snapshot(&store.write_snapshot().unwrap()).unwrap();
@@ -57,13 +57,16 @@ fn tombstone_is_kept_until_peer_is_notified() {
 #[test]
 fn tombstones_are_bounded_by_age_and_count() {
     let mut store = current_store();
-    peered(&mut store, "beta", "id-1");
+    start_peering(&mut store, "beta", "id-1");
     delete(&mut store, "beta");
     let deleted_at = store.now();
     let wait = |store: &mut Store, days: u64| {
         let index = next_index(store);
         let command = Command::ReapTombstones { index: 0 };
-        store.apply(index, &Envelope { now: deleted_at + days * DAY, ..envelope(index, command) });
+        store.apply(
+            index,
+            &Envelope { now: deleted_at + days * DAY_MS, ..envelope(index, command) },
+        );
     };
     wait(&mut store, 29);
     assert!(peering_tombstones::get(&store, "id-1").is_some() && store.has_peerings());
@@ -72,7 +75,7 @@ fn tombstones_are_bounded_by_age_and_count() {
 
     for number in 0..1_100 {
         let id = format!("gamma-{number}");
-        generate(&mut store, "gamma", &id, "t");
+        generate_token(&mut store, "gamma", &id, "t");
         delete(&mut store, "gamma");
         clean_up(&mut store, &id);
     }
@@ -87,12 +90,12 @@ fn tombstones_are_bounded_by_age_and_count() {
 #[test]
 fn reestablishing_peering_drops_its_tombstone() {
     let mut store = current_store();
-    apply(&mut store, dialer("gamma", "id-2", "far"));
+    apply(&mut store, establish_dialer("gamma", "id-2", "far"));
     delete(&mut store, "gamma");
     clean_up(&mut store, "id-2");
-    apply(&mut store, dialer("gamma", "id-3", "elsewhere"));
+    apply(&mut store, establish_dialer("gamma", "id-3", "elsewhere"));
     assert!(peering_tombstones::get(&store, "id-2").is_some());
-    apply(&mut store, dialer("delta", "id-4", "far"));
+    apply(&mut store, establish_dialer("delta", "id-4", "far"));
     assert!(peering_tombstones::get(&store, "id-2").is_none());
 }
 
@@ -102,19 +105,19 @@ fn terminated_peering_name_is_reusable_in_either_role() {
         for dials in [false, true] {
             let mut store = current_store();
             match was_dialer {
-                true => _ = apply(&mut store, dialer("beta", "id-1", "far")),
-                false => _ = generate(&mut store, "beta", "id-1", "t"),
+                true => _ = apply(&mut store, establish_dialer("beta", "id-1", "far")),
+                false => _ = generate_token(&mut store, "beta", "id-1", "t"),
             }
             apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });
             let reply = match dials {
-                true => apply(&mut store, dialer("beta", "id-2", "farther")).reply,
-                false => generate(&mut store, "beta", "id-2", "t"),
+                true => apply(&mut store, establish_dialer("beta", "id-2", "farther")).reply,
+                false => generate_token(&mut store, "beta", "id-2", "t"),
             };
             assert_eq!(reply, Reply::Done, "{was_dialer} {dials}");
             let rows = store.all_peerings();
             assert!(rows.len() == 1 && rows[0].peering.state.is_live());
             assert_eq!(rows[0].is_dialer(), dials);
-            assert!(store.peering_with_id(&rows[0].peering.id).is_some());
+            assert!(store.peering_by_id(&rows[0].peering.id).is_some());
         }
     }
 }
@@ -122,9 +125,9 @@ fn terminated_peering_name_is_reusable_in_either_role() {
 #[test]
 fn a_terminated_peering_keeps_no_certificates() {
     let mut store = current_store();
-    apply(&mut store, dialer("beta", "id-1", "far"));
+    apply(&mut store, establish_dialer("beta", "id-1", "far"));
     apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });
-    let row = |store: &Store| store.peering_with_id("id-1").unwrap();
+    let row = |store: &Store| store.peering_by_id("id-1").unwrap();
     assert!(peering::needs_cleanup(&store, &row(&store)));
     clean_up(&mut store, "id-1");
     assert!(
@@ -137,10 +140,10 @@ fn a_terminated_peering_keeps_no_certificates() {
 #[test]
 fn old_apply_version_rejects_reuse_of_terminated_name() {
     let mut store = Store::default();
-    generate(&mut store, "beta", "id-1", "t");
+    generate_token(&mut store, "beta", "id-1", "t");
     apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });
     let rejected = Reply::Rejected(ApplyError::Terminated("beta".into()));
-    assert_eq!(generate(&mut store, "beta", "id-2", "t"), rejected);
+    assert_eq!(generate_token(&mut store, "beta", "id-2", "t"), rejected);
     delete(&mut store, "beta");
     assert_eq!(peering_tombstones::all(&store).count(), 0);
 }

@@ -5,8 +5,8 @@ use model::{NodeCoordinate, PreparedQuery, catalog::Deregistration};
 use super::*;
 
 const ID: &str = "4f3e2d1c-0b9a-4887-9665-544332211000";
-const OTHER: &str = "4f3e2d1c-0b9a-4887-9665-544332211001";
-const SESSION: &str = "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
+const OTHER_ID: &str = "4f3e2d1c-0b9a-4887-9665-544332211001";
+const SESSION_ID: &str = "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
 
 fn query(id: &str, extra: &serde_json::Value) -> PreparedQuery {
     let mut query = json!({"ID": id, "Service": {"Service": "web"}});
@@ -34,21 +34,21 @@ fn query_names_are_unique() {
     let mut store = Store::default();
     assert_eq!(put(&mut store, ID, true, json!({"Name": "web"})), "Done");
     assert_eq!(
-        put(&mut store, OTHER, true, json!({"Name": "WEB"})),
+        put(&mut store, OTHER_ID, true, json!({"Name": "WEB"})),
         "name 'WEB' aliases an existing query name"
     );
     assert_eq!(
-        put(&mut store, OTHER, true, json!({"Name": ID})),
+        put(&mut store, OTHER_ID, true, json!({"Name": ID})),
         format!("name '{ID}' aliases an existing query ID")
     );
-    let not_found = format!("Cannot modify non-existent prepared query: '{OTHER}'");
-    assert_eq!(put(&mut store, OTHER, false, json!({"Name": "x"})), not_found);
+    let not_found = format!("Cannot modify non-existent prepared query: '{OTHER_ID}'");
+    assert_eq!(put(&mut store, OTHER_ID, false, json!({"Name": "x"})), not_found);
     assert_eq!(put(&mut store, ID, false, json!({"Name": "shop"})), "Done");
     assert_eq!(
         (resolved_id(&store, "web"), resolved_id(&store, "Shop")),
         (None, Some(ID.to_owned()))
     );
-    assert_eq!(put(&mut store, OTHER, true, json!({"Name": "web"})), "Done");
+    assert_eq!(put(&mut store, OTHER_ID, true, json!({"Name": "web"})), "Done");
 
     let delete = || Command::PreparedQueryDelete { partition: "default".into(), id: ID.into() };
     assert_eq!(apply(&mut store, delete()).reply, Reply::Done);
@@ -63,20 +63,20 @@ fn unknown_name_resolves_to_longest_matching_template() {
     let template = |name: &str| json!({"Name": name, "Template": {"Type": "name_prefix_match"}});
     assert_eq!(put(&mut store, ID, true, template("")), "Done");
     let taken = "a query template with an empty name already exists";
-    assert_eq!(put(&mut store, OTHER, true, template("")), taken);
-    assert_eq!(put(&mut store, OTHER, true, template("geo-")), "Done");
+    assert_eq!(put(&mut store, OTHER_ID, true, template("")), taken);
+    assert_eq!(put(&mut store, OTHER_ID, true, template("geo-")), "Done");
     let third = "4f3e2d1c-0b9a-4887-9665-544332211002";
     assert_eq!(put(&mut store, third, true, json!({"Name": "geo-web"})), "Done");
     let fourth = "4f3e2d1c-0b9a-4887-9665-544332211003";
     assert_eq!(put(&mut store, fourth, true, template("geo-é")), "Done");
     for (name, id) in [
-        ("geo-db", OTHER),
-        ("Geo-DB", OTHER),
+        ("geo-db", OTHER_ID),
+        ("Geo-DB", OTHER_ID),
         ("ge", ID),
         ("geo-web", third),
         ("geo-É1", fourth),
         // Shares its first UTF-8 byte with `é`.
-        ("geo-ê", OTHER),
+        ("geo-ê", OTHER_ID),
         ("zzz", ID),
     ] {
         assert_eq!(resolved_id(&store, name).as_deref(), Some(id), "{name}");
@@ -90,18 +90,18 @@ fn unknown_name_resolves_to_longest_matching_template() {
 fn query_is_deleted_with_its_session() {
     let mut store = Store::default();
     apply(&mut store, register("n", "web", "web-1", "passing"));
-    let bound = json!({"Session": SESSION});
-    let unknown = format!("invalid session {SESSION:?}");
+    let bound = json!({"Session": SESSION_ID});
+    let unknown = format!("invalid session {SESSION_ID:?}");
     assert_eq!(put(&mut store, ID, true, bound.clone()), unknown);
-    let session = serde_json::from_value(json!({"ID": SESSION, "Node": "n"})).unwrap();
+    let session = serde_json::from_value(json!({"ID": SESSION_ID, "Node": "n"})).unwrap();
     apply(&mut store, Command::SessionCreate(session));
     assert_eq!(put(&mut store, ID, true, bound), "Done");
-    assert_eq!(put(&mut store, OTHER, true, json!({"Name": "stays"})), "Done");
-    let end = Command::SessionDestroy { tenancy: Tenancy::default(), id: SESSION.into() };
+    assert_eq!(put(&mut store, OTHER_ID, true, json!({"Name": "stays"})), "Done");
+    let end = Command::SessionDestroy { tenancy: Tenancy::default(), id: SESSION_ID.into() };
     apply(&mut store, end);
     let all = query::PreparedQueryList { partition: "default".into() };
     let remaining = store.query(&all);
-    assert_eq!(remaining.iter().map(|query| &*query.id).collect::<Vec<_>>(), [OTHER]);
+    assert_eq!(remaining.iter().map(|query| &*query.id).collect::<Vec<_>>(), [OTHER_ID]);
 }
 
 #[test]
@@ -111,13 +111,16 @@ fn query_watch_fires_only_for_that_query() {
     let (_, index, watched) = store
         .query_tracked(&query::PreparedQueryGet { partition: "default".into(), id: ID.into() });
     let wakes = |applied: &Applied| {
-        applied.touched.iter().any(|touched| watched.iter().any(|one| one.is_triggered_by(touched)))
+        applied
+            .touched
+            .iter()
+            .any(|touched| watched.iter().any(|dependency| dependency.is_triggered_by(touched)))
     };
     let write = |store: &mut Store, id: &str, create, name: &str| {
         let query = query(id, &json!({"Name": name}));
         apply(store, Command::PreparedQueryPut { query, create })
     };
-    assert!(!wakes(&write(&mut store, OTHER, true, "b")));
+    assert!(!wakes(&write(&mut store, OTHER_ID, true, "b")));
     assert!(!wakes(&write(&mut store, ID, false, "a")), "nothing has changed");
     assert!(wakes(&write(&mut store, ID, false, "c")));
     let again = query::PreparedQueryGet { partition: "default".into(), id: ID.into() };

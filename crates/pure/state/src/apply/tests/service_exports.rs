@@ -16,7 +16,7 @@ fn delete(name: &str) -> Command {
     Command::ServiceExportDelete { tenancy: Tenancy::default(), name: name.into(), cas: None }
 }
 
-fn user_entry(meta: &Value) -> Command {
+fn put_user_entry(meta: &Value) -> Command {
     let services = json!([{"Name": "own", "Consumers": [{"Peer": "p"}]}]);
     let entry = json!({"Kind": "exported-services", "Name": "default", "Services": services,
         "Meta": meta});
@@ -26,7 +26,7 @@ fn user_entry(meta: &Value) -> Command {
 }
 
 /// Returns the partition's exports, formatted as `service to peer, peer`.
-fn exported(store: &Store) -> Vec<String> {
+fn exported_services(store: &Store) -> Vec<String> {
     let query = query::ConfigEntryGet {
         tenancy: Tenancy::default(),
         kind: "exported-services".into(),
@@ -49,23 +49,23 @@ fn exports_are_merged_into_one_entry() {
     let mut store = Store::default();
     apply(&mut store, export("e1", &["web", "db"], &["west"]));
     apply(&mut store, export("e2", &["web"], &["east"]));
-    assert_eq!(exported(&store), ["db to west", "web to east, west"]);
+    assert_eq!(exported_services(&store), ["db to west", "web to east, west"]);
     apply(&mut store, delete("e1"));
-    assert_eq!(exported(&store), ["web to east"]);
+    assert_eq!(exported_services(&store), ["web to east"]);
     apply(&mut store, delete("e2"));
-    assert_eq!(exported(&store), [""; 0]);
+    assert_eq!(exported_services(&store), [""; 0]);
     assert_eq!(apply(&mut store, delete("e2")).reply, Reply::Bool(true), "delete is idempotent");
 }
 
 #[test]
 fn user_entry_is_kept_until_marked_as_managed() {
     let mut store = Store::default();
-    apply(&mut store, user_entry(&json!({})));
+    apply(&mut store, put_user_entry(&json!({})));
     apply(&mut store, export("e1", &["web"], &["west"]));
-    assert_eq!(exported(&store), ["own to p"]);
+    assert_eq!(exported_services(&store), ["own to p"]);
     let managed = json!({"managed-by-controller": "consul.io/exported-services-v1-compat"});
-    apply(&mut store, user_entry(&managed));
-    assert_eq!(exported(&store), ["web to west"]);
+    apply(&mut store, put_user_entry(&managed));
+    assert_eq!(exported_services(&store), ["web to west"]);
 }
 
 #[test]
@@ -80,12 +80,12 @@ fn deleting_namespace_removes_its_exports() {
         export.namespace = team.namespace.clone();
     }
     apply(&mut store, team_export);
-    assert_eq!(exported(&store), ["web to west", "secret to west"]);
+    assert_eq!(exported_services(&store), ["web to west", "secret to west"]);
     apply(&mut store, Command::NamespaceDelete { tenancy: team });
     let cleanup =
         || Command::TenancyCleanup { partition: "default".into(), namespace: Some("team".into()) };
     while apply(&mut store, cleanup()).reply == Reply::Bool(true) {}
-    assert_eq!(exported(&store), ["web to west"]);
+    assert_eq!(exported_services(&store), ["web to west"]);
 }
 
 #[test]

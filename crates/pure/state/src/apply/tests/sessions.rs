@@ -8,7 +8,7 @@ use super::{
 };
 
 const ID: &str = "6d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
-const OTHER: &str = "7d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
+const OTHER_ID: &str = "7d1f0b52-8c3e-4a17-9d40-5e6f7a8b9c0d";
 
 fn session(id: &str, extra: serde_json::Value) -> Session {
     let mut session = json!({"ID": id, "Node": "n", "LockDelay": 0});
@@ -17,10 +17,10 @@ fn session(id: &str, extra: serde_json::Value) -> Session {
 }
 
 /// Builds a store with node `n`, its passing service check `web-1:overall-check`, and two sessions.
-fn store_with(extra: serde_json::Value) -> Store {
+fn store_with_sessions(extra: serde_json::Value) -> Store {
     let mut store = Store::default();
     apply(&mut store, register("n", "web", "web-1", "passing"));
-    for id in [ID, OTHER] {
+    for id in [ID, OTHER_ID] {
         let created = apply(&mut store, Command::SessionCreate(session(id, extra.clone())));
         assert_eq!(created.reply, Reply::Done);
     }
@@ -44,7 +44,7 @@ fn destroy(store: &mut Store, id: &str) -> Applied {
 }
 
 /// Returns the session holding a key, and its `LockIndex`.
-fn holder(store: &Store, key: &str) -> Option<(Str, u64)> {
+fn lock_holder(store: &Store, key: &str) -> Option<(Str, u64)> {
     let query = query::KvGet { tenancy: Tenancy::default(), key: key.into() };
     let found = store.query(&query);
     found.map(|entry| (entry.session.clone(), entry.lock_index))
@@ -60,27 +60,27 @@ fn is_alive(store: &Store, id: &str) -> bool {
 
 #[test]
 fn lock_is_exclusive_and_lock_index_counts_holders() {
-    let mut store = store_with(json!({}));
+    let mut store = store_with_sessions(json!({}));
     assert_eq!(acquire(&mut store, "a", ID), Reply::Bool(true));
-    assert_eq!(acquire(&mut store, "a", OTHER), Reply::Bool(false));
+    assert_eq!(acquire(&mut store, "a", OTHER_ID), Reply::Bool(false));
     assert_eq!(
         acquire(&mut store, "a", &ID.to_uppercase()),
         Reply::Bool(true),
         "the holder may re-acquire"
     );
-    assert_eq!(holder(&store, "a"), held_by(ID, 1));
+    assert_eq!(lock_holder(&store, "a"), held_by(ID, 1));
     apply(&mut store, kv_put("a", "written by another client"));
-    assert_eq!(holder(&store, "a"), held_by(ID, 1), "a plain write keeps the lock");
-    assert_eq!(release(&mut store, "a", OTHER), Reply::Bool(false));
+    assert_eq!(lock_holder(&store, "a"), held_by(ID, 1), "a plain write keeps the lock");
+    assert_eq!(release(&mut store, "a", OTHER_ID), Reply::Bool(false));
     assert_eq!(release(&mut store, "a", ID), Reply::Bool(true));
-    assert_eq!(acquire(&mut store, "a", OTHER), Reply::Bool(true));
-    assert_eq!(holder(&store, "a"), held_by(OTHER, 2));
+    assert_eq!(acquire(&mut store, "a", OTHER_ID), Reply::Bool(true));
+    assert_eq!(lock_holder(&store, "a"), held_by(OTHER_ID, 2));
     assert_eq!(release(&mut store, "nothing", ID), Reply::Bool(false));
 }
 
 #[test]
 fn rejects_missing_session_node_or_healthy_check() {
-    let mut store = store_with(json!({}));
+    let mut store = store_with_sessions(json!({}));
     let text = |reply| match reply {
         Reply::Rejected(error) => error.to_string(),
         other => panic!("{other:?}"),
@@ -103,13 +103,17 @@ fn rejects_missing_session_node_or_healthy_check() {
 #[test]
 fn keys_are_released_or_deleted_with_their_session() {
     for (behavior, remaining) in [("release", held_by("", 1)), ("delete", None)] {
-        let mut store = store_with(json!({"Behavior": behavior}));
+        let mut store = store_with_sessions(json!({"Behavior": behavior}));
         acquire(&mut store, "a", ID);
-        acquire(&mut store, "b", OTHER);
+        acquire(&mut store, "b", OTHER_ID);
         let index = store.index();
         destroy(&mut store, ID);
-        assert_eq!((holder(&store, "a"), is_alive(&store, ID)), (remaining, false), "{behavior}");
-        assert_eq!(holder(&store, "b"), held_by(OTHER, 1));
+        assert_eq!(
+            (lock_holder(&store, "a"), is_alive(&store, ID)),
+            (remaining, false),
+            "{behavior}"
+        );
+        assert_eq!(lock_holder(&store, "b"), held_by(OTHER_ID, 1));
         let query = query::KvGet { tenancy: Tenancy::default(), key: "a".into() };
         assert!(store.query_tracked(&query).1 > index, "a blocking query on the key must wake");
         assert_eq!(destroy(&mut store, ID).touched, [], "the session is already destroyed");
@@ -134,18 +138,18 @@ fn session_is_invalidated_atomically_with_its_dependency() {
         deregister("web-1", ""),
         deregister("", ""),
     ] {
-        let mut store = store_with(with_check.clone());
+        let mut store = store_with_sessions(with_check.clone());
         acquire(&mut store, "a", ID);
         apply(&mut store, register("n", "web", "web-1", "warning"));
         assert!(is_alive(&store, ID), "a warning status does not invalidate the session");
         apply(&mut store, cause.clone());
         assert_eq!(
-            (is_alive(&store, ID), holder(&store, "a")),
+            (is_alive(&store, ID), lock_holder(&store, "a")),
             (false, held_by("", 1)),
             "{cause:?}"
         );
     }
-    let mut store = store_with(json!({}));
+    let mut store = store_with_sessions(json!({}));
     apply(&mut store, deregister("", "web-1:overall-check"));
     assert!(is_alive(&store, ID), "it does not depend on the check");
     apply(&mut store, deregister("", ""));
@@ -155,19 +159,19 @@ fn session_is_invalidated_atomically_with_its_dependency() {
 #[test]
 fn lock_delay_blocks_acquire_after_invalidation() {
     // The test clock advances one second per command.
-    let mut store = store_with(json!({"LockDelay": 3_000_000_000_u64}));
+    let mut store = store_with_sessions(json!({"LockDelay": 3_000_000_000_u64}));
     acquire(&mut store, "a", ID);
     acquire(&mut store, "b", ID);
     release(&mut store, "b", ID);
     destroy(&mut store, ID);
     assert_eq!(
-        acquire(&mut store, "b", OTHER),
+        acquire(&mut store, "b", OTHER_ID),
         Reply::Bool(true),
         "a released key has no lock delay"
     );
-    assert_eq!(acquire(&mut store, "a", OTHER), Reply::Bool(false));
-    assert_eq!(acquire(&mut store, "a", OTHER), Reply::Bool(true));
-    destroy(&mut store, OTHER);
+    assert_eq!(acquire(&mut store, "a", OTHER_ID), Reply::Bool(false));
+    assert_eq!(acquire(&mut store, "a", OTHER_ID), Reply::Bool(true));
+    destroy(&mut store, OTHER_ID);
     assert_eq!(store.lock_delays.rows.len(), 2);
     for _ in 0..3 {
         apply(&mut store, Command::ReapTombstones { index: 0 });
@@ -177,7 +181,7 @@ fn lock_delay_blocks_acquire_after_invalidation() {
 
 #[test]
 fn deleting_keys_and_sessions_leaves_no_index_rows() {
-    let mut store = store_with(json!({"NodeChecks": ["web-1:overall-check"]}));
+    let mut store = store_with_sessions(json!({"NodeChecks": ["web-1:overall-check"]}));
     for key in ["a/1", "a/2", "b", "c"] {
         acquire(&mut store, key, ID);
     }
@@ -188,26 +192,32 @@ fn deleting_keys_and_sessions_leaves_no_index_rows() {
     apply(&mut store, delete("a/", true));
     apply(&mut store, delete("b", false));
     assert_eq!(store.locks.rows.len(), 1);
-    let sessions = [ID, OTHER].map(|id| (Tenancy::default(), Str::from(id))).into();
+    let sessions = [ID, OTHER_ID].map(|id| (Tenancy::default(), Str::from(id))).into();
     apply(&mut store, Command::SessionsExpire { sessions });
     let remaining =
         [&store.locks.rows, &store.sessions_by_node.rows, &store.sessions_by_check.rows];
     assert_eq!(remaining.map(|rows| rows.len()), [0, 0, 0]);
-    assert_eq!(holder(&store, "a/1"), None);
+    assert_eq!(lock_holder(&store, "a/1"), None);
 }
 
 #[test]
 fn session_destroy_raises_only_affected_indexes() {
-    let (here, everywhere) = (Tenancy::default(), Tenancy::all_namespaces("default"));
-    let one = |id: &str| query::SessionGet { tenancy: here.clone(), id: id.into() };
+    let (default_tenancy, all_namespaces) =
+        (Tenancy::default(), Tenancy::all_namespaces("default"));
+    let get_session =
+        |id: &str| query::SessionGet { tenancy: default_tenancy.clone(), id: id.into() };
     let node_sessions = |tenancy: &Tenancy, node: &str| query::NodeSessions {
         tenancy: tenancy.clone(),
         node: node.into(),
     };
     let index = |store: &Store, query: &dyn Probe| query.probe(store).1;
-    let mut store = store_with(json!({}));
+    let mut store = store_with_sessions(json!({}));
     destroy(&mut store, ID);
-    let unaffected = probes![one(ID), one(OTHER), node_sessions(&here, "elsewhere")];
+    let unaffected = probes![
+        get_session(ID),
+        get_session(OTHER_ID),
+        node_sessions(&default_tenancy, "elsewhere")
+    ];
     let indexes = |store: &Store| -> Vec<u64> {
         unaffected.iter().map(|query| index(store, &**query)).collect()
     };
@@ -216,9 +226,9 @@ fn session_destroy_raises_only_affected_indexes() {
         let id = format!("{number:08}-8c3e-4a17-9d40-5e6f7a8b9c0d");
         apply(&mut store, Command::SessionCreate(session(&id, json!({}))));
         destroy(&mut store, &id);
-        let lists = [&here, &everywhere]
+        let lists = [&default_tenancy, &all_namespaces]
             .map(|at| probes![query::SessionList { tenancy: at.clone() }, node_sessions(at, "N")]);
-        for query in lists.iter().flatten().chain(&probes![one(&id)]) {
+        for query in lists.iter().flatten().chain(&probes![get_session(&id)]) {
             assert_eq!(index(&store, &**query), store.index(), "{query:?}");
         }
     }

@@ -35,8 +35,8 @@ pub(super) fn register_in(
     Command::Register(registration)
 }
 
-pub(super) fn kv_put_in(tenancy: &Tenancy, key: &str, value: &str) -> Command {
-    let Command::KvPut { mut entry, cas } = kv_put(key, value) else { panic!("not a put") };
+pub(super) fn kv_put_in(tenancy: &Tenancy, key: &str, kv_value: &str) -> Command {
+    let Command::KvPut { mut entry, cas } = kv_put(key, kv_value) else { panic!("not a put") };
     entry.partition = tenancy.partition.clone();
     entry.namespace = tenancy.namespace.clone();
     Command::KvPut { entry, cas }
@@ -52,7 +52,7 @@ pub(super) fn export_in(tenancy: &Tenancy, service: &str, namespace: &str, peer:
     Command::ConfigPut { tenancy: Tenancy::of_partition(&tenancy.partition), entry, cas: None }
 }
 
-fn ids(store: &Store, partition: &str, namespace: &str) -> Vec<String> {
+fn web_instances(store: &Store, partition: &str, namespace: &str) -> Vec<String> {
     let query = ServiceQuery {
         scope: Scope::local(partition),
         namespace: namespace.into(),
@@ -65,7 +65,7 @@ fn ids(store: &Store, partition: &str, namespace: &str) -> Vec<String> {
     rows.iter().map(row).collect()
 }
 
-fn value(store: &Store, tenancy: &Tenancy) -> Option<Vec<u8>> {
+fn kv_value(store: &Store, tenancy: &Tenancy) -> Option<Vec<u8>> {
     let query = query::KvGet { tenancy: tenancy.clone(), key: "k".into() };
     let keys = store.query(&query);
     keys.map(|key| key.value.clone())
@@ -97,8 +97,8 @@ fn same_names_are_isolated_by_tenancy() {
     for (number, (partition, namespace)) in TENANCIES.iter().enumerate() {
         let at = tenancy(partition, namespace);
         let status = if number % 2 == 0 { "passing" } else { "critical" };
-        assert_eq!(ids(&store, partition, namespace), [format!("w {status}")], "{at}");
-        assert_eq!(value(&store, &at), Some(number.to_string().into_bytes()), "{at}");
+        assert_eq!(web_instances(&store, partition, namespace), [format!("w {status}")], "{at}");
+        assert_eq!(kv_value(&store, &at), Some(number.to_string().into_bytes()), "{at}");
     }
     let all = query::InstanceList { scope: Scope::local("team"), namespace: ALL_NAMESPACES.into() };
     let all = store.query(&all);
@@ -110,7 +110,7 @@ fn catalog_names_are_case_insensitive() {
     let mut store = Store::default();
     apply(&mut store, register("Node-1", "Web", "Web-1", "critical"));
     apply(&mut store, register("node-1", "web", "web-1", "passing"));
-    assert_eq!(ids(&store, "default", "default"), ["web-1 passing"]);
+    assert_eq!(web_instances(&store, "default", "default"), ["web-1 passing"]);
     let nodes = store.query(&query::NodeList { scope: Scope::default() });
     assert_eq!(nodes.len(), 1);
 }
@@ -165,15 +165,19 @@ fn namespace_deletion_removes_only_its_rows() {
     apply(&mut store, Command::NamespaceDelete { tenancy: deleted.clone() });
     let reply = apply(&mut store, kv_put_in(&deleted, "k", "late")).reply;
     assert!(matches!(reply, Reply::Rejected(ApplyError::TenancyDeleting { .. })), "{reply:?}");
-    assert_eq!(tenancy::marked_namespaces(&store), std::slice::from_ref(&deleted));
+    assert_eq!(tenancy::namespaces_pending_deletion(&store), std::slice::from_ref(&deleted));
     let cleanup =
         || Command::TenancyCleanup { partition: "team".into(), namespace: Some("dev".into()) };
     while apply(&mut store, cleanup()).reply == Reply::Bool(true) {}
-    assert!(!store.has_namespace(&deleted) && tenancy::marked_namespaces(&store).is_empty());
-    assert!(ids(&store, "team", "dev").is_empty() && value(&store, &deleted).is_none());
+    assert!(
+        !store.has_namespace(&deleted) && tenancy::namespaces_pending_deletion(&store).is_empty()
+    );
+    assert!(
+        web_instances(&store, "team", "dev").is_empty() && kv_value(&store, &deleted).is_none()
+    );
     for (partition, namespace) in &TENANCIES[..3] {
-        assert_eq!(ids(&store, partition, namespace).len(), 1, "{partition}/{namespace}");
-        assert!(value(&store, &tenancy(partition, namespace)).is_some());
+        assert_eq!(web_instances(&store, partition, namespace).len(), 1, "{partition}/{namespace}");
+        assert!(kv_value(&store, &tenancy(partition, namespace)).is_some());
     }
 }
 
@@ -191,14 +195,14 @@ fn partition_deletion_waits_for_its_peerings() {
     while apply(&mut store, cleanup()).reply == Reply::Bool(true) {}
     assert!(store.has_partition("team"), "the partition still has a peering");
     assert_eq!(
-        store.peering_with_id("id-1").unwrap().peering.state,
+        store.peering_by_id("id-1").unwrap().peering.state,
         PeeringState::Deleting,
         "as if an operator had deleted it"
     );
     apply(&mut store, Command::PeeringCleanup { id: "id-1".into() });
     while apply(&mut store, cleanup()).reply == Reply::Bool(true) {}
     assert!(!store.has_partition("team"));
-    assert!(ids(&store, "team", "default").is_empty());
+    assert!(web_instances(&store, "team", "default").is_empty());
     assert!(!store.has_namespace(&tenancy("team", "dev")));
 }
 
@@ -221,7 +225,7 @@ fn exports_are_scoped_to_tenancy() {
     let change = register_in(&tenancy("team", "dev"), "n", "web", "w", "critical");
     let touched = apply(&mut store, change).touched;
     let affected = |partition: &str| {
-        let affected = Affected::by(&store, partition, &touched);
+        let affected = Affected::from_touched(&store, partition, &touched);
         affected.services.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     assert_eq!(affected("team"), ["dev/web"]);
@@ -237,7 +241,7 @@ fn changing_name_case_updates_export_list() {
         let touched = apply(&mut store, register("n", service, "w", status)).touched;
         let names = crate::Reader::new(&store).exports_to("default", "beta");
         let names: Vec<String> = names.iter().map(ToString::to_string).collect();
-        let relisted = Affected::by(&store, "default", &touched).relisted;
+        let relisted = Affected::from_touched(&store, "default", &touched).listing_changed;
         (relisted.contains(&model::QualifiedName::in_default_namespace("web")), names.join(" "))
     };
     assert_eq!(register("Web", "critical"), (false, "Web".to_owned()));
@@ -262,7 +266,7 @@ fn exports_among_agrees_with_full_export_list() {
                 let candidate =
                     model::QualifiedName { namespace: namespace.into(), name: name.into() };
                 let mut expected = reader.exports_to(partition, peer);
-                expected.retain(|name| name.folded() == candidate);
+                expected.retain(|name| name.case_folded() == candidate);
                 assert_eq!(reader.exports_among(partition, peer, &[candidate].into()), expected);
                 found += expected.len();
             }

@@ -7,8 +7,8 @@ use model::{
 
 use super::*;
 
-fn key(verb: KvVerb, key: &str, value: &str, index: u64) -> TxnOperation {
-    let entry = json!({"Key": key, "Value": null, "ModifyIndex": index});
+fn kv_op(verb: KvVerb, name: &str, value: &str, index: u64) -> TxnOperation {
+    let entry = json!({"Key": name, "Value": null, "ModifyIndex": index});
     let entry: KvEntry = serde_json::from_value(entry).unwrap();
     TxnOperation::Kv(verb, KvEntry { value: value.into(), ..entry })
 }
@@ -43,12 +43,12 @@ fn operations_observe_earlier_operations() {
     let results = txn(
         &mut store,
         vec![
-            key(KvVerb::Set, "a/1", "one", 0),
-            key(KvVerb::Cas, "a/2", "two", 0),
-            key(KvVerb::GetTree, "a/", "", 0),
-            key(KvVerb::Delete, "a/1", "", 0),
-            key(KvVerb::CheckNotExists, "a/1", "", 0),
-            key(KvVerb::GetOrEmpty, "a/1", "", 0),
+            kv_op(KvVerb::Set, "a/1", "one", 0),
+            kv_op(KvVerb::Cas, "a/2", "two", 0),
+            kv_op(KvVerb::GetTree, "a/", "", 0),
+            kv_op(KvVerb::Delete, "a/1", "", 0),
+            kv_op(KvVerb::CheckNotExists, "a/1", "", 0),
+            kv_op(KvVerb::GetOrEmpty, "a/1", "", 0),
         ],
     );
     let results = results.unwrap();
@@ -65,12 +65,12 @@ fn failure_rolls_back_and_reports_every_error() {
     let outcome = txn(
         &mut store,
         vec![
-            key(KvVerb::Set, "a", "new", 0),
-            key(KvVerb::Cas, "a", "newer", 77),
-            key(KvVerb::Get, "nothing", "", 0),
-            key(KvVerb::CheckNotExists, "a", "", 0),
-            key(KvVerb::Lock, "a", "", 0),
-            key(KvVerb::DeleteCas, "a", "", 77),
+            kv_op(KvVerb::Set, "a", "new", 0),
+            kv_op(KvVerb::Cas, "a", "newer", 77),
+            kv_op(KvVerb::Get, "nothing", "", 0),
+            kv_op(KvVerb::CheckNotExists, "a", "", 0),
+            kv_op(KvVerb::Lock, "a", "", 0),
+            kv_op(KvVerb::DeleteCas, "a", "", 77),
         ],
     );
     assert_eq!(
@@ -83,7 +83,7 @@ fn failure_rolls_back_and_reports_every_error() {
             "5: failed to delete key \"a\", index is stale",
         ]
     );
-    let read = store.read_txn(&[key(KvVerb::Get, "a", "", 0)]).unwrap();
+    let read = store.read_txn(&[kv_op(KvVerb::Get, "a", "", 0)]).unwrap();
     assert_eq!(summarize(&read), ["a=old"]);
 }
 
@@ -134,7 +134,7 @@ fn retry_is_deduplicated_and_only_small_results_are_cached() {
     let mut store = Store::default();
     for (at, size) in [(2, 10), (4, 100_000)] {
         let operations =
-            vec![key(KvVerb::Set, "a", &"x".repeat(size), 0), key(KvVerb::Get, "a", "", 0)];
+            vec![kv_op(KvVerb::Set, "a", &"x".repeat(size), 0), kv_op(KvVerb::Get, "a", "", 0)];
         let once = envelope(at, Command::Txn(operations));
         let first = store.apply(at, &once).reply;
         let again = store.apply(at + 1, &once);
@@ -152,8 +152,12 @@ fn result_size_is_bounded() {
     for part in 0..8 {
         apply(&mut store, kv_put(&format!("all/{part}"), &"x".repeat(3 << 20)));
     }
-    let read = |tree: &str, count| vec![key(KvVerb::GetTree, tree, "", 0); count];
-    assert_eq!(store.read_txn(&read("all/", 1)).unwrap().len(), 8, "one operation may read as much as a standalone request");
+    let read = |tree: &str, count| vec![kv_op(KvVerb::GetTree, tree, "", 0); count];
+    assert_eq!(
+        store.read_txn(&read("all/", 1)).unwrap().len(),
+        8,
+        "one operation may read as much as a standalone request"
+    );
     assert_eq!(store.read_txn(&read("all/1", 6)).unwrap().len(), 6);
     let rejected = errors(txn(&mut store, read("all/1", 128)));
     let text = "6: the transaction results exceed 16 MiB, not counting the largest operation; read \

@@ -14,7 +14,7 @@ fn current_store() -> Store {
     store
 }
 
-fn proxy(node_name: &str, service: &str) -> Command {
+fn register_proxy(node_name: &str, service: &str) -> Command {
     let name = format!("{service}-proxy");
     let mut command = register(node_name, &name, &name, "passing");
     if let Command::Register(Registration { service: Some(row), .. }) = &mut command {
@@ -48,14 +48,14 @@ fn delete_entry(kind: &str, name: &str) -> Command {
 }
 
 /// Returns the last octet of a service's virtual IP.
-fn number(store: &Store, service: &str) -> Option<u8> {
+fn last_octet(store: &Store, service: &str) -> Option<u8> {
     let (scope, namespace) = (Scope::default(), "default".into());
     let query = query::VirtualAddressGet { scope, namespace, service: service.into() };
     store.query(&query).map(|row| row.address().octets()[3])
 }
 
 /// Returns an instance's virtual tagged addresses.
-fn tagged(store: &Store, id: &str) -> Vec<(String, String)> {
+fn virtual_tagged_addresses(store: &Store, id: &str) -> Vec<(String, String)> {
     let rows = store.services.rows.iter().filter(|(_, row)| &*row.value.id == id);
     let addresses = rows.flat_map(|(_, row)| row.value.tagged_addresses.clone());
     let virtual_tags = addresses.filter(|(tag, _)| tag.starts_with("consul-virtual"));
@@ -66,21 +66,21 @@ fn tagged(store: &Store, id: &str) -> Vec<(String, String)> {
 fn a_service_has_an_address_while_it_is_in_the_mesh() {
     let mut store = current_store();
     apply(&mut store, register("n1", "web", "web", "passing"));
-    assert_eq!(number(&store, "web"), None, "not in the mesh yet");
-    apply(&mut store, proxy("n1", "web"));
-    apply(&mut store, proxy("n1", "db"));
-    assert_eq!((number(&store, "web"), number(&store, "db")), (Some(1), Some(2)));
+    assert_eq!(last_octet(&store, "web"), None, "not in the mesh yet");
+    apply(&mut store, register_proxy("n1", "web"));
+    apply(&mut store, register_proxy("n1", "db"));
+    assert_eq!((last_octet(&store, "web"), last_octet(&store, "db")), (Some(1), Some(2)));
     let expected = [("consul-virtual".to_owned(), "240.0.0.1:21000".to_owned())];
-    assert_eq!(tagged(&store, "web-proxy"), expected);
+    assert_eq!(virtual_tagged_addresses(&store, "web-proxy"), expected);
     // Either the instance or its proxy keeps the address allocated.
     apply(&mut store, deregister("n1", "web"));
-    assert_eq!(number(&store, "web"), Some(1));
+    assert_eq!(last_octet(&store, "web"), Some(1));
     apply(&mut store, deregister("n1", "web-proxy"));
-    assert_eq!(number(&store, "web"), None);
-    apply(&mut store, proxy("n2", "api"));
-    apply(&mut store, proxy("n2", "cart"));
+    assert_eq!(last_octet(&store, "web"), None);
+    apply(&mut store, register_proxy("n2", "api"));
+    apply(&mut store, register_proxy("n2", "cart"));
     assert_eq!(
-        (number(&store, "api"), number(&store, "cart")),
+        (last_octet(&store, "api"), last_octet(&store, "cart")),
         (Some(1), Some(3)),
         "freed addresses are reused"
     );
@@ -89,20 +89,20 @@ fn a_service_has_an_address_while_it_is_in_the_mesh() {
 #[test]
 fn writing_a_proxy_again_changes_nothing() {
     let mut store = current_store();
-    assert_ne!(apply(&mut store, proxy("n1", "web")).touched, []);
-    assert_eq!(apply(&mut store, proxy("n1", "web")).touched, []);
+    assert_ne!(apply(&mut store, register_proxy("n1", "web")).touched, []);
+    assert_eq!(apply(&mut store, register_proxy("n1", "web")).touched, []);
 }
 
 #[test]
 fn changing_proxy_destination_frees_old_address() {
     let mut store = current_store();
-    apply(&mut store, proxy("n1", "web"));
-    let mut other = proxy("n1", "web");
+    apply(&mut store, register_proxy("n1", "web"));
+    let mut other = register_proxy("n1", "web");
     if let Command::Register(Registration { service: Some(row), .. }) = &mut other {
         row.proxy.destination_service_name = "db".into();
     }
     apply(&mut store, other);
-    assert_eq!((number(&store, "web"), number(&store, "db")), (None, Some(2)));
+    assert_eq!((last_octet(&store, "web"), last_octet(&store, "db")), (None, Some(2)));
 }
 
 #[test]
@@ -113,11 +113,11 @@ fn config_entry_allocates_address() {
     let all = json!({"Kind": "service-intentions", "Name": "*",
         "Sources": [{"Name": "a", "Action": "allow"}]});
     apply(&mut store, entry(&all));
-    assert_eq!((number(&store, "web"), number(&store, "*")), (Some(1), None));
+    assert_eq!((last_octet(&store, "web"), last_octet(&store, "*")), (Some(1), None));
     apply(&mut store, delete_entry("service-resolver", "web"));
-    assert_eq!(number(&store, "web"), Some(1));
+    assert_eq!(last_octet(&store, "web"), Some(1));
     apply(&mut store, delete_entry("service-defaults", "web"));
-    assert_eq!(number(&store, "web"), None);
+    assert_eq!(last_octet(&store, "web"), None);
 }
 
 #[test]
@@ -134,14 +134,17 @@ fn terminating_gateway_is_tagged_with_linked_addresses() {
     };
     apply(&mut store, links(&["db", "mail", "*"]));
     let tags = |store: &Store| -> Vec<String> {
-        tagged(store, "out").into_iter().map(|(tag, to)| format!("{tag} {to}")).collect()
+        virtual_tagged_addresses(store, "out")
+            .into_iter()
+            .map(|(tag, to)| format!("{tag} {to}"))
+            .collect()
     };
     assert_eq!(tags(&store), ["consul-virtual:db 240.0.0.1:0", "consul-virtual:mail 240.0.0.2:0"]);
     apply(&mut store, links(&["mail"]));
     assert_eq!(tags(&store), ["consul-virtual:mail 240.0.0.2:0"]);
-    assert_eq!((number(&store, "db"), number(&store, "mail")), (None, Some(2)));
+    assert_eq!((last_octet(&store, "db"), last_octet(&store, "mail")), (None, Some(2)));
     apply(&mut store, delete_entry("terminating-gateway", "out"));
-    assert_eq!((tags(&store), number(&store, "mail")), (Vec::new(), None));
+    assert_eq!((tags(&store), last_octet(&store, "mail")), (Vec::new(), None));
 }
 
 #[test]
@@ -154,13 +157,26 @@ fn raising_apply_version_allocates_missing_addresses() {
         row.tagged_addresses.insert("consul-virtual:db".into(), address);
     }
     apply(&mut store, gateway);
-    assert_eq!(tagged(&store, "out").len(), 1, "stored tagged addresses are unchanged");
-    apply(&mut store, proxy("n1", "web"));
+    assert_eq!(
+        virtual_tagged_addresses(&store, "out").len(),
+        1,
+        "stored tagged addresses are unchanged"
+    );
+    apply(&mut store, register_proxy("n1", "web"));
     apply(&mut store, entry(&json!({"Kind": "service-resolver", "Name": "db"})));
-    assert_eq!((number(&store, "web"), tagged(&store, "web-proxy")), (None, Vec::new()));
+    assert_eq!(
+        (last_octet(&store, "web"), virtual_tagged_addresses(&store, "web-proxy")),
+        (None, Vec::new())
+    );
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
-    assert_eq!((number(&store, "web"), number(&store, "db")), (Some(1), Some(2)));
-    assert_eq!((tagged(&store, "web-proxy").len(), tagged(&store, "out").len()), (1, 0));
+    assert_eq!((last_octet(&store, "web"), last_octet(&store, "db")), (Some(1), Some(2)));
+    assert_eq!(
+        (
+            virtual_tagged_addresses(&store, "web-proxy").len(),
+            virtual_tagged_addresses(&store, "out").len()
+        ),
+        (1, 0)
+    );
 }
 
 #[test]
@@ -175,8 +191,11 @@ fn manual_address_belongs_to_one_service() {
         apply(store, Command::VirtualAddressesPut { tenancy, service, addresses }).reply
     };
     let unassigned_from = |reply: Reply| match reply {
-        Reply::Reassigned(lost) => lost.map(|lost| {
-            lost.into_iter().map(|one| one.service_name.name.to_string()).collect::<Vec<_>>()
+        Reply::Reassigned(services) => services.map(|services| {
+            services
+                .into_iter()
+                .map(|service| service.service_name.name.to_string())
+                .collect::<Vec<_>>()
         }),
         other => panic!("{other:?}"),
     };

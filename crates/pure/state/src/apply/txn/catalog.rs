@@ -14,8 +14,10 @@ use crate::{
         catalog,
         transaction::{Transaction, cas_matches},
     },
-    apply_version::NODE_RENAMES,
-    keys::{check_key, node_id_prefix, node_key, node_of_id_index, scope_prefix, service_key},
+    apply_version::NODE_RENAMES_VERSION,
+    keys::{
+        check_key, node_id_prefix, node_key, node_key_from_id_index, scope_prefix, service_key,
+    },
 };
 
 pub(super) fn apply_node(
@@ -91,7 +93,7 @@ pub(super) fn apply_service(
             return Err(stale("set"));
         }
         CatalogVerb::Set | CatalogVerb::Cas => {
-            register_on(tx, &scope, node, Some(service.clone()), Vec::new())?;
+            register_on_node(tx, &scope, node, Some(service.clone()), Vec::new())?;
         }
         CatalogVerb::DeleteCas if !has_modify_index(service.modify_index, stored.as_deref()) => {
             return Err(stale("delete"));
@@ -125,7 +127,7 @@ pub(super) fn apply_check(
             return Err(stale("set"));
         }
         CatalogVerb::Set | CatalogVerb::Cas => {
-            register_on(tx, &scope, node, None, vec![check.clone()])?;
+            register_on_node(tx, &scope, node, None, vec![check.clone()])?;
         }
         CatalogVerb::DeleteCas if !has_modify_index(check.modify_index, stored.as_deref()) => {
             return Err(stale("delete"));
@@ -140,7 +142,7 @@ pub(super) fn apply_check(
 }
 
 /// Registers a service or checks on an existing node.
-fn register_on(
+fn register_on_node(
     tx: &mut Transaction<'_>,
     scope: &Scope,
     node: &Str,
@@ -176,7 +178,7 @@ pub(crate) fn find_node<'s>(
     target: &Node,
 ) -> Option<&'s Arc<Node>> {
     let by_name = store.nodes.get(&node_key(scope, &target.node));
-    if store.apply_version < NODE_RENAMES && !target.id.is_empty() {
+    if store.apply_version < NODE_RENAMES_VERSION && !target.id.is_empty() {
         // Older log entries compared IDs exactly, and must replay as they were applied.
         let all = scope_prefix(scope);
         let rows = store.nodes.range(&all).map(|(_, row)| &row.value);
@@ -187,5 +189,5 @@ pub(crate) fn find_node<'s>(
         return by_name;
     }
     let (first, _) = store.nodes_by_id.range(&node_id_prefix(scope, &target.id)).next()?;
-    store.nodes.get(&node_of_id_index(first)?).filter(|node| has_id(node))
+    store.nodes.get(&node_key_from_id_index(first)?).filter(|node| has_id(node))
 }

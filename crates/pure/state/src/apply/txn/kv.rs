@@ -35,7 +35,7 @@ pub(super) fn apply(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> 
         KvVerb::CheckNotExists => return Ok(Vec::new()),
         KvVerb::CheckIndex => check_index(entry, stored().as_deref())?,
         KvVerb::CheckSession => check_session(entry, stored().as_deref())?,
-        KvVerb::Lock if kv::is_delayed(tx.store, &key) => {
+        KvVerb::Lock if kv::has_lock_delay(tx.store, &key) => {
             return Err(format!("failed to lock key {name:?} due to lock delay"));
         }
         KvVerb::Set

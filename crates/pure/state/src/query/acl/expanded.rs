@@ -35,7 +35,7 @@ pub(super) fn expanded_token(
     let role_grants = roles.iter().map(|role| (role.tenancy(), &role.grants));
     for (tenancy, grants) in [(tenancy.clone(), &token.grants)].into_iter().chain(role_grants) {
         read::linked_policies(reader, &tenancy, &grants.policies).into_iter().for_each(&mut add);
-        templates(grants).for_each(|template| add(Arc::new(template.policy(&tenancy))));
+        templated_policies(grants).for_each(|template| add(Arc::new(template.policy(&tenancy))));
     }
     default_policies.into_iter().for_each(add);
     Some(ExpandedToken { token, policies, roles })
@@ -51,13 +51,13 @@ fn namespace_defaults(
     let tenancies = [tenancy.clone(), Tenancy::of_partition(&tenancy.partition)];
     let policy = |link: &Link| {
         tenancies.iter().find_map(|tenancy| match &*link.id {
-            "" => read::policy_named(reader, tenancy, &link.name),
+            "" => read::policy_by_name(reader, tenancy, &link.name),
             id => read::policy(reader, tenancy, id),
         })
     };
     let role = |link: &Link| {
         tenancies.iter().find_map(|tenancy| match &*link.id {
-            "" => read::role_named(reader, tenancy, &link.name),
+            "" => read::role_by_name(reader, tenancy, &link.name),
             id => read::role(reader, tenancy, id),
         })
     };
@@ -68,7 +68,7 @@ fn namespace_defaults(
 
 /// Returns the service and node identities as templated policies, followed by the explicit
 /// templated policies.
-fn templates(grants: &Grants) -> impl Iterator<Item = TemplatedPolicy> {
+fn templated_policies(grants: &Grants) -> impl Iterator<Item = TemplatedPolicy> {
     let services = grants.service_identities.iter().map(|identity| identity.template());
     let nodes = grants.node_identities.iter().map(|identity| identity.template());
     services.chain(nodes).chain(grants.templated_policies.iter().cloned())

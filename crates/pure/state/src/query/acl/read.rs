@@ -19,7 +19,7 @@ pub(super) fn policy(reader: &Reader<'_>, tenancy: &Tenancy, id: &str) -> Option
     reader.get(&reader.store.acl_policies, &acl_key(tenancy, id)).cloned()
 }
 
-pub(super) fn policy_named(
+pub(super) fn policy_by_name(
     reader: &Reader<'_>,
     tenancy: &Tenancy,
     name: &str,
@@ -31,10 +31,17 @@ pub(super) fn policy_named(
 pub(super) fn role(reader: &Reader<'_>, tenancy: &Tenancy, id: &str) -> Option<Arc<Role>> {
     let role = reader.get(&reader.store.acl_roles, &acl_key(tenancy, id))?;
     let policies = linked_policies(reader, tenancy, &role.grants.policies);
-    Some(Arc::new(with_policies(role, policies.iter().map(|policy| link_to(policy)).collect())))
+    Some(Arc::new(with_policies(
+        role,
+        policies.iter().map(|policy| link_to_policy(policy)).collect(),
+    )))
 }
 
-pub(super) fn role_named(reader: &Reader<'_>, tenancy: &Tenancy, name: &str) -> Option<Arc<Role>> {
+pub(super) fn role_by_name(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+    name: &str,
+) -> Option<Arc<Role>> {
     let id = reader.get(&reader.store.acl_role_names, &acl_key(tenancy, &name.to_lowercase()))?;
     role(reader, tenancy, id)
 }
@@ -50,7 +57,7 @@ pub(super) fn token(reader: &Reader<'_>, key: &Key) -> Option<Arc<Token>> {
     let mut token = Token::clone(reader.get(&reader.store.acl_tokens, key)?);
     let tenancy = token.tenancy();
     let policies = linked_policies(reader, &tenancy, &token.grants.policies);
-    token.grants.policies = policies.iter().map(|policy| link_to(policy)).collect();
+    token.grants.policies = policies.iter().map(|policy| link_to_policy(policy)).collect();
     let roles = token.roles.iter().filter_map(|link| role(reader, &tenancy, &link.id));
     token.roles = roles.map(|role| link_to_role(&role)).collect();
     Some(Arc::new(token))
@@ -67,10 +74,11 @@ fn resolve_role_links(
     tenancy: &Tenancy,
     roles: Vec<Arc<Role>>,
 ) -> Vec<Arc<Role>> {
-    let policies = links_by_id(&rows(reader, &reader.store.acl_policies, tenancy), link_to);
-    let named =
-        |role: Arc<Role>| Arc::new(with_policies(&role, named(&role.grants.policies, &policies)));
-    roles.into_iter().map(named).collect()
+    let policies = links_by_id(&rows(reader, &reader.store.acl_policies, tenancy), link_to_policy);
+    let with_link_names = |role: Arc<Role>| {
+        Arc::new(with_policies(&role, resolve_links(&role.grants.policies, &policies)))
+    };
+    roles.into_iter().map(with_link_names).collect()
 }
 
 pub(super) fn linked_policies(
@@ -94,12 +102,12 @@ pub(super) fn tokens(
             && (auth_method.is_empty() || token.auth_method.eq_ignore_ascii_case(auth_method))
             && (service.is_empty() || has_service_identity(token, service))
     });
-    let policies = links_by_id(&rows(reader, &reader.store.acl_policies, tenancy), link_to);
+    let policies = links_by_id(&rows(reader, &reader.store.acl_policies, tenancy), link_to_policy);
     let roles = links_by_id(&rows(reader, &reader.store.acl_roles, tenancy), link_to_role);
     let with_names = |token: Arc<Token>| {
         let mut token = Token::clone(&token);
-        token.grants.policies = named(&token.grants.policies, &policies);
-        token.roles = named(&token.roles, &roles);
+        token.grants.policies = resolve_links(&token.grants.policies, &policies);
+        token.roles = resolve_links(&token.roles, &roles);
         Arc::new(token)
     };
     tokens.into_iter().map(with_names).collect()
@@ -112,7 +120,7 @@ impl Store {
         let key = self.acl_token_ids.get(&Key::of(&[&fingerprint(secret)]))?;
         let token = self.acl_tokens.get(key)?;
         // The index also holds accessor IDs, which must not authenticate.
-        let is_secret = token.secret_id.matches(&Secret::new(secret.to_owned()));
+        let is_secret = token.secret_id.constant_time_eq(&Secret::new(secret.to_owned()));
         (is_secret && !token.is_expired(now)).then(|| token.clone())
     }
 
@@ -152,7 +160,7 @@ fn has_link(links: &[Link], id: &str) -> bool {
     links.iter().any(|link| *link.id == *id)
 }
 
-fn link_to(policy: &Policy) -> Link {
+fn link_to_policy(policy: &Policy) -> Link {
     Link { id: policy.id.clone(), name: policy.name.clone() }
 }
 
@@ -164,7 +172,7 @@ fn links_by_id<V>(rows: &[Arc<V>], link: fn(&V) -> Link) -> BTreeMap<Str, Link> 
     rows.iter().map(|row| link(row)).map(|link| (link.id.clone(), link)).collect()
 }
 
-fn named(links: &[Link], links_by_id: &BTreeMap<Str, Link>) -> Vec<Link> {
+fn resolve_links(links: &[Link], links_by_id: &BTreeMap<Str, Link>) -> Vec<Link> {
     links.iter().filter_map(|link| links_by_id.get(&link.id)).cloned().collect()
 }
 

@@ -16,15 +16,16 @@ use model::{
 use crate::{
     Key, Reader,
     keys::{
-        check_key_of_index, check_key_of_status, checks_of_instance, fold, instance_of_kind_index,
-        instance_of_name_index, kind_prefix, name_prefix, namespace_prefix, node_id_prefix,
-        node_key, node_of_id_index, scope_prefix, status_prefix,
+        check_key_from_instance_index, check_key_from_status_index, fold_case,
+        instance_checks_prefix, kind_prefix, name_prefix, namespace_prefix, node_id_prefix,
+        node_key, node_key_from_id_index, scope_prefix, service_key_from_kind_index,
+        service_key_from_name_index, status_prefix,
     },
     service_query::ServiceQuery,
 };
 
 /// Minimum length of a prefix that finds a node by its ID, in characters.
-const MIN_ID_PREFIX: usize = 2;
+const MIN_ID_PREFIX_LEN: usize = 2;
 
 impl Reader<'_> {
     pub(in crate::query) fn nodes(&self, scope: &Scope) -> Vec<Arc<Node>> {
@@ -73,12 +74,12 @@ impl Reader<'_> {
         node: &str,
     ) -> Option<(Arc<Node>, Vec<Arc<NodeService>>)> {
         let named = self.node_with_services(scope, namespace, node);
-        if named.is_some() || node.len() < MIN_ID_PREFIX {
+        if named.is_some() || node.len() < MIN_ID_PREFIX_LEN {
             return named;
         }
         let matches = self.range(&self.store.nodes_by_id, &node_id_prefix(scope, node));
         let [(key, _)] = matches[..] else { return None };
-        let found = self.get(&self.store.nodes, &node_of_id_index(key)?)?;
+        let found = self.get(&self.store.nodes, &node_key_from_id_index(key)?)?;
         self.node_with_services(scope, namespace, &found.node)
     }
 
@@ -105,8 +106,9 @@ impl Reader<'_> {
         let mut checks = self.range(&self.store.checks, &prefix).into_iter().peekable();
         let mut instances = Vec::with_capacity(services.len());
         for (key, node) in nodes {
-            let checks_by_instance = ChecksOfNode::new(rows_under(&mut checks, key));
-            let node_checks: Vec<&Arc<HealthCheck>> = checks_by_instance.of(DEFAULT, "").collect();
+            let checks_by_instance = NodeCheckIndex::new(rows_under(&mut checks, key));
+            let node_checks: Vec<&Arc<HealthCheck>> =
+                checks_by_instance.for_instance(DEFAULT, "").collect();
             for service in rows_under(&mut services, key) {
                 if !namespace_matches(namespace, &service.namespace) {
                     continue;
@@ -114,7 +116,7 @@ impl Reader<'_> {
                 let all = node_checks
                     .iter()
                     .copied()
-                    .chain(checks_by_instance.of(&service.namespace, &service.id));
+                    .chain(checks_by_instance.for_instance(&service.namespace, &service.id));
                 let checks = sort_checks(all.cloned().collect());
                 let (node, service) = (node.clone(), service.clone());
                 instances.push(CheckServiceNode { node, service, checks });
@@ -140,7 +142,7 @@ impl Reader<'_> {
         };
         self.range(table, &name_prefix(scope, namespace, name))
             .into_iter()
-            .filter_map(|(key, _)| instance(self, scope, &instance_of_name_index(key)?))
+            .filter_map(|(key, _)| instance(self, scope, &service_key_from_name_index(key)?))
             .filter(|instance| is_tagged(&instance.service))
             .collect()
     }
@@ -150,7 +152,7 @@ impl Reader<'_> {
     pub(crate) fn instances_of_kind(&self, scope: &Scope, kind: &str) -> Vec<CheckServiceNode> {
         self.range(&self.store.services_by_kind, &kind_prefix(scope, kind))
             .into_iter()
-            .filter_map(|(key, _)| instance(self, scope, &instance_of_kind_index(key)?))
+            .filter_map(|(key, _)| instance(self, scope, &service_key_from_kind_index(key)?))
             .collect()
     }
 
@@ -175,9 +177,11 @@ impl Reader<'_> {
     ) -> Vec<Arc<HealthCheck>> {
         self.range(&self.store.services_by_name, &name_prefix(scope, namespace, service))
             .into_iter()
-            .filter_map(|(key, _)| instance_of_name_index(key))
+            .filter_map(|(key, _)| service_key_from_name_index(key))
             .flat_map(|key| self.range(&self.store.checks_by_instance, &key))
-            .filter_map(|(key, _)| self.get(&self.store.checks, &check_key_of_index(key)?).cloned())
+            .filter_map(|(key, _)| {
+                self.get(&self.store.checks, &check_key_from_instance_index(key)?).cloned()
+            })
             .collect()
     }
 
@@ -195,13 +199,15 @@ impl Reader<'_> {
             state => self
                 .range(&self.store.checks_by_status, &status_prefix(scope, state))
                 .into_iter()
-                .filter_map(|(key, _)| self.get(&self.store.checks, &check_key_of_status(key)?))
+                .filter_map(|(key, _)| {
+                    self.get(&self.store.checks, &check_key_from_status_index(key)?)
+                })
                 .collect(),
         };
         checks.into_iter().filter(|check| is_in_namespace(check, namespace)).cloned().collect()
     }
 
-    pub(in crate::query) fn imported(
+    pub(in crate::query) fn imported_instances(
         &self,
         partition: &str,
         namespace: &str,
@@ -213,7 +219,7 @@ impl Reader<'_> {
         Some(
             self.range(&self.store.services_by_name, &prefix)
                 .into_iter()
-                .filter_map(|(key, _)| instance(self, &scope, &instance_of_name_index(key)?))
+                .filter_map(|(key, _)| instance(self, &scope, &service_key_from_name_index(key)?))
                 .collect(),
         )
     }
@@ -237,34 +243,38 @@ fn instance_checks(
     namespace: &str,
     service_id: &str,
 ) -> Vec<Arc<HealthCheck>> {
-    checks_with_prefix(reader, &checks_of_instance(scope, node, namespace, service_id))
+    checks_with_prefix(reader, &instance_checks_prefix(scope, node, namespace, service_id))
 }
 
 fn checks_with_prefix(reader: &Reader<'_>, prefix: &Key) -> Vec<Arc<HealthCheck>> {
     reader
         .range(&reader.store.checks_by_instance, prefix)
         .into_iter()
-        .filter_map(|(key, _)| check_key_of_index(key))
+        .filter_map(|(key, _)| check_key_from_instance_index(key))
         .filter_map(|key| reader.get(&reader.store.checks, &key).cloned())
         .collect()
 }
 
 /// The checks of one node, sorted by lowercase service ID and namespace. Node checks have an empty
 /// service ID.
-struct ChecksOfNode<'r>(Vec<(InstanceId<'r>, &'r Arc<HealthCheck>)>);
+struct NodeCheckIndex<'r>(Vec<(InstanceId<'r>, &'r Arc<HealthCheck>)>);
 
 type InstanceId<'r> = (Cow<'r, str>, &'r str);
 
-impl<'r> ChecksOfNode<'r> {
+impl<'r> NodeCheckIndex<'r> {
     fn new(checks: impl Iterator<Item = &'r Arc<HealthCheck>>) -> Self {
-        let keyed = checks.map(|check| ((fold(&check.service_id), &*check.namespace), check));
+        let keyed = checks.map(|check| ((fold_case(&check.service_id), &*check.namespace), check));
         let mut checks: Vec<_> = keyed.collect();
         checks.sort_by(|(a, _), (b, _)| a.cmp(b));
         Self(checks)
     }
 
-    fn of(&self, namespace: &str, id: &str) -> impl Iterator<Item = &'r Arc<HealthCheck>> {
-        let target = (fold(id), namespace);
+    fn for_instance(
+        &self,
+        namespace: &str,
+        id: &str,
+    ) -> impl Iterator<Item = &'r Arc<HealthCheck>> {
+        let target = (fold_case(id), namespace);
         let first = self.0.partition_point(|(instance, _)| *instance < target);
         let found = self.0.iter().skip(first).take_while(move |(instance, _)| *instance == target);
         found.map(|(_, check)| *check)

@@ -197,7 +197,7 @@ fn acl_objects_require_read_and_secrets_require_write() {
         let index = store.index() + 1;
         let request_id = RequestId(2, index);
         let applied = store.apply(index, &Envelope { format: FORMAT, now: 1, request_id, command });
-        applied.reply.accepted().unwrap();
+        applied.reply.into_result().unwrap();
     }
     let query = query::AuthMethodList { tenancy: Tenancy::all_namespaces("default") };
     assert!(query.is_filtered());
@@ -271,8 +271,8 @@ fn prepared_queries_are_filtered_and_tokens_redacted() {
         let (rows, is_filtered) =
             run(&store, rules, &query::PreparedQueryList { partition: "default".into() });
 
-        let shown = rows.iter().map(|row| format!("{}{}", row.id, row.token.expose()));
-        (shown.collect::<Vec<_>>().join(" "), is_filtered)
+        let formatted = rows.iter().map(|row| format!("{}{}", row.id, row.token.expose()));
+        (formatted.collect::<Vec<_>>().join(" "), is_filtered)
     };
     assert_eq!(listed(""), (String::new(), true));
     assert_eq!(listed(&rule("query", "geo")), ("1<hidden>".to_owned(), false));

@@ -3,7 +3,7 @@
 //! Trailing commas and missing closing braces are accepted. Any token other than a comma ends an
 //! object, and what follows the outermost object is never read. Strings have Go's escapes.
 
-use super::{Document, Item, MAX_KEYS, Node, too_deep, too_many_keys};
+use super::{Document, Item, MAX_KEYS, Node, too_deep_error, too_many_keys_error};
 use crate::{
     escape::{self, Escaped},
     hcl::{HclError, MAX_DEPTH, Position, cursor::Cursor},
@@ -14,7 +14,7 @@ pub(super) fn parse(text: &str) -> Result<Document, HclError> {
     let mut parser = Parser { position: cursor.position(), cursor, document: Document::default() };
     // Skip the opening brace, which the caller has already checked for.
     parser.next()?;
-    let items = flattened(parser.object(1)?);
+    let items = flattened(parser.parse_object(1)?);
     parser.skip_whitespace();
     if parser.cursor.peek().is_some() {
         parser.note_skipped("text after the end of the outermost object is ignored");
@@ -40,17 +40,19 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     /// Parses an object's members, after its opening brace.
-    fn object(&mut self, depth: usize) -> Result<Vec<Item>, HclError> {
+    fn parse_object(&mut self, depth: usize) -> Result<Vec<Item>, HclError> {
         if depth > MAX_DEPTH {
-            return Err(too_deep(self.position));
+            return Err(too_deep_error(self.position));
         }
         let mut items = Vec::new();
-        while let Some(item) = self.member(depth)? {
+        while let Some(item) = self.parse_member(depth)? {
             items.push(item);
             match self.next()? {
                 Token::Punctuation(',') => continue,
                 Token::Punctuation('}') => {}
-                _ => self.note_skipped("missing comma or '}'; the object is treated as ending here"),
+                _ => {
+                    self.note_skipped("missing comma or '}'; the object is treated as ending here")
+                }
             }
             break;
         }
@@ -58,13 +60,16 @@ impl Parser<'_> {
     }
 
     /// Parses one member. Returns `None` if the object ends first.
-    fn member(&mut self, depth: usize) -> Result<Option<Item>, HclError> {
-        const NO_VALUE: &str = "unexpected end of object; the incomplete member is ignored";
+    fn parse_member(&mut self, depth: usize) -> Result<Option<Item>, HclError> {
+        const INCOMPLETE_MEMBER: &str =
+            "unexpected end of object; the incomplete member is ignored";
         let mut keys = Vec::new();
         let mut position = self.position;
         loop {
             match self.next()? {
-                Token::String(_) if keys.len() == MAX_KEYS => return Err(too_many_keys(position)),
+                Token::String(_) if keys.len() == MAX_KEYS => {
+                    return Err(too_many_keys_error(position));
+                }
                 Token::String(key) => {
                     if keys.is_empty() {
                         position = self.position;
@@ -74,7 +79,7 @@ impl Parser<'_> {
                 Token::Punctuation(':') if !keys.is_empty() => break,
                 Token::Punctuation('}') if keys.is_empty() => return Ok(None),
                 Token::Punctuation('}') | Token::End => {
-                    self.note_skipped(NO_VALUE);
+                    self.note_skipped(INCOMPLETE_MEMBER);
                     return Ok(None);
                 }
                 _ => return Err(self.position.error("expected a key in quotes")),
@@ -85,26 +90,26 @@ impl Parser<'_> {
             Token::Null => Some(Node::Text(String::new())),
             Token::Number(number) => Some(number),
             Token::Bool => Some(Node::Other),
-            Token::Punctuation('{') => Some(Node::Block(self.object(depth + 1)?)),
-            Token::Punctuation('[') => self.list(depth)?,
+            Token::Punctuation('{') => Some(Node::Block(self.parse_object(depth + 1)?)),
+            Token::Punctuation('[') => self.parse_list(depth)?,
             Token::Punctuation('}') | Token::End => None,
             Token::Punctuation(_) => return Err(self.position.error("expected a value")),
         };
         if value.is_none() {
-            self.note_skipped(NO_VALUE);
+            self.note_skipped(INCOMPLETE_MEMBER);
         }
         Ok(value.map(|value| Item { keys, value, position }))
     }
 
     /// Parses a list, after its opening bracket. Returns `None` if a brace closes the enclosing
     /// object.
-    fn list(&mut self, depth: usize) -> Result<Option<Node>, HclError> {
+    fn parse_list(&mut self, depth: usize) -> Result<Option<Node>, HclError> {
         let mut list = Vec::new();
         loop {
             match self.next()? {
                 Token::String(text) => list.push(Node::Text(text)),
                 Token::Number(number) => list.push(number),
-                Token::Punctuation('{') => list.push(Node::Block(self.object(depth + 1)?)),
+                Token::Punctuation('{') => list.push(Node::Block(self.parse_object(depth + 1)?)),
                 // HCL drops booleans, and does not nest lists: the first `]` ends the outermost.
                 Token::Bool | Token::Punctuation(',' | '[') => {}
                 Token::Null => {
@@ -132,11 +137,11 @@ impl Parser<'_> {
     fn next(&mut self) -> Result<Token, HclError> {
         self.skip_whitespace();
         let Some(first) = self.cursor.peek() else { return Ok(Token::End) };
-        if crate::hcl::number::starts(self.cursor.rest()) {
-            return self.number().map(Token::Number);
+        if crate::hcl::number::starts_with_number(self.cursor.rest()) {
+            return self.scan_number().map(Token::Number);
         }
         if first == '"' {
-            return self.string().map(Token::String);
+            return self.scan_string().map(Token::String);
         }
         if "{}[],:.".contains(first) {
             self.cursor.bump();
@@ -149,7 +154,7 @@ impl Parser<'_> {
         }
     }
 
-    fn number(&mut self) -> Result<Node, HclError> {
+    fn scan_number(&mut self) -> Result<Node, HclError> {
         let text = self.cursor.take_while(|c| c.is_ascii_digit() || ".eE+-".contains(c));
         let digits = text.strip_prefix('-').unwrap_or(text);
         let is_integer = digits.bytes().all(|byte| byte.is_ascii_digit());
@@ -167,7 +172,7 @@ impl Parser<'_> {
         }
     }
 
-    fn string(&mut self) -> Result<String, HclError> {
+    fn scan_string(&mut self) -> Result<String, HclError> {
         self.cursor.bump();
         let mut bytes = Vec::new();
         loop {
@@ -176,7 +181,7 @@ impl Parser<'_> {
                 None | Some('\n' | '\0') => return Err(position.error("literal not terminated")),
                 Some('"') => break,
                 Some('\\') => self.unescape(position, &mut bytes)?,
-                Some(other) => escape::push(&mut bytes, other),
+                Some(other) => escape::push_utf8(&mut bytes, other),
             }
         }
         String::from_utf8(bytes)
@@ -186,20 +191,20 @@ impl Parser<'_> {
     /// Decodes the escape after a backslash. `\/` and surrogate pairs are valid in JSON but not in
     /// Go.
     fn unescape(&mut self, position: Position, bytes: &mut Vec<u8>) -> Result<(), HclError> {
-        const NOT_GO: &str = "use the literal character instead of this escape";
+        const UNSUPPORTED_ESCAPE: &str = "use the literal character instead of this escape";
         if self.cursor.eat('/') {
-            self.document.note_extension(position, NOT_GO);
+            self.document.note_extension(position, UNSUPPORTED_ESCAPE);
             bytes.push(b'/');
             return Ok(());
         }
-        let character = match self.escaped() {
+        let character = match self.scan_escape() {
             Some(Escaped::Byte(byte)) => {
                 bytes.push(byte);
                 return Ok(());
             }
             Some(Escaped::CodePoint(high @ 0xD800..0xDC00)) if self.cursor.eat('\\') => {
-                self.document.note_extension(position, NOT_GO);
-                match self.escaped() {
+                self.document.note_extension(position, UNSUPPORTED_ESCAPE);
+                match self.scan_escape() {
                     Some(Escaped::CodePoint(low @ 0xDC00..0xE000)) => {
                         char::from_u32(0x1_0000 + ((high - 0xD800) << 10) + (low - 0xDC00))
                     }
@@ -209,12 +214,12 @@ impl Parser<'_> {
             Some(Escaped::CodePoint(code)) => char::from_u32(code),
             None => None,
         };
-        escape::push(bytes, character.ok_or_else(|| position.error("illegal char escape"))?);
+        escape::push_utf8(bytes, character.ok_or_else(|| position.error("illegal char escape"))?);
         Ok(())
     }
 
-    fn escaped(&mut self) -> Option<Escaped> {
-        let (escaped, length) = escape::read(self.cursor.rest()).ok()?;
+    fn scan_escape(&mut self) -> Option<Escaped> {
+        let (escaped, length) = escape::decode_escape(self.cursor.rest()).ok()?;
         (0..length).for_each(|_| _ = self.cursor.bump());
         Some(escaped)
     }

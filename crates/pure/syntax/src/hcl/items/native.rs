@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Document, Item, MAX_KEYS, Node, too_deep, too_many_keys};
+use super::{Document, Item, MAX_KEYS, Node, too_deep_error, too_many_keys_error};
 use crate::hcl::{
     HclError, HclErrorKind, MAX_DEPTH, Position,
     cursor::Cursor,
@@ -12,15 +12,15 @@ use crate::hcl::{
 };
 
 /// Characters that HCL rejects even in strings and comments.
-const RESERVED: [char; 2] = ['\0', '\u{e123}'];
+const RESERVED_CHARS: [char; 2] = ['\0', '\u{e123}'];
 
 pub(super) fn parse(text: &str) -> Result<Document, HclError> {
     let mut parser = Parser { text, lexer: Lexer::new(text), document: Document::default() };
-    let items = parser.items(0)?;
+    let items = parser.parse_items(0)?;
     let mut document = Document { items, ..parser.document };
-    if text.contains(RESERVED) {
+    if text.contains(RESERVED_CHARS) {
         let mut cursor = Cursor::new(text);
-        cursor.take_while(|c| !RESERVED.contains(&c));
+        cursor.take_while(|c| !RESERVED_CHARS.contains(&c));
         document.note_defect(cursor.position(), "illegal char: write it as a \\u escape");
     }
     Ok(document)
@@ -34,7 +34,7 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     /// Parses items until the end of input or, inside a block, its closing brace.
-    fn items(&mut self, depth: usize) -> Result<Vec<Item>, HclError> {
+    fn parse_items(&mut self, depth: usize) -> Result<Vec<Item>, HclError> {
         let mut items = Vec::new();
         let mut assigned = BTreeSet::new();
         loop {
@@ -47,7 +47,7 @@ impl Parser<'_> {
             let (key, position) =
                 keys.first().map_or(("", opening.position), |key| (key.text, key.position));
             if keys.len() > MAX_KEYS {
-                return Err(too_many_keys(position));
+                return Err(too_many_keys_error(position));
             }
             let first =
                 if opening.kind == Kind::Assign { self.lexer.next()? } else { opening.clone() };
@@ -70,7 +70,7 @@ impl Parser<'_> {
                         .get_or_insert_with(|| error.with_kind(HclErrorKind::DuplicateArgument));
                 }
             }
-            let value = self.value(first, depth)?;
+            let value = self.parse_value(first, depth)?;
             let keys = keys.into_iter().map(|key| key_text(key).into()).collect();
             items.push(Item { keys, value, position });
             if self.lexer.peek()?.kind == Kind::Comma {
@@ -80,17 +80,22 @@ impl Parser<'_> {
     }
 
     /// Parses the value that starts with `token`.
-    fn value(&mut self, token: Token<'_>, depth: usize) -> Result<Node, HclError> {
+    fn parse_value(&mut self, token: Token<'_>, depth: usize) -> Result<Node, HclError> {
         let Token { kind, position, text } = token;
         match kind {
-            Kind::LeftBrace | Kind::LeftBracket if depth >= MAX_DEPTH => Err(too_deep(position)),
-            Kind::LeftBrace => self.block(depth + 1),
-            Kind::LeftBracket => self.list(depth + 1),
+            Kind::LeftBrace | Kind::LeftBracket if depth >= MAX_DEPTH => {
+                Err(too_deep_error(position))
+            }
+            Kind::LeftBrace => self.parse_block(depth + 1),
+            Kind::LeftBracket => self.parse_list(depth + 1),
             Kind::String(value) => Ok(Node::Text(value)),
-            Kind::Heredoc(value) => self.heredoc(text, position).map(|()| Node::Text(value)),
+            Kind::Heredoc(value) => {
+                self.check_heredoc_end(text, position).map(|()| Node::Text(value))
+            }
             Kind::Integer(_) => Ok(Node::Text(text.to_owned())),
             Kind::Float(_) if text.starts_with('.') && text.contains(['e', 'E']) => {
-                self.document.note_defect(position, "illegal number: add a 0 before the decimal point");
+                self.document
+                    .note_defect(position, "illegal number: add a 0 before the decimal point");
                 Ok(Node::Other)
             }
             Kind::Bool(_) | Kind::Float(_) => Ok(Node::Other),
@@ -105,19 +110,24 @@ impl Parser<'_> {
 
     /// Checks that HCL would end the heredoc where our lexer did. HCL reads past an unindented
     /// terminator of `<<-NAME`, and would treat the following items as text.
-    fn heredoc(&mut self, text: &str, position: Position) -> Result<(), HclError> {
+    fn check_heredoc_end(&mut self, text: &str, position: Position) -> Result<(), HclError> {
         let name = text.strip_prefix("<<-").and_then(|rest| rest.split('\n').next());
         if name.is_some() && name == text.rsplit('\n').next() {
-            return Err(position.error("heredoc not terminated: indent the closing marker, or use << instead of <<-"));
+            return Err(position.error(
+                "heredoc not terminated: indent the closing marker, or use << instead of <<-",
+            ));
         }
         if text.as_bytes().as_ptr_range().end == self.text.as_bytes().as_ptr_range().end {
-            self.document.note_defect(position, "heredoc not terminated: add a newline after the closing marker");
+            self.document.note_defect(
+                position,
+                "heredoc not terminated: add a newline after the closing marker",
+            );
         }
         Ok(())
     }
 
-    fn block(&mut self, depth: usize) -> Result<Node, HclError> {
-        let items = self.items(depth)?;
+    fn parse_block(&mut self, depth: usize) -> Result<Node, HclError> {
+        let items = self.parse_items(depth)?;
         let end = self.lexer.next()?;
         if end.kind != Kind::RightBrace {
             let name = end.kind.name();
@@ -126,7 +136,7 @@ impl Parser<'_> {
         Ok(Node::Block(items))
     }
 
-    fn list(&mut self, depth: usize) -> Result<Node, HclError> {
+    fn parse_list(&mut self, depth: usize) -> Result<Node, HclError> {
         let mut list = Vec::new();
         let mut needs_comma = false;
         loop {
@@ -142,7 +152,7 @@ impl Parser<'_> {
                 }
                 kind => {
                     needs_comma = *kind != Kind::LeftBracket;
-                    list.push(self.value(token, depth)?);
+                    list.push(self.parse_value(token, depth)?);
                 }
             }
         }

@@ -3,11 +3,11 @@
 use askama::{Template, filters::HtmlSafe};
 use syntax::shell::quoted;
 
-use super::{list::is_current_token, to_list, to_object};
+use super::{list::is_current_token, list_url, object_url};
 use crate::{
     command::Commands,
     context::RenderContext,
-    data::{Acls, TokenRow},
+    data::{AclData, TokenRow},
     page::{AclKind, Dialog},
     url,
     view::{delete::DeleteDialog, form_error::FormError},
@@ -16,67 +16,68 @@ use crate::{
 /// The dialog that clones a token.
 #[derive(Clone, Debug, Template)]
 #[template(path = "dialog_clone.html")]
-struct CloneToken<'a> {
+struct CloneTokenDialog<'a> {
     token: &'a TokenRow,
-    back: String,
-    call: String,
+    back_url: String,
+    api_path: String,
     /// URL pattern of the new token's page.
     then: String,
     commands: Commands,
 }
 
-impl HtmlSafe for CloneToken<'_> {}
+impl HtmlSafe for CloneTokenDialog<'_> {}
 
 /// Renders the dialog over a list, if the URL opens one.
-pub(super) fn for_list(context: &RenderContext<'_>, acls: &Acls) -> Option<String> {
+pub(super) fn render_for_list(context: &RenderContext<'_>, acls: &AclData) -> Option<String> {
     let (Dialog::Delete(id) | Dialog::Clone(id)) = context.dialog()? else { return None };
     match acls {
-        Acls::Tokens(all) => for_token(
+        AclData::Tokens(all) => render_for_token(
             context,
-            all.iter().find(|one| one.accessor == *id)?,
-            to_list(context, AclKind::Tokens),
+            all.iter().find(|item| item.accessor == *id)?,
+            list_url(context, AclKind::Tokens),
         ),
-        Acls::Policies(all) => {
-            let policy = all.iter().find(|one| one.id == *id && !one.is_builtin())?;
-            let back = to_list(context, AclKind::Policies);
-            Some(delete(context, AclKind::Policies, id, &policy.name, back).to_string())
+        AclData::Policies(all) => {
+            let policy = all.iter().find(|item| item.id == *id && !item.is_builtin())?;
+            let back_url = list_url(context, AclKind::Policies);
+            Some(delete_dialog(context, AclKind::Policies, id, &policy.name, back_url).to_string())
         }
-        Acls::Roles(all) => {
-            let role = all.iter().find(|one| one.id == *id)?;
-            let back = to_list(context, AclKind::Roles);
-            Some(delete(context, AclKind::Roles, id, &role.name, back).to_string())
+        AclData::Roles(all) => {
+            let role = all.iter().find(|item| item.id == *id)?;
+            let back_url = list_url(context, AclKind::Roles);
+            Some(delete_dialog(context, AclKind::Roles, id, &role.name, back_url).to_string())
         }
         _ => None,
     }
 }
 
-/// Renders the dialog for a token over the page at `back`.
-pub(super) fn for_token(
+/// Renders the dialog for a token over the page at `back_url`.
+pub(super) fn render_for_token(
     context: &RenderContext<'_>,
     token: &TokenRow,
-    back: String,
+    back_url: String,
 ) -> Option<String> {
     let id = &*token.accessor;
     match context.dialog()? {
         Dialog::Delete(_) if !is_current_token(context, token) => {
-            Some(delete(context, AclKind::Tokens, id, token.name(), back).to_string())
+            Some(delete_dialog(context, AclKind::Tokens, id, token.name(), back_url).to_string())
         }
         Dialog::Clone(_) => {
-            let call = context.call(&format!("/v1/acl/token/{}/clone", url::segment(id)));
-            let dialog = CloneToken {
+            let api_path =
+                context.api_path(&format!("/v1/acl/token/{}/clone", url::encode_segment(id)));
+            let dialog = CloneTokenDialog {
                 token,
-                back,
-                then: context.to("acls/tokens/{AccessorID}"),
+                back_url,
+                then: context.href("acls/tokens/{AccessorID}"),
                 commands: Commands::new(format!(
                     "consul acl token clone -accessor-id {}",
                     quoted(id)
                 ))
                 .append_bound("flags", "")
-                .then(context.flags())
-                .and(context.curl("--request PUT --data "))
+                .append(context.flags())
+                .add_command(context.curl_prefix("--request PUT --data "))
                 .append_bound("body", "'{}'")
-                .then(format!(" {}", quoted(&context.url(&call)))),
-                call,
+                .append(format!(" {}", quoted(&context.url(&api_path)))),
+                api_path,
             };
             Some(dialog.to_string())
         }
@@ -85,12 +86,12 @@ pub(super) fn for_token(
 }
 
 /// Builds the confirmation dialog for deleting an ACL object.
-pub(super) fn delete(
+pub(super) fn delete_dialog(
     context: &RenderContext<'_>,
     acl_kind: AclKind,
     id: &str,
     name: &str,
-    back: String,
+    back_url: String,
 ) -> DeleteDialog {
     let (kind, flag, warning) = match acl_kind {
         AclKind::Tokens | AclKind::AuthMethods => {
@@ -101,30 +102,30 @@ pub(super) fn delete(
         }
         AclKind::Roles => ("role", "id", "Tokens linked to this role lose its permissions."),
     };
-    let call = context.call(&format!("/v1/acl/{kind}/{}", url::segment(id)));
+    let api_path = context.api_path(&format!("/v1/acl/{kind}/{}", url::encode_segment(id)));
     DeleteDialog {
         name: format!("{kind} {name}"),
         warning,
         consequences: Vec::new(),
-        back,
-        then: to_list(context, acl_kind),
+        back_url,
+        then: list_url(context, acl_kind),
         message: format!("Deleted {kind} {name}"),
         commands: Commands::new(format!(
             "consul acl {kind} delete -{flag} {}{}",
             quoted(id),
             context.flags()
         ))
-        .and_delete(context, &call),
-        call,
+        .add_curl_delete(context, &api_path),
+        api_path,
     }
 }
 
 /// Returns the URL that opens a dialog over an object's page.
-pub(super) fn to_dialog(
+pub(super) fn dialog_url(
     context: &RenderContext<'_>,
     acl_kind: AclKind,
     id: &str,
     dialog: &Dialog,
 ) -> String {
-    to_object(context, acl_kind, id) + &dialog.query()
+    object_url(context, acl_kind, id) + &dialog.query()
 }

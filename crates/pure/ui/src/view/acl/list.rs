@@ -3,11 +3,11 @@
 use askama::Template;
 use model::acl::{AuthMethod, Policy, Role};
 
-use super::{dialogs, grants::summary, to_list, to_object};
+use super::{dialogs, grants::summary, list_url, object_url};
 use crate::{
     command::Commands,
     context::RenderContext,
-    data::{Acls, TokenRow, UiAction},
+    data::{AclData, TokenRow, UiAction},
     page::{AclKind, Dialog, ListOptions},
     url::element_id,
     view::{ICONS, button::Button, footer::ListFooter, joined, menu::Menu},
@@ -24,21 +24,21 @@ pub(super) struct View<'a> {
     search: String,
     columns: &'static [&'static str],
     rows: Vec<Row>,
-    foot: ListFooter,
+    footer: ListFooter,
     commands: Commands,
     dialog: String,
 }
 
 struct Tab {
     word: &'static str,
-    to: String,
+    href: String,
     is_current: bool,
 }
 
 struct Row {
     id: String,
     name: String,
-    to: String,
+    href: String,
     /// Action menu; `None` if the object is read-only in the UI.
     menu: Option<Menu>,
     /// The cells after the name column.
@@ -46,27 +46,27 @@ struct Row {
 }
 
 impl<'a> View<'a> {
-    pub(super) fn new(context: &'a RenderContext<'a>, acls: &Acls) -> Self {
+    pub(super) fn new(context: &'a RenderContext<'a>, acls: &AclData) -> Self {
         let (kind, columns, mut rows): (_, &[_], Vec<Row>) = match acls {
-            Acls::Policies(all) => {
+            AclData::Policies(all) => {
                 let columns = &["Datacenters", "Description"];
-                (AclKind::Policies, columns, all.iter().map(|one| policy(context, one)).collect())
+                (AclKind::Policies, columns, all.iter().map(|item| policy(context, item)).collect())
             }
-            Acls::Roles(all) => {
+            AclData::Roles(all) => {
                 let columns = &["Policies and identities", "Description"];
-                (AclKind::Roles, columns, all.iter().map(|one| role(context, one)).collect())
+                (AclKind::Roles, columns, all.iter().map(|item| role(context, item)).collect())
             }
-            Acls::AuthMethods(all) => {
+            AclData::AuthMethods(all) => {
                 let columns = &["Type", "Description"];
                 (
                     AclKind::AuthMethods,
                     columns,
-                    all.iter().map(|one| method(context, one)).collect(),
+                    all.iter().map(|item| method(context, item)).collect(),
                 )
             }
-            Acls::Tokens(all) => {
+            AclData::Tokens(all) => {
                 let columns = &["Accessor ID", "Expires", "Roles and policies"];
-                (AclKind::Tokens, columns, all.iter().map(|one| token(context, one)).collect())
+                (AclKind::Tokens, columns, all.iter().map(|item| token(context, item)).collect())
             }
             _ => (AclKind::Tokens, &[], Vec::new()),
         };
@@ -76,10 +76,10 @@ impl<'a> View<'a> {
         });
         let add = Button::link(
             create_label(kind),
-            to_list(context, kind) + "/create",
+            list_url(context, kind) + "/create",
             missing_permission(context),
         );
-        let (command, call) = match kind {
+        let (command, api_path) = match kind {
             AclKind::Tokens => ("consul acl token list", "/v1/acl/tokens"),
             AclKind::Policies => ("consul acl policy list", "/v1/acl/policies"),
             AclKind::Roles => ("consul acl role list", "/v1/acl/roles"),
@@ -92,18 +92,18 @@ impl<'a> View<'a> {
             tabs: AclKind::ALL
                 .map(|other| Tab {
                     word: word(other),
-                    to: to_list(context, other),
+                    href: list_url(context, other),
                     is_current: other == kind,
                 })
                 .into(),
             add: (kind != AclKind::AuthMethods).then(|| add.main(true)),
-            search: context.to_list(&path, &ListOptions { text: "".into(), ..list.clone() }),
+            search: context.list_url(&path, &ListOptions { text: "".into(), ..list.clone() }),
             columns,
-            foot: ListFooter::truncate(context, &path, &mut rows),
+            footer: ListFooter::truncate(context, &path, &mut rows),
             rows,
             commands: Commands::new(format!("{command}{}", context.flags()))
-                .and_get(context, &context.call(call)),
-            dialog: dialogs::for_list(context, acls).unwrap_or_default(),
+                .add_curl_get(context, &context.api_path(api_path)),
+            dialog: dialogs::render_for_list(context, acls).unwrap_or_default(),
         }
     }
 }
@@ -140,12 +140,12 @@ fn row(
     let element = element_id("a", &[id]);
     let menu =
         Menu::new(format!("{element}.name")).with_missing_permission(missing_permission(context));
-    let to = to_object(context, kind, id);
-    (Row { id: element, name: name.to_owned(), to, menu: None, cells }, menu)
+    let href = object_url(context, kind, id);
+    (Row { id: element, name: name.to_owned(), href, menu: None, cells }, menu)
 }
 
-fn to_delete(context: &RenderContext<'_>, kind: AclKind, id: &str) -> String {
-    to_list(context, kind) + &Dialog::Delete(id.into()).query()
+fn delete_url(context: &RenderContext<'_>, kind: AclKind, id: &str) -> String {
+    list_url(context, kind) + &Dialog::Delete(id.into()).query()
 }
 
 fn token(context: &RenderContext<'_>, token: &TokenRow) -> Row {
@@ -154,13 +154,14 @@ fn token(context: &RenderContext<'_>, token: &TokenRow) -> Row {
         token.expires_at.map_or_else(String::new, |end| format_to_minute(&end.to_string()));
     let cells = vec![id.to_owned(), expires, summary(&token.grants, &token.roles)];
     let (row, menu) = row(context, AclKind::Tokens, id, token.name(), cells);
-    let to_clone = to_list(context, AclKind::Tokens) + &Dialog::Clone(id.into()).query();
+    let clone_url = list_url(context, AclKind::Tokens) + &Dialog::Clone(id.into()).query();
     // Tokens created by a login cannot be cloned.
-    let menu = if token.auth_method.is_empty() { menu.dialog("Clone", to_clone) } else { menu };
+    let menu =
+        if token.auth_method.is_empty() { menu.with_dialog("Clone", clone_url) } else { menu };
     // Users cannot delete the token that they are logged in with.
     let menu = match is_current_token(context, token) {
         true => menu,
-        false => menu.delete(to_delete(context, AclKind::Tokens, id)),
+        false => menu.with_delete(delete_url(context, AclKind::Tokens, id)),
     };
     Row { menu: Some(menu), ..row }
 }
@@ -173,14 +174,14 @@ pub(super) fn is_current_token(context: &RenderContext<'_>, token: &TokenRow) ->
 fn policy(context: &RenderContext<'_>, policy: &Policy) -> Row {
     let cells = vec![joined(&policy.datacenters), policy.description.to_string()];
     let (row, menu) = row(context, AclKind::Policies, &policy.id, &policy.name, cells);
-    let menu = menu.delete(to_delete(context, AclKind::Policies, &policy.id));
+    let menu = menu.with_delete(delete_url(context, AclKind::Policies, &policy.id));
     Row { menu: (!policy.is_builtin()).then_some(menu), ..row }
 }
 
 fn role(context: &RenderContext<'_>, role: &Role) -> Row {
     let cells = vec![summary(&role.grants, &[]), role.description.to_string()];
     let (row, menu) = row(context, AclKind::Roles, &role.id, &role.name, cells);
-    Row { menu: Some(menu.delete(to_delete(context, AclKind::Roles, &role.id))), ..row }
+    Row { menu: Some(menu.with_delete(delete_url(context, AclKind::Roles, &role.id))), ..row }
 }
 
 fn method(context: &RenderContext<'_>, method: &AuthMethod) -> Row {

@@ -4,7 +4,7 @@ use askama::Template;
 use model::acl::{AuthMethod, BindingRule};
 use syntax::shell::quoted;
 
-use super::to_list;
+use super::list_url;
 use crate::{
     command::Commands, context::RenderContext, page::AclKind, url, url::element_id, view::ICONS,
 };
@@ -15,7 +15,7 @@ pub(super) struct View<'a> {
     context: &'a RenderContext<'a>,
     icons: &'static str,
     method: &'a AuthMethod,
-    back: String,
+    back_url: String,
     /// Maximum token TTL; empty if tokens do not expire.
     max_ttl: String,
     config: String,
@@ -35,7 +35,7 @@ impl<'a> View<'a> {
             context,
             icons: ICONS,
             method,
-            back: to_list(context, AclKind::AuthMethods),
+            back_url: list_url(context, AclKind::AuthMethods),
             max_ttl: if ttl.0 == 0 { String::new() } else { ttl.to_string() },
             config: serde_json::to_string_pretty(&method.config).unwrap_or_default(),
             rules: rules.iter().map(|rule| (element_id("b", &[&rule.id]), &**rule)).collect(),
@@ -44,14 +44,14 @@ impl<'a> View<'a> {
                 quoted(name),
                 context.flags()
             ))
-            .and(format!(
+            .add_command(format!(
                 "consul acl binding-rule list -method {}{}",
                 quoted(name),
                 context.flags()
             ))
-            .and_get(
+            .add_curl_get(
                 context,
-                &context.call(&format!("/v1/acl/auth-method/{}", url::segment(name))),
+                &context.api_path(&format!("/v1/acl/auth-method/{}", url::encode_segment(name))),
             ),
         }
     }

@@ -5,8 +5,8 @@ use model::{acl::Policy, tenancy::DEFAULT};
 use syntax::shell::quoted;
 
 use super::{
-    dialogs::{delete, to_dialog},
-    to_list, to_object,
+    dialogs::{delete_dialog, dialog_url},
+    list_url, object_url,
     used_by::UsedByList,
 };
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Initial rules in the form for a new policy.
-const EXAMPLE: &str = "key_prefix \"app/\" {\n  policy = \"read\"\n}\n";
+const EXAMPLE_RULES: &str = "key_prefix \"app/\" {\n  policy = \"read\"\n}\n";
 
 #[derive(Template)]
 #[template(path = "acl_policy.html")]
@@ -29,13 +29,13 @@ pub(super) struct View<'a> {
     /// The policy being edited; `None` when creating one.
     policy: Option<&'a Policy>,
     title: &'a str,
-    back: String,
+    back_url: String,
     delete: Option<Button>,
     /// `true` for a built-in policy, whose rules are read-only.
     is_builtin: bool,
     rules: &'a str,
     datacenters: String,
-    call: String,
+    api_path: String,
     then: String,
     save: Button,
     used_by: UsedByList,
@@ -52,18 +52,19 @@ impl<'a> View<'a> {
         let missing_permission = || context.missing_permission(UiAction::ManageAcls);
         let used_by = UsedByList::links(context, holders);
         let id = policy.map_or("", |policy| &policy.id);
-        let (call, command) = match policy {
+        let (api_path, command) = match policy {
             Some(_) => (
-                context.call(&format!("/v1/acl/policy/{}", url::segment(id))),
+                context.api_path(&format!("/v1/acl/policy/{}", url::encode_segment(id))),
                 format!("consul acl policy update -no-merge -id {}", quoted(id)),
             ),
-            None => (context.call("/v1/acl/policy"), "consul acl policy create".to_owned()),
+            None => (context.api_path("/v1/acl/policy"), "consul acl policy create".to_owned()),
         };
         let editable = policy.filter(|policy| !policy.is_builtin());
         let dialog = match (context.dialog(), editable) {
             (Some(Dialog::Delete(_)), Some(policy)) => {
-                let back = to_object(context, AclKind::Policies, id);
-                let confirmation = delete(context, AclKind::Policies, id, &policy.name, back);
+                let back_url = object_url(context, AclKind::Policies, id);
+                let confirmation =
+                    delete_dialog(context, AclKind::Policies, id, &policy.name, back_url);
                 DeleteDialog { consequences: used_by.consequences(), ..confirmation }.to_string()
             }
             _ => String::new(),
@@ -72,17 +73,17 @@ impl<'a> View<'a> {
             context,
             icons: ICONS,
             title: policy.map_or("Create policy", |policy| &policy.name),
-            back: to_list(context, AclKind::Policies),
+            back_url: list_url(context, AclKind::Policies),
             delete: editable.map(|_| {
-                let to = to_dialog(context, AclKind::Policies, id, &Dialog::Delete(id.into()));
-                Button::dialog("Delete", to, missing_permission())
+                let href = dialog_url(context, AclKind::Policies, id, &Dialog::Delete(id.into()));
+                Button::dialog("Delete", href, missing_permission())
             }),
             is_builtin: policy.is_some_and(Policy::is_builtin),
-            rules: policy.map_or(EXAMPLE, |policy| &policy.rules),
+            rules: policy.map_or(EXAMPLE_RULES, |policy| &policy.rules),
             datacenters: policy.map(|policy| joined(&policy.datacenters)).unwrap_or_default(),
             then: match policy {
                 Some(_) => "stay".to_owned(),
-                None => context.to("acls/policies/{ID}"),
+                None => context.href("acls/policies/{ID}"),
             },
             save: Button::submit(
                 if policy.is_some() { "Save" } else { "Create policy" },
@@ -91,13 +92,13 @@ impl<'a> View<'a> {
             used_by,
             commands: Commands::new(command)
                 .append_bound("flags", "")
-                .then(format!(" -rules @rules.hcl{}", context.flags()))
-                .and(context.curl("--request PUT --data "))
+                .append(format!(" -rules @rules.hcl{}", context.flags()))
+                .add_command(context.curl_prefix("--request PUT --data "))
                 .append_bound("body", "'{}'")
-                .then(format!(" {}", quoted(&context.url(&call))))
+                .append(format!(" {}", quoted(&context.url(&api_path))))
                 .with_note("Save the rules as rules.hcl, then run:"),
             dialog,
-            call,
+            api_path,
             policy,
         }
     }

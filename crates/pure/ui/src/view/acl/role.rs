@@ -5,9 +5,9 @@ use model::acl::{Grants, Role};
 use syntax::shell::quoted;
 
 use super::{
-    dialogs::{delete, to_dialog},
-    grants::Fields,
-    to_list, to_object,
+    dialogs::{delete_dialog, dialog_url},
+    grants::GrantFields,
+    list_url, object_url,
     used_by::UsedByList,
 };
 use crate::{
@@ -27,11 +27,11 @@ pub(super) struct View<'a> {
     /// The role being edited; `None` when creating one.
     role: Option<&'a Role>,
     title: &'a str,
-    back: String,
+    back_url: String,
     delete: Option<Button>,
-    call: String,
+    api_path: String,
     then: String,
-    fields: Fields,
+    fields: GrantFields,
     save: Button,
     used_by: UsedByList,
     commands: Commands,
@@ -48,17 +48,17 @@ impl<'a> View<'a> {
         let missing_permission = || context.missing_permission(UiAction::ManageAcls);
         let used_by = UsedByList::links(context, holders);
         let id = role.map_or("", |role| &role.id);
-        let (call, command) = match role {
+        let (api_path, command) = match role {
             Some(_) => (
-                context.call(&format!("/v1/acl/role/{}", url::segment(id))),
+                context.api_path(&format!("/v1/acl/role/{}", url::encode_segment(id))),
                 format!("consul acl role update -no-merge -id {}", quoted(id)),
             ),
-            None => (context.call("/v1/acl/role"), "consul acl role create".to_owned()),
+            None => (context.api_path("/v1/acl/role"), "consul acl role create".to_owned()),
         };
         let dialog = match (context.dialog(), role) {
             (Some(Dialog::Delete(_)), Some(role)) => {
-                let back = to_object(context, AclKind::Roles, id);
-                let confirmation = delete(context, AclKind::Roles, id, &role.name, back);
+                let back_url = object_url(context, AclKind::Roles, id);
+                let confirmation = delete_dialog(context, AclKind::Roles, id, &role.name, back_url);
                 DeleteDialog { consequences: used_by.consequences(), ..confirmation }.to_string()
             }
             _ => String::new(),
@@ -68,16 +68,16 @@ impl<'a> View<'a> {
             context,
             icons: ICONS,
             title: role.map_or("Create role", |role| &role.name),
-            back: to_list(context, AclKind::Roles),
+            back_url: list_url(context, AclKind::Roles),
             delete: role.map(|_| {
-                let to = to_dialog(context, AclKind::Roles, id, &Dialog::Delete(id.into()));
-                Button::dialog("Delete", to, missing_permission())
+                let href = dialog_url(context, AclKind::Roles, id, &Dialog::Delete(id.into()));
+                Button::dialog("Delete", href, missing_permission())
             }),
             then: match role {
                 Some(_) => "stay".to_owned(),
-                None => context.to("acls/roles/{ID}"),
+                None => context.href("acls/roles/{ID}"),
             },
-            fields: Fields::new(context, &grants, None, choices, "-templated-policy"),
+            fields: GrantFields::new(context, &grants, None, choices, "-templated-policy"),
             save: Button::submit(
                 if role.is_some() { "Save" } else { "Create role" },
                 missing_permission(),
@@ -85,12 +85,12 @@ impl<'a> View<'a> {
             used_by,
             commands: Commands::new(command)
                 .append_bound("flags", "")
-                .then(context.flags())
-                .and(context.curl("--request PUT --data "))
+                .append(context.flags())
+                .add_command(context.curl_prefix("--request PUT --data "))
                 .append_bound("body", "'{}'")
-                .then(format!(" {}", quoted(&context.url(&call)))),
+                .append(format!(" {}", quoted(&context.url(&api_path)))),
             dialog,
-            call,
+            api_path,
             role,
         }
     }

@@ -4,10 +4,10 @@ use askama::Template;
 use syntax::shell::quoted;
 
 use super::{
-    dialogs::{for_token, to_dialog},
-    grants::Fields,
+    dialogs::{dialog_url, render_for_token},
+    grants::GrantFields,
     list::{format_to_minute, is_current_token},
-    to_list, to_object,
+    list_url, object_url,
 };
 use crate::{
     command::Commands,
@@ -26,7 +26,7 @@ pub(super) struct View<'a> {
     /// The token being edited; `None` when creating one.
     token: Option<&'a TokenRow>,
     title: &'a str,
-    back: String,
+    back_url: String,
     may_write: bool,
     /// API path from which the client-side script fetches the token's secret.
     secret: String,
@@ -34,9 +34,9 @@ pub(super) struct View<'a> {
     delete: Option<Button>,
     /// JSON of the fields that the form must send unchanged.
     entry: String,
-    call: String,
+    api_path: String,
     then: String,
-    fields: Fields,
+    fields: GrantFields,
     save: Button,
     commands: Commands,
     dialog: String,
@@ -51,13 +51,13 @@ impl<'a> View<'a> {
         let missing_permission = || context.missing_permission(UiAction::ManageAcls);
         let id = token.map_or("", |token| &token.accessor);
         let path = match token {
-            Some(_) => context.call(&format!("/v1/acl/token/{}", url::segment(id))),
-            None => context.call("/v1/acl/token"),
+            Some(_) => context.api_path(&format!("/v1/acl/token/{}", url::encode_segment(id))),
+            None => context.api_path("/v1/acl/token"),
         };
         let button = |text, dialog: Dialog| {
             Button::dialog(
                 text,
-                to_dialog(context, AclKind::Tokens, id, &dialog),
+                dialog_url(context, AclKind::Tokens, id, &dialog),
                 missing_permission(),
             )
         };
@@ -74,7 +74,7 @@ impl<'a> View<'a> {
             context,
             icons: ICONS,
             title: token.map_or("Create token", TokenRow::name),
-            back: to_list(context, AclKind::Tokens),
+            back_url: list_url(context, AclKind::Tokens),
             may_write: missing_permission().is_none(),
             secret: path.clone(),
             clone: token
@@ -89,25 +89,25 @@ impl<'a> View<'a> {
             },
             then: match token {
                 Some(_) => "stay".to_owned(),
-                None => context.to("acls/tokens/{AccessorID}"),
+                None => context.href("acls/tokens/{AccessorID}"),
             },
-            fields: Fields::new(context, &grants, Some(roles), choices, template_flag),
+            fields: GrantFields::new(context, &grants, Some(roles), choices, template_flag),
             save: Button::submit(
                 if token.is_some() { "Save" } else { "Create token" },
                 missing_permission(),
             ),
             commands: Commands::new(command)
                 .append_bound("flags", "")
-                .then(context.flags())
-                .and(context.curl("--request PUT --data "))
+                .append(context.flags())
+                .add_command(context.curl_prefix("--request PUT --data "))
                 .append_bound("body", "'{}'")
-                .then(format!(" {}", quoted(&context.url(&path)))),
+                .append(format!(" {}", quoted(&context.url(&path)))),
             dialog: token
                 .and_then(|token| {
-                    for_token(context, token, to_object(context, AclKind::Tokens, id))
+                    render_for_token(context, token, object_url(context, AclKind::Tokens, id))
                 })
                 .unwrap_or_default(),
-            call: path,
+            api_path: path,
             token,
         }
     }

@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::HtmlSafe};
 
-use super::to_object;
+use super::object_url;
 use crate::{context::RenderContext, data::UsedBy, page::AclKind};
 
 /// Maximum number of tokens listed by name; the rest are counted.
@@ -20,17 +20,17 @@ pub(super) struct UsedByList {
 impl HtmlSafe for UsedByList {}
 
 impl UsedByList {
-    pub(super) fn links(context: &RenderContext<'_>, holders: &UsedBy) -> Self {
+    pub(super) fn links(context: &RenderContext<'_>, used_by: &UsedBy) -> Self {
         let role = |role: &model::acl::Link| {
-            (format!("role {}", role.name), to_object(context, AclKind::Roles, &role.id))
+            (format!("role {}", role.name), object_url(context, AclKind::Roles, &role.id))
         };
-        let tokens = holders.tokens.iter().take(MAX_LISTED_TOKENS);
+        let tokens = used_by.tokens.iter().take(MAX_LISTED_TOKENS);
         let tokens = tokens.map(|token| {
-            (token.name().to_owned(), to_object(context, AclKind::Tokens, &token.accessor))
+            (token.name().to_owned(), object_url(context, AclKind::Tokens, &token.accessor))
         });
         Self {
-            links: holders.roles.iter().map(role).chain(tokens).collect(),
-            others: holders.tokens.len().saturating_sub(MAX_LISTED_TOKENS),
+            links: used_by.roles.iter().map(role).chain(tokens).collect(),
+            others: used_by.tokens.len().saturating_sub(MAX_LISTED_TOKENS),
         }
     }
 

@@ -225,7 +225,7 @@ async fn redacts_password_in_malformed_url() {
         "http://me@a.example/",
         "a:1",
     ] {
-        assert_eq!(without_password(harmless), harmless);
+        assert_eq!(redact_password(harmless), harmless);
     }
 }
 
@@ -289,7 +289,7 @@ async fn proxy_gets_absolute_url_or_connect() {
     let proxy_url = format!("http://me:secret@{address}");
     let proxies = Matcher::builder().http(proxy_url.clone()).https(proxy_url).build();
     let probe = probe("http://far.example:81/x".to_owned());
-    let response = probe.exchange("GET", &proxies).await.unwrap();
+    let response = probe.send_with_redirects("GET", &proxies).await.unwrap();
     assert_eq!(response.status(), StatusCode::OK);
     let request = server.await.unwrap().remove(0);
     assert!(request.starts_with("GET http://far.example:81/x HTTP/1.1\r\n"), "{request}");
@@ -298,7 +298,7 @@ async fn proxy_gets_absolute_url_or_connect() {
     let (address, server) = serve(vec![http_response("403 Forbidden", "", "")]).await;
     let proxies = Matcher::builder().https(format!("http://{address}")).build();
     let probe = HttpProbe { url: "https://far.example/x".into(), ..probe };
-    let rejected = probe.exchange("GET", &proxies).await.unwrap_err();
+    let rejected = probe.send_with_redirects("GET", &proxies).await.unwrap_err();
     assert!(rejected.starts_with(&format!("proxy {address}: ")), "{rejected}");
     let request = server.await.unwrap().remove(0);
     assert!(request.starts_with("CONNECT far.example:443 HTTP/1.1\r\n"), "{request}");

@@ -59,11 +59,11 @@ fn describe(command: &Command) -> String {
     }
 }
 
-fn web() -> Value {
+fn web_definition() -> Value {
     json!({"Name": "web", "Port": 80, "Tags": ["a"], "Check": {"TTL": "1s"}})
 }
 
-fn run(desired: &DesiredState, rows: &CatalogRows) -> Vec<String> {
+fn diff_summary(desired: &DesiredState, rows: &CatalogRows) -> Vec<String> {
     summary(&diff(desired, rows))
 }
 
@@ -71,7 +71,11 @@ fn run(desired: &DesiredState, rows: &CatalogRows) -> Vec<String> {
 fn consul_definition_adds_only_tags_and_checks() {
     let desired = desired(&[json!({"Name": "consul", "Tags": ["a"], "Check": {"TTL": "1s"}})]);
     let none = CatalogRows { services: Vec::new(), checks: Vec::new(), ..matching_rows(&desired) };
-    assert_eq!(run(&desired, &none), [""; 0], "must wait for the server to register its own instance");
+    assert_eq!(
+        diff_summary(&desired, &none),
+        [""; 0],
+        "must wait for the server to register its own instance"
+    );
     let server_row =
         NodeService { port: 8300, ..NodeService::new("consul".into(), "consul".into()) };
     let rows = CatalogRows { services: vec![Arc::new(server_row.clone())], ..none };
@@ -83,18 +87,18 @@ fn consul_definition_adds_only_tags_and_checks() {
 
 #[test]
 fn ignores_raft_indexes() {
-    let desired = desired(&[web()]);
+    let desired = desired(&[web_definition()]);
     let mut rows = matching_rows(&desired);
     Arc::make_mut(&mut rows.services[0]).modify_index = 9;
     Arc::make_mut(&mut rows.checks[0]).create_index = 9;
     rows.node = Some(Arc::new(Node { create_index: 3, ..node() }));
-    assert_eq!(run(&desired, &rows), [""; 0]);
+    assert_eq!(diff_summary(&desired, &rows), [""; 0]);
 }
 
 #[test]
 fn writes_everything_to_empty_catalog() {
-    let desired = desired(&[web(), json!({"Name": "db"})]);
-    let written = run(&desired, &CatalogRows::default());
+    let desired = desired(&[web_definition(), json!({"Name": "db"})]);
+    let written = diff_summary(&desired, &CatalogRows::default());
     assert_eq!(written, ["+-[]!", "+web[service:web]", "+db[]"]);
 }
 
@@ -142,16 +146,16 @@ fn writes_only_differences() {
         ),
     ];
     for (name, edit, expected) in cases {
-        let desired = desired(&[web()]);
+        let desired = desired(&[web_definition()]);
         let mut rows = matching_rows(&desired);
         edit(&mut rows);
-        assert_eq!(run(&desired, &rows), expected, "{name}");
+        assert_eq!(diff_summary(&desired, &rows), expected, "{name}");
     }
 }
 
 #[test]
 fn preserves_server_managed_rows() {
-    let desired = desired(&[web()]);
+    let desired = desired(&[web_definition()]);
     let mut rows = matching_rows(&desired);
     rows.services.push(Arc::new(NodeService::new("consul".into(), "consul".into())));
     rows.checks.push(Arc::new(HealthCheck::new("n".into(), SERF_HEALTH.into())));
@@ -159,7 +163,7 @@ fn preserves_server_managed_rows() {
         serde_json::from_value(json!({"Address": "240.0.0.1", "Port": 80})).unwrap();
     let row = Arc::make_mut(&mut rows.services[0]);
     row.tagged_addresses.insert("consul-virtual".into(), virtual_address);
-    assert_eq!(run(&desired, &rows), [""; 0]);
+    assert_eq!(diff_summary(&desired, &rows), [""; 0]);
     Arc::make_mut(&mut rows.services[0]).port = 1;
     let plan = diff(&desired, &rows);
     let [Command::Register(registration)] = &plan.commands[..] else { panic!("{plan:?}") };
@@ -169,14 +173,14 @@ fn preserves_server_managed_rows() {
 
 #[test]
 fn deferred_output_is_written_only_with_other_changes() {
-    let mut desired = desired(&[web()]);
+    let mut desired = desired(&[web_definition()]);
     let rows = matching_rows(&desired);
     let check = &mut desired.checks[0];
     Arc::make_mut(&mut check.row).output = "chatty".into();
     check.output_deferred = true;
-    assert_eq!(run(&desired, &rows), [""; 0]);
+    assert_eq!(diff_summary(&desired, &rows), [""; 0]);
     desired.checks[0].output_deferred = false;
-    assert_eq!(run(&desired, &rows), ["+-[service:web]"]);
+    assert_eq!(diff_summary(&desired, &rows), ["+-[service:web]"]);
     desired.checks[0].output_deferred = true;
     Arc::make_mut(&mut desired.checks[0].row).status = "critical".into();
     let plan = diff(&desired, &rows);
@@ -203,7 +207,7 @@ fn overridden_tags_are_adopted_and_kept() {
 
 #[test]
 fn restores_tags_without_tag_override() {
-    let desired = desired(&[web()]);
+    let desired = desired(&[web_definition()]);
     let mut rows = matching_rows(&desired);
     Arc::make_mut(&mut rows.services[0]).tags = vec!["x".into()];
     let plan = diff(&desired, &rows);
@@ -228,9 +232,9 @@ fn batches_many_checks() {
 
 #[test]
 fn matches_ids_case_insensitively() {
-    let old = desired(&[web()]);
+    let old = desired(&[web_definition()]);
     let new = desired(&[json!({"Name": "web", "ID": "WEB", "Check": {"TTL": "1s"}})]);
-    assert_eq!(run(&new, &matching_rows(&old)), ["+WEB[service:WEB]"]);
+    assert_eq!(diff_summary(&new, &matching_rows(&old)), ["+WEB[service:WEB]"]);
 }
 
 #[test]
@@ -239,7 +243,7 @@ fn converges_with_ids_differing_only_in_case() {
     let desired = desired(&[checked("web"), checked("WEB")]);
     let (mut store, mut index) = (Store::default(), 0);
     apply(&mut store, &mut index, diff(&desired, &CatalogRows::default()), false);
-    assert_eq!(run(&desired, &read_rows(&store)), [""; 0]);
+    assert_eq!(diff_summary(&desired, &read_rows(&store)), [""; 0]);
 }
 
 #[test]
@@ -250,16 +254,16 @@ fn protects_consul_service_only_in_default_namespace() {
         row.namespace = namespace.into();
         rows.services.push(Arc::new(row));
     }
-    assert_eq!(run(&desired(&[]), &rows), ["-consul/"]);
+    assert_eq!(diff_summary(&desired(&[]), &rows), ["-consul/"]);
 }
 
 #[test]
 fn writes_checks_per_namespace() {
     let in_team = json!({"Name": "web", "Namespace": "team", "Check": {"TTL": "1s"}});
-    let desired = desired(&[web(), in_team]);
+    let desired = desired(&[web_definition(), in_team]);
     let mut rows = matching_rows(&desired);
     rows.checks.clear();
-    assert_eq!(run(&desired, &rows), ["+-[service:web]", "+-[service:web]"]);
+    assert_eq!(diff_summary(&desired, &rows), ["+-[service:web]", "+-[service:web]"]);
 }
 
 /// Reads the node's rows from a real store.
@@ -290,13 +294,13 @@ fn apply(store: &mut Store, index: &mut u64, mut plan: Plan, backwards: bool) {
 }
 
 fn any_services() -> impl Strategy<Value = Vec<Value>> {
-    type One = (String, bool, u16, Vec<String>, usize, bool);
+    type ServiceParams = (String, bool, u16, Vec<String>, usize, bool);
     let tags = prop::collection::vec("[xy]", 0..2);
-    let one = ("[abc]", any::<bool>(), 0..3u16, tags, 0..3usize, any::<bool>());
+    let params = ("[abc]", any::<bool>(), 0..3u16, tags, 0..3usize, any::<bool>());
     let id = ("[abc]", prop::sample::select(vec!["default", "team"]));
-    prop::collection::btree_map(id, one, 0..4).prop_map(|services| {
-        let body = |((id, namespace), one): ((String, &str), One)| {
-            let (name, upper, port, tags, checks, tag_override) = one;
+    prop::collection::btree_map(id, params, 0..4).prop_map(|services| {
+        let body = |((id, namespace), params): ((String, &str), ServiceParams)| {
+            let (name, upper, port, tags, checks, tag_override) = params;
             let id = if upper { id.to_uppercase() } else { id };
             let checks = vec![json!({"TTL": "1s"}); checks];
             json!({"ID": id, "Namespace": namespace, "Name": name, "Port": port, "Tags": tags, "Checks": checks,
@@ -329,7 +333,7 @@ proptest! {
 
 #[test]
 fn leaving_partition_removes_only_own_rows() {
-    let mut rows = matching_rows(&desired(&[web()]));
+    let mut rows = matching_rows(&desired(&[web_definition()]));
     let leave = |partition: &str, rows: &CatalogRows| -> Vec<String> {
         leave_partition_commands(&node(), partition, rows).iter().map(describe).collect()
     };
@@ -344,7 +348,10 @@ fn leaving_partition_removes_only_own_rows() {
     }
     rows.node = Some(Arc::new(Node { id: "another".into(), ..node() }));
     for partition in ["ops", "default"] {
-        assert!(leave(partition, &rows).is_empty(), "must not deregister another node with the same name");
+        assert!(
+            leave(partition, &rows).is_empty(),
+            "must not deregister another node with the same name"
+        );
     }
     assert!(leave("ops", &CatalogRows::default()).is_empty());
 }

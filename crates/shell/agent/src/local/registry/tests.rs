@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn at(start: Instant, seconds: u64) -> ChangeTime {
+fn time_at(start: Instant, seconds: u64) -> ChangeTime {
     let defer_output = Duration::from_secs(300);
     ChangeTime { now: start + Duration::from_secs(seconds), defer_output }
 }
@@ -24,7 +24,7 @@ impl Fixture {
     fn register(&mut self, body: Value) -> Vec<Option<Generation>> {
         let definition = ServiceDefinition::decode(&body).unwrap();
         let row = definition.instance();
-        let moment = at(self.start, 0);
+        let change_time = time_at(self.start, 0);
         let checks = definition.planned_checks("n", &row);
         let sidecar = row.id.ends_with("-sidecar-proxy");
         let entry = ServiceEntry {
@@ -33,29 +33,29 @@ impl Fixture {
             sidecar,
             has_empty_tags: false,
         };
-        self.state.put_service(entry, moment);
-        checks.into_iter().map(|check| self.put(check.row, check.definition)).collect()
+        self.state.put_service(entry, change_time);
+        checks.into_iter().map(|check| self.put_check(check.row, check.definition)).collect()
     }
 
-    fn check(&mut self, body: Value) -> Option<Generation> {
+    fn register_check(&mut self, body: Value) -> Option<Generation> {
         let definition = CheckDefinition::decode(&body).unwrap();
         let service =
             self.state.services.get(&definition.service_row_id()).map(|e| Arc::clone(&e.row));
-        self.put(definition.row("n", service.as_deref()), definition)
+        self.put_check(definition.row("n", service.as_deref()), definition)
     }
 
-    fn put(&mut self, row: HealthCheck, definition: CheckDefinition) -> Option<Generation> {
+    fn put_check(&mut self, row: HealthCheck, definition: CheckDefinition) -> Option<Generation> {
         let definition = Some(definition);
         let new = NewCheck { row, definition, source: Source::Api };
-        self.state.put_check(new, None, at(self.start, 0))
+        self.state.put_check(new, None, time_at(self.start, 0))
     }
 
-    fn set(&mut self, id: &str, status: CheckStatus, output: &str, seconds: u64) {
+    fn set_status(&mut self, id: &str, status: CheckStatus, output: &str, seconds: u64) {
         let outcome = Outcome { status, output: output.to_owned() };
         self.state.set_status(
             &ScopedId::in_default_namespace(id),
             outcome,
-            at(self.start, seconds),
+            time_at(self.start, seconds),
         );
     }
 
@@ -65,16 +65,16 @@ impl Fixture {
     }
 }
 
-fn web() -> Value {
+fn web_definition() -> Value {
     json!({"Name": "web", "Tags": ["a"], "Check": {"TTL": "10s"}})
 }
 
 #[test]
 fn reregistering_keeps_status_output_and_runner() {
     let mut fixture = Fixture::new();
-    assert_eq!(fixture.register(web()), [Some(1)]);
-    fixture.set("service:web", CheckStatus::Passing, "well", 1);
-    assert_eq!(fixture.register(web()), [None]);
+    assert_eq!(fixture.register(web_definition()), [Some(1)]);
+    fixture.set_status("service:web", CheckStatus::Passing, "well", 1);
+    assert_eq!(fixture.register(web_definition()), [None]);
     assert_eq!(fixture.status_and_output("service:web"), ("passing", "well"));
     let other = json!({"Name": "web", "Check": {"TTL": "20s", "Status": "warning"}});
     assert_eq!(fixture.register(other), [Some(2)]);
@@ -91,30 +91,30 @@ fn restored_state_applies_only_to_new_check() {
         definition: Some(definition.clone()),
         source: Source::Api,
     };
-    let moment = at(fixture.start, 0);
-    fixture.state.put_check(new(), Some(("passing".into(), "old".into())), moment);
+    let change_time = time_at(fixture.start, 0);
+    fixture.state.put_check(new(), Some(("passing".into(), "old".into())), change_time);
     assert_eq!(fixture.status_and_output("c"), ("passing", "old"));
-    fixture.set("c", CheckStatus::Warning, "now", 1);
-    fixture.state.put_check(new(), Some(("passing".into(), "old".into())), moment);
+    fixture.set_status("c", CheckStatus::Warning, "now", 1);
+    fixture.state.put_check(new(), Some(("passing".into(), "old".into())), change_time);
     assert_eq!(fixture.status_and_output("c"), ("warning", "now"));
 }
 
 #[test]
 fn version_increases_only_when_sync_is_needed() {
     let mut fixture = Fixture::new();
-    fixture.register(web());
+    fixture.register(web_definition());
     let mut version = fixture.state.version();
     let mut version_increased = |fixture: &Fixture| {
         std::mem::replace(&mut version, fixture.state.version()) < fixture.state.version()
     };
-    fixture.set("service:web", CheckStatus::Passing, "", 1);
+    fixture.set_status("service:web", CheckStatus::Passing, "", 1);
     assert!(version_increased(&fixture), "a status change must be synced");
-    fixture.set("service:web", CheckStatus::Passing, "", 2);
+    fixture.set_status("service:web", CheckStatus::Passing, "", 2);
     assert!(!version_increased(&fixture), "an identical result must not be synced");
-    fixture.set("service:web", CheckStatus::Passing, "chatty", 3);
+    fixture.set_status("service:web", CheckStatus::Passing, "chatty", 3);
     assert!(!version_increased(&fixture), "an output-only change must be deferred");
     assert_eq!(fixture.status_and_output("service:web").1, "chatty");
-    fixture.state.tick(at(fixture.start, 3 + 299));
+    fixture.state.tick(time_at(fixture.start, 3 + 299));
     // The TTL check has expired in between, so this is a new status.
     assert!(version_increased(&fixture));
 }
@@ -122,60 +122,61 @@ fn version_increases_only_when_sync_is_needed() {
 #[test]
 fn defers_output_only_changes() {
     let mut fixture = Fixture::new();
-    fixture.check(json!({"Name": "c", "TCP": "x:1", "Interval": "1s", "Status": "passing"}));
-    fixture.set("c", CheckStatus::Passing, "one", 10);
-    fixture.set("c", CheckStatus::Passing, "two", 100);
+    fixture
+        .register_check(json!({"Name": "c", "TCP": "x:1", "Interval": "1s", "Status": "passing"}));
+    fixture.set_status("c", CheckStatus::Passing, "one", 10);
+    fixture.set_status("c", CheckStatus::Passing, "two", 100);
     let version = fixture.state.version();
     let deferred = |fixture: &Fixture| {
         fixture.state.checks[&ScopedId::in_default_namespace("c")].output_deferred_until.is_some()
     };
     assert_eq!(
-        fixture.state.tick(at(fixture.start, 309)),
+        fixture.state.tick(time_at(fixture.start, 309)),
         Some(fixture.start + Duration::from_secs(310))
     );
     assert!(deferred(&fixture) && fixture.state.version() == version);
-    assert_eq!(fixture.state.tick(at(fixture.start, 310)), None);
+    assert_eq!(fixture.state.tick(time_at(fixture.start, 310)), None);
     assert!(!deferred(&fixture) && fixture.state.version() > version);
-    fixture.set("c", CheckStatus::Passing, "three", 400);
-    fixture.set("c", CheckStatus::Critical, "four", 401);
+    fixture.set_status("c", CheckStatus::Passing, "three", 400);
+    fixture.set_status("c", CheckStatus::Critical, "four", 401);
     assert!(!deferred(&fixture), "a status change must also sync the deferred output");
 }
 
 #[test]
 fn syncs_first_failure_output_immediately() {
     let mut fixture = Fixture::new();
-    fixture.check(json!({"Name": "c", "TCP": "x:1", "Interval": "1s"}));
+    fixture.register_check(json!({"Name": "c", "TCP": "x:1", "Interval": "1s"}));
     let version = fixture.state.version();
-    fixture.set("c", CheckStatus::Critical, "connection refused", 1);
+    fixture.set_status("c", CheckStatus::Critical, "connection refused", 1);
     let synced_version = fixture.state.version();
     assert!(synced_version > version);
-    fixture.set("c", CheckStatus::Critical, "no route", 2);
+    fixture.set_status("c", CheckStatus::Critical, "no route", 2);
     assert_eq!(fixture.state.version(), synced_version, "later output changes must be deferred");
 }
 
 #[test]
 fn ttl_check_expires_and_recovers() {
     let mut fixture = Fixture::new();
-    fixture.register(web());
+    fixture.register(web_definition());
     let due = |seconds| Some(fixture.start + Duration::from_secs(seconds));
-    assert_eq!(fixture.state.tick(at(fixture.start, 0)), due(10));
+    assert_eq!(fixture.state.tick(time_at(fixture.start, 0)), due(10));
     let outcome = Outcome::passing("well");
     let ttl = fixture.state.renew_ttl(
         &ScopedId::in_default_namespace("service:web"),
         outcome,
-        at(fixture.start, 5),
+        time_at(fixture.start, 5),
     );
     assert_eq!(ttl, Some(Duration::from_secs(10)));
-    assert_eq!(fixture.state.tick(at(fixture.start, 14)), due(15));
+    assert_eq!(fixture.state.tick(time_at(fixture.start, 14)), due(15));
     assert_eq!(fixture.status_and_output("service:web"), ("passing", "well"));
-    fixture.state.tick(at(fixture.start, 15));
+    fixture.state.tick(time_at(fixture.start, 15));
     let expired = "TTL expired (last output before timeout follows): well";
     assert_eq!(fixture.status_and_output("service:web"), ("critical", expired));
     fixture.state.take_deadlines_moved();
     fixture.state.renew_ttl(
         &ScopedId::in_default_namespace("service:web"),
         Outcome::passing("again"),
-        at(fixture.start, 60),
+        time_at(fixture.start, 60),
     );
     assert!(fixture.state.take_deadlines_moved(), "the timer must be notified of the new deadline");
     assert_eq!(fixture.status_and_output("service:web"), ("passing", "again"));
@@ -188,11 +189,12 @@ fn aliases_update_immediately() {
     fixture.register(
         json!({"Name": "p", "ID": "web-sidecar-proxy", "Check": {"AliasService": "web"}}),
     );
-    fixture
-        .check(json!({"Name": "chain", "ServiceID": "web", "AliasService": "web-sidecar-proxy"}));
+    fixture.register_check(
+        json!({"Name": "chain", "ServiceID": "web", "AliasService": "web-sidecar-proxy"}),
+    );
     let alias = "service:web-sidecar-proxy";
     assert_eq!(fixture.status_and_output(alias), ("passing", "All checks passing."));
-    fixture.set("service:web", CheckStatus::Critical, "down", 1);
+    fixture.set_status("service:web", CheckStatus::Critical, "down", 1);
     assert_eq!(fixture.status_and_output(alias).0, "critical");
     assert!(fixture.status_and_output(alias).1.contains("down"));
     assert_eq!(fixture.status_and_output("chain").0, "critical");
@@ -203,41 +205,49 @@ fn alias_cycle_terminates() {
     let mut fixture = Fixture::new();
     fixture.register(json!({"Name": "a", "Check": {"AliasService": "b"}}));
     fixture.register(json!({"Name": "b", "Check": {"AliasService": "a"}}));
-    fixture.check(json!({"Name": "c", "ServiceID": "a", "TTL": "10s", "Status": "passing"}));
-    fixture.set("c", CheckStatus::Critical, "down", 1);
+    fixture
+        .register_check(json!({"Name": "c", "ServiceID": "a", "TTL": "10s", "Status": "passing"}));
+    fixture.set_status("c", CheckStatus::Critical, "down", 1);
     assert_eq!(fixture.status_and_output("service:b").0, "critical");
 }
 
 #[test]
 fn aliases_reflect_node_checks_and_missing_services() {
     let mut fixture = Fixture::new();
-    fixture.check(json!({"Name": "alias", "AliasService": "web"}));
+    fixture.register_check(json!({"Name": "alias", "AliasService": "web"}));
     assert_eq!(fixture.status_and_output("alias").1, "Service web could not be found on node n");
     fixture.register(json!({"Name": "web"}));
     assert_eq!(fixture.status_and_output("alias"), ("passing", "No checks found."));
-    fixture.check(json!({"Name": "mem", "TTL": "10s"}));
-    assert_eq!(fixture.status_and_output("alias").0, "critical", "node-level checks must affect the alias");
-    fixture.state.remove_check(&ScopedId::in_default_namespace("mem"), at(fixture.start, 1));
+    fixture.register_check(json!({"Name": "mem", "TTL": "10s"}));
+    assert_eq!(
+        fixture.status_and_output("alias").0,
+        "critical",
+        "node-level checks must affect the alias"
+    );
+    fixture.state.remove_check(&ScopedId::in_default_namespace("mem"), time_at(fixture.start, 1));
     assert_eq!(fixture.status_and_output("alias").0, "passing");
-    fixture.state.remove_service(&ScopedId::in_default_namespace("web"), at(fixture.start, 1));
+    fixture.state.remove_service(&ScopedId::in_default_namespace("web"), time_at(fixture.start, 1));
     assert_eq!(fixture.status_and_output("alias").0, "critical");
-    fixture.check(json!({"Name": "far", "AliasService": "web", "AliasNode": "other"}));
+    fixture.register_check(json!({"Name": "far", "AliasService": "web", "AliasNode": "other"}));
     assert!(fixture.status_and_output("far").1.contains("another node"));
 }
 
 #[test]
 fn removing_service_removes_checks_and_sidecar() {
     let mut fixture = Fixture::new();
-    fixture.register(web());
+    fixture.register(web_definition());
     fixture.register(json!({"Name": "p", "ID": "web-sidecar-proxy", "Check": {"TTL": "1s"}}));
     fixture.register(json!({"Name": "db", "Check": {"TTL": "1s"}}));
-    let removal =
-        fixture.state.remove_service(&ScopedId::in_default_namespace("web"), at(fixture.start, 1));
+    let removal = fixture
+        .state
+        .remove_service(&ScopedId::in_default_namespace("web"), time_at(fixture.start, 1));
     assert_eq!(removal.services, ["web", "web-sidecar-proxy"].map(ScopedId::in_default_namespace));
     let checks: Vec<&str> = fixture.state.checks.keys().map(|id| &*id.id).collect();
     assert_eq!(checks, ["service:db"]);
     assert_eq!(
-        fixture.state.remove_service(&ScopedId::in_default_namespace("web"), at(fixture.start, 1)),
+        fixture
+            .state
+            .remove_service(&ScopedId::in_default_namespace("web"), time_at(fixture.start, 1)),
         Removal::default()
     );
     assert_eq!(fixture.state.by_service.len(), 1);
@@ -247,7 +257,9 @@ fn removing_service_removes_checks_and_sidecar() {
 fn replace_keeps_listed_and_maintenance_checks() {
     let mut fixture = Fixture::new();
     fixture.register(json!({"Name": "web", "Checks": [{"CheckID": "a", "TTL": "1s"}, {"CheckID": "b", "TTL": "1s"}]}));
-    fixture.check(json!({"Name": "_service_maintenance:web", "ServiceID": "web", "TTL": "1s"}));
+    fixture.register_check(
+        json!({"Name": "_service_maintenance:web", "ServiceID": "web", "TTL": "1s"}),
+    );
     let retained = BTreeSet::from([ScopedId::in_default_namespace("a")]);
     assert_eq!(
         fixture.state.replaced_checks(&ScopedId::in_default_namespace("web"), &retained),
@@ -260,17 +272,23 @@ fn overdue_only_after_sustained_critical_results() {
     let mut fixture = Fixture::new();
     fixture.register(json!({"Name": "web", "Check": {
         "TTL": "1h", "DeregisterCriticalServiceAfter": "90s"}}));
-    fixture.check(json!({"Name": "node", "TTL": "1h", "DeregisterCriticalServiceAfter": "90s"}));
-    fixture.set("node", CheckStatus::Critical, "", 0);
+    fixture.register_check(
+        json!({"Name": "node", "TTL": "1h", "DeregisterCriticalServiceAfter": "90s"}),
+    );
+    fixture.set_status("node", CheckStatus::Critical, "", 0);
     let overdue = |fixture: &Fixture, seconds| {
-        fixture.state.overdue(at(fixture.start, seconds).now).into_keys().collect::<Vec<_>>()
+        fixture
+            .state
+            .overdue_services(time_at(fixture.start, seconds).now)
+            .into_keys()
+            .collect::<Vec<_>>()
     };
     assert!(overdue(&fixture, 1_000).is_empty(), "the initial critical status must not count");
-    fixture.set("service:web", CheckStatus::Critical, "", 1_000);
-    fixture.set("service:web", CheckStatus::Critical, "other", 1_050);
+    fixture.set_status("service:web", CheckStatus::Critical, "", 1_000);
+    fixture.set_status("service:web", CheckStatus::Critical, "other", 1_050);
     assert!(overdue(&fixture, 1_090).is_empty());
     assert_eq!(overdue(&fixture, 1_091), [ScopedId::in_default_namespace("web")]);
-    fixture.set("service:web", CheckStatus::Warning, "", 1_092);
+    fixture.set_status("service:web", CheckStatus::Warning, "", 1_092);
     assert!(overdue(&fixture, 5_000).is_empty());
 }
 

@@ -6,28 +6,30 @@ use model::{agent::ScopedId, tenancy::DEFAULT};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Maximum length of an encoded ID, in bytes. File systems allow 255 per name.
-const MAX_ID: usize = 180;
+const MAX_ID_BYTES: usize = 180;
 /// Maximum length of an encoded ID that follows a namespace, in bytes.
-const MAX_ID_IN_NAMESPACE: usize = 100;
-const MAX_NAMESPACE: usize = 64;
+const MAX_NAMESPACED_ID_BYTES: usize = 100;
+const MAX_NAMESPACE_BYTES: usize = 64;
 /// Characters to percent-encode. Includes `.` and `~`, which separate the parts of a file name.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+const ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// Returns a file name that is unique to `id` and never a path. Characters other than letters,
 /// digits, `-` and `_` are percent-encoded. Long IDs are truncated and suffixed with a hash.
 /// Non-default namespaces add a `<namespace>.` prefix.
 pub(in crate::local) fn file_name(id: &ScopedId) -> String {
     let name = match &*id.namespace {
-        DEFAULT => encoded(&id.id, MAX_ID),
+        DEFAULT => encode_component(&id.id, MAX_ID_BYTES),
         namespace => {
-            encoded(namespace, MAX_NAMESPACE) + "." + &encoded(&id.id, MAX_ID_IN_NAMESPACE)
+            encode_component(namespace, MAX_NAMESPACE_BYTES)
+                + "."
+                + &encode_component(&id.id, MAX_NAMESPACED_ID_BYTES)
         }
     };
     name + ".json"
 }
 
-fn encoded(id: &str, max_len: usize) -> String {
-    let mut name = utf8_percent_encode(id, ESCAPED).to_string();
+fn encode_component(id: &str, max_len: usize) -> String {
+    let mut name = utf8_percent_encode(id, ENCODE_SET).to_string();
     if name.len() > max_len {
         name.truncate(max_len);
         // Writing to a String cannot fail.
@@ -49,34 +51,37 @@ mod tests {
 
     use super::*;
 
-    fn plain(id: &str) -> String {
+    fn default_namespace_file_name(id: &str) -> String {
         file_name(&ScopedId::in_default_namespace(id))
     }
 
     #[test]
     fn names_are_readable_and_never_paths() {
-        assert_eq!(plain("web-1"), "web-1.json");
-        assert_eq!(plain("service:web"), "service%3Aweb.json");
-        assert_eq!(plain(".."), "%2E%2E.json");
-        assert_eq!(plain("/etc/passwd"), "%2Fetc%2Fpasswd.json");
-        assert_eq!(plain(""), ".json");
+        assert_eq!(default_namespace_file_name("web-1"), "web-1.json");
+        assert_eq!(default_namespace_file_name("service:web"), "service%3Aweb.json");
+        assert_eq!(default_namespace_file_name(".."), "%2E%2E.json");
+        assert_eq!(default_namespace_file_name("/etc/passwd"), "%2Fetc%2Fpasswd.json");
+        assert_eq!(default_namespace_file_name(""), ".json");
     }
 
     #[test]
     fn long_ids_get_distinct_names() {
-        let (one, two) = (plain(&"a".repeat(1_000)), plain(&"a".repeat(1_001)));
-        assert!(one != two && one.len() < 250);
+        let (first, second) = (
+            default_namespace_file_name(&"a".repeat(1_000)),
+            default_namespace_file_name(&"a".repeat(1_001)),
+        );
+        assert!(first != second && first.len() < 250);
         let long = |id: usize| file_name(&ScopedId::new(&"n".repeat(300), &"a".repeat(id)));
         assert!(long(1_000) != long(1_001) && long(1_000).len() < 250);
     }
 
     proptest! {
         #[test]
-        fn different_ids_have_different_names(one in "[a%./~-]{0,5}", two in "[a%./~-]{0,5}") {
-            prop_assert_eq!(one == two, plain(&one) == plain(&two));
+        fn different_ids_have_different_names(first in "[a%./~-]{0,5}", second in "[a%./~-]{0,5}") {
+            prop_assert_eq!(first == second, default_namespace_file_name(&first) == default_namespace_file_name(&second));
             let in_namespace = |id: &str| file_name(&ScopedId::new("a", id));
-            prop_assert_eq!(one == two, in_namespace(&one) == in_namespace(&two));
-            prop_assert_ne!(plain(&one), in_namespace(&two));
+            prop_assert_eq!(first == second, in_namespace(&first) == in_namespace(&second));
+            prop_assert_ne!(default_namespace_file_name(&first), in_namespace(&second));
         }
     }
 }

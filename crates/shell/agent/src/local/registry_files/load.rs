@@ -13,7 +13,7 @@ use crate::local::stored::{DecodeError, StoredCheck, StoredService, StoredState}
 
 /// The contents of the files.
 #[derive(Debug, Default)]
-pub(in crate::local) struct Loaded {
+pub(in crate::local) struct LoadedRegistry {
     pub(in crate::local) services: Vec<StoredService>,
     pub(in crate::local) checks: Vec<StoredCheck>,
     /// TTL states that have not expired.
@@ -42,8 +42,8 @@ impl RegistryFiles {
     ///
     /// # Errors
     /// Fails if a directory cannot be listed or cleaned up.
-    pub(in crate::local) fn load(&self, now: i64) -> Result<Loaded, StoreError> {
-        let mut loaded = Loaded::default();
+    pub(in crate::local) fn load(&self, now: i64) -> Result<LoadedRegistry, StoreError> {
+        let mut loaded = LoadedRegistry::default();
         let mut damaged = Vec::new();
         for (path, service) in read_all(&self.services, StoredService::decode, &mut damaged)? {
             if self.normalize_name(

@@ -24,7 +24,7 @@ fn check(id: &str) -> Box<StoredCheck> {
     })
 }
 
-fn state(id: &str, expires: i64) -> StoredState {
+fn stored_state(id: &str, expires: i64) -> StoredState {
     StoredState {
         check_id: id.into(),
         namespace: "default".into(),
@@ -34,7 +34,7 @@ fn state(id: &str, expires: i64) -> StoredState {
     }
 }
 
-fn ids(loaded: &Loaded) -> (Vec<&str>, Vec<&str>) {
+fn loaded_ids(loaded: &LoadedRegistry) -> (Vec<&str>, Vec<&str>) {
     (
         loaded.services.iter().map(|service| &*service.row.id).collect(),
         loaded.checks.iter().map(|check| &*check.row.check_id).collect(),
@@ -47,11 +47,11 @@ fn loads_committed_changes() {
     let store = RegistryFiles::open(dir.path()).unwrap();
     let puts = [Change::PutService(service("a/b")), Change::PutCheck(check("c:1"))];
     store.commit(&puts).unwrap();
-    store.put_state(&state("c:1", 100)).unwrap();
+    store.put_state(&stored_state("c:1", 100)).unwrap();
     let loaded = RegistryFiles::open(dir.path()).unwrap().load(50).unwrap();
     assert_eq!(loaded.services, [*service("a/b")]);
     assert_eq!(loaded.checks, [*check("c:1")]);
-    assert_eq!(loaded.states[&ScopedId::in_default_namespace("c:1")], state("c:1", 100));
+    assert_eq!(loaded.states[&ScopedId::in_default_namespace("c:1")], stored_state("c:1", 100));
     store
         .commit(&[
             Change::RemoveService(ScopedId::in_default_namespace("a/b")),
@@ -59,7 +59,7 @@ fn loads_committed_changes() {
         ])
         .unwrap();
     let loaded = store.load(50).unwrap();
-    assert_eq!(ids(&loaded), (vec![], vec![]));
+    assert_eq!(loaded_ids(&loaded), (vec![], vec![]));
     assert!(loaded.states.is_empty());
 }
 
@@ -82,7 +82,7 @@ fn reports_and_skips_corrupt_files() {
     fs::write(store.checks.join("zero.json"), b"").unwrap();
     fs::write(store.states.join("bytes.json"), [0xff, 0]).unwrap();
     let loaded = store.load(0).unwrap();
-    assert_eq!(ids(&loaded).0, ["good"]);
+    assert_eq!(loaded_ids(&loaded).0, ["good"]);
     let messages: Vec<String> = loaded.damaged.iter().map(ToString::to_string).collect();
     assert_eq!(messages.len(), 3);
     for name in ["torn.json", "zero.json", "bytes.json"] {
@@ -96,7 +96,7 @@ fn removes_temp_files_and_expired_states() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
     fs::write(store.services.join("web.json.tmp"), b"half").unwrap();
-    store.put_state(&state("old", 10)).unwrap();
+    store.put_state(&stored_state("old", 10)).unwrap();
     let loaded = store.load(10).unwrap();
     assert!(loaded.states.is_empty() && loaded.damaged.is_empty());
     assert!(!store.services.join("web.json.tmp").exists());
@@ -109,10 +109,10 @@ fn migrates_consul_file_names_once() {
     let store = RegistryFiles::open(dir.path()).unwrap();
     let hashed = store.services.join("2c26b46b68ffc68ff99b453c1d304134");
     fs::write(&hashed, service("foo").encode().unwrap()).unwrap();
-    assert_eq!(ids(&store.load(0).unwrap()).0, ["foo"]);
+    assert_eq!(loaded_ids(&store.load(0).unwrap()).0, ["foo"]);
     assert!(store.services.join("foo.json").exists() && !hashed.exists());
     fs::write(&hashed, service("foo").encode().unwrap()).unwrap();
-    assert_eq!(ids(&store.load(0).unwrap()).0, ["foo"]);
+    assert_eq!(loaded_ids(&store.load(0).unwrap()).0, ["foo"]);
     assert!(!hashed.exists());
 }
 
@@ -125,7 +125,11 @@ fn failed_commit_changes_nothing() {
     let error = store.commit(&[Change::PutCheck(check("c")), Change::PutService(service("web"))]);
     let text = error.unwrap_err().to_string();
     assert!(text.starts_with("cannot write ") && text.contains("web.json.tmp"), "{text}");
-    assert_eq!(fs::read_dir(&store.checks).unwrap().count(), 1, "only the state directory must remain");
+    assert_eq!(
+        fs::read_dir(&store.checks).unwrap().count(),
+        1,
+        "only the state directory must remain"
+    );
 }
 
 #[test]

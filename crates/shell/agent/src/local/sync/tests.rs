@@ -60,33 +60,36 @@ impl Fixture {
     }
 }
 
-fn web() -> Value {
+fn web_definition() -> Value {
     json!({"Name": "web", "Port": 80, "Check": {"TTL": "10m", "Status": "passing"}})
 }
 
 #[tokio::test(start_paused = true)]
 async fn flush_waits_for_catalog_sync() {
     let fixture = Fixture::start(TestCatalog::default());
-    fixture.register(web()).await;
+    fixture.register(web_definition()).await;
     assert!(fixture.flush(5).await);
-    assert_eq!(fixture.catalog.services(), ["web"]);
-    assert_eq!(fixture.catalog.statuses(), [("service:web".to_owned(), CheckStatus::Passing)]);
+    assert_eq!(fixture.catalog.service_ids(), ["web"]);
+    assert_eq!(
+        fixture.catalog.check_statuses(),
+        [("service:web".to_owned(), CheckStatus::Passing)]
+    );
     assert!(fixture.catalog.node_rows("alpha-node").node.is_some());
     fixture.local.deregister_service(DEFAULT, "web").await.unwrap();
     assert!(fixture.flush(5).await);
-    assert_eq!(fixture.catalog.services(), [""; 0]);
+    assert_eq!(fixture.catalog.service_ids(), [""; 0]);
     fixture.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn syncs_sidecar_with_current_alias_status() {
     let fixture = Fixture::start(TestCatalog::default());
-    let mut body = web();
+    let mut body = web_definition();
     body["Connect"] = json!({"SidecarService": {}});
     fixture.register(body).await;
     assert!(fixture.flush(5).await);
     let alias = ("service:web-sidecar-proxy:2".to_owned(), CheckStatus::Passing);
-    assert!(fixture.catalog.statuses().contains(&alias));
+    assert!(fixture.catalog.check_statuses().contains(&alias));
     fixture.shutdown().await;
 }
 
@@ -102,12 +105,12 @@ async fn merges_central_config_into_proxies() {
     let read_config = || {
         let services = fixture.catalog.node_rows("alpha-node").services;
         let proxy = services.iter().find(|row| &*row.kind == "connect-proxy").unwrap();
-        let shown = fixture.local.service(DEFAULT, &proxy.id).unwrap().proxy.unwrap();
-        assert_eq!(shown.config, proxy.proxy.config);
-        shown.config["said"].clone()
+        let agent_view = fixture.local.service(DEFAULT, &proxy.id).unwrap().proxy.unwrap();
+        assert_eq!(agent_view.config, proxy.proxy.config);
+        agent_view.config["said"].clone()
     };
     set_config("one");
-    let mut body = web();
+    let mut body = web_definition();
     body["Connect"] = json!({"SidecarService": {}});
     fixture.register(body).await;
     assert!(fixture.flush(5).await);
@@ -124,19 +127,19 @@ async fn merges_central_config_into_proxies() {
 #[tokio::test(start_paused = true)]
 async fn retries_after_failures() {
     let catalog = TestCatalog::default();
-    catalog.failures.store(7, Ordering::SeqCst);
+    catalog.remaining_failures.store(7, Ordering::SeqCst);
     let fixture = Fixture::start(catalog);
-    fixture.register(web()).await;
+    fixture.register(web_definition()).await;
     assert!(!fixture.flush(1).await, "flush must time out while commands fail");
     assert!(fixture.flush(60).await);
-    assert_eq!(fixture.catalog.services(), ["web"]);
+    assert_eq!(fixture.catalog.service_ids(), ["web"]);
     fixture.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn repairs_external_changes_within_a_minute() {
     let fixture = Fixture::start(TestCatalog::default());
-    fixture.register(web()).await;
+    fixture.register(web_definition()).await;
     assert!(fixture.flush(5).await);
     fixture.catalog.write(Command::Deregister(Deregistration {
         scope: model::Scope::default(),
@@ -145,12 +148,12 @@ async fn repairs_external_changes_within_a_minute() {
         service_id: "".into(),
         check_id: "".into(),
     }));
-    assert_eq!(fixture.catalog.services(), [""; 0]);
+    assert_eq!(fixture.catalog.service_ids(), [""; 0]);
     tokio::time::advance(Duration::from_secs(61)).await;
-    while fixture.catalog.services().is_empty() {
+    while fixture.catalog.service_ids().is_empty() {
         tokio::task::yield_now().await;
     }
-    assert_eq!(fixture.catalog.statuses().len(), 1);
+    assert_eq!(fixture.catalog.check_statuses().len(), 1);
     fixture.shutdown().await;
 }
 
@@ -199,7 +202,7 @@ async fn syncs_ttl_expiry() {
     changes.changed().await.unwrap();
     assert!((29..=31).contains(&(Instant::now() - before).as_secs()));
     assert!(fixture.flush(5).await);
-    assert_eq!(fixture.catalog.statuses()[0].1, CheckStatus::Critical);
+    assert_eq!(fixture.catalog.check_statuses()[0].1, CheckStatus::Critical);
     assert_eq!(
         &*fixture.local.checks(DEFAULT)[&ScopedId::in_default_namespace("service:web")].output,
         "TTL expired"
@@ -221,7 +224,7 @@ async fn long_critical_services_are_deregistered() {
     let waited = (Instant::now() - before).as_secs();
     assert!((60..=95).contains(&waited), "{waited}");
     assert!(fixture.flush(5).await);
-    assert_eq!(fixture.catalog.services(), [""; 0]);
+    assert_eq!(fixture.catalog.service_ids(), [""; 0]);
     fixture.shutdown().await;
 }
 
@@ -240,9 +243,9 @@ async fn node_name_conflict_blocks_sync() {
         checks: vec![alive],
     }));
     let fixture = Fixture::start(catalog);
-    fixture.register(web()).await;
+    fixture.register(web_definition()).await;
     assert!(!fixture.flush(30).await);
-    assert_eq!(fixture.catalog.services(), [""; 0], "must not write to the conflicting node");
+    assert_eq!(fixture.catalog.service_ids(), [""; 0], "must not write to the conflicting node");
     fixture.shutdown().await;
 }
 
@@ -268,17 +271,17 @@ async fn converges_despite_stale_catalog_at_startup() {
     assert!(second.flush(5).await);
     // The server has now replayed its log, whether or not there was a write.
     *second.catalog.stale_rows.lock().unwrap() = None;
-    assert_eq!(second.catalog.statuses()[0].1, CheckStatus::Critical);
+    assert_eq!(second.catalog.check_statuses()[0].1, CheckStatus::Critical);
     second.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn sends_nothing_when_in_sync() {
     let fixture = Fixture::start(TestCatalog::default());
-    fixture.register(web()).await;
+    fixture.register(web_definition()).await;
     assert!(fixture.flush(5).await);
     let applied = fixture.catalog.applied.load(Ordering::SeqCst);
-    fixture.register(web()).await;
+    fixture.register(web_definition()).await;
     assert!(fixture.flush(5).await);
     tokio::time::advance(Duration::from_secs(61)).await;
     assert!(fixture.flush(5).await);
@@ -288,11 +291,11 @@ async fn sends_nothing_when_in_sync() {
 
 #[test]
 fn backoff_grows_and_is_bounded() {
-    let wait = |failures| retry_after(failures, 1.0);
+    let wait = |failures| backoff_delay(failures, 1.0);
     assert_eq!(wait(0), Duration::from_millis(250));
     assert_eq!(wait(2), Duration::from_secs(1));
     assert_eq!((wait(10), wait(u32::MAX)), (MAX_BACKOFF, MAX_BACKOFF));
-    assert!(retry_after(5, 0.0) >= MIN_BACKOFF);
+    assert!(backoff_delay(5, 0.0) >= MIN_BACKOFF);
 }
 
 /// Starts an agent in partition `ops`, which the catalog lacks.
@@ -304,7 +307,7 @@ fn start_in_missing_partition() -> Fixture {
     Fixture::start_with(Local::open(settings).unwrap(), catalog)
 }
 
-fn create_partition() -> Command {
+fn create_partition_command() -> Command {
     let partition = Partition { name: "ops".into(), ..Partition::builtin() };
     Command::PartitionPut { partition, create: true }
 }
@@ -312,25 +315,29 @@ fn create_partition() -> Command {
 #[tokio::test(start_paused = true)]
 async fn syncs_once_partition_is_created() {
     let fixture = start_in_missing_partition();
-    fixture.register(web()).await;
+    fixture.register(web_definition()).await;
     assert!(!fixture.flush(60).await);
-    assert_eq!(fixture.catalog.applied.load(Ordering::SeqCst), 1, "must not retry through the Raft log");
-    fixture.catalog.write(create_partition());
+    assert_eq!(
+        fixture.catalog.applied.load(Ordering::SeqCst),
+        1,
+        "must not retry through the Raft log"
+    );
+    fixture.catalog.write(create_partition_command());
     assert!(fixture.flush(5).await);
-    assert_eq!(fixture.catalog.services(), ["web"]);
-    assert_eq!(fixture.catalog.statuses().len(), 1);
+    assert_eq!(fixture.catalog.service_ids(), ["web"]);
+    assert_eq!(fixture.catalog.check_statuses().len(), 1);
     fixture.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn syncs_same_id_in_two_namespaces() {
     let fixture = start_in_missing_partition();
-    fixture.catalog.write(create_partition());
+    fixture.catalog.write(create_partition_command());
     let team = Namespace { name: "team".into(), ..Namespace::builtin("ops") };
     fixture.catalog.write(Command::NamespacePut { namespace: team, create: true });
-    let mut in_team = web();
+    let mut in_team = web_definition();
     in_team["Namespace"] = json!("team");
-    for body in [web(), in_team] {
+    for body in [web_definition(), in_team] {
         fixture.register(body).await;
     }
     fixture.local.update_ttl("team", "service:web", CheckStatus::Warning, "slow").await.unwrap();
@@ -346,24 +353,24 @@ async fn syncs_same_id_in_two_namespaces() {
     fixture.local.deregister_service(DEFAULT, "web").await.unwrap();
     assert!(fixture.flush(5).await);
     assert_eq!(statuses(), ["team/service:web: warning"]);
-    assert_eq!(fixture.catalog.services(), ["web"]);
+    assert_eq!(fixture.catalog.service_ids(), ["web"]);
     fixture.shutdown().await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn missing_namespace_does_not_block_others() {
     let fixture = Fixture::start(TestCatalog::default());
-    let mut in_team = web();
+    let mut in_team = web_definition();
     in_team["Namespace"] = json!("team");
-    for body in [in_team, web()] {
+    for body in [in_team, web_definition()] {
         fixture.register(body).await;
     }
     assert!(fixture.flush(5).await);
-    assert_eq!(fixture.catalog.services(), ["web"]);
+    assert_eq!(fixture.catalog.service_ids(), ["web"]);
     let team = Namespace { name: "team".into(), ..Namespace::builtin(DEFAULT) };
     fixture.catalog.write(Command::NamespacePut { namespace: team, create: true });
     tokio::time::advance(Duration::from_secs(61)).await;
-    while fixture.catalog.services().len() < 2 {
+    while fixture.catalog.service_ids().len() < 2 {
         tokio::task::yield_now().await;
     }
     fixture.shutdown().await;

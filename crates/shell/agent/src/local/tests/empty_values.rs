@@ -23,6 +23,6 @@ async fn empty_meta_and_tags_survive_a_restart_and_cause_no_further_sync() {
     let after = desired(&local);
     assert_eq!(json!(after.services[0])["Meta"], json!({}));
     assert_eq!(diff(&after, &catalog).commands, []);
-    let health = local.status_by_id(DEFAULT, "web").unwrap();
+    let health = local.service_health_by_id(DEFAULT, "web").unwrap();
     assert_eq!(health.checks[0].service_tags, Some(Vec::new()));
 }

@@ -57,7 +57,7 @@ async fn stored_reserved_ids_are_loaded_but_not_synced() {
 
 #[tokio::test]
 async fn sidecar_port_avoids_named_ports() {
-    let local = in_memory();
+    let local = open_in_memory();
     let ports = |first: u16| json!([{"Name": "a", "Port": first, "Default": true}, {"Name": "b", "Port": first + 1}]);
     register(&local, json!({"Name": "db", "Ports": ports(21_000)})).await.unwrap();
     let web = json!({"Name": "web", "Ports": ports(21_002), "Connect": {"SidecarService": {}}});

@@ -8,12 +8,12 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::local::test_catalog::TestCatalog;
 
-fn pg(tag: &str) -> Value {
+fn pg_definition(tag: &str) -> Value {
     json!({"Name": "pg", "Tags": [tag], "EnableTagOverride": true, "Check": {"TTL": "1h"}})
 }
 
 /// Syncs once, and returns the tag on which the agent, the catalog and the check then agree.
-async fn synced_tag(local: &Local, catalog: &Arc<TestCatalog>) -> String {
+async fn sync_and_get_tag(local: &Local, catalog: &Arc<TestCatalog>) -> String {
     let stop = CancellationToken::new();
     local.shared.with_registry(registry::Registry::bump_version);
     tokio::join!(local.run(Arc::clone(catalog), stop.clone()), async {
@@ -40,12 +40,12 @@ fn override_tag(catalog: &TestCatalog, tag: &str) {
 
 #[tokio::test]
 async fn latest_tag_writer_wins() {
-    let (local, catalog) = (in_memory(), Arc::default());
+    let (local, catalog) = (open_in_memory(), Arc::default());
     for tag in ["replica", "primary", "primary"] {
-        register(&local, pg(tag)).await.unwrap();
-        assert_eq!(synced_tag(&local, &catalog).await, tag);
+        register(&local, pg_definition(tag)).await.unwrap();
+        assert_eq!(sync_and_get_tag(&local, &catalog).await, tag);
         override_tag(&catalog, "external");
-        assert_eq!(synced_tag(&local, &catalog).await, "external");
+        assert_eq!(sync_and_get_tag(&local, &catalog).await, "external");
     }
 }
 
@@ -53,13 +53,13 @@ async fn latest_tag_writer_wins() {
 async fn restart_keeps_override_unless_registration_is_unsynced() {
     let (dir, catalog) = (TestDir::new(), Arc::default());
     let local = open(&dir);
-    register(&local, pg("replica")).await.unwrap();
-    synced_tag(&local, &catalog).await;
+    register(&local, pg_definition("replica")).await.unwrap();
+    sync_and_get_tag(&local, &catalog).await;
     override_tag(&catalog, "external");
     let local = open(&dir);
-    assert_eq!(synced_tag(&local, &catalog).await, "external");
-    register(&local, pg("primary")).await.unwrap();
-    assert_eq!(synced_tag(&open(&dir), &catalog).await, "primary");
+    assert_eq!(sync_and_get_tag(&local, &catalog).await, "external");
+    register(&local, pg_definition("primary")).await.unwrap();
+    assert_eq!(sync_and_get_tag(&open(&dir), &catalog).await, "primary");
 }
 
 #[tokio::test]
@@ -67,9 +67,9 @@ async fn a_file_writes_its_tags_only_when_they_have_changed() {
     let (dir, catalog) = (TestDir::new(), Arc::default());
     for (in_file, expected) in [("a", "a"), ("a", "external"), ("b", "b")] {
         let local = open(&dir);
-        let definition = ServiceDefinition::decode(&pg(in_file)).unwrap();
-        assert!(local.load_files(vec![definition], Vec::new()).await.is_empty());
-        assert_eq!(synced_tag(&local, &catalog).await, expected);
+        let definition = ServiceDefinition::decode(&pg_definition(in_file)).unwrap();
+        assert!(local.register_file_definitions(vec![definition], Vec::new()).await.is_empty());
+        assert_eq!(sync_and_get_tag(&local, &catalog).await, expected);
         override_tag(&catalog, "external");
     }
 }

@@ -4,14 +4,14 @@ use model::tenancy::ALL_NAMESPACES;
 
 use super::*;
 
-fn web(namespace: &str) -> Value {
+fn web_definition(namespace: &str) -> Value {
     json!({"Name": "web", "Port": 80, "Namespace": namespace, "Check": {"TTL": "1h"},
            "Connect": {"SidecarService": {}}})
 }
 
 async fn register_in_two_namespaces(local: &Local) {
     for namespace in ["", "team"] {
-        register(local, web(namespace)).await.unwrap();
+        register(local, web_definition(namespace)).await.unwrap();
     }
 }
 
@@ -21,7 +21,7 @@ fn keys<V>(map: &std::collections::BTreeMap<ScopedId, V>) -> Vec<String> {
 
 #[tokio::test]
 async fn same_id_coexists_in_two_namespaces() {
-    let local = in_memory();
+    let local = open_in_memory();
     register_in_two_namespaces(&local).await;
     let all = ["web", "web-sidecar-proxy", "team/web", "team/web-sidecar-proxy"];
     assert_eq!(keys(&local.services(ALL_NAMESPACES)), all);
@@ -31,10 +31,11 @@ async fn same_id_coexists_in_two_namespaces() {
     assert_eq!(ports, [80, 21000, 80, 21001], "sidecar ports must be unique across namespaces");
 
     local.update_ttl("team", "service:web", CheckStatus::Passing, "well").await.unwrap();
-    let health = |namespace| local.status_by_id(namespace, "web").unwrap().aggregated_status;
+    let health =
+        |namespace| local.service_health_by_id(namespace, "web").unwrap().aggregated_status;
     assert_eq!((health(DEFAULT), health("team")), (CheckStatus::Critical, CheckStatus::Passing));
-    assert_eq!(local.status_by_name(ALL_NAMESPACES, "web").len(), 2);
-    assert_eq!(local.status_by_name("team", "web").len(), 1);
+    assert_eq!(local.service_health_by_name(ALL_NAMESPACES, "web").len(), 2);
+    assert_eq!(local.service_health_by_name("team", "web").len(), 1);
     // Each sidecar aliases the instance in its own namespace.
     let alias = |namespace| {
         let id = ScopedId::new(namespace, "service:web-sidecar-proxy:2");
@@ -80,7 +81,7 @@ async fn persists_each_namespace_in_separate_file() {
 
 #[tokio::test]
 async fn node_checks_apply_to_every_namespace() {
-    let local = in_memory();
+    let local = open_in_memory();
     register_in_two_namespaces(&local).await;
     let check = json!({"Name": "mem", "TTL": "1h", "Namespace": "team", "Status": "passing"});
     register_check(&local, check).await.unwrap();
@@ -88,7 +89,8 @@ async fn node_checks_apply_to_every_namespace() {
         &*local.checks(DEFAULT)[&ScopedId::in_default_namespace("mem")].namespace,
         "default"
     );
-    let team_check_count = |local: &Local| local.status_by_id("team", "web").unwrap().checks.len();
+    let team_check_count =
+        |local: &Local| local.service_health_by_id("team", "web").unwrap().checks.len();
     assert_eq!(team_check_count(&local), 2);
     // A check of the node can be reached from any namespace.
     local.update_ttl("team", "mem", CheckStatus::Warning, "").await.unwrap();
@@ -116,7 +118,7 @@ async fn deregisters_node_check_stored_with_namespace() {
 
 #[tokio::test]
 async fn check_attaches_to_service_in_its_namespace() {
-    let local = in_memory();
+    let local = open_in_memory();
     register(&local, json!({"Name": "web", "Namespace": "team"})).await.unwrap();
     let check = |namespace: &str| json!({"Name": "c", "ServiceID": "web", "TTL": "1h", "Namespace": namespace});
     let error = register_check(&local, check("")).await.unwrap_err().to_string();
@@ -124,24 +126,25 @@ async fn check_attaches_to_service_in_its_namespace() {
     register_check(&local, check("team")).await.unwrap();
     assert_eq!(keys(&local.checks(ALL_NAMESPACES)), ["team/c"]);
     for invalid in ["*", "../x", "Team"] {
-        let text = register(&local, web(invalid)).await.unwrap_err().to_string();
+        let text = register(&local, web_definition(invalid)).await.unwrap_err().to_string();
         assert!(text.starts_with("Invalid service: invalid namespace name"), "{text}");
     }
 }
 
 #[tokio::test]
 async fn reload_distinguishes_namespaces() {
-    let local = in_memory();
-    let definition = |namespace: &str| ServiceDefinition::decode(&web(namespace)).unwrap();
+    let local = open_in_memory();
+    let definition =
+        |namespace: &str| ServiceDefinition::decode(&web_definition(namespace)).unwrap();
     let both = vec![definition(""), definition("team")];
-    assert!(local.load_files(both, Vec::new()).await.is_empty());
+    assert!(local.register_file_definitions(both, Vec::new()).await.is_empty());
     assert_eq!(local.services(ALL_NAMESPACES).len(), 4);
-    assert!(local.load_files(vec![definition("team")], Vec::new()).await.is_empty());
+    assert!(local.register_file_definitions(vec![definition("team")], Vec::new()).await.is_empty());
     let remaining = ["team/web", "team/web-sidecar-proxy"];
     assert_eq!(keys(&local.services(ALL_NAMESPACES)), remaining);
 }
 
-fn in_partition(partition: &str, dir: &TestDir) -> Local {
+fn open_in_partition(partition: &str, dir: &TestDir) -> Local {
     let mut settings = Settings { data_dir: Some(dir.path().to_owned()), ..settings() };
     settings.node.partition = partition.into();
     Local::open(settings).unwrap()
@@ -150,7 +153,7 @@ fn in_partition(partition: &str, dir: &TestDir) -> Local {
 #[tokio::test]
 async fn rejects_definitions_for_other_partitions() {
     let dir = TestDir::new();
-    let local = in_partition("ops", &dir);
+    let local = open_in_partition("ops", &dir);
     let in_body = |partition: &str| json!({"Name": partition, "Partition": partition});
     register(&local, in_body("ops")).await.unwrap();
     let error = register(&local, in_body("default")).await.unwrap_err().to_string();
@@ -166,7 +169,7 @@ async fn rejects_definitions_for_other_partitions() {
     assert_eq!(&*local.service(DEFAULT, "web").unwrap().partition, "ops");
     drop(local);
     // The agent is moved to another partition, and its registrations with it.
-    let local = in_partition("dev", &dir);
+    let local = open_in_partition("dev", &dir);
     assert_eq!(&*local.service(DEFAULT, "web").unwrap().partition, "dev");
     assert_eq!(
         &*local.checks(DEFAULT)[&ScopedId::in_default_namespace("service:web")].partition,

@@ -137,13 +137,13 @@ mod tests {
 
     /// A file on a disk of limited capacity.
     #[derive(Clone, Default)]
-    struct Disk {
+    struct MockDisk {
         /// The capacity in bytes, and the content.
         state: Arc<Mutex<(usize, Vec<u8>)>>,
         is_append_only: bool,
     }
 
-    impl Write for Disk {
+    impl Write for MockDisk {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             let mut state = self.state.lock().unwrap();
             let length = bytes.len().min(state.0 - state.1.len());
@@ -156,7 +156,7 @@ mod tests {
         }
     }
 
-    impl Output for Disk {
+    impl Output for MockDisk {
         fn truncate_tail(&mut self, length: u64) -> io::Result<()> {
             if self.is_append_only {
                 return Err(io::ErrorKind::PermissionDenied.into());
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn drops_lines_on_full_disk_and_recovers() {
         for (is_append_only, expected) in [(false, "a\nb\ne\n"), (true, "a\nb\ncc\ne\n")] {
-            let disk = Disk { is_append_only, ..Disk::default() };
+            let disk = MockDisk { is_append_only, ..MockDisk::default() };
             let output = Box::new(disk.clone());
             let mut writer =
                 SinkWriter { name: "s".to_owned(), output, dropped: 0, is_torn: false };

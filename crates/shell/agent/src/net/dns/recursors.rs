@@ -19,39 +19,39 @@ use tokio::{
     time::timeout,
 };
 
-use super::{QueryOrigin, Shared, framing::framed};
+use super::{QueryOrigin, Shared, framing::frame_message};
 
 /// Timeout used when `recursor_timeout` is 0.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of a UDP datagram, in bytes.
-const MAX_PACKET: usize = 65_535;
+const MAX_PACKET_BYTES: usize = 65_535;
 
 /// Returns SERVFAIL for use when the recursion limit is reached, so that the client tries another
 /// server.
 pub(super) fn overloaded_reply(step: &Step) -> Option<Vec<u8>> {
     match step {
         Step::Forward(request) => recurse::servfail(request),
-        Step::Resolve(unfinished) => recurse::servfail(&unfinished.request),
+        Step::Resolve(pending) => recurse::servfail(&pending.request),
         Step::Reply(_) | Step::Ignore => None,
     }
 }
 
 /// Completes a step through the recursors and returns the reply. `packet` is the client's query.
 /// The caller holds a permit from [`Shared::try_acquire_recursion`].
-pub(super) async fn complete(
+pub(super) async fn complete_step(
     shared: &Shared,
     step: Step,
     packet: &[u8],
-    sender: QueryOrigin,
+    origin: QueryOrigin,
 ) -> Option<Vec<u8>> {
     let zone = shared.zone();
     match step {
         Step::Reply(reply) => Some(reply),
         Step::Ignore => None,
-        Step::Forward(request) => forward(&zone, &request, packet, sender.transport).await,
-        Step::Resolve(unfinished) => {
-            let resolved = resolve(&zone, &unfinished).await;
-            shared.finish(&unfinished, &resolved, sender)
+        Step::Forward(request) => forward(&zone, &request, packet, origin.transport).await,
+        Step::Resolve(pending) => {
+            let resolved = resolve(&zone, &pending).await;
+            shared.finish_answer(&pending, &resolved, origin)
         }
     }
 }
@@ -66,7 +66,7 @@ async fn forward(
     for recursor in ordered_recursors(zone) {
         let outgoing = RecursorQuery::forward(packet, request, rand::random());
         if let Some(reply) = query_recursor(zone, &outgoing, recursor, transport).await {
-            return recurse::relay(request, reply, transport);
+            return recurse::relay_reply(request, reply, transport);
         }
     }
     tracing::warn!(name = %request.name, "all recursors failed");
@@ -74,17 +74,21 @@ async fn forward(
 }
 
 /// Resolves several names concurrently. Unresolvable names yield no records.
-async fn resolve(zone: &Zone, unfinished: &PendingAnswer) -> Resolved {
-    let lookups = unfinished.names.iter().map(async |name| {
-        let records: Vec<Record> = addresses(zone, name, unfinished.kind).await;
+async fn resolve(zone: &Zone, pending: &PendingAnswer) -> Resolved {
+    let lookups = pending.names.iter().map(async |name| {
+        let records: Vec<Record> = resolve_addresses(zone, name, pending.kind).await;
         (name.clone(), records)
     });
     join_all(lookups).await.into_iter().collect()
 }
 
-async fn addresses(zone: &Zone, name: &dns::DomainName, kind: dns::RecordType) -> Vec<Record> {
+async fn resolve_addresses(
+    zone: &Zone,
+    name: &dns::DomainName,
+    kind: dns::RecordType,
+) -> Vec<Record> {
     for recursor in ordered_recursors(zone) {
-        let outgoing = RecursorQuery::addresses(name, kind, rand::random());
+        let outgoing = RecursorQuery::for_addresses(name, kind, rand::random());
         if let Some(reply) = query_recursor(zone, &outgoing, recursor, Transport::Udp).await {
             return recurse::records(&reply);
         }
@@ -142,7 +146,7 @@ async fn exchange_udp(
     let socket = UdpSocket::bind(any).await?;
     socket.connect(recursor).await?;
     socket.send(outgoing.packet()).await?;
-    let mut buffer = vec![0; MAX_PACKET];
+    let mut buffer = vec![0; MAX_PACKET_BYTES];
     loop {
         let length = socket.recv(&mut buffer).await?;
         let reply = buffer.get(..length).unwrap_or_default();
@@ -159,7 +163,7 @@ async fn exchange_tcp(
     recursor: SocketAddr,
 ) -> io::Result<Option<Vec<u8>>> {
     let mut stream = TcpStream::connect(recursor).await?;
-    stream.write_all(&framed(outgoing.packet())?).await?;
+    stream.write_all(&frame_message(outgoing.packet())?).await?;
     let mut reply = vec![0; usize::from(stream.read_u16().await?)];
     stream.read_exact(&mut reply).await?;
     Ok((outgoing.classify(&reply) == ReplyKind::Answer).then_some(reply))

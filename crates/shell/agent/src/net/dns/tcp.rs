@@ -16,7 +16,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{QueryOrigin, Shared, framing::framed, recursors};
+use super::{QueryOrigin, Shared, framing::frame_message, recursors};
 use crate::Connections;
 
 /// Maximum number of connections per listener. Further ones wait in the backlog.
@@ -40,12 +40,12 @@ pub(super) fn serve(
     let listener = TcpListener::from_std(listener)?;
     let (shared, stop, tracker) = (Arc::clone(shared), stopping.clone(), tasks.clone());
     tasks.spawn(async move {
-        stop.run_until_cancelled(accept(&shared, &listener, &tracker, &stop)).await;
+        stop.run_until_cancelled(accept_loop(&shared, &listener, &tracker, &stop)).await;
     });
     Ok(())
 }
 
-async fn accept(
+async fn accept_loop(
     shared: &Arc<Shared>,
     listener: &TcpListener,
     tasks: &TaskTracker,
@@ -65,7 +65,7 @@ async fn accept(
                 let (shared, stopping) = (Arc::clone(shared), stopping.clone());
                 tasks.spawn(async move {
                     let served = stopping
-                        .run_until_cancelled(connection(&shared, stream, client.ip()))
+                        .run_until_cancelled(serve_connection(&shared, stream, client.ip()))
                         .await;
                     if let Some(Err(error)) = served {
                         tracing::debug!(%error, %client, "DNS connection ended");
@@ -81,8 +81,12 @@ async fn accept(
     }
 }
 
-async fn connection(shared: &Shared, mut stream: TcpStream, address: IpAddr) -> io::Result<()> {
-    let sender = QueryOrigin { transport: Transport::Tcp, address };
+async fn serve_connection(
+    shared: &Shared,
+    mut stream: TcpStream,
+    address: IpAddr,
+) -> io::Result<()> {
+    let origin = QueryOrigin { transport: Transport::Tcp, address };
     stream.set_nodelay(true)?;
     loop {
         let length = match timeout(IDLE_TIMEOUT, stream.read_u16()).await {
@@ -92,16 +96,16 @@ async fn connection(shared: &Shared, mut stream: TcpStream, address: IpAddr) -> 
         };
         let mut packet = vec![0; length];
         timeout(MESSAGE_TIMEOUT, stream.read_exact(&mut packet)).await??;
-        let reply = match shared.step(&packet, sender) {
+        let reply = match shared.handle_packet(&packet, origin) {
             Step::Reply(reply) => Some(reply),
             Step::Ignore => None,
             step => match shared.try_acquire_recursion() {
-                Some(_slot) => recursors::complete(shared, step, &packet, sender).await,
+                Some(_slot) => recursors::complete_step(shared, step, &packet, origin).await,
                 None => recursors::overloaded_reply(&step),
             },
         };
         // The packet was not a query: close the connection without a response.
         let Some(reply) = reply else { return Ok(()) };
-        timeout(MESSAGE_TIMEOUT, stream.write_all(&framed(&reply)?)).await??;
+        timeout(MESSAGE_TIMEOUT, stream.write_all(&frame_message(&reply)?)).await??;
     }
 }

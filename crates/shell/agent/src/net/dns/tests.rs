@@ -7,7 +7,7 @@ use std::{
 };
 
 use config::{RecursorStrategy, Soa};
-use dns::{Data, DomainName, RecordType, codec, recurse};
+use dns::{DomainName, RecordData, RecordType, codec, recurse};
 use model::{Node, NodeService, Scope, catalog::Registration};
 use product_tests::{poll::WAIT_TIMEOUT, ports};
 use state::{Command, Envelope, FORMAT, RequestId, Store};
@@ -76,14 +76,14 @@ impl<Q: StoreQuery> TryLookup<Q> for StoreSource {
     }
 }
 
-impl Source for StoreSource {
-    fn execute(&self, execution: Execution) -> Option<Result<Executed, QueryLookupError>> {
+impl DnsSource for StoreSource {
+    fn execute(&self, execution: ExecuteRequest) -> Option<Result<Executed, QueryLookupError>> {
         Some(state::Reader::new(&self.0).execute(&execution, &|_| true))
     }
 }
 
 struct TestServer {
-    dns: Dns,
+    dns: DnsServer,
     address: SocketAddr,
     tasks: TaskTracker,
     stopping: CancellationToken,
@@ -128,7 +128,10 @@ async fn replies_from_queried_address() {
     let packet = question("web.service.consul", RecordType::A);
     // The client's socket is connected, so it drops replies from other addresses.
     for server_ip in [Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2)] {
-        assert_eq!(addresses(&udp((server_ip, port).into(), &packet).await), ["10.1.0.1"]);
+        assert_eq!(
+            answer_addresses(&query_udp((server_ip, port).into(), &packet).await),
+            ["10.1.0.1"]
+        );
     }
     let v6 = UdpSocket::bind((std::net::Ipv6Addr::LOCALHOST, 0)).await;
     if let Ok(client) = v6 {
@@ -136,7 +139,7 @@ async fn replies_from_queried_address() {
         client.send(&packet).await.unwrap();
         let mut buffer = vec![0; 512];
         let length = timeout(WAIT_TIMEOUT, client.recv(&mut buffer)).await.unwrap().unwrap();
-        assert_eq!(addresses(&buffer[..length]), ["10.1.0.1"]);
+        assert_eq!(answer_addresses(&buffer[..length]), ["10.1.0.1"]);
     }
     TestServer { dns, address: LOOPBACK, tasks, stopping }.stop().await;
 }
@@ -145,7 +148,7 @@ fn question(name: &str, kind: RecordType) -> Vec<u8> {
     codec::encode_question(0x4242, &DomainName::parse(name).unwrap(), kind)
 }
 
-async fn udp(server: SocketAddr, packet: &[u8]) -> Vec<u8> {
+async fn query_udp(server: SocketAddr, packet: &[u8]) -> Vec<u8> {
     let socket = UdpSocket::bind(LOOPBACK).await.unwrap();
     socket.connect(server).await.unwrap();
     socket.send(packet).await.unwrap();
@@ -155,7 +158,7 @@ async fn udp(server: SocketAddr, packet: &[u8]) -> Vec<u8> {
     buffer
 }
 
-async fn tcp(stream: &mut TcpStream) -> Vec<u8> {
+async fn read_tcp_message(stream: &mut TcpStream) -> Vec<u8> {
     let mut reply = vec![0; usize::from(stream.read_u16().await.unwrap())];
     stream.read_exact(&mut reply).await.unwrap();
     reply
@@ -165,19 +168,19 @@ fn rcode(reply: &[u8]) -> u8 {
     reply[3] & 0xf
 }
 
-fn addresses(reply: &[u8]) -> Vec<String> {
+fn answer_addresses(reply: &[u8]) -> Vec<String> {
     assert_eq!(reply[..2], [0x42, 0x42], "the reply must carry the query's ID");
     let records = recurse::records(reply);
-    let value = |data: &Data| match data {
-        Data::Address(ip) => ip.to_string(),
-        Data::Alias(name) => name.to_string(),
+    let value = |data: &RecordData| match data {
+        RecordData::Address(ip) => ip.to_string(),
+        RecordData::Cname(name) => name.to_string(),
         other => panic!("{other:?}"),
     };
     records.iter().map(|record| value(&record.data)).collect()
 }
 
 /// Builds a recursor's response with `rcode`. On success it holds the address `192.0.2.7`.
-fn answer(question: &[u8], rcode: u8) -> Vec<u8> {
+fn recursor_response(question: &[u8], rcode: u8) -> Vec<u8> {
     let mut reply = question.to_vec();
     reply[2] |= 0x80;
     reply[3] = 0x80 | rcode;
@@ -188,7 +191,7 @@ fn answer(question: &[u8], rcode: u8) -> Vec<u8> {
     reply
 }
 
-async fn recursor(rcode: u8) -> SocketAddr {
+async fn spawn_recursor(rcode: u8) -> SocketAddr {
     let socket = UdpSocket::bind(LOOPBACK).await.unwrap();
     let address = socket.local_addr().unwrap();
     tokio::spawn(async move {
@@ -196,17 +199,17 @@ async fn recursor(rcode: u8) -> SocketAddr {
         loop {
             let (length, client) = socket.recv_from(&mut buffer).await.unwrap();
             // Send a forged response with the wrong ID before the real one.
-            let mut forged = answer(&buffer[..length], 0);
+            let mut forged = recursor_response(&buffer[..length], 0);
             forged[0] ^= 1;
             socket.send_to(&forged, client).await.unwrap();
-            socket.send_to(&answer(&buffer[..length], rcode), client).await.unwrap();
+            socket.send_to(&recursor_response(&buffer[..length], rcode), client).await.unwrap();
         }
     });
     address
 }
 
 /// Binds a recursor that never responds.
-async fn silent() -> (UdpSocket, SocketAddr) {
+async fn bind_silent_recursor() -> (UdpSocket, SocketAddr) {
     let socket = UdpSocket::bind(LOOPBACK).await.unwrap();
     let address = socket.local_addr().unwrap();
     (socket, address)
@@ -216,19 +219,20 @@ async fn silent() -> (UdpSocket, SocketAddr) {
 async fn answers_by_udp_and_by_tcp() {
     let running = start(&[]);
     let packet = question("web.service.consul", RecordType::A);
-    assert_eq!(addresses(&udp(running.address, &packet).await), ["10.1.0.1"]);
-    let malformed = udp(running.address, &packet[..20]).await;
+    assert_eq!(answer_addresses(&query_udp(running.address, &packet).await), ["10.1.0.1"]);
+    let malformed = query_udp(running.address, &packet[..20]).await;
     assert_eq!((rcode(&malformed), malformed.len()), (1, 12));
 
     // Two pipelined queries on one connection are answered in order.
     let mut stream = TcpStream::connect(running.address).await.unwrap();
     let absent = question("absent.service.consul", RecordType::A);
-    let both = [framing::framed(&packet).unwrap(), framing::framed(&absent).unwrap()].concat();
+    let both = [framing::frame_message(&packet).unwrap(), framing::frame_message(&absent).unwrap()]
+        .concat();
     stream.write_all(&both).await.unwrap();
-    assert_eq!(addresses(&tcp(&mut stream).await), ["10.1.0.1"]);
-    assert_eq!(rcode(&tcp(&mut stream).await), 3);
+    assert_eq!(answer_addresses(&read_tcp_message(&mut stream).await), ["10.1.0.1"]);
+    assert_eq!(rcode(&read_tcp_message(&mut stream).await), 3);
     // A message that is not a query closes the connection.
-    stream.write_all(&framing::framed(b"x").unwrap()).await.unwrap();
+    stream.write_all(&framing::frame_message(b"x").unwrap()).await.unwrap();
     assert_eq!(timeout(WAIT_TIMEOUT, stream.read(&mut [0])).await.unwrap().unwrap(), 0);
     running.stop().await;
 }
@@ -237,29 +241,35 @@ async fn answers_by_udp_and_by_tcp() {
 async fn a_reload_changes_answers() {
     let running = start(&[]);
     let packet = question("example.com", RecordType::A);
-    assert_eq!(rcode(&udp(running.address, &packet).await), 5);
-    running.dns.reload(settings(&[recursor(0).await])).unwrap();
-    assert_eq!(addresses(&udp(running.address, &packet).await), ["192.0.2.7"]);
+    assert_eq!(rcode(&query_udp(running.address, &packet).await), 5);
+    running.dns.reload(settings(&[spawn_recursor(0).await])).unwrap();
+    assert_eq!(answer_addresses(&query_udp(running.address, &packet).await), ["192.0.2.7"]);
     let mut bad = settings(&[]);
     Arc::make_mut(&mut bad.config).domain = "a..b.".into();
     assert!(running.dns.reload(bad).is_err());
-    assert_eq!(addresses(&udp(running.address, &packet).await), ["192.0.2.7"], "unchanged");
+    assert_eq!(
+        answer_addresses(&query_udp(running.address, &packet).await),
+        ["192.0.2.7"],
+        "unchanged"
+    );
     running.stop().await;
 }
 
 #[tokio::test]
 async fn tries_recursors_in_order() {
-    let (_socket, silent) = silent().await;
-    let running = start(&[recursor(2).await, silent, recursor(0).await]);
+    let (_socket, silent_address) = bind_silent_recursor().await;
+    let running = start(&[spawn_recursor(2).await, silent_address, spawn_recursor(0).await]);
     let packet = question("example.com", RecordType::A);
-    assert_eq!(addresses(&udp(running.address, &packet).await), ["192.0.2.7"]);
+    assert_eq!(answer_addresses(&query_udp(running.address, &packet).await), ["192.0.2.7"]);
     running.stop().await;
 
-    let running = start(&[silent, recursor(5).await]);
-    let reply = udp(running.address, &packet).await;
+    let running = start(&[silent_address, spawn_recursor(5).await]);
+    let reply = query_udp(running.address, &packet).await;
     assert_eq!((rcode(&reply), reply[3] & 0x80), (2, 0x80), "SERVFAIL, recursion available");
     assert_eq!(
-        addresses(&udp(running.address, &question("web.service.consul", RecordType::A)).await),
+        answer_addresses(
+            &query_udp(running.address, &question("web.service.consul", RecordType::A)).await
+        ),
         ["10.1.0.1"]
     );
     running.stop().await;
@@ -271,21 +281,27 @@ async fn forwards_tcp_queries_over_tcp() {
     let running = start(&[listener.local_addr().unwrap()]);
     tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
-        let question = tcp(&mut stream).await;
-        stream.write_all(&framing::framed(&answer(&question, 0)).unwrap()).await.unwrap();
+        let question = read_tcp_message(&mut stream).await;
+        stream
+            .write_all(&framing::frame_message(&recursor_response(&question, 0)).unwrap())
+            .await
+            .unwrap();
     });
     let mut stream = TcpStream::connect(running.address).await.unwrap();
     let packet = question("example.com", RecordType::A);
-    stream.write_all(&framing::framed(&packet).unwrap()).await.unwrap();
-    assert_eq!(addresses(&timeout(WAIT_TIMEOUT, tcp(&mut stream)).await.unwrap()), ["192.0.2.7"]);
+    stream.write_all(&framing::frame_message(&packet).unwrap()).await.unwrap();
+    assert_eq!(
+        answer_addresses(&timeout(WAIT_TIMEOUT, read_tcp_message(&mut stream)).await.unwrap()),
+        ["192.0.2.7"]
+    );
     running.stop().await;
 }
 
 #[tokio::test]
 async fn host_names_of_services_are_resolved() {
-    let running = start(&[recursor(0).await]);
-    let reply = udp(running.address, &question("ext.service.consul", RecordType::A)).await;
-    assert_eq!(addresses(&reply), ["db.example.com.", "192.0.2.7"]);
+    let running = start(&[spawn_recursor(0).await]);
+    let reply = query_udp(running.address, &question("ext.service.consul", RecordType::A)).await;
+    assert_eq!(answer_addresses(&reply), ["db.example.com.", "192.0.2.7"]);
     running.stop().await;
 }
 
@@ -307,14 +323,14 @@ async fn bind_error_names_transport_and_address() {
 
 #[tokio::test]
 async fn too_many_recursions_fail_at_once() {
-    let (_socket, silent) = silent().await;
-    let running = start(&[silent]);
+    let (_socket, silent_address) = bind_silent_recursor().await;
+    let running = start(&[silent_address]);
     let slots: Vec<_> = std::iter::from_fn(|| running.dns.shared.try_acquire_recursion()).collect();
     assert_eq!(slots.len(), MAX_RECURSIONS);
     let packet = question("example.com", RecordType::A);
-    assert_eq!(rcode(&udp(running.address, &packet).await), 2);
+    assert_eq!(rcode(&query_udp(running.address, &packet).await), 2);
     let mut stream = TcpStream::connect(running.address).await.unwrap();
-    stream.write_all(&framing::framed(&packet).unwrap()).await.unwrap();
-    assert_eq!(rcode(&tcp(&mut stream).await), 2);
+    stream.write_all(&framing::frame_message(&packet).unwrap()).await.unwrap();
+    assert_eq!(rcode(&read_tcp_message(&mut stream).await), 2);
     running.stop().await;
 }

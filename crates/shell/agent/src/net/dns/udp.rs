@@ -22,7 +22,7 @@ use super::{
 };
 
 /// Maximum size of a UDP datagram, in bytes.
-const MAX_PACKET: usize = 65_535;
+const MAX_PACKET_BYTES: usize = 65_535;
 /// Delay after a receive error, which may be persistent.
 const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -71,7 +71,7 @@ pub(super) fn serve(
 
 impl Worker {
     fn run(&self) {
-        let mut buffer = vec![0; MAX_PACKET];
+        let mut buffer = vec![0; MAX_PACKET_BYTES];
         loop {
             let received = self.socket.receive(&mut buffer);
             if self.stopping.is_cancelled() {
@@ -80,7 +80,7 @@ impl Worker {
             match received {
                 Ok((length, client)) => {
                     if let Some(packet) = buffer.get(..length) {
-                        self.packet(packet, &client);
+                        self.handle_packet(packet, &client);
                     }
                 }
                 Err(error) if is_idle(&error) => {}
@@ -93,10 +93,12 @@ impl Worker {
         }
     }
 
-    fn packet(&self, packet: &[u8], client: &Client) {
+    fn handle_packet(&self, packet: &[u8], client: &Client) {
         // Packets are untrusted input and this thread serves many clients, so it must survive a
         // panic.
-        let step = catch_unwind(AssertUnwindSafe(|| self.shared.step(packet, sender(client))));
+        let step = catch_unwind(AssertUnwindSafe(|| {
+            self.shared.handle_packet(packet, query_origin(client))
+        }));
         match step {
             Ok(Step::Reply(reply)) => send(&self.socket, &reply, client),
             Ok(Step::Ignore) => {}
@@ -117,7 +119,7 @@ impl Worker {
         let (shared, socket) = (Arc::clone(&self.shared), Arc::clone(&self.socket));
         let stopping = self.stopping.clone();
         let task = async move {
-            let reply = recursors::complete(&shared, step, &packet, sender(&client));
+            let reply = recursors::complete_step(&shared, step, &packet, query_origin(&client));
             if let Some(Some(reply)) = stopping.run_until_cancelled(reply).await {
                 send(&socket, &reply, &client);
             }
@@ -127,7 +129,7 @@ impl Worker {
     }
 }
 
-const fn sender(client: &Client) -> QueryOrigin {
+const fn query_origin(client: &Client) -> QueryOrigin {
     QueryOrigin { transport: Transport::Udp, address: client.address.ip() }
 }
 

@@ -5,7 +5,7 @@ use product_tests::poll::WAIT_TIMEOUT;
 use serde_json::json;
 use tokio::{task::spawn_blocking, time::timeout};
 
-use super::{start_default_deny, write};
+use super::{apply_command, start_default_deny};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn resolves_large_token_under_continuous_writes() {
@@ -14,7 +14,7 @@ async fn resolves_large_token_under_continuous_writes() {
     let writing = async {
         for flags in 0_u64.. {
             let entry = json!({"Key": "busy", "Flags": flags});
-            write(&agent, json!({"KvPut": {"entry": entry, "cas": null}})).await;
+            apply_command(&agent, json!({"KvPut": {"entry": entry, "cas": null}})).await;
         }
     };
     let (client, caller) =

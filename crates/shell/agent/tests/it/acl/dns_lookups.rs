@@ -15,12 +15,12 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{TOKENS, start_default_deny, write};
+use super::{TOKENS, apply_command, start_default_deny};
 
 /// The response code, and the numbers of answers and of additional records.
 type Reply = (u8, u8, u8);
-const ONE: Reply = (0, 1, 0);
-const WITH_ADDRESS: Reply = (0, 1, 1);
+const ONE_ANSWER: Reply = (0, 1, 0);
+const ANSWER_WITH_ADDRESS: Reply = (0, 1, 1);
 const EMPTY: Reply = (0, 0, 0);
 const SERVFAIL: Reply = (2, 0, 0);
 const NXDOMAIN: Reply = (3, 0, 0);
@@ -28,16 +28,16 @@ const NOTIMP: Reply = (4, 0, 0);
 const REFUSED: Reply = (5, 0, 0);
 
 /// A question and its expected replies: with permission, without it, and with an unknown token.
-type Row = (&'static str, RecordType, [Reply; 3]);
-const GUARDED: [Reply; 3] = [ONE, NXDOMAIN, SERVFAIL];
+type Case = (&'static str, RecordType, [Reply; 3]);
+const ACL_PROTECTED: [Reply; 3] = [ONE_ANSWER, NXDOMAIN, SERVFAIL];
 
 /// Generates a table and an exhaustive match from the same rows, so a kind without a row does not
 /// compile.
 macro_rules! kinds {
     ($($kind:ident => $row:expr,)*) => {
-        const KINDS: &[Row] = &[$($row),*];
+        const KINDS: &[Case] = &[$($row),*];
 
-        fn row_of(asked: &ParsedName) -> Row {
+        fn row_of(asked: &ParsedName) -> Case {
             match asked {
                 $(ParsedName::$kind { .. } => $row,)*
             }
@@ -46,24 +46,24 @@ macro_rules! kinds {
 }
 
 kinds! {
-    Service => ("web.service.consul", A, GUARDED),
-    Connect => ("web.connect.consul", A, GUARDED),
-    Virtual => ("web.virtual.consul", A, [ONE, EMPTY, SERVFAIL]),
-    Ingress => ("web.ingress.consul", A, GUARDED),
-    Node => ("n2.node.consul", A, GUARDED),
-    PreparedQuery => ("q.query.consul", A, GUARDED),
-    Address => ("7f000002.addr.dc1.consul", A, [ONE; 3]),
+    Service => ("web.service.consul", A, ACL_PROTECTED),
+    Connect => ("web.connect.consul", A, ACL_PROTECTED),
+    Virtual => ("web.virtual.consul", A, [ONE_ANSWER, EMPTY, SERVFAIL]),
+    Ingress => ("web.ingress.consul", A, ACL_PROTECTED),
+    Node => ("n2.node.consul", A, ACL_PROTECTED),
+    PreparedQuery => ("q.query.consul", A, ACL_PROTECTED),
+    Address => ("7f000002.addr.dc1.consul", A, [ONE_ANSWER; 3]),
 }
 
 /// Cases for other name forms and record types, and for names without a lookup kind.
-const OTHERS: &[Row] = &[
-    ("v1.web.service.consul", Any, GUARDED),
-    ("_web._tcp.service.consul", Srv, [WITH_ADDRESS, NXDOMAIN, SERVFAIL]),
-    ("web.service.east.peer.consul", A, GUARDED),
+const OTHER_CASES: &[Case] = &[
+    ("v1.web.service.consul", Any, ACL_PROTECTED),
+    ("_web._tcp.service.consul", Srv, [ANSWER_WITH_ADDRESS, NXDOMAIN, SERVFAIL]),
+    ("web.service.east.peer.consul", A, ACL_PROTECTED),
     ("n2.node.consul", Txt, [EMPTY, NXDOMAIN, SERVFAIL]),
-    ("2.0.0.127.in-addr.arpa", Ptr, [ONE, NXDOMAIN, NXDOMAIN]),
-    ("consul", Ns, [WITH_ADDRESS, EMPTY, EMPTY]),
-    ("consul", Soa, [WITH_ADDRESS, ONE, ONE]),
+    ("2.0.0.127.in-addr.arpa", Ptr, [ONE_ANSWER, NXDOMAIN, NXDOMAIN]),
+    ("consul", Ns, [ANSWER_WITH_ADDRESS, EMPTY, EMPTY]),
+    ("consul", Soa, [ANSWER_WITH_ADDRESS, ONE_ANSWER, ONE_ANSWER]),
     ("consul", Axfr, [NOTIMP; 3]),
     ("elsewhere.test", A, [REFUSED; 3]),
 ];
@@ -75,7 +75,7 @@ async fn populate(agent: &Agent) {
     let gate = json!({"ID": "gate", "Service": "gate", "Kind": "ingress-gateway", "Port": 82});
     let query = json!({"ID": "4f3e2d1c-0b9a-4887-9665-544332211000", "Name": "q",
         "Service": {"Service": "web"}});
-    write(agent, json!({"PreparedQueryPut": {"query": query, "create": true}})).await;
+    apply_command(agent, json!({"PreparedQueryPut": {"query": query, "create": true}})).await;
     crate::peering::token(agent.server(), "east").await;
     for (partition, peer, service) in [
         ("default", "", web("default", "")),
@@ -89,12 +89,13 @@ async fn populate(agent: &Agent) {
             "node": {"Node": "n2", "Address": "127.0.0.2", "Partition": partition, "PeerName": peer},
             "service": service, "checks": [],
         });
-        write(agent, json!({"Register": registration})).await;
+        apply_command(agent, json!({"Register": registration})).await;
     }
     let entry = json!({"Kind": "ingress-gateway", "Name": "gate",
         "Listeners": [{"Port": 83, "Protocol": "tcp", "Services": [{"Name": "web"}]}]});
     let tenancy = json!({"partition": "default", "namespace": "default"});
-    write(agent, json!({"ConfigPut": {"tenancy": tenancy, "entry": entry, "cas": null}})).await;
+    apply_command(agent, json!({"ConfigPut": {"tenancy": tenancy, "entry": entry, "cas": null}}))
+        .await;
     // The server registers itself in the catalog shortly after startup.
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while resolve(agent, "management", "consul", Ns).await == EMPTY {
@@ -126,8 +127,8 @@ async fn dns_answers_follow_agent_token_permissions() {
     let rules = r#"node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }"#;
     let agent = start_default_deny(rules).await;
     populate(&agent).await;
-    let mut wrong = Vec::new();
-    for &(name, kind, [visible, hidden, unknown]) in KINDS.iter().chain(OTHERS) {
+    let mut mismatches = Vec::new();
+    for &(name, kind, [visible, hidden, unknown]) in KINDS.iter().chain(OTHER_CASES) {
         for token in TOKENS {
             let expected = match token {
                 "" | "wrong-partition" => hidden,
@@ -136,13 +137,14 @@ async fn dns_answers_follow_agent_token_permissions() {
             };
             let reply = resolve(&agent, token, name, kind).await;
             if reply != expected {
-                wrong.push(format!("{name} {kind:?} as {token:?}: {reply:?}, not {expected:?}"));
+                mismatches
+                    .push(format!("{name} {kind:?} as {token:?}: {reply:?}, not {expected:?}"));
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
     // In the other partition, the results are reversed.
-    for (token, expected) in [("wrong-partition", ONE), ("right", NXDOMAIN)] {
+    for (token, expected) in [("wrong-partition", ONE_ANSWER), ("right", NXDOMAIN)] {
         assert_eq!(
             resolve(&agent, token, "web.service.other.ap.consul", A).await,
             expected,

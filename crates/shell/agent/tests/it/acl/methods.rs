@@ -22,7 +22,7 @@ use super::{ALL_RULES, TOKENS, start_default_deny};
 use crate::peering;
 
 /// Returns the names of all methods declared in the proto files.
-fn methods() -> Vec<String> {
+fn declared_methods() -> Vec<String> {
     let files =
         fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/wire/proto")).unwrap();
     let text: String =
@@ -32,7 +32,7 @@ fn methods() -> Vec<String> {
     declared.map(|(name, _)| name.to_owned()).collect()
 }
 
-async fn channel(agent: &Agent) -> Channel {
+async fn connect_channel(agent: &Agent) -> Channel {
     let address = format!("http://127.0.0.1:{}", agent.config().ports.grpc.unwrap());
     Endpoint::from_shared(address).unwrap().connect().await.unwrap()
 }
@@ -70,13 +70,13 @@ impl Dialer {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn methods_require_peering_secret_not_acl_token() {
-    let (agent, methods) = (start_default_deny(ALL_RULES).await, methods());
+    let (agent, methods) = (start_default_deny(ALL_RULES).await, declared_methods());
     assert!(!methods.is_empty());
     for method in methods {
         for token in TOKENS {
             let generated =
                 PeeringToken::decode(&peering::token(agent.server(), "beta").await).unwrap();
-            let client = PeerStreamServiceClient::new(channel(&agent).await);
+            let client = PeerStreamServiceClient::new(connect_channel(&agent).await);
             let mut dialer = Dialer { client, peer_id: generated.peer_id, token };
             let secret = generated.establishment_secret.expose();
             // Try the ACL token as the secret first, then the real secret.
@@ -108,7 +108,7 @@ async fn other_consul_grpc_services_are_unimplemented() {
         "/hashicorp.consul.serverdiscovery.ServerDiscoveryService/WatchServers",
         "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources",
     ] {
-        let mut client = Grpc::new(channel(&agent).await);
+        let mut client = Grpc::new(connect_channel(&agent).await);
         client.ready().await.unwrap();
         let codec = ProstCodec::<(), ()>::default();
         let response = client.unary(Request::new(()), PathAndQuery::from_static(path), codec).await;

@@ -8,7 +8,7 @@ use crate::client::flags::ClientFlags;
 use crate::environment::Environment;
 use crate::report::Console;
 
-fn environment(variables: &[(&str, &str)]) -> Environment {
+fn test_environment(variables: &[(&str, &str)]) -> Environment {
     let to_owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     Environment {
         variables: variables.iter().map(to_owned).collect(),
@@ -19,11 +19,11 @@ fn environment(variables: &[(&str, &str)]) -> Environment {
 }
 
 fn resolve(flags: &ClientFlags, variables: &[(&str, &str)]) -> Result<ClientOptions, ClientError> {
-    ClientOptions::resolve(flags, &environment(variables))
+    ClientOptions::resolve(flags, &test_environment(variables))
 }
 
-fn base(flags: &ClientFlags, variables: &[(&str, &str)]) -> String {
-    resolve(flags, variables).ok().unwrap().address.base()
+fn resolved_base_url(flags: &ClientFlags, variables: &[(&str, &str)]) -> String {
+    resolve(flags, variables).ok().unwrap().address.base_url()
 }
 
 /// Returns the token that the flags and variables resolve to.
@@ -53,28 +53,28 @@ impl Drop for TokenFile {
     }
 }
 
-fn some(text: &str) -> Option<String> {
+fn some_string(text: &str) -> Option<String> {
     Some(text.to_owned())
 }
 
 #[test]
 fn non_empty_flag_overrides_env_var() {
     let variable = [("CONSUL_HTTP_ADDR", "variable:1")];
-    let flag = ClientFlags { address: some("flag:2"), ..Default::default() };
-    assert_eq!(base(&ClientFlags::default(), &[]), "http://127.0.0.1:8500");
-    assert_eq!(base(&ClientFlags::default(), &variable), "http://variable:1");
-    assert_eq!(base(&flag, &variable), "http://flag:2");
-    let empty = ClientFlags { address: some(""), ..Default::default() };
-    assert_eq!(base(&empty, &variable), "http://variable:1");
-    assert_eq!(base(&empty, &[("CONSUL_HTTP_ADDR", "")]), "http://127.0.0.1:8500");
+    let flag = ClientFlags { address: some_string("flag:2"), ..Default::default() };
+    assert_eq!(resolved_base_url(&ClientFlags::default(), &[]), "http://127.0.0.1:8500");
+    assert_eq!(resolved_base_url(&ClientFlags::default(), &variable), "http://variable:1");
+    assert_eq!(resolved_base_url(&flag, &variable), "http://flag:2");
+    let empty = ClientFlags { address: some_string(""), ..Default::default() };
+    assert_eq!(resolved_base_url(&empty, &variable), "http://variable:1");
+    assert_eq!(resolved_base_url(&empty, &[("CONSUL_HTTP_ADDR", "")]), "http://127.0.0.1:8500");
 }
 
 #[test]
 fn ssl_env_var_upgrades_plain_addresses() {
     let ssl = ("CONSUL_HTTP_SSL", "true");
-    assert_eq!(base(&ClientFlags::default(), &[ssl]), "https://127.0.0.1:8500");
+    assert_eq!(resolved_base_url(&ClientFlags::default(), &[ssl]), "https://127.0.0.1:8500");
     assert_eq!(
-        base(&ClientFlags::default(), &[ssl, ("CONSUL_HTTP_ADDR", "http://x:1")]),
+        resolved_base_url(&ClientFlags::default(), &[ssl, ("CONSUL_HTTP_ADDR", "http://x:1")]),
         "https://x:1"
     );
     let error = resolve(&ClientFlags::default(), &[("CONSUL_HTTP_SSL", "yes")]).err().unwrap();
@@ -91,25 +91,25 @@ fn token_sources_follow_precedence() {
     let variables =
         [("CONSUL_HTTP_TOKEN", "of-variable"), ("CONSUL_HTTP_TOKEN_FILE", variable_file.path())];
     let both = ClientFlags {
-        token: some("of-flag"),
-        token_file: some(flag_file.path()),
+        token: some_string("of-flag"),
+        token_file: some_string(flag_file.path()),
         ..Default::default()
     };
     let only_token = ClientFlags { token_file: None, ..both.clone() };
     let none = ClientFlags::default();
-    assert_eq!(token(&both, &variables), some("of-flag-file"));
-    assert_eq!(token(&only_token, &variables), some("of-flag"));
-    assert_eq!(token(&none, &variables), some("of-variable-file"));
-    assert_eq!(token(&none, &variables[..1]), some("of-variable"));
+    assert_eq!(token(&both, &variables), some_string("of-flag-file"));
+    assert_eq!(token(&only_token, &variables), some_string("of-flag"));
+    assert_eq!(token(&none, &variables), some_string("of-variable-file"));
+    assert_eq!(token(&none, &variables[..1]), some_string("of-variable"));
     assert_eq!(token(&none, &[]), None);
 }
 
 #[test]
 fn ignores_empty_token_file_and_fails_on_missing_one() {
     let empty = TokenFile::new("e", " \n");
-    let flags = ClientFlags { token_file: some(empty.path()), ..Default::default() };
-    assert_eq!(token(&flags, &[("CONSUL_HTTP_TOKEN", "t")]), some("t"));
-    let flags = ClientFlags { token_file: some("/no/such"), ..Default::default() };
+    let flags = ClientFlags { token_file: some_string(empty.path()), ..Default::default() };
+    assert_eq!(token(&flags, &[("CONSUL_HTTP_TOKEN", "t")]), some_string("t"));
+    let flags = ClientFlags { token_file: some_string("/no/such"), ..Default::default() };
     assert_eq!(
         resolve(&flags, &[]).err().unwrap().to_string(),
         "Error loading token file /no/such : open /no/such: no such file or directory"
@@ -118,14 +118,18 @@ fn ignores_empty_token_file_and_fails_on_missing_one() {
 
 #[test]
 fn rejects_invalid_token_without_leaking_it() {
-    let flags = ClientFlags { token: some("s3cret\nx"), ..Default::default() };
+    let flags = ClientFlags { token: some_string("s3cret\nx"), ..Default::default() };
     let error = resolve(&flags, &[]).err().unwrap().to_string();
     assert!(!error.contains("s3cret"), "{error}");
 }
 
 #[test]
 fn tenancy_and_datacenter_become_default_params() {
-    let flags = ClientFlags { datacenter: some("dc2"), partition: some("p"), ..Default::default() };
+    let flags = ClientFlags {
+        datacenter: some_string("dc2"),
+        partition: some_string("p"),
+        ..Default::default()
+    };
     let variables = [("CONSUL_NAMESPACE", "n"), ("CONSUL_PARTITION", "other")];
     let defaults = resolve(&flags, &variables).ok().unwrap().default_params;
     let pairs: Vec<_> = defaults.iter().map(|(name, value)| (*name, value.as_str())).collect();
@@ -134,7 +138,7 @@ fn tenancy_and_datacenter_become_default_params() {
 
 #[test]
 fn tls_flags_override_env_vars() {
-    let flags = ClientFlags { ca_file: some("flag.pem"), ..Default::default() };
+    let flags = ClientFlags { ca_file: some_string("flag.pem"), ..Default::default() };
     let variables = [
         ("CONSUL_CACERT", "variable.pem"),
         ("CONSUL_CLIENT_CERT", "cert.pem"),
@@ -146,7 +150,7 @@ fn tls_flags_override_env_vars() {
     assert_eq!(tls.ca_file, Some("flag.pem".into()));
     assert_eq!(tls.client_cert, Some("cert.pem".into()));
     assert_eq!(tls.client_key, Some("key.pem".into()));
-    assert_eq!(tls.server_name, some("name"));
+    assert_eq!(tls.server_name, some_string("name"));
     assert!(tls.skip_verify);
     assert!(!resolve(&flags, &[]).ok().unwrap().tls.skip_verify);
 }
@@ -159,6 +163,6 @@ fn strips_port_from_tls_server_name() {
         ("[::1]:8501", "::1"),
         ("::1", "::1"),
     ] {
-        assert_eq!(super::without_port(input), name);
+        assert_eq!(super::strip_port(input), name);
     }
 }

@@ -18,11 +18,11 @@ use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 
 /// Formats an auth method as text.
-pub(super) fn method(method: &Value, meta: bool) -> String {
+pub(super) fn format_auth_method(method: &Value, meta: bool) -> String {
     let mut lines = FieldWriter::new("", 15);
     lines.field("Name", text(method, "Name"));
     lines.field("Type", text(method, "Type"));
-    lines.tenancy(method);
+    lines.write_tenancy(method);
     lines.field_if_set("DisplayName", text(method, "DisplayName"));
     lines.field("Description", text(method, "Description"));
     lines.field_if_set("MaxTokenTTL", text(method, "MaxTokenTTL"));
@@ -33,7 +33,7 @@ pub(super) fn method(method: &Value, meta: bool) -> String {
         format => lines.line(&format!("TokenNameFormat: {format}")),
     }
     if meta {
-        lines.meta(method);
+        lines.write_meta(method);
     }
     lines.line("Config:");
     lines.finish() + &go_json::to_text(&method["Config"], Layout::Indented("  "))
@@ -43,11 +43,11 @@ pub(super) fn method(method: &Value, meta: bool) -> String {
 pub(super) fn format_list_entry(method: &Value, meta: bool) -> String {
     entry_with_heading(text(method, "Name"), |lines| {
         lines.field("Type", text(method, "Type"));
-        lines.tenancy(method);
+        lines.write_tenancy(method);
         lines.field_if_set("DisplayName", text(method, "DisplayName"));
         lines.field("Description", text(method, "Description"));
         if meta {
-            lines.meta(method);
+            lines.write_meta(method);
         }
     })
 }
@@ -120,12 +120,12 @@ impl AuthMethodFlags {
                 let text = "Cannot use command line arguments with '-config' flags";
                 return Err(Failure::new(text));
             }
-            let config = input::text(input::data_arg(environment, &self.config));
+            let config = input::decode_text(input::read_data_arg(environment, &self.config));
             let config = config.context("Error loading configuration file")?;
             body["Config"] =
                 serde_json::from_str(&config).context("Error parsing JSON configuration file")?;
         }
-        let ca = input::text(input::data_arg(environment, &self.ca));
+        let ca = input::decode_text(input::read_data_arg(environment, &self.ca));
         let ca = ca.context("Invalid '-kubernetes-ca-cert' value")?;
         for (field, value) in
             [("Host", &self.host), ("CACert", &ca), ("ServiceAccountJWT", &self.jwt)]
@@ -182,7 +182,8 @@ impl Subcommand for AuthMethodCreate {
         let context = "Failed to create new auth method";
         let response = client.put("/v1/acl/auth-method").json(&body).send_ok().await;
         let response = response.context(context)?;
-        let report = self.style.print(&response.value().context(context)?, KIND, method)?;
+        let report =
+            self.style.render(&response.value().context(context)?, KIND, format_auth_method)?;
         Ok(report.warnings(response.warnings()))
     }
 }
@@ -234,7 +235,8 @@ impl Subcommand for AuthMethodUpdate {
         let path = format!("/v1/acl/auth-method/{name}");
         let context = format!("Error updating auth method {name:?}");
         let response = client.put(&path).json(&body).send_ok().await.context(&context)?;
-        let report = self.style.print(&response.value().context(&context)?, KIND, method)?;
+        let report =
+            self.style.render(&response.value().context(&context)?, KIND, format_auth_method)?;
         Ok(report.warnings(response.warnings()))
     }
 }

@@ -7,7 +7,7 @@ use syntax::decoder::is_spelling_of;
 
 use super::fields::{FieldWriter, text};
 use super::json::BINDING_RULE as KIND;
-use super::lookup::RULE;
+use super::lookup::BINDING_RULE_KIND;
 use super::read::entry_with_heading;
 use super::style::OutputFlags;
 use crate::client::Client;
@@ -21,20 +21,20 @@ use crate::subcommand::{Invocation, Subcommand};
 const TEMPLATED_POLICY_BIND_TYPE: &str = "templated-policy";
 
 /// Formats a binding rule as text.
-pub(super) fn rule(rule: &Value, meta: bool) -> String {
+pub(super) fn format_binding_rule(rule: &Value, meta: bool) -> String {
     let mut lines = FieldWriter::new("", 14);
     lines.field("ID", text(rule, "ID"));
-    details(&mut lines, rule, meta);
+    write_details(&mut lines, rule, meta);
     lines.finish()
 }
 
 /// Formats a binding rule as a list entry.
 pub(super) fn format_list_entry(rule: &Value, meta: bool) -> String {
-    entry_with_heading(text(rule, "ID"), |lines| details(lines, rule, meta))
+    entry_with_heading(text(rule, "ID"), |lines| write_details(lines, rule, meta))
 }
 
-fn details(lines: &mut FieldWriter, rule: &Value, meta: bool) {
-    lines.tenancy(rule);
+fn write_details(lines: &mut FieldWriter, rule: &Value, meta: bool) {
+    lines.write_tenancy(rule);
     for field in ["AuthMethod", "Description", "BindType", "BindName"] {
         lines.field(field, text(rule, field));
     }
@@ -45,14 +45,17 @@ fn details(lines: &mut FieldWriter, rule: &Value, meta: bool) {
     }
     lines.field("Selector", text(rule, "Selector"));
     if meta {
-        lines.meta(rule);
+        lines.write_meta(rule);
     }
 }
 
 /// Fetches a binding rule by ID or unique ID prefix.
 pub(super) async fn find(client: &Client, id_prefix: &str) -> Result<Value, Failure> {
-    let id = RULE.id(client, id_prefix).await.context("Error determining binding rule ID")?;
-    let found = client.get(&format!("{}/{id}", RULE.item_path)).find().await;
+    let id = BINDING_RULE_KIND
+        .id(client, id_prefix)
+        .await
+        .context("Error determining binding rule ID")?;
+    let found = client.get(&format!("{}/{id}", BINDING_RULE_KIND.item_path)).find().await;
     let found = found.and_then(|found| found.map(|found| found.value()).transpose());
     let found = found.context(&format!("Error reading binding rule {id:?}"))?;
     found.ok_or_else(|| Failure::new(format!("Binding rule not found with ID {id:?}")))
@@ -73,10 +76,10 @@ impl BindingRuleFlags {
         set.string(&mut self.description, "description", "Description of the binding rule.");
         let doc = "Filter expression that the authenticated identity must match, such as \
              'value.team==shop'.";
-        set.optional(&mut self.selector, "selector", "string", doc);
+        set.optional_string(&mut self.selector, "selector", "string", doc);
         let doc = "Type of object bound to the token: service (default), node, role, policy or \
              templated-policy.";
-        set.optional(&mut self.kind, "bind-type", "string", doc);
+        set.optional_string(&mut self.kind, "bind-type", "string", doc);
         let doc = "Name of the object bound to the token. Use ${…} to interpolate attributes of the \
              authenticated identity.";
         set.string(&mut self.name, "bind-name", doc);
@@ -118,7 +121,7 @@ pub(crate) struct BindingRuleCreate {
     http: ClientFlags,
     style: OutputFlags,
     method: String,
-    details: BindingRuleFlags,
+    fields: BindingRuleFlags,
 }
 
 impl Subcommand for BindingRuleCreate {
@@ -142,20 +145,24 @@ impl Subcommand for BindingRuleCreate {
             "method",
             "(Required) Name of the auth method that the rule applies to.",
         );
-        self.details.bind(set);
+        self.fields.bind(set);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        for (value, flag) in [(&self.method, "method"), (&self.details.name, "bind-name")] {
+        for (value, flag) in [(&self.method, "method"), (&self.fields.name, "bind-name")] {
             if value.is_empty() {
                 return Err(Failure::new(format!("Missing required '-{flag}' flag")));
             }
         }
         let mut body = json!({"AuthMethod": self.method, "BindType": "service"});
-        self.details.apply_to(&mut body)?;
+        self.fields.apply_to(&mut body)?;
         let client = call.client(&self.http)?;
-        let created = client.put(RULE.item_path).json(&body).fetch::<Value>().await;
-        self.style.print(&created.context("Failed to create new binding rule")?, KIND, rule)
+        let created = client.put(BINDING_RULE_KIND.item_path).json(&body).fetch::<Value>().await;
+        self.style.render(
+            &created.context("Failed to create new binding rule")?,
+            KIND,
+            format_binding_rule,
+        )
     }
 }
 
@@ -164,7 +171,7 @@ pub(crate) struct BindingRuleUpdate {
     http: ClientFlags,
     style: OutputFlags,
     id: String,
-    details: BindingRuleFlags,
+    fields: BindingRuleFlags,
     no_merge: bool,
 }
 
@@ -185,7 +192,7 @@ impl Subcommand for BindingRuleUpdate {
             "id",
             "(Required) ID of the binding rule, or a unique prefix of it.",
         );
-        self.details.bind(set);
+        self.fields.bind(set);
         set.switch(
             &mut self.no_merge,
             "no-merge",
@@ -203,15 +210,18 @@ impl Subcommand for BindingRuleUpdate {
         let mut body = find(&client, &self.id).await?;
         let id = text(&body, "ID").to_owned();
         if self.no_merge {
-            if self.details.name.is_empty() {
+            if self.fields.name.is_empty() {
                 return Err(Failure::new("Missing required '-bind-name' flag"));
             }
             body = json!({"ID": id, "AuthMethod": body["AuthMethod"], "BindType": "service"});
         }
-        self.details.apply_to(&mut body)?;
-        let updated =
-            client.put(&format!("{}/{id}", RULE.item_path)).json(&body).fetch::<Value>().await;
+        self.fields.apply_to(&mut body)?;
+        let updated = client
+            .put(&format!("{}/{id}", BINDING_RULE_KIND.item_path))
+            .json(&body)
+            .fetch::<Value>()
+            .await;
         let updated = updated.context(&format!("Error updating binding rule {id:?}"))?;
-        self.style.print(&updated, KIND, rule)
+        self.style.render(&updated, KIND, format_binding_rule)
     }
 }

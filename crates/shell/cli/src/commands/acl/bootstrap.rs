@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::json::TOKEN as KIND;
 use super::style::OutputFlags;
-use super::token_text::token;
+use super::token_text::format_token;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -43,7 +43,8 @@ impl Subcommand for Bootstrap {
         let secret = match &call.args[..] {
             [] => String::new(),
             [path] => {
-                let contents = input::text(input::path(call.environment, path));
+                let contents =
+                    input::decode_text(input::read_file_or_stdin(call.environment, path));
                 contents.context("Error reading provided token")?.trim().to_owned()
             }
             _ => return Err(Failure::new("This command takes up to one argument")),
@@ -54,6 +55,6 @@ impl Subcommand for Bootstrap {
             request = request.json(&json!({"BootstrapSecret": secret}));
         }
         let initial_token = request.fetch::<Value>().await.context("Failed ACL bootstrapping")?;
-        self.style.print(&initial_token, KIND, token)
+        self.style.render(&initial_token, KIND, format_token)
     }
 }

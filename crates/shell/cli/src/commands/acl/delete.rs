@@ -1,6 +1,6 @@
 //! The `delete` subcommands for policies, roles, tokens, auth methods and binding rules.
 
-use super::lookup::{POLICY, ROLE, RULE, TOKEN};
+use super::lookup::{BINDING_RULE_KIND, POLICY_KIND, ROLE_KIND, TOKEN_KIND};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -53,8 +53,8 @@ macro_rules! delete_named {
     };
 }
 
-delete_named!(PolicyDelete, POLICY, "policy", "Policy");
-delete_named!(RoleDelete, ROLE, "role", "Role");
+delete_named!(PolicyDelete, POLICY_KIND, "policy", "Policy");
+delete_named!(RoleDelete, ROLE_KIND, "role", "Role");
 
 #[derive(Default)]
 pub(crate) struct TokenDelete {
@@ -87,8 +87,8 @@ impl Subcommand for TokenDelete {
             return Err(Failure::new("Must specify the -accessor-id parameter"));
         }
         let client = call.client(&self.http)?;
-        let id = TOKEN.id(&client, accessor).await.context("Error determining token ID")?;
-        let deleted = client.delete(&format!("{}/{id}", TOKEN.item_path)).send_ok().await;
+        let id = TOKEN_KIND.id(&client, accessor).await.context("Error determining token ID")?;
+        let deleted = client.delete(&format!("{}/{id}", TOKEN_KIND.item_path)).send_ok().await;
         deleted.context(&format!("Error deleting token {id:?}"))?;
         Ok(Report::text(format!("Token {id:?} deleted successfully")))
     }
@@ -153,8 +153,12 @@ impl Subcommand for BindingRuleDelete {
             return Err(Failure::new("Must specify the -id parameter"));
         }
         let client = call.client(&self.http)?;
-        let id = RULE.id(&client, &self.id).await.context("Error determining binding rule ID")?;
-        let deleted = client.delete(&format!("{}/{id}", RULE.item_path)).send_ok().await;
+        let id = BINDING_RULE_KIND
+            .id(&client, &self.id)
+            .await
+            .context("Error determining binding rule ID")?;
+        let deleted =
+            client.delete(&format!("{}/{id}", BINDING_RULE_KIND.item_path)).send_ok().await;
         deleted.context(&format!("Error deleting binding rule {id:?}"))?;
         Ok(Report::text(format!("Binding rule {id:?} deleted successfully")))
     }

@@ -21,7 +21,7 @@ impl FieldWriter {
 
     /// Appends an unlabeled line.
     pub(super) fn line(&mut self, text: &str) {
-        for part in [self.indent, &terminal::line(text), "\n"] {
+        for part in [self.indent, &terminal::escape_line(text), "\n"] {
             self.text.push_str(part);
         }
     }
@@ -40,13 +40,13 @@ impl FieldWriter {
     }
 
     /// Appends the partition and namespace, if present.
-    pub(super) fn tenancy(&mut self, value: &Value) {
+    pub(super) fn write_tenancy(&mut self, value: &Value) {
         self.field_if_set("Partition", text(value, "Partition"));
         self.field_if_set("Namespace", text(value, "Namespace"));
     }
 
     /// Appends the hash, if present, and the Raft indexes.
-    pub(super) fn meta(&mut self, value: &Value) {
+    pub(super) fn write_meta(&mut self, value: &Value) {
         if let Ok(hash) = STANDARD.decode(text(value, "Hash"))
             && !hash.is_empty()
         {
@@ -57,27 +57,27 @@ impl FieldWriter {
     }
 
     /// Appends linked policies, roles, identities and templated policies.
-    pub(super) fn grants(&mut self, value: &Value) {
+    pub(super) fn write_grants(&mut self, value: &Value) {
         for (field, label) in [("Policies", "Policies:"), ("Roles", "Roles:")] {
-            self.block(label, &value[field], |link| {
+            self.write_section(label, &value[field], |link| {
                 vec![format!("{} - {}", text(link, "ID"), text(link, "Name"))]
             });
         }
-        self.block("Service Identities:", &value["ServiceIdentities"], |identity| {
+        self.write_section("Service Identities:", &value["ServiceIdentities"], |identity| {
             vec![format!(
                 "{} (Datacenters: {})",
                 text(identity, "ServiceName"),
                 datacenters_or_all(identity)
             )]
         });
-        self.block("Node Identities:", &value["NodeIdentities"], |identity| {
+        self.write_section("Node Identities:", &value["NodeIdentities"], |identity| {
             vec![format!(
                 "{} (Datacenter: {})",
                 text(identity, "NodeName"),
                 text(identity, "Datacenter")
             )]
         });
-        self.block("Templated Policies:", &value["TemplatedPolicies"], |policy| {
+        self.write_section("Templated Policies:", &value["TemplatedPolicies"], |policy| {
             let mut lines = vec![text(policy, "TemplateName").to_owned()];
             let name = template_name_variable(policy);
             if !name.is_empty() {
@@ -88,12 +88,17 @@ impl FieldWriter {
         });
     }
 
-    fn block(&mut self, label: &str, items: &Value, show: impl Fn(&Value) -> Vec<String>) {
+    fn write_section(
+        &mut self,
+        label: &str,
+        items: &Value,
+        format_item: impl Fn(&Value) -> Vec<String>,
+    ) {
         let items = items.as_array().map_or(&[][..], Vec::as_slice);
         if !items.is_empty() {
             self.line(label);
         }
-        for line in items.iter().flat_map(show) {
+        for line in items.iter().flat_map(format_item) {
             self.line(&format!("   {line}"));
         }
     }
@@ -126,5 +131,5 @@ pub(super) fn datacenters_or_all(value: &Value) -> String {
 
 /// Formats a timestamp as Go does. Unparsable input is returned unchanged.
 pub(super) fn format_time(text: &str) -> String {
-    text.parse::<GoTime>().map_or_else(|_| text.to_owned(), |format_time| format_time.to_string())
+    text.parse::<GoTime>().map_or_else(|_| text.to_owned(), |time| time.to_string())
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::lookup::{ObjectKind, POLICY};
+use super::lookup::{ObjectKind, POLICY_KIND};
 use super::templates;
 use crate::client::Client;
 use crate::environment::Environment;
@@ -53,8 +53,11 @@ impl GrantFlags {
             && self.nodes.is_empty()
     }
 
-    pub(super) async fn policies(&self, client: &Client) -> Result<Vec<Value>, Failure> {
-        links(client, POLICY, &self.policy_names, &self.policy_ids).await
+    pub(super) async fn resolve_policy_links(
+        &self,
+        client: &Client,
+    ) -> Result<Vec<Value>, Failure> {
+        resolve_links(client, POLICY_KIND, &self.policy_names, &self.policy_ids).await
     }
 }
 
@@ -79,7 +82,7 @@ impl TemplateFlags {
         ))
     }
 
-    pub(super) fn policies(
+    pub(super) fn load_policies(
         &self,
         environment: &Environment,
         variables: &[String],
@@ -89,7 +92,7 @@ impl TemplateFlags {
 }
 
 /// Builds links from names and from IDs or ID prefixes.
-pub(super) async fn links(
+pub(super) async fn resolve_links(
     client: &Client,
     kind: ObjectKind,
     names: &[String],
@@ -105,7 +108,7 @@ pub(super) async fn links(
 }
 
 /// Parses service identities of the form `NAME` or `NAME:DATACENTER,…`.
-pub(super) fn services(args: &[String]) -> Result<Vec<Value>, Failure> {
+pub(super) fn parse_service_identities(args: &[String]) -> Result<Vec<Value>, Failure> {
     let identity = |text: &String| match text.split(':').collect::<Vec<_>>()[..] {
         [name] => Ok(json!({"ServiceName": name})),
         [name, datacenters] => {
@@ -118,7 +121,7 @@ pub(super) fn services(args: &[String]) -> Result<Vec<Value>, Failure> {
 }
 
 /// Parses node identities of the form `NAME:DATACENTER`.
-pub(super) fn nodes(args: &[String]) -> Result<Vec<Value>, Failure> {
+pub(super) fn parse_node_identities(args: &[String]) -> Result<Vec<Value>, Failure> {
     let identity = |text: &String| match text.split(':').collect::<Vec<_>>()[..] {
         [name, datacenter] => Ok(json!({"NodeName": name, "Datacenter": datacenter})),
         _ => Err(Failure::new(format!("Malformed -node-identity argument: {text:?}"))),

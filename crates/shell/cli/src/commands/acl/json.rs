@@ -115,7 +115,7 @@ pub(super) fn to_client_json(value: &Value, schema: &Schema) -> Value {
                 }
             }
             let mut object = Value::Object(ordered);
-            complete_nested(&mut object);
+            add_nested_client_fields(&mut object);
             object
         }
         other => other.clone(),
@@ -124,7 +124,7 @@ pub(super) fn to_client_json(value: &Value, schema: &Schema) -> Value {
 
 /// Adds the nested fields that Consul's Go client prints: a template's variable as `Name`, and
 /// `Datacenters` in every expanded policy. The API's lowercase `name` is kept for existing scripts.
-fn complete_nested(object: &mut Value) {
+fn add_nested_client_fields(object: &mut Value) {
     for field in ["TemplateVariables", "BindVars"] {
         if let Some(Value::Object(variables)) = object.get_mut(field) {
             let name = variables.get("name").cloned().unwrap_or_else(|| "".into());
@@ -138,7 +138,7 @@ fn complete_nested(object: &mut Value) {
     }
     for field in ["TemplatedPolicies", "ExpandedRoles"] {
         if let Some(Value::Array(items)) = object.get_mut(field) {
-            items.iter_mut().for_each(complete_nested);
+            items.iter_mut().for_each(add_nested_client_fields);
         }
     }
 }

@@ -21,21 +21,21 @@ pub(super) struct ObjectKind {
     pub(super) id: &'static str,
 }
 
-pub(super) const POLICY: ObjectKind = ObjectKind {
+pub(super) const POLICY_KIND: ObjectKind = ObjectKind {
     label: "policy",
     item_path: "/v1/acl/policy",
     list_path: "/v1/acl/policies",
     id: "ID",
 };
-pub(super) const ROLE: ObjectKind =
+pub(super) const ROLE_KIND: ObjectKind =
     ObjectKind { label: "role", item_path: "/v1/acl/role", list_path: "/v1/acl/roles", id: "ID" };
-pub(super) const TOKEN: ObjectKind = ObjectKind {
+pub(super) const TOKEN_KIND: ObjectKind = ObjectKind {
     label: "token",
     item_path: "/v1/acl/token",
     list_path: "/v1/acl/tokens",
     id: "AccessorID",
 };
-pub(super) const RULE: ObjectKind = ObjectKind {
+pub(super) const BINDING_RULE_KIND: ObjectKind = ObjectKind {
     label: "rule",
     item_path: "/v1/acl/binding-rule",
     list_path: "/v1/acl/binding-rules",
@@ -48,7 +48,7 @@ impl ObjectKind {
         if self.label == "token" && prefix == "anonymous" {
             return Ok(model::acl::ANONYMOUS_ACCESSOR.to_owned());
         }
-        if self.label == POLICY.label
+        if self.label == POLICY_KIND.label
             && let Some(policy) =
                 model::acl::builtin_policies().iter().find(|builtin| *builtin.name == *prefix)
         {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::fields::{FieldWriter, datacenters, text};
 use super::json::POLICY as KIND;
-use super::lookup::POLICY;
+use super::lookup::POLICY_KIND;
 use super::read::entry_with_heading;
 use super::style::OutputFlags;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -22,15 +22,15 @@ const RULES_HELP: &str =
     "ACL rules of the policy. Use @FILE to read a file, or - to read standard input.";
 
 /// Formats a policy as text.
-pub(super) fn policy(policy: &Value, meta: bool) -> String {
+pub(super) fn format_policy(policy: &Value, meta: bool) -> String {
     let mut lines = FieldWriter::new("", 14);
     lines.field("ID", text(policy, "ID"));
     lines.field("Name", text(policy, "Name"));
-    lines.tenancy(policy);
+    lines.write_tenancy(policy);
     lines.field("Description", text(policy, "Description"));
     lines.field("Datacenters", &datacenters(policy));
     if meta {
-        lines.meta(policy);
+        lines.write_meta(policy);
     }
     lines.line("Rules:");
     lines.finish() + text(policy, "Rules")
@@ -40,11 +40,11 @@ pub(super) fn policy(policy: &Value, meta: bool) -> String {
 pub(super) fn format_list_entry(policy: &Value, meta: bool) -> String {
     entry_with_heading(text(policy, "Name"), |lines| {
         lines.field("ID", text(policy, "ID"));
-        lines.tenancy(policy);
+        lines.write_tenancy(policy);
         lines.field("Description", text(policy, "Description"));
         lines.field("Datacenters", &datacenters(policy));
         if meta {
-            lines.meta(policy);
+            lines.write_meta(policy);
         }
     })
 }
@@ -84,7 +84,7 @@ impl Subcommand for PolicyCreate {
             return Err(Failure::new("Missing required '-name' flag"));
         }
         let client = call.client(&self.http)?;
-        let rules = input::text(input::data_arg(call.environment, &self.rules));
+        let rules = input::decode_text(input::read_data_arg(call.environment, &self.rules));
         let body = json!({
             "Name": self.name,
             "Description": self.description,
@@ -92,8 +92,9 @@ impl Subcommand for PolicyCreate {
             "Rules": rules.context("Error loading rules")?,
         });
         let context = "Failed to create new policy";
-        let created = client.put(POLICY.item_path).json(&body).send_ok().await.context(context)?;
-        let report = self.style.print(&created.value().context(context)?, KIND, policy)?;
+        let created =
+            client.put(POLICY_KIND.item_path).json(&body).send_ok().await.context(context)?;
+        let report = self.style.render(&created.value().context(context)?, KIND, format_policy)?;
         Ok(report.warnings(created.warnings()))
     }
 }
@@ -123,10 +124,10 @@ impl Subcommand for PolicyUpdate {
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(&mut self.id, "id", "ID of the policy, or a unique prefix of it.");
-        set.optional(&mut self.name, "name", "string", NAME_HELP);
-        set.optional(&mut self.description, "description", "string", DESCRIPTION_HELP);
+        set.optional_string(&mut self.name, "name", "string", NAME_HELP);
+        set.optional_string(&mut self.description, "description", "string", DESCRIPTION_HELP);
         set.list(&mut self.datacenters, "valid-datacenter", DATACENTER_HELP);
-        set.optional(&mut self.rules, "rules", "string", RULES_HELP);
+        set.optional_string(&mut self.rules, "rules", "string", RULES_HELP);
         set.switch(
             &mut self.no_merge,
             "no-merge",
@@ -141,11 +142,11 @@ impl Subcommand for PolicyUpdate {
             return Err(Failure::new("Must specify either the -id or -name parameters"));
         }
         let client = call.client(&self.http)?;
-        let id = POLICY
+        let id = POLICY_KIND
             .resolve_id_or_name(&client, &self.id, name)
             .await
             .context("Error determining policy ID")?;
-        let path = format!("{}/{id}", POLICY.item_path);
+        let path = format!("{}/{id}", POLICY_KIND.item_path);
         let mut body = match self.no_merge {
             true => json!({"ID": id}),
             false => {
@@ -154,7 +155,7 @@ impl Subcommand for PolicyUpdate {
             }
         };
         if let Some(rules) = &self.rules {
-            let rules = input::text(input::data_arg(call.environment, rules));
+            let rules = input::decode_text(input::read_data_arg(call.environment, rules));
             body["Rules"] = json!(rules.context("Error loading data source")?);
         }
         for (field, value) in [("Name", &self.name), ("Description", &self.description)] {
@@ -167,7 +168,7 @@ impl Subcommand for PolicyUpdate {
         }
         let context = format!("Error updating policy {id:?}");
         let updated = client.put(&path).json(&body).send_ok().await.context(&context)?;
-        let report = self.style.print(&updated.value().context(&context)?, KIND, policy)?;
+        let report = self.style.render(&updated.value().context(&context)?, KIND, format_policy)?;
         Ok(report.warnings(updated.warnings()))
     }
 }

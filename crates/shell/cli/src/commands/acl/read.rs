@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::fields::FieldWriter;
-use super::lookup::{POLICY, ROLE, RULE};
+use super::lookup::{BINDING_RULE_KIND, POLICY_KIND, ROLE_KIND};
 use super::style::OutputFlags;
 use super::{auth_method, binding_rule, json, policy, role, token_text};
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -39,7 +39,7 @@ macro_rules! list {
                 let client = call.client(&self.http)?;
                 let rows = client.get($path).fetch::<Value>().await;
                 let rows = rows.context(concat!("Failed to retrieve the ", $word, " list"))?;
-                self.style.print(&rows, $kind, |rows, meta| entries(rows, meta, $entry))
+                self.style.render(&rows, $kind, |rows, meta| entries(rows, meta, $entry))
             }
         }
     };
@@ -54,7 +54,7 @@ list!(
     policy::format_list_entry
 );
 list!(RoleList, "role", "roles", "/v1/acl/roles", json::ROLE, role::format_list_entry);
-list!(TokenList, "token", "tokens", "/v1/acl/tokens", json::TOKEN, token_text::token);
+list!(TokenList, "token", "tokens", "/v1/acl/tokens", json::TOKEN, token_text::format_token);
 list!(
     AuthMethodList,
     "auth-method",
@@ -95,10 +95,10 @@ impl Subcommand for BindingRuleList {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        let rows = client.get(RULE.list_path).query_opt("authmethod", &self.method);
+        let rows = client.get(BINDING_RULE_KIND.list_path).query_opt("authmethod", &self.method);
         let rows = rows.fetch::<Value>().await;
         let rows = rows.context("Failed to retrieve the binding rule list")?;
-        self.style.print(&rows, json::BINDING_RULE, |rows, meta| {
+        self.style.render(&rows, json::BINDING_RULE, |rows, meta| {
             entries(rows, meta, binding_rule::format_list_entry)
         })
     }
@@ -150,15 +150,15 @@ macro_rules! read_named {
                     let meant = if id.is_empty() { name } else { id };
                     return Err(Failure::new(format!("Error {} not found: {meant}", $word)));
                 };
-                let report = self.style.print(&found.value().context(&reading)?, $kind, $text)?;
+                let report = self.style.render(&found.value().context(&reading)?, $kind, $text)?;
                 Ok(report.warnings(found.warnings()))
             }
         }
     };
 }
 
-read_named!(PolicyRead, POLICY, "policy", json::POLICY, policy::policy);
-read_named!(RoleRead, ROLE, "role", json::ROLE, role::role);
+read_named!(PolicyRead, POLICY_KIND, "policy", json::POLICY, policy::format_policy);
+read_named!(RoleRead, ROLE_KIND, "role", json::ROLE, role::format_role);
 
 #[derive(Default)]
 pub(crate) struct AuthMethodRead {
@@ -190,7 +190,11 @@ impl Subcommand for AuthMethodRead {
         let found = auth_method::find(&client, name).await;
         let found = found.context(&format!("Error reading auth method {name:?}"))?;
         let not_found = || Failure::new(format!("Auth method not found with name {name:?}"));
-        self.style.print(&found.ok_or_else(not_found)?, json::AUTH_METHOD, auth_method::method)
+        self.style.render(
+            &found.ok_or_else(not_found)?,
+            json::AUTH_METHOD,
+            auth_method::format_auth_method,
+        )
     }
 }
 
@@ -225,7 +229,7 @@ impl Subcommand for BindingRuleRead {
         }
         let client = call.client(&self.http)?;
         let found = binding_rule::find(&client, &self.id).await?;
-        self.style.print(&found, json::BINDING_RULE, binding_rule::rule)
+        self.style.render(&found, json::BINDING_RULE, binding_rule::format_binding_rule)
     }
 }
 
@@ -233,5 +237,5 @@ impl Subcommand for BindingRuleRead {
 pub(super) fn entry_with_heading(heading: &str, fields: impl FnOnce(&mut FieldWriter)) -> String {
     let mut lines = FieldWriter::new("   ", 14);
     fields(&mut lines);
-    format!("{}:\n{}", terminal::cell(heading), lines.finish())
+    format!("{}:\n{}", terminal::escape_cell(heading), lines.finish())
 }

@@ -3,12 +3,12 @@
 use serde_json::{Value, json};
 
 use super::fields::{FieldWriter, text};
-use super::grants::{GrantFlags, TemplateFlags, nodes, services};
+use super::grants::{GrantFlags, TemplateFlags, parse_node_identities, parse_service_identities};
 use super::json::ROLE as KIND;
-use super::lookup::ROLE;
+use super::lookup::ROLE_KIND;
 use super::read::entry_with_heading;
 use super::style::OutputFlags;
-use super::token_update::{TemplateChange, replace_or_add};
+use super::token_update::{TemplateUpdateFlags, replace_or_append};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -16,7 +16,7 @@ use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 
 /// Formats a role as text.
-pub(super) fn role(role: &Value, meta: bool) -> String {
+pub(super) fn format_role(role: &Value, meta: bool) -> String {
     let mut lines = FieldWriter::new("", 14);
     lines.field("ID", text(role, "ID"));
     lines.field("Name", text(role, "Name"));
@@ -33,12 +33,12 @@ pub(super) fn format_list_entry(role: &Value, meta: bool) -> String {
 }
 
 fn write_details(lines: &mut FieldWriter, role: &Value, meta: bool) {
-    lines.tenancy(role);
+    lines.write_tenancy(role);
     lines.field("Description", text(role, "Description"));
     if meta {
-        lines.meta(role);
+        lines.write_meta(role);
     }
-    lines.grants(role);
+    lines.write_grants(role);
 }
 
 #[derive(Default)]
@@ -85,13 +85,13 @@ impl Subcommand for RoleCreate {
         let body = json!({
             "Name": self.name,
             "Description": self.description,
-            "Policies": self.grants.policies(&client).await?,
-            "ServiceIdentities": services(&self.grants.services)?,
-            "NodeIdentities": nodes(&self.grants.nodes)?,
-            "TemplatedPolicies": self.templates.policies(call.environment, &self.grants.variables)?,
+            "Policies": self.grants.resolve_policy_links(&client).await?,
+            "ServiceIdentities": parse_service_identities(&self.grants.services)?,
+            "NodeIdentities": parse_node_identities(&self.grants.nodes)?,
+            "TemplatedPolicies": self.templates.load_policies(call.environment, &self.grants.variables)?,
         });
-        let created = client.put(ROLE.item_path).json(&body).fetch::<Value>().await;
-        self.style.print(&created.context("Failed to create new role")?, KIND, role)
+        let created = client.put(ROLE_KIND.item_path).json(&body).fetch::<Value>().await;
+        self.style.render(&created.context("Failed to create new role")?, KIND, format_role)
     }
 }
 
@@ -103,7 +103,7 @@ pub(crate) struct RoleUpdate {
     name: String,
     description: String,
     grants: GrantFlags,
-    templates: TemplateChange,
+    templates: TemplateUpdateFlags,
     no_merge: bool,
 }
 
@@ -141,9 +141,9 @@ impl Subcommand for RoleUpdate {
             return Err(Failure::new(text));
         }
         let client = call.client(&self.http)?;
-        let id = ROLE.id(&client, &self.id).await.context("Error determining role ID")?;
+        let id = ROLE_KIND.id(&client, &self.id).await.context("Error determining role ID")?;
         let templates = self.templates.read(call.environment, &self.grants.variables)?;
-        let path = format!("{}/{id}", ROLE.item_path);
+        let path = format!("{}/{id}", ROLE_KIND.item_path);
         let current = client
             .get(&path)
             .find()
@@ -160,15 +160,20 @@ impl Subcommand for RoleUpdate {
                 body[field] = json!(value);
             }
         }
-        let policies = self.grants.policies(&client).await?;
-        replace_or_add(&mut body["Policies"], policies, false, &["ID", "Name"]);
-        let identities = services(&self.grants.services)?;
-        replace_or_add(&mut body["ServiceIdentities"], identities, false, &["ServiceName"]);
-        let identities = nodes(&self.grants.nodes)?;
-        replace_or_add(&mut body["NodeIdentities"], identities, false, &[]);
-        replace_or_add(&mut body["TemplatedPolicies"], templates, self.templates.replaces(), &[]);
+        let policies = self.grants.resolve_policy_links(&client).await?;
+        replace_or_append(&mut body["Policies"], policies, false, &["ID", "Name"]);
+        let identities = parse_service_identities(&self.grants.services)?;
+        replace_or_append(&mut body["ServiceIdentities"], identities, false, &["ServiceName"]);
+        let identities = parse_node_identities(&self.grants.nodes)?;
+        replace_or_append(&mut body["NodeIdentities"], identities, false, &[]);
+        replace_or_append(
+            &mut body["TemplatedPolicies"],
+            templates,
+            self.templates.is_replacement(),
+            &[],
+        );
         let updated = client.put(&path).json(&body).fetch::<Value>().await;
         let updated = updated.context(&format!("Error updating role {id:?}"))?;
-        self.style.print(&updated, KIND, role)
+        self.style.render(&updated, KIND, format_role)
     }
 }

@@ -62,7 +62,7 @@ impl Subcommand for SetAgentToken {
         let Some((_, path)) = TOKEN_TYPES.iter().find(|(name, _)| name == kind) else {
             return Err(Failure::new("Unknown token type"));
         };
-        let token = input::text(input::data_arg(call.environment, token_arg));
+        let token = input::decode_text(input::read_data_arg(call.environment, token_arg));
         let token = token.map_err(|error| Failure::new(format!("Error! {error}")))?;
         let client = call.client(&self.http)?;
         let request = client.put(&format!("/v1/agent/token/{path}"));

@@ -29,7 +29,7 @@ impl OutputFlags {
     }
 
     /// Renders an object or a list in the selected format.
-    pub(super) fn print(
+    pub(super) fn render(
         &self,
         value: &Value,
         kind: &json::Schema,

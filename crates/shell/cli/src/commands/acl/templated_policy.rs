@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::fields::text;
 use super::json::POLICY;
-use super::policy::policy;
+use super::policy::format_policy;
 use super::style::OutputFlags;
 use super::templates;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -43,7 +43,7 @@ impl Subcommand for TemplatedPolicyList {
         let client = call.client(&self.http)?;
         let templates = client.get("/v1/acl/templated-policies").fetch::<Value>().await;
         let templates = templates.context("Failed to retrieve the templated policies list")?;
-        self.style.print(&templates, &[], |templates, _| {
+        self.style.render(&templates, &[], |templates, _| {
             let names =
                 templates.as_object().into_iter().flatten().map(|(name, _)| format!("{name}\n"));
             names.collect()
@@ -84,20 +84,20 @@ impl Subcommand for TemplatedPolicyRead {
         let path = format!("/v1/acl/templated-policy/name/{name}");
         let found = client.get(&path).fetch::<Value>().await;
         let found = found.context(&format!("Error reading templated policy {name:?}"))?;
-        self.style.print(&found, &[], template)
+        self.style.render(&found, &[], format_template)
     }
 }
 
-fn template(template: &Value, meta: bool) -> String {
+fn format_template(template: &Value, meta: bool) -> String {
     let name = text(template, "TemplateName");
     let mut page = format!(
         "Name:            {name}\nDescription:     {}\nInput variables:",
         text(template, "Description")
     );
-    let example = EXAMPLES.iter().find(|(known, ..)| *known == name);
+    let example = EXAMPLES.iter().find(|(template_name, ..)| *template_name == name);
     let (variable, value) = match example {
-        Some((_, about, value)) => {
-            (format!("\n\tName: String - Required - {about}."), format!(" -var name:{value}"))
+        Some((_, description, value)) => {
+            (format!("\n\tName: String - Required - {description}."), format!(" -var name:{value}"))
         }
         None => (" None".to_owned(), String::new()),
     };
@@ -164,6 +164,6 @@ impl Subcommand for TemplatedPolicyPreview {
         }
         let preview = request.fetch::<Value>().await;
         let preview = preview.context("Failed to generate the templated policy preview")?;
-        self.style.print(&preview, POLICY, policy)
+        self.style.render(&preview, POLICY, format_policy)
     }
 }

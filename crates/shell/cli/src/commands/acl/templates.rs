@@ -25,7 +25,7 @@ pub(super) fn read(
         policies.push(policy);
     }
     if !file.is_empty() {
-        let text = input::text(input::file(environment, file))
+        let text = input::decode_text(input::read_file(environment, file))
             .map_err(|error| Failure::new(error.to_string()))?;
         policies.extend(parse_file(&text)?);
     }
@@ -49,9 +49,9 @@ fn parse_file(text: &str) -> Result<Vec<Value>, Failure> {
     let blocks = blocks.filter(|(key, _)| is_spelling_of(key, "TemplatedPolicy"));
     let mut policies = Vec::new();
     for (_, names) in blocks {
-        for (name, variables) in items(names).filter_map(Value::as_object).flatten() {
+        for (name, variables) in iter_one_or_many(names).filter_map(Value::as_object).flatten() {
             policies
-                .extend(items(variables).map(
+                .extend(iter_one_or_many(variables).map(
                     |variables| json!({"TemplateName": name, "TemplateVariables": variables}),
                 ));
         }
@@ -60,6 +60,6 @@ fn parse_file(text: &str) -> Result<Vec<Value>, Failure> {
 }
 
 /// Iterates over a list, or over a single value: HCL yields either for repeatable blocks.
-fn items(value: &Value) -> impl Iterator<Item = &Value> {
+fn iter_one_or_many(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice).iter()
 }

@@ -3,12 +3,14 @@
 use serde_json::{Value, json};
 use syntax::duration::GoDuration;
 
-use super::grants::{GrantFlags, TemplateFlags, links, nodes, services};
+use super::grants::{
+    GrantFlags, TemplateFlags, parse_node_identities, parse_service_identities, resolve_links,
+};
 use super::json::TOKEN as KIND;
-use super::lookup::{ROLE, TOKEN};
+use super::lookup::{ROLE_KIND, TOKEN_KIND};
 use super::style::OutputFlags;
-use super::token_expanded::expanded;
-use super::token_text::token;
+use super::token_expanded::format_expanded_token;
+use super::token_text::format_token;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -89,17 +91,17 @@ impl Subcommand for TokenCreate {
             "SecretID": self.secret,
             "Description": self.description,
             "Local": self.local,
-            "Policies": self.grants.policies(&client).await?,
-            "Roles": links(&client, ROLE, &self.role_names, &self.role_ids).await?,
-            "ServiceIdentities": services(&self.grants.services)?,
-            "NodeIdentities": nodes(&self.grants.nodes)?,
-            "TemplatedPolicies": self.templates.policies(call.environment, &self.grants.variables)?,
+            "Policies": self.grants.resolve_policy_links(&client).await?,
+            "Roles": resolve_links(&client, ROLE_KIND, &self.role_names, &self.role_ids).await?,
+            "ServiceIdentities": parse_service_identities(&self.grants.services)?,
+            "NodeIdentities": parse_node_identities(&self.grants.nodes)?,
+            "TemplatedPolicies": self.templates.load_policies(call.environment, &self.grants.variables)?,
         });
         if self.ttl > GoDuration::ZERO {
             body["ExpirationTTL"] = json!(self.ttl.0);
         }
-        let created = client.put(TOKEN.item_path).json(&body).fetch::<Value>().await;
-        self.style.print(&created.context("Failed to create new token")?, KIND, token)
+        let created = client.put(TOKEN_KIND.item_path).json(&body).fetch::<Value>().await;
+        self.style.render(&created.context("Failed to create new token")?, KIND, format_token)
     }
 }
 
@@ -136,12 +138,14 @@ impl Subcommand for TokenClone {
             "Cannot update a token without specifying the -accessor-id parameter",
         )?;
         let client = call.client(&self.http)?;
-        let id =
-            TOKEN.id(&client, accessor).await.context("Error determining token Accessor ID")?;
+        let id = TOKEN_KIND
+            .id(&client, accessor)
+            .await
+            .context("Error determining token Accessor ID")?;
         let body = json!({"Description": self.description});
-        let path = format!("{}/{id}/clone", TOKEN.item_path);
+        let path = format!("{}/{id}/clone", TOKEN_KIND.item_path);
         let copy = client.put(&path).json(&body).fetch::<Value>().await;
-        self.style.print(&copy.context("Error cloning token")?, KIND, token)
+        self.style.render(&copy.context("Error cloning token")?, KIND, format_token)
     }
 }
 
@@ -193,18 +197,26 @@ impl Subcommand for TokenRead {
                 ));
             }
             let self_token = client.get("/v1/acl/token/self").fetch::<Value>().await;
-            return self.style.print(&self_token.context("Error reading token")?, KIND, token);
+            return self.style.render(
+                &self_token.context("Error reading token")?,
+                KIND,
+                format_token,
+            );
         }
         let text = "Must specify the -accessor-id parameter";
         let accessor = require_accessor(&self.accessor, &self.legacy_id, text)?;
-        let id = TOKEN.id(&client, accessor).await.context("Error determining token ID")?;
-        let mut request = client.get(&format!("{}/{id}", TOKEN.item_path));
+        let id = TOKEN_KIND.id(&client, accessor).await.context("Error determining token ID")?;
+        let mut request = client.get(&format!("{}/{id}", TOKEN_KIND.item_path));
         if self.expanded {
             request = request.query("expanded", "true");
         }
         let found = request.fetch::<Value>().await;
         let found = found.context(&format!("Error reading token {id:?}"))?;
-        self.style.print(&found, KIND, if self.expanded { expanded } else { token })
+        self.style.render(
+            &found,
+            KIND,
+            if self.expanded { format_expanded_token } else { format_token },
+        )
     }
 }
 

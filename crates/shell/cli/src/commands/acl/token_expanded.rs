@@ -10,17 +10,17 @@ use super::token_text::token_header;
 use crate::output::terminal;
 
 /// Formats a token with all sources of its permissions.
-pub(super) fn expanded(token: &Value, meta: bool) -> String {
+pub(super) fn format_expanded_token(token: &Value, meta: bool) -> String {
     let mut writer = ExpandedWriter { text: token_header(token, meta).finish(), token };
-    writer.grants(token, "", false);
+    writer.write_grants(token, "", false);
     let roles = items(&token["Roles"]);
     if !roles.is_empty() {
         writer.text.push_str("Roles:\n");
     }
     for link in roles {
-        writer.role(link);
+        writer.write_role(link);
     }
-    writer.agent_defaults();
+    writer.write_agent_defaults();
     writer.text
 }
 
@@ -30,62 +30,62 @@ struct ExpandedWriter<'t> {
 }
 
 impl ExpandedWriter<'_> {
-    fn line(&mut self, indent: &str, text: &str) {
+    fn write_line(&mut self, indent: &str, text: &str) {
         // Writing to a String cannot fail.
-        let _ = writeln!(self.text, "{indent}{}", terminal::line(text));
+        let _ = writeln!(self.text, "{indent}{}", terminal::escape_line(text));
     }
 
     /// Like [`Self::line`], but preserves line breaks in `text`.
-    fn lines(&mut self, indent: &str, text: &str) {
+    fn write_multiline(&mut self, indent: &str, text: &str) {
         let _ = writeln!(self.text, "{indent}{text}");
     }
 
-    fn grants(&mut self, holder: &Value, indent: &str, is_role: bool) {
+    fn write_grants(&mut self, holder: &Value, indent: &str, is_role: bool) {
         let inner = format!("{indent}\t");
-        self.block(holder, "Policies", indent, |writer, link| {
+        self.write_section(holder, "Policies", indent, |writer, link| {
             let policy = find_by_id(&writer.token["ExpandedPolicies"], text(link, "ID"));
-            writer.line(&inner, &format!("Policy Name: {}", text(policy, "Name")));
-            writer.line(&inner, &format!("\tID: {}", text(policy, "ID")));
-            writer.description_and_rules(
+            writer.write_line(&inner, &format!("Policy Name: {}", text(policy, "Name")));
+            writer.write_line(&inner, &format!("\tID: {}", text(policy, "ID")));
+            writer.write_description_and_rules(
                 &inner,
                 text(policy, "Description"),
                 text(policy, "Rules"),
                 true,
             );
         });
-        self.block(holder, "ServiceIdentities", indent, |writer, identity| {
+        self.write_section(holder, "ServiceIdentities", indent, |writer, identity| {
             let name = text(identity, "ServiceName");
-            writer.line(
+            writer.write_line(
                 &inner,
                 &format!("Name: {name} (Datacenters: {})", datacenters_or_all(identity)),
             );
-            writer.synthetic_policy(&inner, "builtin/service", name);
+            writer.write_synthetic_policy(&inner, "builtin/service", name);
         });
-        self.block(holder, "NodeIdentities", indent, |writer, identity| {
+        self.write_section(holder, "NodeIdentities", indent, |writer, identity| {
             let (name, datacenter) = (text(identity, "NodeName"), text(identity, "Datacenter"));
-            writer.line(&inner, &format!("Name: {name} (Datacenter: {datacenter})"));
-            writer.synthetic_policy(&inner, "builtin/node", name);
+            writer.write_line(&inner, &format!("Name: {name} (Datacenter: {datacenter})"));
+            writer.write_synthetic_policy(&inner, "builtin/node", name);
         });
         if is_role && items(&holder["TemplatedPolicies"]).is_empty() {
             return;
         }
-        self.block(holder, "TemplatedPolicies", indent, |writer, policy| {
+        self.write_section(holder, "TemplatedPolicies", indent, |writer, policy| {
             let (template, name) = (text(policy, "TemplateName"), template_name_variable(policy));
-            writer.line(&inner, template);
+            writer.write_line(&inner, template);
             if !name.is_empty() {
-                writer.line(&inner, &format!("\tName: {name}"));
+                writer.write_line(&inner, &format!("\tName: {name}"));
             }
-            writer.line(&inner, &format!("\tDatacenters: {}", datacenters_or_all(policy)));
-            writer.synthetic_policy(&inner, template, name);
+            writer.write_line(&inner, &format!("\tDatacenters: {}", datacenters_or_all(policy)));
+            writer.write_synthetic_policy(&inner, template, name);
         });
     }
 
-    fn block(
+    fn write_section(
         &mut self,
         holder: &Value,
         field: &str,
         indent: &str,
-        mut show: impl FnMut(&mut Self, &Value),
+        mut write_item: impl FnMut(&mut Self, &Value),
     ) {
         let heading = match field {
             "ServiceIdentities" => "Service Identities:",
@@ -95,43 +95,43 @@ impl ExpandedWriter<'_> {
         };
         let items = items(&holder[field]);
         if !items.is_empty() {
-            self.line(indent, heading);
+            self.write_line(indent, heading);
         }
         for item in items {
-            show(self, item);
+            write_item(self, item);
         }
     }
 
-    fn role(&mut self, link: &Value) {
+    fn write_role(&mut self, link: &Value) {
         let role = find_by_id(&self.token["ExpandedRoles"], text(link, "ID")).clone();
-        self.line("\t", &format!("Role Name: {}", text(&role, "Name")));
-        self.line("\t\t", &format!("ID: {}", text(&role, "ID")));
-        self.line("\t\t", &format!("Description: {}", text(&role, "Description")));
-        self.grants(&role, "\t\t", true);
+        self.write_line("\t", &format!("Role Name: {}", text(&role, "Name")));
+        self.write_line("\t\t", &format!("ID: {}", text(&role, "ID")));
+        self.write_line("\t\t", &format!("Description: {}", text(&role, "Description")));
+        self.write_grants(&role, "\t\t", true);
     }
 
-    fn synthetic_policy(&mut self, indent: &str, template: &str, name: &str) {
+    fn write_synthetic_policy(&mut self, indent: &str, template: &str, name: &str) {
         let policy = TemplatedPolicy::new(template, Some(name));
         let description = format!("synthetic policy generated from templated policy: {template}");
-        self.description_and_rules(indent, &description, &policy.rules(), false);
+        self.write_description_and_rules(indent, &description, &policy.rules(), false);
     }
 
     /// Writes a description and rules. Handwritten rules need a leading line break; generated rules
     /// already start with one.
-    fn description_and_rules(
+    fn write_description_and_rules(
         &mut self,
         indent: &str,
         description: &str,
         rules: &str,
         is_handwritten: bool,
     ) {
-        self.line(indent, &format!("\tDescription: {description}"));
+        self.write_line(indent, &format!("\tDescription: {description}"));
         let rules = rules.replace('\n', &format!("\n{indent}\t\t"));
         let gap = if is_handwritten { format!("\n{indent}\t\t") } else { String::new() };
-        self.lines(indent, &format!("\tRules:{gap}{rules}\n"));
+        self.write_multiline(indent, &format!("\tRules:{gap}{rules}\n"));
     }
 
-    fn agent_defaults(&mut self) {
+    fn write_agent_defaults(&mut self) {
         let (default, down) =
             (text(self.token, "AgentACLDefaultPolicy"), text(self.token, "AgentACLDownPolicy"));
         let agent = text(self.token, "ResolvedByAgent");
@@ -149,7 +149,7 @@ impl ExpandedWriter<'_> {
             format!("Down Policy: {down}"),
             "\tDescription: Applies while the servers are unreachable (down_policy)\n".to_owned(),
         ] {
-            self.lines("", &line);
+            self.write_multiline("", &line);
         }
     }
 }

@@ -5,9 +5,9 @@ use serde_json::Value;
 use super::fields::{FieldWriter, format_time, text};
 
 /// Formats a token as text.
-pub(super) fn token(token: &Value, meta: bool) -> String {
+pub(super) fn format_token(token: &Value, meta: bool) -> String {
     let mut lines = token_header(token, meta);
-    lines.grants(token);
+    lines.write_grants(token);
     lines.finish()
 }
 
@@ -17,7 +17,7 @@ pub(super) fn token_header(token: &Value, meta: bool) -> FieldWriter {
     lines.field("AccessorID", text(token, "AccessorID"));
     lines.field("SecretID", text(token, "SecretID"));
     lines.field_if_set("Name", text(token, "Name"));
-    lines.tenancy(token);
+    lines.write_tenancy(token);
     lines.field("Description", text(token, "Description"));
     lines.field("Local", &token["Local"].to_string());
     let method = text(token, "AuthMethod");
@@ -28,7 +28,7 @@ pub(super) fn token_header(token: &Value, meta: bool) -> FieldWriter {
     lines.field("Create Time", &format_time(text(token, "CreateTime")));
     lines.field_if_set("Expiration Time", &format_time(text(token, "ExpirationTime")));
     if meta {
-        lines.meta(token);
+        lines.write_meta(token);
     }
     lines
 }

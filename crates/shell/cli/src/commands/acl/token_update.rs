@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::grants::{links, nodes, services};
+use super::grants::{parse_node_identities, parse_service_identities, resolve_links};
 use super::json::TOKEN as KIND;
-use super::lookup::{ObjectKind, POLICY, ROLE, TOKEN};
+use super::lookup::{ObjectKind, POLICY_KIND, ROLE_KIND, TOKEN_KIND};
 use super::style::OutputFlags;
 use super::templates;
 use super::token::{ACCESSOR_HELP, LEGACY_ID_HELP, require_accessor};
-use super::token_text::token;
+use super::token_text::format_token;
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::environment::Environment;
@@ -19,14 +19,14 @@ use crate::subcommand::{Invocation, Subcommand};
 
 /// Flags that append or replace templated policies.
 #[derive(Default)]
-pub(super) struct TemplateChange {
+pub(super) struct TemplateUpdateFlags {
     append_name: String,
     append_file: String,
     replace_name: String,
     replace_file: String,
 }
 
-impl TemplateChange {
+impl TemplateUpdateFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         let doc = "Templated policy to add to the existing ones. Set its variables with -var.";
         set.string(&mut self.append_name, "append-templated-policy", doc);
@@ -39,7 +39,7 @@ impl TemplateChange {
     }
 
     /// Returns `true` if the existing templated policies are to be replaced.
-    pub(super) const fn replaces(&self) -> bool {
+    pub(super) const fn is_replacement(&self) -> bool {
         !self.replace_name.is_empty() || !self.replace_file.is_empty()
     }
 
@@ -49,8 +49,10 @@ impl TemplateChange {
         variables: &[String],
     ) -> Result<Vec<Value>, Failure> {
         let adds = !self.append_name.is_empty() || !self.append_file.is_empty();
-        match (adds, self.replaces()) {
-            (true, true) => Err(conflicting_flags("templated-policy", "replace-templated-policy")),
+        match (adds, self.is_replacement()) {
+            (true, true) => {
+                Err(conflicting_flags_error("templated-policy", "replace-templated-policy"))
+            }
             (_, true) => {
                 templates::read(environment, &self.replace_name, &self.replace_file, variables)
             }
@@ -59,7 +61,7 @@ impl TemplateChange {
     }
 }
 
-fn conflicting_flags(added: &str, replaced: &str) -> Failure {
+fn conflicting_flags_error(added: &str, replaced: &str) -> Failure {
     Failure::new(format!(
         "Cannot combine the use of -append-{added} with -{replaced}: the first appends to the existing list, the second replaces it"
     ))
@@ -67,7 +69,7 @@ fn conflicting_flags(added: &str, replaced: &str) -> Failure {
 
 /// Replaces `list` with `new`, or appends `new` to it, skipping duplicates. Items are duplicates if
 /// they match on any field in `key_fields`, or, if that is empty, are equal.
-pub(super) fn replace_or_add(
+pub(super) fn replace_or_append(
     list: &mut Value,
     new: Vec<Value>,
     replaces: bool,
@@ -95,7 +97,7 @@ pub(super) fn replace_or_add(
 
 /// Flags that append or replace policy or role links, by name or ID.
 #[derive(Default)]
-struct LinkChange {
+struct LinkUpdateFlags {
     ids: Vec<String>,
     names: Vec<String>,
     added_ids: Vec<String>,
@@ -104,7 +106,7 @@ struct LinkChange {
     merge: bool,
 }
 
-impl LinkChange {
+impl LinkUpdateFlags {
     async fn apply(
         &self,
         client: &Client,
@@ -114,7 +116,7 @@ impl LinkChange {
         let replaces = !self.ids.is_empty() || !self.names.is_empty();
         let adds = !self.added_ids.is_empty() || !self.added_names.is_empty();
         if replaces && adds {
-            return Err(conflicting_flags(
+            return Err(conflicting_flags_error(
                 &format!("{}-…", kind.label),
                 &format!("{}-…", kind.label),
             ));
@@ -123,21 +125,21 @@ impl LinkChange {
             true => (&self.names, &self.ids),
             false => (&self.added_names, &self.added_ids),
         };
-        let new = links(client, kind, names, ids).await?;
-        replace_or_add(list, new, replaces && !self.merge, &["ID", "Name"]);
+        let new = resolve_links(client, kind, names, ids).await?;
+        replace_or_append(list, new, replaces && !self.merge, &["ID", "Name"]);
         Ok(())
     }
 }
 
 /// Flags that append or replace service or node identities.
 #[derive(Default)]
-struct IdentityChange {
+struct IdentityUpdateFlags {
     names: Vec<String>,
     added: Vec<String>,
     merge: bool,
 }
 
-impl IdentityChange {
+impl IdentityUpdateFlags {
     fn apply(
         &self,
         list: &mut Value,
@@ -147,10 +149,10 @@ impl IdentityChange {
     ) -> Result<(), Failure> {
         let replaces = !self.names.is_empty();
         if replaces && !self.added.is_empty() {
-            return Err(conflicting_flags(kind, kind));
+            return Err(conflicting_flags_error(kind, kind));
         }
         let new = read(if replaces { &self.names } else { &self.added })?;
-        replace_or_add(list, new, replaces && !self.merge, key_fields);
+        replace_or_append(list, new, replaces && !self.merge, key_fields);
         Ok(())
     }
 }
@@ -162,11 +164,11 @@ pub(crate) struct TokenUpdate {
     accessor: String,
     legacy_id: String,
     description: String,
-    policies: LinkChange,
-    roles: LinkChange,
-    services: IdentityChange,
-    nodes: IdentityChange,
-    templates: TemplateChange,
+    policies: LinkUpdateFlags,
+    roles: LinkUpdateFlags,
+    services: IdentityUpdateFlags,
+    nodes: IdentityUpdateFlags,
+    templates: TemplateUpdateFlags,
     variables: Vec<String>,
 }
 
@@ -219,8 +221,8 @@ impl Subcommand for TokenUpdate {
         let missing = "Cannot update a token without specifying the -accessor-id parameter";
         let accessor = require_accessor(&self.accessor, &self.legacy_id, missing)?;
         let client = call.client(&self.http)?;
-        let id = TOKEN.id(&client, accessor).await.context("Error determining token ID")?;
-        let path = format!("{}/{id}", TOKEN.item_path);
+        let id = TOKEN_KIND.id(&client, accessor).await.context("Error determining token ID")?;
+        let path = format!("{}/{id}", TOKEN_KIND.item_path);
         let current = client.get(&path).fetch::<Value>().await;
         let mut body = current.context("Error when retrieving current token")?;
         // A caller who may not read the secret can still update the other fields.
@@ -230,16 +232,26 @@ impl Subcommand for TokenUpdate {
         if !self.description.is_empty() {
             body["Description"] = json!(self.description);
         }
-        self.policies.apply(&client, POLICY, &mut body["Policies"]).await?;
-        self.roles.apply(&client, ROLE, &mut body["Roles"]).await?;
+        self.policies.apply(&client, POLICY_KIND, &mut body["Policies"]).await?;
+        self.roles.apply(&client, ROLE_KIND, &mut body["Roles"]).await?;
         let names = &mut body["ServiceIdentities"];
-        self.services.apply(names, "service-identity", services, &["ServiceName"])?;
-        self.nodes.apply(&mut body["NodeIdentities"], "node-identity", nodes, &[])?;
+        self.services.apply(
+            names,
+            "service-identity",
+            parse_service_identities,
+            &["ServiceName"],
+        )?;
+        self.nodes.apply(
+            &mut body["NodeIdentities"],
+            "node-identity",
+            parse_node_identities,
+            &[],
+        )?;
         let templates = self.templates.read(call.environment, &self.variables)?;
-        let replaces = self.templates.replaces();
-        replace_or_add(&mut body["TemplatedPolicies"], templates, replaces, &[]);
+        let replaces = self.templates.is_replacement();
+        replace_or_append(&mut body["TemplatedPolicies"], templates, replaces, &[]);
         let updated = client.put(&path).json(&body).fetch::<Value>().await;
         let updated = updated.context(&format!("Failed to update token {id}"))?;
-        self.style.print(&updated, KIND, token)
+        self.style.render(&updated, KIND, format_token)
     }
 }

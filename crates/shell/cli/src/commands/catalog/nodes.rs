@@ -64,7 +64,7 @@ impl Subcommand for Nodes {
 
     async fn run(mut self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if !self.filter.is_empty() {
-            self.filter = input::text(input::data_arg(call.environment, &self.filter))
+            self.filter = input::decode_text(input::read_data_arg(call.environment, &self.filter))
                 .context("Could not process filter argument")?;
         }
         let client = call.client(&self.http)?;
@@ -77,7 +77,7 @@ impl Subcommand for Nodes {
             let text = "No nodes match the given query - try expanding your search.";
             return Ok(Report::silent().notice(text));
         }
-        Ok(Report::text(table(&nodes, self.detailed)))
+        Ok(Report::text(format_node_table(&nodes, self.detailed)))
     }
 }
 
@@ -111,12 +111,12 @@ impl Nodes {
     }
 }
 
-fn table(nodes: &[Node], detailed: bool) -> String {
+fn format_node_table(nodes: &[Node], detailed: bool) -> String {
     let columns = if detailed { 6 } else { 4 };
     let heading = ["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"];
     let rows = nodes.iter().map(|node| {
         let id = if detailed { &node.id } else { node.id.split('-').next().unwrap_or_default() };
-        let (addresses, meta) = (pairs(&node.tagged_addresses), pairs(&node.meta));
+        let (addresses, meta) = (format_pairs(&node.tagged_addresses), format_pairs(&node.meta));
         [node.node.to_string(), id.to_owned(), node.address.to_string()]
             .into_iter()
             .chain([node.datacenter.to_string(), addresses, meta])
@@ -127,14 +127,14 @@ fn table(nodes: &[Node], detailed: bool) -> String {
     columns::table(std::iter::once(heading).chain(rows))
 }
 
-fn pairs(map: &BTreeMap<Str, Str>) -> String {
+fn format_pairs(map: &BTreeMap<Str, Str>) -> String {
     let pairs: Vec<String> = map.iter().map(|(key, value)| format!("{key}={value}")).collect();
     pairs.join(", ")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::table;
+    use super::format_node_table;
     use model::Node;
     use serde_json::json;
 
@@ -146,11 +146,11 @@ mod tests {
         }))
         .unwrap();
         assert_eq!(
-            table(std::slice::from_ref(&node), false),
+            format_node_table(std::slice::from_ref(&node), false),
             "Node  ID        Address  DC\nn     11111111  a        d"
         );
         assert_eq!(
-            table(&[node], true),
+            format_node_table(&[node], true),
             "Node  ID             Address  DC  TaggedAddresses  Meta\n\
              n     11111111-2222  a        d   lan=l, wan=w     k=v"
         );

@@ -63,7 +63,7 @@ impl Subcommand for Services {
             (name, tags.join(","))
         });
         // Consul trims the whole block, which removes the last line's padding.
-        Ok(Report::text(columns::tab_stops(rows).trim()))
+        Ok(Report::text(columns::name_value_table(rows).trim()))
     }
 }
 

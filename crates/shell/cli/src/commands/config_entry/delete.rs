@@ -1,7 +1,7 @@
 //! `consul config delete`.
 
 use super::entry::decode_file;
-use super::required;
+use super::require_flag;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::flags::cas::CasFlags;
 use crate::goflag::FlagSet;
@@ -79,10 +79,10 @@ impl Delete {
 
     fn target(&self, call: &mut Invocation<'_>) -> Result<(String, String), Failure> {
         if self.filename.is_empty() {
-            let kind = required(&self.kind, "kind")?;
-            return Ok((kind.to_owned(), required(&self.name, "name")?.to_owned()));
+            let kind = require_flag(&self.kind, "kind")?;
+            return Ok((kind.to_owned(), require_flag(&self.name, "name")?.to_owned()));
         }
-        let text = input::text(input::path(call.environment, &self.filename));
+        let text = input::decode_text(input::read_file_or_stdin(call.environment, &self.filename));
         let entry = decode_file(&self.filename, &text.context("Failed to load data")?)
             .context("Failed to decode config entry input")?;
         Ok((entry.kind, entry.name))

@@ -76,28 +76,28 @@ pub(super) fn decode_entry(text: &str) -> Result<ParsedEntry, EntryError> {
         }
         Err(error) => return Err(error.into()),
     }
-    let field = |name| find(&body, name).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let field = |name| find_key(&body, name).and_then(Value::as_str).unwrap_or_default().to_owned();
     let kind = field("Kind");
     let name = if kind == "mesh" { kind.clone() } else { field("Name") };
     Ok(ParsedEntry { kind, name, body })
 }
 
 fn is_agent_validated(problem: &Problem) -> bool {
-    let Problem::Unknown { path, .. } = problem else { return false };
+    let Problem::UnknownKey { path, .. } = problem else { return false };
     let key = path.rsplit('.').next().unwrap_or(path);
     AGENT_VALIDATED_KEYS.iter().any(|known| is_spelling_of(key, known))
 }
 
 /// Looks up a top-level key in any spelling that Consul accepts.
-fn find<'a>(body: &'a Value, name: &str) -> Option<&'a Value> {
+fn find_key<'a>(body: &'a Value, name: &str) -> Option<&'a Value> {
     body.as_object()?.iter().find(|(key, _)| is_spelling_of(key, name)).map(|(_, value)| value)
 }
 
 impl ParsedEntry {
     /// Returns a warning if the entry weakens mutual TLS.
-    pub(super) fn warning(&self) -> Option<&'static str> {
+    pub(super) fn permissive_mtls_warning(&self) -> Option<&'static str> {
         let field_matches =
-            |name, value: &dyn Fn(&Value) -> bool| find(&self.body, name).is_some_and(value);
+            |name, value: &dyn Fn(&Value) -> bool| find_key(&self.body, name).is_some_and(value);
         let permissive = field_matches("MutualTLSMode", &|value| value == "permissive");
         let enabling = field_matches("AllowEnablingPermissiveMutualTLS", &|value| {
             value == &Value::Bool(true) || value == "true"
@@ -123,11 +123,11 @@ impl ParsedEntry {
 }
 
 /// Key order of an intention source in Consul's CLI output, which differs from the API's.
-const SOURCE_ORDER: &[&str] =
+const SOURCE_KEY_ORDER: &[&str] =
     &["Name", "Peer", "Partition", "Namespace", "SamenessGroup", "Action", "Permissions"];
 
 /// Prepares an entry for `config read`: removes the hash and orders keys as Consul's CLI does.
-pub(super) fn for_display(mut entry: Value) -> Value {
+pub(super) fn prepare_for_display(mut entry: Value) -> Value {
     if let Some(object) = entry.as_object_mut() {
         object.shift_remove("Hash");
     }
@@ -135,15 +135,15 @@ pub(super) fn for_display(mut entry: Value) -> Value {
         && let Some(sources) = entry.get_mut("Sources").and_then(Value::as_array_mut)
     {
         for source in sources.iter_mut().filter_map(Value::as_object_mut) {
-            *source = reordered(std::mem::take(source));
+            *source = reorder_source_keys(std::mem::take(source));
         }
     }
     entry
 }
 
-fn reordered(mut object: Map<String, Value>) -> Map<String, Value> {
+fn reorder_source_keys(mut object: Map<String, Value>) -> Map<String, Value> {
     let mut ordered = Map::new();
-    for key in SOURCE_ORDER {
+    for key in SOURCE_KEY_ORDER {
         if let Some(value) = object.shift_remove(*key) {
             ordered.insert((*key).to_owned(), value);
         }
@@ -154,7 +154,7 @@ fn reordered(mut object: Map<String, Value>) -> Map<String, Value> {
 
 #[cfg(test)]
 mod tests {
-    use super::{decode_entry, for_display};
+    use super::{decode_entry, prepare_for_display};
     use serde_json::{Value, json};
 
     fn error(text: &str) -> String {
@@ -205,11 +205,14 @@ mod tests {
 
     #[test]
     fn warns_about_permissive_mutual_tls() {
-        let warning = |text| decode_entry(text).unwrap().warning();
+        let permissive_mtls_warning = |text| decode_entry(text).unwrap().permissive_mtls_warning();
         let text = "Kind = \"service-defaults\"\nName = \"x\"\nmutual_tls_mode = \"permissive\"";
-        assert!(warning(text).unwrap().contains("permissive"));
-        assert!(warning("Kind = \"mesh\"\nAllowEnablingPermissiveMutualTLS = true").is_some());
-        assert_eq!(warning("Kind = \"mesh\""), None);
+        assert!(permissive_mtls_warning(text).unwrap().contains("permissive"));
+        assert!(
+            permissive_mtls_warning("Kind = \"mesh\"\nAllowEnablingPermissiveMutualTLS = true")
+                .is_some()
+        );
+        assert_eq!(permissive_mtls_warning("Kind = \"mesh\""), None);
     }
 
     #[test]
@@ -230,7 +233,7 @@ mod tests {
             "CreateIndex": 1,
         });
         let text = r#"{"Kind":"service-intentions","Sources":[{"Name":"a","Peer":"p","Action":"allow","Type":"consul"}],"CreateIndex":1}"#;
-        assert_eq!(for_display(entry).to_string(), text);
-        assert_eq!(for_display(Value::Null), Value::Null);
+        assert_eq!(prepare_for_display(entry).to_string(), text);
+        assert_eq!(prepare_for_display(Value::Null), Value::Null);
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::required;
+use super::require_flag;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -34,7 +34,7 @@ impl Subcommand for List {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let kind = required(&self.kind, "kind")?;
+        let kind = require_flag(&self.kind, "kind")?;
         let client = call.client(&self.http)?;
         let entries: Vec<Value> = client
             .get(&format!("/v1/config/{kind}"))

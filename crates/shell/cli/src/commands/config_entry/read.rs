@@ -1,7 +1,7 @@
 //! `consul config read`.
 
-use super::entry::for_display;
-use super::required;
+use super::entry::prepare_for_display;
+use super::require_flag;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -34,8 +34,8 @@ impl Subcommand for Read {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let kind = required(&self.kind, "kind")?;
-        let name = required(&self.name, "name")?;
+        let kind = require_flag(&self.kind, "kind")?;
+        let name = require_flag(&self.name, "name")?;
         let client = call.client(&self.http)?;
         let entry = client
             .get(&format!("/v1/config/{kind}/{name}"))
@@ -43,6 +43,6 @@ impl Subcommand for Read {
             .await
             .and_then(|response| response.value())
             .context(&format!("Error reading config entry {kind}/{name}"))?;
-        Ok(Report::json(&for_display(entry), Layout::Indented("    ")))
+        Ok(Report::json(&prepare_for_display(entry), Layout::Indented("    ")))
     }
 }

@@ -48,7 +48,7 @@ impl Subcommand for Write {
                         to write";
             return Err(Failure::new(text));
         };
-        let text = input::text(input::path(call.environment, path));
+        let text = input::decode_text(input::read_file_or_stdin(call.environment, path));
         let entry = decode_file(path, &text.context("Failed to load data")?)
             .context("Failed to decode config entry input")?;
         let entry_id = format!("{}/{}", entry.kind, entry.name);
@@ -62,7 +62,7 @@ impl Subcommand for Write {
         }
         let report =
             Report::line(format!("Config entry written: {entry_id}")).warnings(response.warnings());
-        let report = match entry.warning() {
+        let report = match entry.permissive_mtls_warning() {
             Some(warning) => report.notice(format!("WARNING: {warning}")),
             None => report,
         };

@@ -1,6 +1,6 @@
 //! `consul connect ca get-config`.
 
-use super::ca_current::EffectiveCaConfig;
+use super::effective_ca_config::EffectiveCaConfig;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use syntax::hcl;
 
-use super::ca_current::EffectiveCaConfig;
+use super::effective_ca_config::EffectiveCaConfig;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -51,7 +51,7 @@ impl Subcommand for CaSetConfig {
         if self.config_file.is_empty() {
             return Err(Failure::new("The -config-file flag is required"));
         }
-        let text = match input::text(input::file(call.environment, &self.config_file)) {
+        let text = match input::decode_text(input::read_file(call.environment, &self.config_file)) {
             Err(InputError::File { path, reason }) => {
                 return Err(Failure::new(format!(
                     "Error reading config file: open {path}: {reason}"

@@ -19,7 +19,7 @@ mod watch;
 
 use self::access::TokenStatus;
 use self::agent_client::AgentClient;
-use self::from_flags::{FlagConfig, upstream};
+use self::from_flags::{FlagConfig, parse_upstream};
 use self::registration::Registration;
 use self::session::ProxySource;
 
@@ -140,7 +140,7 @@ impl Subcommand for Proxy {
         let proxy_id = flag_or_env(&self.proxy_id, "CONNECT_PROXY_ID");
         let sidecar_for = flag_or_env(&self.sidecar_for, "CONNECT_SIDECAR_FOR");
         let registration = self.registration()?;
-        let pprof = from_flags::optional_address(&self.pprof_address, "0.0.0.0")
+        let pprof = from_flags::parse_optional_address(&self.pprof_address, "0.0.0.0")
             .context("Invalid -pprof-addr")?;
         let source = match (&*self.service, &*proxy_id, &*sidecar_for) {
             ("", "", "") => {
@@ -151,19 +151,19 @@ impl Subcommand for Proxy {
                 lookup::find_sidecar(&call.client(&self.http)?, instance).await?,
             ),
             ("", id, "") => ProxySource::Registered(id.to_owned()),
-            (_, "", "") => ProxySource::Flags(self.flag_config(call)?.sidecar()),
+            (_, "", "") => ProxySource::Flags(self.flag_config(call)?.into_sidecar()),
             _ => {
                 let text = "Only one of -sidecar-for, -proxy-id and -service can be given";
                 return Err(Failure::new(text));
             }
         };
-        log::start(&self.log_level, self.log_json)?;
+        log::init(&self.log_level, self.log_json)?;
         let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
         let client = || call.client(&self.http);
-        let access = TokenStatus::default();
+        let token_status = TokenStatus::default();
         let session = Box::pin(async {
             tokio::select! {
-                result = session::run(&client, &source, &access, &mut interrupt) => result,
+                result = session::run(&client, &source, &token_status, &mut interrupt) => result,
                 result = pprof::serve(pprof.as_ref()) => result,
             }
         });
@@ -173,7 +173,7 @@ impl Subcommand for Proxy {
                 let agent = AgentClient::new(&client)?;
                 tokio::select! {
                     result = session => result?,
-                    () = registration.maintain(agent, access.subscribe()) => {}
+                    () = registration.maintain(agent, token_status.subscribe()) => {}
                 }
                 // Use a new connection, because the other one may have a request in flight.
                 registration.deregister(&client()?).await;
@@ -189,12 +189,12 @@ impl Proxy {
             return Err(Failure::new("-service-addr must be given with -listen"));
         }
         let tenancy = tenancy(&self.http, call.environment);
-        let upstreams = self.upstreams.iter().map(|input| upstream(input, &tenancy));
+        let upstreams = self.upstreams.iter().map(|input| parse_upstream(input, &tenancy));
         Ok(FlagConfig {
             service: self.service.clone(),
-            listen: from_flags::optional_address(&self.listen, "0.0.0.0")
+            listen: from_flags::parse_optional_address(&self.listen, "0.0.0.0")
                 .context("Invalid -listen")?,
-            application: from_flags::optional_address(&self.service_address, "127.0.0.1")
+            application: from_flags::parse_optional_address(&self.service_address, "127.0.0.1")
                 .context("Invalid -service-addr")?,
             upstreams: upstreams.collect::<Result<_, _>>().context("Invalid -upstream")?,
             tenancy,
@@ -208,7 +208,7 @@ impl Proxy {
         if self.service.is_empty() || self.listen.is_empty() {
             return Err(Failure::new("-register requires -service and -listen"));
         }
-        let listen = from_flags::address(&self.listen, "").context("Invalid -listen")?;
+        let listen = from_flags::parse_address(&self.listen, "").context("Invalid -listen")?;
         Ok(Some(Registration::new(&self.service, &self.register_id, &listen)))
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
-use super::{OutputDir, now};
+use super::{OutputDir, now_rfc3339};
 use crate::client::Client;
 
 /// Maximum profile duration that the agent accepts.
@@ -40,7 +40,7 @@ pub(super) async fn capture(
             return Ok(());
         }
         let seconds = span.min(MAX_PROFILE_DURATION).as_secs().max(1);
-        save(client, name, Some(seconds), dir, file).await
+        save_profile(client, name, Some(seconds), dir, file).await
     };
     let (profile, trace, others) = tokio::join!(
         timed_profile("profile", "profile.prof", span),
@@ -66,10 +66,11 @@ async fn capture_periodically(
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks.tick().await;
     loop {
-        match dir.subdir(&now().replace(':', "-")) {
+        match dir.create_subdir(&now_rfc3339().replace(':', "-")) {
             Ok(sample_dir) => {
-                let heap = save(client, "heap", None, &sample_dir, "heap.prof").await;
-                let threads = save(client, "goroutine", None, &sample_dir, "goroutine.prof").await;
+                let heap = save_profile(client, "heap", None, &sample_dir, "heap.prof").await;
+                let threads =
+                    save_profile(client, "goroutine", None, &sample_dir, "goroutine.prof").await;
                 join_errors([heap, threads])?;
             }
             // Directories are named by the second, so skip a second sample within the same second.
@@ -82,7 +83,7 @@ async fn capture_periodically(
     }
 }
 
-async fn save(
+async fn save_profile(
     client: &Client,
     name: &str,
     seconds: Option<u64>,
@@ -95,6 +96,6 @@ async fn save(
     }
     let collect_error = |error: String| format!("failed to collect {name} profile: {error}");
     let profile = request.send_ok().await.map_err(|error| collect_error(error.to_string()))?;
-    let written = dir.file(file).and_then(|mut file| file.write_all(&profile.body));
+    let written = dir.create_file(file).and_then(|mut file| file.write_all(&profile.body));
     written.map_err(|error| collect_error(error.to_string()))
 }

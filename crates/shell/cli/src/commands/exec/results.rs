@@ -53,12 +53,12 @@ pub(super) struct JobResults<'a> {
 
 impl JobUpdate {
     /// Formats the update. Job output is data and is not escaped.
-    pub(super) fn lines(&self, verbose: bool) -> Vec<String> {
+    pub(super) fn to_lines(&self, verbose: bool) -> Vec<String> {
         let (Self::Acknowledged(node)
         | Self::Heartbeat(node)
         | Self::Output(node, _)
         | Self::Exit(node, _)) = self;
-        let node = terminal::cell(node);
+        let node = terminal::escape_cell(node);
         match self {
             Self::Acknowledged(_) if verbose => vec![format!("==> {node}: acknowledged")],
             Self::Heartbeat(_) if verbose => vec![format!("==> {node}: heartbeat received")],

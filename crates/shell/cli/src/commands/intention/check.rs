@@ -41,13 +41,13 @@ impl Subcommand for Check {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let verdict: CheckResponse =
-            fetch(call, &self.http, false).await.map_err(|failure| failure.exit(2))?;
+            check_connection(call, &self.http, false).await.map_err(|failure| failure.exit(2))?;
         Ok(if verdict.allowed { Report::text("Allowed") } else { Report::text("Denied").exit(1) })
     }
 }
 
 /// Checks the connection named by the arguments. With `explain`, the response includes the reason.
-pub(super) async fn fetch<T: DeserializeOwned>(
+pub(super) async fn check_connection<T: DeserializeOwned>(
     call: &Invocation<'_>,
     http: &ClientFlags,
     explain: bool,

@@ -72,17 +72,17 @@ impl Subcommand for Create {
         if self.allow && self.deny {
             return Err(Failure::new("Only one of -allow or -deny may be specified."));
         }
-        let bodies = self.bodies(call).context("Error")?;
+        let bodies = self.build_request_bodies(call).context("Error")?;
         let client = call.client(&self.http)?;
         for (body, row) in bodies {
             let endpoints = ["Source", "Destination"].map(|side| full_name(&body, side));
-            if self.replace && exists(&client, &row, &endpoints).await? {
+            if self.replace && intention_exists(&client, &row, &endpoints).await? {
                 let text = format!(
                     "Error replacing intention with source \"{}\" and destination \"{}\"",
                     row.source(),
                     row.destination()
                 );
-                put(&client, endpoints, &body).await.context(&text)?;
+                upsert_intention(&client, endpoints, &body).await.context(&text)?;
                 continue;
             }
             let context = format!("Error creating intention \"{}\"", row.summary());
@@ -94,7 +94,7 @@ impl Subcommand for Create {
                     if !row.source_peer.is_empty()
                         && error.api_error_kind() == Some(ApiErrorKind::IntentionInConfigEntry) =>
                 {
-                    put(&client, endpoints, &body).await
+                    upsert_intention(&client, endpoints, &body).await
                 }
                 created => created.map(drop),
             }
@@ -105,13 +105,17 @@ impl Subcommand for Create {
     }
 }
 
-async fn put(client: &Client, endpoints: [String; 2], body: &Value) -> Result<(), ClientError> {
+async fn upsert_intention(
+    client: &Client,
+    endpoints: [String; 2],
+    body: &Value,
+) -> Result<(), ClientError> {
     let [source, destination] = endpoints;
     let request = client.put("/v1/connect/intentions/exact").query("source", source);
     request.query("destination", destination).json(body).send_ok().await.map(drop)
 }
 
-async fn exists(
+async fn intention_exists(
     client: &Client,
     row: &IntentionRow,
     endpoints: &[String; 2],
@@ -137,7 +141,7 @@ enum CreateError {
     #[error(
         "Invalid intention source {0:?}: write a peer's service as peer:NAME/[NAMESPACE/]SERVICE"
     )]
-    PeerSource(String),
+    InvalidPeerSource(String),
     #[error(
         "destination {0:?} belongs to a peer, which authorizes connections to its own services; create the intention in that cluster"
     )]
@@ -149,15 +153,18 @@ enum CreateError {
     #[error(
         "cannot create L7 intention from file \"{0}\" using this CLI; use 'consul config write' instead"
     )]
-    Permissions(String),
+    L7Permissions(String),
 }
 
 impl Create {
     /// Returns each request body with its parsed form, for use in messages.
-    fn bodies(&self, call: &mut Invocation<'_>) -> Result<Vec<(Value, IntentionRow)>, CreateError> {
+    fn build_request_bodies(
+        &self,
+        call: &mut Invocation<'_>,
+    ) -> Result<Vec<(Value, IntentionRow)>, CreateError> {
         let args = std::mem::take(&mut call.args);
         if self.file {
-            return args.iter().map(|path| from_file(call, path)).collect();
+            return args.iter().map(|path| read_intention_file(call, path)).collect();
         }
         let [source, destination] = args.as_slice() else { return Err(CreateError::WrongArgCount) };
         let mut body = json!({
@@ -169,7 +176,7 @@ impl Create {
         }
         let service = match split_peer(source) {
             Some((peer, service)) if peer.is_empty() || service.matches('/').count() > 1 => {
-                return Err(CreateError::PeerSource(source.clone()));
+                return Err(CreateError::InvalidPeerSource(source.clone()));
             }
             Some((peer, service)) => {
                 body["SourcePeer"] = json!(peer);
@@ -177,8 +184,9 @@ impl Create {
             }
             None => source,
         };
-        name(&mut body, "Source", service).ok_or(CreateError::TooManySlashes("source"))?;
-        name(&mut body, "Destination", destination)
+        set_name_fields(&mut body, "Source", service)
+            .ok_or(CreateError::TooManySlashes("source"))?;
+        set_name_fields(&mut body, "Destination", destination)
             .ok_or(CreateError::TooManySlashes("destination"))?;
         if !self.meta.is_empty() {
             body["Meta"] = json!(self.meta);
@@ -188,8 +196,11 @@ impl Create {
     }
 }
 
-fn from_file(call: &mut Invocation<'_>, path: &str) -> Result<(Value, IntentionRow), CreateError> {
-    let text = input::text(input::path(call.environment, path))?;
+fn read_intention_file(
+    call: &mut Invocation<'_>,
+    path: &str,
+) -> Result<(Value, IntentionRow), CreateError> {
+    let text = input::decode_text(input::read_file_or_stdin(call.environment, path))?;
     let json_error = |error: serde_json::Error| CreateError::Json {
         path: path.to_owned(),
         reason: error.to_string(),
@@ -197,7 +208,7 @@ fn from_file(call: &mut Invocation<'_>, path: &str) -> Result<(Value, IntentionR
     let body: Value = serde_json::from_str(&text).map_err(json_error)?;
     let row = IntentionRow::deserialize(&body).map_err(json_error)?;
     if row.permissions.as_ref().is_some_and(|list| !list.is_empty()) {
-        return Err(CreateError::Permissions(path.to_owned()));
+        return Err(CreateError::L7Permissions(path.to_owned()));
     }
     Ok((body, row))
 }
@@ -222,8 +233,8 @@ fn full_name(body: &Value, side: &str) -> String {
     }
 }
 
-/// Sets one side's fields from `name`, `namespace/name` or `partition/namespace/name`.
-fn name(body: &mut Value, side: &str, arg: &str) -> Option<()> {
+/// Sets one side's fields from `set_name_fields`, `namespace/name` or `partition/namespace/name`.
+fn set_name_fields(body: &mut Value, side: &str, arg: &str) -> Option<()> {
     let mut parts = arg.rsplit('/');
     let mut set = |field: &str, value: Option<&str>| {
         if let Some(value) = value {
@@ -238,14 +249,14 @@ fn name(body: &mut Value, side: &str, arg: &str) -> Option<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::{full_name, name};
+    use super::{full_name, set_name_fields};
     use serde_json::json;
 
     #[test]
     fn full_name_keeps_all_given_qualifiers() {
         for arg in ["a", "default/a", "p/n/a"] {
             let mut body = json!({});
-            name(&mut body, "Source", arg).unwrap();
+            set_name_fields(&mut body, "Source", arg).unwrap();
             assert_eq!(full_name(&body, "Source"), arg);
         }
         let body = json!({ "SourceName": "a", "SourcePartition": "p" });
@@ -260,9 +271,9 @@ mod tests {
             ("p/n/a", json!({ "SourceName": "a", "SourceNS": "n", "SourcePartition": "p" })),
         ] {
             let mut body = json!({});
-            assert_eq!(name(&mut body, "Source", arg), Some(()));
+            assert_eq!(set_name_fields(&mut body, "Source", arg), Some(()));
             assert_eq!(body, expected);
         }
-        assert_eq!(name(&mut json!({}), "Source", "a/b/c/d"), None);
+        assert_eq!(set_name_fields(&mut json!({}), "Source", "a/b/c/d"), None);
     }
 }

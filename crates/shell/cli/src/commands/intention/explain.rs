@@ -43,8 +43,9 @@ impl Subcommand for Explain {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let explanation: Explanation =
-            check::fetch(call, &self.http, true).await.map_err(|failure| failure.exit(2))?;
+        let explanation: Explanation = check::check_connection(call, &self.http, true)
+            .await
+            .map_err(|failure| failure.exit(2))?;
         let exit = u8::from(!explanation.allowed);
         Ok(Report::lines(explanation.lines()).exit(exit))
     }

@@ -84,12 +84,12 @@ fn format_intention(row: &IntentionRow) -> String {
     }
     // Intentions from config entries have no creation time; Consul prints Go's zero time.
     let created = row.created_at.as_deref().and_then(|text| text.parse().ok());
-    rows.push(("Created At:".to_owned(), rfc850(created.unwrap_or_default())));
+    rows.push(("Created At:".to_owned(), format_rfc850(created.unwrap_or_default())));
     columns::table(rows.into_iter().map(|(label, value)| [label, value]))
 }
 
 /// Formats a time per RFC 850: `Monday, 02-Jan-06 15:04:05 UTC`.
-fn rfc850(time: GoTime) -> String {
+fn format_rfc850(time: GoTime) -> String {
     const DAYS: [&str; 7] =
         ["Thursday", "Friday", "Saturday", "Sunday", "Monday", "Tuesday", "Wednesday"];
     const MONTHS: &str = "JanFebMarAprMayJunJulAugSepOctNovDec";
@@ -113,14 +113,14 @@ fn rfc850(time: GoTime) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{format_intention, rfc850};
+    use super::{format_intention, format_rfc850};
     use syntax::gotime::GoTime;
 
     #[test]
     fn formats_dates_as_rfc850() {
         let time: GoTime = "2026-11-22T21:06:24.5Z".parse().unwrap();
-        assert_eq!(rfc850(time), "Sunday, 22-Nov-26 21:06:24 UTC");
-        assert_eq!(rfc850(GoTime::ZERO), "Monday, 01-Jan-01 00:00:00 UTC");
+        assert_eq!(format_rfc850(time), "Sunday, 22-Nov-26 21:06:24 UTC");
+        assert_eq!(format_rfc850(GoTime::ZERO), "Monday, 01-Jan-01 00:00:00 UTC");
     }
 
     #[test]

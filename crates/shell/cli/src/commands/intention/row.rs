@@ -30,7 +30,7 @@ impl IntentionRow {
     /// Returns the source as `name`, or `namespace/name` outside the default namespace. The peer is
     /// appended, since a local service may have the same name.
     pub(super) fn source(&self) -> String {
-        self.with_peer(qualified(&self.source_namespace, &self.source_name))
+        self.with_peer(qualified_name(&self.source_namespace, &self.source_name))
     }
 
     /// Returns the source name and peer, without the namespace.
@@ -47,7 +47,7 @@ impl IntentionRow {
 
     /// Returns the destination as `name` or `namespace/name`.
     pub(super) fn destination(&self) -> String {
-        qualified(&self.destination_namespace, &self.destination_name)
+        qualified_name(&self.destination_namespace, &self.destination_name)
     }
 
     /// Returns a one-line summary, such as `web => db (allow)`.
@@ -61,7 +61,7 @@ impl IntentionRow {
     }
 }
 
-fn qualified(namespace: &str, name: &str) -> String {
+fn qualified_name(namespace: &str, name: &str) -> String {
     match namespace {
         "" | "default" => name.to_owned(),
         namespace => format!("{namespace}/{name}"),

@@ -38,10 +38,10 @@ impl Subcommand for Delete {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let key = super::key(call)?;
+        let key = super::key_argument(call)?;
         self.validate_flags(&key)?;
         let client = call.client(&self.http)?;
-        let request = client.delete(&super::path(&key));
+        let request = client.delete(&super::api_path(&key));
         let request =
             if self.recurse { request.query("recurse", "") } else { self.cas.apply(request) };
         let context = match (self.recurse, self.cas.enabled) {

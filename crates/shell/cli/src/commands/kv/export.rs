@@ -34,7 +34,7 @@ impl Subcommand for Export {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let prefix = super::key(call)?;
+        let prefix = super::key_argument(call)?;
         let client = call.client(&self.http)?;
         let pairs = pair::list(&client, &prefix).await.context("Error querying Consul agent")?;
         let rows: Vec<Value> = pairs

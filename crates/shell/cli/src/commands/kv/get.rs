@@ -72,7 +72,7 @@ impl Subcommand for Get {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let key = super::key(call)?;
+        let key = super::key_argument(call)?;
         if key.is_empty() && !self.recurse && !self.keys {
             return Err(Failure::new("Error! Missing KEY argument"));
         }
@@ -89,13 +89,13 @@ impl Subcommand for Get {
             return Err(Failure::new(format!("Error! No key exists at: {key}")));
         };
         let value = pair.value(self.base64).context("Error rendering KV pair")?;
-        Ok(Report::bytes(&if self.detailed { pair.details(Some(value)) } else { value }))
+        Ok(Report::bytes(&if self.detailed { pair.format_details(Some(value)) } else { value }))
     }
 }
 
 impl Get {
     async fn fetch_keys(&self, client: &Client, prefix: &str) -> Result<Vec<String>, ClientError> {
-        let request = client.get(&super::path(prefix)).query("keys", "");
+        let request = client.get(&super::api_path(prefix)).query("keys", "");
         let request = request.query_opt("separator", &self.separator);
         request
             .send()
@@ -110,7 +110,7 @@ impl Get {
             let value = if self.keys { None } else { Some(pair.value(self.base64)?) };
             blocks.push(match value {
                 value if self.detailed => {
-                    let mut block = pair.details(value);
+                    let mut block = pair.format_details(value);
                     block.push(b'\n');
                     block
                 }
@@ -128,7 +128,7 @@ impl Get {
 }
 
 async fn fetch_pair(client: &Client, key: &str) -> Result<Option<KvPair>, ClientError> {
-    let Some(response) = client.get(&super::path(key)).send().await?.ok_or_not_found()? else {
+    let Some(response) = client.get(&super::api_path(key)).send().await?.ok_or_not_found()? else {
         return Ok(None);
     };
     Ok(response.json::<Vec<KvPair>>()?.into_iter().next())

@@ -79,8 +79,8 @@ impl Subcommand for Import {
             .into_iter()
             .map(|row| ExportedPair::parse(row).context("Cannot unmarshal data")?.decode_value());
         for (row, value) in rows.collect::<Result<Vec<_>, Failure>>()? {
-            let key = join(&self.prefix, &row.key);
-            let mut request = client.put(&super::path(&key)).bytes(value);
+            let key = prefixed_key(&self.prefix, &row.key);
+            let mut request = client.put(&super::api_path(&key)).bytes(value);
             if let Some(flags @ 1..) = row.flags {
                 request = request.query("flags", flags.to_string());
             }
@@ -101,7 +101,7 @@ fn data(call: &mut Invocation<'_>) -> Result<String, Failure> {
     let problem = match args.as_slice() {
         [] => "Missing DATA argument".to_owned(),
         [arg] if arg.is_empty() => "Empty DATA argument".to_owned(),
-        [arg] => match input::text(input::data_arg(call.environment, arg)) {
+        [arg] => match input::decode_text(input::read_data_arg(call.environment, arg)) {
             Ok(data) => return Ok(data),
             Err(error) => error.to_string(),
         },
@@ -111,7 +111,7 @@ fn data(call: &mut Invocation<'_>) -> Result<String, Failure> {
 }
 
 /// Prepends `prefix` to `key`. The key is not normalized, so distinct keys stay distinct.
-fn join(prefix: &str, key: &str) -> String {
+fn prefixed_key(prefix: &str, key: &str) -> String {
     match super::strip_leading_slash(prefix) {
         "" => key.to_owned(),
         prefix => format!("{}/{key}", prefix.strip_suffix('/').unwrap_or(prefix)),
@@ -132,7 +132,7 @@ mod tests {
             ("/p/", "a/", "p/a/"),
             ("p", "a//b/./c", "p/a//b/./c"),
         ] {
-            assert_eq!(join(prefix, key), joined, "{prefix} {key}");
+            assert_eq!(prefixed_key(prefix, key), joined, "{prefix} {key}");
         }
     }
 

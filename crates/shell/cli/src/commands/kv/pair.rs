@@ -35,13 +35,13 @@ impl KvPair {
         if base64 {
             return Ok(self.base64().as_bytes().to_vec());
         }
-        STANDARD
-            .decode(self.base64())
-            .map_err(|error| ClientError::Decode(format!("invalid value for key {:?}: {error}", self.key)))
+        STANDARD.decode(self.base64()).map_err(|error| {
+            ClientError::Decode(format!("invalid value for key {:?}: {error}", self.key))
+        })
     }
 
     /// Formats the entry for `-detailed`, one field per line. The value is included only if given.
-    pub(super) fn details(&self, value: Option<Vec<u8>>) -> Vec<u8> {
+    pub(super) fn format_details(&self, value: Option<Vec<u8>>) -> Vec<u8> {
         let session = self.session.as_deref().filter(|id| !id.is_empty()).unwrap_or("-");
         let mut rows = vec![
             ("CreateIndex", self.create_index.to_string()),
@@ -58,7 +58,7 @@ impl KvPair {
         if has_value {
             rows.push(("Value", String::new()));
         }
-        let mut bytes = columns::tab_stops(rows).into_bytes();
+        let mut bytes = columns::name_value_table(rows).into_bytes();
         if !has_value {
             bytes.push(b'\n');
         }
@@ -69,7 +69,11 @@ impl KvPair {
 
 /// Fetches all entries under `prefix`; the result may be empty.
 pub(super) async fn list(client: &Client, prefix: &str) -> Result<Vec<KvPair>, ClientError> {
-    let response =
-        client.get(&super::path(prefix)).query("recurse", "").send().await?.ok_or_not_found()?;
+    let response = client
+        .get(&super::api_path(prefix))
+        .query("recurse", "")
+        .send()
+        .await?
+        .ok_or_not_found()?;
     response.map_or_else(|| Ok(Vec::new()), |response| response.json())
 }

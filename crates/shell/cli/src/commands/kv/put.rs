@@ -61,7 +61,7 @@ impl Subcommand for Put {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let (key, value) = self.key_and_value(call)?;
+        let (key, value) = self.parse_key_and_value(call)?;
         if (self.release || self.acquire) && self.session.is_empty() {
             let text = "Error! Missing -session (required with -acquire and -release)";
             return Err(Failure::new(text));
@@ -79,14 +79,14 @@ impl Subcommand for Put {
 }
 
 impl Put {
-    fn key_and_value(&self, call: &mut Invocation<'_>) -> Result<(String, Vec<u8>), Failure> {
+    fn parse_key_and_value(&self, call: &mut Invocation<'_>) -> Result<(String, Vec<u8>), Failure> {
         let args = std::mem::take(&mut call.args);
         let (key, value) = match args.as_slice() {
             [] => return Err(Failure::new("Error! Missing KEY argument")),
             [key] => (key, Vec::new()),
             [key, data] => (
                 key,
-                input::data_arg(call.environment, data)
+                input::read_data_arg(call.environment, data)
                     .map_err(|error| Failure::new(format!("Error! {error}")))?,
             ),
             more => {
@@ -99,7 +99,7 @@ impl Put {
             return Ok((key.clone(), value));
         }
         let context = "Error! Cannot base 64 decode data";
-        let text = input::text(Ok(value)).context(context)?;
+        let text = input::decode_text(Ok(value)).context(context)?;
         Ok((key.clone(), super::decode_base64(&text).context(context)?))
     }
 
@@ -110,7 +110,8 @@ impl Put {
         value: Vec<u8>,
     ) -> Result<Result<bool, ClientError>, Failure> {
         let client = call.client(&self.http)?;
-        let mut request = client.put(&super::path(super::strip_leading_slash(key))).bytes(value);
+        let mut request =
+            client.put(&super::api_path(super::strip_leading_slash(key))).bytes(value);
         if self.flags != 0 {
             request = request.query("flags", self.flags.to_string());
         }

@@ -8,7 +8,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::job::{self, Scope};
-use super::supervisor::{ABANDONED, HEARTBEAT, SUPERVISOR, TERMINATED};
+use super::supervisor::{EXIT_HEARTBEAT_LOST, EXIT_TERMINATED, HEARTBEAT_SIGNAL, SUPERVISOR_ARGV0};
 use crate::environment::Environment;
 use crate::report::{Failure, ResultExt};
 
@@ -36,9 +36,9 @@ impl Child {
         pass_stdin: bool,
         environment: &Environment,
     ) -> Result<Self, Failure> {
-        job::adopt_orphans()?;
+        job::become_subreaper()?;
         let mut command = Command::new(SELF_EXE);
-        command.arg0(SUPERVISOR).arg(std::process::id().to_string());
+        command.arg0(SUPERVISOR_ARGV0).arg(std::process::id().to_string());
         if shell {
             command.arg(environment.variable("SHELL").unwrap_or("/bin/sh"));
             command.arg("-c").arg(args.join(" "));
@@ -52,7 +52,8 @@ impl Child {
 
     /// Waits for the job to exit, sending heartbeats meanwhile. Cancel safe.
     pub(super) async fn join(&mut self) -> Result<Outcome, Failure> {
-        let text = "Error running handler: the supervisor process was terminated and stopped the child";
+        let text =
+            "Error running handler: the supervisor process was terminated and stopped the child";
         self.wait().await?.ok_or_else(|| Failure::new(text))
     }
 
@@ -61,30 +62,32 @@ impl Child {
         let status = loop {
             match timeout(HEARTBEAT_INTERVAL, self.0.wait()).await {
                 Ok(status) => break status.context("Error running handler")?,
-                Err(_) => self.signal(HEARTBEAT),
+                Err(_) => self.send_signal(HEARTBEAT_SIGNAL),
             }
         };
         match status.code() {
             Some(0) => Ok(Some(Outcome::Succeeded)),
-            Some(code) if code == i32::from(ABANDONED) => Ok(Some(Outcome::LockLost)),
-            Some(code) if code == i32::from(TERMINATED) => Ok(None),
+            Some(code) if code == i32::from(EXIT_HEARTBEAT_LOST) => Ok(Some(Outcome::LockLost)),
+            Some(code) if code == i32::from(EXIT_TERMINATED) => Ok(None),
             Some(_) => Ok(Some(Outcome::Failed)),
             None => {
                 // The supervisor was killed, so the job's processes have been reparented to this
                 // one.
                 job::terminate(Scope::All).await?;
-                Err(Failure::new(format!("Error running handler: the supervisor process exited unexpectedly: {status}")))
+                Err(Failure::new(format!(
+                    "Error running handler: the supervisor process exited unexpectedly: {status}"
+                )))
             }
         }
     }
 
     /// Terminates the job and waits until all its processes have exited.
     pub(super) async fn stop(&mut self) -> Result<(), Failure> {
-        self.signal(Signal::TERM);
+        self.send_signal(Signal::TERM);
         self.wait().await.map(drop)
     }
 
-    fn signal(&self, signal: Signal) {
+    fn send_signal(&self, signal: Signal) {
         let pid = self.0.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
             // Ignore the error: the supervisor may already have exited.

@@ -16,7 +16,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A lock in the KV store that sessions contend for.
 pub(super) trait DistributedLock {
     /// Returns the session behavior for held keys on invalidation: `release` or `delete`.
-    fn behavior(&self) -> &'static str;
+    fn session_behavior(&self) -> &'static str;
 
     /// Waits until the session holds the lock. Returns `false` if the deadline passes first.
     async fn acquire(

@@ -54,7 +54,7 @@ pub(super) async fn read(
     selector: &KeySelector,
     wait: ReadOptions,
 ) -> Result<(Vec<Entry>, u64), ClientError> {
-    let mut request = client.get(&path(&selector.key));
+    let mut request = client.get(&api_path(&selector.key));
     if selector.recurse {
         request = request.query("recurse", "");
     }
@@ -75,13 +75,13 @@ pub(super) async fn read(
 }
 
 /// Returns the API path of a key.
-pub(super) fn path(key: &str) -> String {
+pub(super) fn api_path(key: &str) -> String {
     format!("/v1/kv/{key}")
 }
 
 /// Joins a prefix and a name like Go's `path.Join`, so that Consul's clients contend for the same
 /// key.
-pub(super) fn join(prefix: &str, name: &str) -> String {
+pub(super) fn join_key(prefix: &str, name: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in prefix.split('/').chain([name]) {
         match part {
@@ -95,7 +95,7 @@ pub(super) fn join(prefix: &str, name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::join;
+    use super::join_key;
 
     #[test]
     fn joins_keys_like_go_path_join() {
@@ -106,7 +106,7 @@ mod tests {
             ("a/../b", "b/.lock"),
             ("../a", "../a/.lock"),
         ] {
-            assert_eq!(join(prefix, ".lock"), key, "{prefix}");
+            assert_eq!(join_key(prefix, ".lock"), key, "{prefix}");
         }
     }
 }

@@ -23,7 +23,7 @@ pub(super) enum Scope {
 }
 
 /// Makes this process a subreaper, so that no descendant escapes. Returns its Unix session ID.
-pub(super) fn adopt_orphans() -> Result<i32, Failure> {
+pub(super) fn become_subreaper() -> Result<i32, Failure> {
     let text = "Error starting handler: cannot track child processes; mount /proc";
     let current = Process::current().ok_or_else(|| Failure::new(text))?;
     set_child_subreaper(Some(current.id)).context("Error starting handler")?;
@@ -42,7 +42,7 @@ pub(super) async fn terminate(scope: Scope) -> Result<(), Failure> {
     {
         return Ok(());
     }
-    let survivors = remaining(scope).unwrap_or_default();
+    let survivors = remaining_processes(scope).unwrap_or_default();
     let ids: Vec<String> =
         survivors.iter().map(|process| process.id.as_raw_pid().to_string()).collect();
     let ids = ids.join(", ");
@@ -54,7 +54,7 @@ pub(super) async fn terminate(scope: Scope) -> Result<(), Failure> {
 /// Returns `true` if the processes exit within `limit`. Sends them `signals` on every scan.
 pub(super) async fn wait_for_exit(scope: Scope, signals: &[Signal], limit: Duration) -> bool {
     let deadline = Instant::now() + limit;
-    while let Some(processes) = remaining(scope) {
+    while let Some(processes) = remaining_processes(scope) {
         for process in processes {
             for signal in signals {
                 // Ignore the error: the process may already have exited, and the next scan finds
@@ -71,7 +71,7 @@ pub(super) async fn wait_for_exit(scope: Scope, signals: &[Signal], limit: Durat
 }
 
 /// Reaps exited children and lists the remaining descendants; `None` if there are none.
-fn remaining(scope: Scope) -> Option<Vec<Process>> {
+fn remaining_processes(scope: Scope) -> Option<Vec<Process>> {
     // `wait` fails with ECHILD once no children remain. Unlike a scan of the process tree, this
     // cannot miss a process that forks and exits.
     while wait(WaitOptions::NOHANG).ok()?.is_some() {}

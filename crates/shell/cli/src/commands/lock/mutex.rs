@@ -5,14 +5,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::contention::{DistributedLock, next_wait};
-use super::entry::{Entry, KeySelector, LOCK_KEY, ReadOptions, join, path, read};
+use super::entry::{Entry, KeySelector, LOCK_KEY, ReadOptions, api_path, join_key, read};
 use crate::client::Client;
 use crate::report::{Failure, ResultExt};
 
 /// KV flags value that marks a lock key; Consul's clients check for it.
 const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 /// Delay between attempts while the key's lock-delay is in effect.
-const LOCK_DELAY_RETRY: Duration = Duration::from_secs(5);
+const LOCK_DELAY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Mutex {
     key: String,
@@ -20,7 +20,7 @@ pub(super) struct Mutex {
 
 impl Mutex {
     pub(super) fn new(prefix: &str) -> Self {
-        Self { key: join(prefix, LOCK_KEY) }
+        Self { key: join_key(prefix, LOCK_KEY) }
     }
 
     /// Reads the lock key, if it exists.
@@ -44,7 +44,7 @@ impl Mutex {
         operation: &'static str,
         session: &str,
     ) -> Result<bool, Failure> {
-        let request = client.put(&path(&self.key)).query("flags", LOCK_FLAGS.to_string());
+        let request = client.put(&api_path(&self.key)).query("flags", LOCK_FLAGS.to_string());
         request
             .query(operation, session)
             .fetch()
@@ -54,7 +54,7 @@ impl Mutex {
 }
 
 impl DistributedLock for Mutex {
-    fn behavior(&self) -> &'static str {
+    fn session_behavior(&self) -> &'static str {
         "release"
     }
 
@@ -84,7 +84,7 @@ impl DistributedLock for Mutex {
             index = 0;
             let (entry, _) = self.read(client, ReadOptions::default()).await?;
             if entry.is_none_or(|entry| entry.session.is_empty()) {
-                tokio::time::sleep(LOCK_DELAY_RETRY.min(max_wait)).await;
+                tokio::time::sleep(LOCK_DELAY_RETRY_INTERVAL.min(max_wait)).await;
             }
         }
         Ok(false)
@@ -109,7 +109,7 @@ impl DistributedLock for Mutex {
         if !entry.session.is_empty() {
             return Ok(false);
         }
-        let request = client.delete(&path(&self.key));
+        let request = client.delete(&api_path(&self.key));
         let request = request.query("cas", entry.modify_index.to_string());
         request.fetch().await.context("failed to remove lock")
     }

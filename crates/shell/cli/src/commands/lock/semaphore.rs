@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::contention::{DistributedLock, next_wait};
-use super::entry::{Entry, KeySelector, LOCK_KEY, ReadOptions, join, path, read};
+use super::entry::{Entry, KeySelector, LOCK_KEY, ReadOptions, api_path, join_key, read};
 use crate::client::Client;
 use crate::report::{Failure, ResultExt};
 
@@ -34,7 +34,7 @@ impl Semaphore {
     }
 
     fn lock_key(&self) -> String {
-        join(&self.prefix, LOCK_KEY)
+        join_key(&self.prefix, LOCK_KEY)
     }
 
     /// Returns the semaphore's state and its key's modify index (0 if absent). Holders whose
@@ -67,14 +67,14 @@ impl Semaphore {
     ) -> Result<bool, Failure> {
         let value = serde_json::to_vec(state).context("lock encoding failed")?;
         let request =
-            client.put(&path(&self.lock_key())).query("flags", SEMAPHORE_FLAGS.to_string());
+            client.put(&api_path(&self.lock_key())).query("flags", SEMAPHORE_FLAGS.to_string());
         let request = request.query("cas", index.to_string()).bytes(value);
         request.fetch().await.context("failed to update lock")
     }
 }
 
 impl DistributedLock for Semaphore {
-    fn behavior(&self) -> &'static str {
+    fn session_behavior(&self) -> &'static str {
         "delete"
     }
 
@@ -85,7 +85,7 @@ impl DistributedLock for Semaphore {
         deadline: Option<Instant>,
     ) -> Result<bool, Failure> {
         let context = "failed to make contender entry";
-        let request = client.put(&path(&join(&self.prefix, session)));
+        let request = client.put(&api_path(&join_key(&self.prefix, session)));
         let request = request.query("flags", SEMAPHORE_FLAGS.to_string()).query("acquire", session);
         if !request.fetch::<bool>().await.context(context)? {
             return Err(Failure::new(context));
@@ -132,7 +132,7 @@ impl DistributedLock for Semaphore {
                 break self.is_held(&entries, session);
             }
         };
-        let request = client.delete(&path(&join(&self.prefix, session)));
+        let request = client.delete(&api_path(&join_key(&self.prefix, session)));
         request.send_ok().await.context("failed to remove contender entry")?;
         Ok(was_held)
     }
@@ -143,7 +143,8 @@ impl DistributedLock for Semaphore {
         if modify_index == 0 || !state.holders.is_empty() {
             return Ok(modify_index == 0);
         }
-        let request = client.delete(&path(&self.lock_key())).query("cas", modify_index.to_string());
+        let request =
+            client.delete(&api_path(&self.lock_key())).query("cas", modify_index.to_string());
         request.fetch().await.context("failed to remove semaphore")
     }
 }

@@ -22,13 +22,13 @@ use crate::report::{Console, Failure, ResultExt};
 use crate::system::interrupt::Interrupt;
 
 /// The `argv[0]` that runs this binary as a supervisor. Not a user-facing command.
-pub const SUPERVISOR: &str = "consul: job";
+pub const SUPERVISOR_ARGV0: &str = "consul: job";
 /// Heartbeat signal. It is ignored by default, so an early one is harmless.
-pub(super) const HEARTBEAT: Signal = Signal::URG;
+pub(super) const HEARTBEAT_SIGNAL: Signal = Signal::URG;
 /// Exit code if the job was terminated because heartbeats stopped. A failed job exits with 1.
-pub(super) const ABANDONED: u8 = 3;
+pub(super) const EXIT_HEARTBEAT_LOST: u8 = 3;
 /// Exit code if the job was terminated because this process received SIGTERM or SIGINT.
-pub(super) const TERMINATED: u8 = 4;
+pub(super) const EXIT_TERMINATED: u8 = 4;
 
 /// Maximum time between heartbeats. A session that is no longer renewed stays valid for at least 23
 /// seconds, which leaves time for [`job::KILL_GRACE_PERIOD`].
@@ -55,7 +55,8 @@ async fn run(
     let context = "Error starting handler";
     let mut stop = Interrupt::listen().context(context)?;
     let mut exits = signal(SignalKind::child()).context(context)?;
-    let mut heartbeats = signal(SignalKind::from_raw(HEARTBEAT.as_raw())).context(context)?;
+    let mut heartbeats =
+        signal(SignalKind::from_raw(HEARTBEAT_SIGNAL.as_raw())).context(context)?;
     set_parent_process_death_signal(Some(Signal::TERM)).context(context)?;
     // Check the parent only after setting the death signal, which is not sent if the parent has
     // already exited.
@@ -63,19 +64,19 @@ async fn run(
     if parent != Some(Pid::as_raw(getppid())) {
         return Err(Failure::new(format!("{context}: consul lock has exited")));
     }
-    let session = job::adopt_orphans()?;
+    let session = job::become_subreaper()?;
     let program = Command::new(arguments.next().unwrap_or_default()).args(arguments).spawn();
     let program = Pid::from_child(&program.context(context)?);
     // Fails only for the leader of a process group, which a new child is not.
     let _ = setsid();
     let status = tokio::select! {
         biased;
-        () = stop.wait() => return job::terminate(Scope::All).await.map(|()| TERMINATED),
+        () = stop.wait() => return job::terminate(Scope::All).await.map(|()| EXIT_TERMINATED),
         status = wait_for_program(program, &mut exits) => status,
-        () = heartbeat_timeout(async || heartbeats.recv().await) => {
+        () = wait_for_heartbeat_timeout(async || heartbeats.recv().await) => {
             job::terminate(Scope::All).await?;
             let text = "consul lock was stopped and could not renew its session: the child was killed";
-            return Err(Failure::new(text).exit(ABANDONED));
+            return Err(Failure::new(text).exit(EXIT_HEARTBEAT_LOST));
         }
     };
     let Some(code) = status.exit_status() else {
@@ -98,7 +99,7 @@ async fn run(
                 // example, `gzip` in `dump > >(gzip > file)`).
                 1
             }
-            None => job::terminate(Scope::All).await.map(|()| TERMINATED)?,
+            None => job::terminate(Scope::All).await.map(|()| EXIT_TERMINATED)?,
         };
     match code {
         0 => Ok(on_success),
@@ -119,7 +120,7 @@ async fn wait_for_program(program: Pid, exits: &mut unix::Signal) -> WaitStatus 
 }
 
 /// Returns once no heartbeat has arrived for [`HEARTBEAT_TIMEOUT`].
-async fn heartbeat_timeout(mut heartbeat: impl AsyncFnMut() -> Option<()>) {
+async fn wait_for_heartbeat_timeout(mut heartbeat: impl AsyncFnMut() -> Option<()>) {
     while timeout(HEARTBEAT_TIMEOUT, heartbeat()).await == Ok(Some(())) {}
 }
 
@@ -130,7 +131,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn times_out_at_first_missed_heartbeat() {
         let mut gaps = [1, 14, 1, 16, 1].map(Duration::from_secs).into_iter();
-        heartbeat_timeout(async || {
+        wait_for_heartbeat_timeout(async || {
             tokio::time::sleep(gaps.next()?).await;
             Some(())
         })

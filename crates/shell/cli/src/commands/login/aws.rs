@@ -33,7 +33,7 @@ pub(super) struct AwsFlags {
     server_id: String,
     key_id: String,
     secret: String,
-    session: String,
+    session_token: String,
 }
 
 impl AwsFlags {
@@ -57,7 +57,7 @@ impl AwsFlags {
         let doc = "AWS secret access key. Environment: AWS_SECRET_ACCESS_KEY.";
         set.string(&mut self.secret, "aws-secret-access-key", doc);
         let doc = "AWS session token, for temporary credentials. Environment: AWS_SESSION_TOKEN.";
-        set.string(&mut self.session, "aws-session-token", doc);
+        set.string(&mut self.session_token, "aws-session-token", doc);
     }
 
     /// Returns `true` if `-aws-auto-bearer-token` is set.
@@ -67,8 +67,8 @@ impl AwsFlags {
 
     /// Validates the combination of flags.
     pub(super) fn validate(&self) -> Result<(), Failure> {
-        let Self { endpoint, region, server_id, key_id, secret, session, .. } = self;
-        let others = [endpoint, region, server_id, key_id, secret, session];
+        let Self { endpoint, region, server_id, key_id, secret, session_token, .. } = self;
+        let others = [endpoint, region, server_id, key_id, secret, session_token];
         let missing = |flag: &str| Err(Failure::new(format!("Missing '{flag}' flag")));
         if !self.auto_bearer_token
             && (self.include_entity || others.iter().any(|value| !value.is_empty()))
@@ -78,13 +78,16 @@ impl AwsFlags {
         match (key_id.is_empty(), secret.is_empty()) {
             (false, true) => missing("-aws-secret-access-key"),
             (true, false) => missing("-aws-access-key-id"),
-            (true, true) if !session.is_empty() => missing("-aws-access-key-id"),
+            (true, true) if !session_token.is_empty() => missing("-aws-access-key-id"),
             _ => Ok(()),
         }
     }
 
     /// Builds the bearer token.
-    pub(super) async fn bearer(&self, environment: &Environment) -> Result<String, String> {
+    pub(super) async fn build_bearer_token(
+        &self,
+        environment: &Environment,
+    ) -> Result<String, String> {
         let region = &*self.region(environment)?;
         let url = match self.endpoint.as_str() {
             "" => format!("https://sts.{region}.{}/", Partition::for_region(region).domain),
@@ -98,12 +101,12 @@ impl AwsFlags {
             time: now.unwrap_or(GoTime::ZERO).rfc3339().replace(['-', ':'], ""),
             server_id: &self.server_id,
         };
-        let identity = Target { url, region, service: "sts" };
+        let identity = ServiceEndpoint { url, region, service: "sts" };
         let extra_headers = match self.include_entity {
-            true => signer.entity(&identity, environment).await?,
+            true => signer.entity_request_headers(&identity, environment).await?,
             false => Vec::new(),
         };
-        let headers = signer.headers(&identity, GET_CALLER_IDENTITY_BODY, extra_headers);
+        let headers = signer.sign_headers(&identity, GET_CALLER_IDENTITY_BODY, extra_headers);
         let encoded = |text: &str| STANDARD.encode(text);
         Ok(json!({
             "iam_http_request_method": "POST",
@@ -133,17 +136,17 @@ impl AwsFlags {
     ) -> Result<Credentials, String> {
         if !self.key_id.is_empty() {
             let (key_id, secret) = (self.key_id.clone(), self.secret.clone());
-            return Ok(Credentials { key_id, secret, session: self.session.clone() });
+            return Ok(Credentials { key_id, secret, session_token: self.session_token.clone() });
         }
         let variables = ["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"];
         let endpoint_override = variables.into_iter().find_map(|name| environment.variable(name));
         let sts = endpoint_override.filter(|_| self.endpoint.is_empty()).unwrap_or(sts);
-        Box::pin(aws_credentials::find(environment, sts)).await
+        Box::pin(aws_credentials::resolve(environment, sts)).await
     }
 }
 
 /// The endpoint of an AWS service.
-struct Target<'r> {
+struct ServiceEndpoint<'r> {
     url: String,
     region: &'r str,
     service: &'static str,
@@ -181,9 +184,9 @@ struct Signer<'s> {
 impl Signer<'_> {
     /// Returns the headers of a signed form request, including `extra_headers`, whose names must be
     /// lowercase.
-    fn headers(
+    fn sign_headers(
         &self,
-        target: &Target<'_>,
+        target: &ServiceEndpoint<'_>,
         body: &str,
         extra_headers: Vec<(String, String)>,
     ) -> Vec<(String, String)> {
@@ -207,9 +210,9 @@ impl Signer<'_> {
 
     /// Builds the signed `iam:GetRole` or `iam:GetUser` request, encoded as headers of the identity
     /// request, for the server to send. Calls STS first to find the role or user name.
-    async fn entity(
+    async fn entity_request_headers(
         &self,
-        identity: &Target<'_>,
+        identity: &ServiceEndpoint<'_>,
         environment: &Environment,
     ) -> Result<Vec<(String, String)>, String> {
         let identity_error =
@@ -218,7 +221,7 @@ impl Signer<'_> {
         let options = options.map(|options| options.with_proxy_from_env(environment));
         let client =
             options.and_then(Client::new).map_err(|error| identity_error(error.to_string()))?;
-        let headers = self.headers(identity, GET_CALLER_IDENTITY_BODY, Vec::new());
+        let headers = self.sign_headers(identity, GET_CALLER_IDENTITY_BODY, Vec::new());
         let request =
             client.post("/").headers(headers).bytes(GET_CALLER_IDENTITY_BODY.into()).send_ok();
         let timed_out = |_| {
@@ -234,10 +237,11 @@ impl Signer<'_> {
         let (kind, name) = found.map_err(|error| identity_error(error.to_string()))?;
 
         let Partition { iam, iam_region, .. } = Partition::for_region(identity.region);
-        let target = Target { url: format!("https://{iam}/"), region: iam_region, service: "iam" };
+        let target =
+            ServiceEndpoint { url: format!("https://{iam}/"), region: iam_region, service: "iam" };
         let name = encode_query(&name);
         let body = format!("Action=Get{kind}&{kind}Name={name}&Version=2010-05-08");
-        let headers = headers_to_json(self.headers(&target, &body, Vec::new()));
+        let headers = headers_to_json(self.sign_headers(&target, &body, Vec::new()));
         let parts = [("method", "POST".to_owned()), ("url", target.url), ("headers", headers)];
         let parts = parts.into_iter().chain([("body", body)]);
         Ok(parts.map(|(part, value)| (format!("x-consul-iam-getentity-{part}"), value)).collect())

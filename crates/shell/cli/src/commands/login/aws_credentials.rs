@@ -8,13 +8,13 @@ use crate::environment::Environment;
 
 /// Tries, in order: environment variables, web identity, the shared files, the container endpoint
 /// and instance metadata. `sts` is the URL at which a web identity is exchanged.
-pub(super) async fn find(environment: &Environment, sts: &str) -> Result<Credentials, String> {
+pub(super) async fn resolve(environment: &Environment, sts: &str) -> Result<Credentials, String> {
     let variable = |name| environment.variable(name).map(str::to_owned);
     if let (Some(key_id), Some(secret)) =
         (variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY"))
     {
-        let session = variable("AWS_SESSION_TOKEN").unwrap_or_default();
-        return Ok(Credentials { key_id, secret, session });
+        let session_token = variable("AWS_SESSION_TOKEN").unwrap_or_default();
+        return Ok(Credentials { key_id, secret, session_token });
     }
     if let Some(file) = environment.variable("AWS_WEB_IDENTITY_TOKEN_FILE") {
         let credentials = aws_remote::from_web_identity(environment, file, sts).await;
@@ -31,7 +31,7 @@ pub(super) async fn find(environment: &Environment, sts: &str) -> Result<Credent
         return credentials
             .map_err(|error| format!("failed to get the container's credentials: {error}"));
     }
-    let credentials = match aws_remote::is_true(environment, "AWS_EC2_METADATA_DISABLED") {
+    let credentials = match aws_remote::is_env_true(environment, "AWS_EC2_METADATA_DISABLED") {
         true => Err("disabled by AWS_EC2_METADATA_DISABLED".to_owned()),
         false => aws_remote::from_instance_metadata(environment).await,
     };

@@ -30,14 +30,14 @@ impl Profile {
                 || environment.variable("HOME").map(|home| format!("{home}/.aws/{file}"));
             let path = environment.variable(variable).map(str::to_owned).or_else(default_path);
             let Some(path) = path else { continue };
-            let metadata = std::fs::metadata(environment.path(&path));
+            let metadata = std::fs::metadata(environment.resolve_path(&path));
             if metadata
                 .is_err_and(|e| matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory))
             {
                 continue;
             }
-            let text = input::text(input::file(environment, &path));
-            settings.extend(section(&text.map_err(|error| error.to_string())?, &name));
+            let text = input::decode_text(input::read_file(environment, &path));
+            settings.extend(parse_section(&text.map_err(|error| error.to_string())?, &name));
         }
         Ok(Self { name, settings })
     }
@@ -54,8 +54,8 @@ impl Profile {
         let (name, value) = (&self.name, |setting: &str| self.settings.get(setting).cloned());
         match (value("aws_access_key_id"), value("aws_secret_access_key")) {
             (Some(key_id), Some(secret)) => {
-                let session = value("aws_session_token").unwrap_or_default();
-                return Ok(Some(Credentials { key_id, secret, session }));
+                let session_token = value("aws_session_token").unwrap_or_default();
+                return Ok(Some(Credentials { key_id, secret, session_token }));
             }
             (None, None) => {}
             _ => {
@@ -80,7 +80,7 @@ impl Profile {
 }
 
 /// Returns the non-empty settings in section `[NAME]` or `[profile NAME]`.
-fn section(text: &str, profile: &str) -> BTreeMap<String, String> {
+fn parse_section(text: &str, profile: &str) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     let mut is_inside = false;
     for line in text.lines().map(str::trim) {
@@ -99,14 +99,14 @@ fn section(text: &str, profile: &str) -> BTreeMap<String, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::section;
+    use super::parse_section;
 
     #[test]
     fn section_ends_at_next_heading() {
         let text = "[default]\naws_access_key_id = A\naws_secret_access_key = B\n\n[profile ci]\n\
                     aws_access_key_id=C\naws_secret_access_key=D\naws_session_token=E\n";
-        assert_eq!(section(text, "default").into_values().collect::<Vec<_>>(), ["A", "B"]);
-        assert_eq!(section(text, "ci")["aws_session_token"], "E");
-        assert!(section(text, "absent").is_empty());
+        assert_eq!(parse_section(text, "default").into_values().collect::<Vec<_>>(), ["A", "B"]);
+        assert_eq!(parse_section(text, "ci")["aws_session_token"], "E");
+        assert!(parse_section(text, "absent").is_empty());
     }
 }

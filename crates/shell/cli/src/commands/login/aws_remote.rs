@@ -6,7 +6,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-use auth::{AwsSessionKeys, aws_error};
+use auth::{AwsSessionKeys, aws_error_code};
 use http::Uri;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -17,14 +17,14 @@ use crate::environment::Environment;
 use crate::input;
 
 /// Timeout for requests to STS or a container endpoint.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Default timeout of a metadata request. It is short because outside EC2 nothing responds.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
-const ECS: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 2);
+const ECS_CREDENTIALS_IP: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 2);
 /// The addresses besides loopback that may serve container credentials over plain HTTP.
 const CONTAINER_HOSTS: [IpAddr; 3] = [
-    IpAddr::V4(ECS),
+    IpAddr::V4(ECS_CREDENTIALS_IP),
     IpAddr::V4(Ipv4Addr::new(169, 254, 170, 23)),
     IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x23)),
 ];
@@ -32,7 +32,7 @@ const CONTAINER_HOSTS: [IpAddr; 3] = [
 const ROLES_PATH: &str = "/latest/meta-data/iam/security-credentials/";
 
 /// Returns `true` if the variable is set to `true`, ignoring case.
-pub(super) fn is_true(environment: &Environment, name: &str) -> bool {
+pub(super) fn is_env_true(environment: &Environment, name: &str) -> bool {
     environment.variable(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
@@ -43,25 +43,29 @@ pub(super) async fn from_web_identity(
     sts: &str,
 ) -> Result<Credentials, String> {
     let role = environment.variable("AWS_ROLE_ARN").ok_or("AWS_ROLE_ARN is not set")?;
-    let session = environment.variable("AWS_ROLE_SESSION_NAME").unwrap_or("consul-login");
+    let session_token = environment.variable("AWS_ROLE_SESSION_NAME").unwrap_or("consul-login");
     let token = read_token(environment, file)?;
-    let [role, session, token] = [role, session, token.as_str()].map(encode_query);
+    let [role, session_token, token] = [role, session_token, token.as_str()].map(encode_query);
     let body = format!(
         "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn={role}\
-         &RoleSessionName={session}&WebIdentityToken={token}"
+         &RoleSessionName={session_token}&WebIdentityToken={token}"
     );
     let options =
         ClientOptions::external(sts).map(|options| options.with_proxy_from_env(environment));
     let client = options.and_then(Client::new).map_err(|error| error.to_string())?;
-    let form = header("content-type", "application/x-www-form-urlencoded");
-    let response = send(client.post("/").headers(form).bytes(body.into()), TIMEOUT).await?;
+    let form = single_header("content-type", "application/x-www-form-urlencoded");
+    let response = send(client.post("/").headers(form).bytes(body.into()), REQUEST_TIMEOUT).await?;
     let xml = String::from_utf8_lossy(&response.body);
     if response.status != 200 {
-        let code = aws_error(&xml).unwrap_or_else(|| "no error code".to_owned());
+        let code = aws_error_code(&xml).unwrap_or_else(|| "no error code".to_owned());
         return Err(format!("STS responded with status {} ({code})", response.status));
     }
-    let AwsSessionKeys { key_id, secret, session } = AwsSessionKeys::from_web_identity(&xml)?;
-    Ok(Credentials { key_id, secret: secret.expose().clone(), session: session.expose().clone() })
+    let AwsSessionKeys { key_id, secret, session_token } = AwsSessionKeys::from_web_identity(&xml)?;
+    Ok(Credentials {
+        key_id,
+        secret: secret.expose().clone(),
+        session_token: session_token.expose().clone(),
+    })
 }
 
 /// Returns the container endpoint's URL, given its relative and full URI variables.
@@ -73,7 +77,7 @@ pub(super) fn container_url(
     full: Option<&str>,
 ) -> Result<Option<String>, String> {
     if let Some(path) = relative {
-        return Ok(Some(format!("http://{ECS}/{}", path.trim_start_matches('/'))));
+        return Ok(Some(format!("http://{ECS_CREDENTIALS_IP}/{}", path.trim_start_matches('/'))));
     }
     let Some(url) = full else { return Ok(None) };
     let uri = url.parse::<Uri>().unwrap_or_default();
@@ -97,12 +101,12 @@ pub(super) async fn from_container(
         Some(file) => Some(read_token(environment, file)?),
         None => environment.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned),
     };
-    let headers = token.map(|token| header("authorization", &token)).unwrap_or_default();
+    let headers = token.map(|token| single_header("authorization", &token)).unwrap_or_default();
     // The client keeps the URL's path as a prefix, without a trailing slash.
     let has_path = url.matches('/').count() > 2 && !url.ends_with('/');
     let client = client(url)?;
     let request = client.get(if has_path { "" } else { "/" }).headers(headers);
-    parse_credentials(&require_ok(send(request, TIMEOUT).await?)?)
+    parse_credentials(&require_ok(send(request, REQUEST_TIMEOUT).await?)?)
 }
 
 /// Fetches the instance profile's credentials by IMDSv2, falling back to IMDSv1.
@@ -116,15 +120,17 @@ pub(super) async fn from_instance_metadata(
     let seconds = environment.variable("AWS_METADATA_SERVICE_TIMEOUT");
     let seconds = seconds.and_then(|seconds| seconds.parse::<u16>().ok());
     let limit = seconds.map_or(METADATA_TIMEOUT, |seconds| Duration::from_secs(seconds.into()));
-    let ttl = header("x-aws-ec2-metadata-token-ttl-seconds", "60");
+    let ttl = single_header("x-aws-ec2-metadata-token-ttl-seconds", "60");
     let session = send(client.put("/latest/api/token").headers(ttl), limit).await;
     // With a hop limit of 1, a container gets no response to the token request, but IMDSv1 still
     // works.
     let headers = match session.and_then(require_ok) {
         Ok(token) => {
-            header("x-aws-ec2-metadata-token", String::from_utf8_lossy(&token.body).trim())
+            single_header("x-aws-ec2-metadata-token", String::from_utf8_lossy(&token.body).trim())
         }
-        Err(error) if is_true(environment, "AWS_EC2_METADATA_V1_DISABLED") => return Err(error),
+        Err(error) if is_env_true(environment, "AWS_EC2_METADATA_V1_DISABLED") => {
+            return Err(error);
+        }
         Err(_) => Vec::new(),
     };
     let roles = send(client.get(ROLES_PATH).headers(headers.clone()), limit).await?;
@@ -147,12 +153,13 @@ fn client(url: &str) -> Result<Client, String> {
     ClientOptions::external(url).and_then(Client::new).map_err(|error| error.to_string())
 }
 
-fn header(name: &str, value: &str) -> Vec<(String, String)> {
+fn single_header(name: &str, value: &str) -> Vec<(String, String)> {
     vec![(name.to_owned(), value.to_owned())]
 }
 
 fn read_token(environment: &Environment, file: &str) -> Result<String, String> {
-    let text = input::text(input::file(environment, file)).map_err(|error| error.to_string())?;
+    let text = input::decode_text(input::read_file(environment, file))
+        .map_err(|error| error.to_string())?;
     Ok(text.trim().to_owned())
 }
 
@@ -178,7 +185,7 @@ fn parse_credentials(response: &Response) -> Result<Credentials, String> {
     let field = |name: &str| json[name].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
     match (field("AccessKeyId"), field("SecretAccessKey")) {
         (Some(key_id), Some(secret)) => {
-            Ok(Credentials { key_id, secret, session: field("Token").unwrap_or_default() })
+            Ok(Credentials { key_id, secret, session_token: field("Token").unwrap_or_default() })
         }
         _ => Err("the response is missing AccessKeyId or SecretAccessKey".to_owned()),
     }

@@ -68,7 +68,8 @@ impl BrowserFlags {
         call.print_stderr("Complete the login via your OIDC provider. Launching browser to:");
         call.print_stderr(&format!("\n    {url}\n"));
         open_browser(url, call.environment);
-        let mut callback = callback(&listener).await.context("Error listening for the OIDC callback")?;
+        let mut callback =
+            wait_for_callback(&listener).await.context("Error listening for the OIDC callback")?;
         if let Some(error) = callback.get("error") {
             let reason = callback.get("error_description").unwrap_or(error);
             return Err(Failure::new(format!(
@@ -103,7 +104,7 @@ fn open_browser(url: &str, environment: &Environment) {
 
 /// Waits for the provider's redirect. Tolerates idle connections and unrelated requests, such as
 /// for a favicon.
-async fn callback(listener: &TcpListener) -> std::io::Result<CallbackParams> {
+async fn wait_for_callback(listener: &TcpListener) -> std::io::Result<CallbackParams> {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -157,7 +158,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
 
-    use super::{callback, parse_callback};
+    use super::{parse_callback, wait_for_callback};
 
     #[tokio::test]
     async fn ignores_unrelated_browser_requests() {
@@ -176,7 +177,7 @@ mod tests {
             }
             statuses
         };
-        let (callback, statuses) = tokio::join!(callback(&listener), browser);
+        let (callback, statuses) = tokio::join!(wait_for_callback(&listener), browser);
         assert_eq!(
             (&*callback.unwrap()["code"], statuses),
             ("c", vec!["404".into(), "200".into()])

@@ -8,7 +8,7 @@ pub(super) struct Credentials {
     pub(super) key_id: String,
     pub(super) secret: String,
     /// Session token; empty unless the credentials are temporary.
-    pub(super) session: String,
+    pub(super) session_token: String,
 }
 
 /// A form-encoded `POST` request to sign.
@@ -31,8 +31,8 @@ pub(super) fn signed_headers(
     let mut headers = form.headers.clone();
     headers.push(("host".to_owned(), form.host.to_owned()));
     headers.push(("x-amz-date".to_owned(), time.to_owned()));
-    if !credentials.session.is_empty() {
-        headers.push(("x-amz-security-token".to_owned(), credentials.session.clone()));
+    if !credentials.session_token.is_empty() {
+        headers.push(("x-amz-security-token".to_owned(), credentials.session_token.clone()));
     }
     headers.sort();
     let names: Vec<&str> = headers.iter().map(|(name, _)| name.as_str()).collect();
@@ -82,7 +82,7 @@ mod tests {
         let credentials = Credentials {
             key_id: "AKIDEXAMPLE".to_owned(),
             secret: "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".to_owned(),
-            session: String::new(),
+            session_token: String::new(),
         };
         let headers = signed_headers(&form, &credentials, "20150830T123600Z");
         let signature = "ff11897932ad3f4e8b18135d722051e5ac45fc38421b1da7b9d196a0fe09473a";

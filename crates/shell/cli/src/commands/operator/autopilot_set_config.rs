@@ -55,14 +55,19 @@ impl Subcommand for AutopilotSetConfig {
         set.optional_duration(&mut self.server_stabilization_time, name, stable);
         let zone =
             "Node metadata key that holds a server's redundancy zone. Consul Enterprise setting.";
-        set.optional(&mut self.redundancy_zone_tag, "redundancy-zone-tag", "string", zone);
+        set.optional_string(&mut self.redundancy_zone_tag, "redundancy-zone-tag", "string", zone);
         let migration = "Disable automatic migration to servers that run a newer version. Consul Enterprise \
              setting.";
         let name = "disable-upgrade-migration";
         set.optional_switch(&mut self.disable_upgrade_migration, name, migration);
         let version = "Node metadata key that holds a server's version for upgrade migrations. Consul \
              Enterprise setting.";
-        set.optional(&mut self.upgrade_version_tag, "upgrade-version-tag", "string", version);
+        set.optional_string(
+            &mut self.upgrade_version_tag,
+            "upgrade-version-tag",
+            "string",
+            version,
+        );
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
@@ -73,7 +78,7 @@ impl Subcommand for AutopilotSetConfig {
             .await
             .context("Error querying Autopilot configuration")?;
         let index = config.modify_index.to_string();
-        let changed = to_value(self.merged(config)).context("Error setting configuration")?;
+        let changed = to_value(self.merge_into(config)).context("Error setting configuration")?;
         let written: bool = client
             .put(CONFIG_PATH)
             .query("cas", index)
@@ -92,7 +97,7 @@ impl Subcommand for AutopilotSetConfig {
 }
 
 impl AutopilotSetConfig {
-    fn merged(self, current: AutopilotConfig) -> AutopilotConfig {
+    fn merge_into(self, current: AutopilotConfig) -> AutopilotConfig {
         AutopilotConfig {
             cleanup_dead_servers: self.cleanup_dead_servers.unwrap_or(current.cleanup_dead_servers),
             last_contact_threshold: self

@@ -87,7 +87,7 @@ impl Subcommand for AutopilotState {
             "pretty" => {
                 let state: State =
                     serde_json::from_value(state).context("Error querying Autopilot state")?;
-                Ok(Report::text(state.text()))
+                Ok(Report::text(state.to_text()))
             }
             other => Err(Failure::new(format!("Unknown format: {other}"))),
         }
@@ -95,7 +95,7 @@ impl Subcommand for AutopilotState {
 }
 
 impl State {
-    fn text(&self) -> String {
+    fn to_text(&self) -> String {
         let mut text = String::new();
         // Writing to a String does not fail.
         let _ = write!(
@@ -138,7 +138,7 @@ impl Server {
             ("Last Term", &term),
             ("Last Index", &index),
         ] {
-            let value = terminal::cell(value);
+            let value = terminal::escape_cell(value);
             let _ = writeln!(text, "      {:<17}{value}", format!("{name}:"));
         }
         if self.read_replica {

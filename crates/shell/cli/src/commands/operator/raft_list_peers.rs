@@ -62,11 +62,11 @@ impl Subcommand for RaftListPeers {
             .fetch()
             .await
             .context("Error getting peers: Failed to retrieve raft configuration")?;
-        Ok(Report::text(table(&configuration.servers)))
+        Ok(Report::text(format_peer_table(&configuration.servers)))
     }
 }
 
-fn table(servers: &[Server]) -> String {
+fn format_peer_table(servers: &[Server]) -> String {
     let leader_index =
         servers.iter().find(|server| server.leader).map_or(0, |leader| leader.last_index);
     let heading = [
@@ -104,7 +104,7 @@ fn table(servers: &[Server]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Server, table};
+    use super::{Server, format_peer_table};
 
     fn server(id: &str, leader: bool, last_index: u64) -> Server {
         Server {
@@ -120,7 +120,11 @@ mod tests {
 
     #[test]
     fn shows_follower_lag_in_commits() {
-        let text = table(&[server("1", true, 9), server("2", false, 8), server("3", false, 9)]);
+        let text = format_peer_table(&[
+            server("1", true, 9),
+            server("2", false, 8),
+            server("3", false, 9),
+        ]);
         let last_cells: Vec<&str> =
             text.lines().map(|line| line.rsplit("  ").next().unwrap()).collect();
         assert_eq!(last_cells, ["Trails Leader By", "-", "1 commit", "0 commits"]);

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::output::columns::tab_table;
+use crate::output::columns::wide_table;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
@@ -75,9 +75,9 @@ impl Subcommand for UsageInstances {
                 format!("{datacenter} Billable Service Instances: {count}")
             }));
             parts.push("\nBillable Services".to_owned());
-            parts.push(billable(&usage, self.all_datacenters) + "\n");
+            parts.push(billable_table(&usage, self.all_datacenters) + "\n");
             parts.push("\nNodes".to_owned());
-            parts.push(nodes(&usage) + "\n\n");
+            parts.push(nodes_table(&usage) + "\n\n");
         }
         if !self.billable {
             parts.push("Connect Services".to_owned());
@@ -88,8 +88,8 @@ impl Subcommand for UsageInstances {
 }
 
 /// Formats a table, trimming trailing whitespace.
-fn table(rows: Vec<Vec<String>>) -> String {
-    let text = tab_table(rows);
+fn format_table(rows: Vec<Vec<String>>) -> String {
+    let text = wide_table(rows);
     let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
     lines.join("\n").trim().to_owned()
 }
@@ -98,7 +98,7 @@ fn row<const N: usize>(cells: [&dyn std::fmt::Display; N]) -> Vec<String> {
     cells.iter().map(ToString::to_string).collect()
 }
 
-fn billable(usage: &BTreeMap<String, Usage>, show_datacenters: bool) -> String {
+fn billable_table(usage: &BTreeMap<String, Usage>, show_datacenters: bool) -> String {
     let mut rows = vec![row([&"Datacenter", &"Services", &"Service instances"])];
     let (mut services, mut instances) = (0, 0);
     for (datacenter, counts) in usage {
@@ -112,7 +112,7 @@ fn billable(usage: &BTreeMap<String, Usage>, show_datacenters: bool) -> String {
     } else {
         rows.iter_mut().for_each(|row| drop(row.remove(0)));
     }
-    table(rows)
+    format_table(rows)
 }
 
 fn mesh_table(usage: &BTreeMap<String, Usage>, show_datacenters: bool) -> String {
@@ -130,13 +130,13 @@ fn mesh_table(usage: &BTreeMap<String, Usage>, show_datacenters: bool) -> String
     } else {
         rows.iter_mut().for_each(|row| drop(row.remove(0)));
     }
-    table(rows)
+    format_table(rows)
 }
 
-fn nodes(usage: &BTreeMap<String, Usage>) -> String {
+fn nodes_table(usage: &BTreeMap<String, Usage>) -> String {
     let mut rows = vec![row([&"Datacenter", &"Count"])];
     rows.extend(usage.iter().map(|(datacenter, counts)| row([datacenter, &counts.nodes])));
     rows.push(Vec::new());
     rows.push(row([&"Total", &usage.values().map(|counts| counts.nodes).sum::<u64>()]));
-    table(rows)
+    format_table(rows)
 }

@@ -1,6 +1,6 @@
 //! `consul peering delete`.
 
-use super::{find, required};
+use super::{find, require_flag};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -32,7 +32,7 @@ impl Subcommand for Delete {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let name = required(&self.name, "name")?;
+        let name = require_flag(&self.name, "name")?;
         let client = call.client(&self.http)?;
         // Deletion succeeds for any name, so look the peering up first to catch typos. Lookup
         // errors are ignored: a token may be allowed to delete but not to read.

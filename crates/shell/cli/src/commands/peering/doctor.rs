@@ -2,7 +2,7 @@
 
 use model::peering::{Diagnosis, Step, Verdict};
 
-use super::{Format, format};
+use super::{Format, parse_format};
 use crate::client::ClientError;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -20,7 +20,7 @@ pub(crate) struct Doctor {
 }
 
 /// Exit code if the diagnosis could not be run.
-const EXIT_UNDIAGNOSED: u8 = 2;
+const EXIT_DIAGNOSIS_FAILED: u8 = 2;
 
 impl Subcommand for Doctor {
     const PAGE: HelpPage = HelpPage {
@@ -38,7 +38,7 @@ impl Subcommand for Doctor {
              the diagnosis could not be run.",
         ],
     };
-    const FLAG_ERROR_EXIT: u8 = EXIT_UNDIAGNOSED;
+    const FLAG_ERROR_EXIT: u8 = EXIT_DIAGNOSIS_FAILED;
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::CLIENT_PARTITION);
@@ -47,10 +47,12 @@ impl Subcommand for Doctor {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let format = format(&self.format).map_err(|failure| failure.exit(EXIT_UNDIAGNOSED))?;
-        let client = call.client(&self.http).map_err(|failure| failure.exit(EXIT_UNDIAGNOSED))?;
+        let format =
+            parse_format(&self.format).map_err(|failure| failure.exit(EXIT_DIAGNOSIS_FAILED))?;
+        let client =
+            call.client(&self.http).map_err(|failure| failure.exit(EXIT_DIAGNOSIS_FAILED))?;
         let diagnosis_error = |error: ClientError| {
-            Failure::new(format!("Error diagnosing peerings: {error}")).exit(EXIT_UNDIAGNOSED)
+            Failure::new(format!("Error diagnosing peerings: {error}")).exit(EXIT_DIAGNOSIS_FAILED)
         };
         let request = client.get(&format!("/v1/peering/doctor/{}", self.name));
         let response = request.send_ok().await.map_err(diagnosis_error)?;
@@ -80,15 +82,15 @@ fn format_diagnoses(diagnoses: &[Diagnosis], verbose: bool) -> String {
     for diagnosis in diagnoses {
         let Diagnosis { name, verdict, summary, .. } = diagnosis;
         let gap = if *verdict == Verdict::Impaired { " " } else { "  " };
-        text += &terminal::cell(&format!("{name}  {verdict}{gap}{summary}"));
+        text += &terminal::escape_cell(&format!("{name}  {verdict}{gap}{summary}"));
         text.push('\n');
         if verdict.is_healthy() && !verbose {
             continue;
         }
-        let paragraphs = [diagnosis.details.clone(), steps(&diagnosis.steps)];
+        let paragraphs = [diagnosis.details.clone(), format_steps(&diagnosis.steps)];
         for lines in paragraphs.iter().filter(|lines| !lines.is_empty()) {
             text.push('\n');
-            lines.iter().for_each(|line| text += &format!("  {}\n", terminal::cell(line)));
+            lines.iter().for_each(|line| text += &format!("  {}\n", terminal::escape_cell(line)));
         }
         if diagnoses.len() > 1 {
             text.push('\n');
@@ -99,12 +101,12 @@ fn format_diagnoses(diagnoses: &[Diagnosis], verbose: bool) -> String {
 
 /// Formats remediation steps in columns: purpose, where to run the command, the command, and a
 /// remark.
-fn steps(steps: &[Step]) -> Vec<String> {
+fn format_steps(steps: &[Step]) -> Vec<String> {
     let width = |cells: &mut dyn Iterator<Item = &String>| {
         cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
     };
-    let location_width = width(&mut steps.iter().map(|step| &step.place));
-    let command = |step: &Step| match step.place.as_str() {
+    let location_width = width(&mut steps.iter().map(|step| &step.location));
+    let command = |step: &Step| match step.location.as_str() {
         "" => step.command.clone(),
         location => format!("{location:<location_width$}   {}", step.command),
     };

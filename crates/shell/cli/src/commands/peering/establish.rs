@@ -6,7 +6,7 @@ use std::time::Duration;
 use model::{PeeringState, peering::headers};
 use serde_json::json;
 
-use super::required;
+use super::require_flag;
 use super::token_source::TokenSource;
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Waits until the peering leaves `ESTABLISHING`, so that a subsequent `list` shows the stream.
 /// Errors are ignored here; reading the peering reports them.
 async fn wait_for_stream(client: &Client, name: &str, partition: &str) {
-    let path = super::path(name);
+    let path = super::api_path(name);
     let poll = async {
         loop {
             let response = client.get(&path).override_query("partition", partition).find().await;
@@ -86,14 +86,14 @@ impl Subcommand for Establish {
         }
         let is_indirect = self.token == "-" || self.token.starts_with('@');
         if !is_indirect {
-            required(&self.name, "name")?;
+            require_flag(&self.name, "name")?;
         }
-        let source = TokenSource::read(required(&self.token, "peering-token")?, call)?;
+        let source = TokenSource::read(require_flag(&self.token, "peering-token")?, call)?;
         let name = if self.name.is_empty() { &source.name } else { &self.name };
-        let name = required(name, "name")?;
+        let name = require_flag(name, "name")?;
         let mut body = json!({
             "PeerName": name,
-            "PeeringToken": required(&source.token, "peering-token")?,
+            "PeeringToken": require_flag(&source.token, "peering-token")?,
         });
         let partition = self.http.partition.as_ref().unwrap_or(&source.partition);
         if !partition.is_empty() {

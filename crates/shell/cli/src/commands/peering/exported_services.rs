@@ -3,7 +3,7 @@
 use model::Peering;
 use serde_json::{Value, json};
 
-use super::{Format, find, format, not_found, required};
+use super::{Format, find, not_found_error, parse_format, require_flag};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -37,12 +37,12 @@ impl Subcommand for ExportedServices {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let name = required(&self.name, "name")?;
-        let format = format(&self.format)?;
+        let name = require_flag(&self.name, "name")?;
+        let format = parse_format(&self.format)?;
         let client = call.client(&self.http)?;
         let context = "Error reading peering";
         let response =
-            find(&client, name).await.context(context)?.ok_or_else(|| not_found(name))?;
+            find(&client, name).await.context(context)?.ok_or_else(|| not_found_error(name))?;
         let peering: Peering = response.json().context(context)?;
         let services = &peering.stream_status.exported_services;
         Ok(match format {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::{Format, format, required};
+use super::{Format, parse_format, require_flag};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -53,8 +53,8 @@ impl Subcommand for GenerateToken {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let name = required(&self.name, "name")?;
-        let format = format(&self.format)?;
+        let name = require_flag(&self.name, "name")?;
+        let format = parse_format(&self.format)?;
         let client = call.client(&self.http)?;
         let mut body = json!({ "PeerName": name });
         if let Some(partition) = &self.http.partition {

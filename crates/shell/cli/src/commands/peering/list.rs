@@ -7,7 +7,7 @@ use model::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Format, format};
+use super::{Format, parse_format};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -42,7 +42,7 @@ impl Subcommand for List {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let format = format(&self.format)?;
+        let format = parse_format(&self.format)?;
         let client = call.client(&self.http)?;
         let context = "Error listing peerings";
         let request = client.get("/v1/peerings").query("details", "");
@@ -52,7 +52,7 @@ impl Subcommand for List {
             rows.sort_by(|a, b| a["Name"].as_str().cmp(&b["Name"].as_str()));
             return Ok(Report::json(&rows.into(), Layout::Compact));
         }
-        let troubles: Vec<Trouble> = response.json().context(context)?;
+        let troubles: Vec<PeeringTrouble> = response.json().context(context)?;
         let mut peerings: Vec<Peering> = response.json().context(context)?;
         if peerings.is_empty() {
             return Ok(Report::text("There are no peering connections."));
@@ -70,15 +70,15 @@ impl Subcommand for List {
                 row.insert(1, partition.to_owned());
             }
         }
-        let remarks = troubles.iter().filter_map(Trouble::remark);
-        Ok(remarks.fold(Report::text(columns::table(table)), Report::notice))
+        let notices = troubles.iter().filter_map(PeeringTrouble::to_notice);
+        Ok(notices.fold(Report::text(columns::table(table)), Report::notice))
     }
 }
 
-/// The `Trouble` field that Proconsul adds to a peering, with the fields that identify it.
+/// The `PeeringTrouble` field that Proconsul adds to a peering, with the fields that identify it.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Trouble {
+struct PeeringTrouble {
     name: String,
     #[serde(default)]
     partition: String,
@@ -88,9 +88,9 @@ struct Trouble {
     trouble: Option<String>,
 }
 
-impl Trouble {
+impl PeeringTrouble {
     /// Returns a note to print below the table, whose columns must match Consul's.
-    fn remark(&self) -> Option<String> {
+    fn to_notice(&self) -> Option<String> {
         let Self { name, partition, state, trouble } = self;
         let trouble = trouble.as_ref()?.split_whitespace().collect::<Vec<_>>().join(" ");
         let partition_flag = match partition.as_str() {

@@ -8,7 +8,7 @@ use model::{Peering, Timestamp};
 use syntax::duration::GoDuration;
 use syntax::gotime::GoTime;
 
-use super::{Format, format, not_found, required};
+use super::{Format, not_found_error, parse_format, require_flag};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, Response};
 use crate::goflag::FlagSet;
@@ -75,8 +75,8 @@ impl Subcommand for Read {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let name = required(&self.name, "name")?;
-        let format = format(&self.format)?;
+        let name = require_flag(&self.name, "name")?;
+        let format = parse_format(&self.format)?;
         if !["", "synced"].contains(&self.wait.as_str()) {
             return Err(Failure::new("Invalid -wait, the only supported value is \"synced\""));
         }
@@ -84,38 +84,45 @@ impl Subcommand for Read {
         let response = match self.wait.as_str() {
             "" => super::find(&client, name)
                 .await
-                .context(READ_ERROR)?
-                .ok_or_else(|| not_found(name))?,
-            _ => self.synced(&client, name).await?,
+                .context(READ_ERROR_CONTEXT)?
+                .ok_or_else(|| not_found_error(name))?,
+            _ => self.wait_until_synced(&client, name).await?,
         };
         if format == Format::Json {
             // Fetch again with `details`, which adds fields to Consul's response.
-            let request = client.get(&super::path(name)).query("details", "");
-            let response =
-                request.find().await.context(READ_ERROR)?.ok_or_else(|| not_found(name))?;
-            return Ok(Report::json(&response.value().context(READ_ERROR)?, Layout::Compact));
+            let request = client.get(&super::api_path(name)).query("details", "");
+            let response = request
+                .find()
+                .await
+                .context(READ_ERROR_CONTEXT)?
+                .ok_or_else(|| not_found_error(name))?;
+            return Ok(Report::json(
+                &response.value().context(READ_ERROR_CONTEXT)?,
+                Layout::Compact,
+            ));
         }
-        let peering: Peering = response.json().context(READ_ERROR)?;
-        let text = format_peering(&peering).context(READ_ERROR)?;
-        Ok(Report::text(text + &freshness(&response)))
+        let peering: Peering = response.json().context(READ_ERROR_CONTEXT)?;
+        let text = format_peering(&peering).context(READ_ERROR_CONTEXT)?;
+        Ok(Report::text(text + &format_freshness(&response)))
     }
 }
 
 impl Read {
     /// Polls until the peering is synced or `-timeout` expires.
-    async fn synced(&self, client: &Client, name: &str) -> Result<Response, Failure> {
+    async fn wait_until_synced(&self, client: &Client, name: &str) -> Result<Response, Failure> {
         let timeout = Duration::from_nanos(u64::try_from(self.timeout.0).unwrap_or_default());
         let started = Instant::now();
         let mut proof_request = u64::MAX;
         loop {
-            let request = client.get(&super::path(name)).query("verify", "true").find();
+            let request = client.get(&super::api_path(name)).query("verify", "true").find();
             // Allow the request time to complete, even if the timeout is nearly used up.
             let remaining = timeout.saturating_sub(started.elapsed()).max(MIN_REQUEST_TIMEOUT);
             let response = tokio::time::timeout(remaining, request).await;
             let response = response.map_err(|_| {
-                Failure::new(format!("{READ_ERROR}: timed out waiting for the agent"))
+                Failure::new(format!("{READ_ERROR_CONTEXT}: timed out waiting for the agent"))
             })?;
-            let response = response.context(READ_ERROR)?.ok_or_else(|| not_found(name))?;
+            let response =
+                response.context(READ_ERROR_CONTEXT)?.ok_or_else(|| not_found_error(name))?;
             // Take the minimum, because proof request numbers reset when the agent restarts.
             proof_request = proof_request
                 .min(numeric_header(&response, headers::VERIFY_REQUESTED).unwrap_or(u64::MAX));
@@ -130,7 +137,7 @@ impl Read {
     }
 }
 
-const READ_ERROR: &str = "Error reading peering";
+const READ_ERROR_CONTEXT: &str = "Error reading peering";
 
 /// Returns `true` if both sides are in sync. A peer that supports proofs must have sent one for
 /// request number `proof_request` or later.
@@ -146,7 +153,7 @@ fn numeric_header(response: &Response, header: &str) -> Option<u64> {
 
 /// Formats the freshness and sync status from Proconsul's response headers; empty if the agent
 /// sends none.
-fn freshness(response: &Response) -> String {
+fn format_freshness(response: &Response) -> String {
     let mut lines = String::new();
     let age = response.header(headers::AGE).and_then(|age| age.parse().ok());
     if let (Some(freshness), Some(age)) = (response.header(headers::FRESHNESS), age) {
@@ -192,16 +199,16 @@ fn format_peering(peering: &Peering) -> Result<String, Error> {
         writeln!(out, "Meta:")?;
     }
     for (key, value) in &peering.meta {
-        writeln!(out, "    {}={}", terminal::cell(key), terminal::cell(value))?;
+        writeln!(out, "    {}={}", terminal::escape_cell(key), terminal::escape_cell(value))?;
     }
-    writeln!(out, "\nPeer ID:               {}", terminal::cell(&peering.peer_id))?;
-    writeln!(out, "Peer Servers Name:      {}", terminal::cell(&peering.peer_server_name))?;
+    writeln!(out, "\nPeer ID:               {}", terminal::escape_cell(&peering.peer_id))?;
+    writeln!(out, "Peer Servers Name:      {}", terminal::escape_cell(&peering.peer_server_name))?;
     writeln!(out, "Peer CA Pems:          {}", peering.peer_ca_pems.len())?;
     if !peering.peer_server_addresses.is_empty() {
         writeln!(out, "Peer Servers Addresses:")?;
     }
     for address in &peering.peer_server_addresses {
-        write!(out, "    {}", terminal::cell(address))?;
+        write!(out, "    {}", terminal::escape_cell(address))?;
     }
     let status = &peering.stream_status;
     writeln!(out, "\nImported Services: {}", status.imported_services.len())?;

@@ -1,6 +1,6 @@
 //! `consul peering retry`.
 
-use super::required;
+use super::require_flag;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -33,7 +33,7 @@ impl Subcommand for Retry {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let name = required(&self.name, "name")?;
+        let name = require_flag(&self.name, "name")?;
         let client = call.client(&self.http)?;
         let request = client.put(&format!("/v1/peering/retry/{name}"));
         request.send_ok().await.context(&format!("Error connecting to {name}"))?;

@@ -27,7 +27,7 @@ impl TokenSource {
     /// Resolves the value of `-peering-token`.
     pub(super) fn read(arg: &str, call: &mut Invocation<'_>) -> Result<Self, Failure> {
         if arg != "-" && !arg.starts_with('@') {
-            if input::file(call.environment, arg).is_ok() {
+            if input::read_file(call.environment, arg).is_ok() {
                 let text = format!(
                     "Error reading the peering token: {arg} is a file; to read the token from it, write @{arg}"
                 );
@@ -35,7 +35,7 @@ impl TokenSource {
             }
             return Ok(Self { token: arg.to_owned(), ..Self::default() });
         }
-        let text = input::text(input::data_arg(call.environment, arg))
+        let text = input::decode_text(input::read_data_arg(call.environment, arg))
             .map_err(|error| Failure::new(format!("Error reading the peering token: {error}")))?;
         Self::parse(&text)
     }

@@ -16,12 +16,12 @@ pub(super) struct Definition {
 
 impl Definition {
     pub(super) fn name(&self) -> &str {
-        self.text("Name")
+        self.string_field("Name")
     }
 
     /// Returns the service ID, which defaults to the name; empty if both are unset.
     pub(super) fn id(&self) -> &str {
-        match self.text("ID") {
+        match self.string_field("ID") {
             "" => self.name(),
             id => id,
         }
@@ -44,7 +44,7 @@ impl Definition {
         }
     }
 
-    fn text(&self, field: &str) -> &str {
+    fn string_field(&self, field: &str) -> &str {
         let object = self.body.as_object();
         let value = object.and_then(|object| {
             object.iter().find(|(key, _)| key.eq_ignore_ascii_case(field)).map(|(_, value)| value)
@@ -54,7 +54,7 @@ impl Definition {
 }
 
 /// Loads the services defined in configuration files. Other settings are parsed but ignored.
-pub(super) fn from_files(call: &mut Invocation<'_>) -> Result<Vec<Definition>, Failure> {
+pub(super) fn load_definitions(call: &mut Invocation<'_>) -> Result<Vec<Definition>, Failure> {
     let load_error = |error: &dyn std::fmt::Display| Failure::new(format!("Error: {error}"));
     let (files, mut warnings) = config_files::read(call.environment, &call.args, None)
         .map_err(|error| load_error(&error))?;
@@ -72,7 +72,7 @@ pub(super) fn from_files(call: &mut Invocation<'_>) -> Result<Vec<Definition>, F
         call.print_stderr("Warning: the files define no services");
     }
     for warning in
-        services.iter().filter_map(Value::as_object).filter_map(syntax::whitespace::warning)
+        services.iter().filter_map(Value::as_object).filter_map(syntax::whitespace::first_warning)
     {
         call.print_stderr(&format!("Warning: {warning}"));
     }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::definition::{Definition, from_files};
+use super::definition::{Definition, load_definitions};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -45,7 +45,7 @@ impl Subcommand for Deregister {
                 return Err(Failure::new(text));
             }
             (true, false) => vec![Definition { body: json!({ "ID": self.id }) }],
-            (false, true) => from_files(call)?,
+            (false, true) => load_definitions(call)?,
         };
         let client = call.client(&self.http)?;
         for id in definitions.iter().map(Definition::id).filter(|id| !id.is_empty()) {

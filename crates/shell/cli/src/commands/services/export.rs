@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Name of the default partition and namespace.
-const DEFAULT: &str = "default";
+const DEFAULT_NAME: &str = "default";
 
 #[derive(Default)]
 pub(crate) struct Export {
@@ -58,7 +58,8 @@ impl Subcommand for Export {
         let client = call.client(&self.http)?;
         let resolve = |flag, variable| flag_or_env(flag, call.environment, variable);
         let entry_name = resolve(&self.http.partition, "CONSUL_PARTITION");
-        let entry_name = entry_name.map_or_else(|| DEFAULT.to_owned(), |name| name.to_lowercase());
+        let entry_name =
+            entry_name.map_or_else(|| DEFAULT_NAME.to_owned(), |name| name.to_lowercase());
         let namespace = resolve(&self.http.namespace, "CONSUL_NAMESPACE").unwrap_or_default();
         let read_context = &*format!("Error reading config entry exported-services/{entry_name}");
         let response = client
@@ -74,7 +75,7 @@ impl Subcommand for Export {
             ]),
         };
         let index = entry.get("ModifyIndex").and_then(Value::as_u64).unwrap_or(0);
-        if self.add(&mut entry, &namespace, &consumers).is_none() {
+        if self.add_to_entry(&mut entry, &namespace, &consumers).is_none() {
             return Err(Failure::new(format!("{read_context}: unexpected structure")));
         }
         let write_context = "Error writing config entry";
@@ -117,20 +118,20 @@ impl Export {
 
     /// Adds the service and any consumers that it lacks. Returns `None` if the entry has an
     /// unexpected structure.
-    fn add(
+    fn add_to_entry(
         &self,
         entry: &mut Map<String, Value>,
         namespace: &str,
         consumers: &[Value],
     ) -> Option<()> {
         entry.shift_remove("Hash");
-        let services = array(entry, "Services")?;
+        let services = array_or_insert(entry, "Services")?;
         let is_target = |service: &Value| {
             let service_namespace = service["Namespace"].as_str().unwrap_or_default();
             service["Name"] == *self.name && or_default(service_namespace) == or_default(namespace)
         };
         if let Some(service) = services.iter_mut().find(|service| is_target(service)) {
-            let present = array(service.as_object_mut()?, "Consumers")?;
+            let present = array_or_insert(service.as_object_mut()?, "Consumers")?;
             for consumer in consumers {
                 if !present.contains(consumer) {
                     present.push(consumer.clone());
@@ -174,11 +175,14 @@ fn with_partition_hint(error: &ClientError) -> String {
 }
 
 fn or_default(namespace: &str) -> &str {
-    if namespace.is_empty() { DEFAULT } else { namespace }
+    if namespace.is_empty() { DEFAULT_NAME } else { namespace }
 }
 
 /// Returns the array at `key`, creating it if absent. Returns `None` if the value is not an array.
-fn array<'a>(object: &'a mut Map<String, Value>, key: &str) -> Option<&'a mut Vec<Value>> {
+fn array_or_insert<'a>(
+    object: &'a mut Map<String, Value>,
+    key: &str,
+) -> Option<&'a mut Vec<Value>> {
     let slot = object.entry(key).or_insert(Value::Null);
     if slot.is_null() {
         *slot = Value::Array(Vec::new());
@@ -200,10 +204,12 @@ mod tests {
         }
     }
 
-    fn added(export: &Export, entry: Value) -> Value {
+    fn services_after_export(export: &Export, entry: Value) -> Value {
         let mut entry = entry.as_object().cloned().unwrap();
         let consumers = export.consumers().ok().unwrap();
-        export.add(&mut entry, "", &consumers).map_or(Value::Null, |()| entry["Services"].take())
+        export
+            .add_to_entry(&mut entry, "", &consumers)
+            .map_or(Value::Null, |()| entry["Services"].take())
     }
 
     #[test]
@@ -213,7 +219,7 @@ mod tests {
             { "Name": "db", "Consumers": [{ "Peer": "x" }] },
         ] });
         assert_eq!(
-            added(&export("web", "a,b", "p"), entry),
+            services_after_export(&export("web", "a,b", "p"), entry),
             json!([
                 { "Name": "web", "Consumers": [{ "Peer": "a" }, { "Peer": "b" }, { "Partition": "p" }] },
                 { "Name": "db", "Consumers": [{ "Peer": "x" }] },
@@ -224,8 +230,11 @@ mod tests {
     #[test]
     fn adds_service_to_empty_entry() {
         let expected = json!([{ "Name": "web", "Consumers": [{ "Peer": "a" }] }]);
-        assert_eq!(added(&export("web", "a", ""), json!({ "Services": null })), expected);
-        assert_eq!(added(&export("web", "a", ""), json!({})), expected);
+        assert_eq!(
+            services_after_export(&export("web", "a", ""), json!({ "Services": null })),
+            expected
+        );
+        assert_eq!(services_after_export(&export("web", "a", ""), json!({})), expected);
     }
 
     #[test]
@@ -233,7 +242,7 @@ mod tests {
         for entry in
             [json!({ "Services": 1 }), json!({ "Services": [{ "Name": "web", "Consumers": {} }] })]
         {
-            assert_eq!(added(&export("web", "a", ""), entry), Value::Null);
+            assert_eq!(services_after_export(&export("web", "a", ""), entry), Value::Null);
         }
     }
 

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use syntax::filter::{Field, Filter, Kind, MAX_PATTERN_BYTES};
 
-use super::wants_json;
+use super::is_json_format;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -19,13 +19,13 @@ pub(crate) struct ExportedServices {
     format: String,
 }
 
-static ROW: [Field; 4] = [
+static ROW_FIELDS: [Field; 4] = [
     Field::new("Service", Kind::String),
     Field::new("Partition", Kind::String),
     Field::new("Namespace", Kind::String),
-    Field::new("Consumers", Kind::Object(&CONSUMERS)),
+    Field::new("Consumers", Kind::Object(&CONSUMER_FIELDS)),
 ];
-static CONSUMERS: [Field; 2] = [
+static CONSUMER_FIELDS: [Field; 2] = [
     Field::new("Peers", Kind::List(&Kind::String)),
     Field::new("Partitions", Kind::List(&Kind::String)),
 ];
@@ -49,14 +49,14 @@ impl Subcommand for ExportedServices {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let json = wants_json(&self.format)?;
+        let json = is_json_format(&self.format)?;
         let client = call.client(&self.http)?;
         let rows: Option<Vec<Value>> = client
             .get("/v1/exported-services")
             .fetch()
             .await
             .context("Error reading exported services")?;
-        let filter = Filter::for_listing(&self.filter, &ROW, MAX_PATTERN_BYTES)
+        let filter = Filter::for_listing(&self.filter, &ROW_FIELDS, MAX_PATTERN_BYTES)
             .context("Error while creating filter")?;
         let mut rows = rows.unwrap_or_default();
         rows.retain(|row| filter.matches(row));

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::wants_json;
+use super::is_json_format;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -22,7 +22,7 @@ pub(crate) struct ImportedServices {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 #[derive(Default)]
-struct Row {
+struct ImportedService {
     service: String,
     partition: String,
     namespace: String,
@@ -48,11 +48,11 @@ impl Subcommand for ImportedServices {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let json = wants_json(&self.format)?;
+        let json = is_json_format(&self.format)?;
         let client = call.client(&self.http)?;
         let context = "Error reading imported services";
         let response = client.get("/v1/imported-services").send_ok().await.context(context)?;
-        let rows: Option<Vec<Row>> = response.json().context(context)?;
+        let rows: Option<Vec<ImportedService>> = response.json().context(context)?;
         let rows = rows.unwrap_or_default();
         if rows.is_empty() {
             return Ok(Report::text("No imported services found"));
@@ -61,11 +61,11 @@ impl Subcommand for ImportedServices {
             let rows: Value = response.value().context(context)?;
             return Ok(Report::json(&rows, Layout::Indented("    ")));
         }
-        Ok(Report::text(table(rows)))
+        Ok(Report::text(format_table(rows)))
     }
 }
 
-fn table(rows: Vec<Row>) -> String {
+fn format_table(rows: Vec<ImportedService>) -> String {
     // Only clusters with tenancy support return these fields.
     let show_tenancy = rows.iter().any(|row| {
         [&row.partition, &row.namespace, &row.source_partition].iter().any(|name| !name.is_empty())

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use super::definition::{Definition, from_files};
+use super::definition::{Definition, load_definitions};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -70,7 +70,7 @@ impl Subcommand for Register {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let tagged = self.tagged().context("Invalid Tagged Address")?;
+        let tagged = self.parse_tagged_addresses().context("Invalid Tagged Address")?;
         let definitions = match (call.args.is_empty(), self.name.is_empty()) {
             (true, true) => {
                 let text = "Service registration requires at least one argument or flags.";
@@ -80,9 +80,9 @@ impl Subcommand for Register {
                 let text = "Service registration requires arguments or -id, not both.";
                 return Err(Failure::new(text));
             }
-            (true, false) => vec![self.definition(&tagged)],
+            (true, false) => vec![self.definition_from_flags(&tagged)],
             (false, true) => {
-                let mut definitions = from_files(call)?;
+                let mut definitions = load_definitions(call)?;
                 if let Some(warning) = self.merge_flags(&mut definitions, &tagged) {
                     call.print_stderr(&warning);
                 }
@@ -110,7 +110,7 @@ impl Subcommand for Register {
 struct TaggedAddressError(String);
 
 impl Register {
-    fn tagged(&self) -> Result<Map<String, Value>, TaggedAddressError> {
+    fn parse_tagged_addresses(&self) -> Result<Map<String, Value>, TaggedAddressError> {
         let parse = |(name, text): (&String, &String)| {
             let invalid = || TaggedAddressError(text.clone());
             let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
@@ -128,7 +128,7 @@ impl Register {
         definitions: &mut [Definition],
         tagged: &Map<String, Value>,
     ) -> Option<String> {
-        let mut flags = self.definition(tagged).body;
+        let mut flags = self.definition_from_flags(tagged).body;
         let flags = flags.as_object_mut().map(std::mem::take).unwrap_or_default();
         let flags: Map<_, _> = flags.into_iter().filter(|(name, _)| name != "Name").collect();
         match definitions {
@@ -144,7 +144,7 @@ impl Register {
         }
     }
 
-    fn definition(&self, tagged: &Map<String, Value>) -> Definition {
+    fn definition_from_flags(&self, tagged: &Map<String, Value>) -> Definition {
         let mut body = json!({ "Name": self.name });
         let fields = [
             ("Kind", json!(self.kind)),

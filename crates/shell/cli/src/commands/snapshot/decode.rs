@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{file, source::archive};
+use super::{file_argument, source::open_archive};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::output::go_json::{self, Layout};
@@ -31,7 +31,7 @@ impl Subcommand for Decode {
     fn flags<'a>(&'a mut self, _: &mut FlagSet<'a>) {}
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let archive = archive(call.environment, &file(call)?)?;
+        let archive = open_archive(call.environment, &file_argument(call)?)?;
         let line = |kind: &str, data| {
             go_json::to_text(&json!({"Data": data, "Type": kind}), Layout::Compact)
         };

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use state::{Archive, ArchiveMeta, Record};
 
-use super::{file, source::archive};
+use super::{file_argument, source::open_archive};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::output::columns::tab_table;
+use crate::output::columns::wide_table;
 use crate::output::go_json::Layout;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
@@ -60,14 +60,14 @@ impl Subcommand for Inspect {
                 format!("Error outputting enhanced snapshot data: Unknown format: {}", self.format);
             return Err(Failure::new(text));
         }
-        let archive = archive(call.environment, &file(call)?)?;
+        let archive = open_archive(call.environment, &file_argument(call)?)?;
         let (kinds, keys) =
             self.collect_stats(&archive).context("Error extracting snapshot data")?;
         match &*self.format {
             "json" => {
-                Ok(Report::json(&as_json(archive.meta(), &kinds, &keys), Layout::Indented("   ")))
+                Ok(Report::json(&to_json(archive.meta(), &kinds, &keys), Layout::Indented("   ")))
             }
-            _ => Ok(Report::text(as_text(archive.meta(), &kinds, &keys))),
+            _ => Ok(Report::text(format_text(archive.meta(), &kinds, &keys))),
         }
     }
 }
@@ -90,16 +90,16 @@ impl Inspect {
     ) -> Result<(NamedStats, NamedStats), state::ArchiveError> {
         let (mut kinds, mut keys) = (BTreeMap::new(), BTreeMap::new());
         archive.each_record(|record| {
-            add(&mut kinds, record.kind, record.size);
-            if let Some(prefix) = self.prefix(&record) {
-                add(&mut keys, &prefix, record.size);
+            add_record(&mut kinds, record.kind, record.size);
+            if let Some(prefix) = self.kv_prefix(&record) {
+                add_record(&mut keys, &prefix, record.size);
             }
         })?;
         Ok((sorted_by_size(kinds), sorted_by_size(keys)))
     }
 
     /// Returns the prefix that a record is grouped under, if it is a selected KV entry.
-    fn prefix(&self, record: &Record) -> Option<String> {
+    fn kv_prefix(&self, record: &Record) -> Option<String> {
         let key =
             record.key.as_ref().filter(|key| self.kv_details && key.starts_with(&self.filter))?;
         let depth = usize::try_from(self.depth).unwrap_or_default();
@@ -107,7 +107,7 @@ impl Inspect {
     }
 }
 
-fn add(stats_by_name: &mut BTreeMap<String, RecordStats>, name: &str, size: u64) {
+fn add_record(stats_by_name: &mut BTreeMap<String, RecordStats>, name: &str, size: u64) {
     let stats = stats_by_name.entry(name.to_owned()).or_default();
     stats.count += 1;
     stats.size += size;
@@ -119,11 +119,11 @@ fn sorted_by_size(stats_by_name: BTreeMap<String, RecordStats>) -> NamedStats {
     stats_by_name
 }
 
-fn total(stats_by_name: &NamedStats) -> u64 {
+fn total_size(stats_by_name: &NamedStats) -> u64 {
     stats_by_name.iter().map(|(_, stats)| stats.size).sum()
 }
 
-fn as_text(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> String {
+fn format_text(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> String {
     let header = [
         (" ID", meta.id.clone()),
         (" Size", meta.size.to_string()),
@@ -131,7 +131,7 @@ fn as_text(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> String 
         (" Term", meta.term.to_string()),
         (" Version", meta.version.to_string()),
     ];
-    let mut text = tab_table(header.map(|(name, value)| vec![name.to_owned(), value]));
+    let mut text = wide_table(header.map(|(name, value)| vec![name.to_owned(), value]));
     for (title, stats_by_name) in [(" Type", kinds), (" Key Name", keys)] {
         if title == " Key Name" && stats_by_name.is_empty() {
             continue;
@@ -144,14 +144,14 @@ fn as_text(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> String 
         rows.extend(stats_by_name.iter().map(|(name, stats)| {
             row(&format!(" {name}"), &stats.count.to_string(), &format_size(stats.size))
         }));
-        rows.extend([line, row(" Total", "", &format_size(total(stats_by_name)))]);
+        rows.extend([line, row(" Total", "", &format_size(total_size(stats_by_name)))]);
         text.push_str("\n\n");
-        text.push_str(&tab_table(rows));
+        text.push_str(&wide_table(rows));
     }
     text
 }
 
-fn as_json(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> Value {
+fn to_json(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> Value {
     let list = |stats_by_name: &NamedStats| -> Vec<Value> {
         let row = |(name, stats): &(String, RecordStats)| json!({"Name": name, "Sum": stats.size, "Count": stats.count});
         stats_by_name.iter().map(row).collect()
@@ -163,8 +163,8 @@ fn as_json(meta: &ArchiveMeta, kinds: &NamedStats, keys: &NamedStats) -> Value {
         },
         "Stats": list(kinds),
         "StatsKV": if keys.is_empty() { Value::Null } else { list(keys).into() },
-        "TotalSize": total(kinds),
-        "TotalSizeKV": total(keys),
+        "TotalSize": total_size(kinds),
+        "TotalSizeKV": total_size(keys),
     })
 }
 

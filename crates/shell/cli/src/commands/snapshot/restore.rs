@@ -1,6 +1,6 @@
 //! `consul snapshot restore`.
 
-use super::{file, source};
+use super::{file_argument, source};
 use crate::client::Upload;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -36,7 +36,7 @@ impl Subcommand for Restore {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let (file, size) = source::open(call.environment, &file(call)?)?;
+        let (file, size) = source::open(call.environment, &file_argument(call)?)?;
         let client = call.client(&self.http)?;
         let progress = call.environment.console.terminal.start("Uploading snapshot", size);
         let done_message = "The server is verifying and restoring the snapshot";

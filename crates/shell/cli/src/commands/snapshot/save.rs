@@ -4,12 +4,12 @@ use std::{io, path::Path};
 
 use serde_json::Value;
 
-use super::{file, verifier::Verifier};
+use super::{file_argument, verifier::Verifier};
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::input::reason;
+use crate::input::describe_io_error;
 use crate::output::progress::Terminal;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
@@ -46,13 +46,14 @@ impl Subcommand for Save {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let file_arg = file(call)?;
+        let file_arg = file_argument(call)?;
         let client = call.client(&self.http)?;
         let name = match &*self.append_filename {
             "" => file_arg,
             append_filename => extend_file_name(&client, &file_arg, append_filename).await?,
         };
-        let file = with_write_context(&name, PrivateFile::create(&call.environment.path(&name)))?;
+        let file =
+            with_write_context(&name, PrivateFile::create(&call.environment.resolve_path(&name)))?;
         // Handle signals only to remove the temporary file. Otherwise keep the default action,
         // since a write to a pipe may block forever.
         let interrupt = file.is_temporary().then(Interrupt::listen).transpose();
@@ -94,7 +95,7 @@ async fn save(
 
 fn with_write_context<T>(name: &str, result: io::Result<T>) -> Result<T, Failure> {
     result
-        .map_err(|error| format!("{name}: {}", reason(&error)))
+        .map_err(|error| format!("{name}: {}", describe_io_error(&error)))
         .context("Error writing snapshot file")
 }
 

@@ -10,7 +10,7 @@ use std::{
 use state::{Archive, ArchiveSource};
 
 use crate::environment::Environment;
-use crate::input::reason;
+use crate::input::describe_io_error;
 use crate::output::progress::Terminal;
 use crate::report::{Failure, ResultExt};
 use crate::system::private_file;
@@ -20,18 +20,19 @@ const MAX_META_BYTES: u64 = 1 << 20;
 
 /// Opens a file and returns it with its size, which is `None` for a pipe or device.
 pub(super) fn open(environment: &Environment, path: &str) -> Result<(File, Option<u64>), Failure> {
-    let opened = File::open(environment.path(path)).and_then(|file| match file.metadata()? {
-        metadata if metadata.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
-        metadata => Ok((file, metadata.is_file().then_some(metadata.len()))),
-    });
+    let opened =
+        File::open(environment.resolve_path(path)).and_then(|file| match file.metadata()? {
+            metadata if metadata.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
+            metadata => Ok((file, metadata.is_file().then_some(metadata.len()))),
+        });
     opened
-        .map_err(|error| format!("open {path}: {}", reason(&error)))
+        .map_err(|error| format!("open {path}: {}", describe_io_error(&error)))
         .context("Error opening snapshot file")
 }
 
 /// Opens and verifies a snapshot. A raw `state.bin` from a server's data directory is read together
 /// with the `meta.json` next to it.
-pub(super) fn archive(environment: &Environment, path: &str) -> Result<Archive, Failure> {
+pub(super) fn open_archive(environment: &Environment, path: &str) -> Result<Archive, Failure> {
     let source = SnapshotFile::new(environment, path)?;
     let opened = match Path::new(path).file_name() {
         Some(name) if name.eq_ignore_ascii_case("state.bin") => {
@@ -71,7 +72,7 @@ impl SnapshotFile {
 
 /// Copies a pipe to a temporary file, and returns the file and its size.
 fn spool_to_temp_file(pipe: &mut dyn Read) -> io::Result<(File, u64)> {
-    let mut copy = private_file::unlinked()?;
+    let mut copy = private_file::create_unlinked()?;
     let size = io::copy(&mut pipe.take(state::MAX_ARCHIVE_BYTES + 1), &mut copy)?;
     if size > state::MAX_ARCHIVE_BYTES {
         let limit = state::MAX_ARCHIVE_BYTES;

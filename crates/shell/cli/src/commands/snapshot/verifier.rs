@@ -7,7 +7,7 @@ use state::{Archive, ArchiveError, ArchiveMeta};
 use tokio::{sync::mpsc, task::JoinHandle};
 
 /// Capacity of the verifier's queue, in chunks of at most a few hundred kB.
-const QUEUED_CHUNKS: usize = 4;
+const QUEUE_CAPACITY: usize = 4;
 
 /// A background thread that verifies an archive chunk by chunk. It exits when this handle is
 /// dropped.
@@ -18,7 +18,7 @@ pub(super) struct Verifier {
 
 impl Verifier {
     pub(super) fn start() -> Self {
-        let (chunks, queue) = mpsc::channel(QUEUED_CHUNKS);
+        let (chunks, queue) = mpsc::channel(QUEUE_CAPACITY);
         let thread = tokio::task::spawn_blocking(move || {
             let mut reader = ChunkReader { queue, current: Bytes::new() };
             let meta = Archive::verify(&mut reader)?;

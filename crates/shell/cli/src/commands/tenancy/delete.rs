@@ -24,7 +24,7 @@ impl<N: TenancyLevel> Subcommand for Delete<N> {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let name = super::name(&call.args)?;
+        let name = super::name_argument(&call.args)?;
         let client = call.client(&self.http)?;
         let context = format!("Error deleting {} \"{name}\"", N::LABEL);
         client.delete(&format!("{}/{name}", N::ITEM_PATH)).send_ok().await.context(&context)?;

@@ -39,12 +39,12 @@ impl TenancyFlags {
         }
     }
 
-    pub(super) fn style(&self) -> Result<OutputFormat, Failure> {
+    pub(super) fn output_format(&self) -> Result<OutputFormat, Failure> {
         OutputFormat::new(&self.format, self.show_meta)
     }
 
     /// Builds the API request body.
-    pub(super) fn body(&self) -> Value {
+    pub(super) fn request_body(&self) -> Value {
         let mut body = json!({ "Name": self.name });
         if !self.description.is_empty() {
             body["Description"] = json!(self.description);

@@ -30,7 +30,7 @@ impl<N: TenancyLevel> Subcommand for Read<N> {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let style = OutputFormat::new(&self.format, self.meta)?;
-        let name = super::name(&call.args)?;
+        let name = super::name_argument(&call.args)?;
         let client = call.client(&self.http)?;
         let context = format!("Error reading {} \"{name}\"", N::LABEL);
         let response = client.get(&format!("{}/{name}", N::ITEM_PATH)).send().await;

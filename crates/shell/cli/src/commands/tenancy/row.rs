@@ -42,28 +42,29 @@ impl OutputFormat {
     /// Renders a single object.
     pub(super) fn render_one(self, response: &Response) -> Result<Report, ClientError> {
         if self.json {
-            return as_json(response);
+            return render_json(response);
         }
         let row: TenancyRow = response.json()?;
         let mut lines = vec![format!("Name: {}", row.name)];
-        lines.extend(self.details(&row, !row.description.is_empty()));
+        lines.extend(self.detail_lines(&row, !row.description.is_empty()));
         Ok(Report::lines(lines))
     }
 
     /// Renders a list of objects.
     pub(super) fn render_list(self, response: &Response) -> Result<Report, ClientError> {
         if self.json {
-            return as_json(response);
+            return render_json(response);
         }
         let mut lines = Vec::new();
         for row in response.json::<Vec<TenancyRow>>()? {
             lines.push(format!("{}:", row.name));
-            lines.extend(self.details(&row, true).into_iter().map(|line| format!("   {line}")));
+            lines
+                .extend(self.detail_lines(&row, true).into_iter().map(|line| format!("   {line}")));
         }
         Ok(Report::lines(lines))
     }
 
-    fn details(self, row: &TenancyRow, show_description: bool) -> Vec<String> {
+    fn detail_lines(self, row: &TenancyRow, show_description: bool) -> Vec<String> {
         let mut lines = Vec::new();
         if show_description {
             lines.push("Description:".to_owned());
@@ -90,7 +91,7 @@ impl OutputFormat {
     }
 }
 
-fn as_json(response: &Response) -> Result<Report, ClientError> {
+fn render_json(response: &Response) -> Result<Report, ClientError> {
     let value: Value = response.value()?;
     Ok(Report::json(&value, Layout::Indented("   ")))
 }

@@ -35,7 +35,7 @@ impl<N: TenancyLevel> Subcommand for Update<N> {
     }
 
     async fn run(mut self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let (name, style) = (self.details.name()?, self.details.style()?);
+        let (name, style) = (self.details.name()?, self.details.output_format()?);
         let client = call.client(&self.http)?;
         let path = format!("{}/{name}", N::ITEM_PATH);
         let context = format!("Error updating {} \"{name}\"", N::LABEL);
@@ -47,7 +47,7 @@ impl<N: TenancyLevel> Subcommand for Update<N> {
                 self.details.meta.entry(key).or_insert(value);
             }
         }
-        let response = client.put(&path).json(&self.details.body()).send_ok().await;
+        let response = client.put(&path).json(&self.details.request_body()).send_ok().await;
         response.and_then(|response| style.render_one(&response)).context(&context)
     }
 }

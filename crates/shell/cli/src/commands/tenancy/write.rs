@@ -41,11 +41,11 @@ impl<N: TenancyLevel> Subcommand for Write<N> {
         let [path] = args.as_slice() else {
             return Err(Failure::new("Must specify exactly one file, or - for standard input"));
         };
-        let text =
-            input::text(input::path(call.environment, path)).context("Failed to load data")?;
+        let text = input::decode_text(input::read_file_or_stdin(call.environment, path))
+            .context("Failed to load data")?;
         let decode_context = format!("Failed to decode {}", N::LABEL);
         let parsed = hcl::parse(&text).context(&decode_context)?;
-        let body = definition(&parsed).context(&decode_context)?;
+        let body = to_request_body(&parsed).context(&decode_context)?;
         let name = body.get("Name").and_then(Value::as_str).unwrap_or_default().to_owned();
         let client = call.client(&self.http)?;
         let request = client.put(&format!("{}/{name}", N::ITEM_PATH)).json(&body.into());
@@ -58,17 +58,17 @@ impl<N: TenancyLevel> Subcommand for Write<N> {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum DefinitionError {
     #[error("invalid key \"{0}\"; use Name, Description, ACLs or Meta")]
-    Unknown(String),
+    UnknownKey(String),
     #[error("Name is required")]
-    NoName,
+    MissingName,
 }
 
 /// Converts a definition to the API's field names, and HCL blocks to objects.
-fn definition(parsed: &Value) -> Result<Map<String, Value>, DefinitionError> {
+fn to_request_body(parsed: &Value) -> Result<Map<String, Value>, DefinitionError> {
     let mut body = Map::new();
     for (key, value) in parsed.as_object().into_iter().flatten() {
         let field = FIELDS.iter().find(|field| is_spelling_of(key, field));
-        let field = field.ok_or_else(|| DefinitionError::Unknown(key.clone()))?;
+        let field = field.ok_or_else(|| DefinitionError::UnknownKey(key.clone()))?;
         let value = match hcl::as_object(value) {
             Some(object) => Value::Object(object.into_owned()),
             None => value.clone(),
@@ -77,18 +77,18 @@ fn definition(parsed: &Value) -> Result<Map<String, Value>, DefinitionError> {
     }
     match body.get("Name") {
         Some(Value::String(name)) if !name.is_empty() => Ok(body),
-        _ => Err(DefinitionError::NoName),
+        _ => Err(DefinitionError::MissingName),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{DefinitionError, definition};
+    use super::{DefinitionError, to_request_body};
     use serde_json::{Value, json};
     use syntax::hcl;
 
     fn read(text: &str) -> Result<Value, DefinitionError> {
-        definition(&hcl::parse(text).unwrap()).map(Value::Object)
+        to_request_body(&hcl::parse(text).unwrap()).map(Value::Object)
     }
 
     #[test]
@@ -96,7 +96,7 @@ mod tests {
         let text = "name = \"a\" description = \"b\"\nmeta { k = \"v\" }";
         let body = json!({ "Name": "a", "Description": "b", "Meta": { "k": "v" } });
         assert_eq!(read(text), Ok(body));
-        assert_eq!(read("name = \"a\"\nnope = 1"), Err(DefinitionError::Unknown("nope".into())));
-        assert_eq!(read("description = \"a\""), Err(DefinitionError::NoName));
+        assert_eq!(read("name = \"a\"\nnope = 1"), Err(DefinitionError::UnknownKey("nope".into())));
+        assert_eq!(read("description = \"a\""), Err(DefinitionError::MissingName));
     }
 }

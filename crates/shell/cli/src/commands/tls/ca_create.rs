@@ -3,7 +3,7 @@
 use pki::AgentCaParams;
 
 use super::pair::CertFileNames;
-use super::{lifetime, now, require_name};
+use super::{lifetime_from_days, unix_now, validate_name};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
@@ -75,9 +75,9 @@ impl Subcommand for CaCreate {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        require_name("domain", &self.domain)?;
+        validate_name("domain", &self.domain)?;
         let names = CertFileNames::from_base(&format!("{}-agent-ca", self.domain));
-        if let Some(name) = names.existing(call.environment) {
+        if let Some(name) = names.find_existing(call.environment) {
             return Err(Failure::new(format!("{name} already exists.")));
         }
         let uri = match self.cluster_id.as_str() {
@@ -92,11 +92,11 @@ impl Subcommand for CaCreate {
         let params = AgentCaParams {
             common_name: self.common_name,
             // As in Consul, 0 selects the default lifetime of leaf certificates.
-            lifetime: lifetime(if self.days == 0 { 365 } else { self.days })?,
+            lifetime: lifetime_from_days(if self.days == 0 { 365 } else { self.days })?,
             permitted_domains,
             uri,
         };
-        let pair = pki::new_agent_ca(&params, now()).context("Error creating the CA")?;
+        let pair = pki::new_agent_ca(&params, unix_now()).context("Error creating the CA")?;
         names.write(call.environment, &pair)?;
         Ok(Report::lines([
             format!("==> Saved {}", names.certificate),

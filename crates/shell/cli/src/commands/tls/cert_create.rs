@@ -6,11 +6,11 @@ use model::Secret;
 use pki::AgentCertParams;
 
 use super::pair::CertFileNames;
-use super::{lifetime, now, require_name};
+use super::{lifetime_from_days, unix_now, validate_name};
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::input::reason;
+use crate::input::describe_io_error;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 
@@ -110,20 +110,21 @@ impl Subcommand for CertCreate {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let kind = self.kind()?;
+        let kind = self.validated_kind()?;
         let cert_params = self.cert_params(kind)?;
         let base = format!("{}-{kind}-{}", self.datacenter, self.domain);
         let available = (0..MAX_CERT_FILES)
             .map(|number| CertFileNames::from_base(&format!("{base}-{number}")))
-            .find(|names| names.existing(call.environment).is_none());
+            .find(|names| names.find_existing(call.environment).is_none());
         let Some(names) = available else {
             return Err(Failure::new("Could not find a filename that doesn't already exist"));
         };
         let (ca, key) = (self.expand_domain(&self.ca), self.expand_domain(&self.key));
-        let authority = read(call.environment, "CA", &ca)?;
-        let authority_key = Secret::new(read(call.environment, "CA key", &key)?);
-        let pair = pki::issue_agent_certificate(&authority, &authority_key, &cert_params, now())
-            .context(&format!("Error signing with {ca} and {key}"))?;
+        let authority = read_pem_file(call.environment, "CA", &ca)?;
+        let authority_key = Secret::new(read_pem_file(call.environment, "CA key", &key)?);
+        let pair =
+            pki::issue_agent_certificate(&authority, &authority_key, &cert_params, unix_now())
+                .context(&format!("Error signing with {ca} and {key}"))?;
         names.write(call.environment, &pair)?;
         let warning = (kind == "server").then(|| SERVER_CERT_WARNING.to_owned());
         Ok(Report::blocks(warning.into_iter().chain([
@@ -135,7 +136,7 @@ impl Subcommand for CertCreate {
 }
 
 impl CertCreate {
-    fn kind(&self) -> Result<&'static str, Failure> {
+    fn validated_kind(&self) -> Result<&'static str, Failure> {
         let invalid = |text| Err(Failure::new(text));
         for (file, text) in
             [(&self.ca, "Please provide the ca"), (&self.key, "Please provide the key")]
@@ -153,8 +154,8 @@ impl CertCreate {
         if !self.node.is_empty() && kind != "server" {
             return invalid("-node requires -server");
         }
-        require_name("dc", &self.datacenter)?;
-        require_name("domain", &self.domain)?;
+        validate_name("dc", &self.datacenter)?;
+        validate_name("domain", &self.domain)?;
         Ok(kind)
     }
 
@@ -182,7 +183,7 @@ impl CertCreate {
             dns_names.push(format!("{}.{name}", self.node));
         }
         dns_names.extend([name.clone(), "localhost".to_owned()]);
-        let lifetime = lifetime(self.days)?;
+        let lifetime = lifetime_from_days(self.days)?;
         Ok(AgentCertParams { common_name: name, dns_names, addresses, lifetime, for_agents })
     }
 
@@ -192,12 +193,15 @@ impl CertCreate {
     }
 }
 
-fn read(environment: &Environment, what: &str, path: &str) -> Result<String, Failure> {
-    std::fs::read_to_string(environment.path(path)).map_err(|error| {
+fn read_pem_file(environment: &Environment, what: &str, path: &str) -> Result<String, Failure> {
+    std::fs::read_to_string(environment.resolve_path(path)).map_err(|error| {
         let hint = match error.kind() {
             std::io::ErrorKind::NotFound => "; create one with `consul tls ca create`",
             _ => "",
         };
-        Failure::new(format!("Error reading {what}: open {path}: {}{hint}", reason(&error)))
+        Failure::new(format!(
+            "Error reading {what}: open {path}: {}{hint}",
+            describe_io_error(&error)
+        ))
     })
 }

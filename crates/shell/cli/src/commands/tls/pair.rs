@@ -8,7 +8,7 @@ use std::path::Path;
 use pki::CertAndKey;
 
 use crate::environment::Environment;
-use crate::input::reason;
+use crate::input::describe_io_error;
 use crate::report::Failure;
 
 /// File names of a certificate and its key.
@@ -24,9 +24,9 @@ impl CertFileNames {
     }
 
     /// Returns the name of the first file that already exists, if any.
-    pub(super) fn existing(&self, environment: &Environment) -> Option<&str> {
+    pub(super) fn find_existing(&self, environment: &Environment) -> Option<&str> {
         // A dangling symlink also counts as existing.
-        let exists = |name: &&str| environment.path(name).symlink_metadata().is_ok();
+        let exists = |name: &&str| environment.resolve_path(name).symlink_metadata().is_ok();
         [self.certificate.as_str(), self.key.as_str()].into_iter().find(exists)
     }
 
@@ -36,20 +36,22 @@ impl CertFileNames {
         environment: &Environment,
         pair: &CertAndKey,
     ) -> Result<(), Failure> {
-        let certificate = environment.path(&self.certificate);
-        let key = environment.path(&self.key);
-        create(&key, &self.key, 0o600, pair.private_key.expose())?;
-        create(&certificate, &self.certificate, 0o644, &pair.certificate).inspect_err(|_| {
-            // Remove the key just written; it is useless without its certificate.
-            drop(std::fs::remove_file(&key));
-        })
+        let certificate = environment.resolve_path(&self.certificate);
+        let key = environment.resolve_path(&self.key);
+        write_new_file(&key, &self.key, 0o600, pair.private_key.expose())?;
+        write_new_file(&certificate, &self.certificate, 0o644, &pair.cert_params).inspect_err(
+            |_| {
+                // Remove the key just written; it is useless without its certificate.
+                drop(std::fs::remove_file(&key));
+            },
+        )
     }
 }
 
-fn create(path: &Path, name: &str, mode: u32, text: &str) -> Result<(), Failure> {
+fn write_new_file(path: &Path, name: &str, mode: u32, text: &str) -> Result<(), Failure> {
     let write_error = |error: &std::io::Error| match error.kind() {
         ErrorKind::AlreadyExists => Failure::new(format!("{name} already exists.")),
-        _ => Failure::new(format!("Error writing {name}: {}", reason(error))),
+        _ => Failure::new(format!("Error writing {name}: {}", describe_io_error(error))),
     };
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(mode).open(path);

@@ -11,51 +11,59 @@ pub(super) fn mock_responses(
     position: usize,
     command: &Command,
 ) -> Vec<MockResponse> {
-    let mut mock_responses = write_responses(command);
+    let mut mock_responses = responses_to_writes(command);
     let context = ReplayContext { recording, position, command };
     let line = command.line();
     match line.split(' ').take(2).collect::<Vec<_>>().as_slice() {
-        ["members", ..] => mock_responses.push(context.recorded("/v1/agent/members")),
+        ["members", ..] => mock_responses.push(context.recorded_response("/v1/agent/members")),
         ["info"] => mock_responses.push(MockResponse::get("/v1/agent/self", agent_stats(command))),
         ["catalog", "nodes"] => {
             mock_responses.push(match command.flag("service") {
-                Some(service) => context.recorded(&format!("/v1/catalog/service/{service}")),
-                None => context.recorded("/v1/catalog/nodes"),
+                Some(service) => {
+                    context.recorded_response(&format!("/v1/catalog/service/{service}"))
+                }
+                None => context.recorded_response("/v1/catalog/nodes"),
             });
         }
         ["catalog", resource] => {
-            mock_responses.push(context.recorded(&format!("/v1/catalog/{resource}")))
+            mock_responses.push(context.recorded_response(&format!("/v1/catalog/{resource}")))
         }
-        ["kv", "get"] => mock_responses.push(context.recorded("/v1/kv/absent")),
-        ["peering", "list"] => mock_responses.push(context.peerings()),
+        ["kv", "get"] => mock_responses.push(context.recorded_response("/v1/kv/absent")),
+        ["peering", "list"] => mock_responses.push(context.peering_list_response()),
         ["peering", "read" | "delete" | "exported-services"] => {
-            mock_responses.extend(context.peering())
+            mock_responses.extend(context.peering_response())
         }
         ["config", "list"] if command.chapter.starts_with("01") => {
             mock_responses.push(MockResponse::get("/v1/config/exported-services", json!([])));
         }
-        ["config", "list"] => mock_responses.push(context.recorded("/v1/config/exported-services")),
-        ["config", "read"] => mock_responses.push(context.entry_at(33)),
-        ["services", "export"] => mock_responses.push(context.entry_at(35)),
+        ["config", "list"] => {
+            mock_responses.push(context.recorded_response("/v1/config/exported-services"))
+        }
+        ["config", "read"] => mock_responses.push(context.exported_services_response(33)),
+        ["services", "export"] => mock_responses.push(context.exported_services_response(35)),
         ["services", "exported-services"] => {
-            mock_responses.push(context.recorded("/v1/exported-services"))
+            mock_responses.push(context.recorded_response("/v1/exported-services"))
         }
         ["intention", "list"] if command.chapter.starts_with("01") => {
             mock_responses.push(MockResponse::get("/v1/connect/intentions", json!([])));
         }
-        ["intention", "list"] => mock_responses.push(context.recorded("/v1/connect/intentions")),
-        ["intention", "check"] => {
-            mock_responses.push(context.recorded("/v1/connect/intentions/check"))
+        ["intention", "list"] => {
+            mock_responses.push(context.recorded_response("/v1/connect/intentions"))
         }
-        ["connect", "ca"] => mock_responses.push(context.recorded("/v1/connect/ca/configuration")),
-        ["operator", "raft"] => mock_responses.push(context.raft_at(17)),
+        ["intention", "check"] => {
+            mock_responses.push(context.recorded_response("/v1/connect/intentions/check"))
+        }
+        ["connect", "ca"] => {
+            mock_responses.push(context.recorded_response("/v1/connect/ca/configuration"))
+        }
+        ["operator", "raft"] => mock_responses.push(context.raft_config_response(17)),
         _ => {}
     }
     mock_responses
 }
 
 /// Returns responses to writes. An error response is derived from the recorded command's stderr.
-fn write_responses(command: &Command) -> Vec<MockResponse> {
+fn responses_to_writes(command: &Command) -> Vec<MockResponse> {
     let expected = command.expected();
     let rejection = expected.stderr.split_once("Unexpected response code: ").map(|(_, text)| {
         let (code, body) = text.trim_end().split_once(" (").unwrap();
@@ -102,7 +110,7 @@ struct ReplayContext<'a> {
 impl ReplayContext<'_> {
     /// Returns the requests to the same agent, nearest first. Later requests count only within the
     /// same chapter, and never for a deletion.
-    fn nearest(&self) -> Vec<&Request> {
+    fn requests_by_distance(&self) -> Vec<&Request> {
         let mut requests: Vec<(usize, &Request)> = Vec::new();
         for (step_index, step) in self.recording.steps.iter().enumerate() {
             let Step::Request(request) = step else { continue };
@@ -120,18 +128,21 @@ impl ReplayContext<'_> {
     }
 
     fn find(&self, path: &str) -> &Request {
-        let found = self.nearest().into_iter().find(|r| r.path.split('?').next() == Some(path));
+        let found = self
+            .requests_by_distance()
+            .into_iter()
+            .find(|r| r.path.split('?').next() == Some(path));
         found.unwrap_or_else(|| panic!("{path} is not in the recording"))
     }
 
-    fn recorded(&self, path: &str) -> MockResponse {
+    fn recorded_response(&self, path: &str) -> MockResponse {
         let request = self.find(path);
         MockResponse::new("GET", path, request.status, &request.body)
     }
 
     /// Returns the peering as recorded nearest to the command, if it existed.
-    fn row(&self, name: &str) -> Option<Value> {
-        for request in self.nearest() {
+    fn recorded_peering(&self, name: &str) -> Option<Value> {
+        for request in self.requests_by_distance() {
             if request.path == format!("/v1/peering/{name}") {
                 return (request.status == 200).then(|| request.json());
             }
@@ -146,10 +157,10 @@ impl ReplayContext<'_> {
         None
     }
 
-    fn peering(&self) -> Option<MockResponse> {
+    fn peering_response(&self) -> Option<MockResponse> {
         let name = self.command.flag("name")?;
         let path = format!("/v1/peering/{name}");
-        Some(match self.row(name) {
+        Some(match self.recorded_peering(name) {
             Some(row) => MockResponse::get(&path, row),
             None => {
                 MockResponse::new("GET", &path, 404, &format!("Peering not found for \"{name}\""))
@@ -158,7 +169,7 @@ impl ReplayContext<'_> {
     }
 
     /// Returns the peerings that the command printed, as recorded nearest to it, in reverse order.
-    fn peerings(&self) -> MockResponse {
+    fn peering_list_response(&self) -> MockResponse {
         let printed = self.command.expected().stdout;
         let names: Vec<String> = match serde_json::from_str::<Vec<Value>>(&printed) {
             Ok(rows) => rows.iter().map(|row| row["Name"].as_str().unwrap().to_owned()).collect(),
@@ -168,14 +179,15 @@ impl ReplayContext<'_> {
                 printed.lines().skip(1).map(first).collect()
             }
         };
-        let rows: Vec<Value> = names.iter().rev().map(|name| self.row(name).unwrap()).collect();
+        let rows: Vec<Value> =
+            names.iter().rev().map(|name| self.recorded_peering(name).unwrap()).collect();
         MockResponse::get("/v1/peerings", rows)
     }
 
     /// Returns the exported-services entry with the given modify index.
-    fn entry_at(&self, index: u64) -> MockResponse {
+    fn exported_services_response(&self, index: u64) -> MockResponse {
         let path = "/v1/config/exported-services/default";
-        let requests = self.nearest();
+        let requests = self.requests_by_distance();
         let with_one_service = requests
             .into_iter()
             .filter(|request| request.path == path)
@@ -186,7 +198,7 @@ impl ReplayContext<'_> {
         MockResponse::get(path, entry)
     }
 
-    fn raft_at(&self, index: u64) -> MockResponse {
+    fn raft_config_response(&self, index: u64) -> MockResponse {
         let path = "/v1/operator/raft/configuration";
         let mut configuration = self.find(path).json();
         configuration["Servers"][0]["LastIndex"] = json!(index);

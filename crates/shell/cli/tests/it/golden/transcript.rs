@@ -76,14 +76,14 @@ impl Recording {
         for file in files {
             let chapter = file.file_name().unwrap().to_str().unwrap().to_owned();
             let text = std::fs::read_to_string(&file).unwrap();
-            steps.extend(blocks(&text).iter().map(|block| step(&chapter, block)));
+            steps.extend(split_steps(&text).iter().map(|block| parse_step(&chapter, block)));
         }
         Self { steps }
     }
 }
 
 /// Splits a chapter into steps, dropping their comments.
-fn blocks(text: &str) -> Vec<String> {
+fn split_steps(text: &str) -> Vec<String> {
     let mut blocks: Vec<String> = Vec::new();
     let mut lines = text.lines().peekable();
     while let Some(line) = lines.next() {
@@ -102,7 +102,7 @@ fn blocks(text: &str) -> Vec<String> {
     blocks
 }
 
-fn step(chapter: &str, block: &str) -> Step {
+fn parse_step(chapter: &str, block: &str) -> Step {
     let (head, rest) = block.split_once("\n<<< ").unwrap();
     let head = head.lines().next().unwrap().strip_prefix(">>> ").unwrap();
     let (agent, action) = head.split_once(' ').unwrap();

@@ -11,11 +11,11 @@ use syntax::filter::Filter;
 use super::*;
 use names::json_names;
 
-fn node() -> Node {
+fn sample_node() -> Node {
     serde_json::from_value(json!({"Node": "web-1", "Meta": {"rack": "7"}})).unwrap()
 }
 
-fn service() -> NodeService {
+fn sample_service() -> NodeService {
     serde_json::from_value(json!({
         "ID": "web", "Service": "web", "Tags": ["v1"], "Meta": {"a b": "c"}, "Port": 80,
         "Proxy": {"DestinationServiceName": "db", "Upstreams": [{"DestinationPeer": "east"}]},
@@ -30,9 +30,13 @@ fn matches(expression: &str, row: &impl serde::Serialize, fields: &'static [Fiel
 
 #[test]
 fn selectors_use_json_field_names() {
-    assert!(matches("Node == `web-1` and Meta.rack == 7", &node(), NODE));
-    assert!(matches(r#"v1 in Tags and Meta["a b"] == c and Port == 80"#, &service(), NODE_SERVICE));
-    let row = ServiceNode::new(&node(), &service());
+    assert!(matches("Node == `web-1` and Meta.rack == 7", &sample_node(), NODE));
+    assert!(matches(
+        r#"v1 in Tags and Meta["a b"] == c and Port == 80"#,
+        &sample_service(),
+        NODE_SERVICE
+    ));
+    let row = ServiceNode::new(&sample_node(), &sample_service());
     assert!(matches("NodeMeta.rack == 7 and ServiceConnect.Native == true", &row, SERVICE_NODE));
     assert!(matches("ServiceProxy.Upstreams.DestinationPeer == east", &row, SERVICE_NODE));
     assert!(!matches("ServiceName == api", &row, SERVICE_NODE));
@@ -43,8 +47,8 @@ fn selectors_match_any_check_in_list() {
     let mut check = HealthCheck::new("web-1".into(), "alive".into());
     check.status = "passing".into();
     let row = CheckServiceNode {
-        node: Arc::new(node()),
-        service: Arc::new(service()),
+        node: Arc::new(sample_node()),
+        service: Arc::new(sample_service()),
         checks: vec![Arc::new(check)],
     };
     assert!(matches("Checks.Status == passing", &row, CHECK_SERVICE_NODE));
@@ -59,7 +63,7 @@ fn rejects_unknown_selector() {
 }
 
 /// Asserts that the JSON fields of `row` are exactly those in `table` plus the excluded ones.
-fn assert_complete(row: &impl serde::Serialize, table: &[Field], excluded: &[&str]) {
+fn assert_covers_all_fields(row: &impl serde::Serialize, table: &[Field], excluded: &[&str]) {
     let mut expected: Vec<&str> = table.iter().map(|field| field.name).collect();
     expected.extend(excluded);
     expected.sort_unstable();
@@ -72,12 +76,16 @@ fn assert_complete(row: &impl serde::Serialize, table: &[Field], excluded: &[&st
 fn tables_cover_all_serialized_fields() {
     // Consul cannot filter by these either.
     const EXCLUDED: [&str; 3] = ["CreateIndex", "ModifyIndex", "Locality"];
-    let (node, service) = (node(), service());
-    assert_complete(&node, NODE, &EXCLUDED);
-    assert_complete(&service, NODE_SERVICE, &[&EXCLUDED[..], &["Ports"]].concat());
-    assert_complete(&service.proxy, PROXY, &["Config"]);
-    assert_complete(&HealthCheck::new("n".into(), "c".into()), HEALTH_CHECK, &EXCLUDED[..2]);
-    assert_complete(
+    let (node, service) = (sample_node(), sample_service());
+    assert_covers_all_fields(&node, NODE, &EXCLUDED);
+    assert_covers_all_fields(&service, NODE_SERVICE, &[&EXCLUDED[..], &["Ports"]].concat());
+    assert_covers_all_fields(&service.proxy, PROXY, &["Config"]);
+    assert_covers_all_fields(
+        &HealthCheck::new("n".into(), "c".into()),
+        HEALTH_CHECK,
+        &EXCLUDED[..2],
+    );
+    assert_covers_all_fields(
         &ServiceNode::new(&node, &service),
         SERVICE_NODE,
         &["CreateIndex", "ModifyIndex", "ServiceLocality", "ServicePorts"],

@@ -34,7 +34,7 @@ impl<T> WithTenancy<T> {
     }
 }
 
-pub(crate) fn policy(fields: &mut Fields<'_, '_>) -> WithTenancy<Policy> {
+pub(crate) fn read_policy(fields: &mut Fields<'_, '_>) -> WithTenancy<Policy> {
     WithTenancy::read(fields, |fields| Policy {
         id: fields.text("ID"),
         name: fields.text("Name"),
@@ -45,12 +45,12 @@ pub(crate) fn policy(fields: &mut Fields<'_, '_>) -> WithTenancy<Policy> {
     })
 }
 
-pub(crate) fn role(fields: &mut Fields<'_, '_>) -> WithTenancy<Role> {
+pub(crate) fn read_role(fields: &mut Fields<'_, '_>) -> WithTenancy<Role> {
     WithTenancy::read(fields, |fields| Role {
         id: fields.text("ID"),
         name: fields.text("Name"),
         description: fields.text("Description"),
-        grants: grants(fields),
+        grants: read_grants(fields),
         ..Role::new(&Tenancy::default())
     })
 }
@@ -68,7 +68,7 @@ impl TokenBody {
     ///
     /// # Errors
     /// Fails if the expiration time is not in RFC 3339 format.
-    pub(crate) fn with_expiration(self) -> Result<(Token, GoDuration), String> {
+    pub(crate) fn into_token_and_ttl(self) -> Result<(Token, GoDuration), String> {
         // Go's zero time means no expiration.
         let expiration = match &*self.expiration {
             "" | "0001-01-01T00:00:00Z" => None,
@@ -78,7 +78,7 @@ impl TokenBody {
     }
 }
 
-pub(crate) fn token(fields: &mut Fields<'_, '_>) -> WithTenancy<TokenBody> {
+pub(crate) fn read_token(fields: &mut Fields<'_, '_>) -> WithTenancy<TokenBody> {
     // An unset shell variable must not produce a token that never expires.
     fields.reject_empty("ExpirationTTL");
     fields.reject_empty("ExpirationTime");
@@ -90,10 +90,10 @@ pub(crate) fn token(fields: &mut Fields<'_, '_>) -> WithTenancy<TokenBody> {
             token: Token {
                 name: fields.text("Name"),
                 description: fields.text("Description"),
-                roles: links(fields, "Roles"),
+                roles: read_links(fields, "Roles"),
                 local: fields.flag("Local").unwrap_or_default(),
                 auth_method: fields.text("AuthMethod"),
-                grants: grants(fields),
+                grants: read_grants(fields),
                 ..token
             },
             ttl: fields.duration("ExpirationTTL").unwrap_or_default(),
@@ -102,7 +102,7 @@ pub(crate) fn token(fields: &mut Fields<'_, '_>) -> WithTenancy<TokenBody> {
     })
 }
 
-pub(crate) fn auth_method(fields: &mut Fields<'_, '_>) -> WithTenancy<AuthMethod> {
+pub(crate) fn read_auth_method(fields: &mut Fields<'_, '_>) -> WithTenancy<AuthMethod> {
     fields.reject_empty("MaxTokenTTL");
     WithTenancy::read(fields, |fields| AuthMethod {
         name: fields.text("Name"),
@@ -117,7 +117,7 @@ pub(crate) fn auth_method(fields: &mut Fields<'_, '_>) -> WithTenancy<AuthMethod
     })
 }
 
-pub(crate) fn binding_rule(fields: &mut Fields<'_, '_>) -> WithTenancy<BindingRule> {
+pub(crate) fn read_binding_rule(fields: &mut Fields<'_, '_>) -> WithTenancy<BindingRule> {
     WithTenancy::read(fields, |fields| BindingRule {
         id: fields.text("ID"),
         description: fields.text("Description"),
@@ -125,14 +125,14 @@ pub(crate) fn binding_rule(fields: &mut Fields<'_, '_>) -> WithTenancy<BindingRu
         selector: fields.text("Selector"),
         bind_type: fields.text("BindType"),
         bind_name: fields.text("BindName"),
-        bind_vars: variables(fields, "BindVars"),
+        bind_vars: read_variables(fields, "BindVars"),
         ..BindingRule::new(&Tenancy::default())
     })
 }
 
-fn grants(fields: &mut Fields<'_, '_>) -> Grants {
+fn read_grants(fields: &mut Fields<'_, '_>) -> Grants {
     Grants {
-        policies: links(fields, "Policies"),
+        policies: read_links(fields, "Policies"),
         service_identities: fields.objects("ServiceIdentities", |fields| ServiceIdentity {
             service_name: fields.text("ServiceName"),
             datacenters: fields.texts("Datacenters"),
@@ -144,18 +144,18 @@ fn grants(fields: &mut Fields<'_, '_>) -> Grants {
         templated_policies: fields.objects("TemplatedPolicies", |fields| TemplatedPolicy {
             template_id: fields.text("TemplateID"),
             template_name: fields.text("TemplateName"),
-            template_variables: variables(fields, "TemplateVariables"),
+            template_variables: read_variables(fields, "TemplateVariables"),
             datacenters: fields.texts("Datacenters"),
         }),
     }
 }
 
-fn links(fields: &mut Fields<'_, '_>, name: &'static str) -> Vec<Link> {
+fn read_links(fields: &mut Fields<'_, '_>, name: &'static str) -> Vec<Link> {
     fields.objects(name, |fields| Link { id: fields.text("ID"), name: fields.text("Name") })
 }
 
 /// Reads template variables, ignoring unknown ones.
-fn variables(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<TemplateVariables> {
+fn read_variables(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<TemplateVariables> {
     let (_, value) = fields.take(name)?;
     Some(parse_variables(value))
 }

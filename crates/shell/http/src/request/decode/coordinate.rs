@@ -25,11 +25,11 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         partition: fields.text("Partition"),
         node: fields.text("Node"),
         segment: fields.text("Segment"),
-        coord: fields.nested("Coord", coordinate).unwrap_or_default(),
+        coord: fields.nested("Coord", read_coordinate).unwrap_or_default(),
     }
 }
 
-fn coordinate(fields: &mut Fields<'_, '_>) -> Coordinate {
+fn read_coordinate(fields: &mut Fields<'_, '_>) -> Coordinate {
     Coordinate {
         vec: fields.numbers("Vec"),
         error: fields.number("Error"),

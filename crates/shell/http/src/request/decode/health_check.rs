@@ -40,23 +40,23 @@ fn read_definition(fields: &mut Fields<'_, '_>) -> Map<String, Value> {
     fields.ignore(&["OutputMaxSize"]);
     let mut definition = Map::new();
     for name in ["HTTP", "TLSServerName"] {
-        put_text(&mut definition, fields, name);
+        copy_text_if_set(&mut definition, fields, name);
     }
-    put_flag(&mut definition, fields, "TLSSkipVerify");
+    copy_flag_if_set(&mut definition, fields, "TLSSkipVerify");
     let headers = fields.text_lists("Header");
     if !headers.is_empty() {
         definition.insert("Header".to_owned(), headers.into_iter().collect());
     }
     for name in ["Method", "Body"] {
-        put_text(&mut definition, fields, name);
+        copy_text_if_set(&mut definition, fields, name);
     }
-    put_flag(&mut definition, fields, "DisableRedirects");
-    put_text(&mut definition, fields, "TCP");
-    put_flag(&mut definition, fields, "TCPUseTLS");
+    copy_flag_if_set(&mut definition, fields, "DisableRedirects");
+    copy_text_if_set(&mut definition, fields, "TCP");
+    copy_flag_if_set(&mut definition, fields, "TCPUseTLS");
     for name in ["UDP", "H2PING", "OSService"] {
-        put_text(&mut definition, fields, name);
+        copy_text_if_set(&mut definition, fields, name);
     }
-    put_flag(&mut definition, fields, "H2PingUseTLS");
+    copy_flag_if_set(&mut definition, fields, "H2PingUseTLS");
     for (name, go_client_name) in [
         ("Interval", "IntervalDuration"),
         ("Timeout", "TimeoutDuration"),
@@ -74,20 +74,28 @@ fn read_definition(fields: &mut Fields<'_, '_>) -> Map<String, Value> {
         definition.insert("ScriptArgs".to_owned(), Value::from(script));
     }
     for name in ["DockerContainerID", "Shell", "GRPC", "AliasNode", "AliasService", "SessionName"] {
-        put_text(&mut definition, fields, name);
+        copy_text_if_set(&mut definition, fields, name);
     }
-    put_flag(&mut definition, fields, "GRPCUseTLS");
+    copy_flag_if_set(&mut definition, fields, "GRPCUseTLS");
     definition
 }
 
-fn put_text(definition: &mut Map<String, Value>, fields: &mut Fields<'_, '_>, name: &'static str) {
+fn copy_text_if_set(
+    definition: &mut Map<String, Value>,
+    fields: &mut Fields<'_, '_>,
+    name: &'static str,
+) {
     let text = fields.text(name);
     if !text.is_empty() {
         definition.insert(name.to_owned(), Value::from(&*text));
     }
 }
 
-fn put_flag(definition: &mut Map<String, Value>, fields: &mut Fields<'_, '_>, name: &'static str) {
+fn copy_flag_if_set(
+    definition: &mut Map<String, Value>,
+    fields: &mut Fields<'_, '_>,
+    name: &'static str,
+) {
     if fields.flag(name) == Some(true) {
         definition.insert(name.to_owned(), Value::Bool(true));
     }

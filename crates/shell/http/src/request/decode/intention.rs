@@ -22,7 +22,7 @@ pub(crate) struct Body {
     /// Set if the body has a JWT requirement, which only a config entry can change.
     pub(crate) has_jwt: bool,
     /// The remaining fields, under their config entry names.
-    rest: Map<String, Value>,
+    entry_fields: Map<String, Value>,
     source_tenancy: (Str, Str),
     destination_tenancy: (Str, Str),
 }
@@ -34,7 +34,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
     let has_jwt = fields
         .take("JWT")
         .is_some_and(|(_, jwt)| jwt.as_object().is_none_or(|jwt| !jwt.is_empty()));
-    let mut rest = Map::new();
+    let mut entry_fields = Map::new();
     for (name, entry_key) in [
         ("Action", "Action"),
         ("Description", "Description"),
@@ -43,12 +43,12 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
     ] {
         let text = fields.text(name);
         if !text.is_empty() {
-            rest.insert(entry_key.to_owned(), Value::from(&*text));
+            entry_fields.insert(entry_key.to_owned(), Value::from(&*text));
         }
     }
     if let Some((_, permissions)) = fields.take("Permissions").filter(|(_, value)| !value.is_null())
     {
-        rest.insert("Permissions".to_owned(), permissions.clone());
+        entry_fields.insert("Permissions".to_owned(), permissions.clone());
     }
     Body {
         source: fields.text("SourceName"),
@@ -56,7 +56,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         destination: fields.text("DestinationName"),
         meta: fields.text_map("Meta"),
         has_jwt,
-        rest,
+        entry_fields,
         source_tenancy: (fields.text("SourcePartition"), fields.text("SourceNS")),
         destination_tenancy: (fields.text("DestinationPartition"), fields.text("DestinationNS")),
     }
@@ -90,16 +90,16 @@ impl Body {
         let (source, destination) = (&caller.service.tenancy, &destination.tenancy);
         let (source_partition, source_namespace) = &self.source_tenancy;
         let (destination_partition, destination_namespace) = &self.destination_tenancy;
-        for (key, written, asked) in [
+        for (key, in_body, in_url) in [
             ("SourcePeer", &self.peer, &caller.peer),
             ("SourcePartition", source_partition, &source.partition),
             ("SourceNS", source_namespace, &source.namespace),
             ("DestinationPartition", destination_partition, &destination.partition),
             ("DestinationNS", destination_namespace, &destination.namespace),
         ] {
-            if !written.is_empty() && !written.eq_ignore_ascii_case(asked) {
+            if !in_body.is_empty() && !in_body.eq_ignore_ascii_case(in_url) {
                 let text =
-                    format!("{key} is {written:?} in the request body but {asked:?} in the URL");
+                    format!("{key} is {in_body:?} in the request body but {in_url:?} in the URL");
                 return Err(HttpError::bad_request(text));
             }
         }
@@ -109,7 +109,7 @@ impl Body {
     /// Builds a `service-intentions` config entry with this intention as its only source.
     pub(crate) fn to_config_entry(&self, caller: &Caller) -> Value {
         let Caller { peer, service: Service { name, tenancy } } = caller;
-        let mut source = self.rest.clone();
+        let mut source = self.entry_fields.clone();
         let mut set = |key: &str, value: &str| source.insert(key.to_owned(), Value::from(value));
         set("Name", name);
         set("Peer", peer);

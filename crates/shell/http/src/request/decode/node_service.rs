@@ -13,7 +13,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {
     service.kind = fields.text("Kind");
     service.tags = fields.texts("Tags");
     service.address = fields.text("Address");
-    service.tagged_addresses = fields.members("TaggedAddresses", ServiceAddress::read);
+    service.tagged_addresses = fields.object_map("TaggedAddresses", ServiceAddress::read);
     service.meta = Nullable::read(fields, "Meta", Fields::text_map);
     (service.port, service.ports) = ServicePort::read_all(fields);
     service.socket_path = fields.text("SocketPath");
@@ -27,7 +27,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {
     service.locality = fields.nested("Locality", Locality::read);
     service.proxy = fields.nested("Proxy", ConnectProxy::read).unwrap_or_default();
     service.connect = fields.nested("Connect", read_connect).unwrap_or_default();
-    fields.unsupported("AI");
+    fields.reject_if_set("AI");
     service.partition = fields.text("Partition");
     service.namespace = fields.text("Namespace");
     service

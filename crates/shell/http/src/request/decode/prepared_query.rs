@@ -15,9 +15,9 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> PreparedQuery {
         name: fields.text("Name"),
         session: fields.text("Session"),
         token: Secret::new(fields.text("Token").to_string()),
-        template: fields.nested("Template", template).unwrap_or_default(),
+        template: fields.nested("Template", read_template).unwrap_or_default(),
         service: fields
-            .nested("Service", |nested| service(nested, &mut empty_fields))
+            .nested("Service", |nested| read_service(nested, &mut empty_fields))
             .unwrap_or_default(),
         dns: QueryDns { ttl: fields.nested("DNS", |dns| dns.text("TTL")).unwrap_or_default() },
         partition: fields.text("Partition"),
@@ -27,7 +27,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> PreparedQuery {
     }
 }
 
-fn template(fields: &mut Fields<'_, '_>) -> QueryTemplate {
+fn read_template(fields: &mut Fields<'_, '_>) -> QueryTemplate {
     QueryTemplate {
         kind: fields.text("Type"),
         regexp: LazyPattern::new(&fields.text("Regexp")),
@@ -41,12 +41,14 @@ fn record_empty(fields: &Fields<'_, '_>, names: &[&str], empty: &mut Vec<Str>) {
     empty.extend(found.map(|name| Str::from(*name)));
 }
 
-fn service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> PreparedQueryService {
+fn read_service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> PreparedQueryService {
     record_empty(fields, &["IgnoreCheckIDs", "Tags", "NodeMeta", "ServiceMeta"], empty);
     PreparedQueryService {
         service: fields.text("Service"),
         sameness_group: fields.text("SamenessGroup"),
-        failover: fields.nested("Failover", |nested| failover(nested, empty)).unwrap_or_default(),
+        failover: fields
+            .nested("Failover", |nested| read_failover(nested, empty))
+            .unwrap_or_default(),
         only_passing: fields.flag("OnlyPassing").unwrap_or_default(),
         ignore_check_ids: fields.texts("IgnoreCheckIDs"),
         near: fields.text("Near"),
@@ -60,7 +62,7 @@ fn service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> PreparedQuerySe
     }
 }
 
-fn failover(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> Failover {
+fn read_failover(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> Failover {
     record_empty(fields, &["Datacenters", "Targets"], empty);
     Failover {
         nearest_n: fields.number("NearestN"),

@@ -50,7 +50,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
             })
         }),
     };
-    fields.ignore_others();
+    fields.ignore_remaining();
     body
 }
 

@@ -4,12 +4,12 @@ use model::{Namespace, Partition, Str};
 use syntax::decoder::Fields;
 
 /// Response-only fields, which a client may send back.
-const IGNORED: [&str; 3] = ["DeletedAt", "CreateIndex", "ModifyIndex"];
+const RESPONSE_ONLY_FIELDS: [&str; 3] = ["DeletedAt", "CreateIndex", "ModifyIndex"];
 
-pub(crate) fn partition(fields: &mut Fields<'_, '_>) -> Partition {
-    fields.ignore(&IGNORED);
+pub(crate) fn read_partition(fields: &mut Fields<'_, '_>) -> Partition {
+    fields.ignore(&RESPONSE_ONLY_FIELDS);
     Partition {
-        name: lowercased(fields, "Name"),
+        name: read_lowercase(fields, "Name"),
         description: fields.text("Description"),
         disable_gossip: fields.flag("DisableGossip").unwrap_or_default(),
         deleted_at: None,
@@ -19,10 +19,10 @@ pub(crate) fn partition(fields: &mut Fields<'_, '_>) -> Partition {
 }
 
 /// Reads a namespace. An empty partition defaults to that of the request.
-pub(crate) fn namespace(fields: &mut Fields<'_, '_>) -> Namespace {
-    fields.ignore(&IGNORED);
+pub(crate) fn read_namespace(fields: &mut Fields<'_, '_>) -> Namespace {
+    fields.ignore(&RESPONSE_ONLY_FIELDS);
     Namespace {
-        name: lowercased(fields, "Name"),
+        name: read_lowercase(fields, "Name"),
         description: fields.text("Description"),
         meta: fields.text_map("Meta"),
         acls: fields.object("ACLs"),
@@ -33,6 +33,6 @@ pub(crate) fn namespace(fields: &mut Fields<'_, '_>) -> Namespace {
     }
 }
 
-fn lowercased(fields: &mut Fields<'_, '_>, key: &'static str) -> Str {
+fn read_lowercase(fields: &mut Fields<'_, '_>, key: &'static str) -> Str {
     fields.text(key).to_lowercase().into()
 }

@@ -23,13 +23,15 @@ use crate::{
 
 /// A decoded operation, or its validation error, which the response reports with the operation's
 /// index.
-pub(crate) type Operation = Result<TxnOperation, String>;
+pub(crate) type DecodedOperation = Result<TxnOperation, String>;
 
 /// Decodes all operations. Fails if the body is malformed.
-pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, HttpError> {
+pub(crate) fn read(bytes: &[u8]) -> Result<Vec<DecodedOperation>, HttpError> {
     // Count first without allocating: a body can hold millions of operations, each much larger once
     // decoded.
-    check_count(serde_json::from_slice::<Vec<IgnoredAny>>(bytes).map_or(0, |all| all.len()))?;
+    check_operation_count(
+        serde_json::from_slice::<Vec<IgnoredAny>>(bytes).map_or(0, |all| all.len()),
+    )?;
     let undecodable = |error: &dyn std::fmt::Display| {
         HttpError::bad_request(format!("Failed to parse body: {error}"))
     };
@@ -40,18 +42,20 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<Operation>, HttpError> {
         _ => return Err(undecodable(&"expected a list of operations")),
     };
     // Count again, because the first pass only handles UTF-8.
-    check_count(operations.len())?;
+    check_operation_count(operations.len())?;
     let read = |(index, operation): (usize, &Value)| {
         let mut malformed = None;
         let read = decoder::decode(operation, |fields| decode_operation(fields, &mut malformed));
         let read = read.map_err(|problem| undecodable(&BodyError::from(problem)))?;
         let Some(cause) = malformed else { return Ok(read) };
-        Err(undecodable(&format_args!("the Value of operation {index} is not valid base64: {cause}")))
+        Err(undecodable(&format_args!(
+            "the Value of operation {index} is not valid base64: {cause}"
+        )))
     };
     operations.iter().enumerate().map(read).collect()
 }
 
-fn check_count(count: usize) -> Result<(), HttpError> {
+fn check_operation_count(count: usize) -> Result<(), HttpError> {
     if count <= MAX_OPERATIONS {
         return Ok(());
     }
@@ -61,13 +65,16 @@ fn check_count(count: usize) -> Result<(), HttpError> {
 
 /// Decodes one operation. Sets `malformed` if a value is not base64: that fails the whole request
 /// with 400, whereas an operation's error is a 409, which clients retry.
-fn decode_operation(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
+fn decode_operation(
+    fields: &mut Fields<'_, '_>,
+    malformed: &mut Option<String>,
+) -> DecodedOperation {
     let mut parts = [
-        fields.nested("KV", |fields| kv(fields, malformed)),
-        fields.nested("Node", node),
-        fields.nested("Service", service),
-        fields.nested("Check", check),
-        fields.nested("Session", session),
+        fields.nested("KV", |fields| read_kv_operation(fields, malformed)),
+        fields.nested("Node", read_node_operation),
+        fields.nested("Service", read_service_operation),
+        fields.nested("Check", read_check_operation),
+        fields.nested("Session", read_session_operation),
     ]
     .into_iter()
     .flatten();
@@ -81,7 +88,10 @@ fn decode_operation(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>)
     }
 }
 
-fn kv(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation {
+fn read_kv_operation(
+    fields: &mut Fields<'_, '_>,
+    malformed: &mut Option<String>,
+) -> DecodedOperation {
     let verb_name = fields.text("Verb");
     // Go's base64 decoder ignores line breaks, which the `base64` command inserts.
     let value = KvEntry::decode_value(&fields.text("Value").replace(['\r', '\n'], ""));
@@ -105,14 +115,14 @@ fn kv(fields: &mut Fields<'_, '_>, malformed: &mut Option<String>) -> Operation 
     Ok(TxnOperation::Kv(verb, entry))
 }
 
-fn verb(fields: &mut Fields<'_, '_>, object_type: &str) -> Result<CatalogVerb, String> {
+fn read_verb(fields: &mut Fields<'_, '_>, object_type: &str) -> Result<CatalogVerb, String> {
     let verb_name = fields.text("Verb");
     CatalogVerb::parse(&verb_name)
         .ok_or_else(|| format!("unknown {object_type} operation: {verb_name}"))
 }
 
 /// Reads the check-and-set index and rejects imported objects.
-fn index(row: &mut Fields<'_, '_>) -> Result<u64, String> {
+fn read_cas_index(row: &mut Fields<'_, '_>) -> Result<u64, String> {
     let index = row.number("ModifyIndex");
     match row.text("PeerName").is_empty() {
         true => Ok(index),
@@ -120,10 +130,10 @@ fn index(row: &mut Fields<'_, '_>) -> Result<u64, String> {
     }
 }
 
-fn node(fields: &mut Fields<'_, '_>) -> Operation {
-    let verb = verb(fields, "node");
+fn read_node_operation(fields: &mut Fields<'_, '_>) -> DecodedOperation {
+    let verb = read_verb(fields, "node");
     let row = fields.nested("Node", |row| {
-        let index = index(row);
+        let index = read_cas_index(row);
         row.ignore(&["CreateIndex"]);
         let node = Node {
             id: row.text("ID"),
@@ -143,10 +153,10 @@ fn node(fields: &mut Fields<'_, '_>) -> Operation {
     Ok(TxnOperation::Node(verb?, row.unwrap_or_else(|| Err("Must provide node".to_owned()))?))
 }
 
-fn service(fields: &mut Fields<'_, '_>) -> Operation {
-    let (verb, node) = (verb(fields, "service"), fields.text("Node"));
+fn read_service_operation(fields: &mut Fields<'_, '_>) -> DecodedOperation {
+    let (verb, node) = (read_verb(fields, "service"), fields.text("Node"));
     let row = fields.nested("Service", |row| {
-        let index = index(row);
+        let index = read_cas_index(row);
         // Fields that agent service responses have and the catalog does not.
         row.ignore(&["ContentHash", "Datacenter"]);
         let mut service = node_service::read(row);
@@ -161,10 +171,10 @@ fn service(fields: &mut Fields<'_, '_>) -> Operation {
     Ok(TxnOperation::Service(verb, node, row))
 }
 
-fn check(fields: &mut Fields<'_, '_>) -> Operation {
-    let verb = verb(fields, "check");
+fn read_check_operation(fields: &mut Fields<'_, '_>) -> DecodedOperation {
+    let verb = read_verb(fields, "check");
     let row = fields.nested("Check", |row| {
-        let index = index(row);
+        let index = read_cas_index(row);
         let mut check = health_check::read(row);
         check.modify_index = index?;
         Ok(Box::new(check))
@@ -173,18 +183,18 @@ fn check(fields: &mut Fields<'_, '_>) -> Operation {
 }
 
 /// Decodes a session operation. Only `delete` is supported.
-fn session(fields: &mut Fields<'_, '_>) -> Operation {
+fn read_session_operation(fields: &mut Fields<'_, '_>) -> DecodedOperation {
     let verb_name = fields.text("Verb");
     let row = fields.nested("Session", |row| {
         let tenancy =
             Tenancy { partition: row.text("Partition"), namespace: row.text("Namespace") };
         let id = row.text("ID");
-        row.ignore_others();
+        row.ignore_remaining();
         (tenancy, id)
     });
     match (&*verb_name, row) {
         ("delete", Some((tenancy, id))) if !id.is_empty() => {
-            Ok(TxnOperation::EndSession(tenancy, id))
+            Ok(TxnOperation::DestroySession(tenancy, id))
         }
         ("delete", _) => Err("Must provide ID".to_owned()),
         _ => Err(format!("unknown session operation: {verb_name}")),
@@ -208,7 +218,7 @@ pub(crate) fn fill_defaults(
         TxnOperation::Node(_, node) => (&mut node.partition, &mut unused_namespace),
         TxnOperation::Service(_, _, service) => (&mut service.partition, &mut service.namespace),
         TxnOperation::Check(_, check) => (&mut check.partition, &mut check.namespace),
-        TxnOperation::EndSession(session_tenancy, _) => {
+        TxnOperation::DestroySession(session_tenancy, _) => {
             (&mut session_tenancy.partition, &mut session_tenancy.namespace)
         }
     };

@@ -10,7 +10,7 @@ use serde_json::Value;
 use server::RpcError;
 use syntax::decoder::{self, Fields};
 
-use super::require_acl;
+use super::require_acls_enabled;
 use crate::{call::Call, error::HttpError, request::body, response::reply::Reply};
 
 /// Maximum number of permissions per request.
@@ -45,9 +45,9 @@ struct PermissionCheck {
 }
 
 pub(crate) async fn authorize(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
-    let undecodable = |error| HttpError::undecodable(DECODE_FAILED, &error);
-    let json = body::parse(call.bytes()?).map_err(undecodable)?;
+    require_acls_enabled(&call)?;
+    let undecodable = |error| HttpError::decode_failed(DECODE_FAILED, &error);
+    let json = body::parse(call.body_bytes()?).map_err(undecodable)?;
     let rows = json.as_array().map_or(&[][..], Vec::as_slice);
     if rows.len() > MAX_AUTHORIZATIONS {
         let text =
@@ -55,8 +55,10 @@ pub(crate) async fn authorize(call: Call) -> Result<Reply, HttpError> {
         return Err(HttpError::bad_request(text));
     }
     let request_tenancy = call.tenancy()?;
-    let requested: Vec<(PermissionCheck, Required)> =
-        rows.iter().map(|row| read(row, &request_tenancy)).collect::<Result<_, _>>()?;
+    let requested: Vec<(PermissionCheck, Required)> = rows
+        .iter()
+        .map(|row| parse_permission_check(row, &request_tenancy))
+        .collect::<Result<_, _>>()?;
     let mut results = Vec::with_capacity(requested.len());
     for (requested, required) in requested {
         let allow = match call.cluster().require(&call.caller, &required) {
@@ -70,7 +72,10 @@ pub(crate) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     call.json(&results)
 }
 
-fn read(row: &Value, request_tenancy: &Tenancy) -> Result<(PermissionCheck, Required), HttpError> {
+fn parse_permission_check(
+    row: &Value,
+    request_tenancy: &Tenancy,
+) -> Result<(PermissionCheck, Required), HttpError> {
     let read = |fields: &mut Fields<'_, '_>| {
         let check = PermissionCheck {
             resource: fields.text("Resource"),
@@ -81,7 +86,7 @@ fn read(row: &Value, request_tenancy: &Tenancy) -> Result<(PermissionCheck, Requ
         (check, fields.text("Partition"), fields.text("Namespace"))
     };
     let (check, partition, namespace) = decoder::decode(row, read)
-        .map_err(|problem| HttpError::undecodable(DECODE_FAILED, &problem))?;
+        .map_err(|problem| HttpError::decode_failed(DECODE_FAILED, &problem))?;
     let or_default = |name: Str, request_tenancy: &Str| {
         if name.is_empty() { request_tenancy.clone() } else { name }
     };

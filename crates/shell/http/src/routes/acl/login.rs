@@ -9,7 +9,7 @@ use server::{BeginOidc, LogIn, Proof};
 use state::{AclCommand, Command};
 use syntax::decoder::Fields;
 
-use super::{require_acl, tokens::secret};
+use super::{require_acls_enabled, tokens::caller_secret};
 use crate::{
     call::Call, error::HttpError, request::tenancy::BodyTenancy, response::reply::Reply,
     shape::acl::TokenResponse,
@@ -22,7 +22,7 @@ pub(crate) async fn log_in(call: Call) -> Result<Reply, HttpError> {
         meta: fields.text_map("Meta"),
     };
     let (tenancy, method, proof) = read_body(&call, read)?;
-    token_for(&call, LogIn { tenancy, method, proof }).await
+    issue_token(&call, LogIn { tenancy, method, proof }).await
 }
 
 /// `POST /v1/acl/oidc/callback`: exchanges an OIDC authorization code for an ACL token.
@@ -33,7 +33,7 @@ pub(crate) async fn oidc_callback(call: Call) -> Result<Reply, HttpError> {
         nonce: Secret::new(fields.text("ClientNonce").to_string()),
     };
     let (tenancy, method, proof) = read_body(&call, read)?;
-    token_for(&call, LogIn { tenancy, method, proof }).await
+    issue_token(&call, LogIn { tenancy, method, proof }).await
 }
 
 /// `POST /v1/acl/oidc/auth-url`: returns the provider URL at which the user logs in.
@@ -61,18 +61,18 @@ fn read_body<T>(
     call: &Call,
     rest: impl FnOnce(&mut Fields<'_, '_>) -> T,
 ) -> Result<(Tenancy, Str, T), HttpError> {
-    require_acl(call)?;
+    require_acls_enabled(call)?;
     let read = |fields: &mut Fields<'_, '_>| {
         let (partition, namespace) = (fields.text("Partition"), fields.text("Namespace"));
         (partition, namespace, fields.text("AuthMethod"), rest(fields))
     };
     let (partition, namespace, method, rest) =
-        call.decode("Failed to decode request body: ", read)?;
+        call.decode_body("Failed to decode request body: ", read)?;
     let tenancy = call.scope().tenancy_with(&[BodyTenancy::new(&partition, &namespace)])?;
     Ok((tenancy, method, rest))
 }
 
-async fn token_for(call: &Call, request: LogIn) -> Result<Reply, HttpError> {
+async fn issue_token(call: &Call, request: LogIn) -> Result<Reply, HttpError> {
     // Any existing token is irrelevant to a login.
     let token = call.cluster().operate(&Caller::ANONYMOUS, request).await?;
     call.json(&TokenResponse::from(&*token))
@@ -80,10 +80,10 @@ async fn token_for(call: &Call, request: LogIn) -> Result<Reply, HttpError> {
 
 /// `POST /v1/acl/logout`: deletes the request's token, which must come from a login.
 pub(crate) async fn log_out(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
-    let Some(secret) = secret(&call.caller) else {
+    require_acls_enabled(&call)?;
+    let Some(secret) = caller_secret(&call.caller) else {
         return Err(HttpError::new(StatusCode::UNAUTHORIZED, "Supplied token does not exist"));
     };
-    call.command(Command::Acl(AclCommand::Logout { secret: fingerprint(secret) })).await?;
+    call.apply_command(Command::Acl(AclCommand::Logout { secret: fingerprint(secret) })).await?;
     call.json(&true)
 }

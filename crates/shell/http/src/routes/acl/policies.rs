@@ -7,7 +7,10 @@ use model::acl::Policy;
 use server::AclObject;
 use state::{AclCommand, query};
 
-use super::{delete, object_or_404, require_acl, require_same_id, resolve_tenancy, write};
+use super::{
+    delete_object, object_or_404, require_acls_enabled, require_same_id, resolve_tenancy,
+    write_object,
+};
 use crate::{
     call::Call, error::HttpError, request::decode, response::reply::Reply, shape::acl::ListedPolicy,
 };
@@ -16,8 +19,8 @@ const LABEL: &str = "policy";
 const DECODE_FAILED: &str = "Policy decoding failed: ";
 
 /// `GET /v1/acl/policies`
-pub(crate) async fn policies(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
+pub(crate) async fn list_policies(call: Call) -> Result<Reply, HttpError> {
+    require_acls_enabled(&call)?;
     let query = query::PolicyList { tenancy: call.scope().tenancy_for_list()? };
     let (policies, meta) = call.read(&query).await?.into_parts();
     let listed: Vec<ListedPolicy<'_>> = policies.iter().map(|policy| (&**policy).into()).collect();
@@ -26,18 +29,18 @@ pub(crate) async fn policies(call: Call) -> Result<Reply, HttpError> {
 
 /// `PUT /v1/acl/policy`
 pub(crate) async fn create_policy(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
+    require_acls_enabled(&call)?;
     let (policy, tenancy) =
-        resolve_tenancy(&call, call.decode(DECODE_FAILED, decode::acl::policy)?)?;
+        resolve_tenancy(&call, call.decode_body(DECODE_FAILED, decode::acl::read_policy)?)?;
     if !policy.id.is_empty() {
         return Err(HttpError::bad_request("Cannot specify the ID when creating a new policy"));
     }
-    write(&call, AclObject::Policy(Arc::new(policy.placed(&tenancy)))).await
+    write_object(&call, AclObject::Policy(Arc::new(policy.with_tenancy(&tenancy)))).await
 }
 
 /// `GET /v1/acl/policy/name/NAME`
 pub(crate) async fn policy_by_name(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
+    require_acls_enabled(&call)?;
     let query = query::PolicyGetByName {
         tenancy: call.tenancy()?,
         name: call.required_suffix("Missing policy Name")?,
@@ -48,19 +51,19 @@ pub(crate) async fn policy_by_name(call: Call) -> Result<Reply, HttpError> {
 
 /// `GET`, `PUT`, `DELETE /v1/acl/policy/UUID`
 pub(crate) async fn policy(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
+    require_acls_enabled(&call)?;
     let id = call.required_suffix("Missing policy ID")?;
     match call.method {
         Method::PUT => {
             let (policy, tenancy) =
-                resolve_tenancy(&call, call.decode(DECODE_FAILED, decode::acl::policy)?)?;
+                resolve_tenancy(&call, call.decode_body(DECODE_FAILED, decode::acl::read_policy)?)?;
             require_same_id("Policy ID", &id, &policy.id)?;
-            let policy = Policy { id, ..policy.placed(&tenancy) };
-            write(&call, AclObject::Policy(Arc::new(policy))).await
+            let policy = Policy { id, ..policy.with_tenancy(&tenancy) };
+            write_object(&call, AclObject::Policy(Arc::new(policy))).await
         }
         Method::DELETE => {
             let tenancy = call.tenancy()?;
-            delete(&call, LABEL, AclCommand::PolicyDelete { tenancy, id }).await
+            delete_object(&call, LABEL, AclCommand::PolicyDelete { tenancy, id }).await
         }
         _ => {
             let query = query::PolicyGet { tenancy: call.tenancy()?, id };

@@ -3,7 +3,7 @@
 use model::acl::{Template, TemplatedPolicy};
 use state::query::{self, KeyListPolicy, Query};
 
-use super::{invalid, require_acl};
+use super::{require_acls_enabled, validation_error};
 use crate::{
     call::Call,
     error::HttpError,
@@ -13,17 +13,17 @@ use crate::{
 };
 
 /// `GET /v1/acl/templated-policies`
-pub(crate) async fn templates(call: Call) -> Result<Reply, HttpError> {
+pub(crate) async fn list_templates(call: Call) -> Result<Reply, HttpError> {
     require_policy_read(&call).await?;
-    call.json(&shape::acl::templates())
+    call.json(&shape::acl::templates_json())
 }
 
 /// `GET /v1/acl/templated-policy/name/NAME`
-pub(crate) async fn template(call: Call) -> Result<Reply, HttpError> {
+pub(crate) async fn get_template(call: Call) -> Result<Reply, HttpError> {
     require_policy_read(&call).await?;
     let name = call.required_suffix("Missing templated policy Name")?;
     match Template::named(&name) {
-        Some(template) => call.json(&shape::acl::template(template)),
+        Some(template) => call.json(&shape::acl::template_json(template)),
         None => Err(HttpError::bad_request(format!("Invalid templated policy Name: {name}"))),
     }
 }
@@ -36,23 +36,24 @@ pub(crate) async fn preview(call: Call) -> Result<Reply, HttpError> {
         let text = format!("templated policy {name:?} does not exist");
         return Err(HttpError::bad_request(text));
     }
-    let bytes = call.bytes()?;
+    let bytes = call.body_bytes()?;
     let variables = match bytes.iter().all(u8::is_ascii_whitespace) {
         true => None,
         false => {
-            let decode_error = |error| HttpError::undecodable("Request decoding failed: ", &error);
+            let decode_error =
+                |error| HttpError::decode_failed("Request decoding failed: ", &error);
             Some(parse_variables(&body::parse(bytes).map_err(decode_error)?))
         }
     };
     let variable = variables.as_ref().map(|variables| &*variables.name);
     let policy = TemplatedPolicy::new(&name, variable);
-    policy.validate().map_err(|error| invalid(&error))?;
+    policy.validate().map_err(|error| validation_error(&error))?;
     call.json(&policy.policy(&call.tenancy()?))
 }
 
 /// Requires permission to read policies, even though templates are built in.
 async fn require_policy_read(call: &Call) -> Result<(), HttpError> {
-    require_acl(call)?;
+    require_acls_enabled(call)?;
     let required = query::PolicyList { tenancy: call.tenancy()? }
         .required_permissions(KeyListPolicy::Disabled);
     Ok(call.cluster().require(&call.caller, &required)?)

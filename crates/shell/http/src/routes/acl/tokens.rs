@@ -15,7 +15,7 @@ use state::{
 };
 use syntax::duration::GoDuration;
 
-use super::{delete, require_acl, resolve_tenancy};
+use super::{delete_object, require_acls_enabled, resolve_tenancy};
 use crate::{
     call::Call,
     error::HttpError,
@@ -28,11 +28,11 @@ const DECODE_FAILED: &str = "Token decoding failed: ";
 
 /// `PUT /v1/acl/bootstrap`
 pub(crate) async fn bootstrap(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
-    let secret = match call.bytes()?.iter().all(u8::is_ascii_whitespace) {
+    require_acls_enabled(&call)?;
+    let secret = match call.body_bytes()?.iter().all(u8::is_ascii_whitespace) {
         true => "".into(),
         false => {
-            call.decode("Request decoding failed: ", |fields| fields.text("BootstrapSecret"))?
+            call.decode_body("Request decoding failed: ", |fields| fields.text("BootstrapSecret"))?
         }
     };
     let secret = (!secret.is_empty()).then(|| Secret::new(secret.to_string()));
@@ -42,8 +42,8 @@ pub(crate) async fn bootstrap(call: Call) -> Result<Reply, HttpError> {
 
 /// `GET /v1/acl/replication`: always reports replication as disabled, since there is only one
 /// datacenter.
-pub(crate) async fn replication(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
+pub(crate) async fn replication_status(call: Call) -> Result<Reply, HttpError> {
+    require_acls_enabled(&call)?;
     let never = "0001-01-01T00:00:00Z";
     call.json(&json!({
         "Enabled": false,
@@ -60,8 +60,8 @@ pub(crate) async fn replication(call: Call) -> Result<Reply, HttpError> {
 }
 
 /// `GET /v1/acl/tokens`
-pub(crate) async fn tokens(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
+pub(crate) async fn list_tokens(call: Call) -> Result<Reply, HttpError> {
+    require_acls_enabled(&call)?;
     let filter = TokenFilter {
         policy: call.params.get("policy").into(),
         role: call.params.get("role").into(),
@@ -75,81 +75,81 @@ pub(crate) async fn tokens(call: Call) -> Result<Reply, HttpError> {
     }
     let query = query::TokenList { tenancy: call.scope().tenancy_for_list()?, filter };
     let (tokens, meta) = call.read(&query).await?.into_parts();
-    let listed = TokenResponse::listed(&tokens, call.cluster().now());
+    let listed = TokenResponse::from_unexpired(&tokens, call.cluster().now());
     Ok(call.json(&listed)?.with_meta(&meta))
 }
 
 /// `PUT /v1/acl/token`
 pub(crate) async fn create_token(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
-    let (token, ttl) = body(&call)?;
-    write(&call, SetToken::Create { token, ttl: ttl.0 }).await
+    require_acls_enabled(&call)?;
+    let (token, ttl) = decode_token_body(&call)?;
+    write_token(&call, SetToken::Create { token, ttl: ttl.0 }).await
 }
 
 /// `GET /v1/acl/token/self`
 pub(crate) async fn self_token(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
+    require_acls_enabled(&call)?;
     // Distinguish an unknown token from one that lacks permissions.
     let identity = call.cluster().identify(&call.caller);
     let is_known = identity.is_ok();
-    let secret = secret(&call.caller).filter(|_| is_known);
+    let secret = caller_secret(&call.caller).filter(|_| is_known);
     let secret = secret.ok_or_else(|| token_not_found("does not exist"))?;
-    show(&call, query::TokenGetSelf { fingerprint: fingerprint(secret) }).await
+    read_token(&call, query::TokenGetSelf { fingerprint: fingerprint(secret) }).await
 }
 
 /// `GET`, `PUT`, `DELETE /v1/acl/token/ACCESSOR`, `PUT /v1/acl/token/ACCESSOR/clone`
 pub(crate) async fn token(call: Call) -> Result<Reply, HttpError> {
-    require_acl(&call)?;
+    require_acls_enabled(&call)?;
     let accessor = call.required_suffix("Missing token AccessorID")?;
     match (&call.method, accessor.strip_suffix("/clone")) {
         (&Method::PUT, Some(accessor)) => clone_token(&call, accessor.into()).await,
         (&Method::PUT, None) => {
-            let (token, ttl) = body(&call)?;
+            let (token, ttl) = decode_token_body(&call)?;
             if !token.accessor_id.is_empty() && token.accessor_id != accessor {
                 let text = "Token Accessor ID in URL and payload do not match";
                 return Err(HttpError::bad_request(text));
             }
             let token = Token { accessor_id: accessor, ..token };
-            write(&call, SetToken::Update { token, ttl: ttl.0 }).await
+            write_token(&call, SetToken::Update { token, ttl: ttl.0 }).await
         }
         (&Method::DELETE, _) => {
-            let caller_fingerprint = secret(&call.caller).map(fingerprint);
+            let caller_fingerprint = caller_secret(&call.caller).map(fingerprint);
             let tenancy = call.tenancy()?;
-            delete(
+            delete_object(
                 &call,
                 "token",
                 AclCommand::TokenDelete { tenancy, accessor, caller_fingerprint },
             )
             .await
         }
-        _ if call.params.has("expanded") => expanded(&call, accessor).await,
-        _ => show(&call, query::TokenGet { tenancy: call.tenancy()?, accessor }).await,
+        _ if call.params.has("expanded") => read_expanded_token(&call, accessor).await,
+        _ => read_token(&call, query::TokenGet { tenancy: call.tenancy()?, accessor }).await,
     }
 }
 
-fn body(call: &Call) -> Result<(Token, GoDuration), HttpError> {
+fn decode_token_body(call: &Call) -> Result<(Token, GoDuration), HttpError> {
     let (decoded, tenancy) =
-        resolve_tenancy(call, call.decode(DECODE_FAILED, decode::acl::token)?)?;
-    let decode_error = |error| HttpError::undecodable(DECODE_FAILED, &error);
-    let (token, ttl) = decoded.with_expiration().map_err(decode_error)?;
-    Ok((token.placed(&tenancy), ttl))
+        resolve_tenancy(call, call.decode_body(DECODE_FAILED, decode::acl::read_token)?)?;
+    let decode_error = |error| HttpError::decode_failed(DECODE_FAILED, &error);
+    let (token, ttl) = decoded.into_token_and_ttl().map_err(decode_error)?;
+    Ok((token.with_tenancy(&tenancy), ttl))
 }
 
-async fn write(call: &Call, request: SetToken) -> Result<Reply, HttpError> {
+async fn write_token(call: &Call, request: SetToken) -> Result<Reply, HttpError> {
     let token = call.operate(request).await?;
     call.json(&TokenResponse::from(&*token))
 }
 
 async fn clone_token(call: &Call, accessor: Str) -> Result<Reply, HttpError> {
-    let (token, _) = body(call)?;
-    write(
+    let (token, _) = decode_token_body(call)?;
+    write_token(
         call,
         SetToken::Clone { tenancy: token.tenancy(), accessor, description: token.description },
     )
     .await
 }
 
-async fn show(
+async fn read_token(
     call: &Call,
     query: impl RpcQuery<Output = Option<Arc<Token>>>,
 ) -> Result<Reply, HttpError> {
@@ -161,7 +161,7 @@ async fn show(
     Ok(call.json(&TokenResponse::from(&*token))?.with_meta(&meta))
 }
 
-async fn expanded(call: &Call, accessor: Str) -> Result<Reply, HttpError> {
+async fn read_expanded_token(call: &Call, accessor: Str) -> Result<Reply, HttpError> {
     let query = query::TokenGetExpanded { tenancy: call.tenancy()?, accessor };
     let (found, meta) = call.read(&query).await?.into_parts();
     let expanded = found.ok_or_else(|| token_not_found("does not exist"))?;
@@ -184,7 +184,7 @@ fn token_not_found(reason: &str) -> HttpError {
 }
 
 /// Returns the token secret that the request carried.
-pub(super) fn secret(caller: &Caller) -> Option<&str> {
+pub(super) fn caller_secret(caller: &Caller) -> Option<&str> {
     match caller {
         Caller::Client(Some(secret)) => Some(secret.expose()),
         _ => None,

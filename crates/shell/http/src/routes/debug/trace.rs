@@ -24,7 +24,7 @@ use crate::{call::Call, response::reply::Reply};
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 /// The message that [`trace_request`] logs at trace level.
 const REQUEST_MESSAGE: &str = "request measured";
-const HEAD: &str = r#"{"displayTimeUnit":"ms","traceEvents":[
+const TRACE_HEADER: &str = r#"{"displayTimeUnit":"ms","traceEvents":[
 {"ph":"M","name":"process_name","pid":1,"args":{"name":"consul agent"}},
 {"ph":"M","name":"thread_name","pid":1,"tid":0,"args":{"name":"log"}}"#;
 
@@ -40,14 +40,14 @@ struct TraceStream {
     caller: Caller,
     /// The log subscription, if the caller may read the log.
     log: Option<LogReader>,
-    running: ThreadSampler,
+    sampler: ThreadSampler,
     ticks: Interval,
     started: Instant,
     start_time: SystemTime,
     duration: Duration,
     stage: Stage,
     /// Number of requests emitted so far; also the ID of each request's events.
-    requests: u64,
+    request_count: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,13 +66,13 @@ pub(super) fn stream(call: &Call, duration: Duration) -> Reply {
     let state = TraceStream {
         log: log.map(|log| log.subscribe(Level::TRACE)),
         caller: call.caller.clone(),
-        running: ThreadSampler::default(),
+        sampler: ThreadSampler::default(),
         ticks,
         started: Instant::now(),
         start_time: SystemTime::now(),
         duration,
         stage: Stage::Head,
-        requests: 0,
+        request_count: 0,
         agent,
     };
     let parts = futures_util::stream::unfold(state, |mut state| async move {
@@ -88,10 +88,10 @@ impl TraceStream {
         match self.stage {
             Stage::Head => {
                 self.stage = Stage::Events;
-                Some(HEAD.to_owned())
+                Some(TRACE_HEADER.to_owned())
             }
             Stage::Events => {
-                let events = self.events().await;
+                let events = self.next_events().await;
                 if events.is_empty() {
                     self.stage = Stage::Ended;
                     return Some("\n]}\n".to_owned());
@@ -104,7 +104,7 @@ impl TraceStream {
 
     /// Returns the next events. Empty once the duration has elapsed, the agent stops or the caller
     /// loses permission.
-    async fn events(&mut self) -> Vec<Value> {
+    async fn next_events(&mut self) -> Vec<Value> {
         let mut events = Vec::new();
         while events.is_empty() {
             let now = Instant::now().saturating_duration_since(self.started);
@@ -121,7 +121,7 @@ impl TraceStream {
             tokio::select! {
                 _ = self.ticks.tick() => {
                     let now = Instant::now().saturating_duration_since(self.started);
-                    events = self.running.sample(now);
+                    events = self.sampler.sample(now);
                 }
                 line = line => match line {
                     Some(line) => events = self.line_events(&line),
@@ -149,14 +149,14 @@ impl TraceStream {
                 "args": fields,
             })];
         }
-        self.requests += 1;
+        self.request_count += 1;
         let text = |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
         let name = format!("{} {}", text("method"), text("endpoint"));
         // A blocking query may have started long before the trace.
         let elapsed = fields.get("micros").and_then(Value::as_u64).unwrap_or_default();
         let event = |phase: &str, at: u64| {
             json!({
-                "ph": phase, "cat": "request", "name": name, "id": self.requests, "pid": 1, "tid": 0,
+                "ph": phase, "cat": "request", "name": name, "id": self.request_count, "pid": 1, "tid": 0,
                 "ts": at, "args": { "took, µs": elapsed },
             })
         };

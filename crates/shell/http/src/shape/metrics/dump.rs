@@ -25,7 +25,7 @@ impl Metrics {
         for (letter, samples) in [('C', &self.counters), ('S', &self.samples)] {
             for sample in samples {
                 let name = flatten_name(&sample.name, &sample.labels);
-                let _ = writeln!(text, "[{time}][{letter}] '{name}': {}", summary(sample));
+                let _ = writeln!(text, "[{time}][{letter}] '{name}': {}", format_sample(sample));
             }
         }
         text
@@ -38,7 +38,7 @@ fn flatten_name(name: &str, labels: &Labels) -> String {
     std::iter::once(name.to_owned()).chain(values).collect()
 }
 
-fn summary(sample: &Sample) -> String {
+fn format_sample(sample: &Sample) -> String {
     let Sample { count, sum, min, max, mean, stddev, .. } = sample;
     if *stddev == 0.0 {
         return format!("Count: {count} Sum: {sum:.3}");

@@ -11,42 +11,42 @@ use super::Labels;
 const QUANTILES: [&str; 3] = ["0.5", "0.9", "0.99"];
 
 /// Renders the current metrics of `agent`.
-pub(crate) async fn prometheus(agent: &Agent) -> String {
+pub(crate) async fn render_prometheus(agent: &Agent) -> String {
     let (gauges, readings) = (agent.gauges().await, agent.metrics().read().1);
     let mut page = Exposition {
-        text: text(&gauges, &readings, &agent.metric_names()),
+        text: render_metrics(&gauges, &readings, &agent.metric_names()),
         ..Exposition::default()
     };
     for ProcessMetric { name, kind, value } in agent::process_metrics() {
-        page.describe(name, kind);
-        page.line("", &Labels::new(), &value);
+        page.write_header(name, kind);
+        page.write_sample("", &Labels::new(), &value);
     }
     page.text
 }
 
-fn text(gauges: &[Gauge], readings: &[Reading], names: &MetricNames) -> String {
+fn render_metrics(gauges: &[Gauge], readings: &[Reading], names: &MetricNames) -> String {
     let mut page = Exposition::default();
     for Gauge { name, value, labels } in gauges {
-        page.describe(name, "gauge");
-        page.line("", &labels.iter().cloned().collect(), value);
+        page.write_header(name, "gauge");
+        page.write_sample("", &labels.iter().cloned().collect(), value);
     }
     for reading in readings {
         let Some(name) = names.full_name(reading.series.name) else { continue };
         let mut labels: Labels = reading.series.display_labels().into_iter().collect();
         let total = &reading.total;
         if reading.kind == Kind::Counter {
-            page.describe(&name, "counter");
-            page.line("", &labels, &total.sum());
+            page.write_header(&name, "counter");
+            page.write_sample("", &labels, &total.sum());
             continue;
         }
-        page.describe(&name, "summary");
-        page.line("_sum", &labels, &total.sum());
-        page.line("_count", &labels, &total.count());
+        page.write_header(&name, "summary");
+        page.write_sample("_sum", &labels, &total.sum());
+        page.write_sample("_count", &labels, &total.count());
         for quantile in QUANTILES {
             labels.insert("quantile", quantile.to_owned());
             let estimate =
                 quantile.parse().ok().and_then(|quantile| reading.recent.quantile(quantile));
-            page.line("", &labels, &estimate.unwrap_or(f64::NAN));
+            page.write_sample("", &labels, &estimate.unwrap_or(f64::NAN));
         }
     }
     page.text
@@ -61,7 +61,7 @@ struct Exposition {
 
 impl Exposition {
     /// Writes the `HELP` and `TYPE` lines, unless `name` is already the current metric.
-    fn describe(&mut self, name: &str, kind: &str) {
+    fn write_header(&mut self, name: &str, kind: &str) {
         if self.current.0 == name {
             return;
         }
@@ -73,7 +73,7 @@ impl Exposition {
         self.current = (name.to_owned(), sanitized);
     }
 
-    fn line(&mut self, suffix: &str, labels: &Labels, value: &dyn std::fmt::Display) {
+    fn write_sample(&mut self, suffix: &str, labels: &Labels, value: &dyn std::fmt::Display) {
         let pairs: Vec<String> =
             labels.iter().map(|(name, value)| format!("{name}={value:?}")).collect();
         let labels =
@@ -101,7 +101,7 @@ mod tests {
         let names = MetricNames::new(&agent::load(&args).unwrap().0.telemetry, "a-b".to_owned());
         let name = names.gauge_name("raft.peers").unwrap();
         let gauge = Gauge { name, value: 7, labels: Vec::new() };
-        let page = text(&[gauge], &metrics.read().1, &names);
+        let page = render_metrics(&[gauge], &metrics.read().1, &names);
         let labels = "method=\"GET\",path=\"v1_kv_\"";
         for line in [
             "# TYPE consul_a_b_raft_peers gauge\nconsul_a_b_raft_peers 7\n",

@@ -4,7 +4,7 @@
 use memchr::memchr;
 
 /// Maximum buffered length of an incomplete line, in bytes. Framing-related lines are shorter.
-const MAX_LINE: usize = 256;
+const MAX_LINE_BYTES: usize = 256;
 
 /// Tracks HTTP/1 message framing to find the start of each request. Input that hyper rejects need
 /// not be parsed, because it ends the connection.
@@ -110,21 +110,21 @@ impl RequestScanner {
     /// Processes one line, or buffers it if incomplete. Returns the number of bytes consumed.
     fn line(&mut self, rest: &[u8]) -> usize {
         let end = memchr(b'\n', rest);
-        let piece = &rest[..end.unwrap_or(rest.len())];
+        let fragment = &rest[..end.unwrap_or(rest.len())];
         if end.is_some() && self.line.is_empty() {
-            self.state = self.next_state(piece);
+            self.state = self.next_state(fragment);
         } else {
-            let capacity = MAX_LINE - self.line.len();
-            self.line.extend_from_slice(&piece[..piece.len().min(capacity)]);
+            let capacity = MAX_LINE_BYTES - self.line.len();
+            self.line.extend_from_slice(&fragment[..fragment.len().min(capacity)]);
             if end.is_some() {
-                let is_truncated = piece.len() > capacity;
+                let is_truncated = fragment.len() > capacity;
                 let line = std::mem::take(&mut self.line);
                 // A truncated line could yield the wrong body length.
                 let is_ambiguous = is_truncated && self.affects_framing(&line);
                 self.state = if is_ambiguous { ScanState::Invalid } else { self.next_state(&line) };
             }
         }
-        piece.len() + usize::from(end.is_some())
+        fragment.len() + usize::from(end.is_some())
     }
 
     /// Returns `true` if a truncated line affects body framing.
@@ -146,7 +146,7 @@ impl RequestScanner {
             (None, _) => line,
         };
         match self.state {
-            ScanState::ChunkSize => match chunk_size(line) {
+            ScanState::ChunkSize => match parse_chunk_size(line) {
                 Some(0) => ScanState::Trailers,
                 // Includes the CRLF after the chunk.
                 Some(size) => ScanState::Data { remaining: size.saturating_add(2), chunked: true },
@@ -157,19 +157,19 @@ impl RequestScanner {
                 BodyLength::Known(remaining) => ScanState::Data { remaining, chunked: false },
                 BodyLength::Chunked => ScanState::ChunkSize,
             },
-            ScanState::Headers => self.header(line),
+            ScanState::Headers => self.scan_header(line),
             _ if line.is_empty() => ScanState::Idle,
             other => other,
         }
     }
 
-    fn header(&mut self, line: &[u8]) -> ScanState {
+    fn scan_header(&mut self, line: &[u8]) -> ScanState {
         if header_value(line, b"transfer-encoding:").is_some() {
             self.body = BodyLength::Chunked;
         } else if let Some(value) = header_value(line, b"content-length:")
             && !matches!(self.body, BodyLength::Chunked)
         {
-            let Some(length) = number(value, 10) else { return ScanState::Invalid };
+            let Some(length) = parse_number(value, 10) else { return ScanState::Invalid };
             self.body = BodyLength::Known(length);
         }
         ScanState::Headers
@@ -187,11 +187,11 @@ fn header_value<'l>(line: &'l [u8], name: &[u8]) -> Option<&'l [u8]> {
 }
 
 /// Parses a chunk-size line, ignoring extensions.
-fn chunk_size(line: &[u8]) -> Option<u64> {
-    number(line.split(|byte| *byte == b';').next()?, 16)
+fn parse_chunk_size(line: &[u8]) -> Option<u64> {
+    parse_number(line.split(|byte| *byte == b';').next()?, 16)
 }
 
-fn number(text: &[u8], radix: u32) -> Option<u64> {
+fn parse_number(text: &[u8], radix: u32) -> Option<u64> {
     u64::from_str_radix(str::from_utf8(text).ok()?.trim(), radix).ok()
 }
 
@@ -221,7 +221,10 @@ mod tests {
             ),
             2
         );
-        assert_eq!(escapes_in_next_request(&format!("X: {}", "x".repeat(2 * MAX_LINE)), ""), 2);
+        assert_eq!(
+            escapes_in_next_request(&format!("X: {}", "x".repeat(2 * MAX_LINE_BYTES)), ""),
+            2
+        );
     }
 
     #[test]
@@ -233,15 +236,15 @@ mod tests {
 
     #[test]
     fn stops_on_truncated_length_line() {
-        let zeros = "0".repeat(2 * MAX_LINE);
+        let zeros = "0".repeat(2 * MAX_LINE_BYTES);
         for (headers, body) in [
             (format!("Content-Length: {zeros}17"), "<".repeat(17)),
             ("Transfer-Encoding: chunked".to_owned(), format!("{zeros}1\r\n<\r\n0\r\n\r\n")),
         ] {
             let sent = format!("PUT /a HTTP/1.1\r\n{headers}\r\n\r\n{body}");
             let mut scanner = RequestScanner::default();
-            for piece in sent.as_bytes().chunks(100) {
-                assert_eq!(scanner.scan(piece), [] as [usize; 0]);
+            for fragment in sent.as_bytes().chunks(100) {
+                assert_eq!(scanner.scan(fragment), [] as [usize; 0]);
             }
         }
         assert_eq!(escapes_in_next_request("Transfer-Encoding: chunked", "0\r\nX: y\n\n"), 0);
@@ -265,6 +268,6 @@ mod tests {
         for _ in 0..100 {
             scanner.scan(&[b'x'; 1000]);
         }
-        assert_eq!(scanner.line.len(), MAX_LINE);
+        assert_eq!(scanner.line.len(), MAX_LINE_BYTES);
     }
 }

@@ -18,7 +18,7 @@ use tokio::{
 use super::AclCluster;
 
 /// Mock HTTP server that records requests. The handler maps a path to a body, or to a full response
-/// built by [`response`].
+/// built by [`raw_response`].
 struct MockServer {
     url: String,
     requests: Arc<Mutex<Vec<String>>>,
@@ -33,7 +33,7 @@ impl MockServer {
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let mut request = Vec::new();
-                while !is_complete(&request) {
+                while !is_complete_request(&request) {
                     if stream.read_buf(&mut request).await.unwrap_or(0) == 0 {
                         break;
                     }
@@ -45,10 +45,10 @@ impl MockServer {
                 let text = match reply {
                     Some(raw) if raw.starts_with("HTTP/1.1 ") => raw,
                     Some(xml) if xml.starts_with('<') => {
-                        response("200 OK\r\ncontent-type: text/xml", &xml)
+                        raw_response("200 OK\r\ncontent-type: text/xml", &xml)
                     }
-                    Some(body) => response("200 OK", &body),
-                    None => response("404 Not Found", ""),
+                    Some(body) => raw_response("200 OK", &body),
+                    None => raw_response("404 Not Found", ""),
                 };
                 let _ = stream.write_all(text.as_bytes()).await;
             }
@@ -58,23 +58,23 @@ impl MockServer {
 }
 
 /// Builds a raw HTTP response. `head` is the status plus any header lines.
-fn response(head: &str, body: &str) -> String {
+fn raw_response(head: &str, body: &str) -> String {
     format!("HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
 /// STS `GetCallerIdentity` response for a session of the role `shop`.
-const CALLER: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult>\
+const CALLER_IDENTITY_XML: &str = "<GetCallerIdentityResponse><GetCallerIdentityResult>\
     <Arn>arn:aws:sts::123456789012:assumed-role/shop/s</Arn><UserId>AROA:s</UserId>\
     <Account>123456789012</Account></GetCallerIdentityResult></GetCallerIdentityResponse>";
 
-fn is_complete(request: &[u8]) -> bool {
+fn is_complete_request(request: &[u8]) -> bool {
     let text = String::from_utf8_lossy(request).to_lowercase();
     let Some((head, body)) = text.split_once("\r\n\r\n") else { return false };
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
     body.len() >= length.map_or(0, |length| length.parse().unwrap())
 }
 
-fn now() -> u64 {
+fn unix_now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()
 }
 
@@ -85,7 +85,7 @@ fn sign_jwt(key: &KeyPair, claims: &Value) -> String {
     format!("{text}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
-fn login(method: &str, bearer: &str) -> Value {
+fn login_body(method: &str, bearer: &str) -> Value {
     json!({"AuthMethod": method, "BearerToken": bearer, "Meta": {"pod": "p1"}})
 }
 
@@ -106,12 +106,12 @@ async fn jwt_login_applies_binding_rules() {
         },
     });
     assert_eq!(acl.put("/v1/acl/auth-method", method).await["MaxTokenTTL"], "5m0s");
-    let claims = |audience: &str| json!({"iss": "corp", "aud": audience, "iat": now(), "name": "Web", "groups": ["dev"]});
+    let claims = |audience: &str| json!({"iss": "corp", "aud": audience, "iat": unix_now(), "name": "Web", "groups": ["dev"]});
     let good = sign_jwt(&key, &claims("consul"));
     let log_in = async |bearer: &str| {
-        acl.call_as("unknown", "POST", "/v1/acl/login", &login("j", bearer)).await
+        acl.call_as("unknown", "POST", "/v1/acl/login", &login_body("j", bearer)).await
     };
-    assert_eq!(log_in(&good).await.error(), (403, "Permission denied"), "no rule yet");
+    assert_eq!(log_in(&good).await.status_and_body(), (403, "Permission denied"), "no rule yet");
     let rule = json!({
         "AuthMethod": "j",
         "BindType": "service",
@@ -136,19 +136,19 @@ async fn jwt_login_applies_binding_rules() {
         ),
         (String::new(), "missing jwt"),
     ] {
-        assert_eq!(log_in(&bearer).await.error(), (500, text));
+        assert_eq!(log_in(&bearer).await.status_and_body(), (500, text));
     }
     let secret = token["SecretID"].as_str().unwrap();
     let logout =
         async |secret: &str| acl.call_as(secret, "POST", "/v1/acl/logout", &Value::Null).await;
     assert_eq!(logout(secret).await.body, "true");
-    assert_eq!(logout(secret).await.error(), (403, "ACL not found"));
+    assert_eq!(logout(secret).await.status_and_body(), (403, "ACL not found"));
 
     let token = log_in(&good).await.json();
     acl.call("DELETE", "/v1/acl/auth-method/j", Value::Null).await;
     assert_eq!(logout(token["SecretID"].as_str().unwrap()).await.status, 403);
     let unknown = log_in(&good).await;
-    assert_eq!(unknown.error(), (403, "ACL not found: auth method \"j\" not found"));
+    assert_eq!(unknown.status_and_body(), (403, "ACL not found: auth method \"j\" not found"));
     acl.cluster.agent.shutdown().await;
 }
 
@@ -179,8 +179,9 @@ async fn jwt_login_fetches_keys_by_discovery_or_jwks_url() {
         assert!(created.headers["x-consul-warning"].contains("set MaxTokenTTL"), "{created:?}");
         let rule = json!({"AuthMethod": name, "BindType": "service", "BindName": "web"});
         acl.put("/v1/acl/binding-rule", rule).await;
-        let bearer = sign_jwt(&key, &json!({"iss": url, "iat": now(), "exp": now() + 600}));
-        let token = acl.call("POST", "/v1/acl/login", login(name, &bearer)).await;
+        let bearer =
+            sign_jwt(&key, &json!({"iss": url, "iat": unix_now(), "exp": unix_now() + 600}));
+        let token = acl.call("POST", "/v1/acl/login", login_body(name, &bearer)).await;
         assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "web", "{name}");
     }
     for (config, reason) in [
@@ -198,7 +199,7 @@ async fn jwt_login_fetches_keys_by_discovery_or_jwks_url() {
 #[tokio::test(flavor = "multi_thread")]
 async fn aws_iam_login_forwards_signed_request() {
     let acl = AclCluster::start().await;
-    let aws = MockServer::start(|_, _| Some(CALLER.to_owned())).await;
+    let aws = MockServer::start(|_, _| Some(CALLER_IDENTITY_XML.to_owned())).await;
     let config = json!({
         "BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/shop"],
         "STSEndpoint": aws.url,
@@ -218,7 +219,7 @@ async fn aws_iam_login_forwards_signed_request() {
         "iam_request_headers": encoded(r#"{"Authorization":["signed by the caller"]}"#),
         "iam_request_body": encoded("Action=GetCallerIdentity&Version=2011-06-15"),
     });
-    let token = acl.call("POST", "/v1/acl/login", login("w", &bearer.to_string())).await;
+    let token = acl.call("POST", "/v1/acl/login", login_body("w", &bearer.to_string())).await;
     assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "shop");
     let requests = aws.requests.lock().unwrap().join("\n");
     assert!(
@@ -233,7 +234,7 @@ async fn aws_iam_binding_rules_select_on_role_path_and_tags() {
     let acl = AclCluster::start().await;
     let aws = MockServer::start(|_, path| {
         let reply = match path {
-            "/sts/" => CALLER,
+            "/sts/" => CALLER_IDENTITY_XML,
             "/iam/" => {
                 "<GetRoleResponse><GetRoleResult><Role><Path>/eu/</Path>\
                  <Arn>arn:aws:iam::123456789012:role/eu/shop</Arn>\
@@ -274,7 +275,7 @@ async fn aws_iam_binding_rules_select_on_role_path_and_tags() {
         "iam_request_headers": encoded(&headers.to_string()),
         "iam_request_body": encoded("Action=GetCallerIdentity&Version=2011-06-15"),
     });
-    let token = acl.call("POST", "/v1/acl/login", login("w", &bearer.to_string())).await;
+    let token = acl.call("POST", "/v1/acl/login", login_body("w", &bearer.to_string())).await;
     let identities = token.json()["ServiceIdentities"].clone();
     assert_eq!(identities.as_array().map(Vec::len), Some(1), "{identities}");
     assert_eq!(identities[0]["ServiceName"], "web");
@@ -309,7 +310,7 @@ async fn oidc_login_completes_authorization_code_flow() {
             }
             "/token" => {
                 let nonce = shared_nonce.lock().unwrap().clone();
-                let claims = json!({"iss": base_url, "sub": "1", "aud": "consul", "iat": now(), "exp": now() + 60, "nonce": nonce});
+                let claims = json!({"iss": base_url, "sub": "1", "aud": "consul", "iat": unix_now(), "exp": unix_now() + 60, "nonce": nonce});
                 json!({"access_token": "a", "id_token": sign_jwt(&key, &claims)})
             }
             "/userinfo" => json!({"sub": "1", "name": "Ann"}),
@@ -336,7 +337,7 @@ async fn oidc_login_completes_authorization_code_flow() {
         acl.call_as("", "POST", "/v1/acl/oidc/auth-url", &body).await
     };
     let rejected = begin("http://elsewhere/").await;
-    assert_eq!(rejected.error(), (500, "unauthorized redirect_uri: http://elsewhere/"));
+    assert_eq!(rejected.status_and_body(), (500, "unauthorized redirect_uri: http://elsewhere/"));
     let started = begin("http://localhost:1234/oidc/callback").await.json();
     let url = started["AuthURL"].as_str().unwrap().to_owned();
     assert!(url.starts_with(&format!("{}/authorize?", provider.url)), "{url}");
@@ -352,7 +353,7 @@ async fn oidc_login_completes_authorization_code_flow() {
     };
     let rejected = end("theirs").await;
     let text = "Provider login failed: Expired or missing OAuth state.";
-    assert_eq!(rejected.error(), (500, text));
+    assert_eq!(rejected.status_and_body(), (500, text));
     assert_eq!(end("mine").await.json()["ServiceIdentities"][0]["ServiceName"], "ann");
     acl.cluster.agent.shutdown().await;
 }
@@ -380,8 +381,11 @@ async fn refetches_provider_keys_only_for_unknown_key() {
     // Returns the login status and the number of provider requests.
     let log_in = async |key: &KeyPair| {
         provider.requests.lock().unwrap().clear();
-        let bearer = sign_jwt(key, &json!({"iss": provider.url, "iat": now(), "exp": now() + 600}));
-        let reply = acl.call("POST", "/v1/acl/login", login("j", &bearer)).await;
+        let bearer = sign_jwt(
+            key,
+            &json!({"iss": provider.url, "iat": unix_now(), "exp": unix_now() + 600}),
+        );
+        let reply = acl.call("POST", "/v1/acl/login", login_body("j", &bearer)).await;
         (reply.status, provider.requests.lock().unwrap().len())
     };
     assert_eq!([log_in(&old).await, log_in(&old).await], [(200, 2), (200, 0)]);

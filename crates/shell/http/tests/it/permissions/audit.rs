@@ -5,15 +5,15 @@ use std::path::Path;
 use product_tests::scratch::Scratch;
 use serde_json::Value;
 
-use super::cluster::{DenyCluster, MANAGEMENT};
+use super::cluster::{DenyCluster, MANAGEMENT_TOKEN};
 use crate::cluster::Cluster;
 
-fn lines(path: &Path) -> Vec<Value> {
+fn read_audit_log(path: &Path) -> Vec<Value> {
     let text = std::fs::read_to_string(path).unwrap();
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-fn sink(path: &Path) -> config::AuditSink {
+fn audit_sink(path: &Path) -> config::AuditSink {
     let hcl = format!("audit {{ enabled = true sink \"s\" {{ path = \"{}\" }} }}", path.display());
     let args = config::parse_args(&["-dev", "-node", "n", "-hcl", &hcl]).unwrap();
     agent::load(&args).unwrap().0.audit.remove(0)
@@ -23,19 +23,20 @@ fn sink(path: &Path) -> config::AuditSink {
 async fn logs_request_and_outcome_without_secrets() {
     let scratch = Scratch::new("audit").unwrap();
     let path = scratch.path("audit.json");
-    let fixture = DenyCluster::with(|config| config.audit = vec![sink(&path)]).await;
-    let reader = fixture.token("reader", "key_prefix \"\" { policy = \"read\" }", Value::Null);
+    let fixture = DenyCluster::with_config(|config| config.audit = vec![audit_sink(&path)]).await;
+    let reader =
+        fixture.create_token("reader", "key_prefix \"\" { policy = \"read\" }", Value::Null);
     let reader = reader.await;
-    fixture.call("PUT", "/v1/kv/a", "hunter2".into(), Some(MANAGEMENT)).await;
+    fixture.call("PUT", "/v1/kv/a", "hunter2".into(), Some(MANAGEMENT_TOKEN)).await;
     fixture.call("PUT", &format!("/v1/kv/b?token={reader}"), "x".into(), None).await;
     fixture.call("GET", "/v1/kv/a", String::new(), Some("nobody-knows")).await;
     fixture.agent.shutdown().await;
 
     let text = std::fs::read_to_string(&path).unwrap();
-    for secret in ["hunter2", &reader, "nobody-knows", &format!("\"{MANAGEMENT}\"")] {
+    for secret in ["hunter2", &reader, "nobody-knows", &format!("\"{MANAGEMENT_TOKEN}\"")] {
         assert!(!text.contains(secret), "{secret} is in\n{text}");
     }
-    let lines = lines(&path);
+    let lines = read_audit_log(&path);
     let entries_for = |operation: &str, endpoint: &str| {
         let is_match = |line: &&Value| {
             let request = &line["payload"]["request"];
@@ -65,8 +66,8 @@ async fn logs_request_and_outcome_without_secrets() {
 async fn logs_api_and_ui_requests_with_their_endpoint() {
     let scratch = Scratch::new("audited").unwrap();
     let path = scratch.path("audit.json");
-    let fixture = DenyCluster::with(|config| config.audit = vec![sink(&path)]).await;
-    let secret = fixture.token("gone", "", Value::Null).await;
+    let fixture = DenyCluster::with_config(|config| config.audit = vec![audit_sink(&path)]).await;
+    let secret = fixture.create_token("gone", "", Value::Null).await;
     let token_path = fixture.token_path(&secret).await;
     let export = r#"{"data": {"services": ["web"]}}"#;
     for (method, path, body) in [
@@ -77,14 +78,15 @@ async fn logs_api_and_ui_requests_with_their_endpoint() {
         ("DELETE", &format!("//v1/acl//token/{secret}"), ""),
         ("DELETE", &token_path, ""),
     ] {
-        fixture.call(method, path, body.into(), Some(MANAGEMENT)).await;
+        fixture.call(method, path, body.into(), Some(MANAGEMENT_TOKEN)).await;
     }
     // A client that disconnects before the response.
-    let blocking = fixture.call("GET", "/v1/event/list?index=1", String::new(), Some(MANAGEMENT));
+    let blocking =
+        fixture.call("GET", "/v1/event/list?index=1", String::new(), Some(MANAGEMENT_TOKEN));
     assert!(futures_util::future::FutureExt::now_or_never(blocking).is_none());
     fixture.agent.shutdown().await;
 
-    let lines = lines(&path);
+    let lines = read_audit_log(&path);
     let completed = lines.iter().filter(|line| line["payload"]["stage"] == "OperationComplete");
     let completed: Vec<&Value> = completed.map(|line| &line["payload"]).collect();
     let last = &completed[completed.len() - 5..];
@@ -98,7 +100,7 @@ async fn logs_api_and_ui_requests_with_their_endpoint() {
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disk_does_not_block_requests() {
     let audit = "audit { enabled = true sink \"s\" { path = \"/dev/full\" } }";
-    let cluster = Cluster::with(audit).await;
+    let cluster = Cluster::with_config(audit).await;
     assert_eq!(cluster.put("/v1/kv/a", "1").await.status, 200);
     assert_eq!(cluster.get("/v1/kv/a?raw").await.body, "1");
     cluster.agent.shutdown().await;

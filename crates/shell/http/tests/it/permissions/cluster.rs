@@ -15,7 +15,7 @@ use super::table::TableRequest;
 use crate::cluster::TestResponse;
 
 /// Secret of the management token. Legacy secrets need not be UUIDs.
-pub(super) const MANAGEMENT: &str = "root";
+pub(super) const MANAGEMENT_TOKEN: &str = "root";
 
 /// A single agent with ACLs enabled.
 pub(super) struct DenyCluster {
@@ -27,23 +27,24 @@ pub(super) struct DenyCluster {
 
 impl DenyCluster {
     pub(super) async fn start() -> Self {
-        Self::with(|_| ()).await
+        Self::with_config(|_| ()).await
     }
 
     /// Starts the agent after applying `change` to its configuration.
-    pub(super) async fn with(change: impl FnOnce(&mut config::AgentConfig)) -> Self {
+    pub(super) async fn with_config(change: impl FnOnce(&mut config::AgentConfig)) -> Self {
         let (grpc, grpc_tls) = (ports::free_port(), ports::free_port());
         let hcl = format!(
             "node_name = \"alpha-node\" bind_addr = \"127.0.0.1\"
             ports {{ http = -1 https = -1 dns = -1 grpc = {grpc} grpc_tls = {grpc_tls} }}
             acl {{ enabled = true default_policy = \"deny\"
-                tokens {{ initial_management = \"{MANAGEMENT}\" }} }}"
+                tokens {{ initial_management = \"{MANAGEMENT_TOKEN}\" }} }}"
         );
         let args = config::parse_args(&["-dev", "-hcl", &hcl]).unwrap();
         let (mut config, _) = agent::load(&args).unwrap();
         change(&mut config);
         let (agent, _) = Agent::start(args, config).await.unwrap();
-        let secrets = [("management", Some(MANAGEMENT)), ("nobody", None), ("unknown", Some("?"))];
+        let secrets =
+            [("management", Some(MANAGEMENT_TOKEN)), ("nobody", None), ("unknown", Some("?"))];
         let secrets = secrets.map(|(name, secret)| (name.to_owned(), secret.map(str::to_owned)));
         let fixture = Self { api: HttpApi::new(agent.clone()), agent, secrets: secrets.into() };
         // With an initial management token configured, even an immediate bootstrap is rejected.
@@ -54,7 +55,7 @@ impl DenyCluster {
         fixture
     }
 
-    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn token_names(&self) -> impl Iterator<Item = &str> {
         self.secrets.keys().map(String::as_str)
     }
 
@@ -100,7 +101,7 @@ impl DenyCluster {
     }
 
     /// Opens a streaming response.
-    pub(super) async fn open(&self, path: &str, token: &str) -> http::Response<ReplyBody> {
+    pub(super) async fn open_stream(&self, path: &str, token: &str) -> http::Response<ReplyBody> {
         let request = Request::get(path).header("x-consul-token", token);
         self.api.respond(request.body(Full::<Bytes>::default()).unwrap()).await
     }
@@ -116,7 +117,7 @@ impl DenyCluster {
         let mut ticker = interval(Duration::from_millis(20));
         loop {
             ticker.tick().await;
-            let response = self.call("GET", path, String::new(), Some(MANAGEMENT)).await;
+            let response = self.call("GET", path, String::new(), Some(MANAGEMENT_TOKEN)).await;
             if response.body.contains(needle) {
                 return;
             }
@@ -125,16 +126,17 @@ impl DenyCluster {
     }
 
     /// Creates a token with these rules or links and returns its secret.
-    pub(super) async fn token(&self, name: &str, rules: &str, links: Value) -> String {
+    pub(super) async fn create_token(&self, name: &str, rules: &str, links: Value) -> String {
         let mut token = links;
         if !rules.is_empty() {
             let name = name.replace([':', '+'], "-");
             let policy = json!({"Name": name, "Rules": rules}).to_string();
-            let created = self.call("PUT", "/v1/acl/policy", policy, Some(MANAGEMENT)).await;
+            let created = self.call("PUT", "/v1/acl/policy", policy, Some(MANAGEMENT_TOKEN)).await;
             assert_eq!(created.status, 200, "{created:?}");
             token = json!({"Policies": [{"Name": name}]});
         }
-        let created = self.call("PUT", "/v1/acl/token", token.to_string(), Some(MANAGEMENT)).await;
+        let created =
+            self.call("PUT", "/v1/acl/token", token.to_string(), Some(MANAGEMENT_TOKEN)).await;
         assert_eq!(created.status, 200, "{created:?}");
         created.json()["SecretID"].as_str().unwrap().to_owned()
     }
@@ -169,26 +171,28 @@ impl DenyCluster {
             tokens.push((name.to_owned(), String::new(), links));
         }
         for (name, rules, links) in tokens {
-            let secret = self.token(&name, &rules, links).await;
+            let secret = self.create_token(&name, &rules, links).await;
             self.secrets.insert(name, Some(secret));
         }
         self.create_other_partition_tokens().await;
     }
 
     async fn create_other_partition_tokens(&mut self) {
-        self.put("/v1/partition", json!({"Name": "other"}), MANAGEMENT).await;
+        self.put("/v1/partition", json!({"Name": "other"}), MANAGEMENT_TOKEN).await;
         let path = "/v1/acl/policy/name/global-management";
-        let all = self.call("GET", path, String::new(), Some(MANAGEMENT)).await.json();
+        let all = self.call("GET", path, String::new(), Some(MANAGEMENT_TOKEN)).await.json();
         let all = all["Rules"].as_str().unwrap();
         let partition_rules = format!("partition \"other\" {{\n{all}\n}}");
         for (name, partition, rules) in
             [("inside", "other", all), ("about", "default", &*partition_rules)]
         {
             let policy = json!({"Name": name, "Rules": rules});
-            self.put(&format!("/v1/acl/policy?partition={partition}"), policy, MANAGEMENT).await;
+            self.put(&format!("/v1/acl/policy?partition={partition}"), policy, MANAGEMENT_TOKEN)
+                .await;
             let links = json!({"Policies": [{"Name": name}]});
-            let token =
-                self.put(&format!("/v1/acl/token?partition={partition}"), links, MANAGEMENT).await;
+            let token = self
+                .put(&format!("/v1/acl/token?partition={partition}"), links, MANAGEMENT_TOKEN)
+                .await;
             let secret = token["SecretID"].as_str().unwrap();
             // The token works in its own partition.
             self.put("/v1/kv/own?partition=other", json!(1), secret).await;

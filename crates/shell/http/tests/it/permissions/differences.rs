@@ -2,14 +2,14 @@
 
 use serde_json::json;
 
-use super::cluster::{DenyCluster, MANAGEMENT};
+use super::cluster::{DenyCluster, MANAGEMENT_TOKEN};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn anonymous_noop_registration_leaves_node_unchanged() {
     let fixture = DenyCluster::start().await;
     let mut node = json!({"Node": "n2", "Address": "127.0.0.2"});
-    fixture.put("/v1/catalog/register", node.clone(), MANAGEMENT).await;
-    let read = || fixture.call("GET", "/v1/catalog/node/n2", String::new(), Some(MANAGEMENT));
+    fixture.put("/v1/catalog/register", node.clone(), MANAGEMENT_TOKEN).await;
+    let read = || fixture.call("GET", "/v1/catalog/node/n2", String::new(), Some(MANAGEMENT_TOKEN));
     let before = read().await.body;
     node["NodeMeta"] = json!({});
     fixture.put("/v1/catalog/register", node.clone(), "anonymous").await;
@@ -17,7 +17,7 @@ async fn anonymous_noop_registration_leaves_node_unchanged() {
 
     let empty = node.to_string();
     node["NodeMeta"] = json!({"rack": "7"});
-    fixture.put("/v1/catalog/register", node, MANAGEMENT).await;
+    fixture.put("/v1/catalog/register", node, MANAGEMENT_TOKEN).await;
     assert_eq!(fixture.call("PUT", "/v1/catalog/register", empty, None).await.status, 403);
     fixture.agent.shutdown().await;
 }
@@ -27,11 +27,11 @@ async fn node_services_are_filtered_by_name_not_id() {
     let fixture = DenyCluster::start().await;
     let node =
         json!({"Node": "n2", "Address": "127.0.0.2", "Service": {"Service": "api", "ID": "api-1"}});
-    fixture.put("/v1/catalog/register", node, MANAGEMENT).await;
+    fixture.put("/v1/catalog/register", node, MANAGEMENT_TOKEN).await;
     for (label, is_visible) in [("api", true), ("api-1", false)] {
         let rules =
             format!(r#"node "n2" {{ policy = "read" }} service "{label}" {{ policy = "read" }}"#);
-        let token = fixture.token(label, &rules, json!({})).await;
+        let token = fixture.create_token(label, &rules, json!({})).await;
         let node = fixture.call("GET", "/v1/catalog/node/n2", String::new(), Some(&token)).await;
         assert_eq!(node.body.contains("api-1"), is_visible, "{label}: {node:?}");
     }
@@ -51,7 +51,7 @@ async fn some_error_messages_differ_from_consul() {
         ("POST", "operator/raft/transfer-leader", "", 500, "this is the only server"),
         ("PUT", "txn", r#"[{"KV": {"Verb": "check-not-exists", "Key": "a"}}]"#, 409, "lacks"),
     ] {
-        let token = (path != "txn").then_some(MANAGEMENT);
+        let token = (path != "txn").then_some(MANAGEMENT_TOKEN);
         let response = fixture.call(verb, &format!("/v1/{path}"), body.to_owned(), token).await;
         assert!(response.status == status && response.body.contains(text), "{path}: {response:?}");
         assert!(status != 409 || response.json()["KnownLeader"] == true, "{response:?}");

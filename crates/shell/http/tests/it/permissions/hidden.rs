@@ -4,11 +4,11 @@ use model::Caller;
 use serde_json::{Value, json};
 use state::Command;
 
-use super::cluster::{DenyCluster, MANAGEMENT};
+use super::cluster::{DenyCluster, MANAGEMENT_TOKEN};
 use crate::cluster::TestResponse;
 
 /// Sends a request and asserts the response status.
-async fn expect(
+async fn expect_status(
     fixture: &DenyCluster,
     status: u16,
     (method, path): (&str, &str),
@@ -25,7 +25,7 @@ async fn expect(
 /// token that can write the service `mine`.
 async fn populated_cluster() -> (DenyCluster, String) {
     let fixture = DenyCluster::start().await;
-    let all = Some(MANAGEMENT);
+    let all = Some(MANAGEMENT_TOKEN);
     let service = |name: &str| json!({"Name": name, "Port": 80, "Check": {"TTL": "10h"}});
     for (path, body) in [
         ("/v1/namespace", json!({"Name": "team"})),
@@ -35,13 +35,13 @@ async fn populated_cluster() -> (DenyCluster, String) {
         ("/v1/agent/check/register", json!({"Name": "disk", "TTL": "10h"})),
         ("/v1/kv/hidden", json!("x")),
     ] {
-        expect(&fixture, 200, ("PUT", path), body, all).await;
+        expect_status(&fixture, 200, ("PUT", path), body, all).await;
     }
     let peering = ("POST", "/v1/peering/token");
-    expect(&fixture, 200, peering, json!({"PeerName": "east"}), all).await;
+    expect_status(&fixture, 200, peering, json!({"PeerName": "east"}), all).await;
     let rules =
         r#"service "mine" { policy = "write" } service "mine-sidecar-proxy" { policy = "write" }"#;
-    let service_token = fixture.token("mine", rules, json!({})).await;
+    let service_token = fixture.create_token("mine", rules, json!({})).await;
     (fixture, service_token)
 }
 
@@ -52,11 +52,17 @@ async fn cannot_modify_foreign_checks_indirectly() {
     let service_token = Some(&*service_token);
     for path in ["fail/disk?ns=team", "deregister/disk?ns=team", "fail/disk", "warn/service:mine"] {
         let path = format!("/v1/agent/check/{path}");
-        expect(&fixture, 403, ("PUT", &path), Value::Null, None).await;
+        expect_status(&fixture, 403, ("PUT", &path), Value::Null, None).await;
     }
-    expect(&fixture, 404, ("PUT", "/v1/agent/check/fail/none"), Value::Null, None).await;
-    expect(&fixture, 200, ("PUT", "/v1/agent/check/warn/service:mine"), Value::Null, service_token)
-        .await;
+    expect_status(&fixture, 404, ("PUT", "/v1/agent/check/fail/none"), Value::Null, None).await;
+    expect_status(
+        &fixture,
+        200,
+        ("PUT", "/v1/agent/check/warn/service:mine"),
+        Value::Null,
+        service_token,
+    )
+    .await;
 
     for id in ["service:payments", "SERVICE:payments", "disk"] {
         let check = json!({"ID": id, "Name": "c", "TTL": "10h", "ServiceID": "mine"});
@@ -64,21 +70,23 @@ async fn cannot_modify_foreign_checks_indirectly() {
         let row = json!({"Node": "alpha-node", "CheckID": id, "Name": "c", "ServiceID": "mine"});
         let node = json!({"Node": "alpha-node", "SkipNodeUpdate": true, "Check": row});
         let delete = json!([{"Check": {"Verb": "delete", "Check": row}}]);
-        expect(&fixture, 403, ("PUT", "/v1/agent/check/register"), check, service_token).await;
-        expect(&fixture, 403, ("PUT", "/v1/agent/service/register"), service, service_token).await;
-        expect(&fixture, 403, ("PUT", "/v1/catalog/register"), node, service_token).await;
-        expect(&fixture, 409, ("PUT", "/v1/txn"), delete, service_token).await;
+        expect_status(&fixture, 403, ("PUT", "/v1/agent/check/register"), check, service_token)
+            .await;
+        expect_status(&fixture, 403, ("PUT", "/v1/agent/service/register"), service, service_token)
+            .await;
+        expect_status(&fixture, 403, ("PUT", "/v1/catalog/register"), node, service_token).await;
+        expect_status(&fixture, 409, ("PUT", "/v1/txn"), delete, service_token).await;
     }
 
     // A proxy plan requires `service:read` on its upstreams.
     let proxy = json!({"Name": "mine", "Port": 80, "Connect": {"SidecarService": {
         "Proxy": {"Upstreams": [{"DestinationName": "payments", "LocalBindPort": 9191}]},
     }}});
-    expect(&fixture, 200, ("PUT", "/v1/agent/service/register"), proxy, service_token).await;
+    expect_status(&fixture, 200, ("PUT", "/v1/agent/service/register"), proxy, service_token).await;
     let plan = ("GET", "/v1/agent/connect/plan/mine-sidecar-proxy");
-    let rejection = expect(&fixture, 403, plan, Value::Null, service_token).await;
+    let rejection = expect_status(&fixture, 403, plan, Value::Null, service_token).await;
     assert!(rejection.body.contains("'service:read' on \"payments\""), "{rejection:?}");
-    expect(&fixture, 200, plan, Value::Null, Some(MANAGEMENT)).await;
+    expect_status(&fixture, 200, plan, Value::Null, Some(MANAGEMENT_TOKEN)).await;
     fixture.agent.shutdown().await;
 }
 
@@ -86,18 +94,18 @@ async fn cannot_modify_foreign_checks_indirectly() {
 async fn hidden_rows_are_indistinguishable_from_absent() {
     let (fixture, service_token) = populated_cluster().await;
     let get = async |path: &str, token: Option<&str>| {
-        expect(&fixture, 200, ("GET", path), Value::Null, token).await
+        expect_status(&fixture, 200, ("GET", path), Value::Null, token).await
     };
     // A permission in one namespace or partition does not apply to others.
     let reads =
-        fixture.token("reads", r#"service "payments" { policy = "read" }"#, json!({})).await;
+        fixture.create_token("reads", r#"service "payments" { policy = "read" }"#, json!({})).await;
     let path = "/v1/agent/health/service/name/payments?ns=*";
     let visible = fixture.call("GET", path, String::new(), Some(&reads)).await.json();
     let namespaces: Vec<&Value> =
         visible.as_array().unwrap().iter().map(|one| &one["Service"]["Namespace"]).collect();
     assert_eq!(namespaces.len(), 1, "{visible}");
     assert_eq!(get("/v1/peerings?partition=*", Some(&service_token)).await.json(), json!([]));
-    let all = get("/v1/peerings?partition=*", Some(MANAGEMENT)).await.json();
+    let all = get("/v1/peerings?partition=*", Some(MANAGEMENT_TOKEN)).await.json();
     assert_eq!(all[0]["Name"], "east");
 
     let transact = async |operation: Value, token: Option<&str>| {
@@ -133,7 +141,7 @@ async fn hidden_rows_are_indistinguishable_from_absent() {
         };
         assert_eq!(query_peer("east").await, query_peer("west").await, "{path}");
     }
-    let known = get("/v1/catalog/nodes?peer=east", Some(MANAGEMENT)).await;
+    let known = get("/v1/catalog/nodes?peer=east", Some(MANAGEMENT_TOKEN)).await;
     assert!(known.headers.keys().any(|name| name.contains("peer")), "{known:?}");
     fixture.agent.shutdown().await;
 }
@@ -144,24 +152,24 @@ async fn hidden_rows_are_indistinguishable_from_absent() {
 async fn cached_results_are_filtered_per_caller() {
     let (fixture, service_token) = populated_cluster().await;
     let leaf = ("GET", "/v1/agent/connect/ca/leaf/payments");
-    expect(&fixture, 200, leaf, Value::Null, Some(MANAGEMENT)).await;
-    expect(&fixture, 403, leaf, Value::Null, Some(&service_token)).await;
+    expect_status(&fixture, 200, leaf, Value::Null, Some(MANAGEMENT_TOKEN)).await;
+    expect_status(&fixture, 403, leaf, Value::Null, Some(&service_token)).await;
 
     let reads = |key: &str| format!("key \"{key}\" {{ policy = \"read\" }}");
-    let one = fixture.token("one", &reads("k/1"), json!({})).await;
-    let two = fixture.token("two", &reads("k/2"), json!({})).await;
+    let one = fixture.create_token("one", &reads("k/1"), json!({})).await;
+    let two = fixture.create_token("two", &reads("k/2"), json!({})).await;
     let put = async |key: &str| {
         let path = format!("/v1/kv/{key}");
-        expect(&fixture, 200, ("PUT", &path), json!("x"), Some(MANAGEMENT)).await;
+        expect_status(&fixture, 200, ("PUT", &path), json!("x"), Some(MANAGEMENT_TOKEN)).await;
     };
     put("k/1").await;
     put("k/2").await;
     let names = async |path: &str, token: &str| {
-        let response = expect(&fixture, 200, ("GET", path), Value::Null, Some(token)).await;
+        let response = expect_status(&fixture, 200, ("GET", path), Value::Null, Some(token)).await;
         (response.json(), response.index())
     };
     let path = "/v1/kv/k/?keys";
-    let (all, unfiltered_index) = names(path, MANAGEMENT).await;
+    let (all, unfiltered_index) = names(path, MANAGEMENT_TOKEN).await;
     assert_eq!(all, json!(["k/1", "k/2"]));
     let (first, index) = names(path, &one).await;
     let (second, other) = names(path, &two).await;
@@ -170,7 +178,7 @@ async fn cached_results_are_filtered_per_caller() {
         index >= unfiltered_index && other >= unfiltered_index,
         "hidden rows still count toward the index"
     );
-    expect(&fixture, 404, ("GET", "/v1/kv/k/?recurse"), Value::Null, None).await;
+    expect_status(&fixture, 404, ("GET", "/v1/kv/k/?recurse"), Value::Null, None).await;
 
     // Both queries block on the same change.
     let path = format!("{path}&index={}&wait=10m", index.max(other));
@@ -199,9 +207,9 @@ async fn imported_rows_are_filtered_on_all_endpoints() {
     fixture.agent.cluster().command(&Caller::Server, import).await.unwrap();
     let by_name = r#"service "far" { policy = "read" } node "far" { policy = "read" }
         peering = "write" operator = "write""#;
-    let by_name = fixture.token("by-name", by_name, json!({})).await;
+    let by_name = fixture.create_token("by-name", by_name, json!({})).await;
     let writer_token =
-        fixture.token("calls", r#"service "x" { policy = "write" }"#, json!({})).await;
+        fixture.create_token("calls", r#"service "x" { policy = "write" }"#, json!({})).await;
     for path in [
         "/v1/internal/ui/services",
         "/v1/internal/ui/nodes",
@@ -222,7 +230,7 @@ async fn imported_rows_are_filtered_on_all_endpoints() {
 /// Covers acl/A-30.
 #[tokio::test(flavor = "multi_thread")]
 async fn ui_pages_use_default_token() {
-    let fixture = DenyCluster::with(|config| config.acl.key_list_policy = true).await;
+    let fixture = DenyCluster::with_config(|config| config.acl.key_list_policy = true).await;
     let page = async |path: &str| fixture.call("GET", path, String::new(), None).await;
     let services = page("/ui/dc1/services").await;
     assert_eq!(services.status, 200, "{services:?}");
@@ -231,9 +239,16 @@ async fn ui_pages_use_default_token() {
         let rules = format!(
             r#"key_prefix "" {{ policy = "{level}" }} service_prefix "" {{ policy = "read" }} node_prefix "" {{ policy = "read" }}"#
         );
-        let secret = fixture.token(level, &rules, json!({})).await;
+        let secret = fixture.create_token(level, &rules, json!({})).await;
         let token = json!({"Token": secret});
-        expect(&fixture, 200, ("PUT", "/v1/agent/token/default"), token, Some(MANAGEMENT)).await;
+        expect_status(
+            &fixture,
+            200,
+            ("PUT", "/v1/agent/token/default"),
+            token,
+            Some(MANAGEMENT_TOKEN),
+        )
+        .await;
         let keys = page("/ui/dc1/kv/").await;
         assert_eq!(keys.status, status, "{level}: {keys:?}");
         assert!(!page("/ui/dc1/services").await.body.contains("service:read"));
@@ -247,12 +262,12 @@ async fn ui_endpoints_do_not_reveal_hidden_nodes() {
     for node in ["alpha-node", "absent"] {
         let path = format!("/v1/internal/ui/node/{node}");
         let response =
-            expect(&fixture, 404, ("GET", &path), Value::Null, Some(&service_token)).await;
+            expect_status(&fixture, 404, ("GET", &path), Value::Null, Some(&service_token)).await;
         assert_eq!(response.headers.get("x-consul-results-filtered-by-acls"), None, "{node}");
     }
     let linked = json!([{"Name": "payments"}, {"Name": "idle"}]);
     let gateway = json!({"Kind": "terminating-gateway", "Name": "out", "Services": linked});
-    expect(&fixture, 200, ("PUT", "/v1/config"), gateway, Some(MANAGEMENT)).await;
+    expect_status(&fixture, 200, ("PUT", "/v1/config"), gateway, Some(MANAGEMENT_TOKEN)).await;
     for (name, nodes, rows) in [
         ("none", "node \"x\"", 0),
         ("one", "node \"alpha-node\"", 1),
@@ -260,9 +275,9 @@ async fn ui_endpoints_do_not_reveal_hidden_nodes() {
     ] {
         let rules =
             format!(r#"service_prefix "" {{ policy = "read" }} {nodes} {{ policy = "read" }}"#);
-        let token = fixture.token(name, &rules, json!({})).await;
+        let token = fixture.create_token(name, &rules, json!({})).await;
         let request = ("GET", "/v1/internal/ui/gateway-services-nodes/out");
-        let visible = expect(&fixture, 200, request, Value::Null, Some(&token)).await.json();
+        let visible = expect_status(&fixture, 200, request, Value::Null, Some(&token)).await.json();
         assert_eq!(visible.as_array().unwrap().len(), rows, "{name}: {visible}");
     }
     fixture.agent.shutdown().await;

@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use super::cluster::{DenyCluster, MANAGEMENT};
+use super::cluster::{DenyCluster, MANAGEMENT_TOKEN};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn query_with_stored_token_serves_any_caller() {
     let fixture = DenyCluster::start().await;
-    let all = Some(MANAGEMENT);
+    let all = Some(MANAGEMENT_TOKEN);
     let service = json!({"Name": "web", "Port": 80}).to_string();
     assert_eq!(fixture.call("PUT", "/v1/agent/service/register", service, all).await.status, 200);
-    for (name, token) in [("open", MANAGEMENT), ("closed", "")] {
+    for (name, token) in [("open", MANAGEMENT_TOKEN), ("closed", "")] {
         let query =
             json!({"Name": name, "Token": token, "Service": {"Service": "web"}}).to_string();
         assert_eq!(fixture.call("POST", "/v1/query", query, all).await.status, 200);

@@ -2,12 +2,12 @@
 
 use serde_json::json;
 
-use super::cluster::{DenyCluster, MANAGEMENT};
+use super::cluster::{DenyCluster, MANAGEMENT_TOKEN};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn service_token_cannot_register_reserved_id() {
     let fixture = DenyCluster::start().await;
-    let web = fixture.token("web", r#"service "web" { policy = "write" }"#, json!({})).await;
+    let web = fixture.create_token("web", r#"service "web" { policy = "write" }"#, json!({})).await;
     let (service, check) = ("/v1/agent/service/register", "/v1/agent/check/register");
     let registered = fixture.call("PUT", service, r#"{"Name":"web"}"#.into(), Some(&web)).await;
     assert_eq!(registered.status, 200);
@@ -19,9 +19,9 @@ async fn service_token_cannot_register_reserved_id() {
     for (path, body) in requests {
         let denied = fixture.call("PUT", path, body.to_string(), Some(&web)).await;
         assert_eq!(denied.status, 403, "{body}: {denied:?}");
-        let invalid = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT)).await;
+        let invalid = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT_TOKEN)).await;
         assert!(invalid.status == 400 && invalid.body.contains("is reserved"), "{invalid:?}");
     }
-    fixture.put("/v1/session/create", json!({}), MANAGEMENT).await;
+    fixture.put("/v1/session/create", json!({}), MANAGEMENT_TOKEN).await;
     fixture.agent.shutdown().await;
 }

@@ -23,7 +23,7 @@ fn parse_request(line: &'static str) -> TableRequest {
     TableRequest { method, path, body }
 }
 
-pub(super) fn rows(text: &'static str) -> Vec<Row> {
+pub(super) fn parse_rows(text: &'static str) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let Some(inner) = line.strip_prefix("    ") else {

@@ -43,7 +43,7 @@ impl LogFileName {
 }
 
 /// The files of one log. Renames are atomic and durable on return.
-pub(crate) trait Folder: fmt::Debug + Send + Sync {
+pub(crate) trait LogDirectory: fmt::Debug + Send + Sync {
     /// Opens a file, or returns `None` if it does not exist. Fails with `ResourceBusy` if another
     /// process has locked the log.
     fn open(&self, name: LogFileName) -> io::Result<Option<Arc<dyn RandomAccessFile>>>;
@@ -61,7 +61,7 @@ pub(crate) trait Folder: fmt::Debug + Send + Sync {
     fn older_segments(&self) -> io::Result<Vec<u64>>;
 
     /// Releases the inter-process lock.
-    fn release(&self) {}
+    fn unlock(&self) {}
 }
 
 /// A random-access file.
@@ -85,9 +85,9 @@ pub(crate) trait RandomAccessFile: fmt::Debug + Send + Sync {
     fn drop_page_cache(&self) {}
 }
 
-/// A log directory, locked against other processes until [`Folder::release`].
+/// A log directory, locked against other processes until [`LogDirectory::unlock`].
 #[derive(Debug)]
-pub(super) struct Directory {
+pub(super) struct FsDirectory {
     /// The path of [`LogFileName::Current`].
     path: PathBuf,
     locks: Mutex<Locks>,
@@ -98,10 +98,10 @@ pub(super) struct Directory {
 #[derive(Debug, Default)]
 struct Locks {
     current: Option<Arc<File>>,
-    unfinished: Option<Arc<File>>,
+    temporary: Option<Arc<File>>,
 }
 
-impl Directory {
+impl FsDirectory {
     pub(super) fn new(path: &Path) -> Self {
         Self { path: path.into(), locks: Mutex::default() }
     }
@@ -122,7 +122,7 @@ fn lock(file: &File) -> io::Result<()> {
     })
 }
 
-impl Folder for Directory {
+impl LogDirectory for FsDirectory {
     fn open(&self, name: LogFileName) -> io::Result<Option<Arc<dyn RandomAccessFile>>> {
         let path = self.path(name);
         let file = match File::options().read(true).write(true).open(&path) {
@@ -150,7 +150,7 @@ impl Folder for Directory {
             return Ok(Arc::new(LogFile(Arc::new(file))));
         }
         let mut locks = self.locks();
-        if let Some(abandoned) = locks.unfinished.take() {
+        if let Some(abandoned) = locks.temporary.take() {
             abandoned.unlock()?;
         }
         let path = self.path(name);
@@ -165,7 +165,7 @@ impl Folder for Directory {
         // Truncate only after locking, because another process may be creating the file.
         lock(&file)?;
         file.set_len(0)?;
-        locks.unfinished = Some(file.clone());
+        locks.temporary = Some(file.clone());
         Ok(Arc::new(LogFile(file)))
     }
 
@@ -173,7 +173,7 @@ impl Folder for Directory {
         fs::rename(self.path(from), self.path(to))?;
         let mut locks = self.locks();
         if (from, to) == (LogFileName::Temporary, LogFileName::Current) {
-            locks.current = locks.unfinished.take();
+            locks.current = locks.temporary.take();
         }
         let directory = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
         File::open(directory.unwrap_or_else(|| Path::new(".")))?.sync_all()
@@ -195,9 +195,9 @@ impl Folder for Directory {
         Ok(numbers)
     }
 
-    fn release(&self) {
-        let Locks { current, unfinished } = std::mem::take(&mut *self.locks());
-        for file in [current, unfinished].into_iter().flatten() {
+    fn unlock(&self) {
+        let Locks { current, temporary } = std::mem::take(&mut *self.locks());
+        for file in [current, temporary].into_iter().flatten() {
             // Readers may still hold the file, so unlock explicitly. On failure, the lock is
             // released with the last reader.
             let _ = file.unlock();
@@ -251,18 +251,18 @@ impl RandomAccessFile for LogFile {
 
 /// An in-memory folder.
 #[derive(Debug, Default)]
-pub(super) struct MemoryFolder(Mutex<BTreeMap<LogFileName, Arc<MemoryFile>>>);
+pub(super) struct MemoryDirectory(Mutex<BTreeMap<LogFileName, Arc<MemoryFile>>>);
 
 #[derive(Debug, Default)]
 struct MemoryFile(Mutex<Vec<u8>>);
 
-impl MemoryFolder {
+impl MemoryDirectory {
     fn files(&self) -> MutexGuard<'_, BTreeMap<LogFileName, Arc<MemoryFile>>> {
         self.0.lock()
     }
 }
 
-impl Folder for MemoryFolder {
+impl LogDirectory for MemoryDirectory {
     fn open(&self, name: LogFileName) -> io::Result<Option<Arc<dyn RandomAccessFile>>> {
         Ok(self.files().get(&name).map(|file| file.clone() as Arc<dyn RandomAccessFile>))
     }

@@ -14,7 +14,7 @@ use super::{MetadataKey, folder::RandomAccessFile};
 const HEADER_LEN: usize = 16;
 
 /// Minimum read size, in bytes.
-const BLOCK: u64 = 256 << 10;
+const READ_BLOCK_BYTES: u64 = 256 << 10;
 
 /// A part of a frame's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,9 +25,9 @@ pub(super) enum Item<'a> {
     Metadata(MetadataKey, &'a [u8]),
 }
 
-const ENTRY: u8 = 0;
+const ENTRY_KIND: u8 = 0;
 const METADATA_KINDS: [(u8, MetadataKey); 4] = [
-    (1, MetadataKey::Server),
+    (1, MetadataKey::ServerId),
     (2, MetadataKey::Vote),
     (3, MetadataKey::Committed),
     (4, MetadataKey::Purged),
@@ -45,20 +45,20 @@ pub(super) fn write<'a>(
     bytes.extend_from_slice(&[0; HEADER_LEN]);
     for item in items {
         let (kind, data) = match item {
-            Item::Entry(data) => (ENTRY, data),
+            Item::Entry(data) => (ENTRY_KIND, data),
             Item::Metadata(row, data) => (
                 METADATA_KINDS
                     .iter()
-                    .find(|(_, about)| *about == row)
-                    .map_or(ENTRY, |(kind, _)| *kind),
+                    .find(|(_, key)| *key == row)
+                    .map_or(ENTRY_KIND, |(kind, _)| *kind),
                 data,
             ),
         };
         bytes.push(kind);
-        bytes.extend_from_slice(&length(data.len())?.to_le_bytes());
+        bytes.extend_from_slice(&length_as_u32(data.len())?.to_le_bytes());
         bytes.extend_from_slice(data);
     }
-    let body = length(bytes.len() - start - HEADER_LEN)?;
+    let body = length_as_u32(bytes.len() - start - HEADER_LEN)?;
     bytes[start + 4..start + 8].copy_from_slice(&body.to_le_bytes());
     bytes[start + 8..start + HEADER_LEN].copy_from_slice(&number.to_le_bytes());
     let checksum = checksum(salt, &bytes[start + 4..]);
@@ -66,7 +66,7 @@ pub(super) fn write<'a>(
     Ok(())
 }
 
-fn length(bytes: usize) -> io::Result<u32> {
+fn length_as_u32(bytes: usize) -> io::Result<u32> {
     u32::try_from(bytes).map_err(|_| io::ErrorKind::FileTooLarge.into())
 }
 
@@ -79,36 +79,36 @@ fn checksum(salt: u64, bytes: &[u8]) -> u32 {
 
 /// Sequential reader of a segment's frames.
 #[derive(Debug)]
-pub(super) struct Frames<'f> {
+pub(super) struct FrameReader<'f> {
     file: &'f dyn RandomAccessFile,
     salt: u64,
     /// Offset of the next frame.
-    pub(super) at: u64,
+    pub(super) offset: u64,
     pub(super) number: u64,
     /// Offset at which reading stops.
     end: u64,
     block: Vec<u8>,
-    block_at: u64,
+    block_offset: u64,
 }
 
-impl<'f> Frames<'f> {
+impl<'f> FrameReader<'f> {
     pub(super) const fn new(
         file: &'f dyn RandomAccessFile,
         salt: u64,
-        (at, number): (u64, u64),
+        (offset, number): (u64, u64),
         end: u64,
     ) -> Self {
-        Self { file, salt, at, number, end, block: Vec::new(), block_at: 0 }
+        Self { file, salt, offset, number, end, block: Vec::new(), block_offset: 0 }
     }
 
     /// Returns the next frame's items, or `None` if no valid frame with the expected number
     /// follows.
     pub(super) fn next(&mut self) -> io::Result<Option<Items<'_>>> {
-        let (at, number) = (self.at, self.number);
-        let Some(length) = self.length_at(at, |found| found == number)? else { return Ok(None) };
-        self.at = at + length;
+        let (at, number) = (self.offset, self.number);
+        let Some(len) = self.valid_frame_len(at, |found| found == number)? else { return Ok(None) };
+        self.offset = at + len;
         self.number += 1;
-        let body = self.bytes(at, length)?.unwrap_or_default();
+        let body = self.read_at(at, len)?.unwrap_or_default();
         Ok(Some(Items(&body[HEADER_LEN..])))
     }
 
@@ -119,10 +119,10 @@ impl<'f> Frames<'f> {
         if self.has_only_zeros_left()? {
             return Ok(false);
         }
-        for at in self.at + 1..end.saturating_sub(HEADER_LEN as u64 - 1) {
+        for at in self.offset + 1..end.saturating_sub(HEADER_LEN as u64 - 1) {
             // A segment cannot hold more frames than bytes.
             let later = |found: u64| found > number && found - number < end;
-            if self.length_at(at, later)?.is_some() {
+            if self.valid_frame_len(at, later)?.is_some() {
                 return Ok(true);
             }
         }
@@ -131,47 +131,51 @@ impl<'f> Frames<'f> {
 
     /// Returns `true` if the rest of the file is unused preallocated space.
     fn has_only_zeros_left(&mut self) -> io::Result<bool> {
-        let left = self.end.saturating_sub(self.at);
-        if left > BLOCK {
+        let left = self.end.saturating_sub(self.offset);
+        if left > READ_BLOCK_BYTES {
             return Ok(false);
         }
-        Ok(self.bytes(self.at, left)?.is_some_and(|rest| rest == vec![0; rest.len()]))
+        Ok(self.read_at(self.offset, left)?.is_some_and(|rest| rest == vec![0; rest.len()]))
     }
 
     /// Returns the length of the frame at `at`, if it is valid and its number satisfies `expected`.
-    fn length_at(&mut self, at: u64, expected: impl Fn(u64) -> bool) -> io::Result<Option<u64>> {
+    fn valid_frame_len(
+        &mut self,
+        at: u64,
+        expected: impl Fn(u64) -> bool,
+    ) -> io::Result<Option<u64>> {
         let salt = self.salt;
-        let Some(head) = self.bytes(at, HEADER_LEN as u64)? else { return Ok(None) };
+        let Some(head) = self.read_at(at, HEADER_LEN as u64)? else { return Ok(None) };
         let (Some(body), Some(number)) = (u32_at(head, 4), u64_at(head, 8)) else {
             return Ok(None);
         };
         if !expected(number) {
             return Ok(None);
         }
-        let length = HEADER_LEN as u64 + u64::from(body);
-        let frame = self.bytes(at, length)?;
+        let frame_len = HEADER_LEN as u64 + u64::from(body);
+        let frame = self.read_at(at, frame_len)?;
         let is_valid =
             frame.is_some_and(|frame| u32_at(frame, 0) == Some(checksum(salt, &frame[4..])));
-        Ok(is_valid.then_some(length))
+        Ok(is_valid.then_some(frame_len))
     }
 
-    /// Reads `length` bytes at `at`, or returns `None` if out of bounds.
-    fn bytes(&mut self, at: u64, length: u64) -> io::Result<Option<&[u8]>> {
-        if at.checked_add(length).is_none_or(|end| end > self.end) {
+    /// Reads `len` bytes at `at`, or returns `None` if out of bounds.
+    fn read_at(&mut self, at: u64, len: u64) -> io::Result<Option<&[u8]>> {
+        if at.checked_add(len).is_none_or(|end| end > self.end) {
             return Ok(None);
         }
-        let block_end = self.block_at + self.block.len() as u64;
-        if at < self.block_at || at + length > block_end {
-            let size = length.max(BLOCK).min(self.end - at);
+        let block_end = self.block_offset + self.block.len() as u64;
+        if at < self.block_offset || at + len > block_end {
+            let size = len.max(READ_BLOCK_BYTES).min(self.end - at);
             self.block.resize(usize::try_from(size).map_err(|_| io::ErrorKind::OutOfMemory)?, 0);
-            self.block_at = at;
+            self.block_offset = at;
             if let Err(error) = self.file.read(at, &mut self.block) {
                 self.block.clear();
                 return Err(error);
             }
         }
-        let start = (at - self.block_at) as usize;
-        Ok(self.block.get(start..start + length as usize))
+        let start = (at - self.block_offset) as usize;
+        Ok(self.block.get(start..start + len as usize))
     }
 }
 
@@ -183,13 +187,13 @@ impl<'a> Iterator for Items<'a> {
     type Item = Item<'a>;
 
     fn next(&mut self) -> Option<Item<'a>> {
-        let (kind, length) = (*self.0.first()?, u32_at(self.0, 1)? as usize);
-        let data = self.0.get(5..)?.get(..length)?;
-        self.0 = &self.0[5 + length..];
-        if kind == ENTRY {
+        let (kind, len) = (*self.0.first()?, u32_at(self.0, 1)? as usize);
+        let data = self.0.get(5..)?.get(..len)?;
+        self.0 = &self.0[5 + len..];
+        if kind == ENTRY_KIND {
             return Some(Item::Entry(data));
         }
-        let (_, row) = METADATA_KINDS.iter().find(|(known, _)| *known == kind)?;
+        let (_, row) = METADATA_KINDS.iter().find(|(candidate, _)| *candidate == kind)?;
         Some(Item::Metadata(*row, data))
     }
 }

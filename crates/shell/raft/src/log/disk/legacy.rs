@@ -10,10 +10,10 @@ use redb::{
 
 use super::{
     MetadataKey,
-    folder::{Folder, LogFileName, RandomAccessFile},
+    folder::{LogDirectory, LogFileName, RandomAccessFile},
     frame::Item,
-    opening::damaged,
-    segment::{MetadataRows, Segment},
+    opening::corruption_error,
+    segment::{MetadataRecords, Segment},
 };
 use crate::{error::OpenError, rt};
 
@@ -22,8 +22,8 @@ const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 /// Table of log metadata, by name.
 const METADATA: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("about");
 /// Legacy names of the metadata keys.
-const ROWS: [(&str, MetadataKey); 4] = [
-    ("server", MetadataKey::Server),
+const METADATA_KEYS: [(&str, MetadataKey); 4] = [
+    ("server", MetadataKey::ServerId),
     ("vote", MetadataKey::Vote),
     ("committed", MetadataKey::Committed),
     ("purged", MetadataKey::Purged),
@@ -37,7 +37,7 @@ const FRAME_BYTES: usize = 1 << 20;
 
 /// Replaces `file` with an equivalent log in the current format. `name` is used in error messages.
 pub(super) fn migrate(
-    folder: &dyn Folder,
+    folder: &dyn LogDirectory,
     file: &Arc<dyn RandomAccessFile>,
     name: &Path,
 ) -> Result<(), OpenError> {
@@ -45,7 +45,7 @@ pub(super) fn migrate(
         redb::Error::Io(source) if source.kind() != io::ErrorKind::InvalidData => {
             OpenError::Io { action: "open", path: name.into(), source }
         }
-        error => damaged(name, format!("it is corrupt or not a Raft log ({error})")),
+        error => corruption_error(name, format!("it is corrupt or not a Raft log ({error})")),
     };
     let mut builder = Database::builder();
     builder.set_cache_size(CACHE_BYTES);
@@ -55,12 +55,12 @@ pub(super) fn migrate(
         builder.create_with_backend(Backend(file.clone())).map_err(|error| failed(error.into()))?;
     let transaction = database.begin_read().map_err(|error| failed(error.into()))?;
     if !has_log_tables(&transaction).map_err(failed)? {
-        return Err(OpenError::Damaged {
+        return Err(OpenError::Corrupt {
             path: name.into(),
             reason: "it is a database of another program; move it elsewhere or use a different data directory".into(),
         });
     }
-    copy(&transaction, folder).map_err(|error| match error {
+    copy_to_segment(&transaction, folder).map_err(|error| match error {
         CopyError::Read(error) => failed(error),
         CopyError::Write(source) => OpenError::Io { action: "write", path: name.into(), source },
     })?;
@@ -94,20 +94,23 @@ impl<E: Into<redb::Error>> From<E> for CopyError {
 }
 
 /// Copies all data into a temporary segment and syncs it.
-fn copy(transaction: &ReadTransaction, folder: &dyn Folder) -> Result<(), CopyError> {
+fn copy_to_segment(
+    transaction: &ReadTransaction,
+    folder: &dyn LogDirectory,
+) -> Result<(), CopyError> {
     let metadata = transaction.open_table(METADATA)?;
-    let mut rows = MetadataRows::new();
-    for (name, row) in ROWS {
+    let mut rows = MetadataRecords::new();
+    for (name, row) in METADATA_KEYS {
         if let Some(value) = metadata.get(name)? {
             rows.insert(row, value.value().into());
         }
     }
     let log = transaction.open_table(LOG)?;
     let first = log.first()?.map(|(index, _)| index.value());
-    let purged = super::purged(&rows).map(|purged| purged.saturating_add(1));
+    let purged = super::purged_index(&rows).map(|purged| purged.saturating_add(1));
     let first = first.or(purged).unwrap_or_default();
     let file = folder.create(LogFileName::Temporary).map_err(CopyError::Write)?;
-    let created = Segment::begin(file, (1, rt::random()), (first, 1), &rows);
+    let created = Segment::create(file, (1, rt::random()), (first, 1), &rows);
     let mut segment = created.map_err(CopyError::Write)?;
 
     let (mut entries, mut bytes) = (Vec::new(), 0);
@@ -127,7 +130,7 @@ fn copy(transaction: &ReadTransaction, folder: &dyn Folder) -> Result<(), CopyEr
 }
 
 fn write(segment: &mut Segment, entries: &[Vec<u8>]) -> io::Result<()> {
-    let frame = segment.frame(entries.iter().map(|entry| Item::Entry(entry)))?;
+    let frame = segment.encode_frame(entries.iter().map(|entry| Item::Entry(entry)))?;
     segment.file.write(segment.end, &frame)?;
     let end = segment.end + frame.len() as u64;
     segment.record_append(entries.len() as u64, (end, segment.next_frame + 1));

@@ -4,42 +4,42 @@ use std::{io, path::Path, sync::Arc};
 
 use super::{
     Log, MetadataKey,
-    folder::{Folder, LogFileName},
-    legacy, limit,
-    segment::{MetadataRows, Segment, SegmentError},
+    folder::{LogDirectory, LogFileName},
+    legacy,
+    segment::{MetadataRecords, Segment, SegmentError},
+    truncate_segments,
 };
 use crate::{error::OpenError, rt, stored};
 
 /// Recovery hint appended to corruption errors.
-pub(super) const RESTORE_HINT: &str =
-    "restore the data directory from a backup, or move its raft subdirectory elsewhere to start \
+pub(super) const RESTORE_HINT: &str = "restore the data directory from a backup, or move its raft subdirectory elsewhere to start \
      with empty state";
 
 /// Free disk space required to create a log, in bytes.
 const MIN_FREE_BYTES: usize = 256 << 10;
 
 /// Creates a log atomically with respect to crashes.
-pub(super) fn create_log(folder: Arc<dyn Folder>) -> io::Result<Log> {
+pub(super) fn create_log(folder: Arc<dyn LogDirectory>) -> io::Result<Log> {
     let server = stored::encode(&rt::random());
-    let rows = MetadataRows::from([(MetadataKey::Server, server.into())]);
+    let metadata = MetadataRecords::from([(MetadataKey::ServerId, server.into())]);
     let file = folder.create(LogFileName::Temporary)?;
     // Detect a full disk now rather than after startup.
     file.write(0, &vec![0; MIN_FREE_BYTES])?;
     file.set_len(0)?;
-    let current = Segment::begin(file, (1, rt::random()), (0, 1), &rows)?;
+    let current = Segment::create(file, (1, rt::random()), (0, 1), &metadata)?;
     folder.rename(LogFileName::Temporary, LogFileName::Current)?;
-    Ok(Log { folder, older: Vec::new(), current, rows, has_trailing_bytes: false })
+    Ok(Log { folder, older: Vec::new(), current, metadata, has_trailing_bytes: false })
 }
 
 /// Loads the log, or returns `None` if there is none. `name` is used in error messages.
-pub(super) fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>, OpenError> {
+pub(super) fn load(folder: &Arc<dyn LogDirectory>, name: &Path) -> Result<Option<Log>, OpenError> {
     let failed = |source| io_error("open", name, source);
     let mut older = folder.older_segments().map_err(failed)?;
     let Some(file) = folder.open(LogFileName::Current).map_err(failed)? else {
         // A crash may have preceded the rename of the newest segment.
         let unfinished = folder.open(LogFileName::Temporary).map_err(failed)?;
         let is_valid = unfinished
-            .is_some_and(|file| Segment::read(file, None, &mut MetadataRows::new()).is_ok());
+            .is_some_and(|file| Segment::read(file, None, &mut MetadataRecords::new()).is_ok());
         if is_valid {
             folder.rename(LogFileName::Temporary, LogFileName::Current).map_err(failed)?;
             return load(folder, name);
@@ -47,7 +47,7 @@ pub(super) fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>,
         return match older.is_empty() {
             true => Ok(None),
             false => {
-                Err(damaged(name, "it is missing, but older log segments exist".into()))
+                Err(corruption_error(name, "it is missing, but older log segments exist".into()))
             }
         };
     };
@@ -57,29 +57,29 @@ pub(super) fn load(folder: &Arc<dyn Folder>, name: &Path) -> Result<Option<Log>,
     file.drop_page_cache();
     let length = file.len().map_err(|error| io_error("read", name, error))?;
     if length == 0 {
-        return Err(damaged(name, "it is empty".into()));
+        return Err(corruption_error(name, "it is empty".into()));
     }
-    let mut rows = MetadataRows::new();
-    let current = match Segment::read(file.clone(), None, &mut rows) {
-        Err(SegmentError::Foreign) => {
+    let mut metadata = MetadataRecords::new();
+    let current = match Segment::read(file.clone(), None, &mut metadata) {
+        Err(SegmentError::BadMagic) => {
             legacy::migrate(&**folder, &file, name)?;
             return load(folder, name);
         }
-        read => read.map_err(|error| unusable(name, error))?,
+        read => read.map_err(|error| segment_open_error(name, error))?,
     };
     older.sort_unstable();
     if let Some(later) = older.last().filter(|number| **number >= current.number) {
         let reason = format!("it is older than segment \"{}.{later}\"", name.display());
-        return Err(damaged(name, reason));
+        return Err(corruption_error(name, reason));
     }
     let mut log = Log {
         folder: folder.clone(),
         older: Vec::new(),
         has_trailing_bytes: length > current.end,
         current,
-        rows,
+        metadata,
     };
-    read_older(&mut log, &older, name)?;
+    read_older_segments(&mut log, &older, name)?;
     Ok(Some(log))
 }
 
@@ -89,13 +89,13 @@ pub(super) fn missing_segment(log: &Log) -> Option<(u64, u64)> {
     let oldest = log.older.first().map_or(log.current.number, |oldest| oldest.number);
     let starts = log.older.iter().map(|segment| segment.entries.start);
     let first = starts.fold(log.current.entries.start, u64::min);
-    let needed = log.purged().map_or(0, |purged| purged.saturating_add(1));
+    let needed = log.purged_index().map_or(0, |purged| purged.saturating_add(1));
     (oldest > 1 && first > needed).then(|| (oldest - 1, first))
 }
 
 /// Reads older segments, newest first, until one is missing. Segments before the gap were deleted,
 /// though a crash may resurrect them.
-fn read_older(log: &mut Log, numbers: &[u64], name: &Path) -> Result<(), OpenError> {
+fn read_older_segments(log: &mut Log, numbers: &[u64], name: &Path) -> Result<(), OpenError> {
     let mut segments: Vec<Arc<Segment>> = Vec::new();
     let (mut next, mut until) = (log.current.number, log.current.first_frame());
     for number in numbers.iter().rev().copied() {
@@ -107,10 +107,10 @@ fn read_older(log: &mut Log, numbers: &[u64], name: &Path) -> Result<(), OpenErr
         }
         let file = log.folder.open(LogFileName::Older(number));
         let Some(file) = file.map_err(|error| io_error("open", path, error))? else { break };
-        let segment = Segment::read(file, until, &mut MetadataRows::new())
-            .map_err(|error| unusable(path, error))?;
+        let segment = Segment::read(file, until, &mut MetadataRecords::new())
+            .map_err(|error| segment_open_error(path, error))?;
         if segment.number != number {
-            return Err(unusable(path, SegmentError::Damaged));
+            return Err(segment_open_error(path, SegmentError::Corrupt));
         }
         (next, until) = (number, segment.first_frame());
         segments.push(Arc::new(segment));
@@ -118,9 +118,9 @@ fn read_older(log: &mut Log, numbers: &[u64], name: &Path) -> Result<(), OpenErr
     segments.reverse();
     for later in 1..segments.len() {
         let (before, after) = segments.split_at_mut(later);
-        limit(before, after[0].entries.start);
+        truncate_segments(before, after[0].entries.start);
     }
-    limit(&mut segments, log.current.entries.start);
+    truncate_segments(&mut segments, log.current.entries.start);
     log.older = segments;
     Ok(())
 }
@@ -137,17 +137,17 @@ pub(super) fn io_error(action: &'static str, path: &Path, source: io::Error) -> 
     }
 }
 
-pub(super) fn damaged(path: &Path, reason: String) -> OpenError {
-    OpenError::Damaged { path: path.into(), reason: format!("{reason}; {RESTORE_HINT}") }
+pub(super) fn corruption_error(path: &Path, reason: String) -> OpenError {
+    OpenError::Corrupt { path: path.into(), reason: format!("{reason}; {RESTORE_HINT}") }
 }
 
-fn unusable(path: &Path, error: SegmentError) -> OpenError {
+fn segment_open_error(path: &Path, error: SegmentError) -> OpenError {
     let reason = match error {
         SegmentError::Io(source) => return io_error("read", path, source),
-        SegmentError::Newer(format) => format!(
+        SegmentError::UnsupportedFormat(format) => format!(
             "it uses Raft log format {format}, which this release does not support; run the newer release"
         ),
-        SegmentError::Foreign | SegmentError::Damaged => "it is corrupt or not a Raft log".into(),
+        SegmentError::BadMagic | SegmentError::Corrupt => "it is corrupt or not a Raft log".into(),
     };
-    damaged(path, reason)
+    corruption_error(path, reason)
 }

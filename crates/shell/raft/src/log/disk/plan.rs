@@ -7,15 +7,15 @@ use super::{Change, MetadataKey, frame::Item};
 
 /// The net effect of a batch of changes.
 #[derive(Debug, Default)]
-pub(super) struct Plan<'c> {
+pub(super) struct CommitPlan<'c> {
     /// Index at which a new segment must start, after a truncation or an index gap.
     pub(super) new_segment_at: Option<u64>,
     /// Encoded consecutive entries.
     pub(super) entries: Vec<&'c [u8]>,
-    pub(super) rows: BTreeMap<MetadataKey, &'c [u8]>,
+    pub(super) metadata: BTreeMap<MetadataKey, &'c [u8]>,
 }
 
-impl<'c> Plan<'c> {
+impl<'c> CommitPlan<'c> {
     /// Builds the plan for a log whose next index is `end`.
     pub(super) fn new(changes: &'c [Change], end: u64) -> Self {
         let mut plan = Self::default();
@@ -23,7 +23,7 @@ impl<'c> Plan<'c> {
             let first = plan.new_segment_at.unwrap_or(end);
             let next = first + plan.entries.len() as u64;
             match change {
-                Change::Set(row, bytes) => drop(plan.rows.insert(*row, bytes)),
+                Change::Set(row, bytes) => drop(plan.metadata.insert(*row, bytes)),
                 Change::Append(index, bytes) => {
                     if *index != next {
                         plan.continue_at(*index, first);
@@ -35,7 +35,7 @@ impl<'c> Plan<'c> {
                         plan.continue_at(*index, first);
                     }
                 }
-                Change::RemoveTo(index) => {
+                Change::RemoveThrough(index) => {
                     if *index >= next {
                         plan.continue_at(index + 1, first);
                     }
@@ -58,7 +58,7 @@ impl<'c> Plan<'c> {
 
     /// Returns the items of the frame to write.
     pub(super) fn items(&self) -> impl Iterator<Item = Item<'c>> {
-        let rows = self.rows.iter().map(|(row, bytes)| Item::Metadata(*row, bytes));
+        let rows = self.metadata.iter().map(|(row, bytes)| Item::Metadata(*row, bytes));
         rows.chain(self.entries.iter().map(|bytes| Item::Entry(bytes)))
     }
 }
@@ -71,27 +71,30 @@ mod tests {
         indexes.map(|index| Change::Append(index, vec![index as u8]))
     }
 
-    fn outcome(changes: &[Change]) -> (Option<u64>, Vec<u8>) {
-        let plan = Plan::new(changes, 10);
+    fn plan_summary(changes: &[Change]) -> (Option<u64>, Vec<u8>) {
+        let plan = CommitPlan::new(changes, 10);
         (plan.new_segment_at, plan.entries.iter().map(|bytes| bytes[0]).collect())
     }
 
     #[test]
     fn omits_entries_truncated_within_batch() {
         let changes: Vec<Change> = append(10..15).chain([Change::RemoveFrom(12)]).collect();
-        assert_eq!(outcome(&changes), (None, vec![10, 11]));
+        assert_eq!(plan_summary(&changes), (None, vec![10, 11]));
         let changes: Vec<Change> =
             append(10..12).chain([Change::RemoveFrom(7)]).chain(append(7..9)).collect();
-        assert_eq!(outcome(&changes), (Some(7), vec![7, 8]));
+        assert_eq!(plan_summary(&changes), (Some(7), vec![7, 8]));
     }
 
     #[test]
     fn overwrite_or_gap_starts_new_segment() {
-        assert_eq!(outcome(&append(10..12).collect::<Vec<_>>()), (None, vec![10, 11]));
-        assert_eq!(outcome(&append(8..10).collect::<Vec<_>>()), (Some(8), vec![8, 9]));
+        assert_eq!(plan_summary(&append(10..12).collect::<Vec<_>>()), (None, vec![10, 11]));
+        assert_eq!(plan_summary(&append(8..10).collect::<Vec<_>>()), (Some(8), vec![8, 9]));
         let changes: Vec<Change> =
-            [Change::RemoveTo(20)].into_iter().chain(append(21..23)).collect();
-        assert_eq!(outcome(&changes), (Some(21), vec![21, 22]));
-        assert_eq!(outcome(&[Change::RemoveTo(9), Change::RemoveFrom(10)]), (None, vec![]));
+            [Change::RemoveThrough(20)].into_iter().chain(append(21..23)).collect();
+        assert_eq!(plan_summary(&changes), (Some(21), vec![21, 22]));
+        assert_eq!(
+            plan_summary(&[Change::RemoveThrough(9), Change::RemoveFrom(10)]),
+            (None, vec![])
+        );
     }
 }

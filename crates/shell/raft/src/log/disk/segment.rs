@@ -9,24 +9,24 @@ use std::{collections::BTreeMap, io, ops::Range, sync::Arc};
 use super::{
     MetadataKey,
     folder::RandomAccessFile,
-    frame::{self, Frames, Item, u32_at, u64_at},
+    frame::{self, FrameReader, Item, u32_at, u64_at},
 };
 
 const MAGIC: [u8; 8] = *b"PCNSLOG\n";
 /// Format version. Incremented when older releases cannot read the file.
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 /// Header size in bytes: magic, format version, checksum and four `u64` fields.
 const HEADER_LEN: usize = 48;
 
 /// Minimum distance between seek points, in bytes.
-const STRIDE: u64 = 64 << 10;
+const SEEK_POINT_INTERVAL: u64 = 64 << 10;
 
 /// Preallocation step, in bytes. A sync is slower when the file length changes. Crash recovery
 /// scans these bytes.
-const PREALLOCATED: u64 = 64 << 10;
+const PREALLOCATION_BYTES: u64 = 64 << 10;
 
 /// The log's metadata records.
-pub(super) type MetadataRows = BTreeMap<MetadataKey, Arc<[u8]>>;
+pub(super) type MetadataRecords = BTreeMap<MetadataKey, Arc<[u8]>>;
 
 /// An open, indexed segment.
 #[derive(Clone, Debug)]
@@ -50,11 +50,11 @@ pub(super) struct Segment {
 #[derive(Debug)]
 pub(super) enum SegmentError {
     /// The magic number does not match.
-    Foreign,
+    BadMagic,
     /// The format version is newer than this release supports.
-    Newer(u32),
+    UnsupportedFormat(u32),
     /// The header or a frame before the tail is corrupt.
-    Damaged,
+    Corrupt,
     Io(io::Error),
 }
 
@@ -66,15 +66,15 @@ impl From<io::Error> for SegmentError {
 
 impl Segment {
     /// Writes the header and the metadata to an empty file.
-    pub(super) fn begin(
+    pub(super) fn create(
         file: Arc<dyn RandomAccessFile>,
         (number, salt): (u64, u64),
         (first, first_frame): (u64, u64),
-        rows: &MetadataRows,
+        rows: &MetadataRecords,
     ) -> io::Result<Self> {
         let mut bytes = Vec::with_capacity(512);
         bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&FORMAT.to_le_bytes());
+        bytes.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
         bytes.extend_from_slice(&[0; 4]);
         for value in [number, salt, first, first_frame] {
             bytes.extend_from_slice(&value.to_le_bytes());
@@ -106,22 +106,24 @@ impl Segment {
     pub(super) fn read(
         file: Arc<dyn RandomAccessFile>,
         until: Option<u64>,
-        rows: &mut MetadataRows,
+        rows: &mut MetadataRecords,
     ) -> Result<Self, SegmentError> {
         let length = file.len()?;
         let mut header = [0; HEADER_LEN];
         let available = (length as usize).min(HEADER_LEN);
         file.read(0, &mut header[..available])?;
         if header[..8] != MAGIC {
-            return Err(SegmentError::Foreign);
+            return Err(SegmentError::BadMagic);
         }
         match u32_at(&header, 8) {
-            Some(FORMAT) => {}
-            Some(newer) if newer > FORMAT => return Err(SegmentError::Newer(newer)),
-            _ => return Err(SegmentError::Damaged),
+            Some(FORMAT_VERSION) => {}
+            Some(newer) if newer > FORMAT_VERSION => {
+                return Err(SegmentError::UnsupportedFormat(newer));
+            }
+            _ => return Err(SegmentError::Corrupt),
         }
         if available < HEADER_LEN || u32_at(&header, 12) != Some(crc32fast::hash(&header[16..])) {
-            return Err(SegmentError::Damaged);
+            return Err(SegmentError::Corrupt);
         }
         let [number, salt, first, first_frame] =
             [16, 24, 32, 40].map(|at| u64_at(&header, at).unwrap_or_default());
@@ -135,7 +137,7 @@ impl Segment {
             allocated: 0,
             seek_points: Vec::new(),
         };
-        let mut frames = Frames::new(&*file, salt, (segment.end, first_frame), length);
+        let mut frames = FrameReader::new(&*file, salt, (segment.end, first_frame), length);
         while until.is_none_or(|until| frames.number < until) {
             let Some(items) = frames.next()? else { break };
             let mut count = 0;
@@ -145,13 +147,13 @@ impl Segment {
                     Item::Metadata(row, data) => drop(rows.insert(row, data.into())),
                 }
             }
-            segment.record_append(count, (frames.at, frames.number));
+            segment.record_append(count, (frames.offset, frames.number));
         }
         // The first frame is synced before the file is renamed, so it must exist.
         let is_truncated = segment.next_frame == first_frame
             || until.is_some_and(|until| segment.next_frame != until);
         if is_truncated || (until.is_none() && frames.has_later_frame()?) {
-            return Err(SegmentError::Damaged);
+            return Err(SegmentError::Corrupt);
         }
         Ok(segment)
     }
@@ -162,7 +164,7 @@ impl Segment {
     }
 
     /// Encodes the next frame.
-    pub(super) fn frame<'a>(
+    pub(super) fn encode_frame<'a>(
         &self,
         items: impl IntoIterator<Item = Item<'a>>,
     ) -> io::Result<Vec<u8>> {
@@ -175,8 +177,8 @@ impl Segment {
     pub(super) fn write(&mut self, frame: &[u8]) -> io::Result<()> {
         let length = frame.len() as u64;
         // Large frames would exhaust the preallocated space immediately.
-        if self.end + length > self.allocated && length < PREALLOCATED / 8 {
-            self.allocated = self.end + PREALLOCATED;
+        if self.end + length > self.allocated && length < PREALLOCATION_BYTES / 8 {
+            self.allocated = self.end + PREALLOCATION_BYTES;
             self.file.preallocate(self.end..self.allocated);
         }
         self.file.write(self.end, frame)?;
@@ -192,7 +194,7 @@ impl Segment {
 
     /// Records an appended frame with `entries` entries that ends at offset `end`.
     pub(super) fn record_append(&mut self, entries: u64, (end, next_frame): (u64, u64)) {
-        if self.seek_points.last().is_none_or(|(_, at, _)| self.end - at >= STRIDE) {
+        if self.seek_points.last().is_none_or(|(_, at, _)| self.end - at >= SEEK_POINT_INTERVAL) {
             self.seek_points.push((self.entries.end, self.end, self.next_frame));
         }
         self.entries.end += entries;
@@ -210,7 +212,7 @@ impl Segment {
         let Some(&(mut index, at, number)) = self.seek_points.get(after.saturating_sub(1)) else {
             return Ok(true);
         };
-        let mut frames = Frames::new(&*self.file, self.salt, (at, number), self.end);
+        let mut frames = FrameReader::new(&*self.file, self.salt, (at, number), self.end);
         while index < self.entries.end {
             let damaged = || {
                 io::Error::new(

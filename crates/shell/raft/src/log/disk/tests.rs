@@ -13,17 +13,20 @@ use super::{
 };
 use crate::{
     stored::StoredVote,
-    types::{Vote, Write, log_id},
+    types::{EncodedCommand, Vote, log_id},
 };
 
-fn open(disk: &SimulatedDisk) -> Disk {
-    let disk = Disk::open_in("raft.db".into(), Arc::new(disk.clone())).unwrap();
-    Disk { segment_bytes: 2_000, ..disk }
+fn open(disk: &SimulatedDisk) -> DiskLog {
+    let disk = DiskLog::open_in("raft.db".into(), Arc::new(disk.clone())).unwrap();
+    DiskLog { segment_bytes: 2_000, ..disk }
 }
 
 fn entry(index: u64, term: u64) -> Entry {
     let text = vec![term as u8; 30 + (index * 37 % 400) as usize];
-    Entry { log_id: log_id(term, index), payload: EntryPayload::Normal(Write(text.into())) }
+    Entry {
+        log_id: log_id(term, index),
+        payload: EntryPayload::Normal(EncodedCommand(text.into())),
+    }
 }
 
 fn append(index: u64, term: u64) -> Change {
@@ -32,13 +35,13 @@ fn append(index: u64, term: u64) -> Change {
 
 fn purge(index: u64) -> [Change; 2] {
     let id = StoredLogId::from(&log_id(1, index));
-    [Change::Set(MetadataKey::Purged, stored::encode(&id)), Change::RemoveTo(index)]
+    [Change::Set(MetadataKey::Purged, stored::encode(&id)), Change::RemoveThrough(index)]
 }
 
 /// The terms of the entries by index, and the index of the next entry.
 type Content = (BTreeMap<u64, u64>, u64);
 
-fn content(disk: &Disk) -> Content {
+fn content(disk: &DiskLog) -> Content {
     let view = disk.view().unwrap();
     let entries = view.entries(0, u64::MAX, usize::MAX).unwrap();
     for read in &entries {
@@ -46,7 +49,7 @@ fn content(disk: &Disk) -> Content {
     }
     assert_eq!(view.last().unwrap().as_ref(), entries.last());
     let terms = entries.iter().map(|entry| (entry.log_id.index, entry.log_id.leader_id.term));
-    (terms.collect(), disk.end().unwrap())
+    (terms.collect(), disk.next_index().unwrap())
 }
 
 /// Parameters of one commit: the numbers of entries to truncate and to append, and an optional
@@ -112,7 +115,7 @@ proptest! {
             }
             simulated.record_crashes(seed ^ term, Arc::new(AtomicU64::new(0)));
             disk.commit(&changes).unwrap();
-            let crashes = simulated.crashes();
+            let crashes = simulated.take_crashes();
             let after: Content = (terms.clone(), end);
             prop_assert_eq!(&content(&disk), &after);
             for crash in crashes {
@@ -156,20 +159,24 @@ fn missing_segment_error_names_the_file() {
     let open_error = |change: &dyn Fn(&mut Image)| {
         let mut image = intact.clone();
         change(&mut image);
-        let opened = Disk::open_in("raft.db".into(), Arc::new(SimulatedDisk::from_image(image)));
+        let opened = DiskLog::open_in("raft.db".into(), Arc::new(SimulatedDisk::from_image(image)));
         opened.and_then(|disk| disk.recover(None)).unwrap_err().to_string()
     };
     let message = open_error(&|image| drop(image.remove(&LogFileName::Current)));
     assert!(message.starts_with("\"raft.db\" cannot be used: it is missing, but"), "{message}");
     let message = open_error(&|image| drop(image.remove(&newest)));
-    let missing = format!("{:?} cannot be used: the segment is missing", newest.to_path("raft.db".as_ref()));
+    let missing =
+        format!("{:?} cannot be used: the segment is missing", newest.to_path("raft.db".as_ref()));
     assert!(message.starts_with(&missing), "{message}");
     // Rejected even if a snapshot covers the entries: Raft reads the log from its first entry.
     let mut image = intact.clone();
     image.remove(&LogFileName::Older(1));
     let message =
         open(&SimulatedDisk::from_image(image)).recover(Some(39)).unwrap_err().to_string();
-    assert!(message.starts_with("\"raft.db.1\" cannot be used: the segment is missing"), "{message}");
+    assert!(
+        message.starts_with("\"raft.db.1\" cannot be used: the segment is missing"),
+        "{message}"
+    );
     assert!(message.ends_with(RESTORE_HINT), "{message}");
     let message = open_error(&|image| {
         let older = image.remove(&newest).unwrap();
@@ -218,21 +225,21 @@ fn legacy_migration_survives_crash_at_any_point() {
     let simulated = SimulatedDisk::from_image(image);
     simulated.record_crashes(7, Arc::new(AtomicU64::new(0)));
     let disk = open(&simulated);
-    let crashes = simulated.crashes();
+    let crashes = simulated.take_crashes();
     let expected: Content = ((5..900).map(|index| (index, 1)).collect(), 900);
     assert_eq!(content(&disk), expected);
-    assert_eq!(disk.recover(Some(4)).unwrap().server, 77);
+    assert_eq!(disk.recover(Some(4)).unwrap().server_id, 77);
     assert!(crashes.len() > 3, "{}", crashes.len());
     for crash in crashes {
         let disk = open(&SimulatedDisk::from_image(crash.image));
         assert_eq!(content(&disk), expected);
-        assert_eq!(disk.recover(Some(4)).unwrap().server, 77);
+        assert_eq!(disk.recover(Some(4)).unwrap().server_id, 77);
         disk.commit(&[append(900, 2)]).unwrap();
     }
     // A full disk leaves the legacy log intact.
     let simulated = SimulatedDisk::from_image(legacy_image());
-    simulated.fill();
-    let open_error = Disk::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap_err();
+    simulated.set_full();
+    let open_error = DiskLog::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap_err();
     assert!(open_error.to_string().contains("\"raft.db\": "), "{open_error}");
     simulated.free_space();
     assert_eq!(content(&open(&simulated)), expected);
@@ -241,7 +248,7 @@ fn legacy_migration_survives_crash_at_any_point() {
 #[test]
 fn single_commit_has_small_overhead() {
     let simulated = SimulatedDisk::default();
-    let disk = Disk::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap();
+    let disk = DiskLog::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap();
     let length = || simulated.image()[&LogFileName::Current].len();
     let change = append(0, 1);
     let Change::Append(_, entry) = &change else { unreachable!() };
@@ -256,12 +263,12 @@ fn single_commit_has_small_overhead() {
 fn small_commits_use_preallocated_space_and_survive_crash() {
     let directory = tempfile::tempdir().unwrap();
     let (path, copy) = (directory.path().join("raft.db"), directory.path().join("crashed.db"));
-    let disk = Disk::open(&path).unwrap();
+    let disk = DiskLog::open(&path).unwrap();
     disk.commit(&[append(0, 1)]).unwrap();
     let length = path.metadata().unwrap().len();
     for index in 1..20 {
         disk.commit(&[append(index, 1)]).unwrap();
     }
     assert_eq!(std::fs::copy(&path, &copy).unwrap(), length);
-    assert_eq!(content(&Disk::open(&copy).unwrap()), content(&disk));
+    assert_eq!(content(&DiskLog::open(&copy).unwrap()), content(&disk));
 }

@@ -7,14 +7,14 @@ use std::{io, ops::Range, path::Path};
 use super::{Log, folder::LogFileName};
 
 /// Read size, in bytes.
-const BLOCK: usize = 256 << 10;
+const READ_BLOCK_BYTES: usize = 256 << 10;
 
 /// Logs a warning and keeps a copy, unless only preallocated zeros follow the last frame. `name` is
 /// the path of `raft.db`.
 pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
     let start = log.current.end;
     let mut end = start;
-    each_block(log, start..log.current.file.len()?, |at, block| {
+    for_each_block(log, start..log.current.file.len()?, |at, block| {
         if let Some(last) = block.iter().rposition(|byte| *byte != 0) {
             end = at + last as u64 + 1;
         }
@@ -24,7 +24,7 @@ pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
         return Ok(());
     }
     // A full disk must not prevent startup.
-    let copy = match copy(log, start..end) {
+    let copy_path = match save_dropped_bytes(log, start..end) {
         Ok(()) => LogFileName::Dropped.to_path(name).display().to_string(),
         Err(error) => format!("none ({error})"),
     };
@@ -32,28 +32,28 @@ pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
         file = %name.display(),
         offset = start,
         bytes = end - start,
-        last_index = log.end().saturating_sub(1),
-        %copy,
+        last_index = log.next_index().saturating_sub(1),
+        %copy_path,
         "dropping an incomplete record at the end of the Raft log; unless a crash interrupted that write, writes after last_index are lost"
     );
     Ok(())
 }
 
-fn copy(log: &Log, range: Range<u64>) -> io::Result<()> {
+fn save_dropped_bytes(log: &Log, range: Range<u64>) -> io::Result<()> {
     let (file, start) = (log.folder.create(LogFileName::Dropped)?, range.start);
-    each_block(log, range, |at, block| file.write(at - start, block))?;
+    for_each_block(log, range, |at, block| file.write(at - start, block))?;
     file.sync()
 }
 
 /// Reads `range` of the active segment, passing each block and its offset to `each`.
-fn each_block(
+fn for_each_block(
     log: &Log,
     range: Range<u64>,
     mut each: impl FnMut(u64, &[u8]) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut block = Vec::new();
-    for at in range.clone().step_by(BLOCK) {
-        block.resize((range.end - at).min(BLOCK as u64) as usize, 0);
+    for at in range.clone().step_by(READ_BLOCK_BYTES) {
+        block.resize((range.end - at).min(READ_BLOCK_BYTES as u64) as usize, 0);
         log.current.file.read(at, &mut block)?;
         each(at, &block)?;
     }

@@ -20,14 +20,14 @@ use std::{
 
 use super::{
     Log,
-    folder::{Folder, LogFileName, RandomAccessFile},
+    folder::{LogDirectory, LogFileName, RandomAccessFile},
     frame::{u32_at, u64_at},
-    opening::{damaged, io_error},
+    opening::{corruption_error, io_error},
 };
 use crate::error::OpenError;
 
 /// Size of the file, in bytes.
-const LENGTH: usize = 20;
+const FILE_LEN: usize = 20;
 
 /// Writer of the watermark file, which the first commit creates.
 #[derive(Debug, Default)]
@@ -40,14 +40,14 @@ pub(super) struct Watermark {
 impl Watermark {
     /// Records a durable commit. A failure leaves a lower watermark, which is still valid.
     pub(super) fn advance(&self, log: &Log) {
-        let written = self.write(&*log.folder, &encode(log.current.next_frame, log.end()));
+        let written = self.write(&*log.folder, &encode(log.current.next_frame, log.next_index()));
         let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);
         if let (Err(error), false) = (written, was_failing) {
             tracing::warn!(%error, "cannot write raft.db.watermark; damage to the newest log entries may go undetected");
         }
     }
 
-    fn write(&self, folder: &dyn Folder, bytes: &[u8]) -> io::Result<()> {
+    fn write(&self, folder: &dyn LogDirectory, bytes: &[u8]) -> io::Result<()> {
         if let Some(file) = self.file.get() {
             return file.write(0, bytes);
         }
@@ -58,15 +58,22 @@ impl Watermark {
 }
 
 /// Rejects a log that is missing or ends before the watermark. `name` is the path of `raft.db`.
-pub(super) fn check(folder: &dyn Folder, log: Option<&Log>, name: &Path) -> Result<(), OpenError> {
+pub(super) fn check(
+    folder: &dyn LogDirectory,
+    log: Option<&Log>,
+    name: &Path,
+) -> Result<(), OpenError> {
     let path = LogFileName::Watermark.to_path(name);
     let failed = |error| io_error("read", &path, error);
     let Some(file) = folder.open(LogFileName::Watermark).map_err(failed)? else { return Ok(()) };
     let Some(log) = log else {
-        return Err(damaged(name, "it is missing, but this server has previously written to it".into()));
+        return Err(corruption_error(
+            name,
+            "it is missing, but this server has previously written to it".into(),
+        ));
     };
-    let mut bytes = [0; LENGTH];
-    if file.len().map_err(failed)? >= LENGTH as u64 {
+    let mut bytes = [0; FILE_LEN];
+    if file.len().map_err(failed)? >= FILE_LEN as u64 {
         file.read(0, &mut bytes).map_err(failed)?;
     }
     match decode(&bytes) {
@@ -77,17 +84,17 @@ pub(super) fn check(folder: &dyn Folder, log: Option<&Log>, name: &Path) -> Resu
         Some((next_frame, end)) if log.current.next_frame < next_frame => {
             let reason = format!(
                 "it ends before entry {}, but entries before {end} were acknowledged; remove raft.db.watermark to accept the loss, or restore the data directory from a backup",
-                log.end()
+                log.next_index()
             );
-            return Err(OpenError::Damaged { path: name.into(), reason });
+            return Err(OpenError::Corrupt { path: name.into(), reason });
         }
         Some(_) => {}
     }
     Ok(())
 }
 
-fn encode(next_frame: u64, end: u64) -> [u8; LENGTH] {
-    let mut bytes = [0; LENGTH];
+fn encode(next_frame: u64, end: u64) -> [u8; FILE_LEN] {
+    let mut bytes = [0; FILE_LEN];
     bytes[4..12].copy_from_slice(&next_frame.to_le_bytes());
     bytes[12..].copy_from_slice(&end.to_le_bytes());
     let checksum = crc32fast::hash(&bytes[4..]);
@@ -95,7 +102,7 @@ fn encode(next_frame: u64, end: u64) -> [u8; LENGTH] {
     bytes
 }
 
-fn decode(bytes: &[u8; LENGTH]) -> Option<(u64, u64)> {
+fn decode(bytes: &[u8; FILE_LEN]) -> Option<(u64, u64)> {
     let is_valid = u32_at(bytes, 0)? == crc32fast::hash(&bytes[4..]);
     is_valid.then_some((u64_at(bytes, 4)?, u64_at(bytes, 12)?))
 }

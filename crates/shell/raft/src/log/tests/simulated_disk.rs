@@ -9,7 +9,7 @@ use std::{
     },
 };
 
-use super::super::disk::folder::{Folder, LogFileName, RandomAccessFile};
+use super::super::disk::folder::{LogDirectory, LogFileName, RandomAccessFile};
 
 /// All files of a disk.
 pub(crate) type Image = BTreeMap<LogFileName, Vec<u8>>;
@@ -28,7 +28,7 @@ struct State {
     /// Contents guaranteed to survive a crash.
     synced: Files,
     /// The writes that are not synced.
-    unsynced: Vec<Step>,
+    unsynced: Vec<FileOp>,
     is_full: bool,
     fails_syncs: bool,
     holds_syncs: bool,
@@ -44,15 +44,15 @@ struct Files {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum FileOp {
     Write(usize, usize, Vec<u8>),
-    Length(usize, usize),
+    SetLen(usize, usize),
 }
 
-impl Step {
+impl FileOp {
     const fn file(&self) -> usize {
         match self {
-            Self::Write(file, ..) | Self::Length(file, _) => *file,
+            Self::Write(file, ..) | Self::SetLen(file, _) => *file,
         }
     }
 }
@@ -67,9 +67,9 @@ impl Files {
         self.names.iter().map(|(name, file)| (*name, self.bytes[*file].clone())).collect()
     }
 
-    fn apply(&mut self, step: &Step) {
+    fn apply(&mut self, step: &FileOp) {
         match step {
-            Step::Write(file, at, data) => {
+            FileOp::Write(file, at, data) => {
                 let bytes = &mut self.bytes[*file];
                 let end = at + data.len();
                 if end > bytes.len() {
@@ -77,7 +77,7 @@ impl Files {
                 }
                 bytes[*at..end].copy_from_slice(data);
             }
-            Step::Length(file, length) => self.bytes[*file].resize(*length, 0),
+            FileOp::SetLen(file, length) => self.bytes[*file].resize(*length, 0),
         }
     }
 }
@@ -86,7 +86,7 @@ impl Files {
 struct CrashRecorder {
     rng_state: u64,
     acknowledged: Arc<AtomicU64>,
-    crashes: Vec<Crash>,
+    recorded: Vec<Crash>,
 }
 
 /// The disk after a crash.
@@ -94,7 +94,7 @@ struct CrashRecorder {
 pub(crate) struct Crash {
     pub(crate) image: Image,
     /// Value of the acknowledgement counter at the crash.
-    pub(crate) acknowledged: u64,
+    pub(crate) acknowledged_count: u64,
 }
 
 impl SimulatedDisk {
@@ -107,18 +107,18 @@ impl SimulatedDisk {
     /// Starts recording the images that crashes at random points would leave.
     pub(crate) fn record_crashes(&self, seed: u64, acknowledged: Arc<AtomicU64>) {
         self.state().recorder =
-            Some(CrashRecorder { rng_state: seed, acknowledged, crashes: Vec::new() });
+            Some(CrashRecorder { rng_state: seed, acknowledged, recorded: Vec::new() });
     }
 
-    pub(crate) fn crashes(&self) -> Vec<Crash> {
-        self.state().recorder.take().unwrap().crashes
+    pub(crate) fn take_crashes(&self) -> Vec<Crash> {
+        self.state().recorder.take().unwrap().recorded
     }
 
     pub(crate) fn image(&self) -> Image {
         self.state().visible.image()
     }
 
-    pub(crate) fn fill(&self) {
+    pub(crate) fn set_full(&self) {
         self.state().is_full = true;
     }
 
@@ -164,7 +164,7 @@ impl SimulatedDisk {
 }
 
 impl State {
-    fn step(&mut self, step: Step) {
+    fn apply_op(&mut self, step: FileOp) {
         self.visible.apply(&step);
         self.unsynced.push(step);
         self.maybe_crash();
@@ -183,26 +183,26 @@ impl State {
         for step in &self.unsynced {
             match (random(&mut recorder.rng_state) % 4, step) {
                 // Changes of a file's length always reach the disk in order.
-                (_, Step::Length(..)) => image.apply(step),
+                (_, FileOp::SetLen(..)) => image.apply(step),
                 _ if keeps_all => image.apply(step),
                 (0, _) => {}
-                (1, Step::Write(file, at, bytes)) => {
+                (1, FileOp::Write(file, at, bytes)) => {
                     for (sector, part) in bytes.chunks(SECTOR).enumerate() {
                         if random(&mut recorder.rng_state).is_multiple_of(2) {
-                            image.apply(&Step::Write(*file, at + sector * SECTOR, part.into()));
+                            image.apply(&FileOp::Write(*file, at + sector * SECTOR, part.into()));
                         }
                     }
                 }
                 _ => image.apply(step),
             }
         }
-        let acknowledged = recorder.acknowledged.load(Ordering::SeqCst);
-        recorder.crashes.push(Crash { image: image.image(), acknowledged });
+        let acknowledged_count = recorder.acknowledged.load(Ordering::SeqCst);
+        recorder.recorded.push(Crash { image: image.image(), acknowledged_count });
     }
 
     /// Applies a directory change, which is durable immediately. A crash may occur before or after
     /// it.
-    fn name(&mut self, change: impl Fn(&mut BTreeMap<LogFileName, usize>)) {
+    fn update_directory(&mut self, change: impl Fn(&mut BTreeMap<LogFileName, usize>)) {
         self.maybe_crash();
         change(&mut self.visible.names);
         change(&mut self.synced.names);
@@ -219,7 +219,7 @@ fn random(state: &mut u64) -> u64 {
     z ^ (z >> 31)
 }
 
-impl Folder for SimulatedDisk {
+impl LogDirectory for SimulatedDisk {
     fn open(&self, name: LogFileName) -> io::Result<Option<Arc<dyn RandomAccessFile>>> {
         let file = self.state().visible.names.get(&name).copied();
         Ok(file.map(|file| {
@@ -232,7 +232,7 @@ impl Folder for SimulatedDisk {
         let file = state.visible.bytes.len();
         state.visible.bytes.push(Vec::new());
         state.synced.bytes.push(Vec::new());
-        state.name(|names| {
+        state.update_directory(|names| {
             names.insert(name, file);
         });
         Ok(Arc::new(SimulatedFile { disk: self.clone(), file }))
@@ -241,7 +241,7 @@ impl Folder for SimulatedDisk {
     fn rename(&self, from: LogFileName, to: LogFileName) -> io::Result<()> {
         let mut state = self.state();
         let file = *state.visible.names.get(&from).ok_or(io::ErrorKind::NotFound)?;
-        state.name(|names| {
+        state.update_directory(|names| {
             names.remove(&from);
             names.insert(to, file);
         });
@@ -249,7 +249,7 @@ impl Folder for SimulatedDisk {
     }
 
     fn remove(&self, name: LogFileName) -> io::Result<()> {
-        self.state().name(|names| {
+        self.state().update_directory(|names| {
             names.remove(&name);
         });
         Ok(())
@@ -287,14 +287,14 @@ impl RandomAccessFile for SimulatedFile {
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.disk.state().step(Step::Length(self.file, length as usize));
+        self.disk.state().apply_op(FileOp::SetLen(self.file, length as usize));
         Ok(())
     }
 
     fn preallocate(&self, range: std::ops::Range<u64>) {
         let mut state = self.disk.state();
         if !state.is_full && state.visible.bytes[self.file].len() < range.end as usize {
-            state.step(Step::Length(self.file, range.end as usize));
+            state.apply_op(FileOp::SetLen(self.file, range.end as usize));
         }
     }
 
@@ -310,7 +310,7 @@ impl RandomAccessFile for SimulatedFile {
         }
         let (synced, unsynced) = std::mem::take(&mut state.unsynced)
             .into_iter()
-            .partition::<Vec<Step>, _>(|step| step.file() == self.file);
+            .partition::<Vec<FileOp>, _>(|step| step.file() == self.file);
         state.unsynced = unsynced;
         for step in synced {
             state.synced.apply(&step);
@@ -324,7 +324,7 @@ impl RandomAccessFile for SimulatedFile {
         if state.is_full {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        state.step(Step::Write(self.file, offset as usize, data.into()));
+        state.apply_op(FileOp::Write(self.file, offset as usize, data.into()));
         Ok(())
     }
 }

@@ -10,14 +10,14 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 
 use super::*;
 
-const DIRECTORY: &str = "CONSENSUS_TEST_DIRECTORY";
+const DATA_DIR_ENV: &str = "CONSENSUS_TEST_DIRECTORY";
 const WRITERS: u32 = 4;
 
 /// Entry point of the child process for the tests below. Prints a line for every acknowledged
 /// write.
 #[test]
 fn writing_process() {
-    let Ok(directory) = env::var(DIRECTORY) else { return };
+    let Ok(directory) = env::var(DATA_DIR_ENV) else { return };
     let _scenario = fail::FailScenario::setup();
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
@@ -51,14 +51,14 @@ fn print_line(line: &str) {
 }
 
 /// Handle to the writing child process.
-pub(super) struct Writer {
+pub(super) struct WriterProcess {
     child: Child,
     lines: io::Lines<BufReader<ChildStdout>>,
     pub(super) acknowledged: Vec<String>,
     pub(super) errors: Vec<String>,
 }
 
-impl Writer {
+impl WriterProcess {
     pub(super) fn start(directory: &Path, failpoints: &str) -> Self {
         let mut child = Process::new(env::current_exe().unwrap())
             .args([
@@ -67,7 +67,7 @@ impl Writer {
                 "--nocapture",
                 "--test-threads=1",
             ])
-            .env(DIRECTORY, directory)
+            .env(DATA_DIR_ENV, directory)
             .env("FAILPOINTS", failpoints)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -78,7 +78,7 @@ impl Writer {
     }
 
     /// Reads the process's output until it contains `count` more acknowledgements or ends.
-    pub(super) fn read(&mut self, count: usize) {
+    pub(super) fn read_acknowledgements(&mut self, count: usize) {
         let until = self.acknowledged.len() + count;
         while self.acknowledged.len() < until {
             let Some(line) = self.lines.next() else { break };
@@ -100,7 +100,7 @@ impl Writer {
     }
 
     /// Suspends the process and waits until it has stopped.
-    fn stop(&self) {
+    fn suspend(&self) {
         self.signal(Signal::STOP);
         let (_, status) = waitpid(Some(self.pid()), WaitOptions::UNTRACED).unwrap().unwrap();
         assert!(status.stopped(), "{status:?}");
@@ -113,7 +113,7 @@ impl Writer {
 
     /// Waits for the process to exit and returns all acknowledged keys.
     pub(super) fn wait_for_exit(&mut self) -> Vec<String> {
-        self.read(usize::MAX - self.acknowledged.len());
+        self.read_acknowledgements(usize::MAX - self.acknowledged.len());
         self.child.wait().unwrap();
         std::mem::take(&mut self.acknowledged)
     }
@@ -124,8 +124,8 @@ async fn acknowledged_writes_survive_kill() {
     let directory = tempfile::tempdir().unwrap();
     let mut acknowledged = Vec::new();
     for round in 0..8 {
-        let mut writer = Writer::start(directory.path(), "");
-        writer.read(50 + 170 * round);
+        let mut writer = WriterProcess::start(directory.path(), "");
+        writer.read_acknowledgements(50 + 170 * round);
         acknowledged.extend(writer.kill());
         let consensus = start_in(directory.path()).await;
         let stored = keys(&consensus.store(), "");
@@ -140,14 +140,14 @@ async fn acknowledged_writes_survive_kill() {
 #[tokio::test]
 async fn point_in_time_copy_contains_acknowledged_writes() {
     let directory = tempfile::tempdir().unwrap();
-    let mut writer = Writer::start(directory.path(), "");
+    let mut writer = WriterProcess::start(directory.path(), "");
     for round in 0..25 {
-        writer.read(20 + 13 * round);
+        writer.read_acknowledgements(20 + 13 * round);
         let before = writer.acknowledged.clone();
         // Suspend the process so that the copy is consistent, like a volume snapshot.
-        writer.stop();
+        writer.suspend();
         let copied = tempfile::tempdir().unwrap();
-        copy(directory.path(), copied.path());
+        copy_data_dir(directory.path(), copied.path());
         writer.signal(Signal::CONT);
 
         let consensus = start_in(copied.path()).await;

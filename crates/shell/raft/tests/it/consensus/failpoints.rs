@@ -1,7 +1,7 @@
 //! Faults injected just before and after a commit. Each runs in a separate process, because
 //! failpoints are global.
 
-use super::{crash::Writer, *};
+use super::{crash::WriterProcess, *};
 
 async fn assert_recovered(directory: &Path, acknowledged: &[String]) {
     let consensus = start_in(directory).await;
@@ -19,7 +19,8 @@ async fn failed_commit_is_not_acknowledged_and_reports_cause() {
     for point in ["raft-before-commit", "raft-after-commit"] {
         let directory = tempfile::tempdir().unwrap();
         // The hundredth call and all after it fail.
-        let mut writer = Writer::start(directory.path(), &format!("{point}=100*off->return"));
+        let mut writer =
+            WriterProcess::start(directory.path(), &format!("{point}=100*off->return"));
         let acknowledged = writer.wait_for_exit();
         assert!(acknowledged.len() > 50, "{point}: {}", acknowledged.len());
         assert_eq!(writer.errors.len(), 4);
@@ -35,7 +36,7 @@ async fn failed_commit_is_not_acknowledged_and_reports_cause() {
 async fn acknowledged_writes_survive_panic_at_commit() {
     for point in ["raft-before-commit", "raft-after-commit"] {
         let directory = tempfile::tempdir().unwrap();
-        let mut writer = Writer::start(directory.path(), &format!("{point}=60*off->panic"));
+        let mut writer = WriterProcess::start(directory.path(), &format!("{point}=60*off->panic"));
         let acknowledged = writer.wait_for_exit();
         assert!(acknowledged.len() > 30, "{point}: {}", acknowledged.len());
         assert_recovered(directory.path(), &acknowledged).await;
@@ -46,7 +47,8 @@ async fn acknowledged_writes_survive_panic_at_commit() {
 async fn write_and_sync_errors_name_file_and_lose_nothing() {
     for (point, after) in [("raft-file-write", 100), ("raft-file-sync", 100)] {
         let directory = tempfile::tempdir().unwrap();
-        let mut writer = Writer::start(directory.path(), &format!("{point}={after}*off->return"));
+        let mut writer =
+            WriterProcess::start(directory.path(), &format!("{point}={after}*off->return"));
         let acknowledged = writer.wait_for_exit();
         assert!(acknowledged.len() >= 20, "{point}: {}", acknowledged.len());
         assert_eq!(writer.errors.len(), 4, "{point}");

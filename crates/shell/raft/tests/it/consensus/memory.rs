@@ -4,12 +4,12 @@ use std::{env, fs, process::Command as Process};
 
 use super::*;
 
-const DIRECTORY: &str = "CONSENSUS_TEST_MEMORY";
+const CHILD_PROCESS_ENV: &str = "CONSENSUS_TEST_MEMORY";
 
 /// Entry point of a child process that writes in memory and then checks for open files.
 #[test]
 fn memory_process() {
-    if env::var_os(DIRECTORY).is_none() {
+    if env::var_os(CHILD_PROCESS_ENV).is_none() {
         return;
     }
     let runtime =
@@ -37,7 +37,7 @@ fn nothing_is_written_to_disk() {
     let directory = tempfile::tempdir().unwrap();
     let process = Process::new(env::current_exe().unwrap())
         .args(["consensus::memory::memory_process", "--exact", "--nocapture", "--test-threads=1"])
-        .env(DIRECTORY, "")
+        .env(CHILD_PROCESS_ENV, "")
         .env("TMPDIR", directory.path())
         .env("HOME", directory.path())
         .current_dir(directory.path())
@@ -45,7 +45,7 @@ fn nothing_is_written_to_disk() {
         .unwrap();
     assert!(process.status.success(), "{}", String::from_utf8_lossy(&process.stderr));
     assert!(String::from_utf8_lossy(&process.stdout).contains("1 passed"));
-    assert_eq!(files(directory.path()), [""; 0]);
+    assert_eq!(file_names(directory.path()), [""; 0]);
 }
 
 #[tokio::test]

@@ -16,7 +16,10 @@ async fn a_blocked_reader_wakes_for_its_rows_only() {
     assert!(!registration.has_changed());
     put(&consensus, "mine/b", b"1").await;
     registration.changed().await;
-    assert!(keys(&consensus.store(), "mine/").contains_key("mine/b"), "the version is published before the watch fires");
+    assert!(
+        keys(&consensus.store(), "mine/").contains_key("mine/b"),
+        "the version is published before the watch fires"
+    );
     drop(registration);
     assert_eq!(consensus.watchers().watched_keys(), 0);
     consensus.shutdown().await;
@@ -66,7 +69,9 @@ async fn subscriber_receives_every_batch() {
     put(&consensus, "a", b"").await;
     put(&consensus, "b", b"").await;
     for key in ["a", "b"] {
-        let Some(Change::Batch(batch)) = subscription.next().await else { panic!("expected a batch") };
+        let Some(Change::Batch(batch)) = subscription.next().await else {
+            panic!("expected a batch")
+        };
         assert_eq!(batch.touched.len(), 1);
         assert_eq!(batch.touched[0].table, TableId::Kv);
         assert_eq!(batch.touched[0].key, Key::of(&["default", "default", key]));

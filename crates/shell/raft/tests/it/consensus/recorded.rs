@@ -7,7 +7,7 @@ use std::{fs, path::PathBuf};
 
 use super::*;
 
-fn data() -> PathBuf {
+fn fixtures_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data")
 }
 
@@ -20,7 +20,7 @@ fn expected() -> BTreeMap<String, Vec<u8>> {
 #[ignore = "writes the data directory of a new release"]
 async fn record() {
     let version = [env!("CARGO_PKG_VERSION_MAJOR"), env!("CARGO_PKG_VERSION_MINOR")].join(".");
-    let directory = data().join(format!("release-{version}"));
+    let directory = fixtures_dir().join(format!("release-{version}"));
     if directory.is_dir() {
         fs::remove_dir_all(&directory).unwrap();
     }
@@ -44,12 +44,12 @@ async fn record() {
 #[tokio::test]
 async fn opens_data_directory_of_every_release() {
     let releases: Vec<PathBuf> =
-        data().read_dir().unwrap().map(|release| release.unwrap().path()).collect();
-    assert!(releases.contains(&data().join("release-0.1")));
+        fixtures_dir().read_dir().unwrap().map(|release| release.unwrap().path()).collect();
+    assert!(releases.contains(&fixtures_dir().join("release-0.1")));
     for release in releases {
-        assert!(files(&release.join("raft")).iter().any(|name| name.starts_with("snapshot-")));
+        assert!(file_names(&release.join("raft")).iter().any(|name| name.starts_with("snapshot-")));
         let directory = tempfile::tempdir().unwrap();
-        copy(&release, directory.path());
+        copy_data_dir(&release, directory.path());
         let consensus = start_in(directory.path()).await;
         assert_eq!(keys(&consensus.store(), ""), expected(), "{}", release.display());
         put(&consensus, "after", b"").await;

@@ -30,7 +30,7 @@ async fn corrupt_log_error_names_the_file() {
     fs::create_dir(directory.path().join("raft")).unwrap();
     fs::write(&path, [0xa5; 40_000]).unwrap();
     let error = Consensus::open(options(directory.path())).await.unwrap_err();
-    assert!(matches!(&error, OpenError::Damaged { path: named, .. } if *named == path), "{error}");
+    assert!(matches!(&error, OpenError::Corrupt { path: named, .. } if *named == path), "{error}");
     assert_eq!(fs::read(&path).unwrap(), [0xa5; 40_000], "the corrupt file is not modified");
 }
 
@@ -101,7 +101,8 @@ async fn leader_address_follows_configuration() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_in_flight_are_bounded_in_bytes() {
-    let options = Options { in_flight_bytes: 100_000, ..Options::new(Storage::Memory, ADDRESS) };
+    let options =
+        Options { max_in_flight_bytes: 100_000, ..Options::new(Storage::Memory, ADDRESS) };
     let consensus = open_ready(options).await.unwrap();
     // Ten times the in-flight limit, plus one write that exceeds it alone.
     let sizes = (0..40).map(|_| 25_000).chain([300_000]);
@@ -122,8 +123,8 @@ async fn writes_in_flight_are_bounded_in_bytes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queued_writes_are_bounded_in_bytes() {
     let options = Options {
-        in_flight_bytes: 60_000,
-        waiting_bytes: 120_000,
+        max_in_flight_bytes: 60_000,
+        max_queued_bytes: 120_000,
         ..Options::new(Storage::Memory, ADDRESS)
     };
     let consensus = open_ready(options).await.unwrap();
@@ -156,8 +157,8 @@ async fn queued_writes_are_bounded_in_bytes() {
 #[tokio::test]
 async fn queued_writes_are_bounded_in_count() {
     let options = Options {
-        in_flight_bytes: 1,
-        waiting_bytes: 8 * 1_024,
+        max_in_flight_bytes: 1,
+        max_queued_bytes: 8 * 1_024,
         ..Options::new(Storage::Memory, ADDRESS)
     };
     let consensus = open_ready(options).await.unwrap();
@@ -171,7 +172,11 @@ async fn queued_writes_are_bounded_in_count() {
     });
     let results = futures_util::future::join_all(writers).await;
     let busy = |result: &Result<_, _>| matches!(result, Err(ProposeError::Busy { limit: 8_192 }));
-    assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 9, "one write is in flight and eight are queued");
+    assert_eq!(
+        results.iter().filter(|result| result.is_ok()).count(),
+        9,
+        "one write is in flight and eight are queued"
+    );
     assert_eq!(results.iter().filter(|result| busy(result)).count(), 91);
     consensus.shutdown().await;
 }

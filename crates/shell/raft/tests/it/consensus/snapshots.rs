@@ -20,8 +20,8 @@ async fn write_until_snapshots(consensus: &Consensus, target: u64) -> u32 {
     written
 }
 
-fn snapshots(directory: &Path) -> Vec<String> {
-    files(&directory.join("raft"))
+fn snapshot_file_names(directory: &Path) -> Vec<String> {
+    file_names(&directory.join("raft"))
         .into_iter()
         .filter(|name| name.starts_with("snapshot-"))
         .collect()
@@ -35,7 +35,7 @@ async fn startup_restores_latest_snapshot_and_replays_log() {
     put(&consensus, "last", b"").await;
     let (before, index) = (keys(&consensus.store(), ""), consensus.store().index());
     consensus.shutdown().await;
-    assert_eq!(snapshots(directory.path()).len(), 2, "the newest two");
+    assert_eq!(snapshot_file_names(directory.path()).len(), 2, "the newest two");
     let log = log_bytes(directory.path());
     // An entry is about 600 bytes, and eight snapshots need 50,000 bytes each.
     assert!((600..1500).contains(&written), "snapshots are triggered by size: {written} writes");
@@ -56,7 +56,7 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     let before = keys(&consensus.store(), "");
     consensus.shutdown().await;
 
-    let mut indexes: Vec<u64> = snapshots(directory.path())
+    let mut indexes: Vec<u64> = snapshot_file_names(directory.path())
         .iter()
         .map(|name| name["snapshot-".len()..].parse().unwrap())
         .collect();
@@ -81,7 +81,7 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     consensus.shutdown().await;
 
     // Without either snapshot, the log alone is insufficient.
-    for name in snapshots(directory.path()) {
+    for name in snapshot_file_names(directory.path()) {
         fs::remove_file(directory.path().join("raft").join(name)).unwrap();
     }
     let error =
@@ -99,7 +99,9 @@ async fn missing_log_is_not_recreated_beside_snapshots() {
     let error =
         Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();
     assert!(
-        error.contains("raft.db\" cannot be used: it is missing, but this server has previously written"),
+        error.contains(
+            "raft.db\" cannot be used: it is missing, but this server has previously written"
+        ),
         "{error}"
     );
     // Earlier releases left no watermark.

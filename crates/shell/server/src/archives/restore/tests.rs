@@ -6,10 +6,10 @@ use state::{Envelope, FORMAT, RequestId};
 use super::*;
 
 /// Creation time of the roots, in Unix seconds.
-const CREATED: u64 = 1_700_000_000;
+const CREATED_AT_SECS: u64 = 1_700_000_000;
 
 fn root() -> pki::NewRoot {
-    pki::new_root("5090d317", &CaSettings::default(), CREATED).unwrap()
+    pki::new_root("5090d317", &CaSettings::default(), CREATED_AT_SECS).unwrap()
 }
 
 fn store(root: pki::NewRoot) -> Store {
@@ -29,8 +29,13 @@ fn store(root: pki::NewRoot) -> Store {
 #[test]
 fn keeps_usable_ca_and_warns_of_expired_root() {
     let mut store = store(root());
-    assert_eq!(check_ca(&mut store, Timestamp::from_millis(CREATED * 1_000)), None);
-    let warning = check_ca(&mut store, Timestamp::from_millis(2 * CREATED * 1_000)).unwrap();
+    assert_eq!(
+        discard_unusable_ca(&mut store, Timestamp::from_millis(CREATED_AT_SECS * 1_000)),
+        None
+    );
+    let warning =
+        discard_unusable_ca(&mut store, Timestamp::from_millis(2 * CREATED_AT_SECS * 1_000))
+            .unwrap();
     assert!(warning.starts_with("the CA root in the archive expired at 2033-"), "{warning}");
     assert!(store.ca_state().is_some());
 }
@@ -38,7 +43,7 @@ fn keeps_usable_ca_and_warns_of_expired_root() {
 #[test]
 fn discards_ca_with_mismatched_key() {
     let mut store = store(pki::NewRoot { private_key: root().private_key, ..root() });
-    let warning = check_ca(&mut store, Timestamp(0)).unwrap();
+    let warning = discard_unusable_ca(&mut store, Timestamp(0)).unwrap();
     assert!(warning.ends_with("this cluster has a new CA, and peers need new tokens"), "{warning}");
     assert!(store.ca_state().is_none());
 }

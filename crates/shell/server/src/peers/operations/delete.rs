@@ -35,7 +35,7 @@ pub(crate) async fn delete_peering(
     let mut changes = peerings.replica.consensus().subscribe();
     let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
     let command = Command::PeeringDelete { partition, name: name.clone() };
-    if !peerings.replica.commit(request, command).await?.is_done() {
+    if !peerings.replica.commit(request, command).await?.is_success() {
         return Ok(());
     }
     tracing::info!("deleted the peering with {name}");

@@ -17,7 +17,7 @@ use crate::{
     RpcError,
     peers::{
         PeeringManager,
-        addresses::{peering_addresses, unreachable_addresses},
+        addresses::{peering_address_lister, reachability_warnings},
         probe::{dial_now, is_responsive, probe_addresses},
     },
 };
@@ -40,7 +40,7 @@ pub struct ExaminePeerings {
 impl ExaminePeerings {
     /// Requires broad read access, because a diagnosis also reveals exports, intentions and service
     /// health.
-    pub(crate) fn requires(&self) -> Required {
+    pub(crate) fn required_permissions(&self) -> Required {
         let tenancy = Tenancy::of_partition(&self.partition);
         let all = |resource| Permission::prefixed(resource, Read, &tenancy, &Str::default());
         Required::All(vec![
@@ -66,7 +66,7 @@ pub(crate) async fn diagnose_peerings(
     let query = query::PeeringList { partition: params.partition.clone() };
     let mut rows = peerings.replica.store().query(&query);
     let names: Vec<Str> = rows.iter().map(|row| row.peering.name.clone()).collect();
-    let mut unused = unused_names(peerings, &params.partition, &names);
+    let mut unused = unknown_consumer_peers(peerings, &params.partition, &names);
     if !params.name.is_empty() {
         rows.retain(|row| row.peering.name.eq_ignore_ascii_case(&params.name));
         unused = rows.is_empty().then(|| params.name.clone()).into_iter().collect();
@@ -85,7 +85,11 @@ pub(crate) async fn diagnose_peerings(
 }
 
 /// Returns the peer names that services are exported to but that match no peering.
-fn unused_names(peerings: &PeeringManager, partition: &Str, names: &[Str]) -> BTreeSet<Str> {
+fn unknown_consumer_peers(
+    peerings: &PeeringManager,
+    partition: &Str,
+    names: &[Str],
+) -> BTreeSet<Str> {
     let query = query::ExportedServices { partition: partition.clone() };
     let rows = peerings.replica.store().query(&query);
     let peers = rows.into_iter().flat_map(|row| row.consumers.peers);
@@ -100,15 +104,15 @@ async fn diagnose_peering(
     let probe = probe_connection(peerings, row).await;
     let store = peerings.replica.store();
     // Reload the row: the probe may have revealed that the peer terminated the peering.
-    let newest = store.peering_with_id(&row.peering.id);
+    let newest = store.peering_by_id(&row.peering.id);
     let row = peerings.overlay().with_live_stream(newest.as_ref().unwrap_or(row));
     let options = peerings.replica.options();
-    let addresses = peering_addresses(options)(&store);
+    let addresses = peering_address_lister(options)(&store);
     diagnose(&DiagnosisInput {
         store: &store,
         row: &row,
         probe,
-        address_problems: unreachable_addresses(options, &addresses),
+        address_problems: reachability_warnings(options, &addresses),
         local_name: &options.datacenter,
         domain: &params.domain,
         default_allow: params.default_allow,

@@ -40,14 +40,14 @@ pub(crate) async fn establish(
     params: Establish,
 ) -> Result<(), RpcError> {
     let Establish { peer_name, partition, peering_token, meta } = params;
-    peerings.check_peering_request(&partition, &peer_name, &meta)?;
+    peerings.validate_peering_request(&partition, &peer_name, &meta)?;
     let token = parse_token(peering_token.expose())?;
     peerings.replica.wait_ready().await?;
     if peerings.replica.is_applied(request)? {
         return Ok(());
     }
     reject_local_token(peerings, &token).await?;
-    check_name_available(peerings, &partition, &peer_name)?;
+    require_name_available(peerings, &partition, &peer_name)?;
     // The exchange consumes the token, so fail early if the log cannot accept writes.
     if let Some(reason) = peerings.replica.consensus().health().borrow().rejection_reason() {
         return Err(RpcError::Unavailable(reason.to_string()));
@@ -90,13 +90,13 @@ fn stored(peerings: &PeeringManager, partition: &Str, name: &Str) -> Option<Arc<
 }
 
 /// Rejects a name that the store would reject, before the exchange consumes the token.
-fn check_name_available(
+fn require_name_available(
     peerings: &PeeringManager,
     partition: &Str,
     name: &Str,
 ) -> Result<(), RpcError> {
     let store = peerings.replica.store();
-    let rejection = match state::peering::may_establish(&store, partition, name) {
+    let rejection = match state::peering::check_can_establish(&store, partition, name) {
         Ok(()) => return Ok(()),
         Err(rejection) => rejection,
     };

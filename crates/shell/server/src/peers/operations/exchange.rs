@@ -12,7 +12,7 @@ use crate::{
     peers::{
         PeeringManager,
         addresses::is_local_address,
-        channel::{self, ConnectError, TIMEOUT_MESSAGE, Target},
+        channel::{self, ConnectError, DialTarget, TIMEOUT_MESSAGE},
     },
 };
 
@@ -49,7 +49,7 @@ impl From<ConnectError> for ExchangeError {
     fn from(error: ConnectError) -> Self {
         match error.finding {
             _ if error.is_deadline_exceeded => Self::Timeout,
-            Finding::NobodyListens { .. } => Self::Other(format!("{error}{REFUSED_HINT}")),
+            Finding::ConnectionRefused { .. } => Self::Other(format!("{error}{REFUSED_HINT}")),
             _ => Self::Other(error.to_string()),
         }
     }
@@ -77,13 +77,13 @@ pub(super) async fn exchange_secret(
     let mut failures: Vec<(&str, ExchangeError)> = Vec::new();
     loop {
         for address in token.dial_addresses() {
-            let target = Target {
+            let target = DialTarget {
                 address: address.clone(),
                 server_name: token.server_name.clone(),
                 ca_pems: token.ca.clone(),
             };
             let until = deadline.min(rt::now() + per_address);
-            let failure = match exchange(&target, token, until).await {
+            let failure = match exchange_at_address(&target, token, until).await {
                 Ok(secret) => return Ok(secret),
                 Err(_) if is_local_address(peerings.replica.options(), address) => {
                     ExchangeError::Other(SELF_DIAL_MESSAGE.to_owned())
@@ -112,8 +112,8 @@ pub(super) async fn exchange_secret(
 
 /// Exchanges the secret at one address, connecting by `until`. The request has its own timeout
 /// because it consumes the token: abandoning it would lose the stream secret.
-async fn exchange(
-    target: &Target,
+async fn exchange_at_address(
+    target: &DialTarget,
     token: &PeeringToken,
     until: Instant,
 ) -> Result<Secret<String>, ExchangeError> {
@@ -126,7 +126,9 @@ async fn exchange(
     let reply = rt::timeout_at(rt::now() + RESPONSE_TIMEOUT, client.exchange_secret(request)).await;
     let reply = reply.map_err(|_| ExchangeError::Timeout)??.into_inner();
     if reply.stream_secret.is_empty() {
-        return Err(ExchangeError::Other("the peer's response contains no stream secret".to_owned()));
+        return Err(ExchangeError::Other(
+            "the peer's response contains no stream secret".to_owned(),
+        ));
     }
     Ok(Secret::new(reply.stream_secret))
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use model::{
     PeeringToken, Secret, Str,
     peering::{
-        Peering, PeeringState, Remote, RemoteInfo, StoredPeering, StreamStatus, is_server_address,
+        Peering, PeeringState, RemoteInfo, StoredPeering, StreamStatus, TokenRemoteInfo,
+        is_server_address,
     },
 };
 use peering::identity::wire_tenancy_name;
@@ -18,7 +19,7 @@ use crate::{
     RpcError,
     peers::{
         PeeringManager,
-        addresses::{peering_addresses, unreachable_addresses},
+        addresses::{peering_address_lister, reachability_warnings},
     },
 };
 
@@ -55,7 +56,7 @@ pub(crate) async fn generate_token(
     params: GenerateToken,
 ) -> Result<GeneratedToken, RpcError> {
     let GenerateToken { peer_name, partition, meta, server_external_addresses } = params;
-    peerings.check_peering_request(&partition, &peer_name, &meta)?;
+    peerings.validate_peering_request(&partition, &peer_name, &meta)?;
     // Validate here, where the operator can fix it, rather than in the dialing cluster.
     if let Some(invalid) = server_external_addresses.iter().find(|a| !is_server_address(a)) {
         let text = format!(
@@ -78,7 +79,7 @@ pub(crate) async fn generate_token(
         ));
     }
     let ca = peerings.ca.wait_for_ca().await?;
-    let server_addresses = peering_addresses(options)(&peerings.replica.store());
+    let server_addresses = peering_address_lister(options)(&peerings.replica.store());
     if server_addresses.is_empty() {
         return Err(RpcError::InvalidRequest(
             "a grpc bind port must be specified in the configuration for all servers".into(),
@@ -87,12 +88,12 @@ pub(crate) async fn generate_token(
 
     // Operator-supplied addresses are not checked, because they may belong to a proxy.
     let warnings = match server_external_addresses.is_empty() {
-        true => unreachable_addresses(options, &server_addresses),
+        true => reachability_warnings(options, &server_addresses),
         false => Vec::new(),
     };
     Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
     let command = Command::PeeringGenerate {
-        peering: new_row(&peer_name, &partition, meta),
+        peering: acceptor_row(&peer_name, &partition, meta),
         establishment: Secret::new(Uuid::new_v4().to_string()),
     };
     peerings.replica.commit(request, command).await?;
@@ -116,7 +117,7 @@ pub(crate) async fn generate_token(
         server_name: pki::peering_server_name(&options.datacenter, &ca.trust_domain()),
         peer_id: stored.peering.id.to_string(),
         establishment_secret: secret,
-        remote: Some(Remote {
+        remote: Some(TokenRemoteInfo {
             // The default partition is sent as an empty name, as in Consul builds without
             // partitions.
             partition: wire_tenancy_name(&partition),
@@ -126,7 +127,7 @@ pub(crate) async fn generate_token(
     Ok(GeneratedToken { token: Secret::new(token.encode()), warnings })
 }
 
-fn new_row(name: &Str, partition: &Str, meta: BTreeMap<Str, Str>) -> StoredPeering {
+fn acceptor_row(name: &Str, partition: &Str, meta: BTreeMap<Str, Str>) -> StoredPeering {
     StoredPeering {
         peering: Peering {
             id: Uuid::new_v4().to_string().into(),

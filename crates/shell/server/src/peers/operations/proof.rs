@@ -14,7 +14,7 @@ pub struct AskForProof {
 }
 
 /// Requests a proof if a stream is running. Returns a sequence number, which
-/// [`model::peering::Live::answered`] reaches when the proof arrives.
-pub(crate) fn ask_for_proof(peerings: &PeeringManager, request: &AskForProof) -> u64 {
+/// [`model::peering::LiveStatus::last_verified_request`] reaches when the proof arrives.
+pub(crate) fn request_proof(peerings: &PeeringManager, request: &AskForProof) -> u64 {
     peerings.streams.request_proof(&request.peering_id)
 }

@@ -50,7 +50,9 @@ pub(crate) async fn retry_peering(
             &row.peering.partition,
             name,
         );
-        return Err(RpcError::InvalidRequest(format!("the peering {name} was deleted or terminated; see {doctor}")));
+        return Err(RpcError::InvalidRequest(format!(
+            "the peering {name} was deleted or terminated; see {doctor}"
+        )));
     }
     if peerings.streams.is_running(id) && is_responsive(peerings, id).await {
         return Ok(true);

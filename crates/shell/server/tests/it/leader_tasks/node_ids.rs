@@ -8,12 +8,12 @@ use raft::{Consensus, Options, Storage, rt};
 use server::{Server, ServerOptions};
 use state::{Command, Reply, query};
 
-use super::{FIRST, SECOND, options, started, wait_until};
+use super::{FIRST_NODE_ID, SECOND_NODE_ID, options, start_server, wait_until};
 
 /// The last apply version without renames.
-const BEFORE_RENAMES: u32 = 4;
+const VERSION_BEFORE_RENAMES: u32 = 4;
 
-fn names(server: &Server) -> Vec<String> {
+fn node_names(server: &Server) -> Vec<String> {
     let nodes = server.store().query(&query::NodeList { scope: Scope::default() });
     nodes.iter().map(|node| node.node.to_string()).collect()
 }
@@ -33,11 +33,13 @@ async fn register(consensus: &Consensus, name: &str, id: &str) {
 /// Writes the data directory of an earlier release with these nodes, as (name, ID).
 async fn write_old_data(directory: &Path, nodes: &[(&str, &str)]) {
     let options = Options::new(Storage::Directory(directory.into()), "127.0.0.1:8300");
-    let consensus = Consensus::open(Options { apply_version: BEFORE_RENAMES, ..options });
+    let consensus = Consensus::open(Options { apply_version: VERSION_BEFORE_RENAMES, ..options });
     let consensus = consensus.await.unwrap();
     consensus.ready(rt::now() + Duration::from_secs(60)).await.unwrap();
-    wait_until("the version is agreed", || consensus.store().apply_version() >= BEFORE_RENAMES)
-        .await;
+    wait_until("the version is agreed", || {
+        consensus.store().apply_version() >= VERSION_BEFORE_RENAMES
+    })
+    .await;
     for (name, id) in nodes {
         register(&consensus, name, id).await;
     }
@@ -48,11 +50,11 @@ async fn write_old_data(directory: &Path, nodes: &[(&str, &str)]) {
 async fn restart_under_new_name_removes_old_node() {
     let directory = tempfile::tempdir().unwrap();
     for name in ["old", "new"] {
-        let options = options(directory.path(), FIRST, AclSettings::default());
+        let options = options(directory.path(), FIRST_NODE_ID, AclSettings::default());
         let server = Server::open(ServerOptions { node_name: name.into(), ..options });
         let server = server.await.unwrap();
         wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
-        assert_eq!(names(&server), [name]);
+        assert_eq!(node_names(&server), [name]);
         server.shutdown().await;
     }
 }
@@ -61,7 +63,12 @@ async fn restart_under_new_name_removes_old_node() {
 async fn removes_former_server_names_and_logs_other_duplicates() {
     let directory = tempfile::tempdir().unwrap();
     // The current name has the ID already, so registering it again is not a rename.
-    let nodes = [("former", FIRST), ("n", FIRST), ("x", SECOND), ("y", SECOND)];
+    let nodes = [
+        ("former", FIRST_NODE_ID),
+        ("n", FIRST_NODE_ID),
+        ("x", SECOND_NODE_ID),
+        ("y", SECOND_NODE_ID),
+    ];
     write_old_data(directory.path(), &nodes).await;
 
     let log = tempfile::NamedTempFile::new().unwrap();
@@ -74,11 +81,13 @@ async fn removes_former_server_names_and_logs_other_duplicates() {
         lines.map(str::to_owned).collect()
     };
 
-    let server = started(directory.path(), FIRST).await;
+    let server = start_server(directory.path(), FIRST_NODE_ID).await;
     wait_until("the duplicates are reported", || !warnings().is_empty()).await;
-    assert_eq!(names(&server), ["n", "x", "y"]);
-    let [warning] = &warnings()[..] else { panic!("expected exactly one warning: {:?}", warnings()) };
-    for part in ["WARN", SECOND, "\"x, y\""] {
+    assert_eq!(node_names(&server), ["n", "x", "y"]);
+    let [warning] = &warnings()[..] else {
+        panic!("expected exactly one warning: {:?}", warnings())
+    };
+    for part in ["WARN", SECOND_NODE_ID, "\"x, y\""] {
         assert!(warning.contains(part), "{warning}");
     }
     server.shutdown().await;

@@ -9,7 +9,7 @@ use syntax::hcl::{
 
 /// Upper bound on keyword length, in characters. JSON repeats a key for each object below it, so
 /// reading all of a long key each time would take quadratic time.
-const MAX_WORD: usize = 32;
+const MAX_KEYWORD_LEN: usize = 32;
 
 /// An item without the keys that have been consumed.
 #[derive(Clone, Copy)]
@@ -25,7 +25,7 @@ pub(super) struct Body<'d> {
     pub(super) label: Option<&'d Arc<str>>,
     pub(super) entries: Vec<Entry<'d>>,
     /// Set for an element of a native HCL list, which Consul rejects.
-    pub(super) is_listed: bool,
+    pub(super) is_list_element: bool,
     /// Set if the only entry consists of further labels, as in `a "b" "c" { … }`.
     is_chained: bool,
 }
@@ -33,10 +33,10 @@ pub(super) struct Body<'d> {
 impl<'d> Body<'d> {
     /// Returns the innermost entries if two or more labels follow the first. Consul ignores those
     /// labels, but treats a single one as a nested block.
-    pub(super) fn after_surplus_labels(&self) -> Option<Vec<Entry<'d>>> {
+    pub(super) fn entries_after_extra_labels(&self) -> Option<Vec<Entry<'d>>> {
         match self.entries[..] {
             [Entry { keys: [_, _, ..], value: Node::Block(items), .. }] if self.is_chained => {
-                Some(Entry::all(items))
+                Some(Entry::from_items(items))
             }
             _ => None,
         }
@@ -44,7 +44,7 @@ impl<'d> Body<'d> {
 }
 
 impl<'d> Entry<'d> {
-    pub(super) fn all(items: &'d [Item]) -> Vec<Self> {
+    pub(super) fn from_items(items: &'d [Item]) -> Vec<Self> {
         let entry =
             |item: &'d Item| Self { keys: &item.keys, value: &item.value, position: item.position };
         items.iter().map(entry).collect()
@@ -56,35 +56,35 @@ impl<'d> Entry<'d> {
     }
 
     /// Returns the entry without its first key.
-    pub(super) fn rest(self) -> Self {
+    pub(super) fn without_first_key(self) -> Self {
         Self { keys: self.keys.get(1..).unwrap_or_default(), ..self }
     }
 
     /// Returns `true` if the first key case-folds to `word`, which must be lowercase ASCII.
-    pub(super) fn is(&self, word: &str) -> bool {
+    pub(super) fn is_keyword(&self, word: &str) -> bool {
         self.key().chars().map(fold_case).eq(word.chars())
     }
 
-    /// Returns the case-folded first key, truncated to [`MAX_WORD`].
-    pub(super) fn word(&self) -> String {
-        self.key().chars().take(MAX_WORD).map(fold_case).collect()
+    /// Returns the case-folded first key, truncated to [`MAX_KEYWORD_LEN`].
+    pub(super) fn keyword(&self) -> String {
+        self.key().chars().take(MAX_KEYWORD_LEN).map(fold_case).collect()
     }
 
     /// Returns the bodies under a consumed keyword, or `None` if the value is not a block.
     pub(super) fn bodies(self) -> Option<Vec<Body<'d>>> {
         if !self.keys.is_empty() {
-            return Some(self.labelled());
+            return Some(self.labeled_bodies());
         }
-        let (is_listed, is_chained) = (!self.value.is_block(), false);
+        let (is_list_element, is_chained) = (!self.value.is_block(), false);
         let mut bodies = Vec::new();
         for items in blocks(self.value)? {
-            let entries = Self::all(items);
+            let entries = Self::from_items(items);
             match entries.iter().any(Self::is_setting) {
-                true => bodies.push(Body { label: None, entries, is_listed, is_chained }),
-                false => bodies.extend(entries.into_iter().flat_map(Self::labelled)),
+                true => bodies.push(Body { label: None, entries, is_list_element, is_chained }),
+                false => bodies.extend(entries.into_iter().flat_map(Self::labeled_bodies)),
             }
         }
-        bodies.iter_mut().for_each(|body| body.is_listed |= is_listed);
+        bodies.iter_mut().for_each(|body| body.is_list_element |= is_list_element);
         Some(bodies)
     }
 
@@ -94,16 +94,27 @@ impl<'d> Entry<'d> {
     }
 
     /// Returns the bodies of an entry whose first key is a label.
-    pub(super) fn labelled(self) -> Vec<Body<'d>> {
+    pub(super) fn labeled_bodies(self) -> Vec<Body<'d>> {
         let (label, is_chained) = (self.keys.first(), self.keys.len() > 1);
         if self.is_setting() {
-            return vec![Body { label: None, entries: vec![self], is_listed: false, is_chained }];
+            return vec![Body {
+                label: None,
+                entries: vec![self],
+                is_list_element: false,
+                is_chained,
+            }];
         }
         if is_chained {
-            return vec![Body { label, entries: vec![self.rest()], is_listed: false, is_chained }];
+            return vec![Body {
+                label,
+                entries: vec![self.without_first_key()],
+                is_list_element: false,
+                is_chained,
+            }];
         }
-        let is_listed = !self.value.is_block();
-        let body = |items| Body { label, entries: Self::all(items), is_listed, is_chained };
+        let is_list_element = !self.value.is_block();
+        let body =
+            |items| Body { label, entries: Self::from_items(items), is_list_element, is_chained };
         blocks(self.value).into_iter().flatten().map(body).collect()
     }
 }

@@ -7,10 +7,10 @@ use syntax::hcl::{HclError, HclErrorKind};
 pub enum RulesError {
     /// Invalid HCL, or a value of the wrong type.
     #[error("Failed to parse ACL rules: {0}")]
-    Text(String),
+    Syntax(String),
     /// An invalid access level for an unnamed resource.
     #[error("Invalid {rule} policy: \"{level}\"")]
-    Plain { rule: &'static str, level: String },
+    UnnamedLevel { rule: &'static str, level: String },
     /// A missing or invalid access level for a named resource.
     #[error("Invalid {rule} policy: \"{level}\" for \"{label}\"; expected {expected}")]
     Level {
@@ -31,6 +31,6 @@ impl From<HclError> for RulesError {
     fn from(error: HclError) -> Self {
         // The message for a duplicate argument already includes its position.
         let has_position = error.kind == HclErrorKind::DuplicateArgument;
-        Self::Text(if has_position { error.message } else { error.to_string() })
+        Self::Syntax(if has_position { error.message } else { error.to_string() })
     }
 }

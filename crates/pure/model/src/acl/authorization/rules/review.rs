@@ -26,24 +26,25 @@ impl Rules {
             Err(error) => {
                 let error =
                     format!("tokens with this policy are rejected until it is fixed: {error}");
-                return vec![ascii(&error)];
+                return vec![escaped_line(&error)];
             }
         };
-        let defects = parsed
-            .defects
-            .iter()
-            .map(|defect| format!("no longer accepted in new policies and may grant less than before: {defect}"));
+        let defects = parsed.defects.iter().map(|defect| {
+            format!("no longer accepted in new policies and may grant less than before: {defect}")
+        });
         let warnings = parsed.warnings.iter().map(ToString::to_string);
-        let more = parsed.has_more.then(|| "further warnings were omitted; fix these first".to_owned());
-        defects.chain(warnings).chain(more).map(|line| ascii(&line)).collect()
+        let more = parsed
+            .is_truncated
+            .then(|| "further warnings were omitted; fix these first".to_owned());
+        defects.chain(warnings).chain(more).map(|line| escaped_line(&line)).collect()
     }
 
     /// Rewrites a policy from a Consul Community Edition snapshot. Returns `None` if the original
     /// has the same meaning here, or cannot be parsed and therefore grants nothing.
-    pub fn rewritten_from_consul(original: &str) -> Option<RewrittenPolicy> {
-        let home = Tenancy::default();
-        let in_consul = text::read(original, &home, Dialect::Consul).ok()?;
-        let native = text::read(original, &home, Dialect::Native);
+    pub fn rewrite_from_consul(original: &str) -> Option<RewrittenPolicy> {
+        let tenancy = Tenancy::default();
+        let in_consul = text::read(original, &tenancy, Dialect::Consul).ok()?;
+        let native = text::read(original, &tenancy, Dialect::Native);
         if native.is_ok_and(|native| native.statements == in_consul.statements) {
             return None;
         }
@@ -68,15 +69,15 @@ impl Rules {
 }
 
 /// Maximum length of a warning, in characters before escaping.
-const MAX_WARNING: usize = 400;
+const MAX_WARNING_LEN: usize = 400;
 
-fn ascii(line: &str) -> String {
-    let mut ascii = String::with_capacity(line.len().min(MAX_WARNING));
-    for c in line.chars().take(MAX_WARNING) {
+fn escaped_line(line: &str) -> String {
+    let mut escaped_line = String::with_capacity(line.len().min(MAX_WARNING_LEN));
+    for c in line.chars().take(MAX_WARNING_LEN) {
         match c {
-            ' '..='~' => ascii.push(c),
-            other => ascii.extend(other.escape_unicode()),
+            ' '..='~' => escaped_line.push(c),
+            other => escaped_line.extend(other.escape_unicode()),
         }
     }
-    ascii
+    escaped_line
 }

@@ -63,12 +63,12 @@ impl fmt::Display for Setting {
 /// Formats the rule as one line of HCL, without its tenancy.
 impl fmt::Display for Statement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (word, policy) = (self.resource.as_str(), self.policy);
+        let (keyword, policy) = (self.resource.as_str(), self.policy);
         let Some(Label { text, is_prefix }) = &self.label else {
-            return write!(f, "{word} = {policy}");
+            return write!(f, "{keyword} = {policy}");
         };
         let suffix = if *is_prefix { "_prefix" } else { "" };
-        write!(f, "{word}{suffix} {} {{ policy = {policy}", quoted_label(text))?;
+        write!(f, "{keyword}{suffix} {} {{ policy = {policy}", quoted_label(text))?;
         if let Some(intentions) = self.intentions {
             write!(f, " intentions = {intentions}")?;
         }

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Keywords of unnamed resources.
-const UNNAMED: [(&str, Resource); 5] = [
+const UNNAMED_RESOURCES: [(&str, Resource); 5] = [
     ("acl", Resource::Acl),
     ("keyring", Resource::Keyring),
     ("mesh", Resource::Mesh),
@@ -32,7 +32,7 @@ const UNNAMED: [(&str, Resource); 5] = [
     ("peering", Resource::Peering),
 ];
 /// Keywords of named resources. Each also has a `_prefix` form.
-const NAMED: [(&str, Resource); 7] = [
+const NAMED_RESOURCES: [(&str, Resource); 7] = [
     ("agent", Resource::Agent),
     ("event", Resource::Event),
     ("key", Resource::Key),
@@ -42,7 +42,7 @@ const NAMED: [(&str, Resource); 7] = [
     ("session", Resource::Session),
 ];
 /// Resources that are not namespaced. Their rules are valid only in the default namespace.
-const NON_NAMESPACED: [Resource; 7] = [
+const NON_NAMESPACED_RESOURCES: [Resource; 7] = [
     Resource::Agent,
     Resource::Event,
     Resource::Keyring,
@@ -51,12 +51,12 @@ const NON_NAMESPACED: [Resource; 7] = [
     Resource::Peering,
     Resource::Query,
 ];
-const PREFIX: &str = "_prefix";
+const PREFIX_SUFFIX: &str = "_prefix";
 /// Keywords that open a nested rule block. Each also has a `_prefix` form.
-const BLOCKS: [&str; 2] = ["namespace", "partition"];
+const BLOCK_KEYWORDS: [&str; 2] = ["namespace", "partition"];
 /// Maximum length of a namespace or partition label, in bytes; names have at most 64. JSON repeats
 /// the label for each rule below it, so an unbounded one would take quadratic memory.
-const MAX_TENANCY_LABEL: usize = 1_024;
+const MAX_TENANCY_LABEL_LEN: usize = 1_024;
 /// Maximum number of defects, and of warnings, that are kept for one text.
 const MAX_FINDINGS: usize = 10;
 
@@ -78,32 +78,37 @@ pub(super) struct Parsed {
     /// Parts that are accepted but probably do not do what their author meant.
     pub(super) warnings: Vec<HclError>,
     /// Set if defects or warnings were dropped because of the limit.
-    pub(super) has_more: bool,
+    pub(super) is_truncated: bool,
     /// Set if the text has namespace or partition blocks.
     pub(super) has_blocks: bool,
     /// Set if the text has a rule without a label.
     pub(super) has_unlabelled: bool,
 }
 
-pub(super) fn read(text: &str, home: &Tenancy, dialect: Dialect) -> Result<Parsed, RulesError> {
+pub(super) fn read(
+    text: &str,
+    policy_tenancy: &Tenancy,
+    dialect: Dialect,
+) -> Result<Parsed, RulesError> {
     let document = items::parse(text)?;
     let parsed = Parsed {
         defects: document.defect.into_iter().collect(),
         warnings: document.skipped.into_iter().collect(),
         ..Parsed::default()
     };
-    let mut parser = Parser { parsed, home, dialect };
+    let mut parser = Parser { parsed, policy_tenancy, dialect };
     if let Some(HclError { line, column, message, .. }) = document.extension {
-        parser.extension(Position { line, column }, &message);
+        parser.warn_legacy_form(Position { line, column }, &message);
     }
-    parser.block(&Entry::all(&document.items), &TenancyPattern::exact(home))?;
+    parser
+        .parse_block(&Entry::from_items(&document.items), &TenancyPattern::exact(policy_tenancy))?;
     Ok(parser.parsed)
 }
 
 struct Parser<'t> {
     parsed: Parsed,
     /// Tenancy of the policy.
-    home: &'t Tenancy,
+    policy_tenancy: &'t Tenancy,
     dialect: Dialect,
 }
 
@@ -111,7 +116,7 @@ struct Parser<'t> {
 #[derive(Clone, Copy)]
 struct RuleKind<'k> {
     /// The keyword as written, such as `service` or `key_prefix`.
-    word: &'k str,
+    keyword: &'k str,
     resource: Resource,
     is_prefix: bool,
     tenancy: &'k TenancyPattern,
@@ -130,50 +135,57 @@ struct Field<'d> {
 
 impl Parser<'_> {
     /// Parses the rules of one tenancy block.
-    fn block(&mut self, entries: &[Entry<'_>], tenancy: &TenancyPattern) -> Result<(), RulesError> {
-        for (word, resource) in UNNAMED {
-            self.unnamed(word, resource, entries, tenancy)?;
+    fn parse_block(
+        &mut self,
+        entries: &[Entry<'_>],
+        tenancy: &TenancyPattern,
+    ) -> Result<(), RulesError> {
+        for (word, resource) in UNNAMED_RESOURCES {
+            self.parse_unnamed_rule(word, resource, entries, tenancy)?;
         }
         for entry in entries {
-            let (word, position) = (&*entry.word(), entry.position);
-            let keyword = word.strip_suffix(PREFIX).unwrap_or(word);
+            let (word, position) = (&*entry.keyword(), entry.position);
+            let keyword = word.strip_suffix(PREFIX_SUFFIX).unwrap_or(word);
             let is_prefix = keyword != word;
             if word.is_ascii() && !entry.key().chars().take(word.len()).all(|c| c.is_ascii()) {
                 let key = sanitize_name(entry.key());
                 self.warn(position, format!("\"{key}\" is read as \"{word}\"; write it in ASCII"));
             }
-            if let Some((_, resource)) = NAMED.into_iter().find(|(known, _)| *known == keyword) {
-                let kind = RuleKind { word, resource, is_prefix, tenancy, position };
-                for body in bodies(word, *entry)? {
-                    self.named(kind, &body)?;
+            if let Some((_, resource)) =
+                NAMED_RESOURCES.into_iter().find(|(known, _)| *known == keyword)
+            {
+                let kind = RuleKind { keyword: word, resource, is_prefix, tenancy, position };
+                for body in expect_bodies(word, *entry)? {
+                    self.parse_named_rule(kind, &body)?;
                 }
-            } else if BLOCKS.contains(&keyword) {
+            } else if BLOCK_KEYWORDS.contains(&keyword) {
                 self.parsed.has_blocks = true;
                 if self.dialect == Dialect::Native {
-                    self.nested(word, *entry, tenancy)?;
+                    self.parse_tenancy_blocks(word, *entry, tenancy)?;
                 }
             } else if keyword == "identity" {
-                self.identity(word, *entry);
-            } else if UNNAMED.iter().all(|(known, _)| *known != word) {
-                self.unknown(entry, "rule", rule_words);
+                self.check_identity_rule(word, *entry);
+            } else if UNNAMED_RESOURCES.iter().all(|(known, _)| *known != word) {
+                self.warn_unknown_key(entry, "rule", rule_keywords);
             }
         }
         Ok(())
     }
 
     /// Parses the rule for an unnamed resource, if the block has one.
-    fn unnamed(
+    fn parse_unnamed_rule(
         &mut self,
         word: &'static str,
         resource: Resource,
         entries: &[Entry<'_>],
         tenancy: &TenancyPattern,
     ) -> Result<(), RulesError> {
-        let Some(field) = self.field(word, entries)?.filter(|field| !field.text.is_empty()) else {
+        let Some(field) = self.read_field(word, entries)?.filter(|field| !field.text.is_empty())
+        else {
             return Ok(());
         };
-        let invalid = || RulesError::Plain { rule: word, level: escaped(field.text) };
-        let policy = field.setting(false).ok_or_else(invalid)?;
+        let invalid = || RulesError::UnnamedLevel { rule: word, level: escaped(field.text) };
+        let policy = field.to_setting(false).ok_or_else(invalid)?;
         check_tenancy(word, resource, policy.level, tenancy)?;
         // Consul drops such a rule when it merges policies.
         let only_restricts = !policy.is_lower_case;
@@ -192,61 +204,64 @@ impl Parser<'_> {
     }
 
     /// Parses a rule for a named resource.
-    fn named(&mut self, kind: RuleKind<'_>, body: &Body<'_>) -> Result<(), RulesError> {
-        let RuleKind { word, position, .. } = kind;
-        if body.is_listed {
+    fn parse_named_rule(&mut self, kind: RuleKind<'_>, body: &Body<'_>) -> Result<(), RulesError> {
+        let RuleKind { keyword, position, .. } = kind;
+        if body.is_list_element {
             let message =
-                format!("{word} is a list; write one {word} \"NAME\" block for each name");
-            self.extension(position, &message);
+                format!("{keyword} is a list; write one {keyword} \"NAME\" block for each name");
+            self.warn_legacy_form(position, &message);
         }
         let Some(label) = body.label else {
-            self.unlabelled(kind, &body.entries);
+            self.parse_unlabeled_rule(kind, &body.entries);
             return Ok(());
         };
         if label.ends_with('*') {
             let message = format!(
-                "\"*\" in {word} \"{}\" is not a wildcard; use a prefix",
+                "\"*\" in {keyword} \"{}\" is not a wildcard; use a prefix",
                 sanitize_name(label)
             );
             self.warn(position, message);
         }
-        let statement = match body.after_surplus_labels() {
+        let statement = match body.entries_after_extra_labels() {
             Some(entries) => {
-                self.warn(position, format!("only the first label of {word} is used"));
-                self.rule(kind, label, &entries)?
+                self.warn(position, format!("only the first label of {keyword} is used"));
+                self.parse_rule_body(kind, label, &entries)?
             }
-            None => self.rule(kind, label, &body.entries)?,
+            None => self.parse_rule_body(kind, label, &body.entries)?,
         };
         self.parsed.statements.push(statement);
         Ok(())
     }
 
-    fn rule(
+    fn parse_rule_body(
         &mut self,
         kind: RuleKind<'_>,
         label: &Str,
         entries: &[Entry<'_>],
     ) -> Result<Statement, RulesError> {
-        let RuleKind { word, resource, is_prefix, tenancy, position } = kind;
+        let RuleKind { keyword, resource, is_prefix, tenancy, position } = kind;
         let known = match resource {
             Resource::Service => &["policy", "intentions"][..],
             _ => &["policy"][..],
         };
         let absent = Field { text: "", cap: None, position };
-        let policy = self.field("policy", entries)?.unwrap_or(absent);
-        let policy = self.level(word, label, &policy, resource == Resource::Key)?;
+        let policy = self.read_field("policy", entries)?.unwrap_or(absent);
+        let policy = self.parse_level(keyword, label, &policy, resource == Resource::Key)?;
         let intentions = match resource {
-            Resource::Service => self.field("intentions", entries)?,
+            Resource::Service => self.read_field("intentions", entries)?,
             _ => None,
         };
         let intentions = match intentions.filter(|field| !field.text.is_empty()) {
-            Some(field) => Some(self.level(&format!("{word} intentions"), label, &field, false)?),
+            Some(field) => {
+                Some(self.parse_level(&format!("{keyword} intentions"), label, &field, false)?)
+            }
             None => None,
         };
-        check_tenancy(word, resource, policy.level, tenancy)?;
-        for entry in entries.iter().filter(|entry| !known.iter().any(|name| entry.is(name))) {
+        check_tenancy(keyword, resource, policy.level, tenancy)?;
+        for entry in entries.iter().filter(|entry| !known.iter().any(|name| entry.is_keyword(name)))
+        {
             let words = || known.iter().map(|&name| name.to_owned()).collect();
-            self.unknown(entry, &format!("{word} setting"), words);
+            self.warn_unknown_key(entry, &format!("{keyword} setting"), words);
         }
         let (tenancy, label) = (tenancy.clone(), Some(Label { text: label.clone(), is_prefix }));
         Ok(Statement { tenancy, resource, label, policy, intentions, only_restricts: false })
@@ -257,52 +272,55 @@ impl Parser<'_> {
     /// Consul treats each key in it as a label, so this is a rule for the prefix `policy`; with any
     /// other setting it rejects the text. The author may have meant all names, so the block also
     /// restricts those, but grants nothing on them.
-    fn unlabelled(&mut self, kind: RuleKind<'_>, entries: &[Entry<'_>]) {
-        let word = kind.word;
+    fn parse_unlabeled_rule(&mut self, kind: RuleKind<'_>, entries: &[Entry<'_>]) {
+        let word = kind.keyword;
         self.parsed.has_unlabelled = true;
-        self.reject(kind.position, missing_label(word, kind.is_prefix));
+        self.reject(kind.position, missing_label_message(word, kind.is_prefix));
         // Use a scratch parser, because diagnostics from inside the block would only repeat the
         // missing-label error.
         let mut trial = Self { parsed: Parsed::default(), ..*self };
         let as_in_consul = entries.iter().try_for_each(|entry| match entry.keys {
             [label] if entry.is_setting() => {
-                let statement = trial.rule(kind, label, &[*entry])?;
+                let statement = trial.parse_rule_body(kind, label, &[*entry])?;
                 trial.parsed.statements.push(statement);
                 Ok(())
             }
-            _ => entry.labelled().iter().try_for_each(|body| trial.named(kind, body)),
+            _ => entry
+                .labeled_bodies()
+                .iter()
+                .try_for_each(|body| trial.parse_named_rule(kind, body)),
         });
         if as_in_consul.is_ok() {
             self.parsed.statements.append(&mut trial.parsed.statements);
         }
         if (self.dialect == Dialect::Native || as_in_consul.is_err())
-            && let Ok(for_all) = trial.rule(kind, &"".into(), entries)
+            && let Ok(for_all) = trial.parse_rule_body(kind, &"".into(), entries)
         {
             self.parsed.statements.push(Statement { only_restricts: true, ..for_all });
         }
     }
 
     /// Reads namespace or partition blocks. One without a label grants nothing.
-    fn nested(
+    fn parse_tenancy_blocks(
         &mut self,
         word: &str,
         entry: Entry<'_>,
         outer: &TenancyPattern,
     ) -> Result<(), RulesError> {
-        let keyword = word.strip_suffix(PREFIX).unwrap_or(word);
-        for body in bodies(word, entry)? {
+        let keyword = word.strip_suffix(PREFIX_SUFFIX).unwrap_or(word);
+        for body in expect_bodies(word, entry)? {
             if body.label.is_none() {
-                self.reject(entry.position, missing_label(word, keyword != word));
+                self.reject(entry.position, missing_label_message(word, keyword != word));
             }
             let label = body.label.cloned().unwrap_or_default();
-            if label.len() > MAX_TENANCY_LABEL {
-                let problem = format!("its label is longer than {MAX_TENANCY_LABEL} bytes");
+            if label.len() > MAX_TENANCY_LABEL_LEN {
+                let problem = format!("its label is longer than {MAX_TENANCY_LABEL_LEN} bytes");
                 return Err(RulesError::Tenancy { rule: word.to_owned(), problem });
             }
             let nested_tenancy =
                 self.nested_tenancy(word, keyword, keyword != word, &label, outer)?;
             let first = self.parsed.statements.len();
-            self.block(&body.entries, &nested_tenancy)?;
+            self.parse_block(&body.entries, &nested_tenancy)?;
             for statement in self.parsed.statements.iter_mut().skip(first) {
                 statement.only_restricts |= body.label.is_none();
             }
@@ -310,29 +328,33 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Validates the syntax of an `identity` rule, which Consul still parses but no longer applies.
-    fn identity(&mut self, word: &str, entry: Entry<'_>) {
+    /// Validates the syntax of an `check_identity_rule` rule, which Consul still parses but no longer applies.
+    fn check_identity_rule(&mut self, word: &str, entry: Entry<'_>) {
         self.warn(entry.position, format!("{word} rules have no effect"));
         let is_valid = |entry: &Entry<'_>| {
             let is_text = matches!((entry.keys, entry.value), ([_], Node::Text(_)));
-            is_text || !(entry.is("policy") || entry.is("intentions"))
+            is_text || !(entry.is_keyword("policy") || entry.is_keyword("intentions"))
         };
-        let is_rule = |body: &Body<'_>| !body.is_listed && body.entries.iter().all(is_valid);
-        if !entry.rest().bodies().is_some_and(|bodies| bodies.iter().all(is_rule)) {
+        let is_rule = |body: &Body<'_>| !body.is_list_element && body.entries.iter().all(is_valid);
+        if !entry
+            .without_first_key()
+            .bodies()
+            .is_some_and(|expect_bodies| expect_bodies.iter().all(is_rule))
+        {
             self.reject(entry.position, format!("{word} is malformed; remove it"));
         }
     }
 
     /// Returns the setting `word` of a block. If it is repeated, the last one wins.
-    fn field<'d>(
+    fn read_field<'d>(
         &mut self,
         word: &str,
         entries: &[Entry<'d>],
     ) -> Result<Option<Field<'d>>, RulesError> {
         let mut values = Vec::new();
-        for entry in entries.iter().filter(|entry| entry.is(word)) {
+        for entry in entries.iter().filter(|entry| entry.is_keyword(word)) {
             let ([key], Node::Text(text)) = (entry.keys, entry.value) else {
-                return Err(RulesError::Text(format!(
+                return Err(RulesError::Syntax(format!(
                     "{word}: expected a string such as \"read\""
                 )));
             };
@@ -344,20 +366,21 @@ impl Parser<'_> {
         }
         let others =
             values.iter().filter(|(other, ..)| *other != key && self.dialect == Dialect::Native);
-        let cap = others.filter_map(|(_, text, _)| Level::parse(text)).reduce(Level::narrower);
+        let cap =
+            others.filter_map(|(_, text, _)| Level::parse(text)).reduce(Level::most_restrictive);
         let text = if text.is_empty() && cap == Some(Level::Deny) { "deny" } else { text };
         Ok(Some(Field { text, cap, position }))
     }
 
     /// Parses the access level of a rule for a named resource.
-    fn level(
+    fn parse_level(
         &mut self,
         rule: &str,
         label: &str,
         field: &Field<'_>,
         may_list: bool,
     ) -> Result<Setting, RulesError> {
-        let setting = field.setting(may_list).ok_or_else(|| RulesError::Level {
+        let setting = field.to_setting(may_list).ok_or_else(|| RulesError::Level {
             rule: rule.to_owned(),
             label: escaped(label),
             level: escaped(field.text),
@@ -376,8 +399,8 @@ impl Parser<'_> {
         Ok(setting)
     }
 
-    fn unknown(&mut self, entry: &Entry<'_>, kind: &str, known: impl Fn() -> Vec<String>) {
-        if self.parsed.has_more {
+    fn warn_unknown_key(&mut self, entry: &Entry<'_>, kind: &str, known: impl Fn() -> Vec<String>) {
+        if self.parsed.is_truncated {
             return;
         }
         let word = sanitize_name(entry.key());
@@ -386,16 +409,16 @@ impl Parser<'_> {
     }
 
     fn warn(&mut self, position: Position, message: String) {
-        self.parsed.has_more |= !add_finding(&mut self.parsed.warnings, position, message);
+        self.parsed.is_truncated |= !add_finding(&mut self.parsed.warnings, position, message);
     }
 
     /// Warns about an unambiguous form that earlier releases accepted but Consul rejects.
-    fn extension(&mut self, position: Position, advice: &str) {
+    fn warn_legacy_form(&mut self, position: Position, advice: &str) {
         self.warn(position, format!("Consul rejects this form: {advice}"));
     }
 
     fn reject(&mut self, position: Position, message: String) {
-        self.parsed.has_more |= !add_finding(&mut self.parsed.defects, position, message);
+        self.parsed.is_truncated |= !add_finding(&mut self.parsed.defects, position, message);
     }
 
     /// Returns the tenancy pattern of a nested block. Only policies in the default partition and
@@ -416,12 +439,14 @@ impl Parser<'_> {
             }
             _ => TenancyPattern { partition: pattern, namespace: Pattern::Exact(DEFAULT.into()) },
         };
-        if *self.home == Tenancy::default() || tenancy == TenancyPattern::exact(self.home) {
+        if *self.policy_tenancy == Tenancy::default()
+            || tenancy == TenancyPattern::exact(self.policy_tenancy)
+        {
             return Ok(tenancy);
         }
         let problem = format!(
             "a policy in {} cannot have rules for {keyword} \"{}\"",
-            self.home,
+            self.policy_tenancy,
             escaped(label)
         );
         Err(RulesError::Tenancy { rule: key.to_owned(), problem })
@@ -430,17 +455,17 @@ impl Parser<'_> {
 
 impl Field<'_> {
     /// Returns the access level, if it is valid for this rule.
-    fn setting(&self, may_list: bool) -> Option<Setting> {
+    fn to_setting(&self, may_list: bool) -> Option<Setting> {
         let is_valid = |level: &Level| may_list || *level != Level::List;
         let level = Level::parse(self.text).filter(is_valid)?;
-        let level = self.cap.filter(is_valid).map_or(level, |cap| cap.narrower(level));
+        let level = self.cap.filter(is_valid).map_or(level, |cap| cap.most_restrictive(level));
         Some(Setting { level, is_lower_case: !self.text.contains(char::is_uppercase) })
     }
 }
 
 /// Adds a finding unless it is a duplicate. Returns `false` if the list is full.
 fn add_finding(findings: &mut Vec<HclError>, position: Position, message: String) -> bool {
-    if findings.iter().any(|known| known.message == message) {
+    if findings.iter().any(|existing| existing.message == message) {
         return true;
     }
     let has_capacity = findings.len() < MAX_FINDINGS;
@@ -455,21 +480,21 @@ fn add_finding(findings: &mut Vec<HclError>, position: Position, message: String
     has_capacity
 }
 
-fn missing_label(word: &str, is_prefix: bool) -> String {
+fn missing_label_message(word: &str, is_prefix: bool) -> String {
     let all = if is_prefix { format!(", or {word} \"\" for all names") } else { String::new() };
     format!("{word} has no label; write {word} \"NAME\"{all} before the brace")
 }
 
 /// Returns all keywords that start a rule or block.
-fn rule_words() -> Vec<String> {
-    let labelled = NAMED.into_iter().map(|(word, _)| word).chain(BLOCKS);
-    let labelled = labelled.flat_map(|word| [word.to_owned(), format!("{word}{PREFIX}")]);
-    labelled.chain(UNNAMED.map(|(word, _)| word.to_owned())).collect()
+fn rule_keywords() -> Vec<String> {
+    let labelled = NAMED_RESOURCES.into_iter().map(|(word, _)| word).chain(BLOCK_KEYWORDS);
+    let labelled = labelled.flat_map(|word| [word.to_owned(), format!("{word}{PREFIX_SUFFIX}")]);
+    labelled.chain(UNNAMED_RESOURCES.map(|(word, _)| word.to_owned())).collect()
 }
 
-fn bodies<'d>(word: &str, entry: Entry<'d>) -> Result<Vec<Body<'d>>, RulesError> {
-    entry.rest().bodies().ok_or_else(|| {
-        RulesError::Text(format!("{word}: expected a block such as {word} \"name\" {{ … }}"))
+fn expect_bodies<'d>(word: &str, entry: Entry<'d>) -> Result<Vec<Body<'d>>, RulesError> {
+    entry.without_first_key().bodies().ok_or_else(|| {
+        RulesError::Syntax(format!("{word}: expected a block such as {word} \"name\" {{ … }}"))
     })
 }
 
@@ -482,7 +507,7 @@ fn check_tenancy(
 ) -> Result<(), RulesError> {
     let writes_nodes = resource == Resource::Node && level == Level::Write;
     if tenancy.namespace == Pattern::Exact(DEFAULT.into())
-        || !(writes_nodes || NON_NAMESPACED.contains(&resource))
+        || !(writes_nodes || NON_NAMESPACED_RESOURCES.contains(&resource))
     {
         return Ok(());
     }

@@ -4,13 +4,13 @@
 use super::*;
 use crate::acl::{Policy, TemplatedPolicy};
 
-fn stored(texts: &[&str], default: DefaultPolicy) -> Authorizer {
+fn authorizer_from_stored(texts: &[&str], default: DefaultPolicy) -> Authorizer {
     let load = |text: &&str| Rules::load(text, &Tenancy::default()).expect(text);
     Authorizer::new(Rules::merged(&texts.iter().map(load).collect::<Vec<_>>()), default)
 }
 
 fn allows(texts: &[&str], request: &str) -> bool {
-    stored(texts, DefaultPolicy::Deny).allows(&permission(request))
+    authorizer_from_stored(texts, DefaultPolicy::Deny).allows(&parse_permission(request))
 }
 
 fn warnings(text: &str) -> Vec<String> {
@@ -44,10 +44,11 @@ fn stored_unlabeled_rule_still_restricts() {
     let denial = r#"key_prefix { prefix = "secret/" policy = "deny" }"#;
     assert!(!allows(&[denial, r#"key_prefix "" { policy = "write" }"#], "key:read secret/a"));
     assert!(allows(&[denial, r#"key_prefix "app/" { policy = "write" }"#], "key:write app/a"));
-    let default_allow = stored(&[r#"key_prefix { policy = "read" }"#], DefaultPolicy::Allow);
+    let default_allow =
+        authorizer_from_stored(&[r#"key_prefix { policy = "read" }"#], DefaultPolicy::Allow);
     assert!(
-        default_allow.allows(&permission("key:read a"))
-            && !default_allow.allows(&permission("key:write a"))
+        default_allow.allows(&parse_permission("key:read a"))
+            && !default_allow.allows(&parse_permission("key:write a"))
     );
 }
 
@@ -64,7 +65,7 @@ fn restrict_only_rule_overrides_broader_rules() {
     let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
     let requests = ["key:write a", "key:read secret/a", "key:write secret/a"];
     assert_eq!(
-        requests.map(|requests| authorizer.allows(&permission(requests))),
+        requests.map(|requests| authorizer.allows(&parse_permission(requests))),
         [true, true, false]
     );
 }
@@ -181,7 +182,7 @@ fn warns_about_misspelled_keywords() {
 fn default_allow_hides_imported_rows_from_token_with_denials() {
     let imported = crate::Scope::peer("default", "east");
     let can_read = |text: &str| {
-        let authorizer = stored(&[text], DefaultPolicy::Allow);
+        let authorizer = authorizer_from_stored(&[text], DefaultPolicy::Allow);
         let name = Str::from("x");
         (
             authorizer.can_read_node(&imported, &name),
@@ -208,7 +209,7 @@ fn template_variable_cannot_inject_rules() {
     assert!(allows(&[&rules], &format!("service:write {name}")));
 }
 
-fn any_text() -> impl Strategy<Value = String> {
+fn any_policy_text() -> impl Strategy<Value = String> {
     let words = [
         "{",
         "}",
@@ -243,13 +244,13 @@ fn any_text() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn warnings_are_bounded_ascii_and_rewrites_parse(text in any_text(), is_json: bool) {
+    fn warnings_are_bounded_ascii_and_rewrites_parse(text in any_policy_text(), is_json: bool) {
         let text = if is_json { format!("{{{text}") } else { text };
         let warnings = warnings(&text);
         prop_assert!(warnings.len() <= 21);
         prop_assert!(warnings.iter().all(|line| line.bytes().all(|byte| (b' '..=b'~').contains(&byte))));
         prop_assert!(Rules::parse(&text).is_ok() || !warnings.is_empty());
-        if let Some(rewritten) = Rules::rewritten_from_consul(&text) {
+        if let Some(rewritten) = Rules::rewrite_from_consul(&text) {
             prop_assert!(Rules::parse(&rewritten.text).is_ok(), "{}", rewritten.text);
         }
     }

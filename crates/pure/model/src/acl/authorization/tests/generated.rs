@@ -17,7 +17,7 @@ struct Case {
     allow: String,
 }
 
-fn sample() -> (Vec<String>, Vec<Case>) {
+fn load_sample() -> (Vec<String>, Vec<Case>) {
     let mut lines = SAMPLE.lines();
     let probes = serde_json::from_str(lines.next().unwrap()).unwrap();
     (probes, lines.map(|line| serde_json::from_str(line).unwrap()).collect())
@@ -25,13 +25,13 @@ fn sample() -> (Vec<String>, Vec<Case>) {
 
 /// Returns `true` if the text may contain namespace or partition blocks, which Consul Community
 /// Edition ignores.
-fn has_blocks(text: &str) -> bool {
+fn has_tenancy_blocks(text: &str) -> bool {
     text.contains("namespace") || text.contains("partition")
 }
 
 /// Asserts that the rules allow nothing that Consul denied. Returns `true` if they also allow
 /// everything it allowed.
-fn matches_consul(probes: &[String], case: &Case, rules: &[Rules]) -> bool {
+fn compare_with_consul(probes: &[String], case: &Case, rules: &[Rules]) -> bool {
     let mut is_exact = true;
     for (default, recorded) in
         [(DefaultPolicy::Deny, &case.deny), (DefaultPolicy::Allow, &case.allow)]
@@ -39,7 +39,7 @@ fn matches_consul(probes: &[String], case: &Case, rules: &[Rules]) -> bool {
         assert_eq!(recorded.len(), probes.len());
         let authorizer = Authorizer::new(Rules::merged(rules), default);
         for (probe, digit) in probes.iter().zip(recorded.chars()) {
-            let (actual, consul) = (authorizer.allows(&permission(probe)), digit == '1');
+            let (actual, consul) = (authorizer.allows(&parse_permission(probe)), digit == '1');
             assert!(consul || !actual, "{probe} under {default:?}: {:#?}", case.accepted);
             // Unlike in Consul, a rule also restricts case variants of a service name.
             is_exact &= actual == consul || probe.contains(char::is_uppercase);
@@ -57,7 +57,8 @@ fn has_upper_case(case: &Case) -> bool {
 
 #[test]
 fn rejects_what_consul_rejects_except_legacy_forms() {
-    let rejected: Vec<String> = sample().1.into_iter().flat_map(|case| case.rejected).collect();
+    let rejected: Vec<String> =
+        load_sample().1.into_iter().flat_map(|case| case.rejected).collect();
     assert!(rejected.len() > 100);
     for text in rejected {
         let warnings = Rules::warnings(&text, &Tenancy::default());
@@ -68,8 +69,8 @@ fn rejects_what_consul_rejects_except_legacy_forms() {
 
 #[test]
 fn accepts_what_consul_accepts_unless_ambiguous() {
-    let accepted = sample().1.into_iter().flat_map(|case| case.accepted);
-    for text in accepted.filter(|text| !has_blocks(text)) {
+    let accepted = load_sample().1.into_iter().flat_map(|case| case.accepted);
+    for text in accepted.filter(|text| !has_tenancy_blocks(text)) {
         if let Err(error) = Rules::parse(&text) {
             let error = error.to_string();
             assert!(
@@ -82,13 +83,15 @@ fn accepts_what_consul_accepts_unless_ambiguous() {
 
 #[test]
 fn stored_policies_grant_no_more_than_in_consul() {
-    let (probes, cases) = sample();
+    let (probes, cases) = load_sample();
     let home = Tenancy::default();
     let mut exact = 0;
-    for case in cases.iter().filter(|case| !case.accepted.iter().any(|text| has_blocks(text))) {
+    for case in
+        cases.iter().filter(|case| !case.accepted.iter().any(|text| has_tenancy_blocks(text)))
+    {
         let rules: Vec<Rules> =
             case.accepted.iter().map(|text| Rules::load(text, &home).expect(text)).collect();
-        let is_exact = matches_consul(&probes, case, &rules);
+        let is_exact = compare_with_consul(&probes, case, &rules);
         let is_warned = case.accepted.iter().any(|text| !Rules::warnings(text, &home).is_empty());
         assert!(is_exact || is_warned || has_upper_case(case), "{:#?}", case.accepted);
         exact += usize::from(is_exact);
@@ -98,15 +101,15 @@ fn stored_policies_grant_no_more_than_in_consul() {
 
 #[test]
 fn restored_policies_grant_the_same_as_in_consul() {
-    let (probes, cases) = sample();
+    let (probes, cases) = load_sample();
     for case in &cases {
-        let restored = |text: &String| match Rules::rewritten_from_consul(text) {
+        let restored = |text: &String| match Rules::rewrite_from_consul(text) {
             Some(rewritten) => Rules::parse(&rewritten.text).expect(text),
             None => Rules::load(text, &Tenancy::default()).expect(text),
         };
         let rules: Vec<Rules> = case.accepted.iter().map(restored).collect();
         assert!(
-            matches_consul(&probes, case, &rules) || has_upper_case(case),
+            compare_with_consul(&probes, case, &rules) || has_upper_case(case),
             "{:#?}",
             case.accepted
         );

@@ -94,7 +94,11 @@ fn accepted_policies_match_consul() {
         let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
         for (list, expected) in [(granted, true), (denied, false)] {
             for request in list.split(',').filter(|request| !request.is_empty()) {
-                assert_eq!(authorizer.allows(&permission(request)), expected, "{text}: {request}");
+                assert_eq!(
+                    authorizer.allows(&parse_permission(request)),
+                    expected,
+                    "{text}: {request}"
+                );
             }
         }
     }

@@ -9,7 +9,7 @@ const NOON: Timestamp = Timestamp(43_200_000_000_000);
 
 impl TestEntries {
     /// Writes an entry and reconciles all statuses.
-    fn put_at(&mut self, now: Timestamp, json: &Value) {
+    fn put_and_reconcile(&mut self, now: Timestamp, json: &Value) {
         assert_eq!(self.put(json), "fine", "{json}");
         for entry in reconcile_gateway_status(&self.clone(), now) {
             let key = (Tenancy::default(), entry.kind().to_owned(), entry.name().to_string());
@@ -36,7 +36,7 @@ impl TestEntries {
     }
 }
 
-fn gateway(certificates: &Value) -> Value {
+fn api_gateway_entry(certificates: &Value) -> Value {
     json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [
         {"Name": "web", "Port": 443, "Protocol": "http", "Hostname": "*.example.com",
             "TLS": {"Certificates": certificates}},
@@ -52,12 +52,15 @@ fn tcp_route(name: &str, section: &str) -> Value {
 #[test]
 fn route_binds_once_gateway_is_valid() {
     let mut store = TestEntries::default();
-    store.put_at(NOON, &tcp_route("db", "db"));
+    store.put_and_reconcile(NOON, &tcp_route("db", "db"));
     let valid = "True Accepted : route is valid\n";
     let absent = format!("{valid}False GatewayNotFound db: gateway was not found\n");
     assert_eq!(store.status("tcp-route", "db"), absent);
 
-    store.put_at(NOON, &gateway(&json!([{"Kind": "file-system-certificate", "Name": "files"}])));
+    store.put_and_reconcile(
+        NOON,
+        &api_gateway_entry(&json!([{"Kind": "file-system-certificate", "Name": "files"}])),
+    );
     assert_eq!(
         store.status("api-gateway", "edge"),
         "False InvalidCertificates : gateway references invalid certificates\n\
@@ -69,7 +72,7 @@ fn route_binds_once_gateway_is_valid() {
     let unbound = "False FailedToBind db: failed to bind route to gateway edge: gateway has not been accepted\n";
     assert_eq!(store.status("tcp-route", "db"), format!("{valid}{unbound}"));
 
-    store.put_at(NOON, &json!({"Kind": "file-system-certificate", "Name": "files"}));
+    store.put_and_reconcile(NOON, &json!({"Kind": "file-system-certificate", "Name": "files"}));
     assert!(store.status("api-gateway", "edge").starts_with("True Accepted : gateway is valid\n"));
     let bound = format!("{valid}True Bound db: successfully bound route\n");
     assert_eq!(store.status("tcp-route", "db"), bound);
@@ -78,10 +81,10 @@ fn route_binds_once_gateway_is_valid() {
 #[test]
 fn tcp_listener_with_two_routes_is_conflicted() {
     let mut store = TestEntries::default();
-    store.put_at(NOON, &gateway(&json!([])));
-    store.put_at(NOON, &tcp_route("one", ""));
+    store.put_and_reconcile(NOON, &api_gateway_entry(&json!([])));
+    store.put_and_reconcile(NOON, &tcp_route("one", ""));
     assert!(!store.status("api-gateway", "edge").contains("RouteConflict"));
-    store.put_at(NOON, &tcp_route("two", "db"));
+    store.put_and_reconcile(NOON, &tcp_route("two", "db"));
     let conflict = "True RouteConflict db: TCP-based listeners currently only support";
     assert!(store.status("api-gateway", "edge").contains(conflict));
     assert!(store.status("tcp-route", "one").contains("True Bound "));
@@ -90,13 +93,13 @@ fn tcp_listener_with_two_routes_is_conflicted() {
 #[test]
 fn status_explains_why_route_is_not_bound() {
     let mut store = TestEntries::default();
-    store.put_at(NOON, &gateway(&json!([])));
+    store.put_and_reconcile(NOON, &api_gateway_entry(&json!([])));
     let mut route = |section: &str, host: &str, service: &str| {
         let services: Vec<Value> =
             service.split_terminator(' ').map(|name| json!({ "Name": name })).collect();
         let entry = json!({"Kind": "http-route", "Name": "r", "Hostnames": [host],
             "Parents": [{"Name": "edge", "SectionName": section}], "Rules": [{"Services": services}]});
-        store.put_at(NOON, &entry);
+        store.put_and_reconcile(NOON, &entry);
         store.status("http-route", "r")
     };
     let failure = route("web", "a.example.com", "web");
@@ -110,7 +113,7 @@ fn status_explains_why_route_is_not_bound() {
         let entry = json!({"Kind": "http-route", "Name": "r", "Hostnames": [host],
             "Parents": [{"Name": "edge", "SectionName": section}],
             "Rules": [{"Services": [{"Name": "web"}]}]});
-        store.put_at(NOON, &entry);
+        store.put_and_reconcile(NOON, &entry);
         let status = store.status("http-route", "r");
         status.lines().nth(1).unwrap().to_owned()
     };
@@ -127,9 +130,9 @@ fn status_explains_why_route_is_not_bound() {
 #[test]
 fn transition_time_changes_only_with_the_condition() {
     let mut store = TestEntries::default();
-    store.put_at(Timestamp(1), &gateway(&json!([])));
-    store.put_at(Timestamp(2), &tcp_route("db", "db"));
-    store.put_at(Timestamp(3), &tcp_route("more", "db"));
+    store.put_and_reconcile(Timestamp(1), &api_gateway_entry(&json!([])));
+    store.put_and_reconcile(Timestamp(2), &tcp_route("db", "db"));
+    store.put_and_reconcile(Timestamp(3), &tcp_route("more", "db"));
     let key = (Tenancy::default(), "api-gateway".to_owned(), "edge".to_owned());
     let conditions = &store.entries[&key].status().unwrap().conditions;
     let times = conditions.iter().map(|condition| condition.last_transition_time.unwrap().0);
@@ -140,7 +143,7 @@ fn transition_time_changes_only_with_the_condition() {
 fn rejects_protocol_change_that_breaks_ingress() {
     let mut store = TestEntries::default();
     let http = json!({"Protocol": "http"});
-    assert_eq!(store.defaults("web", &http), "fine");
+    assert_eq!(store.put_service_defaults("web", &http), "fine");
     let listener = |port: u16, protocol: &str, service: &str| json!({"Port": port, "Protocol": protocol, "Services": [{"Name": service}]});
     let listeners = json!([listener(80, "http", "web"), listener(81, "tcp", "db")]);
     let ingress = json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": listeners});
@@ -150,10 +153,10 @@ fn rejects_protocol_change_that_breaks_ingress() {
             "service {service:?} has protocol {actual_protocol:?}, which does not match defined listener protocol {expected:?}"
         )
     };
-    assert_eq!(store.defaults("web", &json!({})), failure("web", "tcp", "http"));
+    assert_eq!(store.put_service_defaults("web", &json!({})), failure("web", "tcp", "http"));
     assert_eq!(store.delete("service-defaults", "web"), failure("web", "tcp", "http"));
     // A `tcp` listener accepts any service until it gets a router or splitter.
-    assert_eq!(store.defaults("db", &http), "fine");
+    assert_eq!(store.put_service_defaults("db", &http), "fine");
     let splits = json!([{"Weight": 100}]);
     let splitter = json!({"Kind": "service-splitter", "Name": "db", "Splits": splits});
     assert_eq!(store.put(&splitter), failure("db", "http", "tcp"));

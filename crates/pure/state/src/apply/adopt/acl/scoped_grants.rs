@@ -11,7 +11,10 @@ use model::acl::Grants;
 
 /// Merges the grants of a token and its roles as Consul does. Returns `None` if the token has no
 /// roles or merging loses nothing.
-pub(super) fn flattened(token_grants: &Grants, role_grants: Vec<&Grants>) -> Option<Grants> {
+pub(super) fn merge_like_consul(
+    token_grants: &Grants,
+    role_grants: Vec<&Grants>,
+) -> Option<Grants> {
     if role_grants.is_empty() {
         return None;
     }

@@ -7,7 +7,7 @@ use model::{
 };
 use serde_json::{Value, json};
 
-use crate::{Restored, apply::adopt::adopt, consul_snapshot::kinds, query};
+use crate::{Restored, apply::adopt::import_consul_snapshot, consul_snapshot::kinds, query};
 
 fn restored(rows: &[(u8, Value)]) -> Restored {
     let mut state = b"\x81\xa9LastIndex\x01".to_vec();
@@ -15,7 +15,7 @@ fn restored(rows: &[(u8, Value)]) -> Restored {
         state.push(*kind);
         state.extend(rmp_serde::to_vec_named(row).unwrap());
     }
-    adopt(1, &state).unwrap()
+    import_consul_snapshot(1, &state).unwrap()
 }
 
 fn policy(name: &str, rules: &str) -> (u8, Value) {
@@ -41,8 +41,8 @@ fn may_write(restored: &Restored, resource: Resource, name: &str) -> bool {
 
 fn assert_warnings(restored: &Restored, expected: &[&str]) {
     assert_eq!(restored.warnings.len(), expected.len(), "{:#?}", restored.warnings);
-    for (remark, expected) in restored.warnings.iter().zip(expected) {
-        assert!(remark.contains(expected), "{remark}");
+    for (warning, expected) in restored.warnings.iter().zip(expected) {
+        assert!(warning.contains(expected), "{warning}");
     }
 }
 

@@ -3,11 +3,11 @@
 use rmpv::Value as Packed;
 use serde_json::{Value as Json, json};
 
-use super::adopt;
+use super::import_consul_snapshot;
 use crate::{Archive, Restored, consul_snapshot::kinds};
 
 /// Converts JSON to msgpack. `¤` in a string becomes the byte 0xE9, which is invalid UTF-8.
-fn packed(value: &Json) -> Packed {
+fn to_msgpack(value: &Json) -> Packed {
     match value {
         Json::Null => Packed::Nil,
         Json::Bool(flag) => Packed::from(*flag),
@@ -15,36 +15,36 @@ fn packed(value: &Json) -> Packed {
         Json::String(text) => {
             Packed::Binary(text.split('¤').map(str::as_bytes).collect::<Vec<_>>().join(&0xe9))
         }
-        Json::Array(items) => Packed::Array(items.iter().map(packed).collect()),
+        Json::Array(items) => Packed::Array(items.iter().map(to_msgpack).collect()),
         Json::Object(fields) => Packed::Map(
-            fields.iter().map(|(name, value)| (name.as_str().into(), packed(value))).collect(),
+            fields.iter().map(|(name, value)| (name.as_str().into(), to_msgpack(value))).collect(),
         ),
     }
 }
 
-fn encoded(value: &Packed) -> Vec<u8> {
+fn encode_msgpack(value: &Packed) -> Vec<u8> {
     let mut bytes = Vec::new();
     rmpv::encode::write_value(&mut bytes, value).unwrap();
     bytes
 }
 
 fn state(rows: &[(u8, Json)]) -> Vec<u8> {
-    let mut state = encoded(&packed(&json!({"LastIndex": 9})));
+    let mut state = encode_msgpack(&to_msgpack(&json!({"LastIndex": 9})));
     for (kind, row) in rows {
         state.push(*kind);
-        state.extend(encoded(&match *kind {
+        state.extend(encode_msgpack(&match *kind {
             kinds::CONFIG_ENTRY => {
                 let parts = [&row["Kind"], &json!({"Entry": row})];
-                Packed::Binary(parts.map(|part| encoded(&packed(part))).concat())
+                Packed::Binary(parts.map(|part| encode_msgpack(&to_msgpack(part))).concat())
             }
-            _ => packed(row),
+            _ => to_msgpack(row),
         }));
     }
     state
 }
 
 fn restored(rows: &[(u8, Json)]) -> Restored {
-    adopt(9, &state(rows)).unwrap()
+    import_consul_snapshot(9, &state(rows)).unwrap()
 }
 
 #[test]
@@ -87,7 +87,10 @@ fn skips_non_utf8_catalog_names_and_repairs_other_text() {
         "changed: the check disk of node n: invalid UTF-8 in Output was replaced",
     ];
     assert_eq!(warnings.len(), 3, "{warnings:?}");
-    assert!(warnings.iter().zip(expected).all(|(is, start)| is.starts_with(start)), "{warnings:?}");
+    assert!(
+        warnings.iter().zip(expected).all(|(warning, start)| warning.starts_with(start)),
+        "{warnings:?}"
+    );
 }
 
 #[test]
@@ -114,7 +117,7 @@ fn keeps_empty_strings_in_user_maps() {
     assert_eq!((&stored["Add"], &stored["Set"]), (&empty, &empty));
 }
 
-fn ca(intermediate: &str, config: &Json) -> Vec<(u8, Json)> {
+fn ca_records(intermediate: &str, config: &Json) -> Vec<(u8, Json)> {
     let root = json!({
         "ID": "aa", "Name": "root", "SerialNumber": 7, "SigningKeyID": "bb",
         "ExternalTrustDomain": "id", "NotBefore": "2020-01-01T00:00:00Z",
@@ -132,10 +135,10 @@ fn ca(intermediate: &str, config: &Json) -> Vec<(u8, Json)> {
 
 #[test]
 fn skips_and_reports_secondary_datacenter_ca() {
-    let primary = restored(&ca("", &json!({})));
+    let primary = restored(&ca_records("", &json!({})));
     assert_eq!(primary.store.ca_state().unwrap().private_key.expose(), "KEY");
     assert_eq!(primary.warnings, [""; 0]);
-    let secondary = restored(&ca("INTERMEDIATE", &json!({})));
+    let secondary = restored(&ca_records("INTERMEDIATE", &json!({})));
     assert!(secondary.store.ca_state().is_none());
     assert_eq!(
         secondary.warnings,
@@ -147,7 +150,7 @@ fn skips_and_reports_secondary_datacenter_ca() {
 
 #[test]
 fn reports_unreadable_ca_roots_and_config() {
-    let mut rows = ca("", &json!({"LeafCertTTL": "soon"}));
+    let mut rows = ca_records("", &json!({"LeafCertTTL": "soon"}));
     rows.push((kinds::CA_ROOT, json!({"ID": "cc"})));
     let Restored { store, warnings } = restored(&rows);
     assert_eq!(store.ca_state().unwrap().roots.len(), 1);
@@ -157,10 +160,10 @@ fn reports_unreadable_ca_roots_and_config() {
 
 #[test]
 fn inspection_redacts_ca_config() {
-    let state = state(&ca("", &json!({"PrivateKey": "hunter2"})));
+    let state = state(&ca_records("", &json!({"PrivateKey": "hunter2"})));
     let meta = json!({"Version": 1, "Size": state.len()}).to_string();
-    let mut shown = Vec::new();
+    let mut records = Vec::new();
     let archive = Archive::from_parts(meta.as_bytes(), state).unwrap();
-    archive.each_record(|record| shown.push(record.data)).unwrap();
-    assert_eq!(shown[2], "has a secret");
+    archive.each_record(|record| records.push(record.data)).unwrap();
+    assert_eq!(records[2], "has a secret");
 }

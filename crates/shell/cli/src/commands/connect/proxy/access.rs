@@ -17,23 +17,23 @@ impl TokenStatus {
     }
 
     pub(super) fn suspend(&self) {
-        if self.set(true) {
+        if self.set_suspended(true) {
             tracing::error!(
                 "the agent rejects the proxy's token; refusing new connections, and closing \
                  open ones in {:?} unless the token is accepted again",
-                proxy::Limits::default().drain
+                proxy::Limits::default().drain_timeout
             );
         }
     }
 
     pub(super) fn resume(&self) {
-        if self.set(false) {
+        if self.set_suspended(false) {
             tracing::info!("the agent accepted the proxy's token; accepting connections again");
         }
     }
 
     /// Sets the flag and returns `true` if it changed.
-    fn set(&self, suspended: bool) -> bool {
+    fn set_suspended(&self, suspended: bool) -> bool {
         self.suspended
             .send_if_modified(|current| std::mem::replace(current, suspended) != suspended)
     }

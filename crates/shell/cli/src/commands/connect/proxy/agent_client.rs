@@ -23,20 +23,20 @@ impl<'c> AgentClient<'c> {
         request: impl Fn(&Client) -> Request<'_>,
     ) -> Result<Response, ClientError> {
         let first = request(&self.client).send_ok().await;
-        if !first.as_ref().is_err_and(is_rejection) {
+        if !first.as_ref().is_err_and(is_auth_error) {
             return first;
         }
         let Ok(client) = (self.connect)() else { return first };
         self.client = client;
         match request(&self.client).send_ok().await {
             // Keep the original rejection if the retry fails for an unrelated reason.
-            Err(error) if !is_rejection(&error) => first,
+            Err(error) if !is_auth_error(&error) => first,
             second => second,
         }
     }
 }
 
 /// Returns `true` if the agent rejected the proxy's credentials.
-pub(super) const fn is_rejection(error: &ClientError) -> bool {
+pub(super) const fn is_auth_error(error: &ClientError) -> bool {
     matches!(error, ClientError::Status { code: 401 | 403, .. })
 }

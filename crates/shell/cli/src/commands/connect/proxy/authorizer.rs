@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::access::TokenStatus;
-use super::agent_client::{AgentClient, is_rejection};
+use super::agent_client::{AgentClient, is_auth_error};
 use crate::client::ClientError;
 
 /// Capacity of the queue of pending authorization requests.
@@ -53,20 +53,20 @@ pub(super) async fn serve_requests(
     mut client: AgentClient<'_>,
     requests: &Mutex<mpsc::Receiver<AuthorizeRequest>>,
     plan: &Plan,
-    access: &TokenStatus,
+    token_status: &TokenStatus,
 ) {
-    while let Some(AuthorizeRequest { uri, reply }) = next(requests).await {
+    while let Some(AuthorizeRequest { uri, reply }) = next_request(requests).await {
         let body = json!({
             "Target": plan.service, "ClientCertURI": uri, "ClientCertSerial": "",
             "Namespace": plan.tenancy.namespace, "Partition": plan.tenancy.partition,
         });
-        let decision = match ask(&mut client, &body).await {
+        let decision = match request_authorization(&mut client, &body).await {
             Ok(AuthorizeResponse { authorized, reason }) => {
                 Some(Decision { allowed: authorized, reason, rule: None })
             }
-            Err(error) if is_rejection(&error) => {
-                access.suspend();
-                access.recheck.notify_one();
+            Err(error) if is_auth_error(&error) => {
+                token_status.suspend();
+                token_status.recheck.notify_one();
                 let reason = format!("the agent rejects the proxy's token: {error}");
                 Some(Decision { allowed: false, reason, rule: None })
             }
@@ -83,10 +83,15 @@ pub(super) async fn serve_requests(
     }
 }
 
-async fn next(requests: &Mutex<mpsc::Receiver<AuthorizeRequest>>) -> Option<AuthorizeRequest> {
+async fn next_request(
+    requests: &Mutex<mpsc::Receiver<AuthorizeRequest>>,
+) -> Option<AuthorizeRequest> {
     requests.lock().await.recv().await
 }
 
-async fn ask(client: &mut AgentClient<'_>, body: &Value) -> Result<AuthorizeResponse, ClientError> {
+async fn request_authorization(
+    client: &mut AgentClient<'_>,
+    body: &Value,
+) -> Result<AuthorizeResponse, ClientError> {
     client.send(|client| client.post("/v1/agent/connect/authorize").json(body)).await?.json()
 }

@@ -1,6 +1,6 @@
 //! Deduplicates the errors of a repeated agent request, logging each once with a suggested fix.
 
-use super::agent_client::is_rejection;
+use super::agent_client::is_auth_error;
 use crate::client::{ApiErrorKind, ClientError};
 
 /// The last error of one kind of request.
@@ -32,7 +32,7 @@ fn remedy(error: &ClientError) -> &'static str {
             "grant that permission, or use a token from `consul acl token create \
              -service-identity SERVICE` with -token-file"
         }
-        _ if is_rejection(error) => {
+        _ if is_auth_error(error) => {
             "the token is missing, deleted or expired: create one with `consul acl token create \
              -service-identity SERVICE` and put it in the -token-file, or restart the proxy with it"
         }
@@ -51,7 +51,7 @@ mod tests {
     #[test]
     fn logs_each_distinct_error_once_with_remedy() {
         let status = |code, body: &str| ClientError::Status { code, body: body.to_owned() };
-        let down = |url: &str| ClientError::Transport {
+        let transport_error = |url: &str| ClientError::Transport {
             method: "Get".to_owned(),
             url: url.to_owned(),
             reason: "connection refused".to_owned(),
@@ -59,8 +59,8 @@ mod tests {
         let mut last = LastError::default();
         for (error, remedy) in [
             (status(503, "the agent is shutting down"), Some("see the agent's log")),
-            (down("/plan?index=7"), Some("-http-addr")),
-            (down("/plan"), None),
+            (transport_error("/plan?index=7"), Some("-http-addr")),
+            (transport_error("/plan"), None),
             (status(403, "ACL not found"), Some("deleted or expired")),
             (status(403, "ACL not found"), None),
             (status(403, "token lacks permission 'service:write'"), Some("grant that permission")),

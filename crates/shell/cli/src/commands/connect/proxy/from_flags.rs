@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh::{Application, Listen, Sidecar, UpstreamSpec};
+use mesh::{ApplicationAddress, HostPort, Sidecar, UpstreamSpec};
 use model::Tenancy;
 
 const APPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -13,8 +13,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct FlagConfig {
     pub(super) service: String,
     pub(super) tenancy: Tenancy,
-    pub(super) listen: Option<Listen>,
-    pub(super) application: Option<Listen>,
+    pub(super) listen: Option<HostPort>,
+    pub(super) application: Option<HostPort>,
     pub(super) upstreams: Vec<UpstreamSpec>,
 }
 
@@ -23,21 +23,23 @@ pub(super) struct FlagConfig {
 pub(super) enum AddressError {
     #[error("invalid address {0:?}; expected host:port")]
     Address(String),
-    #[error("invalid upstream {0:?}; expected a service and a local port, such as db:9191 or \
-         peer:east/db:9191")]
+    #[error(
+        "invalid upstream {0:?}; expected a service and a local port, such as db:9191 or \
+         peer:east/db:9191"
+    )]
     Upstream(String),
 }
 
 impl FlagConfig {
-    pub(super) fn sidecar(self) -> Sidecar {
+    pub(super) fn into_sidecar(self) -> Sidecar {
         // Without a listener there are no inbound connections, so the address is unused.
         let application =
-            self.application.unwrap_or_else(|| Listen { address: "127.0.0.1".into(), port: 0 });
+            self.application.unwrap_or_else(|| HostPort { address: "127.0.0.1".into(), port: 0 });
         Sidecar {
             service: self.service.into(),
             tenancy: self.tenancy,
             listen: self.listen,
-            application: Application::Tcp(application),
+            application: ApplicationAddress::Tcp(application),
             application_timeout: APPLICATION_TIMEOUT,
             handshake_timeout: HANDSHAKE_TIMEOUT,
             upstreams: self.upstreams,
@@ -46,7 +48,7 @@ impl FlagConfig {
 }
 
 /// Parses `host:port`, `:port` or `port`, with `host` as the default host.
-pub(super) fn address(input: &str, host: &str) -> Result<Listen, AddressError> {
+pub(super) fn parse_address(input: &str, host: &str) -> Result<HostPort, AddressError> {
     let invalid = || AddressError::Address(input.to_owned());
     let (host_part, port) = input.rsplit_once(':').unwrap_or(("", input));
     let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(invalid)?;
@@ -55,17 +57,20 @@ pub(super) fn address(input: &str, host: &str) -> Result<Listen, AddressError> {
         None if host_part.contains(':') => return Err(invalid()),
         None => host_part,
     };
-    Ok(Listen { address: if parsed_host.is_empty() { host } else { parsed_host }.into(), port })
+    Ok(HostPort { address: if parsed_host.is_empty() { host } else { parsed_host }.into(), port })
 }
 
-/// Like [`address`], but returns `None` for an empty flag.
-pub(super) fn optional_address(input: &str, host: &str) -> Result<Option<Listen>, AddressError> {
-    if input.is_empty() { Ok(None) } else { address(input, host).map(Some) }
+/// Like [`parse_address`], but returns `None` for an empty flag.
+pub(super) fn parse_optional_address(
+    input: &str,
+    host: &str,
+) -> Result<Option<HostPort>, AddressError> {
+    if input.is_empty() { Ok(None) } else { parse_address(input, host).map(Some) }
 }
 
 /// Parses `SERVICE:port` or `SERVICE:host:port`, optionally prefixed with `peer:NAME/`.
 /// `NAME.query` is a prepared query, and `NAME.service` is the same as `NAME`.
-pub(super) fn upstream(input: &str, tenancy: &Tenancy) -> Result<UpstreamSpec, AddressError> {
+pub(super) fn parse_upstream(input: &str, tenancy: &Tenancy) -> Result<UpstreamSpec, AddressError> {
     let invalid = || AddressError::Upstream(input.to_owned());
     let (peer, rest) = match input.strip_prefix("peer:") {
         Some(rest) if rest.contains('/') => rest.split_once('/').ok_or_else(invalid)?,
@@ -79,12 +84,12 @@ pub(super) fn upstream(input: &str, tenancy: &Tenancy) -> Result<UpstreamSpec, A
     if name.is_empty() || (peer.is_empty() && input.contains('/')) {
         return Err(invalid());
     }
-    let listen = address(addr, "127.0.0.1")?;
+    let listen = parse_address(addr, "127.0.0.1")?;
     Ok(UpstreamSpec {
         peer: peer.into(),
         tenancy: tenancy.clone(),
         is_query,
-        ..UpstreamSpec::plain(name, listen)
+        ..UpstreamSpec::local(name, listen)
     })
 }
 
@@ -94,7 +99,7 @@ mod tests {
 
     #[test]
     fn address_host_is_optional() {
-        let text = |input| address(input, "0.0.0.0").map(|addr| addr.to_string());
+        let text = |input| parse_address(input, "0.0.0.0").map(|addr| addr.to_string());
         assert_eq!(text(":20000").as_deref(), Ok("0.0.0.0:20000"));
         assert_eq!(text("20000").as_deref(), Ok("0.0.0.0:20000"));
         assert_eq!(text("[::1]:7").as_deref(), Ok("[::1]:7"));
@@ -106,7 +111,7 @@ mod tests {
     #[test]
     fn parses_local_and_peer_upstreams() {
         let text = |input| {
-            let parsed = upstream(input, &Tenancy::default())?;
+            let parsed = parse_upstream(input, &Tenancy::default())?;
             Ok::<_, AddressError>(format!("{parsed} on {}", parsed.listen))
         };
         assert_eq!(text("db:9191").as_deref(), Ok("db on 127.0.0.1:9191"));
@@ -121,7 +126,7 @@ mod tests {
     #[test]
     fn suffix_selects_upstream_type() {
         let read = |input| {
-            upstream(input, &Tenancy::default()).map(|parsed| (parsed.name, parsed.is_query))
+            parse_upstream(input, &Tenancy::default()).map(|parsed| (parsed.name, parsed.is_query))
         };
         assert_eq!(read("best-db.query:1"), Ok(("best-db".into(), true)));
         assert_eq!(read("db.service:1"), Ok(("db".into(), false)));

@@ -3,14 +3,14 @@
 use std::io;
 
 use config::LogLevel;
-use log_lines::Output;
+use log_lines::OutputLayer;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{Layer, layer::SubscriberExt, util::SubscriberInitExt};
 
 use crate::report::{Failure, ResultExt};
 
 /// Installs the global log subscriber.
-pub(super) fn start(level: &str, json: bool) -> Result<(), Failure> {
+pub(super) fn init(level: &str, json: bool) -> Result<(), Failure> {
     let level = match level.parse().context("Invalid -log-level")? {
         LogLevel::Trace => LevelFilter::TRACE,
         LogLevel::Debug => LevelFilter::DEBUG,
@@ -18,7 +18,7 @@ pub(super) fn start(level: &str, json: bool) -> Result<(), Failure> {
         LogLevel::Warn => LevelFilter::WARN,
         LogLevel::Error => LevelFilter::ERROR,
     };
-    let output = Output::new(json, vec![Box::new(io::stderr())]);
+    let output = OutputLayer::new(json, vec![Box::new(io::stderr())]);
     tracing_subscriber::registry()
         .with(output.with_filter(level))
         .try_init()

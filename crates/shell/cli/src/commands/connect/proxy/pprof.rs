@@ -8,7 +8,7 @@ use http::{HeaderValue, Response, StatusCode, Uri, header::CONTENT_TYPE};
 use http_body_util::Full;
 use hyper::{server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use mesh::Listen;
+use mesh::HostPort;
 use profiles::{Profile, StackFormat};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -19,21 +19,21 @@ use crate::report::{Failure, ResultExt};
 /// Maximum number of concurrent connections; others wait in the backlog.
 const MAX_CONNECTIONS: usize = 8;
 /// Default duration of a CPU profile, in seconds.
-const DEFAULT_SECONDS: u64 = 30;
-const MAX_SECONDS: u64 = 3_600;
+const DEFAULT_PROFILE_SECONDS: u64 = 30;
+const MAX_PROFILE_SECONDS: u64 = 3_600;
 /// Pause after a failed `accept`, which usually means that file descriptors have run out.
-const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
+const ACCEPT_BACKOFF: Duration = Duration::from_secs(1);
 
-const TEXT: &str = "text/plain; charset=utf-8";
-const BINARY: &str = "application/octet-stream";
-const INDEX: &str = "\
+const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
+const BINARY_CONTENT_TYPE: &str = "application/octet-stream";
+const INDEX_PAGE: &str = "\
 /debug/pprof/profile?seconds=30  CPU time by function
 /debug/pprof/goroutine           stacks of all threads; text with ?debug=1
 /debug/pprof/heap                resident memory by mapping
 ";
 
 /// Serves profiles on the address, if one is given. Returns only if binding fails.
-pub(super) async fn serve(addr: Option<&Listen>) -> Result<(), Failure> {
+pub(super) async fn serve(addr: Option<&HostPort>) -> Result<(), Failure> {
     let Some(addr) = addr else { return std::future::pending().await };
     let listener = TcpListener::bind((&*addr.address, addr.port)).await;
     let listener = listener.context(&format!("Error listening on -pprof-addr {addr}"))?;
@@ -44,7 +44,7 @@ pub(super) async fn serve(addr: Option<&Listen>) -> Result<(), Failure> {
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((stream, _)) => drop(connections.spawn(serve_connection(stream))),
-                Err(_) => sleep(ACCEPT_PAUSE).await,
+                Err(_) => sleep(ACCEPT_BACKOFF).await,
             },
         }
     }
@@ -56,7 +56,7 @@ async fn serve_connection(stream: TcpStream) {
         async move {
             let (status, content_type, body) = match profile(&uri).await {
                 Ok((content_type, body)) => (StatusCode::OK, content_type, body),
-                Err((status, text)) => (status, TEXT, text.into_bytes()),
+                Err((status, text)) => (status, TEXT_CONTENT_TYPE, text.into_bytes()),
             };
             let mut response = Response::new(Full::new(Bytes::from(body)));
             *response.status_mut() = status;
@@ -81,35 +81,46 @@ async fn profile(uri: &Uri) -> Result<(&'static str, Vec<u8>), (StatusCode, Stri
             .map(|(_, value)| value)
     };
     let (content_type, body) = match uri.path().strip_prefix("/debug/pprof") {
-        Some("" | "/") => (TEXT, Ok(INDEX.into())),
+        Some("" | "/") => (TEXT_CONTENT_TYPE, Ok(INDEX_PAGE.into())),
         Some("/profile") => {
-            let seconds =
-                parameter("seconds").map_or(Some(DEFAULT_SECONDS), |text| text.parse().ok());
-            let seconds = seconds.filter(|seconds| (1..=MAX_SECONDS).contains(seconds));
-            let invalid =
-                || (StatusCode::BAD_REQUEST, format!("seconds must be between 1 and {MAX_SECONDS}"));
-            let profile = profiles::cpu_time(Duration::from_secs(seconds.ok_or_else(invalid)?));
-            (BINARY, profile.await.map_err(|error| error.to_string()))
+            let seconds = parameter("seconds")
+                .map_or(Some(DEFAULT_PROFILE_SECONDS), |text| text.parse().ok());
+            let seconds = seconds.filter(|seconds| (1..=MAX_PROFILE_SECONDS).contains(seconds));
+            let invalid = || {
+                (
+                    StatusCode::BAD_REQUEST,
+                    format!("seconds must be between 1 and {MAX_PROFILE_SECONDS}"),
+                )
+            };
+            let profile =
+                profiles::capture_cpu_profile(Duration::from_secs(seconds.ok_or_else(invalid)?));
+            (BINARY_CONTENT_TYPE, profile.await.map_err(|error| error.to_string()))
         }
         Some("/goroutine" | "/threadcreate") => {
             let (content_type, form) = match parameter("debug") {
-                None | Some("" | "0") => (BINARY, StackFormat::Pprof),
-                Some(_) => (TEXT, StackFormat::Text),
+                None | Some("" | "0") => (BINARY_CONTENT_TYPE, StackFormat::Pprof),
+                Some(_) => (TEXT_CONTENT_TYPE, StackFormat::Text),
             };
-            (content_type, profiles::stacks("", form).await.map_err(|error| error.to_string()))
+            (
+                content_type,
+                profiles::capture_stacks("", form).await.map_err(|error| error.to_string()),
+            )
         }
-        Some("/heap" | "/allocs") => (BINARY, heap()),
+        Some("/heap" | "/allocs") => (BINARY_CONTENT_TYPE, heap_profile()),
         _ => {
-            return Err((StatusCode::NOT_FOUND, format!("Unknown profile; available profiles:\n{INDEX}")));
+            return Err((
+                StatusCode::NOT_FOUND,
+                format!("Unknown profile; available profiles:\n{INDEX_PAGE}"),
+            ));
         }
     };
     Ok((content_type, body.map_err(|text| (StatusCode::INTERNAL_SERVER_ERROR, text))?))
 }
 
-fn heap() -> Result<Vec<u8>, String> {
+fn heap_profile() -> Result<Vec<u8>, String> {
     let mut profile = Profile::new(&[("inuse_space", "bytes")]);
-    for (stack, bytes) in profiles::resident().map_err(|error| error.to_string())? {
-        profile.add(&stack, vec![i64::try_from(bytes).unwrap_or(i64::MAX)], None);
+    for (stack, bytes) in profiles::resident_memory().map_err(|error| error.to_string())? {
+        profile.add_sample(&stack, vec![i64::try_from(bytes).unwrap_or(i64::MAX)], None);
     }
     profile.encode().map_err(|error| error.to_string())
 }

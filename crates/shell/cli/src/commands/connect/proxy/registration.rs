@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mesh::Listen;
+use mesh::HostPort;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -22,7 +22,7 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    pub(super) fn new(service: &str, id: &str, listen: &Listen) -> Self {
+    pub(super) fn new(service: &str, id: &str, listen: &HostPort) -> Self {
         let name = format!("{service}-proxy");
         let id = if id.is_empty() { name.clone() } else { id.to_owned() };
         let body = json!({

@@ -39,13 +39,13 @@ struct Leaf {
 pub(super) async fn run(
     connect: ClientFactory<'_>,
     source: &ProxySource,
-    access: &TokenStatus,
+    token_status: &TokenStatus,
     interrupt: &mut Interrupt,
 ) -> Result<(), Failure> {
     let client = || AgentClient::new(connect);
     let mut plan_watch = plan_watch(client()?, source);
     let mut plan: Plan = tokio::select! {
-        plan = next_plan(&mut plan_watch, access) => plan,
+        plan = next_plan(&mut plan_watch, token_status) => plan,
         () = interrupt.wait() => return Ok(()),
     };
     // One iteration per destination service: the registration may be changed to a different one.
@@ -53,10 +53,10 @@ pub(super) async fn run(
         let service = (plan.service.clone(), plan.tenancy.clone());
         tracing::info!("running as the proxy for {}", plan.service);
         log_warnings(&plan, &[]);
-        access.resume();
+        token_status.resume();
         let mut leaf_watch = leaf_watch(client()?, &plan);
         let identity = tokio::select! {
-            identity = identity(&mut leaf_watch) => identity,
+            identity = next_identity(&mut leaf_watch) => identity,
             () = interrupt.wait() => return Ok(()),
         };
         let (settings, receiver) =
@@ -64,14 +64,14 @@ pub(super) async fn run(
         let (agent, requests) = AgentAuthority::new();
         let worker_clients = [client()?, client()?, client()?, client()?];
         let [a, b, c, d] = worker_clients
-            .map(|worker_client| serve_requests(worker_client, &requests, &plan, access));
+            .map(|worker_client| serve_requests(worker_client, &requests, &plan, token_status));
         let stop = CancellationToken::new();
-        let proxy = proxy::Proxy::new(receiver, agent).suspended_while(access.subscribe());
+        let proxy = proxy::Proxy::new(receiver, agent).with_suspension(token_status.subscribe());
         let mut running = Box::pin(proxy.run(stop.clone()));
         let next = tokio::select! {
             () = &mut running => None,
             () = interrupt.wait() => None,
-            next = follow_plan(&mut plan_watch, &settings, &service, access) => Some(next),
+            next = follow_plan(&mut plan_watch, &settings, &service, token_status) => Some(next),
             () = follow_leaf(&mut leaf_watch, &settings) => None,
             _ = async { tokio::join!(a, b, c, d) } => None,
         };
@@ -105,7 +105,7 @@ fn leaf_watch<'c>(client: AgentClient<'c>, plan: &Plan) -> AgentWatch<'c> {
         .in_namespace(&plan.tenancy.namespace)
 }
 
-async fn identity(leaf_watch: &mut AgentWatch<'_>) -> ServiceIdentity {
+async fn next_identity(leaf_watch: &mut AgentWatch<'_>) -> ServiceIdentity {
     loop {
         // A rejected token is ignored here: the plan watch requires the same permission, and
         // suspends the proxy when it is rejected.
@@ -120,7 +120,7 @@ async fn identity(leaf_watch: &mut AgentWatch<'_>) -> ServiceIdentity {
 /// Publishes each new leaf certificate. Never returns.
 async fn follow_leaf(leaf_watch: &mut AgentWatch<'_>, settings: &watch::Sender<Settings>) {
     loop {
-        let identity = identity(leaf_watch).await;
+        let identity = next_identity(leaf_watch).await;
         if settings.borrow().identity != identity {
             settings.send_modify(|settings| settings.identity = identity);
             tracing::info!("loaded a new leaf certificate");
@@ -133,10 +133,10 @@ async fn follow_plan(
     plan_watch: &mut AgentWatch<'_>,
     settings: &watch::Sender<Settings>,
     service: &(model::Str, model::Tenancy),
-    access: &TokenStatus,
+    token_status: &TokenStatus,
 ) -> Plan {
     loop {
-        let plan = next_plan(plan_watch, access).await;
+        let plan = next_plan(plan_watch, token_status).await;
         if (&plan.service, &plan.tenancy) != (&service.0, &service.1) {
             return plan;
         }
@@ -151,29 +151,29 @@ async fn follow_plan(
         });
         // Resume only after publishing the plan, so that no connection is checked against stale
         // intentions.
-        access.resume();
+        token_status.resume();
     }
 }
 
 /// Waits for the next plan, suspending the proxy if the agent rejects its token meanwhile.
-async fn next_plan(plan_watch: &mut AgentWatch<'_>, access: &TokenStatus) -> Plan {
+async fn next_plan(plan_watch: &mut AgentWatch<'_>, token_status: &TokenStatus) -> Plan {
     loop {
         tokio::select! {
             // Poll `recheck` first: a plan requested before a rejection must not lift the
             // suspension.
             biased;
-            () = access.recheck.notified() => plan_watch.reset_index(),
+            () = token_status.recheck.notified() => plan_watch.reset_index(),
             plan = plan_watch.next() => match plan {
                 Ok(plan) => return plan,
-                Err(TokenRejected) => access.suspend(),
+                Err(TokenRejected) => token_status.suspend(),
             },
         }
     }
 }
 
-/// Logs the plan's warnings that are not in `known`.
-fn log_warnings(plan: &Plan, known: &[String]) {
-    for warning in plan.warnings.iter().filter(|warning| !known.contains(warning)) {
+/// Logs the plan's warnings that are not in `already_logged`.
+fn log_warnings(plan: &Plan, already_logged: &[String]) {
+    for warning in plan.warnings.iter().filter(|warning| !already_logged.contains(warning)) {
         tracing::warn!("{warning}");
     }
 }

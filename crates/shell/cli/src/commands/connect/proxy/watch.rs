@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use super::agent_client::{AgentClient, is_rejection};
+use super::agent_client::{AgentClient, is_auth_error};
 use super::errors::LastError;
 use crate::client::{ClientError, Response};
 
@@ -75,7 +75,10 @@ impl<'c> AgentWatch<'c> {
                 Ok((index, value)) => {
                     (self.index, self.failures) = (index.unwrap_or_default(), 0);
                     if self.last_error.clear() {
-                        tracing::info!("reconnected to the agent; watching {} again", self.resource);
+                        tracing::info!(
+                            "reconnected to the agent; watching {} again",
+                            self.resource
+                        );
                     }
                     return Ok(value);
                 }
@@ -87,7 +90,7 @@ impl<'c> AgentWatch<'c> {
             // Indexes may reset if the agent restarted.
             self.reset_index();
             self.failures = self.failures.saturating_add(1);
-            if is_rejection(&error) {
+            if is_auth_error(&error) {
                 return Err(TokenRejected);
             }
         }
@@ -110,7 +113,8 @@ impl<'c> AgentWatch<'c> {
                     .query("wait", format!("{}s", BLOCKING_WAIT.as_secs())),
             }
         });
-        let timed_out = |_| ClientError::Decode(format!("request timed out after {REQUEST_TIMEOUT:?}"));
+        let timed_out =
+            |_| ClientError::Decode(format!("request timed out after {REQUEST_TIMEOUT:?}"));
         timeout(REQUEST_TIMEOUT, response).await.map_err(timed_out)?
     }
 

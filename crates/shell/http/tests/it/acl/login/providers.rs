@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::*;
 
 /// Creates the method `m` with a rule that binds the service `name`.
-async fn create(acl: &AclCluster, kind: &str, config: Value, name: &str) {
+async fn create_auth_method(acl: &AclCluster, kind: &str, config: Value, name: &str) {
     let method = json!({"Name": "m", "Type": kind, "MaxTokenTTL": "5m", "Config": config});
     acl.put("/v1/acl/auth-method", method).await;
     let rule = json!({"AuthMethod": "m", "BindType": "service", "BindName": name});
@@ -17,7 +17,7 @@ async fn create(acl: &AclCluster, kind: &str, config: Value, name: &str) {
 }
 
 /// Starts a server that sends these responses in order, then 404.
-async fn scripted(responses: Vec<String>) -> MockServer {
+async fn start_scripted_server(responses: Vec<String>) -> MockServer {
     let next = AtomicUsize::new(0);
     MockServer::start(move |_, _| responses.get(next.fetch_add(1, Ordering::SeqCst)).cloned()).await
 }
@@ -25,14 +25,14 @@ async fn scripted(responses: Vec<String>) -> MockServer {
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_sts_and_accepts_only_xml() {
     let acl = AclCluster::start().await;
-    let busy = response("503 x\r\nretry-after: 0", "");
+    let busy = raw_response("503 x\r\nretry-after: 0", "");
     let expired = "<ErrorResponse><Error><Code>ExpiredToken</Code></Error></ErrorResponse>";
-    let sts = scripted(vec![
+    let sts = start_scripted_server(vec![
         busy.clone(),
-        CALLER.to_owned(),
-        response("200 OK\r\ncontent-type: application/json", CALLER),
-        response("307 x\r\nlocation: /", ""),
-        response("403 x", expired),
+        CALLER_IDENTITY_XML.to_owned(),
+        raw_response("200 OK\r\ncontent-type: application/json", CALLER_IDENTITY_XML),
+        raw_response("307 x\r\nlocation: /", ""),
+        raw_response("403 x", expired),
         busy.clone(),
         busy,
     ])
@@ -42,14 +42,14 @@ async fn retries_sts_and_accepts_only_xml() {
         "STSEndpoint": sts.url,
         "MaxRetries": 1,
     });
-    create(&acl, "aws-iam", config, "${entity_name}").await;
+    create_auth_method(&acl, "aws-iam", config, "${entity_name}").await;
     let bearer = json!({
         "iam_http_request_method": "POST",
         "iam_request_url": STANDARD.encode(format!("{}/", sts.url)),
         "iam_request_headers": STANDARD.encode(r#"{"Accept":["application/json"]}"#),
         "iam_request_body": STANDARD.encode("Action=GetCallerIdentity&Version=2011-06-15"),
     });
-    let body = login("m", &bearer.to_string());
+    let body = login_body("m", &bearer.to_string());
     let token = acl.call("POST", "/v1/acl/login", body.clone()).await;
     assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "shop");
     for reason in
@@ -68,8 +68,8 @@ async fn retries_sts_and_accepts_only_xml() {
 async fn kubernetes_login_retries_on_429_and_requires_valid_ca() {
     let acl = AclCluster::start().await;
     let user = json!({"username": "system:serviceaccount:shop:web", "uid": "u"});
-    let api = scripted(vec![
-        response("429 x\r\nretry-after: 0", ""),
+    let api = start_scripted_server(vec![
+        raw_response("429 x\r\nretry-after: 0", ""),
         json!({"status": {"authenticated": true, "user": user}}).to_string(),
         "{}".to_owned(),
     ])
@@ -85,16 +85,16 @@ async fn kubernetes_login_retries_on_429_and_requires_valid_ca() {
         let text = format!(
             "Invalid Auth Method: error checking {setting}: no valid PEM certificate found"
         );
-        assert_eq!(rejected.error(), (500, &*text));
+        assert_eq!(rejected.status_and_body(), (500, &*text));
     }
     let ca = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap().cert.pem();
-    create(&acl, "kubernetes", config(&ca), "${serviceaccount.name}").await;
-    let token = acl.call("POST", "/v1/acl/login", login("m", &jwt)).await;
+    create_auth_method(&acl, "kubernetes", config(&ca), "${serviceaccount.name}").await;
+    let token = acl.call("POST", "/v1/acl/login", login_body("m", &jwt)).await;
     assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "web", "{token:?}");
     acl.cluster.agent.shutdown().await;
 }
 
-fn parameter(text: &str, name: &str) -> String {
+fn form_param(text: &str, name: &str) -> String {
     let mut pairs = text.split(['?', '&', '\n']).filter_map(|pair| pair.split_once('='));
     pairs.find(|pair| pair.0 == name).unwrap_or_else(|| panic!("{name}: {text}")).1.to_owned()
 }
@@ -110,14 +110,14 @@ async fn oidc_login_uses_pkce_client_assertion_and_signed_userinfo() {
         Some(match (path, expected.lock().unwrap().clone()) {
             ("/keys", _) => json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": x}]}).to_string(),
             ("/token", None) => {
-                response("400 x", r#"{"error":"invalid_client","error_description":"expired"}"#)
+                raw_response("400 x", r#"{"error":"invalid_client","error_description":"expired"}"#)
             }
             ("/token", Some(nonce)) => {
                 let claims =
-                    json!({"iss": base_url, "sub": "1", "aud": "c", "exp": now() + 3_600, "nonce": nonce});
+                    json!({"iss": base_url, "sub": "1", "aud": "c", "exp": unix_now() + 3_600, "nonce": nonce});
                 json!({"access_token": "a", "id_token": sign_jwt(&key, &claims)}).to_string()
             }
-            ("/userinfo", _) => response(
+            ("/userinfo", _) => raw_response(
                 "200 OK\r\ncontent-type: application/jwt",
                 &sign_jwt(&key, &json!({"sub": "1", "name": "Ann"})),
             ),
@@ -146,24 +146,24 @@ async fn oidc_login_uses_pkce_client_assertion_and_signed_userinfo() {
     let bad = json!({"Name": "m", "Type": "oidc", "MaxTokenTTL": "5m", "Config": config("nope")});
     let rejected = acl.call("PUT", "/v1/acl/auth-method", bad).await;
     assert!(rejected.body.contains("PemKey must be an unencrypted RSA"), "{rejected:?}");
-    create(&acl, "oidc", config(&client_key.serialize_pem()), "${value.name}").await;
+    create_auth_method(&acl, "oidc", config(&client_key.serialize_pem()), "${value.name}").await;
 
     let begin = json!({"AuthMethod": "m", "RedirectURI": "http://localhost/back"});
     let started = acl.call_as("", "POST", "/v1/acl/oidc/auth-url", &begin).await.json();
     let url = started["AuthURL"].as_str().unwrap();
-    assert_eq!(parameter(url, "code_challenge_method"), "S256");
-    let end = json!({"AuthMethod": "m", "State": parameter(url, "state"), "Code": "x"});
+    assert_eq!(form_param(url, "code_challenge_method"), "S256");
+    let end = json!({"AuthMethod": "m", "State": form_param(url, "state"), "Code": "x"});
     let rejected = acl.call_as("", "POST", "/v1/acl/oidc/callback", &end).await;
     assert!(rejected.body.contains("400 Bad Request (invalid_client: expired)"), "{rejected:?}");
-    *nonce.lock().unwrap() = Some(parameter(url, "nonce"));
+    *nonce.lock().unwrap() = Some(form_param(url, "nonce"));
     let token = acl.call_as("", "POST", "/v1/acl/oidc/callback", &end).await;
     assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "ann", "{token:?}");
 
     let requests = provider.requests.lock().unwrap().clone();
     let request = requests.iter().rfind(|request| request.starts_with("POST /token")).unwrap();
-    assert_eq!(parameter(request, "code_verifier").len(), 64);
-    let assertion = Jwt::parse(&parameter(request, "client_assertion")).unwrap();
-    let public = pki::read_signing_key(&client_key.public_key_pem()).unwrap();
+    assert_eq!(form_param(request, "code_verifier").len(), 64);
+    let assertion = Jwt::parse(&form_param(request, "client_assertion")).unwrap();
+    let public = pki::parse_signing_key(&client_key.public_key_pem()).unwrap();
     assert!(pki::is_signed_by(&assertion, &public));
     let claims = ["iss", "sub", "aud"].map(|name| assertion.claims[name].as_str().unwrap());
     assert_eq!(claims, ["c", "c", provider.url.as_str()]);
@@ -182,12 +182,12 @@ async fn token_name_is_explicit_or_from_auth_method_format() {
     let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
     let config =
         json!({"JWTValidationPubKeys": [key.public_key_pem()], "ClaimMappings": {"sub": "user"}});
-    create(&acl, "jwt", config.clone(), "web").await;
+    create_auth_method(&acl, "jwt", config.clone(), "web").await;
     let format = "${auth_method_name}-${value.user}";
     let method = json!({"Name": "m", "Type": "jwt", "TokenNameFormat": format, "Config": config});
     assert_eq!(acl.put("/v1/acl/auth-method/m", method).await["TokenNameFormat"], format);
-    let bearer = sign_jwt(&key, &json!({"iat": now(), "sub": "Ann"}));
-    let token = acl.call("POST", "/v1/acl/login", login("m", &bearer)).await;
+    let bearer = sign_jwt(&key, &json!({"iat": unix_now(), "sub": "Ann"}));
+    let token = acl.call("POST", "/v1/acl/login", login_body("m", &bearer)).await;
     assert_eq!(token.json()["Name"], "m-Ann");
     acl.cluster.agent.shutdown().await;
 }

@@ -6,7 +6,7 @@ use super::*;
 /// offsets.
 fn image_after_kill(count: u64) -> (Image, usize, usize) {
     let simulated = SimulatedDisk::default();
-    let disk = Disk::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap();
+    let disk = DiskLog::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap();
     let end = || disk.log().unwrap().current.end as usize;
     let mut last = 0;
     for index in 0..count {
@@ -18,23 +18,23 @@ fn image_after_kill(count: u64) -> (Image, usize, usize) {
 
 fn open_error(image: Image) -> String {
     let simulated = SimulatedDisk::from_image(image.clone());
-    let error = Disk::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap_err();
+    let error = DiskLog::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap_err();
     assert!(simulated.image() == image, "the files were changed");
     error.to_string()
 }
 
-fn current(image: &mut Image) -> &mut Vec<u8> {
+fn active_segment(image: &mut Image) -> &mut Vec<u8> {
     image.get_mut(&LogFileName::Current).unwrap()
 }
 
 #[test]
 fn rejects_log_missing_acknowledged_entries() {
     let (intact, last, end) = image_after_kill(40);
-    let (mut cut, mut zeroed, mut flipped) = (intact.clone(), intact.clone(), intact);
-    current(&mut cut).truncate(last);
-    current(&mut zeroed)[last..].fill(0);
-    current(&mut flipped)[end - 1] ^= 1;
-    for image in [cut, zeroed, flipped] {
+    let (mut truncated, mut zeroed, mut flipped) = (intact.clone(), intact.clone(), intact);
+    active_segment(&mut truncated).truncate(last);
+    active_segment(&mut zeroed)[last..].fill(0);
+    active_segment(&mut flipped)[end - 1] ^= 1;
+    for image in [truncated, zeroed, flipped] {
         assert_eq!(
             open_error(image),
             "\"raft.db\" cannot be used: it ends before entry 39, but entries before 40 were acknowledged; \
@@ -59,14 +59,14 @@ fn dropped_bytes_are_copied_and_preallocated_zeros_are_not() {
     assert!(!simulated.image().contains_key(&LogFileName::Dropped));
 
     image.remove(&LogFileName::Watermark);
-    current(&mut image)[last..end].fill(0x55);
+    active_segment(&mut image)[last..end].fill(0x55);
     let simulated = SimulatedDisk::from_image(image.clone());
-    assert_eq!(open(&simulated).end().unwrap(), 39);
+    assert_eq!(open(&simulated).next_index().unwrap(), 39);
     assert_eq!(simulated.image()[&LogFileName::Dropped], vec![0x55; end - last]);
 
     let full = SimulatedDisk::from_image(image);
-    full.fill();
-    assert_eq!(open(&full).end().unwrap(), 39);
+    full.set_full();
+    assert_eq!(open(&full).next_index().unwrap(), 39);
 }
 
 #[test]
@@ -79,10 +79,10 @@ fn log_opens_after_crash_during_first_start() {
         for index in 0..3 {
             disk.commit(&[append(index, 1)]).unwrap();
         }
-        for crash in simulated.crashes() {
+        for crash in simulated.take_crashes() {
             let disk = open(&SimulatedDisk::from_image(crash.image));
             disk.recover(None).unwrap();
-            disk.commit(&[append(disk.end().unwrap(), 1)]).unwrap();
+            disk.commit(&[append(disk.next_index().unwrap(), 1)]).unwrap();
         }
     }
 }
@@ -94,22 +94,22 @@ proptest! {
     fn a_damaged_watermark_loses_nothing(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
         let (mut image, ..) = image_after_kill(3);
         image.insert(LogFileName::Watermark, bytes);
-        prop_assert_eq!(open(&SimulatedDisk::from_image(image)).end().unwrap(), 3);
+        prop_assert_eq!(open(&SimulatedDisk::from_image(image)).next_index().unwrap(), 3);
     }
 
     #[test]
     fn corruption_at_any_offset_is_rejected_or_lossless(
         at in any::<prop::sample::Index>(),
-        cut in any::<bool>(),
+        truncated in any::<bool>(),
     ) {
         let (mut image, _, end) = image_after_kill(10);
         let at = at.index(end + 100);
-        if cut {
-            current(&mut image).truncate(at);
+        if truncated {
+            active_segment(&mut image).truncate(at);
         } else {
-            current(&mut image)[at..].fill(0);
+            active_segment(&mut image)[at..].fill(0);
         }
-        if let Ok(disk) = Disk::open_in("raft.db".into(), Arc::new(SimulatedDisk::from_image(image))) {
+        if let Ok(disk) = DiskLog::open_in("raft.db".into(), Arc::new(SimulatedDisk::from_image(image))) {
             prop_assert_eq!(content(&disk).0.len(), 10);
         }
     }

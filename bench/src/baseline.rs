@@ -14,54 +14,54 @@ use std::sync::Arc;
 
 use tokio::net::{TcpListener, UdpSocket};
 
-use crate::load::request;
-use commit::Log;
+use crate::load::encode_request;
+use commit::CommitLog;
 
 /// Approximate size of a KV response for a 128-byte value, in bytes.
-pub const KEY_BYTES: usize = 266;
+pub const KV_RESPONSE_BYTES: usize = 266;
 /// Approximate size of a health response with 20 instances, in bytes.
-pub const HEALTH_BYTES: usize = 15_800;
+pub const HEALTH_RESPONSE_BYTES: usize = 15_800;
 /// Approximate size of a gzipped health response with 20 instances, in bytes.
-pub const GZIPPED_HEALTH_BYTES: usize = 1_600;
+pub const GZIPPED_HEALTH_RESPONSE_BYTES: usize = 1_600;
 
 /// Returns a request for a response of `bytes` bytes.
 pub fn fixed_request(bytes: usize) -> Vec<u8> {
-    request("GET", &format!("/fixed/{bytes}"), "")
+    encode_request("GET", &format!("/fixed/{bytes}"), "")
 }
 
 /// Returns a request for `bytes` bytes that blocks until there have been more than `seen` wake-ups.
 /// See [`wake_request`].
 pub fn blocking_request(bytes: usize, seen: usize) -> Vec<u8> {
-    request("GET", &format!("/waiting/{bytes}/{seen}"), "")
+    encode_request("GET", &format!("/waiting/{bytes}/{seen}"), "")
 }
 
 /// Returns a request that wakes all blocked readers.
 pub fn wake_request() -> Vec<u8> {
-    request("PUT", "/waking", "")
+    encode_request("PUT", "/waking", "")
 }
 
 /// Returns a write that wakes all blocked readers once it is on disk.
-pub fn waking_write(body: &str) -> Vec<u8> {
-    request("PUT", relay::RELAY_PATH, body)
+pub fn write_and_wake_request(body: &str) -> Vec<u8> {
+    encode_request("PUT", relay::RELAY_PATH, body)
 }
 
 /// Returns a write that is committed and then relayed to the baseline server on `port`, which
 /// commits it and wakes its readers.
-pub fn relayed_write(port: u16, body: &str) -> Vec<u8> {
-    request("PUT", &format!("/relayed/{port}"), body)
+pub fn relayed_write_request(port: u16, body: &str) -> Vec<u8> {
+    encode_request("PUT", &format!("/relayed/{port}"), body)
 }
 
 /// Serves until the process exits.
 pub fn serve(http: u16, udp: u16, dir: &Path) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|e| format!("cannot start the runtime: {e}"))?;
-    let log = Log::open(&dir.join("log")).map_err(|e| format!("cannot open the log: {e}"))?;
+    let log = CommitLog::open(&dir.join("log")).map_err(|e| format!("cannot open the log: {e}"))?;
     runtime.block_on(async {
         let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, http)).await;
         let listener = bound.map_err(|e| format!("port {http}: {e}"))?;
         let bound = UdpSocket::bind((Ipv4Addr::LOCALHOST, udp)).await;
         let socket = bound.map_err(|e| format!("UDP port {udp}: {e}"))?;
-        let outcome = tokio::join!(http::accept(listener, Arc::new(log)), echo(socket));
+        let outcome = tokio::join!(http::serve_connections(listener, Arc::new(log)), echo(socket));
         outcome.0.and(outcome.1).map_err(|e| format!("server failed: {e}"))
     })
 }

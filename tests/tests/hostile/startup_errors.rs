@@ -8,7 +8,7 @@ use product_tests::log;
 use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::scratch::Scratch;
 
-use crate::consul;
+use crate::consul_binary;
 use crate::subject::is_concise_error;
 
 /// Starts an agent with `text` as its configuration file and returns its error.
@@ -19,7 +19,7 @@ pub(crate) fn startup_error(scratch: &Scratch, name: &str, text: &str) -> String
 
 /// Starts an agent with an existing configuration file and returns its error.
 pub(crate) fn startup_error_for_file(scratch: &Scratch, file: &Path) -> String {
-    let mut command = agent::consul(&consul());
+    let mut command = agent::consul_command(&consul_binary());
     command.args(["agent", "-config-file"]).arg(file);
     startup_error_for_command(scratch, command)
 }
@@ -35,7 +35,7 @@ pub(crate) fn startup_error_for_command(scratch: &Scratch, mut command: Command)
     let output = process.log();
     std::fs::remove_file(process.log_path()).unwrap();
     assert_eq!(status.code(), Some(1), "{command_line} should have exited with code 1:\n{output}");
-    assert_eq!(log::panic_line(&output), None, "{command_line}");
+    assert_eq!(log::find_panic_line(&output), None, "{command_line}");
     // Skip the log lines and startup banner that precede the error.
     let offset = output
         .rfind("==> ")

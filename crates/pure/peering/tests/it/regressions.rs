@@ -6,20 +6,20 @@ use wire::peerstream::ExportedServiceList;
 use wire::type_url;
 
 use crate::catalog::FakeCatalog;
-use crate::rules::acceptor;
+use crate::rules::acceptor_link;
 use crate::scripted::{subscription, upsert};
 use crate::simulation::Simulation;
 
-fn world(acceptor: FakeCatalog) -> Simulation {
+fn new_simulation(acceptor: FakeCatalog) -> Simulation {
     Simulation::new(FakeCatalog::new("east"), acceptor, 20)
 }
 
-fn shop(services: &[&str]) -> FakeCatalog {
+fn catalog_with_gateway(services: &[&str]) -> FakeCatalog {
     let mut catalog = FakeCatalog::new("west");
     for service in services {
         catalog.export(service, 1);
     }
-    catalog.gateway("west-node", ("203.0.113.7", 8443));
+    catalog.register_gateway("west-node", ("203.0.113.7", 8443));
     catalog
 }
 
@@ -27,10 +27,10 @@ fn shop(services: &[&str]) -> FakeCatalog {
 /// proxy at the peer.
 #[test]
 fn proxy_name_is_not_sent_as_a_service() {
-    let mut catalog = shop(&["web"]);
-    catalog.mesh("web");
+    let mut catalog = catalog_with_gateway(&["web"]);
+    catalog.add_to_mesh("web");
     catalog.exported.insert("web-sidecar-proxy".into());
-    let mut sim = world(catalog);
+    let mut sim = new_simulation(catalog);
     sim.run_until(1_000);
     assert_eq!(sim.dialer.services["web-sidecar-proxy"].len(), 1);
     assert_eq!(sim.dialer.list.as_deref(), Some(["web".into()].as_slice()));
@@ -38,10 +38,10 @@ fn proxy_name_is_not_sent_as_a_service() {
 
 #[test]
 fn case_variants_are_one_service() {
-    let mut catalog = shop(&["web", "Web"]);
-    catalog.mesh("web");
-    catalog.mesh("Web");
-    let mut sim = world(catalog);
+    let mut catalog = catalog_with_gateway(&["web", "Web"]);
+    catalog.add_to_mesh("web");
+    catalog.add_to_mesh("Web");
+    let mut sim = new_simulation(catalog);
     sim.run_until(1_000);
     let services = ["Web", "Web-sidecar-proxy", "exported-service-list"];
     let sent = sim.acceptor.sent_ids(0);
@@ -59,9 +59,9 @@ fn case_variants_are_one_service() {
 
 #[test]
 fn unexported_variant_withdraws_its_proxy() {
-    let mut catalog = shop(&["web", "Web"]);
-    catalog.mesh("Web");
-    let mut sim = world(catalog);
+    let mut catalog = catalog_with_gateway(&["web", "Web"]);
+    catalog.add_to_mesh("Web");
+    let mut sim = new_simulation(catalog);
     sim.run_until(1_000);
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| catalog.unexport("Web"));
@@ -73,10 +73,10 @@ fn unexported_variant_withdraws_its_proxy() {
 /// services.
 #[test]
 fn removes_proxy_withdrawn_while_disconnected() {
-    let catalog = shop(&["web", "api"]);
+    let catalog = catalog_with_gateway(&["web", "api"]);
     let row = catalog.instances["web"].clone();
-    let mut sim = world(catalog);
-    sim.acceptor.catalog.mesh("api");
+    let mut sim = new_simulation(catalog);
+    sim.acceptor.catalog.add_to_mesh("api");
     for proxy in ["web-sidecar-proxy", "api-sidecar-proxy"] {
         sim.dialer.services.insert(proxy.into(), row.clone());
     }
@@ -88,7 +88,7 @@ fn removes_proxy_withdrawn_while_disconnected() {
 /// Consul sends the list before the proxies, so missing proxies cannot be inferred from it.
 #[test]
 fn first_list_from_consul_removes_no_proxies() {
-    let mut link = acceptor(0);
+    let mut link = acceptor_link(0);
     link.handle(Event::Frame(subscription(type_url::EXPORTED_SERVICE)), 0);
     let list = ExportedServiceList { services: vec!["web".into()] };
     let frame = upsert(type_url::EXPORTED_SERVICE_LIST, "00000001", "", &list);

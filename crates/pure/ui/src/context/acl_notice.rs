@@ -3,7 +3,7 @@
 use askama::{Template, filters::HtmlSafe};
 
 use super::RenderContext;
-use crate::shell::Visitor;
+use crate::shell::UserIdentity;
 
 /// A notice about missing permissions or filtered results, with a login link.
 #[derive(Clone, Debug, Template)]
@@ -16,7 +16,7 @@ pub(crate) struct AclNotice {
     /// they change.
     missing_permission: String,
     /// URL of the login page; empty if the user is logged in.
-    to_login: String,
+    login_url: String,
 }
 
 impl HtmlSafe for AclNotice {}
@@ -24,9 +24,9 @@ impl HtmlSafe for AclNotice {}
 impl AclNotice {
     pub(super) fn new(context: &RenderContext<'_>) -> Self {
         let permissions = &context.data.permissions;
-        let has_token = matches!(context.shell.visitor, Visitor::Authenticated { .. });
+        let has_token = matches!(context.shell.visitor, UserIdentity::Authenticated { .. });
         let (headline, detail) = match permissions.missing_reads.as_slice() {
-            _ if context.shell.visitor == Visitor::InvalidToken => (
+            _ if context.shell.visitor == UserIdentity::InvalidToken => (
                 "Your token is no longer valid.".to_owned(),
                 "It was deleted or has expired. You are now logged out.",
             ),
@@ -46,9 +46,9 @@ impl AclNotice {
             ),
         };
         Self {
-            is_urgent: context.shell.visitor == Visitor::InvalidToken
+            is_urgent: context.shell.visitor == UserIdentity::InvalidToken
                 || !permissions.missing_reads.is_empty(),
-            to_login: if has_token { String::new() } else { context.to_login() },
+            login_url: if has_token { String::new() } else { context.login_url() },
             missing_permission: permissions
                 .missing_permission
                 .values()

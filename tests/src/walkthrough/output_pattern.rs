@@ -3,17 +3,17 @@
 //! Spacing is ignored because column widths depend on the randomized names. `…` matches any text,
 //! or any number of lines when it is alone on a line.
 
-/// Returns `true` if the actual output `printed` matches the pattern `shown`.
-pub(super) fn output_matches(shown: &str, printed: &str) -> bool {
-    let (shown, printed) = (normalized_lines(shown), normalized_lines(printed));
+/// Returns `true` if the actual output `actual` matches the pattern `pattern`.
+pub(super) fn output_matches(pattern: &str, actual: &str) -> bool {
+    let (pattern, actual) = (normalized_lines(pattern), normalized_lines(actual));
     wildcard_match(
-        &shown,
-        &printed,
+        &pattern,
+        &actual,
         |line| line.trim() == "…",
-        |shown, printed| {
-            let (shown, printed): (Vec<char>, Vec<char>) =
-                (shown.chars().collect(), printed.chars().collect());
-            wildcard_match(&shown, &printed, |c| *c == '…', |a, b| a == b)
+        |pattern, actual| {
+            let (pattern, actual): (Vec<char>, Vec<char>) =
+                (pattern.chars().collect(), actual.chars().collect());
+            wildcard_match(&pattern, &actual, |c| *c == '…', |a, b| a == b)
         },
     )
 }
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn pattern_must_match_entire_output() {
-        for (shown, printed, expected) in [
+        for (pattern, actual, expected) in [
             ("Name  State\nx  ACTIVE", "Name     State \n\nx        ACTIVE\n", true),
             ("x  ACTIVE", "x  PENDING", false),
             ("x", "x\ny", false),
@@ -76,7 +76,7 @@ mod tests {
             ("", "x", false),
             ("…", "", true),
         ] {
-            assert_eq!(output_matches(shown, printed), expected, "{shown:?} and {printed:?}");
+            assert_eq!(output_matches(pattern, actual), expected, "{pattern:?} and {actual:?}");
         }
     }
 }

@@ -50,11 +50,11 @@ macro_rules! object {
             }
         }
 
-        $crate::acl::place::placed!($name);
+        $crate::acl::object_macro::tenancy_methods!($name);
     };
 }
 
-macro_rules! placed {
+macro_rules! tenancy_methods {
     ($object:ty) => {
         impl $object {
             /// Returns the partition and namespace.
@@ -65,7 +65,7 @@ macro_rules! placed {
 
             /// Sets the partition and namespace.
             #[must_use]
-            pub fn placed(self, tenancy: &$crate::Tenancy) -> Self {
+            pub fn with_tenancy(self, tenancy: &$crate::Tenancy) -> Self {
                 let $crate::Tenancy { partition, namespace } = tenancy.clone();
                 Self { partition, namespace, ..self }
             }
@@ -73,6 +73,6 @@ macro_rules! placed {
     };
 }
 
-pub(super) use {object, placed};
+pub(super) use {object, tenancy_methods};
 
-placed!(Token);
+tenancy_methods!(Token);

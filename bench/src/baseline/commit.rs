@@ -12,15 +12,15 @@ use tokio::sync::oneshot;
 /// Queue capacity, in writes. It exceeds the number of clients, so the queue never fills.
 const QUEUE_CAPACITY: usize = 4096;
 
-struct Job {
+struct PendingWrite {
     bytes: Bytes,
     done: oneshot::Sender<bool>,
 }
 
 /// Handle to the commit thread.
-pub(super) struct Log(SyncSender<Job>);
+pub(super) struct CommitLog(SyncSender<PendingWrite>);
 
-impl Log {
+impl CommitLog {
     /// Creates the file and starts the commit thread, which exits when the handle is dropped.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = File::create(path)?;
@@ -34,11 +34,11 @@ impl Log {
     /// Appends `bytes` and returns `true` once they are on disk.
     pub(super) async fn append(&self, bytes: Bytes) -> bool {
         let (done, result) = oneshot::channel();
-        self.0.try_send(Job { bytes, done }).is_ok() && result.await.unwrap_or(false)
+        self.0.try_send(PendingWrite { bytes, done }).is_ok() && result.await.unwrap_or(false)
     }
 }
 
-fn commit_loop(mut file: File, queue: &Receiver<Job>) {
+fn commit_loop(mut file: File, queue: &Receiver<PendingWrite>) {
     let (mut bytes, mut waiting) = (Vec::new(), Vec::new());
     while let Ok(first) = queue.recv() {
         for job in std::iter::once(first).chain(queue.try_iter()) {

@@ -46,6 +46,6 @@ impl EffectiveCaConfig {
     /// Returns how long a replaced root remains trusted, in hours.
     pub(super) fn overlap_hours(&self) -> Option<i64> {
         let settings = CaSettings::read("Config", &self.configuration["Config"]).ok()?;
-        Some(settings.overlap().0 / 3_600_000_000_000)
+        Some(settings.root_overlap().0 / 3_600_000_000_000)
     }
 }

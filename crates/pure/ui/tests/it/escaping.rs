@@ -6,7 +6,7 @@ use ui::{Page, PageData};
 
 use super::{
     rendered::PAGES,
-    sample::{Sample, shell},
+    sample::{SampleCluster, shell},
 };
 
 /// A payload that breaks out of any HTML context and opens its own element.
@@ -28,32 +28,32 @@ fn find_injections(html: &str) -> Vec<String> {
             rest = comment.get(end + 3..).unwrap_or_default();
             continue;
         }
-        let (tag, after) = tag(&rest[1..]);
-        found.extend(tag.into_iter().filter(|word| is_suspicious(word)));
+        let (tokens, after) = split_tag(&rest[1..]);
+        found.extend(tokens.into_iter().filter(|token| is_suspicious(token)));
         rest = after;
     }
     found
 }
 
 /// Splits a tag into its name and `name=value` pairs. Returns them with the remaining input.
-fn tag(text: &str) -> (Vec<String>, &str) {
-    let (mut words, mut word, mut is_quoted) = (Vec::new(), String::new(), false);
+fn split_tag(text: &str) -> (Vec<String>, &str) {
+    let (mut tokens, mut token, mut is_quoted) = (Vec::new(), String::new(), false);
     for (offset, c) in text.char_indices() {
         match c {
             '"' => is_quoted = !is_quoted,
             '>' if !is_quoted => {
-                words.push(word);
-                return (words, &text[offset + 1..]);
+                tokens.push(token);
+                return (tokens, &text[offset + 1..]);
             }
-            c if c.is_whitespace() && !is_quoted => words.push(std::mem::take(&mut word)),
-            c => word.push(c),
+            c if c.is_whitespace() && !is_quoted => tokens.push(std::mem::take(&mut token)),
+            c => token.push(c),
         }
     }
     (vec![format!("evil: unclosed tag: {text:.100}")], "")
 }
 
-fn is_suspicious(word: &str) -> bool {
-    let (name, value) = word.split_once('=').unwrap_or((word, ""));
+fn is_suspicious(token: &str) -> bool {
+    let (name, value) = token.split_once('=').unwrap_or((token, ""));
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-/!".contains(c);
     let is_url_attribute = ["href", "src", "data-send", "data-then"].contains(&name);
     let is_script_url = is_url_attribute && value.trim_start().starts_with("javascript:");
@@ -98,7 +98,7 @@ fn replace_strings(
     serde_json::from_value(data).ok()
 }
 
-fn count(data: &Value) -> usize {
+fn count_strings(data: &Value) -> usize {
     let mut count = 0;
     visit_strings(&mut data.clone(), &mut |_| count += 1);
     count
@@ -106,7 +106,7 @@ fn count(data: &Value) -> usize {
 
 #[test]
 fn page_data_round_trips_through_json() {
-    let sample = Sample::new();
+    let sample = SampleCluster::new();
     for path in PAGES {
         let data = sample.data(path);
         let json = serde_json::to_value(&data).unwrap();
@@ -116,15 +116,17 @@ fn page_data_round_trips_through_json() {
 
 #[test]
 fn every_string_in_page_data_is_escaped() {
-    let sample = Sample::new();
+    let sample = SampleCluster::new();
     for path in PAGES {
         let data = serde_json::to_value(sample.data(path)).unwrap();
-        let is_replaceable: Vec<bool> = (0..count(&data))
-            .map(|position| replace_strings(&data, XSS_PAYLOAD, |one| one == position).is_some())
+        let is_replaceable: Vec<bool> = (0..count_strings(&data))
+            .map(|position| {
+                replace_strings(&data, XSS_PAYLOAD, |index| index == position).is_some()
+            })
             .collect();
-        let evil = replace_strings(&data, XSS_PAYLOAD, |position| is_replaceable[position])
+        let poisoned = replace_strings(&data, XSS_PAYLOAD, |position| is_replaceable[position])
             .unwrap_or_else(|| panic!("{path}"));
-        let html = evil.html(&shell());
+        let html = poisoned.html(&shell());
         assert!(html.contains("evil=1 onclick=evil"), "{path} does not display the payload");
         assert_eq!(find_injections(&html), Vec::<String>::new(), "{path}");
     }
@@ -148,9 +150,9 @@ proptest! {
         position in any::<prop::sample::Index>(),
         text in r#"([<>"'&=/ -]|evil|<!--|\PC){0,20}"#,
     ) {
-        let data = serde_json::to_value(Sample::new().data(PAGES[page])).unwrap();
-        let position = position.index(count(&data));
-        if let Some(changed) = replace_strings(&data, &text, |one| one == position) {
+        let data = serde_json::to_value(SampleCluster::new().data(PAGES[page])).unwrap();
+        let position = position.index(count_strings(&data));
+        if let Some(changed) = replace_strings(&data, &text, |index| index == position) {
             prop_assert_eq!(find_injections(&changed.html(&shell())), Vec::<String>::new());
         }
     }
@@ -161,7 +163,7 @@ proptest! {
         query in r#"([/%<>"'&=+]|add|delete|clone|peer|status|source|filter|sort|\PC){0,20}"#,
     ) {
         if let Some(page) = Page::parse(&format!("fra1/{topic}{rest}"), &query) {
-            let html = Sample::empty().data_for_page(&page).html(&shell());
+            let html = SampleCluster::empty().data_for_page(&page).html(&shell());
             prop_assert_eq!(find_injections(&html), Vec::<String>::new());
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
-use crate::load::{Connection, request};
+use crate::load::{Connection, encode_request};
 
 /// Path that receives relayed writes.
 pub(super) const RELAY_PATH: &str = "/landing";
@@ -26,7 +26,7 @@ impl Relay {
             if cached.is_none() {
                 *cached = Connection::open(port).await.ok();
             }
-            let message = request("PUT", RELAY_PATH, &"x".repeat(MESSAGE_BYTES));
+            let message = encode_request("PUT", RELAY_PATH, &"x".repeat(MESSAGE_BYTES));
             if let Some(connection) = cached.as_mut()
                 && connection.exchange_with_timeout(&message).await.is_err()
             {

@@ -14,14 +14,17 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::commit::Log;
+use super::commit::CommitLog;
 use super::relay::{RELAY_PATH, Relay};
 
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
-static FILL: [u8; MAX_RESPONSE_BYTES] = [b'x'; MAX_RESPONSE_BYTES];
+static RESPONSE_FILLER: [u8; MAX_RESPONSE_BYTES] = [b'x'; MAX_RESPONSE_BYTES];
 
 /// Serves connections until accepting one fails.
-pub(super) async fn accept(listener: TcpListener, log: Arc<Log>) -> io::Result<()> {
+pub(super) async fn serve_connections(
+    listener: TcpListener,
+    log: Arc<CommitLog>,
+) -> io::Result<()> {
     // Wake-up counter. A blocked request completes when it increases.
     let wakeups = Arc::new(watch::Sender::new(0_usize));
     let relay = Relay::default();
@@ -40,7 +43,7 @@ pub(super) async fn accept(listener: TcpListener, log: Arc<Log>) -> io::Result<(
 
 async fn handle(
     request: Request<Incoming>,
-    log: &Log,
+    log: &CommitLog,
     wakeups: &watch::Sender<usize>,
     relay: &Relay,
 ) -> Response<Full<Bytes>> {
@@ -48,38 +51,38 @@ async fn handle(
     if request.method() == Method::PUT {
         if path == "/waking" {
             wakeups.send_modify(|count| *count += 1);
-            return respond(Bytes::from_static(b"true"));
+            return ok_response(Bytes::from_static(b"true"));
         }
         let body = request.into_body().collect().await.map(|body| body.to_bytes());
-        let Ok(bytes) = body else { return failed() };
+        let Ok(bytes) = body else { return internal_error() };
         if !log.append(bytes).await {
-            return failed();
+            return internal_error();
         }
         if path == RELAY_PATH {
             wakeups.send_modify(|count| *count += 1);
         } else if let Some(port) = path.strip_prefix("/relayed/") {
-            let Ok(port) = port.parse() else { return failed() };
+            let Ok(port) = port.parse() else { return internal_error() };
             relay.forward(port);
         }
-        return respond(Bytes::from_static(b"true"));
+        return ok_response(Bytes::from_static(b"true"));
     }
     let mut parts = path.split('/').skip(2).map(|part| part.parse::<usize>().ok());
-    let Some(body) = parts.next().flatten().and_then(|bytes| FILL.get(..bytes)) else {
-        return failed();
+    let Some(body) = parts.next().flatten().and_then(|bytes| RESPONSE_FILLER.get(..bytes)) else {
+        return internal_error();
     };
     if let Some(seen) = parts.next().flatten() {
         // The sender outlives every request.
         let _ = wakeups.subscribe().wait_for(|count| *count > seen).await;
     }
-    respond(Bytes::from_static(body))
+    ok_response(Bytes::from_static(body))
 }
 
-fn respond(body: Bytes) -> Response<Full<Bytes>> {
+fn ok_response(body: Bytes) -> Response<Full<Bytes>> {
     Response::new(Full::new(body))
 }
 
-fn failed() -> Response<Full<Bytes>> {
-    let mut response = respond(Bytes::new());
+fn internal_error() -> Response<Full<Bytes>> {
+    let mut response = ok_response(Bytes::new());
     *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
     response
 }

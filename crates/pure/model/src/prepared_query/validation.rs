@@ -9,23 +9,23 @@ use crate::{Str, acl::REDACTED, catalog::MetaError, catalog::validate_meta_filte
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidQuery {
     #[error("Must be bound to a session")]
-    Unbound,
+    MissingSession,
     #[error(
         "Bad Token '{REDACTED}', it looks like a query definition with a redacted token was submitted"
     )]
     RedactedToken,
     #[error("Must provide a Service name to query")]
-    NoService,
+    MissingService,
     #[error("Bad NearestN '{0}', must be >= 0")]
-    NearestN(i64),
+    NegativeNearestN(i64),
     #[error("Targets cannot be populated with NearestN or Datacenters")]
-    Targets,
+    ConflictingFailover,
     #[error("sameness-groups are an enterprise-only feature")]
     SamenessGroup,
     #[error(transparent)]
     Meta(#[from] MetaError),
     #[error("Bad DNS TTL '{text}': {cause}")]
-    Ttl { text: Str, cause: DurationError },
+    InvalidTtl { text: Str, cause: DurationError },
     #[error("DNS TTL '{0}', must be >=0")]
     NegativeTtl(i64),
     #[error(transparent)]
@@ -36,21 +36,21 @@ impl PreparedQuery {
     /// Runs all validation that does not depend on other rows, returning the first violation.
     pub fn validate(&self) -> Result<(), InvalidQuery> {
         if !self.is_named() && self.session.is_empty() {
-            return Err(InvalidQuery::Unbound);
+            return Err(InvalidQuery::MissingSession);
         }
         if self.token.expose() == REDACTED {
             return Err(InvalidQuery::RedactedToken);
         }
         let (service, failover) = (&self.service, &self.service.failover);
         if service.service.is_empty() {
-            return Err(InvalidQuery::NoService);
+            return Err(InvalidQuery::MissingService);
         }
         if failover.nearest_n < 0 {
-            return Err(InvalidQuery::NearestN(failover.nearest_n));
+            return Err(InvalidQuery::NegativeNearestN(failover.nearest_n));
         }
         let has_datacenters = failover.nearest_n > 0 || !failover.datacenters.is_empty();
         if has_datacenters && !failover.targets.is_empty() {
-            return Err(InvalidQuery::Targets);
+            return Err(InvalidQuery::ConflictingFailover);
         }
         validate_meta_filter(&service.node_meta)?;
         if !service.sameness_group.is_empty() {
@@ -58,15 +58,15 @@ impl PreparedQuery {
         }
         if !self.dns.ttl.is_empty() {
             let ttl: Result<GoDuration, _> = self.dns.ttl.parse();
-            let ttl =
-                ttl.map_err(|cause| InvalidQuery::Ttl { text: self.dns.ttl.clone(), cause })?;
+            let ttl = ttl
+                .map_err(|cause| InvalidQuery::InvalidTtl { text: self.dns.ttl.clone(), cause })?;
             if ttl < GoDuration::ZERO {
                 return Err(InvalidQuery::NegativeTtl(ttl.0));
             }
         }
         if self.is_template() {
             // Render with the shortest name the template can match.
-            self.rendered(&self.name)?;
+            self.render(&self.name)?;
         }
         Ok(())
     }

@@ -6,10 +6,10 @@ use crate::{ConfigEntry, Str, Tenancy, config_entry::Entries};
 
 /// A snapshot of the `proxy-defaults` and `service-defaults` entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CachedEntries(BTreeMap<Id, Arc<ConfigEntry>>);
+pub struct CachedEntries(BTreeMap<EntryKey, Arc<ConfigEntry>>);
 
 /// Kind, partition, namespace and lowercased name.
-type Id = (String, Str, Str, String);
+type EntryKey = (String, Str, Str, String);
 
 impl CachedEntries {
     /// The entry kinds that affect proxy configuration.

@@ -10,7 +10,7 @@ use product_tests::peers::Cluster;
 use product_tests::poll::{self, WAIT_TIMEOUT};
 
 /// Service whose check is toggled.
-pub(crate) const SERVICE: &str = "pulse";
+pub(crate) const CANARY_SERVICE: &str = "pulse";
 
 /// A thread that repeatedly toggles a check on the exporter, writes a key on the importer and waits
 /// for the check to replicate.
@@ -28,8 +28,8 @@ impl Canary {
     pub(crate) fn start(exporter: &Cluster, importer: &Cluster, keys: Vec<String>) -> Self {
         let first = keys.len();
         let endpoints = Endpoints {
-            exporter: exporter.agent.plan.http,
-            importer: importer.agent.plan.http,
+            exporter: exporter.agent.spec.http_port,
+            importer: importer.agent.spec.http_port,
             peer: importer.peer,
             keys: Arc::new(Mutex::new(keys)),
         };
@@ -51,11 +51,11 @@ impl Canary {
 
     /// Waits for one more complete round, stops the thread and returns the acknowledged keys.
     pub(crate) fn finish(self) -> Vec<String> {
-        let seen = self.rounds.load(Ordering::Relaxed);
+        let rounds_before = self.rounds.load(Ordering::Relaxed);
         // Wait for two rounds, because the current round may have started before this call.
         let progress = poll::until(WAIT_TIMEOUT, || {
-            let is_enough = self.rounds.load(Ordering::Relaxed) >= seen + 2;
-            let keep_waiting = !is_enough && !self.thread.is_finished();
+            let has_completed = self.rounds.load(Ordering::Relaxed) >= rounds_before + 2;
+            let keep_waiting = !has_completed && !self.thread.is_finished();
             if keep_waiting { Err("the healthy peering has stalled") } else { Ok(()) }
         });
         let (result, keys) = self.stop_and_join();
@@ -88,12 +88,12 @@ impl Endpoints {
     fn run_round(&self, number: usize) -> Result<(), String> {
         let (verb, status) =
             if number.is_multiple_of(2) { ("fail", "critical") } else { ("pass", "passing") };
-        let change = format!("/v1/agent/check/{verb}/service:{SERVICE}-1");
+        let change = format!("/v1/agent/check/{verb}/service:{CANARY_SERVICE}-1");
         put(self.exporter, &change, "")?;
         let key = format!("pulse/{number:06}");
         put(self.importer, &format!("/v1/kv/{key}"), status)?;
         self.keys.lock().unwrap_or_else(PoisonError::into_inner).push(key);
-        let path = format!("/v1/health/service/{SERVICE}?peer={}", self.peer);
+        let path = format!("/v1/health/service/{CANARY_SERVICE}?peer={}", self.peer);
         poll::until(WAIT_TIMEOUT, || {
             let response = http::request(self.importer, "GET", &path, "")?;
             let found = &response.json()[0]["Checks"][0]["Status"];
