@@ -144,6 +144,7 @@ impl Proposer {
         permit: OwnedSemaphorePermit,
     ) -> Result<Reply, ProposeError> {
         let deadline = rt::now() + LEADER_TIMEOUT;
+        let mut was_discarded = false;
         let result = loop {
             let error = match self.raft.client_write(write.clone()).await {
                 Ok(written) => match written.data {
@@ -153,8 +154,10 @@ impl Proposer {
                 },
                 Err(error) => error,
             };
-            if let Err(refused) = self.may_retry(error, deadline) {
-                break Err(refused);
+            was_discarded |=
+                matches!(error, RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)));
+            if let Err(error) = self.may_retry(error, deadline) {
+                break Err(if was_discarded { after_discard(error) } else { error });
             }
             rt::sleep_until(rt::now() + RETRY_INTERVAL).await;
         };
@@ -208,6 +211,17 @@ impl Proposer {
     }
 }
 
+/// Withdraws an error's claim that nothing was written. An entry that this server discarded may
+/// have been replicated first, and another leader can still commit it.
+fn after_discard(error: ProposeError) -> ProposeError {
+    match error {
+        ProposeError::NotLeader { .. } | ProposeError::Failed { .. } => {
+            ProposeError::Unconfirmed { reason: error.to_string().into() }
+        }
+        other => other,
+    }
+}
+
 /// Rejects a command that not all servers support yet.
 const fn check_version(needs: u32, command: &'static str, agreed: u32) -> Result<(), ProposeError> {
     if needs > agreed {
@@ -219,6 +233,13 @@ const fn check_version(needs: u32, command: &'static str, agreed: u32) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn redirect_after_discarded_entry_leaves_outcome_unknown() {
+        let error = after_discard(ProposeError::NotLeader { leader: "10.0.0.1:8300".into() });
+        let ProposeError::Unconfirmed { reason } = error else { panic!("{error:?}") };
+        assert!(reason.contains("10.0.0.1:8300"), "{reason}");
+    }
 
     #[test]
     fn rejects_command_newer_than_apply_version() {

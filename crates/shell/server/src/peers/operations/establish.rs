@@ -58,7 +58,8 @@ pub(crate) async fn establish(
     let peering = dialer_row(peer_name, partition, meta, token);
     let peer_id = peering.peering.peer_id.clone();
     let name = peering.peering.name.clone();
-    peerings.replica.commit(request, Command::PeeringEstablish { peering, active }).await?;
+    let command = Command::PeeringEstablish { peering, active };
+    peerings.replica.commit(request, command).await.map_err(after_token_consumed)?;
     tracing::info!("the peering with {name} was established with its token");
     if let Some(before) = before.filter(|before| before.peering.peer_id != peer_id) {
         peerings.streams.reset_proof(&before.peering.id);
@@ -67,6 +68,16 @@ pub(crate) async fn establish(
         peerings.streams.send_control(&before.peering.id, Control::Replaced);
     }
     Ok(())
+}
+
+/// Makes a transient commit error final: the peer accepts a token once, so a retry would fail.
+fn after_token_consumed(error: RpcError) -> RpcError {
+    if !error.is_retry_safe() {
+        return error;
+    }
+    RpcError::Internal(format!(
+        "{error}; the peer has consumed the peering token, so generate a new one"
+    ))
 }
 
 async fn reject_local_token(
@@ -167,5 +178,19 @@ fn dialer_row(
         },
         manual_addresses: shared(token.manual_server_addresses),
         live: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commit_error_after_exchange_is_never_retry_safe() {
+        let error = after_token_consumed(RpcError::NoLeader);
+        assert!(!error.is_retry_safe());
+        assert!(error.to_string().starts_with("No cluster leader; "), "{error}");
+        let unknown = RpcError::OutcomeUnknown("disk failed".into());
+        assert_eq!(after_token_consumed(unknown.clone()), unknown);
     }
 }
