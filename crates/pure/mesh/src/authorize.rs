@@ -60,7 +60,7 @@ fn decide_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decis
     let (allowed, reason) = match (default, peer_caller) {
         (DefaultPolicy::Set(allows), _) => (allows, "Default intention policy".into()),
         (DefaultPolicy::Implied(_), Some(Caller { peer, service })) => {
-            (false, format!("No intention speaks of {:?} at peer {peer:?}", service.name))
+            (false, format!("No intention matches {:?} at peer {peer:?}", service.name))
         }
         (DefaultPolicy::Implied(allows), None) => {
             (allows, "Default behavior configured by ACLs".into())
