@@ -30,8 +30,8 @@ restart. The **Support** column has these values:
 | Support | Meaning |
 | --- | --- |
 | yes | Implemented |
-| idle | Accepted, but not needed, for the reason given |
-| later | Ignored with a warning until the named feature is implemented |
+| no-op | Accepted, but not needed, for the reason given |
+| not yet | Ignored with a warning until the named feature is implemented |
 | refused | A security setting that this version cannot enforce. The agent does not start. |
 | Enterprise | A Consul Enterprise setting, ignored with a warning |
 | deprecated | An old name that is still accepted |

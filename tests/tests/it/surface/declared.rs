@@ -32,8 +32,9 @@ pub(super) fn settings(sources: &Path, surface: &mut Surface) {
     for row in page.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<_> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
         let ["", key, _, _, flag, reload, support, ..] = cells[..] else { continue };
-        // An `idle` setting is a documented no-op, so it counts as effective.
-        let is_effective = support == "yes" || support.starts_with("idle");
+        // A documented no-op counts as effective. Released pages call it `idle`.
+        let is_effective =
+            support == "yes" || support.starts_with("no-op") || support.starts_with("idle");
         let facts = [
             ("accepted", !support.starts_with("refused")),
             ("effective", is_effective),

@@ -83,7 +83,7 @@ async fn run_periodically(id: &ScopedId, generation: Generation, plan: &Plan, si
         match streak.record(probe_status) {
             Some(status) => sink.report(id, generation, Outcome { status, output }),
             None => {
-                tracing::debug!(check = %id, %probe_status, "result has not reached its threshold")
+                tracing::debug!(check = %id, found = %probe_status, "result has not reached its threshold")
             }
         }
         let has_passed = probe_status == CheckStatus::Passing;

@@ -160,7 +160,7 @@ async fn apply_diff(
         match reply {
             Ok(Err(ApplyError::UnknownPartition(_))) => return Err(SyncError::NoPartition),
             Ok(Err(rejection)) => {
-                tracing::warn!(%rejection, "the catalog rejected {}", describe(&command));
+                tracing::warn!(error = %rejection, "the catalog rejected {}", describe(&command));
                 rejected_commands.push(command);
             }
             Ok(Ok(())) => log_applied(&command),

@@ -81,7 +81,7 @@ impl AuditLog {
         }
         let dropped = shared.dropped.swap(0, Ordering::Relaxed);
         if dropped > 0 {
-            tracing::warn!(dropped, "the audit log has caught up");
+            tracing::warn!(lost = dropped, "the audit log has caught up");
         }
         // The worker closes only after the agent has stopped serving requests.
         let _ = shared.worker.send(line);
