@@ -83,7 +83,7 @@ async fn run_periodically(id: &ScopedId, generation: Generation, plan: &Plan, si
         match streak.record(probe_status) {
             Some(status) => sink.report(id, generation, Outcome { status, output }),
             None => {
-                tracing::debug!(check = %id, %probe_status, "status unchanged: threshold of consecutive results not reached")
+                tracing::debug!(check = %id, found = %probe_status, "status unchanged: threshold of consecutive results not reached")
             }
         }
         let has_passed = probe_status == CheckStatus::Passing;

@@ -160,7 +160,7 @@ async fn apply_diff(
         match reply {
             Ok(Err(ApplyError::UnknownPartition(_))) => return Err(SyncError::PartitionMissing),
             Ok(Err(rejection)) => {
-                tracing::warn!(%rejection, "the catalog rejected {}", describe_command(&command));
+                tracing::warn!(error = %rejection, "the catalog rejected {}", describe_command(&command));
                 rejected_commands.push(command);
             }
             Ok(Ok(())) => log_applied(&command),
