@@ -59,7 +59,7 @@ pub fn run(data: &[u8]) {
 }
 
 fn check_entry(mut entry: ConfigEntry, data: &[u8]) {
-    if let Err(error) = entry.normalise() {
+    if let Err(error) = entry.normalize() {
         let error = error.to_string();
         assert!(!error.is_empty());
         // Some kinds report several problems, one per line.
@@ -82,9 +82,9 @@ fn check_entry(mut entry: ConfigEntry, data: &[u8]) {
     assert_eq!(Envelope::decode(&bytes), Ok(envelope), "the entry must round-trip through the log");
     let json = serde_json::to_value(&entry).expect("every entry serializes to JSON");
     let mut reparsed = ConfigEntry::decode(&json).unwrap_or_else(|error| panic!("{error}: {json}"));
-    reparsed.normalise().unwrap_or_else(|error| panic!("{error}: {json}"));
+    reparsed.normalize().unwrap_or_else(|error| panic!("{error}: {json}"));
     assert_eq!((reparsed.kind(), reparsed.name()), (entry.kind(), entry.name()));
     let mut renormalized = entry.clone();
-    renormalized.normalise().expect("a valid entry stays valid");
+    renormalized.normalize().expect("a valid entry stays valid");
     assert_eq!(renormalized, entry, "normalization must be idempotent");
 }

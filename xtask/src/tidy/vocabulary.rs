@@ -12,7 +12,8 @@ use super::mask::mask;
 const RETIRED: &[(&[&str], &str)] = &[
     (&["door", "doors"], "cluster client"),
     (&["duty", "duties"], "leader task"),
-    (&["farewell", "farewells"], "tombstone"),
+    // The plural is the stored name of a table.
+    (&["farewell"], "tombstone"),
     (&["patience"], "timeout"),
     (&["rights"], "permissions"),
     (&["refusal", "refusals"], "error or rejection"),

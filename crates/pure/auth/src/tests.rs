@@ -291,7 +291,7 @@ fn token_names_follow_the_format_and_have_a_maximum_length() {
     let token = Token::new(&Tenancy::default(), "a".into(), Secret::default());
     let with = |name: &str| Token { name: name.into(), ..token.clone() };
     assert_ne!(with("a").with_hash().hash, with("").with_hash().hash);
-    assert!(with(&"x".repeat(257)).normalised().is_err());
+    assert!(with(&"x".repeat(257)).normalized().is_err());
 }
 
 const SHOP_ROLE_ARN: &str = "arn:aws:iam::1:role/shop";

@@ -114,7 +114,7 @@ fn decode_config_entry(
         or_default(tenancy.namespace(), DEFAULT),
     );
     entry.set_tenancy(&Tenancy { partition, namespace });
-    entry.normalise().map_err(to_single_line)?;
+    entry.normalize().map_err(to_single_line)?;
     Ok(Ok(entry))
 }
 

@@ -5,7 +5,7 @@
 //! 1. [`ConfigEntry::decode`] reads its JSON or HCL value, accepting every key spelling that Consul
 //!    accepts, and reports all unknown keys and type mismatches together.
 //! 2. [`ConfigEntry::set_tenancy`] assigns the partition and namespace of the request.
-//! 3. [`ConfigEntry::normalise`] applies defaults and validates the entry, using Consul's error
+//! 3. [`ConfigEntry::normalize`] applies defaults and validates the entry, using Consul's error
 //!    messages.
 //!
 //! Code that depends on several entries, such as the discovery chain compiler, reads them through
@@ -180,9 +180,9 @@ impl ConfigEntry {
     ///
     /// # Errors
     /// Returns Consul's message for the first violation, or a list of violations for some kinds.
-    pub fn normalise(&mut self) -> Result<(), InvalidEntry> {
+    pub fn normalize(&mut self) -> Result<(), InvalidEntry> {
         self.tenancy_mut().fill_defaults();
-        self.normalise_kind()
+        self.normalize_kind()
     }
 
     /// Assigns the request's tenancy. Partition-wide kinds go in the partition's default namespace.

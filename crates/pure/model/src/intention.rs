@@ -16,7 +16,7 @@ use crate::{
     tenancy::default_name,
 };
 
-pub use change::{IntentionChange, IntentionError, normalise_keeping_legacy_fields};
+pub use change::{IntentionChange, IntentionError, normalize_keeping_legacy_fields};
 pub use peer_intentions::PeerIntentions;
 use serde::{Deserialize, Serialize};
 
@@ -225,7 +225,7 @@ mod tests {
         let mut entry = ConfigEntry::decode(&json).unwrap();
         let namespace = namespace.into();
         entry.set_tenancy(&Tenancy { namespace, ..Tenancy::default() });
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         entry
     }
 
@@ -315,7 +315,7 @@ mod tests {
         let serialized = serde_json::to_value(&entries[0]).unwrap();
         let mut again = ConfigEntry::decode(&serialized).unwrap();
         again.set_tenancy(&db.tenancy);
-        again.normalise().unwrap();
+        again.normalize().unwrap();
         assert_eq!(again, entries[0]);
     }
 }

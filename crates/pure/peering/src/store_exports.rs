@@ -179,7 +179,7 @@ mod tests {
         .unwrap();
         let tenancy = Tenancy::default();
         entry.set_tenancy(&tenancy);
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         let commands = [
             Command::NamespacePut { namespace: team, create: true },
             register("team", "secret"),

@@ -158,7 +158,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::TenancyCleanup { partition, namespace } => {
             Ok(tenancy_cleanup::run_step(tx, partition, namespace.as_deref()))
         }
-        Command::CaInitialise(ca) => Ok(ca::initialise(tx, ca)),
+        Command::CaInitialise(ca) => Ok(ca::initialize(tx, ca)),
         Command::CaReplace { ca, index } => Ok(ca::replace(tx, ca, *index)),
         Command::PeeringGenerate { peering, establishment } => {
             peering::generate_token(tx, peering, establishment)

@@ -88,7 +88,7 @@ pub enum Command {
     /// Applies all operations atomically. Replies [`Reply::Results`], or is rejected with
     /// [`ApplyError::Txn`].
     Txn(Vec<TxnOperation>),
-    /// Writes a config entry that the proposer has normalised.
+    /// Writes a config entry that the proposer has normalized.
     ConfigPut {
         tenancy: Tenancy,
         /// The entry; indexes in it are ignored.

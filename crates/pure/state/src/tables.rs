@@ -48,6 +48,7 @@ macro_rules! tables {
             /// () → the only row
             ca: Ca of model::connect::CaState,
             /// (peering id) → tombstone of a peering that was deleted locally
+            /// Holds peering tombstones. The name is part of the storage format.
             farewells: Farewells of model::peering::PeeringTombstone,
             /// (partition, peer, status, node, namespace, check id)
             checks_by_status: ChecksByStatus of (),

@@ -55,19 +55,19 @@ const TYPICAL_KEY_COUNT: usize = 16;
 /// number of unknown keys.
 const MAX_SUGGESTIONS: usize = 20;
 
-fn normalise_key(key: &str) -> impl Iterator<Item = char> + '_ {
+fn normalize_key(key: &str) -> impl Iterator<Item = char> + '_ {
     key.chars().filter(|c| *c != '_').map(|c| c.to_ascii_lowercase())
 }
 
 /// Returns `true` if `written` equals `name`, ignoring case and underscores.
 pub fn is_spelling_of(written: &str, name: &str) -> bool {
-    written == name || normalise_key(written).eq(normalise_key(name))
+    written == name || normalize_key(written).eq(normalize_key(name))
 }
 
 /// Returns the name that `written` is most likely a typo of.
 fn closest_key(written: &str, names: &[&'static str]) -> Option<&'static str> {
     // Bound the work for long untrusted keys.
-    let written: String = normalise_key(written).take(100).collect();
+    let written: String = normalize_key(written).take(100).collect();
     spelling::closest(&written, names.iter().copied())
 }
 

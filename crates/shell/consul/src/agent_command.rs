@@ -128,7 +128,7 @@ fn report_startup_error(error: &dyn std::error::Error, as_json: bool) -> i32 {
 fn notify_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
     let (server, stopping) = (agent.server().clone(), agent.stopping().clone());
     agent.spawn(async move {
-        if stopping.run_until_cancelled(server.initialised()).await.is_some() {
+        if stopping.run_until_cancelled(server.initialized()).await.is_some() {
             manager.notify_ready();
         }
     });

@@ -31,7 +31,7 @@ pub(crate) async fn raise_apply_version(
         match proposer.propose(rt::request_id(), raise_apply_version).await {
             Ok(_) => return,
             Err(error) => {
-                tracing::warn!(%error, supported_version, "failed to raise the command version; retrying");
+                tracing::warn!(%error, known = supported_version, "failed to raise the command version; retrying");
             }
         }
         // Wait out a disk failure: the disk may recover without a leader change.

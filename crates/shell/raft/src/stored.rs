@@ -34,7 +34,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = vec![FORMAT_VERSION];
     // Serializing plain structs to memory cannot fail.
     let written = rmp_serde::encode::write_named(&mut bytes, value);
-    debug_assert!(written.is_ok(), "plain structs serialise");
+    debug_assert!(written.is_ok(), "plain structs serialize");
     bytes
 }
 

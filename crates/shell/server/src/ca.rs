@@ -53,7 +53,7 @@ impl CaManager {
     }
 
     /// Creates the CA root if there is none, then issues this server's certificate.
-    pub(crate) async fn initialise_ca(&self) -> Result<(), RpcError> {
+    pub(crate) async fn initialize_ca(&self) -> Result<(), RpcError> {
         match self.replica.store().ca_state() {
             Some(ca) => self.warn_on_key_mismatch(&ca),
             None => {

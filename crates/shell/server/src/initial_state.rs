@@ -21,25 +21,25 @@ pub(crate) struct InitialState {
     membership: Membership,
     ca: Arc<CaManager>,
     /// Cancelled once the first leader has attempted to write the initial state.
-    initialised: CancellationToken,
+    initialized: CancellationToken,
 }
 
 impl InitialState {
     pub(crate) fn new(replica: Replica, membership: Membership, ca: Arc<CaManager>) -> Self {
-        Self { initialised: CancellationToken::new(), replica, membership, ca }
+        Self { initialized: CancellationToken::new(), replica, membership, ca }
     }
 
     /// Waits until the first leader has written the initial state, or has logged why it could not.
-    pub(crate) async fn initialised(&self) {
-        self.initialised.cancelled().await;
+    pub(crate) async fn initialized(&self) {
+        self.initialized.cancelled().await;
     }
 
     /// Returns `true` if the leader may be reported to clients. This is also the case after a
     /// failed attempt, because an unusable CA configuration must not make the rest of the server
     /// look unavailable.
-    pub(crate) fn is_initialised(&self) -> bool {
+    pub(crate) fn is_initialized(&self) -> bool {
         // The store is checked too, so that a client that has seen the CA also sees a leader.
-        self.initialised.is_cancelled() || self.has_initial_state()
+        self.initialized.is_cancelled() || self.has_initial_state()
     }
 
     /// Attempts once to write the initial state; the leader tasks retry any failures. Returns the
@@ -52,7 +52,7 @@ impl InitialState {
         }
         seed_autopilot_config(&self.replica).await;
         let succeeded = self.register_and_init_ca().await;
-        self.initialised.cancel();
+        self.initialized.cancel();
         succeeded
     }
 
@@ -81,10 +81,10 @@ impl InitialState {
         if !self.replica.options().connect {
             return registered.is_ok();
         }
-        let initialised = self.ca.initialise_ca().await;
-        if let Err(error) = &initialised {
-            tracing::error!(%error, "failed to initialise the CA; peering is unavailable until this succeeds");
+        let initialized = self.ca.initialize_ca().await;
+        if let Err(error) = &initialized {
+            tracing::error!(%error, "failed to initialize the CA; peering is unavailable until this succeeds");
         }
-        registered.is_ok() && initialised.is_ok()
+        registered.is_ok() && initialized.is_ok()
     }
 }

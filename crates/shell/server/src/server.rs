@@ -162,8 +162,8 @@ impl Server {
     }
 
     /// Waits until the first leader has written the initial state, or has logged why it could not.
-    pub async fn initialised(&self) {
-        self.initial_state.initialised().await;
+    pub async fn initialized(&self) {
+        self.initial_state.initialized().await;
     }
 
     /// Returns the number of sessions with a running TTL timer.

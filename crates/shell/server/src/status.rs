@@ -78,7 +78,7 @@ impl StatusReporter {
             .replica
             .consensus()
             .leader_address()
-            .filter(|_| self.initial_state.is_initialised());
+            .filter(|_| self.initial_state.is_initialized());
         let local = ServerStatus {
             id: options.node_id.clone(),
             node: options.node_name.clone(),

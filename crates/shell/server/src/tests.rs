@@ -57,7 +57,7 @@ fn options(data_dir: Option<&Path>) -> ServerOptions {
 
 async fn start_server(data_dir: Option<&Path>) -> Server {
     let server = Server::open(options(data_dir)).await.unwrap();
-    server.initialised().await;
+    server.initialized().await;
     server
 }
 
@@ -136,7 +136,7 @@ async fn reports_readiness_only_after_initial_state() {
 async fn reports_leader_despite_ca_failure() {
     let ca = CaSettings { private_key: Some(Secret::new("x".to_owned())), ..CaSettings::default() };
     let server = Server::open(ServerOptions { ca, ..options(None) }).await.unwrap();
-    server.initialised().await;
+    server.initialized().await;
     assert!(server.cluster().status().leader.is_some() && server.store().ca_state().is_none());
     server.shutdown().await;
 }

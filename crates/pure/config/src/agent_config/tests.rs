@@ -210,7 +210,7 @@ fn empty_client_addr_disables_all_listeners() {
 }
 
 #[test]
-fn dns_settings_are_normalised() {
+fn dns_settings_are_normalized() {
     let config = client_config(
         "domain = \"Example.COM\" alt_domain = \"alt.\" recursors = [\"8.8.8.8\", \"8.8.8.8:53\", \"[2001:db8::1]:5353\"]
          dns_config { service_ttl { \"*\" = \"5s\" web = \"1m\" } node_ttl = \"10s\" soa { refresh = 1 } }",

@@ -51,7 +51,7 @@ impl Cluster {
     pub(crate) fn write_config_entry(&mut self, raw: &Value) {
         let mut entry = model::ConfigEntry::decode(raw).unwrap();
         entry.set_tenancy(&Tenancy::default());
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         let tenancy = json!({"partition": "default", "namespace": "default"});
         let entry = serde_json::to_value(entry).unwrap();
         self.apply(&json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}}));

@@ -150,7 +150,7 @@ fn config_entry_warns_of_ignored_settings() {
     let warning = |raw: Value| {
         let mut entry = model::ConfigEntry::decode(&raw).unwrap();
         entry.set_tenancy(&model::Tenancy::default());
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         entry.no_effect_warning()
     };
     let limits = json!({"Overrides": [{"Name": "x", "Limits": {"MaxConnections": 3}}]});

@@ -57,7 +57,7 @@ pub struct Grants {
 impl Grants {
     /// Validates everything except the policy links, and merges duplicate identities and templated
     /// policies.
-    pub fn normalised(mut self, owner: GrantOwner) -> Result<Self, InvalidObject> {
+    pub fn normalized(mut self, owner: GrantOwner) -> Result<Self, InvalidObject> {
         self.service_identities.iter().try_for_each(|identity| identity.validate(owner))?;
         self.node_identities.iter().try_for_each(|identity| identity.validate(owner))?;
         for policy in &mut self.templated_policies {
@@ -176,7 +176,7 @@ mod tests {
             templated_policies: vec![template("dc2"), template("dc1")],
             ..Grants::default()
         };
-        let grants = grants.normalised(GrantOwner::Token).unwrap();
+        let grants = grants.normalized(GrantOwner::Token).unwrap();
         assert_eq!(
             grants.service_identities,
             [service("web", &["dc1", "dc2"]), service("api", &[])]
@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn errors_name_the_field_and_owner_kind() {
-        let error = |grants: Grants, owner| grants.normalised(owner).unwrap_err().to_string();
+        let error = |grants: Grants, owner| grants.normalized(owner).unwrap_err().to_string();
         let with_service =
             |identity| Grants { service_identities: vec![identity], ..Grants::default() };
         assert_eq!(

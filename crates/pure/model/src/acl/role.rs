@@ -24,7 +24,7 @@ object! {
 
 impl Role {
     /// Validates everything except the links, and merges duplicate grants.
-    pub fn normalised(mut self) -> Result<Self, InvalidObject> {
+    pub fn normalized(mut self) -> Result<Self, InvalidObject> {
         if self.name.is_empty() {
             return InvalidObject::err("Invalid Role: no Name is set");
         }
@@ -34,7 +34,7 @@ impl Role {
             );
         }
         self.grants.check_namespace(&self.namespace)?;
-        self.grants = std::mem::take(&mut self.grants).normalised(GrantOwner::Role)?;
+        self.grants = std::mem::take(&mut self.grants).normalized(GrantOwner::Role)?;
         Ok(self)
     }
 
@@ -58,7 +58,7 @@ mod tests {
     fn grants_are_flattened_in_json_and_msgpack() {
         let mut role = Role { name: "r1".into(), ..Role::new(&Tenancy::default()) };
         role.grants.policies = vec![Link { id: "1".into(), name: "p1".into() }];
-        let role = role.normalised().unwrap().with_hash();
+        let role = role.normalized().unwrap().with_hash();
         let serialized = serde_json::to_value(&role).unwrap();
         assert_eq!(serialized["Policies"], json!([{"ID": "1", "Name": "p1"}]));
         assert_eq!((serialized.get("NodeIdentities"), serialized.get("Namespace")), (None, None));
@@ -70,7 +70,7 @@ mod tests {
     fn rejects_invalid_names() {
         let error = |name: &str| {
             let role = Role { name: name.into(), ..Role::new(&Tenancy::default()) };
-            role.normalised().unwrap_err().to_string()
+            role.normalized().unwrap_err().to_string()
         };
         assert_eq!(error(""), "Invalid Role: no Name is set");
         assert!(error("a b").starts_with("Invalid Role: invalid Name."));

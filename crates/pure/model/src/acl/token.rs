@@ -92,14 +92,14 @@ impl Token {
     }
 
     /// Validates everything except the links, and merges duplicate grants.
-    pub fn normalised(mut self) -> Result<Self, InvalidObject> {
+    pub fn normalized(mut self) -> Result<Self, InvalidObject> {
         if self.name.chars().count() > MAX_TOKEN_NAME_LEN {
             let text =
                 format!("Invalid Token: Name is longer than {MAX_TOKEN_NAME_LEN} characters");
             return InvalidObject::err(text);
         }
         self.grants.check_namespace(&self.namespace)?;
-        self.grants = std::mem::take(&mut self.grants).normalised(self.owner_kind())?;
+        self.grants = std::mem::take(&mut self.grants).normalized(self.owner_kind())?;
         Ok(self)
     }
 

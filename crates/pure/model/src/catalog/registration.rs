@@ -74,7 +74,7 @@ impl Registration {
     ///
     /// # Errors
     /// Returns the first missing or invalid field.
-    pub fn normalise(&mut self) -> Result<(), RegistrationError> {
+    pub fn normalize(&mut self) -> Result<(), RegistrationError> {
         if self.node.node.is_empty() {
             return Err(RegistrationError::MissingNode);
         }

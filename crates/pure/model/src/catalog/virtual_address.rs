@@ -55,7 +55,7 @@ pub enum VirtualAddressError {
 
 impl VirtualAddress {
     /// Validates, sorts and deduplicates manual virtual IPs.
-    pub fn normalise_manual(addresses: &[Str]) -> Result<Vec<Str>, VirtualAddressError> {
+    pub fn normalize_manual(addresses: &[Str]) -> Result<Vec<Str>, VirtualAddressError> {
         if addresses.len() > MAX_MANUAL_IPS {
             return Err(VirtualAddressError::TooMany);
         }

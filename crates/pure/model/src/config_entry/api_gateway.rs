@@ -62,7 +62,7 @@ settings! {
 }
 
 impl ApiGateway {
-    pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         for listener in &mut *self.listeners {
             listener.protocol = listener.protocol.to_lowercase().into();
             for certificate in &mut *listener.tls.certificates {

@@ -81,7 +81,7 @@ impl ExportedServices {
         }
     }
 
-    pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         let partition = self.tenancy.partition();
         if self.name.is_empty() {
             self.name = partition.clone();

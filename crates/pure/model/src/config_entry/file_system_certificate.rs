@@ -14,7 +14,7 @@ entry! {
 }
 
 impl FileSystemCertificate {
-    pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&self) -> Result<(), InvalidEntry> {
         validate_entry_meta(&self.meta)
     }
 }

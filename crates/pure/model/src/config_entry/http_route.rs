@@ -56,10 +56,10 @@ settings! {
 }
 
 impl HttpRoute {
-    pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         self.parents.iter_mut().for_each(|parent| parent.set_default_kind("api-gateway"));
         for rule in &mut *self.rules {
-            rule.matches.iter_mut().for_each(HttpMatch::normalise);
+            rule.matches.iter_mut().for_each(HttpMatch::normalize);
             for service in &mut *rule.services {
                 service.weight = service.weight.max(1);
             }

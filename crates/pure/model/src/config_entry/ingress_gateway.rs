@@ -78,7 +78,7 @@ settings! {
 }
 
 impl IngressGateway {
-    pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         for listener in &mut *self.listeners {
             listener.protocol = match &*listener.protocol {
                 "" => "tcp".into(),

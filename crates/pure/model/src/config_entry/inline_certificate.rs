@@ -49,7 +49,7 @@ impl PrivateKey {
 }
 
 impl InlineCertificate {
-    pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&self) -> Result<(), InvalidEntry> {
         validate_entry_meta(&self.meta)?;
         if !has_pem_block(&self.private_key.0, "PRIVATE KEY") {
             return reject("failed to parse private key PEM");

@@ -76,7 +76,7 @@ settings! {
 }
 
 impl JwtIssuer {
-    pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         if self.clock_skew_seconds == 0 {
             self.clock_skew_seconds = DEFAULT_CLOCK_SKEW_SECS;
         }

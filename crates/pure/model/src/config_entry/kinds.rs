@@ -128,9 +128,9 @@ macro_rules! kinds {
             }
 
             /// Applies the kind's defaults and validation.
-            pub(super) fn normalise_kind(&mut self) -> Result<(), InvalidEntry> {
+            pub(super) fn normalize_kind(&mut self) -> Result<(), InvalidEntry> {
                 match self {
-                    $(Self::$entry(entry) => entry.normalise(),)*
+                    $(Self::$entry(entry) => entry.normalize(),)*
                 }
             }
         }
@@ -138,7 +138,7 @@ macro_rules! kinds {
 }
 
 // `of a partition` marks partition-wide kinds, and `guarded as` names the ACL resource. Each type
-// has its own module with `read` and `normalise`.
+// has its own module with `read` and `normalize`.
 kinds! {
     /// Listeners of an API gateway.
     "api-gateway": ApiGateway of a namespace, guarded as Mesh,

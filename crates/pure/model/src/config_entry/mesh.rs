@@ -118,7 +118,7 @@ impl Mesh {
         }
     }
 
-    pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&self) -> Result<(), InvalidEntry> {
         validate_entry_meta(&self.meta)?;
         self.tls.as_ref().map_or(Ok(()), MeshTls::validate)?;
         self.http.as_ref().map_or(Ok(()), MeshHttp::validate)

@@ -81,7 +81,7 @@ impl ProxyDefaults {
         }
     }
 
-    pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         if !matches!(&*self.name, "" | GLOBAL) {
             let name = &*self.name;
             return reject(format!("invalid name ({name:?}), only {GLOBAL:?} is supported"));

@@ -98,10 +98,10 @@ impl ServiceDefaults {
         }
     }
 
-    pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         self.protocol = self.protocol.to_ascii_lowercase().into();
         if let Some(upstreams) = &mut self.upstream_config {
-            upstreams.normalise();
+            upstreams.normalize();
         }
         match &*self.name {
             "" => return reject("Name is required"),

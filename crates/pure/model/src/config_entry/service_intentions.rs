@@ -69,9 +69,9 @@ impl ServiceIntentions {
         }
     }
 
-    pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         for source in &mut self.sources {
-            source.normalise(&self.name, &self.tenancy);
+            source.normalize(&self.name, &self.tenancy);
         }
         // Sort first: indexes in error messages refer to the sorted list.
         self.sources.sort_by_key(|source| Reverse(source.precedence));

@@ -86,7 +86,7 @@ impl ServiceResolver {
         }
     }
 
-    pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&self) -> Result<(), InvalidEntry> {
         if self.name.is_empty() {
             return reject("Name is required");
         }

@@ -120,7 +120,7 @@ settings! {
 }
 
 impl ServiceRouter {
-    pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         let matches = self.routes.iter_mut().filter_map(|route| route.matching.as_mut());
         for http in matches.filter_map(|matching| matching.http.as_mut()) {
             for method in &mut http.methods {

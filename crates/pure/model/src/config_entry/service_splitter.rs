@@ -43,7 +43,7 @@ settings! {
 }
 
 impl ServiceSplitter {
-    pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&self) -> Result<(), InvalidEntry> {
         if self.name.is_empty() {
             return reject("Name is required");
         }

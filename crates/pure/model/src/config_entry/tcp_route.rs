@@ -32,7 +32,7 @@ settings! {
 }
 
 impl TcpRoute {
-    pub(super) fn normalise(&mut self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         self.parents.iter_mut().for_each(|parent| parent.set_default_kind("api-gateway"));
         if self.services.len() > 1 {
             return reject("tcp-route currently only supports one service");

@@ -40,7 +40,7 @@ settings! {
 }
 
 impl TerminatingGateway {
-    pub(super) fn normalise(&self) -> Result<(), InvalidEntry> {
+    pub(super) fn normalize(&self) -> Result<(), InvalidEntry> {
         validate_entry_meta(&self.meta)?;
         let mut seen = BTreeSet::new();
         for service in &*self.services {

@@ -37,16 +37,16 @@ fn decode_hcl(text: &str) -> Result<ConfigEntry, DecodeError> {
     ConfigEntry::decode(&syntax::hcl::parse(text).unwrap())
 }
 
-/// Decodes and normalises an entry.
+/// Decodes and normalizes an entry.
 fn valid_entry(json: Value) -> ConfigEntry {
     let mut entry = ConfigEntry::decode(&json).unwrap();
-    entry.normalise().unwrap();
+    entry.normalize().unwrap();
     entry
 }
 
 /// Returns the validation error of an entry.
 fn validation_error(json: Value) -> String {
-    ConfigEntry::decode(&json).unwrap().normalise().unwrap_err().to_string()
+    ConfigEntry::decode(&json).unwrap().normalize().unwrap_err().to_string()
 }
 
 /// Formats `reasons` as a multi-error list.
@@ -58,7 +58,7 @@ fn error_list(reasons: &[&str]) -> String {
 #[test]
 fn peer_name_is_accepted_and_serialized_as_peer() {
     let mut valid_entry = decode_hcl(EXPORT_EXAMPLE_FROM_DOCS).unwrap();
-    valid_entry.normalise().unwrap();
+    valid_entry.normalize().unwrap();
     assert_eq!(
         serde_json::to_value(&valid_entry).unwrap(),
         json!({"Kind": "exported-services", "Name": "default",
@@ -110,7 +110,7 @@ fn sorts_intention_sources_by_precedence() {
            Sources = [{Name = "*" Action = "deny"}, {Name = "frontend-service" Peer = "cluster-02" Action = "allow"}]"#,
     )
     .unwrap();
-    valid_entry.normalise().unwrap();
+    valid_entry.normalize().unwrap();
     let ConfigEntry::ServiceIntentions(valid_entry) = valid_entry else { panic!("wrong kind") };
     let order: Vec<_> = valid_entry.sources.iter().map(|s| (&*s.name, s.precedence)).collect();
     assert_eq!(order, [("frontend-service", 9), ("*", 8)]);
@@ -123,7 +123,7 @@ fn validation_errors_match_consul() {
             &json!({"Kind": "service-intentions", "Name": "b", "Sources": sources}),
         )
         .unwrap();
-        valid_entry.normalise().unwrap_err().to_string()
+        valid_entry.normalize().unwrap_err().to_string()
     };
     assert_eq!(
         intention(json!([{"Name": "a", "Peer": "*", "Action": "allow"}])),

@@ -138,7 +138,7 @@ impl IntentionChange {
                 remove_source(old, |entry| source_position_by_id(entry, id))
             }
         };
-        changed.map(normalise_keeping_legacy_fields).transpose()
+        changed.map(normalize_keeping_legacy_fields).transpose()
     }
 }
 
@@ -212,8 +212,8 @@ fn remove_source(
     Some(entry)
 }
 
-/// Applies [`ConfigEntry::normalise`] while preserving the legacy fields that it would clear.
-pub fn normalise_keeping_legacy_fields(
+/// Applies [`ConfigEntry::normalize`] while preserving the legacy fields that it would clear.
+pub fn normalize_keeping_legacy_fields(
     mut entry: ServiceIntentions,
 ) -> Result<ServiceIntentions, IntentionError> {
     if entry.sources.is_empty() {
@@ -225,7 +225,7 @@ pub fn normalise_keeping_legacy_fields(
         source.legacy_meta.clear();
     }
     let mut entry = ConfigEntry::ServiceIntentions(entry);
-    entry.normalise().map_err(|error| IntentionError::Invalid(error.to_string()))?;
+    entry.normalize().map_err(|error| IntentionError::Invalid(error.to_string()))?;
     let ConfigEntry::ServiceIntentions(mut entry) = entry else {
         return Err(IntentionError::Invalid(
             "config entry kind changed during validation".to_owned(),

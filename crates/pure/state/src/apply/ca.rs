@@ -5,7 +5,7 @@ use model::connect::CaState;
 use super::transaction::{Transaction, assign_indexes};
 use crate::{Key, Reply};
 
-pub(super) fn initialise(tx: &mut Transaction<'_>, ca: &CaState) -> Reply {
+pub(super) fn initialize(tx: &mut Transaction<'_>, ca: &CaState) -> Reply {
     match tx.store.ca_state() {
         Some(_) => Reply::Bool(false),
         None => put(tx, ca),

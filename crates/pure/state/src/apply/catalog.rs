@@ -25,7 +25,7 @@ pub(super) fn register(
     tx: &mut Transaction<'_>,
     mut registration: Registration,
 ) -> Result<Reply, ApplyError> {
-    registration.normalise().map_err(|error| ApplyError::Registration(error.to_string()))?;
+    registration.normalize().map_err(|error| ApplyError::Registration(error.to_string()))?;
     let Registration { scope, node, skip_node_update, service, checks } = registration;
     tx.store.require_partition(&scope.partition)?;
     let namespaces = service.iter().map(|service| &service.namespace);

@@ -121,7 +121,7 @@ mod tests {
     fn put(store: &mut Store, json: &Value) -> Applied {
         let mut entry = ConfigEntry::decode(json).unwrap();
         entry.set_tenancy(&Tenancy::default());
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         apply(store, Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None })
     }
 

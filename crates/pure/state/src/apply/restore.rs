@@ -124,7 +124,7 @@ pub fn replace_servers(store: &mut Store, mut registration: Registration) -> usi
         }
     }
     // Only fills in derived fields; the registration is already valid.
-    drop(registration.normalise());
+    drop(registration.normalize());
     let name = registration.node.node.clone();
     catalog::put_node(tx, &scope, registration.node);
     if let Some(service) = registration.service {

@@ -370,7 +370,7 @@ fn export_consumer_match_is_case_sensitive() {
             {"Name": "web", "Consumers": [{"Peer": consumer}]},
         ]});
         let mut entry = ConfigEntry::decode(&json).unwrap();
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         let tenancy = Tenancy::default();
         apply(&mut store, Command::ConfigPut { tenancy, entry, cas: None });
         let names = crate::Reader::new(&store).exports_to("default", "beta");

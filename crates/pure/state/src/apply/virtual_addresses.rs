@@ -170,7 +170,7 @@ pub(super) fn put_manual(
     service: &Str,
     addresses: &[Str],
 ) -> Result<Reply, ApplyError> {
-    let addresses = VirtualAddress::normalise_manual(addresses)?;
+    let addresses = VirtualAddress::normalize_manual(addresses)?;
     let scope = Scope::local(&tenancy.partition);
     let service_key = name_prefix(&scope, &tenancy.namespace, service);
     let Some(row) = tx.store.virtual_addresses.get(&service_key).cloned() else {

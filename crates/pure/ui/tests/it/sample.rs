@@ -94,7 +94,7 @@ impl SampleCluster {
 
     pub(crate) fn write_config_entry(&mut self, entry: &Value) {
         let mut entry = ConfigEntry::decode(entry).unwrap();
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         self.apply(Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None });
     }
 

@@ -58,7 +58,7 @@ async fn register_and_export(server: &Server, tenancy: &Tenancy, id: &str, peer:
     let json = json!({"Kind": "exported-services", "Name": tenancy.partition.to_string(), "Services": services});
     let mut entry = ConfigEntry::decode(&json).unwrap();
     entry.set_tenancy(tenancy);
-    entry.normalise().unwrap();
+    entry.normalize().unwrap();
     let command = Command::ConfigPut { tenancy: tenancy.clone(), entry, cas: None };
     server.cluster().command(&Caller::Server, command).await.unwrap();
 }

@@ -74,7 +74,7 @@ pub(super) async fn register(server: &Server, id: &str, status: CheckStatus) {
 pub(super) async fn export(server: &Server, services: serde_json::Value) {
     let json = json!({"Kind": "exported-services", "Services": services});
     let mut entry = ConfigEntry::decode(&json).unwrap();
-    entry.normalise().unwrap();
+    entry.normalize().unwrap();
     let command = Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None };
     server.cluster().command(&Caller::Server, command).await.unwrap();
 }

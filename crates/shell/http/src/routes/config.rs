@@ -39,7 +39,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
         )])?,
     };
     entry.set_tenancy(&tenancy);
-    entry.normalise().map_err(|error| HttpError::internal(error.to_string()))?;
+    entry.normalize().map_err(|error| HttpError::internal(error.to_string()))?;
     let cas = call.number_param("cas")?;
     let exports = ExportedServices::of(&entry).cloned();
     let no_effect_warning = entry.no_effect_warning();

@@ -102,7 +102,7 @@ mod tests {
             json!({"Kind": "service-intentions", "Name": "backend-service", "Sources": source});
         let mut entry = ConfigEntry::decode(&json).unwrap();
         entry.set_tenancy(&model::Tenancy::default());
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         entry.set_indexes(37, 37);
         let intentions: Vec<Intention> =
             intention::by_precedence([&entry]).iter().map(Intention::from).collect();

@@ -106,7 +106,7 @@ pub(crate) fn gateway_service_rows(
     // Gateways link to the services, not to their proxies.
     let instances: Vec<CheckServiceNode> =
         instances.iter().filter(|instance| !is_proxy(instance)).cloned().collect();
-    let mut rows: BTreeMap<ServiceName, ServiceRow> = summarise(&instances)
+    let mut rows: BTreeMap<ServiceName, ServiceRow> = summarize(&instances)
         .into_iter()
         .filter_map(|row| Some((row.local_name()?, row)))
         .filter(|(name, _)| links.iter().any(|link| link.service == *name))
@@ -144,7 +144,7 @@ struct ServiceGroup<'i> {
 
 /// Aggregates instances into rows, sorted by name, namespace and peer (local first). Includes
 /// services that have only proxies.
-pub(crate) fn summarise(instances: &[CheckServiceNode]) -> Vec<ServiceRow> {
+pub(crate) fn summarize(instances: &[CheckServiceNode]) -> Vec<ServiceRow> {
     let mut groups: BTreeMap<[&Str; 3], ServiceGroup<'_>> = BTreeMap::new();
     for instance in instances {
         let service = &instance.service;
@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     fn counts_service_with_proxies_and_deduplicates_checks() {
-        let rows = summarise(&[
+        let rows = summarize(&[
             instance(
                 "n",
                 &json!({"ID": "b1", "Service": "b", "Tags": ["v1", "primary"]}),
@@ -271,7 +271,7 @@ mod tests {
 
     #[test]
     fn imported_service_with_same_name_gets_own_row() {
-        let rows = summarise(&[
+        let rows = summarize(&[
             instance(
                 "n",
                 &json!({"ID": "b", "Service": "b", "PeerName": "east"}),
@@ -298,7 +298,7 @@ mod tests {
         };
         let (instance, other) = (proxy("1", "transparent"), proxy("2", "direct"));
         let is_transparent =
-            |instances: &[CheckServiceNode]| summarise(instances)[0].transparent_proxy;
+            |instances: &[CheckServiceNode]| summarize(instances)[0].transparent_proxy;
         assert!(is_transparent(std::slice::from_ref(&instance)));
         assert!(!is_transparent(&[instance, other.clone()]) && !is_transparent(&[other]));
     }

@@ -11,7 +11,7 @@ use model::{
 };
 use serde::Serialize;
 
-use super::ui_service::{ServiceRow, is_proxy, summarise};
+use super::ui_service::{ServiceRow, is_proxy, summarize};
 
 /// The upstreams and downstreams of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -69,7 +69,7 @@ type ServiceKey<'w> = [&'w str; 3];
 impl TopologyInputs<'_> {
     /// Computes the topology of the service `target`, which may be imported.
     pub(crate) fn topology(&self, target: ServiceKey<'_>, protocol: Str) -> ServiceTopology {
-        let rows = summarise(self.instances);
+        let rows = summarize(self.instances);
         let (mut upstreams, mut downstreams) = (BTreeSet::new(), BTreeSet::new());
         for (source, destination) in self.proxy_edges().chain(self.ingress_edges()) {
             if is_same_service(source, target) {
@@ -205,7 +205,7 @@ mod tests {
         let entry = |json: &Value| {
             let mut entry = ConfigEntry::decode(json).unwrap();
             entry.set_tenancy(&Tenancy::default());
-            entry.normalise().unwrap();
+            entry.normalize().unwrap();
             entry
         };
         let entries: Vec<ConfigEntry> = intentions.iter().map(entry).collect();

@@ -16,7 +16,7 @@ const AUTHORIZATION_CASES: &str = include_str!("../../../../pure/mesh/tests/data
 fn decode_entry(json: &Value) -> ConfigEntry {
     let mut entry = ConfigEntry::decode(json).unwrap();
     entry.set_tenancy(&Tenancy::default());
-    entry.normalise().unwrap();
+    entry.normalize().unwrap();
     entry
 }
 

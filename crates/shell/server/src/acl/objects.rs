@@ -119,7 +119,7 @@ impl AclObjectWriter {
 
 fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, query::RoleGet), RpcError> {
     let (id, create) = resolve_id(&role.id, request, "Role ID invalid UUID")?;
-    let role = Role { id, ..role.clone() }.normalised().map_err(invalid_request)?;
+    let role = Role { id, ..role.clone() }.normalized().map_err(invalid_request)?;
     let query = query::RoleGet { tenancy: role.tenancy(), id: role.id.clone() };
     Ok((AclCommand::RolePut { role, create }, query))
 }

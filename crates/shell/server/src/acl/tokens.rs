@@ -109,7 +109,7 @@ impl TokenWriter {
         token: Token,
         create: bool,
     ) -> Result<Arc<Token>, RpcError> {
-        let token = token.normalised().map_err(invalid_request)?;
+        let token = token.normalized().map_err(invalid_request)?;
         let (tenancy, accessor) = (token.tenancy(), token.accessor_id.clone());
         self.replica.commit(request, Command::Acl(AclCommand::TokenPut { token, create })).await?;
         self.stored_token(&tenancy, &accessor)

@@ -143,7 +143,7 @@ impl PeerStreamHandler {
             return Ok(terminated_stream(&open.peer_id));
         }
         let row = self.find_peering(&open)?;
-        if let Err(rejection) = self.authorise(&row, &open).await {
+        if let Err(rejection) = self.authorize(&row, &open).await {
             // Deletion also removes the secrets. The dialer must be notified of it, or it would
             // retry forever.
             return self.terminate_if_deleted(&row.peering.id).ok_or(rejection);
@@ -179,7 +179,7 @@ impl PeerStreamHandler {
     }
 
     /// Accepts the active or the pending stream secret, and promotes the pending one to active.
-    async fn authorise(&self, row: &StoredPeering, open: &Open) -> Result<(), Status> {
+    async fn authorize(&self, row: &StoredPeering, open: &Open) -> Result<(), Status> {
         let id = &row.peering.id;
         let secrets = self.peerings.replica.store().peering_secrets(id).ok_or_else(|| {
             Status::internal("unable to authorize connection, peering must be re-established")

@@ -44,7 +44,7 @@ settings! {
 const MISSING_NAME: &str = "missing required Name field";
 
 impl HttpMatch {
-    pub(super) fn normalise(&mut self) {
+    pub(super) fn normalize(&mut self) {
         self.method = self.method.to_uppercase().into();
         if self.path.kind.is_empty() {
             self.path = HttpPathMatch { kind: "prefix".into(), value: "/".into() };

@@ -99,7 +99,7 @@ impl UpstreamConfiguration {
         }
     }
 
-    pub(super) fn normalise(&mut self) {
+    pub(super) fn normalize(&mut self) {
         for upstream in self.overrides.iter_mut().chain(&mut self.defaults) {
             upstream.protocol = upstream.protocol.to_ascii_lowercase().into();
             upstream.connect_timeout_ms = upstream.connect_timeout_ms.max(0);

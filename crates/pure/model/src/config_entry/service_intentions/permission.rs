@@ -87,7 +87,7 @@ impl IntentionPermission {
         }
     }
 
-    pub(super) fn normalise(&mut self) {
+    pub(super) fn normalize(&mut self) {
         for method in self.http.iter_mut().flat_map(|http| &mut http.methods) {
             *method = method.to_uppercase().into();
         }

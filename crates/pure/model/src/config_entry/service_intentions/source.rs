@@ -116,7 +116,7 @@ impl Source {
 
     /// Applies defaults. As in Consul, legacy-only fields are silently cleared, except
     /// `LegacyMeta`, which fails validation so that it is not lost.
-    pub(super) fn normalise(&mut self, destination: &str, tenancy: &EntryTenancy) {
+    pub(super) fn normalize(&mut self, destination: &str, tenancy: &EntryTenancy) {
         if self.kind.is_empty() {
             self.kind = SOURCE_TYPE.into();
         }
@@ -134,7 +134,7 @@ impl Source {
         self.legacy_id = Str::default();
         self.legacy_create_time = None;
         self.legacy_update_time = None;
-        self.permissions.iter_mut().for_each(IntentionPermission::normalise);
+        self.permissions.iter_mut().for_each(IntentionPermission::normalize);
     }
 
     pub(super) fn validate(&self, i: usize, destination: &str) -> Result<(), InvalidEntry> {

@@ -80,17 +80,17 @@ fn collect_json_pointers(path: &str, value: &Value, paths: &mut Vec<String>) {
 /// JSON.
 fn assert_round_trips_if_valid(json: &Value) {
     let Ok(mut entry) = ConfigEntry::decode(json) else { return };
-    if entry.normalise().is_err() {
+    if entry.normalize().is_err() {
         return;
     }
     let bytes = rmp_serde::to_vec_named(&entry).unwrap();
     assert_eq!(rmp_serde::from_slice::<ConfigEntry>(&bytes).unwrap(), entry);
     let mut again = ConfigEntry::decode(&serde_json::to_value(&entry).unwrap()).unwrap();
-    again.normalise().unwrap();
+    again.normalize().unwrap();
     assert_eq!(again.kind(), entry.kind());
     let mut twice = entry.clone();
-    twice.normalise().unwrap();
-    assert_eq!(twice, entry, "normalise is idempotent");
+    twice.normalize().unwrap();
+    assert_eq!(twice, entry, "normalize is idempotent");
 }
 
 proptest! {

@@ -80,7 +80,7 @@ pub(super) const ALL: [&str; 4] = [ROUTER, SPLITTER, REMOTE_JWT_PROVIDER, LOCAL_
 /// Returns an entry's JSON without the hash and indexes.
 pub(super) fn to_json(text: &str) -> Value {
     let mut entry = decode_hcl(text).unwrap();
-    entry.normalise().unwrap();
+    entry.normalize().unwrap();
     let mut json = serde_json::to_value(entry).unwrap();
     let fields = json.as_object_mut().unwrap();
     for name in ["Hash", "CreateIndex", "ModifyIndex"] {

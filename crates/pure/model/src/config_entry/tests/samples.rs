@@ -177,7 +177,7 @@ peering { peer_through_mesh_gateways = true }
 meta { team = "shop" }
 "#;
 
-/// Returns all samples, normalised and with indexes set.
+/// Returns all samples, normalized and with indexes set.
 pub(super) fn all() -> Vec<ConfigEntry> {
     let texts = [
         EXPORTED_SERVICES,
@@ -192,10 +192,10 @@ pub(super) fn all() -> Vec<ConfigEntry> {
     texts.into_iter().chain(gateways::ALL).chain(routing::ALL).map(parse_sample).collect()
 }
 
-/// Parses and normalises a sample, and sets its indexes.
+/// Parses and normalizes a sample, and sets its indexes.
 pub(super) fn parse_sample(text: &str) -> ConfigEntry {
     let mut entry = decode_hcl(text).unwrap();
-    entry.normalise().unwrap();
+    entry.normalize().unwrap();
     entry.set_indexes(37, 1_000_000);
     entry
 }

@@ -64,7 +64,7 @@ fn json_output_decodes_to_the_same_entry() {
         let serialized = serde_json::to_string(&entry).unwrap();
         assert_eq!(serde_json::from_str::<ConfigEntry>(&serialized).unwrap(), entry);
         let mut again = ConfigEntry::decode(&serde_json::from_str(&serialized).unwrap()).unwrap();
-        again.normalise().unwrap();
+        again.normalize().unwrap();
         assert!(entry.same_content(&again), "{serialized}");
         assert_eq!(again.content_hash(), entry.content_hash());
     }

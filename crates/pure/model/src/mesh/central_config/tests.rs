@@ -15,7 +15,7 @@ fn merged_proxy_json(settings: Value, entries: &[Value]) -> Value {
     let service: NodeService = serde_json::from_value(service).unwrap();
     let read = |json: &Value| {
         let mut entry = ConfigEntry::decode(json).unwrap();
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         Arc::new(entry)
     };
     let entries: CachedEntries = entries.iter().map(read).collect();

@@ -43,7 +43,7 @@ impl TestEntries {
             namespace: name_or_default("Namespace"),
         };
         entry.set_tenancy(&tenancy);
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         let key = (tenancy, entry.kind().to_owned(), entry.name().to_string());
         let mut after = self.clone();
         after.entries.insert(key.clone(), entry);

@@ -27,7 +27,7 @@ impl Entries for TestEntries {
 fn test_entries(entries: &[Value]) -> TestEntries {
     let read = |json: &Value| {
         let mut entry = ConfigEntry::decode(json).unwrap();
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         entry
     };
     TestEntries(entries.iter().map(read).collect())

@@ -61,7 +61,7 @@ impl SnapshotImport<'_> {
         }
         decoded.set_tenancy(&Tenancy::default());
         // Keep the entry even if it fails current validation.
-        if let Err(error) = normalise(&mut decoded) {
+        if let Err(error) = normalize(&mut decoded) {
             let name = decoded.name();
             self.warn(&format!("the config entry {kind}/{name} is invalid: {error}"));
         }
@@ -72,14 +72,14 @@ impl SnapshotImport<'_> {
     }
 }
 
-fn normalise(entry: &mut ConfigEntry) -> Result<(), String> {
+fn normalize(entry: &mut ConfigEntry) -> Result<(), String> {
     if let ConfigEntry::ServiceIntentions(intentions) = entry {
-        let normalised = intention::normalise_keeping_legacy_fields(intentions.clone())
+        let normalized = intention::normalize_keeping_legacy_fields(intentions.clone())
             .map_err(|error| error.to_string())?;
-        *intentions = normalised;
+        *intentions = normalized;
         return Ok(());
     }
-    entry.normalise().map_err(|error| error.to_string())
+    entry.normalize().map_err(|error| error.to_string())
 }
 
 /// Removes empty strings: Consul stores every field, including some that may not be written.

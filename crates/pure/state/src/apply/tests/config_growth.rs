@@ -19,7 +19,7 @@ fn put_in(store: &mut Store, namespace: &str, json: &Value) -> Reply {
     let tenancy = Tenancy { namespace: namespace.into(), ..Tenancy::default() };
     let mut entry = ConfigEntry::decode(json).unwrap();
     entry.set_tenancy(&tenancy);
-    entry.normalise().unwrap();
+    entry.normalize().unwrap();
     apply(store, Command::ConfigPut { tenancy, entry, cas: None }).reply
 }
 

@@ -25,7 +25,7 @@ fn export_everything(store: &mut Store) {
         {"Name": "*", "Consumers": [{"Peer": "beta"}]},
     ]});
     let mut entry = ConfigEntry::decode(&json).unwrap();
-    entry.normalise().unwrap();
+    entry.normalize().unwrap();
     apply(store, Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None });
 }
 
@@ -272,7 +272,7 @@ fn unrelated_config_write_skips_gateway_routes() {
         apply(&mut store, Command::RaiseApplyVersion { version: crate::APPLY_VERSION });
         let mut put = |json: serde_json::Value| {
             let mut entry = ConfigEntry::decode(&json).unwrap();
-            entry.normalise().unwrap();
+            entry.normalize().unwrap();
             let put = Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None };
             assert_eq!(apply(&mut store, put).reply, Reply::Bool(true));
         };
@@ -297,7 +297,7 @@ fn intention_query_skips_other_services() {
             let json = json!({"Kind": "service-intentions", "Name": name,
                 "Sources": [{"Name": "web", "Action": "allow"}]});
             let mut entry = ConfigEntry::decode(&json).unwrap();
-            entry.normalise().unwrap();
+            entry.normalize().unwrap();
             apply(&mut store, Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None });
         }
         let services =

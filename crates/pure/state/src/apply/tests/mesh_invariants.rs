@@ -90,7 +90,7 @@ fn any_command() -> impl Strategy<Value = Command> {
     let tenancy = Tenancy::default;
     let read = |json: &Value| {
         let mut entry = ConfigEntry::decode(json).ok()?;
-        entry.normalise().ok()?;
+        entry.normalize().ok()?;
         Some(entry)
     };
     prop_oneof![

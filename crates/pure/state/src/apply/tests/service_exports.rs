@@ -21,7 +21,7 @@ fn put_user_entry(meta: &Value) -> Command {
     let entry = json!({"Kind": "exported-services", "Name": "default", "Services": services,
         "Meta": meta});
     let mut entry = ConfigEntry::decode(&entry).unwrap();
-    entry.normalise().unwrap();
+    entry.normalize().unwrap();
     Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None }
 }
 

@@ -48,7 +48,7 @@ pub(super) fn export_in(tenancy: &Tenancy, service: &str, namespace: &str, peer:
                       "Consumers": [{"Peer": peer}]}]});
     let mut entry = ConfigEntry::decode(&json).unwrap();
     entry.set_tenancy(tenancy);
-    entry.normalise().unwrap();
+    entry.normalize().unwrap();
     Command::ConfigPut { tenancy: Tenancy::of_partition(&tenancy.partition), entry, cas: None }
 }
 

@@ -38,7 +38,7 @@ fn deregister(node_name: &str, id: &str) -> Command {
 fn entry(json: &serde_json::Value) -> Command {
     let mut entry = ConfigEntry::decode(json).unwrap();
     entry.set_tenancy(&Tenancy::default());
-    entry.normalise().unwrap();
+    entry.normalize().unwrap();
     Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None }
 }
 

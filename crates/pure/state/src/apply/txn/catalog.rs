@@ -63,7 +63,7 @@ fn set_node(tx: &mut Transaction<'_>, scope: &Scope, node: &Node) -> Result<(), 
         service: None,
         checks: Vec::new(),
     };
-    registration.normalise().map_err(|error| error.to_string())?;
+    registration.normalize().map_err(|error| error.to_string())?;
     let rejected = |error: ApplyError| error.to_string();
     tx.store.require_partition(&scope.partition).map_err(rejected)?;
     catalog::reject_taken_name(tx.store, scope, &registration.node).map_err(rejected)?;

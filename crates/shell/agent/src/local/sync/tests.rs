@@ -99,7 +99,7 @@ async fn merges_central_config_into_proxies() {
     let set_config = |value: &str| {
         let entry = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"said": value}});
         let mut entry = ConfigEntry::decode(&entry).unwrap();
-        entry.normalise().unwrap();
+        entry.normalize().unwrap();
         fixture.catalog.write(Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None });
     };
     let read_config = || {

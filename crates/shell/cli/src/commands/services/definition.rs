@@ -116,13 +116,13 @@ fn convert_map_values(value: Value) -> Value {
 }
 
 fn pascal_case(key: &str) -> String {
-    let capitalised = |part: &str| {
+    let capitalized = |part: &str| {
         let mut chars = part.chars();
         chars
             .next()
             .map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect::<String>())
     };
-    key.split('_').map(capitalised).collect()
+    key.split('_').map(capitalized).collect()
 }
 
 #[cfg(test)]
