@@ -33,7 +33,7 @@ pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
         offset = start,
         bytes = end - start,
         last_index = log.next_index().saturating_sub(1),
-        %copy_path,
+        copy = %copy_path,
         "dropping an incomplete record at the end of the Raft log; unless a crash interrupted that write, writes after last_index are lost"
     );
     Ok(())
