@@ -9,17 +9,17 @@ pub const USAGE: &str = "\
 usage: cargo xtask bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5] [--seconds=3] [--size=1]
        cargo xtask profile CASE NAME=PATH [--seconds=3]";
 
-/// Subject name that marks a binary as Envoy rather than `consul`. Envoy runs only the `calls`
-/// case.
+/// Name that marks a binary on the command line as Envoy rather than `consul`. Envoy runs only the
+/// `calls` case.
 pub const ENVOY_SUBJECT: &str = "envoy";
 
 /// Maximum `--seconds`, so that a typo cannot start a run that takes days.
 const MAX_SECONDS: f64 = 600.0;
 
-/// Maximum `--size`, which corresponds to a million instances.
+/// Maximum value of `--size`. At this size, a server is preloaded with a million service instances.
 const MAX_SIZE: usize = 1_000;
 
-/// A binary to benchmark, with the name of its column.
+/// A binary to benchmark, and the name of its column in the result table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subject {
     pub name: String,
@@ -30,15 +30,15 @@ pub struct Subject {
 /// Parameters of a benchmark run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BenchPlan {
-    /// Binaries to measure. The first is compared with each of the others.
+    /// Binaries to measure. The first binary is compared with each of the remaining binaries.
     pub subjects: Vec<Subject>,
     /// Cases to run, in order.
     pub cases: Vec<Case>,
     pub rounds: u32,
     /// Duration of each load phase.
     pub window: Duration,
-    /// Amount of preloaded data, in blocks of 50 services with 20 instances each. The first block
-    /// is left for the case to fill.
+    /// Amount of preloaded data, in blocks of 50 services with 20 instances each. The harness
+    /// preloads `size - 1` blocks, leaving one block for the benchmark case to register.
     pub size: usize,
 }
 
@@ -122,8 +122,8 @@ fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
     if plan.subjects.is_empty() { Err(USAGE.to_owned()) } else { Ok(plan) }
 }
 
-/// Returns `true` if `name` is usable in node and file names. The name `limit` is reserved for the
-/// baseline's column.
+/// Returns `true` if `name` is usable in node and file names. The name "limit" is rejected because
+/// it is the heading of the baseline server's column.
 fn is_valid_name(name: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-';
     !name.is_empty() && name != "limit" && !name.starts_with('-') && name.chars().all(is_allowed)

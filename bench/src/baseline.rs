@@ -1,8 +1,9 @@
-//! The baseline server, which shows the limit of this machine and these libraries without
-//! application logic.
+//! The baseline server. It has no application logic, so it shows the best result achievable with
+//! this machine and these libraries.
 //!
-//! It serves canned responses over hyper, acknowledges writes after a bare group commit, wakes all
-//! blocked readers at once, relays writes to a second server and echoes UDP datagrams.
+//! The server returns canned responses over hyper, acknowledges writes after a minimal group
+//! commit, wakes all blocked readers at once, relays writes to a second baseline server, and echoes
+//! UDP datagrams.
 
 mod commit;
 mod http;
@@ -29,8 +30,8 @@ pub fn fixed_request(bytes: usize) -> Vec<u8> {
     encode_request("GET", &format!("/fixed/{bytes}"), "")
 }
 
-/// Returns a request for `bytes` bytes that blocks until there have been more than `seen` wake-ups.
-/// See [`wake_request`].
+/// Returns a blocking request for a response of `bytes` bytes. The baseline server responds once it
+/// has woken its readers more than `seen` times. See [`wake_request`].
 pub fn blocking_request(bytes: usize, seen: usize) -> Vec<u8> {
     encode_request("GET", &format!("/waiting/{bytes}/{seen}"), "")
 }
@@ -40,18 +41,18 @@ pub fn wake_request() -> Vec<u8> {
     encode_request("PUT", "/waking", "")
 }
 
-/// Returns a write that wakes all blocked readers once it is on disk.
+/// Returns a write request that wakes all blocked readers once the write is on disk.
 pub fn write_and_wake_request(body: &str) -> Vec<u8> {
     encode_request("PUT", relay::RELAY_PATH, body)
 }
 
-/// Returns a write that is committed and then relayed to the baseline server on `port`, which
-/// commits it and wakes its readers.
+/// Returns a write request that the receiving server commits and then relays to a second baseline
+/// server on `port`. The second server commits the write and wakes its blocked readers.
 pub fn relayed_write_request(port: u16, body: &str) -> Vec<u8> {
     encode_request("PUT", &format!("/relayed/{port}"), body)
 }
 
-/// Serves until the process exits.
+/// Runs the baseline server on the given HTTP and UDP ports until the process exits.
 pub fn serve(http: u16, udp: u16, dir: &Path) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|e| format!("cannot start the runtime: {e}"))?;

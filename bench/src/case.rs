@@ -1,7 +1,7 @@
 //! The benchmark cases, in execution order.
 
-/// A benchmark case. It starts servers of one binary, applies load, verifies the results and stops
-/// them.
+/// A benchmark case. Each case starts servers of one binary, applies load, verifies the results and
+/// stops the servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Case {
     /// Time from process start to the first acknowledged write.
@@ -103,7 +103,8 @@ impl Case {
     /// Looks up a case by name. The error lists the valid names.
     pub fn from_name(name: &str) -> Result<Self, String> {
         Self::ALL.into_iter().find(|case| case.name() == name).ok_or_else(|| {
-            // `black_box` stops the optimizer from spending minutes on a join of so many constants.
+            // Without `black_box`, the optimizer spends minutes trying to join this many constant
+            // strings at compile time.
             let names = std::hint::black_box(&Self::ALL.map(Self::name)[..]).join(", ");
             format!("unknown case \"{name}\"; valid cases are {names}")
         })

@@ -64,13 +64,15 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Hub => hub::run(harness, target).await,
         }
     });
-    // Each wait has its own timeout. This one is a backstop for a case that hangs anyway.
+    // Each wait within a case has a separate timeout. This overall timeout catches a case that
+    // hangs for another reason.
     let timeout = 2 * WAIT_TIMEOUT + 3 * harness.window;
     let outcome = tokio::time::timeout(timeout, work).await;
     outcome.unwrap_or_else(|_| Err(format!("timed out after {timeout:?}")))
 }
 
-/// Runs a load and returns its statistics, its jobs and the server's CPU microseconds per response.
+/// Runs `jobs` against `server` for `window`. Returns the load statistics, the finished jobs, and
+/// the server's CPU time per response in microseconds.
 async fn measure_load<J: Job>(
     server: &Server,
     jobs: Vec<J>,

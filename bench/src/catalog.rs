@@ -11,8 +11,8 @@ use crate::server::Server;
 /// Number of concurrent clients used to populate a server.
 pub const CONCURRENCY: usize = 25;
 
-/// Returns the registration body for an instance with a passing check on its own node. `change` is
-/// stored in the service metadata.
+/// Returns the catalog registration for instance `number` of `service`. The instance has a passing
+/// check and runs on the node with the same number. `change` is stored in the service metadata.
 pub fn registration_body(service: &str, number: usize, change: &str) -> String {
     let address = format!("10.0.{}.{}", number / 250, number % 250 + 1);
     json!({
@@ -62,8 +62,8 @@ pub async fn register_instances(
     Ok(max_latency)
 }
 
-/// Registers `instances` instances of each service, concurrently because each write waits for the
-/// disk. Returns the maximum latency.
+/// Registers `instances` instances of each service and returns the maximum latency. Services are
+/// registered concurrently, because each write waits for the disk.
 pub async fn register_all(
     server: &Server,
     services: &[String],

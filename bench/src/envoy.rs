@@ -30,7 +30,8 @@ pub(crate) struct SidecarPorts {
     pub(crate) service: u16,
 }
 
-/// Writes both configurations and returns their paths, the callee's first.
+/// Writes the configuration files of both Envoys. Returns the path for the callee's Envoy, followed
+/// by the path for the caller's.
 pub(crate) fn write_configs(
     scratch: &Scratch,
     name: &str,
@@ -69,7 +70,8 @@ fn tls_context(root: &NewRoot, service: &str, now: u64) -> Result<Value, String>
     }))
 }
 
-/// Returns the callee's configuration, whose RBAC filter admits only the caller, like an intention.
+/// Returns the configuration of the callee's Envoy. Its RBAC filter admits only the caller, as an
+/// intention would.
 fn inbound_config(tls: &Value, ports: SidecarPorts) -> Value {
     let allowed = json!({"authenticated": {"principal_name": {"exact": spiffe_uri("web")}}});
     let rbac = json!({"@type": RBAC_TYPE, "stat_prefix": "calls", "rules": {"action": "ALLOW", "policies": {
@@ -83,7 +85,7 @@ fn inbound_config(tls: &Value, ports: SidecarPorts) -> Value {
     bootstrap_config(ports.public, &chain, ports.service, &Value::Null)
 }
 
-/// Returns the caller's configuration, which verifies the callee's SPIFFE ID.
+/// Returns the configuration of the caller's Envoy, which verifies the callee's SPIFFE ID.
 fn outbound_config(tls: &Value, ports: SidecarPorts) -> Value {
     let mut tls = tls.clone();
     tls["validation_context"]["match_typed_subject_alt_names"] =

@@ -19,9 +19,9 @@ use crate::server::{Ports, Server};
 
 /// HCL configuration shared by all binaries.
 ///
-/// `raft_multiplier = 1`, Consul's production recommendation, cuts its election time from 5-10 s to
-/// 1-2 s. The per-client connection limit is raised from 200 because thousands of readers share one
-/// address.
+/// `raft_multiplier = 1` is Consul's production recommendation. It reduces Consul's election time
+/// from 5-10 s to 1-2 s. The per-client connection limit is raised from 200 because thousands of
+/// readers connect from one address.
 const COMMON_SETTINGS: &str = "disable_update_check = true
 performance { raft_multiplier = 1 }
 limits { http_max_conns_per_client = 10000 }";
@@ -35,9 +35,10 @@ const SMOKE_TEST_WINDOW: Duration = Duration::from_millis(500);
 /// The implementation being measured.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
-    /// Column name and path of a `consul` binary.
+    /// A `consul` binary, with its column name in the result table and its path.
     Consul(String, PathBuf),
-    /// Column name and path of an Envoy binary, which acts only as a sidecar.
+    /// An Envoy binary, with its column name in the result table and its path. Envoy is measured
+    /// only as a sidecar.
     Envoy(String, PathBuf),
     /// The baseline server, which has no application logic and shows the best result achievable on
     /// this machine.
@@ -45,7 +46,6 @@ pub enum Target {
 }
 
 impl Target {
-    /// Returns the column heading.
     pub fn name(&self) -> &str {
         match self {
             Self::Consul(name, _) | Self::Envoy(name, _) => name,
@@ -64,7 +64,7 @@ impl Target {
 pub struct Harness {
     /// Duration of each load phase.
     pub window: Duration,
-    /// See [`crate::arguments::BenchPlan::size`].
+    /// Amount of preloaded data; see [`crate::arguments::BenchPlan::size`].
     size: usize,
     scratch: Scratch,
     data: PathBuf,
@@ -103,8 +103,8 @@ impl Harness {
         })
     }
 
-    /// Returns `true` if the window is too short to measure, so the cases are only being
-    /// smoke-tested.
+    /// Returns `true` if the load phases are too short for a meaningful measurement. The cases then
+    /// use small data sets and serve only as a smoke test.
     pub fn is_smoke_test(&self) -> bool {
         self.window < SMOKE_TEST_WINDOW
     }
@@ -119,7 +119,8 @@ impl Harness {
         self.profile_dir.replace(Some(dir.to_path_buf()));
     }
 
-    /// Starts a server and returns it with the time until its first acknowledged write.
+    /// Starts a server. Returns the server and the time from its start to its first acknowledged
+    /// write.
     pub async fn start_timed(&self, target: &Target) -> Result<(Server, Duration), String> {
         self.launch(target, "").await
     }
@@ -185,7 +186,8 @@ impl Harness {
         self.scratch.spawn(name, command).map_err(|e| format!("cannot start {name}: {e}"))
     }
 
-    /// Writes the configurations of two Envoys and returns their paths, the callee's first.
+    /// Writes the configuration files of two Envoys. Returns the path for the callee's Envoy,
+    /// followed by the path for the caller's.
     pub(crate) fn configure_envoys(
         &self,
         name: &str,
@@ -220,6 +222,7 @@ fn raise_open_file_limit() {
     use rustix::process::{Resource, getrlimit, setrlimit};
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
-    // If this fails, the case that needs the descriptors reports an error.
+    // Ignore a failure. A benchmark case that runs out of file descriptors reports the error
+    // itself.
     let _ = setrlimit(Resource::Nofile, limit);
 }

@@ -1,5 +1,5 @@
-//! Closed-loop load generator over many keep-alive connections. It runs on one thread to leave the
-//! other core to the server.
+//! Closed-loop HTTP load generator over many keep-alive connections. It runs on a single thread, so
+//! that the remaining CPU cores are available to the server.
 
 mod connection;
 mod dns_query;
@@ -19,13 +19,14 @@ use tokio::task::JoinSet;
 
 use crate::statistics::percentile;
 
-/// The requests of one connection and the validation of their responses.
+/// The behavior of one load-generating client. It produces the requests for one connection and
+/// validates the responses.
 pub trait Job: Send + 'static {
     /// Returns the bytes of the next request.
     fn request(&mut self) -> &[u8];
 
-    /// Validates a response. An error fails the case, so that a wrong response cannot count as a
-    /// fast one.
+    /// Validates a response. An error fails the benchmark case, so that incorrect responses are
+    /// never counted as throughput.
     fn check(&mut self, reply: &HttpResponse<'_>) -> Result<(), String>;
 }
 
@@ -61,8 +62,8 @@ impl LoadStats {
     }
 }
 
-/// Runs each job on its own loopback connection for `window`, connecting all before the clock
-/// starts. Returns the jobs so that their writes can be verified.
+/// Runs each job on a separate loopback connection for `window`. All connections are opened before
+/// timing starts. Returns the statistics and the jobs, so that the caller can verify their writes.
 pub async fn run_load<J: Job>(
     port: u16,
     jobs: Vec<J>,

@@ -44,7 +44,8 @@ fn run_profile(plan: &BenchPlan) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns a directory under `target`, which is on a real disk and ignored by git.
+/// Returns the directory for benchmark data and output. It lies under `target`, so it is on a real
+/// disk and ignored by git.
 fn output_dir() -> std::path::PathBuf {
     root().join("target/bench")
 }

@@ -37,18 +37,19 @@ pub enum Goal {
     AtLeast(f64),
     /// At most this multiple of the other binary's value.
     AtMost(f64),
-    /// At least the first factor times the other binary's value, or at least the second factor
-    /// times the baseline's.
+    /// Met if the value is at least the first factor times the other binary's value. Also met if
+    /// the value is at least the second factor times the baseline server's value.
     AtLeastOrNearBaseline(f64, f64),
-    /// At most the first factor times the other binary's value, or at most the second factor times
-    /// the baseline's.
+    /// Met if the value is at most the first factor times the other binary's value. Also met if the
+    /// value is at most the second factor times the baseline server's value.
     AtMostOrNearBaseline(f64, f64),
     /// At most this absolute value.
     AtMostAbsolute(f64),
 }
 
 impl Goal {
-    /// Checks the medians against the goal. Returns `None` if there is nothing to compare with.
+    /// Checks the first binary's median against the goal. Returns `None` if there is no goal or no
+    /// value to compare with.
     pub fn is_met(self, first: f64, other: Option<f64>, baseline: Option<f64>) -> Option<bool> {
         let scaled_other = |factor: f64| other.map(|other| other * factor);
         let scaled_baseline = |factor: f64| baseline.map(|baseline| baseline * factor);
@@ -92,7 +93,8 @@ fn either_met(left: Option<bool>, right: Option<bool>) -> Option<bool> {
     }
 }
 
-/// Formats a unit fraction as `1/3`, and anything else as a decimal.
+/// Formats `factor` as a fraction such as `1/3` if it is the reciprocal of an integer above 1, and
+/// as a decimal otherwise.
 fn format_fraction(factor: f64) -> String {
     let parts = (1.0 / factor).round();
     if (parts * factor - 1.0).abs() < 1e-9 && parts > 1.0 {
@@ -106,7 +108,8 @@ const fn metric(case: Case, id: &'static str, label: &'static str, goal: Goal) -
     Metric { case, id, label, goal }
 }
 
-/// Defines a metric that grows with `--size` and must not exceed the other binary's at any size.
+/// Defines a metric whose value grows with `--size`. The goal is to be no higher than the other
+/// binary's value at any size.
 const fn scaling_metric(case: Case, id: &'static str, label: &'static str) -> Metric {
     metric(case, id, label, Goal::AtMost(1.0))
 }

@@ -10,14 +10,15 @@ use crate::statistics::Summary;
 /// Measurements and failures of all rounds.
 #[derive(Debug, Default)]
 pub struct Results {
-    /// Subjects in command-line order, followed by the baseline.
+    /// Column names: the benchmarked binaries in command-line order, followed by the baseline
+    /// server.
     columns: Vec<String>,
     values: BTreeMap<(Case, &'static str, String), Vec<f64>>,
     failures: Vec<String>,
 }
 
 impl Results {
-    /// Creates empty results for the subjects named on the command line.
+    /// Creates empty results with one column for each binary named on the command line.
     pub fn new(subjects: impl Iterator<Item = String>) -> Self {
         let columns = subjects.chain(std::iter::once("limit".to_owned())).collect();
         Self { columns, ..Self::default() }
@@ -48,8 +49,9 @@ impl Results {
         Summary::from_values(self.values.get(&(metric.case, metric.id, column.to_owned()))?)
     }
 
-    /// Renders a Markdown table with medians and ranges, the first binary's ratio to each other
-    /// one, the goal, and whether it is met against all of them.
+    /// Renders the results as a Markdown table with one row per metric. A row shows each binary's
+    /// median and range, the ratio of the first binary to each other binary, and the goal. The last
+    /// column shows if the first binary meets the goal against all other binaries.
     pub fn render_table(&self) -> String {
         let subjects = self.columns.len().saturating_sub(1);
         let (first, others) = match self.columns[..subjects].split_first() {
@@ -70,7 +72,7 @@ impl Results {
             }
         }
         for error in &self.failures {
-            // List failures, since a failed case may have been fast only because it was wrong.
+            // List the failed runs below the table, because their measurements are missing from it.
             let _ = writeln!(text, "\nFailed: {error}");
         }
         text
@@ -91,7 +93,7 @@ fn metric_row(metric: &Metric, summaries: &[Option<Summary>], others: usize) -> 
     }));
     cells.push(metric.goal.label());
     let verdicts: Vec<bool> = match first {
-        // An absolute goal needs no other binary.
+        // With only one binary, absolute and baseline-relative goals can still be checked.
         Some(first) if others == 0 => {
             metric.goal.is_met(first, None, baseline).into_iter().collect()
         }

@@ -1,5 +1,5 @@
 //! Runs every case on every binary in interleaved rounds, so that background noise affects all
-//! equally.
+//! binaries equally.
 
 use std::io::Write;
 
@@ -52,7 +52,7 @@ pub fn run(
     Ok(results)
 }
 
-/// Builds a single-threaded runtime, leaving the other core to the server.
+/// Builds a single-threaded runtime, so that the remaining CPU cores are available to the server.
 pub(crate) fn build_runtime() -> Result<tokio::runtime::Runtime, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|e| format!("cannot start the runtime: {e}"))

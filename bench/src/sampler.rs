@@ -10,9 +10,11 @@ use product_tests::scratch::Scratch;
 
 use crate::usage;
 
-/// Samples per second of CPU time. It is not a round number, to avoid lockstep with timers.
+/// Number of samples per second of CPU time. The frequency is not a round number, so that sampling
+/// does not run in lockstep with timers.
 const SAMPLE_FREQUENCY_HZ: &str = "299";
-/// DWARF unwinding from 16 KiB stack copies, because release builds have no frame pointers.
+/// Value of `perf --call-graph`. It selects DWARF unwinding from 16 KiB stack copies, because
+/// release builds have no frame pointers.
 const CALL_GRAPH_MODE: &str = "dwarf,16384";
 /// Time allowed for perf to write its data.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);

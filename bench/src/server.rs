@@ -17,10 +17,11 @@ use crate::usage;
 
 /// Interval between attempts at the first write.
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
-/// Initial timeout of one attempt. A leaderless server may hold a write for seconds after its
-/// election, whereas a retry succeeds immediately.
+/// Initial timeout of one attempt at the first write. A write that arrives before the election may
+/// be held for seconds afterwards, whereas a retry succeeds immediately.
 const INITIAL_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
-/// Observation window, and the share of a core below which a server counts as idle.
+/// Criterion for an idle server: the observation period, and the fraction of one CPU core that the
+/// server must stay below during that period.
 const IDLE_THRESHOLD: (Duration, f64) = (Duration::from_millis(250), 0.1);
 
 /// A successful response with its body parsed.
@@ -37,7 +38,7 @@ pub struct JsonReply {
 #[derive(Debug, Clone, Copy)]
 pub struct Ports {
     pub http: u16,
-    /// DNS over UDP.
+    /// UDP port for DNS.
     pub dns: u16,
 }
 
@@ -63,12 +64,10 @@ impl Server {
         Self { ports, sampler: None, spec, process, data_dir }
     }
 
-    /// Returns `true` for the baseline server.
     pub const fn is_baseline(&self) -> bool {
         self.spec.is_none()
     }
 
-    /// Returns the process ID.
     pub fn pid(&self) -> u32 {
         self.process.id()
     }
@@ -84,7 +83,8 @@ impl Server {
 
     fn finish_profile(&mut self) {
         if let Some(sampler) = self.sampler.take() {
-            // Ignore errors; missing output shows in the report.
+            // Ignore errors, because missing profiler output is noticed when the report is
+            // generated.
             drop(sampler.finish(self.pid()));
         }
     }
@@ -207,7 +207,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.finish_profile();
-        // Anything left over is removed when the run ends.
+        // Ignore errors, because the harness removes any remaining data when the run ends.
         if self.process.kill().is_ok() {
             drop(std::fs::remove_dir_all(&self.data_dir));
         }

@@ -34,8 +34,8 @@ pub struct Sidecars {
 }
 
 impl Sidecars {
-    /// Starts a canned-response service and the target's sidecars. The baseline has no sidecars and
-    /// calls the service directly.
+    /// Starts a service with canned responses and the target's two sidecars. For the baseline
+    /// target, there are no sidecars and the caller connects to the service directly.
     pub async fn start(harness: &Harness, target: &Target) -> Result<Self, String> {
         let service = harness.start(&Target::Baseline).await?;
         let sidecar_ports = SidecarPorts {
@@ -61,7 +61,7 @@ impl Sidecars {
                 for file in harness.configure_envoys(name, sidecar_ports)? {
                     let mut command = Command::new(binary);
                     command.arg("-c").arg(file).args(["--log-level", "warn"]);
-                    // With hot restart, each Envoy would need a distinct base ID.
+                    // Disable hot restart, which would require a distinct base ID for each Envoy.
                     command.arg("--disable-hot-restart");
                     commands.push(command);
                 }

@@ -13,7 +13,8 @@ pub fn cpu_time(pid: u32) -> Result<Duration, String> {
     Ok(Duration::from_secs_f64(ticks as f64 / ticks_per_second as f64))
 }
 
-/// Returns the CPU time of the live threads with nanosecond resolution, for nearly idle servers.
+/// Returns the CPU time of the process's live threads, with nanosecond resolution. Use this
+/// function for nearly idle servers, where clock ticks are too coarse.
 pub fn precise_cpu_time(pid: u32) -> Result<Duration, String> {
     let mut nanoseconds = 0;
     for_each_thread(pid, "schedstat", |_, text| {
@@ -57,7 +58,8 @@ fn read_proc_file(path: &str) -> Result<String, String> {
     std::fs::read_to_string(path).map_err(|e| format!("{path}: {e}"))
 }
 
-/// Visits `file` of each thread, skipping threads that exit concurrently.
+/// Calls `visit` with the ID of each thread and the contents of the thread's `file` in `/proc`.
+/// Threads that exit concurrently are skipped.
 fn for_each_thread(pid: u32, file: &str, mut visit: impl FnMut(&str, &str)) -> Result<(), String> {
     let path = format!("/proc/{pid}/task");
     for entry in std::fs::read_dir(&path).map_err(|e| format!("{path}: {e}"))?.flatten() {
@@ -72,8 +74,8 @@ fn first_number(text: &str) -> Option<u64> {
     text.split_whitespace().next()?.parse().ok()
 }
 
-/// Sums `utime` and `stime`, fields 14 and 15 of proc(5). The command name may contain spaces and
-/// parentheses.
+/// Returns the sum of `utime` and `stime`, which are fields 14 and 15 in proc(5). Fields are
+/// counted from the last `)`, because the command name may contain spaces and parentheses.
 fn parse_ticks(stat: &str) -> Option<u64> {
     let (_, after) = stat.rsplit_once(')')?;
     let mut fields = after.split_whitespace().skip(11);

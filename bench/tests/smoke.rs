@@ -1,5 +1,5 @@
-//! Runs every case briefly on a debug build to keep the benchmarks working. The measurements are
-//! meaningless here.
+//! Runs every benchmark case briefly on a debug build, to check that the benchmarks still work. The
+//! measured values are not meaningful.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Invariants and input helpers shared by the targets.
 
 /// Number of bytes of fixed text allowed in any output. Each input byte may add up to
-/// `MAX_EXPANSION` more bytes, to allow for escaping.
+/// `MAX_EXPANSION` further bytes, to allow for escaping.
 const FIXED_OVERHEAD: usize = 1_024;
 const MAX_EXPANSION: usize = 16;
 
@@ -12,7 +12,7 @@ pub(crate) fn assert_one_line(error: &str, input: &[u8]) {
     assert_bounded("an error", error.len(), input);
 }
 
-/// Asserts that an output's length is at most linear in the input's.
+/// Asserts that the output size `length` is at most linear in the size of `input`.
 pub(crate) fn assert_bounded(description: &str, length: usize, input: &[u8]) {
     let max_len = FIXED_OVERHEAD + MAX_EXPANSION * input.len();
     assert!(

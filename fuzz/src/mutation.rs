@@ -127,7 +127,7 @@ fn mutate_once(rng: &mut Rng, bytes: &mut Vec<u8>, other: &[u8], dictionary: &[&
             let times = 1 << rng.next_below(5);
             insert_at(bytes, offset, &fragment.repeat(times));
         }
-        // Crossover: a prefix of this input and a suffix of the other.
+        // Crossover: join a prefix of `bytes` with a suffix of `other`.
         5 => {
             bytes.truncate(offset);
             bytes.extend_from_slice(&other[rng.next_below(other.len() + 1).min(other.len())..]);

@@ -1,5 +1,5 @@
-//! One module per target. Its `run` checks the invariants for one input, and its `DICTIONARY` lists
-//! tokens for the mutator.
+//! The fuzz targets, one per module. Each module's `run` function checks the invariants for one
+//! input, and its `DICTIONARY` lists tokens for the mutator.
 
 // Parsers of user-written text.
 pub mod filter;

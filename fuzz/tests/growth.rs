@@ -10,13 +10,15 @@ use fuzz::{
 };
 use rustix::time::{ClockId, clock_gettime};
 
-/// Length of the short inputs, in bytes. The long ones are [`LENGTH_FACTOR`] times as long.
+/// Length of the short inputs, in bytes. The long inputs are [`LENGTH_FACTOR`] times as long.
 const SHORT_INPUT_LEN: usize = 4 << 10;
 const LENGTH_FACTOR: usize = 8;
-/// Maximum ratio of long to short run time. A linear parser gives [`LENGTH_FACTOR`] plus noise and cache
-/// effects, and a quadratic one its square.
+/// Maximum ratio of the run time on a long input to the run time on a short input. A linear parser
+/// has a ratio of about [`LENGTH_FACTOR`], plus noise and cache effects. A quadratic parser has the
+/// square of that ratio.
 const MAX_SLOWDOWN: u32 = 20;
-/// Run time below which an input passes regardless of growth.
+/// Run time below which an input always passes, regardless of how the time grows with the input
+/// length.
 const NEGLIGIBLE_TIME: Duration = Duration::from_millis(400);
 /// Number of measurements before an input counts as too slow.
 const MAX_ATTEMPTS: u32 = 3;
@@ -56,7 +58,8 @@ fn detect_superlinear_growth(run: fn(&[u8]), short: &[u8], long: &[u8]) -> Optio
     text
 }
 
-/// Returns `input` with `start..end` repeated until it is at least `length` bytes long.
+/// Returns `input` with the bytes at `start..end` repeated until the result is at least `length`
+/// bytes long.
 fn repeat_fragment(input: &[u8], start: usize, end: usize, length: usize) -> Vec<u8> {
     let mut bytes = input[..start].to_vec();
     while bytes.len() < length {
@@ -104,7 +107,7 @@ fn detects_quadratic_parser() {
         let found = data.iter().filter(|byte| !data.contains(&byte.wrapping_add(1))).count();
         assert!(found <= data.len());
     };
-    // Large enough to be slow even in an optimized build.
+    // These inputs are large enough for the quadratic parser to be slow even in an optimized build.
     let (short, long) =
         (vec![7; 4 * SHORT_INPUT_LEN], vec![7; 4 * SHORT_INPUT_LEN * LENGTH_FACTOR]);
     assert!(detect_superlinear_growth(quadratic, &short, &long).is_some());
@@ -113,7 +116,7 @@ fn detects_quadratic_parser() {
     assert_eq!(detect_superlinear_growth(linear, &short, &long), None);
 }
 
-/// Builds a JSON body with `count` distinct spellings of the same key.
+/// Builds a JSON body that contains the same key in `count` different letter-case spellings.
 fn key_case_variants(count: usize) -> Vec<u8> {
     let mut body = String::from("{");
     for number in 0..count {

@@ -23,7 +23,8 @@ use fuzz::{
 const MAX_CORPUS_BYTES: usize = 1_500_000;
 
 thread_local! {
-    /// `true` while this thread runs a target, whose panics the test reports itself.
+    /// `true` while this thread runs a fuzz target. The panic hook stays silent for such panics,
+    /// because the test reports them itself.
     static IN_TARGET: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -57,7 +58,8 @@ fn panic_message(target: &Target, bytes: &[u8]) -> Option<String> {
     Some(text.unwrap_or_else(|| "panic without a message".to_owned()))
 }
 
-/// Runs the corpus and its mutations. The first failing mutation is saved to a file.
+/// Runs `target` on its corpus and on mutations of the corpus. The first failing mutation is saved
+/// to a file.
 fn replay(target: &Target) -> Result<(), String> {
     let inputs = corpus::load(target.name)
         .map_err(|error| format!("{}: failed to read the corpus: {error}", target.name))?;

@@ -28,7 +28,7 @@ pub struct AgentSpec {
     pub server_port: u16,
     /// DNS port, or `None` to disable DNS.
     pub dns_port: Option<u16>,
-    /// HCL appended to the generated configuration.
+    /// Extra HCL that is appended to the generated configuration file.
     pub extra_hcl: String,
     /// Additional environment variables.
     pub env: Vec<(String, String)>,
@@ -128,8 +128,8 @@ impl Agent {
         Self::launch_with_command(scratch, spec, command)
     }
 
-    /// Like `launch`, but runs the shell snippet `prelude` before executing the agent. Restarts do
-    /// not repeat it.
+    /// Starts the agent like `launch`, but first runs the shell snippet `prelude`. The snippet is
+    /// not run again when the agent is restarted.
     pub fn launch_with_prelude(
         scratch: &Scratch,
         spec: AgentSpec,
@@ -152,7 +152,7 @@ impl Agent {
         Ok(Self::attach(scratch, spec, process))
     }
 
-    /// Wraps an agent process that was started elsewhere.
+    /// Creates an `Agent` for a process that the caller has already started.
     pub fn attach(scratch: &Scratch, spec: AgentSpec, process: Process) -> Self {
         Self { spec, process, token: None, scratch: scratch.clone() }
     }
@@ -188,7 +188,6 @@ impl Agent {
         })
     }
 
-    /// Sends a request to the HTTP API.
     pub fn request(&self, method: &str, path: &str, body: &str) -> Result<HttpReply, String> {
         http::request_with_token(self.token.as_deref(), self.spec.http_port, method, path, body)
     }
@@ -227,7 +226,7 @@ impl Agent {
         })
     }
 
-    /// Runs `consul ARGS` against this agent.
+    /// Runs the `consul` command with `args`, pointed at this agent's HTTP API.
     pub fn cli(&self, args: &[&str]) -> Result<Output, String> {
         let mut command = consul_command(&self.spec.binary);
         command.args(args).env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", self.spec.http_port));

@@ -11,20 +11,20 @@ use crate::project;
 /// Build variant of the binary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Build {
-    /// Default features, as shipped.
+    /// The binary with its default features, as shipped to users.
     Plain,
-    /// Built with failpoints, for tests that stall an operation.
+    /// The binary with the `failpoints` feature, for tests that stall an operation.
     Failpoints,
 }
 
-/// Environment variable that overrides the path of the plain binary.
+/// Environment variable that overrides the path of the binary with default features.
 pub const BINARY_ENV: &str = "CONSUL_BINARY";
 
 /// Environment variable that overrides the path of the failpoints binary.
 pub const FAILPOINTS_BINARY_ENV: &str = "CONSUL_FAILPOINTS_BINARY";
 
-/// Returns the path of the binary, building it once per process unless the environment overrides
-/// it.
+/// Returns the path of the binary, which is built at most once per test process. If the variant's
+/// environment variable is set, returns that path without building.
 pub fn path(build: Build) -> Result<PathBuf, String> {
     static PLAIN: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     static FAILPOINTS: OnceLock<Result<PathBuf, String>> = OnceLock::new();
@@ -80,7 +80,8 @@ fn cargo_build(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
     stash_binary(&built, name)
 }
 
-/// Copies a binary to `products/<name>` next to it, so that the next build does not overwrite it.
+/// Copies the binary `built` into the sibling directory `products/<name>`, so that the next build
+/// does not overwrite the binary under test.
 pub fn stash_binary(built: &Path, name: &str) -> Result<PathBuf, String> {
     let dir = built.with_file_name("products").join(name);
     let target = dir.join("consul");
@@ -97,8 +98,8 @@ fn find_executable(messages: &str) -> Option<PathBuf> {
     paths.rfind(|path| path.file_stem().is_some_and(|stem| stem == "consul"))
 }
 
-/// Copies `built` to `target` unless the copy is current. Cargo writes all feature variants to the
-/// same path.
+/// Copies `built` to `target` unless `target` is already up to date. The copy is needed because
+/// Cargo writes all feature variants to the same path.
 fn copy_if_stale(built: &Path, dir: &Path, target: &Path) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
     let source = std::fs::metadata(built)?;
@@ -108,7 +109,8 @@ fn copy_if_stale(built: &Path, dir: &Path, target: &Path) -> io::Result<()> {
     {
         return Ok(());
     }
-    // Copy and rename, because the old copy may be running.
+    // Write a temporary file and rename it into place, because the previous copy of the binary may
+    // still be running.
     let temp_path = dir.join(format!(".consul-{}", std::process::id()));
     std::fs::copy(built, &temp_path)?;
     std::fs::rename(&temp_path, target)

@@ -17,7 +17,7 @@ const MANAGEMENT_TOKEN: &str = "5b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9";
 /// Executable names of the browser, in search order.
 const BROWSERS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
 
-/// A Chromium installation and the scripts that drive it.
+/// The paths of Chromium and of the directory with the browser test scripts.
 #[derive(Debug, Clone)]
 pub struct Browser {
     chromium: PathBuf,
@@ -45,12 +45,13 @@ pub fn prepare() -> Result<Browser, String> {
 }
 
 impl Browser {
-    /// Type-checks all scripts, including those served to browsers.
+    /// Type-checks the browser test scripts and the JavaScript that the web UI serves.
     pub fn check_types(&self) -> Result<(), String> {
         run(Command::new("npm").args(["run", "--silent", "types"]).current_dir(&self.dir))
     }
 
-    /// Runs `script` against three temporary clusters. The third has ACLs enabled.
+    /// Runs the browser test `script` against three temporary clusters. The third cluster has ACLs
+    /// enabled.
     pub fn run(&self, script: &str, arguments: &[String], consul: &Path) -> Result<(), String> {
         let scratch = Scratch::new("browser")
             .map_err(|e| format!("cannot create a temporary directory: {e}"))?;

@@ -57,7 +57,8 @@ impl Clients {
         outcome
     }
 
-    /// Runs the programs in `tests/clients`, which make their own assertions.
+    /// Runs the client programs in `tests/clients`. Each program makes its own assertions and fails
+    /// with a non-zero exit code.
     fn run_clients(&self, agent: &Agent) -> Result<(), String> {
         let address = format!("127.0.0.1:{}", agent.spec.http_port);
         register_service(agent, "metrics", agent.spec.http_port)?;
@@ -111,7 +112,8 @@ impl Clients {
         Ok(())
     }
 
-    /// Reads the configuration template `name` and substitutes `ports`.
+    /// Reads the configuration template `name` and replaces each port placeholder with the matching
+    /// number from `ports`.
     fn render_config(&self, name: &str, ports: &[(&str, u16)]) -> Result<String, String> {
         let path = self.dir.join(name);
         let text =

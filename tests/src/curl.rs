@@ -1,4 +1,5 @@
-//! Checks for `curl`, which the walkthrough needs, before anything is built.
+//! Checks that `curl` is installed. The walkthrough needs `curl`, so this check runs before
+//! anything is built.
 
 use std::process::{Command, Stdio};
 

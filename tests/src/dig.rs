@@ -2,11 +2,11 @@
 
 use std::process::{Command, Stdio};
 
-/// A parsed DNS response. Each record is one `name ttl class type data` line, and sections are
-/// sorted.
+/// A parsed DNS response. Each record is one `name ttl class type data` line. All record sections
+/// except `question` are sorted.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reply {
-    /// `NOERROR`, `NXDOMAIN`, …
+    /// Response code, such as `NOERROR` or `NXDOMAIN`.
     pub status: String,
     /// Header flags in wire order, such as `qr aa rd`.
     pub flags: String,
@@ -29,7 +29,8 @@ pub fn is_installed() -> bool {
     version.is_ok_and(|output| output.status.success())
 }
 
-/// Installs `dig` if it is missing and permissions allow. The error explains how to install it.
+/// Installs `dig` if it is missing and the tests run as root on Debian. If `dig` is still missing,
+/// the error explains how to install it.
 pub fn prepare() -> Result<(), String> {
     if !is_installed() {
         crate::programs::install_as_root(&["dnsutils"])?;

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::agent::Agent;
 
-/// Compares all instances of an exported service on both sides. `peer` is the importer's name for
-/// the exporter. The error shows the first difference.
+/// Checks that the exporter and the importer return the same instances of `service`. `peer` is the
+/// importer's name for the exporter. The error shows the first difference.
 pub fn check_service(
     exporter: &Agent,
     importer: &Agent,
@@ -42,7 +42,7 @@ pub fn check_all_services(exporter: &Agent, importer: &Agent, peer: &str) -> Res
 pub fn imported_names(importer: &Agent, peer: &str) -> Result<BTreeSet<String>, String> {
     let path = format!("/v1/catalog/services?peer={peer}");
     let mut imported = service_names(&importer.request_json("GET", &path, "")?);
-    // The importer synthesizes these proxies for mesh clients.
+    // Ignore the sidecar proxies that the importer synthesizes for mesh clients.
     imported.retain(|name| !name.ends_with("-sidecar-proxy"));
     Ok(imported)
 }
@@ -82,8 +82,8 @@ fn sort_by_service_id(mut rows: Vec<Value>) -> Vec<Value> {
     rows
 }
 
-/// Converts an exporter's row to its expected imported form: peer name set and checks aggregated
-/// into one.
+/// Returns the row that the importer should have for the exporter's `row`. The imported row has the
+/// peer name set and a single aggregated health check.
 fn expected_imported_row(row: &Value, peer: &str) -> Value {
     let mut row = without_indexes(row.clone());
     let statuses: Vec<&str> =

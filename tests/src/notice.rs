@@ -1,9 +1,9 @@
-//! Output that bypasses the test harness's capture.
+//! Prints messages that bypass the output capture of the Rust test harness.
 
 use std::io::Write;
 
-/// Prints a line even when output is captured, such as the reason a check was skipped on this
-/// machine.
+/// Prints a line to stdout even if the test harness captures output. Used, for example, to explain
+/// why a check was skipped on this machine.
 pub fn print_notice(line: &str) {
     drop(std::io::stdout().write_all(format!("{line}\n").as_bytes()));
 }

@@ -1,4 +1,4 @@
-//! Helpers for peering two single-server clusters. They panic on failure.
+//! Helpers for peering two single-server clusters. The helpers panic on failure.
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ impl Cluster {
     pub fn start(scratch: &Scratch, binary: &Path, node: &'static str, peer: &'static str) -> Self {
         let agent = Agent::start(scratch, AgentSpec::new(binary, node, &format!("dc-{node}")));
         let cluster = Self { agent: agent.unwrap_or_else(|error| panic!("{error}")), peer };
-        // The leader initializes the CA right after the election, and peering tokens require it.
+        // Peering tokens require a CA root, which the leader creates shortly after its election.
         cluster.wait_for("/v1/connect/ca/roots", "an active CA root exists", |roots| {
             roots["Roots"][0]["Active"] == true
         });
@@ -102,7 +102,7 @@ impl Cluster {
         }
     }
 
-    /// Registers one instance with a passing TTL check.
+    /// Registers one instance of `service` with a passing TTL check.
     pub fn register(&self, service: &str, port: u16) {
         let check = json!({ "TTL": "10h", "Status": "passing" });
         let body =
@@ -115,12 +115,13 @@ impl Cluster {
         self.request_json("PUT", &format!("/v1/agent/check/{verb}/service:{service}-1"), "");
     }
 
-    /// Exports exactly these services to the other cluster.
+    /// Replaces the cluster's exports so that only `services` are exported to the peer.
     pub fn export(&self, services: &[impl AsRef<str>]) {
         self.request_json("PUT", "/v1/config", &exported_services_entry(services, &[self.peer]));
     }
 
-    /// Waits until the imported service has one instance whose worst check is `status`.
+    /// Waits until the imported service has exactly one instance and the worst status among that
+    /// instance's checks is `status`.
     pub fn wait_for_imported(&self, service: &str, status: &str) {
         let description = format!("{service} imported from {} is {status}", self.peer);
         self.wait_for(&self.imported_path(service), &description, |rows| {
@@ -162,8 +163,8 @@ pub fn exported_services_entry(services: &[impl AsRef<str>], peers: &[impl AsRef
     json!({ "Kind": "exported-services", "Name": "default", "Services": services }).to_string()
 }
 
-/// Like `connect`, but retries with a new token in case the acceptor's peering service is not ready
-/// yet.
+/// Peers two clusters like `connect`, but retries with a new token in case the acceptor's peering
+/// service is not ready yet.
 pub fn connect_with_retry(acceptor: &Cluster, dialer: &Cluster) {
     let attempt = || {
         let token = acceptor.try_generate_token()?;
@@ -175,7 +176,8 @@ pub fn connect_with_retry(acceptor: &Cluster, dialer: &Cluster) {
     dialer.wait_for_state("ACTIVE");
 }
 
-/// Peers two clusters: the first generates the token and the second dials.
+/// Peers two clusters and waits until the peering is active on both. `acceptor` generates the token
+/// and `dialer` establishes the peering.
 pub fn connect(acceptor: &Cluster, dialer: &Cluster) {
     dialer.establish(&acceptor.generate_token());
     acceptor.wait_for_state("ACTIVE");

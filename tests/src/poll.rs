@@ -1,4 +1,4 @@
-//! Polling with a timeout. This is the only place where tests sleep.
+//! Polling with a timeout. Tests use this module instead of sleeping.
 
 use std::time::{Duration, Instant};
 
@@ -8,8 +8,8 @@ pub const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Retries `attempt` until it succeeds or the timeout elapses, then returns the last attempt's
-/// error.
+/// Retries `attempt` until it succeeds. If the timeout elapses first, returns the error of the last
+/// attempt.
 pub fn until<T, E>(timeout: Duration, mut attempt: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     let deadline = Instant::now() + timeout;
     loop {

@@ -11,7 +11,8 @@ use crate::random::Random;
 /// take a port between allocation and use.
 const CANDIDATE_PORTS: Range<u16> = 12_000..31_000;
 
-/// Values to which the end of `CANDIDATE_PORTS` may be lowered while still leaving enough ports.
+/// Acceptable upper bounds for the port range. If the ephemeral range starts within these bounds,
+/// `CANDIDATE_PORTS` is cut off there and still contains enough ports.
 const USABLE_RANGE_ENDS: Range<u16> = 14_000..CANDIDATE_PORTS.end;
 
 /// Ports reserved for the data directories of earlier releases (`tests/data/released`).
@@ -20,7 +21,8 @@ pub const RELEASE_DATA_PORTS: Range<u16> = 23_100..23_300;
 /// Ports reserved because the peerings in the sample Consul snapshot archives dial them.
 pub const ARCHIVE_PORTS: [u16; 2] = [30_405, 24_505];
 
-/// Ports that test agents advertise, without listening, to match the Consul recordings.
+/// Ports that test agents advertise so that their responses match those recorded from Consul.
+/// Nothing listens on these ports.
 const RECORDED_PORTS: [Range<u16>; 2] = [18_300..18_303, 28_300..28_303];
 
 /// File in which Linux exposes the ephemeral port range.
@@ -45,13 +47,12 @@ pub fn free_ports(count: usize) -> Vec<u16> {
     ports
 }
 
-/// Allocates a single free port.
 pub fn free_port() -> u16 {
     free_ports(1)[0]
 }
 
-/// Returns the candidate ports below the ephemeral range, or all of `CANDIDATE_PORTS` if that would leave too
-/// few.
+/// Returns the part of `CANDIDATE_PORTS` below the system's ephemeral port range. Returns all of
+/// `CANDIDATE_PORTS` if too few ports would remain.
 fn range_below_ephemeral(ephemeral: &str) -> Range<u16> {
     let first = ephemeral.split_whitespace().next().and_then(|first| first.parse().ok());
     CANDIDATE_PORTS.start

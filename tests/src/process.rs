@@ -51,7 +51,7 @@ impl Process {
         &self.log
     }
 
-    /// Returns all output so far.
+    /// Returns everything that the process has written to its log file so far.
     pub fn log(&self) -> String {
         log::read(&self.log)
     }

@@ -32,7 +32,7 @@ pub(crate) fn is_newer(file: &Path, reference: &Path) -> bool {
 
 /// Installs the packages in the directory's `package-lock.json` unless they are up to date.
 pub(crate) fn install_node_modules(dir: &Path) -> Result<(), String> {
-    // npm writes this file after a complete install.
+    // npm writes `node_modules/.package-lock.json` only after a complete install.
     let installed = dir.join("node_modules/.package-lock.json");
     if is_newer(&installed, &dir.join("package-lock.json")) {
         return Ok(());
@@ -42,7 +42,8 @@ pub(crate) fn install_node_modules(dir: &Path) -> Result<(), String> {
         .current_dir(dir))
 }
 
-/// Returns the interpreter of a virtualenv with the lock file's packages, creating it if needed.
+/// Returns the path of the Python interpreter in the virtualenv `dir`. Creates the virtualenv from
+/// the requirements file `lock` if the virtualenv is missing or outdated.
 pub(crate) fn prepare_virtualenv(lock: &Path, dir: &Path) -> Result<PathBuf, String> {
     let python = dir.join("bin/python");
     let marker = dir.join("installed");
@@ -77,7 +78,8 @@ fn apt_command() -> Command {
     apt
 }
 
-/// An executable and the directory of any libraries unpacked with it.
+/// An external executable. If the executable was unpacked from a Debian package, this also holds
+/// the directory of its shared libraries.
 #[derive(Debug, Clone)]
 pub(crate) struct Program {
     program: PathBuf,
@@ -85,7 +87,6 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// Returns a command that runs the program.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         if let Some(library_dir) = &self.library_dir {
@@ -95,8 +96,8 @@ impl Program {
     }
 }
 
-/// Finds `name` in `PATH`, or else unpacks the Debian package of that name into a directory without
-/// installing it or starting services.
+/// Searches `PATH` for the program `name`. If the program is not found, unpacks the Debian package
+/// of that name under `dir`, without installing the package or starting its services.
 pub(crate) fn find_or_unpack(name: &str, dir: &Path) -> Result<Program, String> {
     if let Some(program) = find_in_path(name) {
         return Ok(Program { program, library_dir: None });

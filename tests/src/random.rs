@@ -11,7 +11,8 @@ impl Random {
         Self(seed)
     }
 
-    /// Returns a random seed that is short enough to type.
+    /// Returns a random seed of at most six digits, so that it is easy to type when reproducing a
+    /// run.
     pub fn fresh_seed() -> u64 {
         RandomState::new().build_hasher().finish() % 1_000_000
     }

@@ -1,6 +1,8 @@
-//! A helper shell that kills child processes and removes temporary files after this process exits.
+//! A helper shell that kills child processes and removes temporary files after the test process
+//! exits.
 //!
-//! It reads commands from a pipe and cleans up at EOF, so it also works after Ctrl-C or SIGKILL.
+//! The shell reads commands from a pipe and cleans up when the pipe closes. Cleanup therefore also
+//! happens if the test process ends with Ctrl-C or SIGKILL.
 
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
@@ -54,7 +56,8 @@ impl Reaper {
         self.send_command("add", &group.to_string())
     }
 
-    /// Unregisters a process group that has exited, since its ID may be reused.
+    /// Unregisters a process group that has exited. The group must not be killed on cleanup,
+    /// because the system may reuse its ID.
     pub fn remove_group(&mut self, group: u32) -> io::Result<()> {
         self.send_command("drop", &group.to_string())
     }

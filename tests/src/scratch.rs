@@ -1,4 +1,5 @@
-//! A temporary directory and the processes of one run. Both are cleaned up however the run ends.
+//! The temporary directory and child processes of one test run. Both are cleaned up even if the run
+//! panics or is killed.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,5 @@
-//! A small HTTP service with controllable health: after `GET /fail` it returns 503, and after `GET
-//! /ok` 200.
+//! A small HTTP service with controllable health. It returns 503 after a request to `/fail`, and
+//! 200 again after a request to `/ok`.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};

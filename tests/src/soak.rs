@@ -1,7 +1,8 @@
-//! Soak test: runs two peered clusters under an hour of churn and checks for leaks.
+//! Soak test: runs two peered clusters under continuous changes (churn) for an hour and checks for
+//! leaks.
 //!
-//! The run passes if memory does not grow, no tasks or file descriptors are leaked, and both
-//! clusters converge to the same data.
+//! The run passes if memory usage stays within its growth limit, no tasks or file descriptors are
+//! leaked, no acknowledged write is lost, and each cluster imports exactly what the other exports.
 
 mod stop;
 mod tally;

@@ -1,11 +1,11 @@
 //! Crash-recovery test.
 //!
-//! Each round runs eight writers against one data directory, kills the agent with SIGKILL
-//! mid-write, restarts it and checks its very first responses. They must reflect every write
-//! acknowledged in any round.
+//! Each round runs eight writers against one agent, kills the agent with SIGKILL mid-write, and
+//! restarts it on the same data directory. The first responses after the restart must reflect every
+//! write acknowledged in any round.
 //!
-//! The peered variant runs two servers and kills them during a full sync. Each must eventually have
-//! imported exactly what the other exports.
+//! The peered variant runs two servers and kills them during a full sync. Each server must
+//! eventually import exactly what the other exports.
 
 mod ledger;
 

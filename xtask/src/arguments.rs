@@ -1,7 +1,8 @@
 //! Parses a subcommand's arguments: switches, and options as `--name=value` or `--name value`.
 
-/// Returns the arguments in order; a switch has no value. Anything else is an error that ends with
-/// `usage`.
+/// Parses `args` into `(name, value)` pairs, in order. The names in `switches` take no value. An
+/// argument that is neither a switch nor an option with a value produces an error message that ends
+/// with `usage`.
 pub(crate) fn parse<'a>(
     args: &'a [String],
     switches: &[&str],

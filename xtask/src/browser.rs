@@ -1,11 +1,12 @@
-//! `cargo xtask browser` and `screenshot`: the web UI of two clusters in a real browser.
+//! `cargo xtask browser` and `cargo xtask screenshot`: run the web UI of two clusters in a real
+//! browser.
 
 use product_tests::binary::{self, Build};
 use product_tests::browser::prepare;
 
 use crate::step;
 
-/// Runs the browser tests. The gate runs this as one of its jobs.
+/// Runs the browser tests. `cargo xtask test` runs this command as one of its jobs.
 pub(crate) fn run() -> Result<(), String> {
     let browser = prepare()?;
     step::print_heading("type-check scripts");

@@ -60,7 +60,8 @@ fn prepare(build: Build, seed: Option<u64>) -> Result<Settings, String> {
     })
 }
 
-/// Returns the path of this program. On Linux it stays valid if the binary is rebuilt meanwhile.
+/// Returns the path of this program. On Linux, the path stays valid even if the binary is rebuilt
+/// while it runs.
 pub(crate) fn current_program() -> Result<PathBuf, String> {
     let running = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
     match running.exists() {

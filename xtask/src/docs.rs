@@ -2,7 +2,8 @@
 
 use crate::step;
 
-/// Runs the generators, which live in a test so that xtask does not link the product's crates.
+/// Runs the documentation generators. They are implemented as an ignored test, so that xtask does
+/// not have to link the product's crates.
 pub(crate) fn run() -> Result<(), String> {
     step::cargo("docs", &["test", "--package", "consul", "--test", "docs", "--", "--ignored"], &[])
 }

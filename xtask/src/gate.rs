@@ -1,4 +1,5 @@
-//! The gates: `test` is what CI runs, `verify` only checks the sources, `fix` rewrites them.
+//! The CI checks and related commands. `test` runs everything that CI runs, `verify` only checks
+//! the sources, and `fix` applies automatic fixes to the sources.
 
 mod build;
 mod inventory;

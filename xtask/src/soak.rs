@@ -61,7 +61,8 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 fn install_interrupt_handler() -> Result<StopSignal, String> {
     let failed = |e| format!("cannot install the Ctrl-C handler: {e}");
     let interrupted = Arc::new(AtomicBool::new(false));
-    // Order matters: the first signal must not find the flag set.
+    // Register the shutdown handler before the handler that sets the flag. Otherwise the first
+    // signal would find the flag already set and exit immediately.
     signal_hook::flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&interrupted))
         .map_err(failed)?;
     signal_hook::flag::register(SIGINT, Arc::clone(&interrupted)).map_err(failed)?;

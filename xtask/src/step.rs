@@ -1,4 +1,4 @@
-//! Runs one step of a gate, printing a heading, its live output and its duration.
+//! Runs one step of a CI check, printing a heading, the step's live output and its duration.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

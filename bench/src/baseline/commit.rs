@@ -9,7 +9,8 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-/// Queue capacity, in writes. It exceeds the number of clients, so the queue never fills.
+/// Capacity of the write queue. The capacity exceeds the number of clients, so the queue never
+/// fills.
 const QUEUE_CAPACITY: usize = 4096;
 
 struct PendingWrite {

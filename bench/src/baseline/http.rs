@@ -25,7 +25,8 @@ pub(super) async fn serve_connections(
     listener: TcpListener,
     log: Arc<CommitLog>,
 ) -> io::Result<()> {
-    // Wake-up counter. A blocked request completes when it increases.
+    // Counts how often readers have been woken. A blocked request completes when the count exceeds
+    // the value in its path.
     let wakeups = Arc::new(watch::Sender::new(0_usize));
     let relay = Relay::default();
     loop {
@@ -36,7 +37,7 @@ pub(super) async fn serve_connections(
             let (log, wakeups, relay) = (Arc::clone(&log), Arc::clone(&wakeups), relay.clone());
             async move { Ok::<_, Infallible>(handle(request, &log, &wakeups, &relay).await) }
         });
-        // Connections are detached, since the process is ended by a signal.
+        // The connection tasks are not joined, because the process is always ended by a signal.
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }
@@ -71,7 +72,7 @@ async fn handle(
         return internal_error();
     };
     if let Some(seen) = parts.next().flatten() {
-        // The sender outlives every request.
+        // `wait_for` cannot fail, because the sender outlives every request.
         let _ = wakeups.subscribe().wait_for(|count| *count > seen).await;
     }
     ok_response(Bytes::from_static(body))

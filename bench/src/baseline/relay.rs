@@ -17,8 +17,8 @@ const MESSAGE_BYTES: usize = 4_500;
 pub(super) struct Relay(Arc<Mutex<Option<Connection>>>);
 
 impl Relay {
-    /// Sends a message to the baseline server on `port` in the background. If that fails, its
-    /// reader never wakes and the case fails.
+    /// Sends a message to the baseline server on `port` in the background. If sending fails, the
+    /// blocked reader on that server is never woken and the benchmark case fails.
     pub(super) fn forward(&self, port: u16) {
         let relay = self.clone();
         tokio::spawn(async move {

@@ -9,9 +9,10 @@ use crate::load::{Connection, encode_request};
 use crate::server::Server;
 use crate::usage::precise_cpu_time;
 
-/// Number of measurements per cost. The median is reported.
+/// Number of times each request is measured. The median is reported.
 pub(super) const REPETITIONS: usize = 7;
-/// Delay after a write, so that follow-up work such as replication to a peer is included.
+/// Time to wait after a write, so that the measurement includes follow-up work such as replication
+/// to a peer.
 pub(super) const SETTLE_DELAY: Duration = Duration::from_millis(100);
 
 /// Expected response body.

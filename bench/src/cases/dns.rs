@@ -34,7 +34,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     Ok(results)
 }
 
-/// Verifies that one response contains all addresses or ports.
+/// Sends one DNS query and verifies that the response contains the address or port of every
+/// instance.
 async fn verify_response(
     server: &Server,
     kind: RecordType,

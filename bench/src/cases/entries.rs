@@ -84,8 +84,8 @@ async fn populate(server: &Server, size: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// Builds a `service-intentions` entry. It denies its sources, so that a match is distinguishable
-/// from the default allow.
+/// Builds a `service-intentions` config entry for `destination`. The entry denies its sources, so
+/// that a match can be distinguished from the default `allow`.
 fn intentions_entry(destination: &str, size: usize) -> Value {
     let source_count = if destination == POPULAR_SERVICE { size * SOURCES } else { 1 };
     let source = |number| json!({ "Name": source_name(destination, number), "Action": "deny" });

@@ -1,5 +1,5 @@
-//! Eight clients write while 10,000 sessions expire, each holding a lock. Reports the maximum write
-//! latency.
+//! Measures the maximum write latency of eight clients while 10,000 sessions expire. Each session
+//! holds a lock.
 
 use futures_util::future::join_all;
 
@@ -19,7 +19,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         return Ok(Vec::new());
     }
     let server = harness.start_empty(target, "session_ttl_min = \"1s\"").await?;
-    // All sessions must exist before the first expires, which happens after twice the TTL.
+    // Choose a TTL long enough to create all sessions before the first one expires. A session
+    // expires after twice its TTL.
     let (sessions, ttl) =
         if harness.is_smoke_test() { (SMOKE_TEST_SESSIONS, "1s") } else { (SESSIONS, "10s") };
     server
@@ -44,7 +45,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     Ok(vec![("longest", max_latency)])
 }
 
-/// Creates sessions, each holding a lock that is deleted with it.
+/// Creates this client's share of the sessions. Each session locks a key that is deleted when the
+/// session expires.
 async fn create_locked_sessions(
     server: &Server,
     client: usize,

@@ -1,5 +1,6 @@
-//! Cost to both peers of adding or removing a service, with 200 exported services per unit of
-//! `--size`. The protocol resends the whole list of names each time.
+//! Measures the CPU cost to both peers of adding or removing an exported service, with 200 exported
+//! services per unit of `--size`. The peering protocol resends the whole list of service names on
+//! each such change.
 
 use std::time::Duration;
 
@@ -64,8 +65,9 @@ impl PeeredClusters {
         Ok(pair)
     }
 
-    /// Returns the exporter's and importer's CPU time, in microseconds, for a write that leaves a
-    /// service with `instances` instances. Includes 250 ms of idle time.
+    /// Returns the median CPU time of the exporter and of the importer, in microseconds, for a
+    /// write after which the service has `instances` instances. Each measurement includes 250 ms of
+    /// idle time.
     async fn measure_change_cost(
         &self,
         path: &str,
@@ -82,8 +84,8 @@ impl PeeredClusters {
                 .ensure_success()?;
             self.wait_until_idle().await?;
             let mut after = self.cpu_times()?;
-            // A server that is waiting for its disk also looks idle, so measure again if the change
-            // had not arrived yet.
+            // A server that is waiting for its disk also looks idle. If the change had not reached
+            // the importer yet, wait and read the CPU times again.
             if !self.wait_for_instances(&name, instances).await? {
                 self.wait_until_idle().await?;
                 after = self.cpu_times()?;
@@ -94,8 +96,8 @@ impl PeeredClusters {
         Ok([median_micros(&exporter), median_micros(&importer)])
     }
 
-    /// Waits until the importer has `instances` instances of a service. Returns `true` if it
-    /// already had them.
+    /// Waits until the importer has `instances` instances of the service `name`. Returns `true` if
+    /// no waiting was needed.
     async fn wait_for_instances(&self, name: &str, instances: usize) -> Result<bool, String> {
         let mut was_already_synced = true;
         while row_count(&self.importing.request_json("GET", &health_path(name), "").await?.json)

@@ -14,7 +14,7 @@ use crate::load::encode_request;
 const SERVICES: usize = 50;
 const INSTANCES: usize = 20;
 
-/// Queries by metric ID.
+/// The queries to measure, as a metric ID paired with the request path and expected response body.
 const QUERIES: [(&str, (&str, ExpectedBody)); 3] = [
     ("critical", ("/v1/health/state/critical", Exactly("[]"))),
     ("nodes", ("/v1/internal/ui/nodes", Containing("\"own-49-19\""))),
@@ -31,9 +31,11 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     register_all(&server, &services, INSTANCES).await?;
     establish_peering(&server, &peer).await?;
     export_all_services(&server).await?;
-    // Replication may not have started yet at the first idle check.
+    // Give replication time to start. Otherwise, the servers could look idle before the sync has
+    // begun.
     sleep(SETTLE_DELAY).await;
-    // The exporter also looks idle while it waits for a busy importer.
+    // Wait for the importer first, because the exporter also looks idle while it waits for a busy
+    // importer.
     peer.wait_until_idle().await?;
     server.wait_until_idle().await?;
 

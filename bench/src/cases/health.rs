@@ -1,6 +1,6 @@
-//! 64 clients read the health of a service with 20 instances, first uncompressed and then with
-//! gzip, as Go clients do. The first response and every 256th are parsed; the rest are checked by
-//! length and index.
+//! 64 clients read the health of a service with 20 instances. They first request uncompressed
+//! responses and then gzip, as Go clients do. The first response and every 256th response are
+//! parsed. All other responses are checked only by length and index.
 
 use std::io::{Read, Write};
 
@@ -51,7 +51,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 struct Reader {
     request: Vec<u8>,
     length: usize,
-    /// Expected index, which is constant during the run. `None` for the baseline.
+    /// Expected `X-Consul-Index`, which does not change during the run. `None` for the baseline
+    /// server.
     index: Option<u64>,
     reads: u64,
 }

@@ -18,9 +18,9 @@ use crate::usage::precise_cpu_time;
 const SERVICES: usize = 2_000;
 const SMOKE_TEST_SERVICES: usize = 10;
 const INSTANCES: usize = 5;
-/// Maximum number of peers. Each is a process that holds all instances.
+/// Maximum number of peers. Each peer is a separate process that imports all instances.
 const MAX_PEERS: usize = 50;
-/// Path at which peers read the service that gains instances.
+/// Health endpoint from which the peers read the service to which the benchmark adds instances.
 const HEALTH_PATH: &str = "/v1/health/service/service-0?peer=exporting";
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {

@@ -17,7 +17,7 @@ const VALUE_BYTES: usize = 100;
 /// Number of keys in one transaction.
 const KEYS_PER_TXN: usize = 50;
 
-/// Queries by metric ID.
+/// The queries to measure, as a metric ID paired with the request path and expected response body.
 const QUERIES: [(&str, (&str, ExpectedBody)); 2] = [
     ("deleted", ("/v1/kv/gone/?keys", Exactly(r#"["gone/but-one"]"#))),
     ("folders", ("/v1/kv/?keys&separator=/", Exactly(r#"["first","folder/","gone/"]"#))),

@@ -17,7 +17,7 @@ pub(super) const VALUE_BYTES: usize = 128;
 /// Number of keys that each client cycles through.
 const KEYS_PER_CLIENT: u64 = 16;
 
-/// Placeholder for the counter in a value.
+/// Placeholder in a KV value that is replaced with the write counter.
 const COUNTER_PLACEHOLDER: &str = "############";
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
@@ -77,7 +77,7 @@ async fn check_writes(
     Ok(())
 }
 
-/// Builds a value of `bytes` bytes that starts with the client number and counter.
+/// Builds a KV value of `bytes` bytes that starts with the client number and the write counter.
 fn make_value(client: u64, counter: &str, bytes: usize) -> String {
     let prefix = format!("{client:04}-{counter}-");
     format!("{prefix:x<bytes$}")

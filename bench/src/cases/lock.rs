@@ -52,7 +52,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     Ok(vec![("hand_over", median_micros(&durations) / 1e3)])
 }
 
-/// Measures the baseline: one write wakes a blocked reader, which then sends a second write.
+/// Simulates a lock handover on the baseline server. One write wakes a blocked reader, and that
+/// reader then sends a second write.
 async fn run_baseline(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let server = harness.start(target).await?;
     let port = server.ports.http;

@@ -1,5 +1,6 @@
-//! Two clusters of the same binary. Measures the time until the peering is ACTIVE on both sides,
-//! until all services are imported, and until a blocking query on the importer sees a change.
+//! Peers two clusters of the same binary and measures three times: until the peering is `ACTIVE` on
+//! both sides, until all services are imported, and until a blocking query on the importer returns
+//! a change.
 
 use std::time::{Duration, Instant};
 
@@ -19,7 +20,7 @@ const INSTANCES: usize = 20;
 /// Number of changes measured. The median is reported.
 const CHANGES: usize = 21;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// Delay before each change, which lets the reader's query block.
+/// Delay before each change, so that the reader's query has started blocking.
 const BLOCK_DELAY: Duration = Duration::from_millis(20);
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
@@ -57,8 +58,9 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     ])
 }
 
-/// Measures the baseline for one change: a write is relayed from one server to another, where a
-/// reader is blocked. Each server syncs the write to disk first.
+/// Simulates the replication of one change with two baseline servers. A write is relayed from the
+/// first server to the second, where a reader is blocked. Each server first syncs the write to
+/// disk.
 async fn run_baseline(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let exporting = harness.start(target).await?;
     let importing = harness.start(target).await?;
@@ -99,7 +101,8 @@ pub(super) async fn establish_peering(
     establish_peering_as("importing", exporting, importing).await
 }
 
-/// Like `establish`, with `name` as the exporter's name for the importer.
+/// Peers the servers like [`establish_peering`], with `name` as the exporter's name for the
+/// importer.
 pub(super) async fn establish_peering_as(
     name: &str,
     exporting: &Server,
@@ -138,8 +141,9 @@ pub(super) async fn export_all_services_to(
     exporting.request_json("PUT", "/v1/config", &entry.to_string()).await.map(drop)
 }
 
-/// Returns the time from the export until the importer serves all instances. The time includes the
-/// same polling for every binary: each service is read every few milliseconds until it is complete.
+/// Returns the time from exporting the services until the importer serves all instances. The time
+/// includes polling, which is the same for every binary. Each service is read every few
+/// milliseconds until it has all its instances.
 async fn measure_sync(
     exporting: &Server,
     importing: &Server,
@@ -155,7 +159,8 @@ async fn measure_sync(
             let (_, found) = read_json(&mut reader, &query).await?;
             match row_count(&found) {
                 INSTANCES => break,
-                // Incomplete responses are cheap, and polling faster gains nothing.
+                // The service is not fully imported yet. Polling more often would not improve the
+                // measurement.
                 _ => sleep(POLL_INTERVAL).await,
             }
         }
@@ -194,7 +199,8 @@ fn blocking_request(index: u64) -> Vec<u8> {
     encode_request("GET", &path, "")
 }
 
-/// Repeats the blocking query until it returns the change, and returns the time at which it did.
+/// Repeats the blocking query until a response contains the change `expected`. Returns the time at
+/// which that response arrived.
 async fn wait_for_change(
     reader: &mut Connection,
     mut index: u64,

@@ -1,5 +1,5 @@
-//! 2,000 blocking queries watch a service with 20 instances. After one more is registered, all must
-//! return 21 rows at a higher index.
+//! 2,000 blocking queries watch a service with 20 instances. After another instance is registered,
+//! every query must return 21 instances at a higher index.
 
 use std::time::Instant;
 
@@ -60,7 +60,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     ])
 }
 
-/// Returns the blocking request, the index it blocks on and the request that wakes it.
+/// Returns the blocking query, the index on which it blocks, and the write request that wakes it.
 async fn prepare_requests(server: &Server) -> Result<(Vec<u8>, u64, Vec<u8>), String> {
     if server.is_baseline() {
         return Ok((
@@ -88,7 +88,8 @@ async fn receive_response(mut connection: Connection) -> Result<IndexedBody, Str
     Ok((reply.index, reply.body.to_vec()))
 }
 
-/// Parses the first response and checks that the others have the same index and length.
+/// Checks that the first response contains the new instance at an index above `index`, and that all
+/// other responses have the same index and length.
 fn verify_responses(responses: &[IndexedBody], index: u64) -> Result<(), String> {
     let (first_index, first) = responses.first().ok_or("no blocking query returned")?;
     let json: Value = serde_json::from_slice(first).map_err(|e| e.to_string())?;

@@ -12,7 +12,8 @@ const SESSION_BODY: &str = r#"{"Name":"bench","TTL":"60s"}"#;
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let server = harness.start(target).await?;
     if !server.is_baseline() {
-        // Sessions require the node's health check, so retry until it is registered.
+        // A session requires the node's `serfHealth` check, so retry until that check is
+        // registered.
         server.request_with_retry("PUT", "/v1/session/create", SESSION_BODY).await?;
     }
     let clients: Vec<Client> = (0..CLIENTS).map(|_| Client::new()).collect();

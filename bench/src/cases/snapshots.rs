@@ -1,6 +1,6 @@
-//! Maximum write latency in three phases: registering instances, loading keys, and eight clients
-//! writing through several snapshots and log compactions. The first two phases trigger snapshots
-//! only at larger sizes.
+//! Measures the maximum write latency in three phases: while registering instances, while loading
+//! keys, and while eight clients write during several Raft snapshots and log compactions. The first
+//! two phases trigger snapshots only with a large `--size`.
 
 use std::collections::BTreeSet;
 
@@ -19,9 +19,10 @@ const PRELOAD_VALUE_BYTES: usize = 1024;
 /// Number of services per unit of `--size`.
 const SERVICES: usize = 100;
 const INSTANCES: usize = 20;
-/// Settings for frequent snapshots. By default, Consul checks only every 30 s.
+/// HCL settings that make the server take Raft snapshots frequently. By default, Consul checks if a
+/// snapshot is needed only every 30 seconds.
 const FREQUENT_SNAPSHOTS: &str = "raft_snapshot_interval = \"1s\"\nraft_snapshot_threshold = 4096";
-/// Number of snapshots to wait for. The log is compacted from the second one on.
+/// Number of Raft snapshots to wait for. Every snapshot after the first also compacts the log.
 const SNAPSHOTS: usize = 4;
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
@@ -45,7 +46,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     ])
 }
 
-/// Writes until enough snapshots were taken and returns the maximum latency, in milliseconds.
+/// Writes keys until the server has taken `SNAPSHOTS` snapshots. Returns the maximum write latency,
+/// in milliseconds.
 async fn write_through_snapshots(harness: &Harness, server: &Server) -> Result<f64, String> {
     let before = server.snapshot_names();
     let mut taken = BTreeSet::new();

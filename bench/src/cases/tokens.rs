@@ -1,5 +1,6 @@
-//! 64 clients read one service's health, cycling through 10,000 tokens, compared with the same load
-//! without ACLs. Each token has three of 2,000 policies plus one that grants read access.
+//! Compares the cost of health reads with and without ACLs. 64 clients read one service's health,
+//! cycling through 10,000 tokens. Each token has three of 2,000 generated policies, plus one policy
+//! that grants read access.
 
 use serde_json::json;
 
@@ -43,7 +44,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     Ok(vec![("cpu", with_acls), ("share", with_acls / without_acls)])
 }
 
-/// Returns the CPU time per response, after warming up with each request once.
+/// Sends each request once to warm up the server, then runs the load. Returns the server's CPU time
+/// per response, in microseconds.
 async fn measure_read_cpu(
     harness: &Harness,
     server: &Server,

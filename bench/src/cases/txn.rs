@@ -11,7 +11,8 @@ use crate::load::{HttpResponse, Job, RequestTemplate};
 
 const CLIENTS: usize = 16;
 const KEYS_PER_TXN: usize = 64;
-/// Placeholder for the counter in each key's flags, so that every write is a change.
+/// Placeholder in each key's flags that is replaced with a counter, so that every write changes the
+/// key.
 const COUNTER_PLACEHOLDER: &str = "############";
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {

@@ -68,12 +68,13 @@ impl DnsQuery {
         Ok(())
     }
 
-    /// Checks that the packet contains each item of `data`, a four-byte address or a two-byte port.
+    /// Checks that `response` contains every item of `data`. Each item is a four-byte address or a
+    /// two-byte port.
     pub fn check_contains(response: &[u8], data: &[Vec<u8>]) -> Result<(), String> {
         let missing = data.iter().find(|data| {
             let with_length = [&(data.len() as u16).to_be_bytes()[..], data].concat();
-            // An address is a record's whole RDATA, so match it with its length. A port is only
-            // part of it.
+            // An address is the whole RDATA of an A record, so match it together with the RDATA
+            // length. A port is only part of an SRV record's RDATA, so match it alone.
             let expected = if data.len() == 4 { &with_length } else { *data };
             !response.windows(expected.len()).any(|window| window == expected)
         });

@@ -25,8 +25,8 @@ impl Stacks {
     }
 
     fn add_sample(&mut self, mut stack: Vec<String>) {
-        // Split off the thread line and reverse the frames. There are none if the sample could not
-        // be unwound.
+        // Reverse the frames, leaving the thread name first. A sample that could not be unwound has
+        // no frames.
         if let Some(frames) = stack.get_mut(1..) {
             frames.reverse();
             *self.0.entry(stack).or_default() += 1;
@@ -44,13 +44,13 @@ impl Stacks {
         self.0.iter().map(line).collect()
     }
 
-    /// Ranks functions by the samples in which they are the innermost frame.
+    /// Ranks functions by the number of samples in which they are the innermost frame.
     pub fn by_self_time(&self, max: usize) -> Vec<(String, u64)> {
         self.rank_functions(max, |stack| stack.last().into_iter().collect())
     }
 
-    /// Ranks functions by the samples in which they appear at all. Standard library frames are
-    /// omitted because they are in every stack.
+    /// Ranks functions by the number of samples whose stack contains them. Standard library frames
+    /// are omitted because they are in every stack.
     pub fn by_total_time(&self, max: usize) -> Vec<(String, u64)> {
         self.rank_functions(max, |stack| {
             stack.iter().skip(1).filter(|name| !is_runtime_frame(name)).collect()

@@ -18,8 +18,8 @@ pub const DICTIONARY: &[&str] = &[
     "}",
 ];
 
-/// Checks that errors are one line, that merging a policy with itself changes nothing, and that key
-/// `write` implies `list` and `read`.
+/// Checks that each parse error is a single line and that merging a policy with itself changes
+/// nothing. Also checks that `write` access to a key implies `list` and `read`.
 ///
 /// # Panics
 /// Panics if an invariant is violated.

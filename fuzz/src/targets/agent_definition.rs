@@ -36,8 +36,8 @@ pub const DICTIONARY: &[&str] = &[
     "null",
 ];
 
-/// Checks that a decoded definition can be validated, listed and round-tripped through storage, and
-/// that each error is one line.
+/// Decodes the input as a service definition and as a check definition. Checks that each error is a
+/// single line, and that check definitions round-trip through their stored form.
 ///
 /// # Panics
 /// Panics if an invariant is violated.

@@ -26,7 +26,8 @@ pub const DICTIONARY: &[&str] = &[
     "-ui\n",
 ];
 
-/// Checks that parsing is deterministic and that errors are bounded.
+/// Checks that parsing is deterministic and that the length of an error is at most linear in the
+/// input length.
 ///
 /// # Panics
 /// Panics if an invariant is violated.
@@ -45,8 +46,8 @@ pub fn run(data: &[u8]) {
                 assert!(error.source_name.starts_with("flags-"), "{error}");
             }
         }
-        // As in Go, errors echo arguments verbatim, including line breaks, so only their length is
-        // checked.
+        // As in Go, an error echoes the argument verbatim and may contain line breaks. Therefore
+        // only the error's length is checked.
         Err(error) => invariant::assert_bounded("an error", error.to_string().len(), data),
     }
 }

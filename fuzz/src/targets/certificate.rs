@@ -1,4 +1,5 @@
-//! Fuzzes certificate parsing (`pki`): token CAs, peer trust bundles and operator-provided files.
+//! Fuzzes certificate parsing (`pki`) for the CA roots in peering tokens, peer trust bundles and
+//! operator-provided files.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use pki::{

@@ -74,7 +74,8 @@ fn to_args(values: &FlagValues, rest: &[String]) -> Vec<String> {
     args
 }
 
-/// Checks that parsed flags round-trip and that errors are bounded.
+/// Checks that parsed flags round-trip and that the length of an error is at most linear in the
+/// input length.
 ///
 /// # Panics
 /// Panics if an invariant is violated.
@@ -87,8 +88,8 @@ pub fn run(data: &[u8]) {
                 (values, rest)
             );
         }
-        // As in Go, errors echo arguments verbatim, including line breaks, so only their length is
-        // checked.
+        // As in Go, an error echoes the argument verbatim and may contain line breaks. Therefore
+        // only the error's length is checked.
         Err(error) => invariant::assert_bounded("an error", error.to_string().len(), data),
     }
 }

@@ -62,7 +62,7 @@ fn check_entry(mut entry: ConfigEntry, data: &[u8]) {
     if let Err(error) = entry.normalize() {
         let error = error.to_string();
         assert!(!error.is_empty());
-        // Some kinds report several problems, one per line.
+        // Some config entry kinds report several problems, one per line.
         return error
             .lines()
             .filter(|line| !line.trim().is_empty())

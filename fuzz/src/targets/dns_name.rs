@@ -28,7 +28,8 @@ pub const DICTIONARY: &[&str] = &[
     "20010db8000000000000000000000007",
 ];
 
-/// Checks that names round-trip through their labels and that the lookup kind is case-insensitive.
+/// Checks that a DNS name round-trips through its labels, and that letter case does not change the
+/// kind of lookup that the name selects.
 ///
 /// # Panics
 /// Panics if an invariant is violated.

@@ -70,8 +70,9 @@ static SETTINGS: LazyLock<[Arc<DnsConfig>; 2]> = LazyLock::new(|| {
     })
 });
 
-/// Checks that a reply matches its query, fits the transport and decodes, and that forwarded
-/// queries keep their length. The first byte selects the transport and settings.
+/// Checks that a reply matches its query, fits the transport's size limit and can be decoded. Also
+/// checks that a query forwarded to a recursor keeps its length. The first input byte selects the
+/// transport and DNS settings.
 ///
 /// # Panics
 /// Panics if an invariant is violated.

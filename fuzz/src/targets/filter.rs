@@ -68,8 +68,8 @@ static SAMPLE_ROWS: LazyLock<[Value; 3]> = LazyLock::new(|| {
     ]
 });
 
-/// Checks that `not (e)` inverts `e`, that `(e)` equals `e`, and that errors are one line with
-/// Consul's prefix.
+/// Checks that negating an expression inverts its result and that parentheses do not change the
+/// result. Also checks that each error is a single line that starts with Consul's error prefix.
 ///
 /// # Panics
 /// Panics if an invariant is violated.
@@ -93,7 +93,7 @@ pub fn run(data: &[u8]) {
         assert!(results.iter().all(|matched| *matched), "an empty filter must match every row");
         return;
     }
-    // Wrapping the expression may exceed the depth or length limit.
+    // The wrapped expression may exceed the depth or length limit, so a parse error is ignored.
     if let Ok(parenthesized) = Filter::new(&format!("({text})"), &ROW_FIELDS) {
         assert_eq!(evaluate(&parenthesized), results, "parentheses must not change the result");
     }

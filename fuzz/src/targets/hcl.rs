@@ -48,10 +48,11 @@ fn check_value(value: &Value, data: &[u8]) {
     assert!(value.is_object(), "the root must be an object");
     let json = value.to_string();
     invariant::assert_bounded("JSON", json.len(), data);
-    // The JSON nesting limit may be lower than HCL's.
+    // The JSON parsers may reject a value that is nested as deeply as HCL allows. Skip the
+    // comparison in that case.
     if let (Ok(reparsed), Ok(plain)) = (parse(&json), serde_json::from_str::<Value>(&json)) {
-        // Compare with the reparsed JSON rather than the original, since floats may round
-        // differently.
+        // Compare the results of the two JSON parsers rather than comparing with the original
+        // value, because floats may round differently.
         assert_eq!(reparsed, plain, "reparsing must not change the shape");
     }
     check_accessors(value);

@@ -38,8 +38,8 @@ pub const DICTIONARY: &[&str] = &[
     "\"1s\"",
 ];
 
-/// Checks that errors are one line and never echo a string value, which could be a token. The first
-/// byte selects the endpoint.
+/// Checks that each error is a single line and never echoes a string value from the body, because
+/// the value could be an ACL token. The first input byte selects the endpoint.
 ///
 /// # Panics
 /// Panics if an invariant is violated.
@@ -57,8 +57,9 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// Asserts that `error` echoes no string from the body. Text that also appears in the error for a
-/// masked body is part of the fixed message.
+/// Asserts that `error` does not echo any long string value from `body`. To rule out coincidences,
+/// the body is parsed again with those strings masked. A string that also occurs in the second
+/// error is part of the fixed message text.
 fn assert_no_leaked_strings(kind: BodyKind, body: &[u8], error: &str) {
     let Ok(value) = serde_json::from_slice::<Value>(body) else { return };
     let other = parsers::parse_body(kind, mask_long_strings(&value).to_string().as_bytes());

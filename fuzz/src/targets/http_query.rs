@@ -40,7 +40,8 @@ pub const DICTIONARY: &[&str] = &[
 const WAIT_LIMITS: WaitTimes =
     WaitTimes { default: Duration::from_secs(300), max: Duration::from_secs(600) };
 
-/// Checks that query pairs round-trip and that the wait never exceeds the maximum plus 1/16 jitter.
+/// Checks that query parameters round-trip, and that a blocking query's wait time never exceeds the
+/// maximum plus 1/16 for jitter.
 ///
 /// # Panics
 /// Panics if an invariant is violated.

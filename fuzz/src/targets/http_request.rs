@@ -117,7 +117,8 @@ fn parse_request(data: &[u8]) -> Option<Request<Full<Bytes>>> {
     if EXCLUDED_PATHS.iter().any(|excluded| path.starts_with(excluded.trim_end_matches('/'))) {
         return None;
     }
-    // The first `wait` parameter wins, so no request blocks for long.
+    // Prepend `wait=1ms` so that no request blocks for long. The server uses the first `wait`
+    // parameter.
     let mut request = Request::builder().method(method).uri(format!("{path}?wait=1ms&{query}"));
     for (name, value) in lines.filter_map(|line| line.split_once(':')) {
         request = request.header(name, value.trim());

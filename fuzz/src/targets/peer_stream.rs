@@ -1,7 +1,8 @@
 //! Fuzzes a peer stream (`peering::Link`) together with the store that imports from it (`state`).
 //!
-//! The input is a sequence of events, each selected by its first byte: a frame with a two-byte
-//! length prefix, a commit of pending imports, send capacity, elapsed time or a local event.
+//! The input is a sequence of events. The first byte of each event selects its kind: receive a
+//! frame (followed by a two-byte length and the frame), commit the pending imports, send frames,
+//! advance the clock, or raise a local event.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -19,15 +20,16 @@ use crate::invariant;
 /// Tokens that the mutator may insert.
 pub const DICTIONARY: &[&str] = super::grpc_message::DICTIONARY;
 
-/// Maximum number of bytes that a link may buffer for its peer.
+/// Maximum number of bytes that a peering link may buffer for its peer.
 const MAX_BACKLOG_BYTES: usize = 256 << 20;
 
-/// Exclusive upper bound of the event bytes that introduce a frame.
+/// Exclusive upper bound of the event tags that denote a received frame. A tag below this value is
+/// followed by a length-prefixed frame.
 pub const FRAME_TAG_END: u8 = 200;
 
-/// Checks that no frame is sent after the stream ends, buffering is bounded, imports leave local
-/// rows unchanged and sent frames decode. An odd first byte selects the dialer role and an even one
-/// the acceptor.
+/// Checks that no frame is sent after the stream ends, that buffering is bounded, that imports
+/// leave local catalog data unchanged, and that sent frames can be decoded. An odd first input byte
+/// selects the dialer role, and an even first byte selects the acceptor role.
 ///
 /// # Panics
 /// Panics if an invariant is violated.
@@ -54,7 +56,7 @@ pub fn run(data: &[u8]) {
     invariant::assert_bounded("a rejection", text.len(), data);
 }
 
-/// One end of a stream and its state store.
+/// One end of a peer stream, together with the state store into which it imports.
 struct Driver {
     link: Link,
     store: Store,
@@ -175,7 +177,7 @@ fn next_byte(input: &mut &[u8]) -> u8 {
     *next_byte
 }
 
-/// Builds an export change notification with one flag per bit.
+/// Builds a notification of changed exports. Each bit of `bits` selects one kind of change.
 fn exports_changed_from_bits(bits: u8) -> ExportsChanged {
     let bit = |number: u8| bits & 1 << number != 0;
     let names = [("web", 0), ("db", 1), ("nobody", 2)];

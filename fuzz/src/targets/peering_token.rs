@@ -23,8 +23,8 @@ pub const DICTIONARY: &[&str] = &[
     ".",
 ];
 
-/// Checks that a decoded token round-trips and that neither errors nor `Debug` reveal its secret.
-/// The input is tried both as a token and as the JSON inside one.
+/// Checks that a decoded token round-trips and that neither errors nor `Debug` output reveal its
+/// secret. The input is tried both as an encoded token and as the JSON payload of a token.
 ///
 /// # Panics
 /// Panics if an invariant is violated.
@@ -41,7 +41,7 @@ fn check_token(text: &str, data: &[u8]) {
         Err(error) => return invariant::assert_one_line(&error.to_string(), data),
     };
     let mut decoded = PeeringToken::decode(&token.encode()).expect("a re-encoded token decodes");
-    // Consul 1.13 tokens have no `Remote` field, but we always encode one.
+    // Consul 1.13 tokens have no `Remote` field, but Proconsul always encodes that field.
     if token.remote.is_none() {
         assert_eq!(decoded.remote.take(), Some(Default::default()));
     }

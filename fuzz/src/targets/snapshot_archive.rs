@@ -1,6 +1,6 @@
 //! Fuzzes Consul snapshot archives (`state::Archive`). The input is tried both as a whole archive
-//! and as the records inside one, because mutated records would otherwise fail the archive's
-//! checksums.
+//! and as the records within an archive. Without the second form, mutated records would fail the
+//! archive's checksums and never be decoded.
 
 use state::{Archive, Restored, Store};
 
@@ -30,8 +30,8 @@ pub const DICTIONARY: &[&str] = &[
     "ClusterID",
 ];
 
-/// Checks that a restored archive can be written and read as a snapshot, and that each warning is
-/// one line.
+/// Checks that a store restored from an archive can be written to a snapshot and read back, and
+/// that each warning is a single line.
 ///
 /// # Panics
 /// Panics if an invariant is violated.

@@ -16,7 +16,7 @@ const RECORDED_SNAPSHOT: &[u8] =
 
 /// ID of the recorded peering for which this store is the acceptor.
 pub(super) const ACCEPTOR_PEERING_ID: &str = "1b7d6ac2-94b3-4a35-9b34-2a2b2ff9f0c1";
-/// Name of the acceptor peering.
+/// Peer name of the peering identified by `ACCEPTOR_PEERING_ID`.
 pub(super) const PEER_NAME: &str = "beta";
 
 /// Applies a command at the next log index.

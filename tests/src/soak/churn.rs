@@ -1,5 +1,5 @@
-//! Soak workloads. Each repeats one kind of operation on its own set of names, driven by its own
-//! random generator.
+//! Workloads of the soak test. Each workload repeats one kind of operation on a separate set of
+//! names and has its own random number generator.
 
 mod bad_clients;
 mod catalog;
@@ -37,7 +37,7 @@ impl StepContext<'_> {
         self.tally.increment(counter);
     }
 
-    /// Counts `outcome` as a write if it succeeded, and returns it.
+    /// Increments the write counter if `outcome` is `Ok`. Returns `outcome` unchanged.
     pub(super) fn count_write(&self, outcome: Result<(), String>) -> Result<(), String> {
         outcome.inspect(|()| self.count(Counter::Write))
     }
@@ -45,7 +45,6 @@ impl StepContext<'_> {
 
 /// A kind of load that a worker generates.
 pub(super) trait Workload: Send {
-    /// Returns the name under which errors are reported.
     fn name(&self) -> &'static str;
 
     /// Returns the pause between steps.

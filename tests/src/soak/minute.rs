@@ -1,4 +1,4 @@
-//! One row of the report table.
+//! One row of the soak report's per-minute table.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,7 +13,7 @@ pub struct MinuteStats {
     pub end: Duration,
     /// Resource usage of each server.
     pub sides: [Sample; 2],
-    /// Operations since the previous row.
+    /// Number of operations performed since the previous row of the table.
     pub counts: Counts,
 }
 
@@ -42,7 +42,6 @@ impl fmt::Display for MinuteStats {
     }
 }
 
-/// Converts bytes to MiB.
 pub(super) fn to_mib(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use super::minute::{MinuteStats, TABLE_HEADER, to_mib};
 
-/// Churn time after which the baseline memory usage is taken.
+/// Duration of churn after which the baseline memory usage is measured.
 const WARM_UP: Duration = Duration::from_secs(5 * 60);
 /// Minimum run length for enforcing the memory growth limit.
 const MIN_RUN_FOR_MEMORY_CHECK: Duration = Duration::from_secs(10 * 60);
-/// Maximum ratio of final memory usage to that at [`WARM_UP`].
+/// Maximum ratio of the final memory usage to the memory usage at the end of [`WARM_UP`].
 const MAX_MEMORY_GROWTH: f64 = 1.1;
 
 const SIDE_NAMES: [&str; 2] = ["left", "right"];
@@ -27,7 +27,7 @@ pub struct IdleUsage {
 /// Results of the checks after the churn.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FinalState {
-    /// Usage of each server after all churn data was removed.
+    /// Resource usage of each server after all data created by the workloads was removed.
     pub idle: [IdleUsage; 2],
     /// Summary of the open files of each server that leaked descriptors.
     pub leaked_files: Vec<String>,
@@ -45,7 +45,7 @@ pub struct Report {
     pub minutes: Vec<MinuteStats>,
     /// Idle usage of each server before the churn.
     pub baseline: [IdleUsage; 2],
-    /// `None` if the run was interrupted.
+    /// Results of the final checks, or `None` if the run was interrupted.
     pub final_state: Option<FinalState>,
     /// Occurrence counts of unexpected responses, by message.
     pub errors: BTreeMap<String, u64>,
@@ -56,7 +56,7 @@ pub struct Report {
 /// Outcome of one pass/fail criterion.
 struct Finding {
     text: String,
-    /// `None` for an informational finding.
+    /// The pass/fail result, or `None` if the finding is only informational.
     passed: Option<bool>,
 }
 
@@ -67,7 +67,7 @@ impl Finding {
 }
 
 impl Report {
-    /// Checks all criteria. The error lists the failed ones, one per line.
+    /// Evaluates all pass/fail criteria. The error lists the failed criteria, one per line.
     pub fn verdict(&self) -> Result<(), String> {
         let findings = self.findings();
         let failed: Vec<&str> = findings
@@ -127,8 +127,9 @@ impl Report {
         findings
     }
 
-    /// Compares a server's final memory usage with its usage after five minutes. A run shorter than
-    /// ten minutes is compared with its midpoint, and the limit is not enforced.
+    /// Compares a server's final memory usage with its usage after five minutes. For a run shorter
+    /// than ten minutes, the baseline is the usage halfway through the run, and the growth limit is
+    /// not enforced.
     fn check_memory_growth(&self, side: usize) -> Finding {
         let name = SIDE_NAMES[side];
         let Some(last) = self.minutes.last() else {

@@ -28,8 +28,8 @@ struct ServerPair {
     scratch: Scratch,
 }
 
-/// Runs the soak, streaming table rows to `out`. An error means the run could not complete; pass or
-/// fail is in the report.
+/// Runs the soak test and writes each table row to `out` as it is measured. Returns an error only
+/// if the run could not complete. The returned report shows if the run passed.
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let pair = ServerPair::start(settings)?;
     let mut report = Report { seed: settings.seed, ..Report::default() };
@@ -44,8 +44,8 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let workers = pool.finish()?;
     let before = sampled?;
     if let Some(last) = report.minutes.last_mut() {
-        // Recount after the workers have stopped, to include operations that finished after the
-        // last sample. On a slow machine, that may be every operation.
+        // Count again now that the workers have stopped, to include operations that finished after
+        // the last sample. On a slow machine, all operations may finish that late.
         last.counts = tally.counts().since(before);
     }
     report.errors = tally.errors();
@@ -91,8 +91,9 @@ impl ServerPair {
         self.scratch.path(&format!("{}-data", self.sides[side].node))
     }
 
-    /// Samples until the time is up or the run is stopped. Returns the counts as of the start of
-    /// the last row.
+    /// Samples resource usage and adds one row per minute to `report`, until the configured
+    /// duration elapses or the run is stopped. Returns the operation counts at the start of the
+    /// last row.
     fn collect_samples(
         &self,
         settings: &Settings,
@@ -131,7 +132,7 @@ impl ServerPair {
         }
     }
 
-    /// Removes the churn's data and checks that both sides converge again.
+    /// Removes the data that the workloads created and checks that both clusters converge again.
     fn clean_up(
         &self,
         workers: Vec<Box<dyn Workload>>,

@@ -23,7 +23,8 @@ pub struct Sample {
     pub log_bytes: u64,
     /// Size of the data directory, in bytes.
     pub data_bytes: u64,
-    /// Age of the permanent peering's latest freshness proof, in milliseconds.
+    /// Time since the permanent peering last verified that its imported data is current, in
+    /// milliseconds.
     pub proof_age_ms: u64,
     /// Number of samples in which the permanent peering was not `ACTIVE`.
     pub inactive_samples: u64,
@@ -53,8 +54,9 @@ impl Sample {
         })
     }
 
-    /// Aggregates samples: the median for memory, the maximum for resource counts and proof age,
-    /// the sum of inactive samples, and the latest value for disk usage.
+    /// Combines several samples into one. Uses the median for memory, the maximum for resource
+    /// counts and the age of imported data, the sum for inactive samples, and the latest value for
+    /// disk usage.
     pub(super) fn aggregate(samples: &[Self]) -> Self {
         let last = samples.last().copied().unwrap_or_default();
         let max = |metric: fn(&Self) -> u64| samples.iter().map(metric).max().unwrap_or_default();
@@ -97,7 +99,8 @@ pub(super) fn count_open_files(pid: u32) -> Result<u64, String> {
     Ok(entries.count() as u64)
 }
 
-/// Returns the server's live task count, including the task that serves this request.
+/// Returns the number of live tasks in the server, including the task that serves the metrics
+/// request.
 pub(super) fn count_tasks(side: &Side) -> Result<u64, String> {
     let metrics = side.request_json("GET", "/v1/agent/metrics", "")?;
     let gauges = metrics["Gauges"].as_array().map(Vec::as_slice).unwrap_or_default();

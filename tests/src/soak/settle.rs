@@ -26,7 +26,8 @@ pub(super) fn wait_until_idle(side: &Side, pid: u32) -> Result<IdleUsage, String
     })
 }
 
-/// Waits until usage is no higher than `before`. On timeout, returns the last usage observed.
+/// Waits until the server's resource usage is no higher than the baseline. On timeout, returns the
+/// last usage observed.
 pub(super) fn wait_for_baseline(
     before: IdleUsage,
     side: &Side,

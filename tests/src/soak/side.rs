@@ -1,5 +1,5 @@
-//! One of the soak's two clusters: a server with DNS, its peering names and its permanent base
-//! data.
+//! One of the soak test's two clusters. Each has a single server with DNS enabled, two peering
+//! names and a set of permanent services.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -21,9 +21,10 @@ pub struct Settings {
     pub binary: PathBuf,
     /// Duration of the churn.
     pub duration: Duration,
-    /// Seed for the workloads. It fixes each worker's operations but not their interleaving.
+    /// Random seed for the workloads. The seed determines each worker's operations, but not how the
+    /// workers interleave.
     pub seed: u64,
-    /// Ends the run early.
+    /// Signal that ends the run early.
     pub stop: StopSignal,
 }
 
@@ -40,7 +41,8 @@ pub(super) struct Side {
     pub(super) grpc_tls: u16,
 }
 
-/// Node name, peer name and second peer name of each side.
+/// For each cluster: the node name, the name of the permanent peering and the name of the
+/// short-lived peering.
 const SIDE_NAMES: [[&str; 3]; 2] =
     [["left", "right", "right-again"], ["right", "left", "left-again"]];
 
@@ -100,8 +102,8 @@ impl Side {
         self.export(&[("*".to_owned(), false)])
     }
 
-    /// Exports exactly these services to the permanent peer, and those flagged `true` to the second
-    /// peer as well.
+    /// Replaces the cluster's exports with `services`. Every service is exported to the permanent
+    /// peer. Services paired with `true` are also exported over the short-lived peering.
     pub(super) fn export(&self, services: &[(String, bool)]) -> Result<(), String> {
         let services: Vec<Value> = services
             .iter()
@@ -136,7 +138,6 @@ impl Side {
         self.request_json("POST", "/v1/peering/establish", &body.to_string()).map(drop)
     }
 
-    /// Waits until the peering is active.
     pub(super) fn wait_for_active(&self, peer: &str) -> Result<(), String> {
         poll::until(WAIT_TIMEOUT, || {
             let row = self.request_json("GET", &format!("/v1/peering/{peer}"), "")?;
@@ -148,7 +149,7 @@ impl Side {
         })
     }
 
-    /// Waits until there is no peering of this name.
+    /// Waits until the peering named `peer` no longer exists.
     pub(super) fn wait_for_deleted(&self, peer: &str) -> Result<(), String> {
         poll::until(WAIT_TIMEOUT, || {
             let response = http::request(self.http, "GET", &format!("/v1/peering/{peer}"), "")?;
@@ -160,7 +161,7 @@ impl Side {
     }
 }
 
-/// Peers the two clusters: the first generates the token and the second dials.
+/// Peers the two clusters. The first cluster generates the token and the second cluster dials.
 pub(super) fn connect(sides: &[Side; 2]) -> Result<(), String> {
     let [acceptor, dialer] = sides;
     // The peering service may not be ready yet, so retry with a new token each time.

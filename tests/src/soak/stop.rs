@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Polling interval for the flag, since a signal handler cannot notify the condition variable.
+/// Interval at which a sleeping thread checks the atomic stop flag. Polling is needed because an OS
+/// signal handler cannot notify a condition variable.
 const FLAG_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Cloneable handle through which any thread can stop the run.
@@ -15,12 +16,12 @@ pub struct StopSignal {
 }
 
 impl StopSignal {
-    /// Creates a signal that also fires when `flag` is set, such as by an OS signal handler.
+    /// Creates a stop signal that is also triggered by setting `flag`, for example from an OS
+    /// signal handler.
     pub fn with_flag(flag: Arc<AtomicBool>) -> Self {
         Self { flag, ..Self::default() }
     }
 
-    /// Stops the run.
     pub fn set(&self) {
         let (stopped, condvar) = &*self.stopped;
         *stopped.lock().unwrap_or_else(PoisonError::into_inner) = true;
@@ -32,7 +33,7 @@ impl StopSignal {
         *self.stopped.0.lock().unwrap_or_else(PoisonError::into_inner) || self.is_flagged()
     }
 
-    /// Sleeps for the given duration. Returns `false` as soon as the run is stopped.
+    /// Sleeps for `duration` and returns `true`. Returns `false` early if the run is stopped.
     pub(super) fn pause(&self, duration: Duration) -> bool {
         let deadline = Instant::now() + duration;
         let (stopped, condvar) = &*self.stopped;

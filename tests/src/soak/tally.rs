@@ -28,7 +28,7 @@ pub(super) struct Tally {
     by_message: Mutex<BTreeMap<String, u64>>,
 }
 
-/// A snapshot of the counters.
+/// Values of the operation and error counters at one point in time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Acknowledged writes.
@@ -73,7 +73,6 @@ impl Tally {
         }
     }
 
-    /// Returns a snapshot of the counters.
     pub(super) fn counts(&self) -> Counts {
         let load = |counter: Counter| self.counts[counter as usize].load(Ordering::Relaxed);
         Counts {

@@ -12,7 +12,7 @@ use super::stop::StopSignal;
 use super::tally::Tally;
 use crate::random::Random;
 
-/// Number of blocking readers per cluster.
+/// Number of workers per cluster that send blocking queries.
 const READERS_PER_CLUSTER: u64 = 10;
 const BAD_CLIENTS_PER_CLUSTER: u64 = 3;
 
@@ -22,12 +22,12 @@ type Worker = Box<dyn Workload>;
 pub(super) struct WorkerPool {
     stop: StopSignal,
     threads: Vec<JoinHandle<Worker>>,
-    /// KV workloads, one per cluster, retained for their ledgers.
+    /// The KV workload of each cluster. These handles give access to the write ledgers after the
+    /// workers stop.
     pub(super) keys: Vec<KvWorkload>,
 }
 
 impl WorkerPool {
-    /// Spawns all workers.
     pub(super) fn start(sides: &[Side; 2], seed: u64, tally: &Arc<Tally>) -> Self {
         let mut random = Random::seeded(seed);
         let mut workers: Vec<Worker> =

@@ -13,7 +13,8 @@ pub(super) struct Snapshots {
 }
 
 impl Snapshots {
-    /// Lists the snapshots under `data`. A missing directory has none.
+    /// Lists the snapshots in the data directory `data`. Returns an empty list if the directory
+    /// does not exist.
     pub(super) fn list(data: &Path) -> Self {
         let mut snapshots = Self::default();
         let files = std::fs::read_dir(data.join("raft")).into_iter().flatten().flatten();

@@ -1,12 +1,12 @@
-//! Tracks, for each name a writer owns, the last acknowledged write and any unacknowledged writes
-//! since.
+//! Tracks the writes to each key, service or node: the last acknowledged write and any later writes
+//! that were not acknowledged.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::view::View;
 
-/// Kind of object that a name identifies. Each name is modified by only one writer.
+/// Kind of object that a name in the ledger identifies. Each object is modified by only one writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Table {
     /// KV entries, by key.
@@ -19,7 +19,7 @@ pub enum Table {
     ExportedInstances,
 }
 
-/// The value stored under a name.
+/// The value of a key, service or node, identified by the write that produced it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Content {
     #[default]
@@ -43,7 +43,8 @@ impl fmt::Display for Content {
 #[derive(Debug, Clone, Default)]
 struct Record {
     acknowledged: Content,
-    /// Later writes that got no response and may or may not have been applied.
+    /// Writes sent after the last acknowledged write. They received no response and may or may not
+    /// have been applied.
     in_flight: Vec<Content>,
 }
 
@@ -53,7 +54,7 @@ impl Record {
     }
 }
 
-/// Write history of the names that one writer modifies.
+/// Write history of the keys, services and nodes that one writer modifies.
 #[derive(Debug, Clone, Default)]
 pub struct Ledger(BTreeMap<(Table, String), Record>);
 
@@ -63,13 +64,14 @@ impl Ledger {
         self.0.entry((table, name.to_owned())).or_default().in_flight.push(content);
     }
 
-    /// Records an acknowledged write, which supersedes all earlier ones.
+    /// Records an acknowledged write, which supersedes all earlier writes to `name`.
     pub fn acknowledge(&mut self, table: Table, name: &str, content: Content) {
         let record = Record { acknowledged: content, in_flight: Vec::new() };
         self.0.insert((table, name.to_owned()), record);
     }
 
-    /// Returns `true` if the name is known to hold a value.
+    /// Returns `true` if the last acknowledged write to `name` stored a value and no later write is
+    /// in flight.
     pub(super) fn is_present(&self, table: Table, name: &str) -> bool {
         let record = self.0.get(&(table, name.to_owned()));
         record.is_some_and(|record| {
@@ -83,9 +85,11 @@ impl Ledger {
         records.find(|(_, record)| !record.in_flight.is_empty()).map(|((_, name), _)| name.as_str())
     }
 
-    /// Resolves the unacknowledged writes to the values in `view`: by now, each is either in the
-    /// log or never will be. Must not be used for agent services, which anti-entropy may still sync
-    /// to the catalog.
+    /// Treats the values in `view` as acknowledged and discards the in-flight writes. After a
+    /// restart, an in-flight write is either in the Raft log or will never be applied.
+    ///
+    /// Must not be used for agent services, because anti-entropy may still sync them to the
+    /// catalog.
     pub(super) fn resolve_in_flight(&mut self, view: &View) {
         for ((_, name), record) in self.0.iter_mut().filter(|((table, _), _)| *table == view.table)
         {
@@ -93,7 +97,8 @@ impl Ledger {
         }
     }
 
-    /// Tolerates the observed value from now on, so that the loss is reported only once.
+    /// Accepts the value found in `loss` as valid in later checks, so that the loss is reported
+    /// only once.
     pub(super) fn mark_reported(&mut self, loss: &Loss) {
         if let Some(record) = self.0.get_mut(&(loss.table, loss.name.clone())) {
             record.in_flight.push(loss.found);
@@ -121,7 +126,7 @@ impl fmt::Display for Loss {
     }
 }
 
-/// Checks a response against the ledgers of all writers.
+/// Returns every entry of `view` whose value is not allowed by the writers' ledgers.
 pub fn find_losses(ledgers: &[&Ledger], view: &View) -> Vec<Loss> {
     let absent = Record::default();
     let mut records: BTreeMap<&str, &Record> =

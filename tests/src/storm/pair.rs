@@ -7,8 +7,8 @@ use crate::mirror;
 use crate::peers::exported_services_entry;
 use crate::poll::{self, WAIT_TIMEOUT};
 
-/// Names of the two servers, each used as both node name and peer name. The first server is the
-/// main exporter.
+/// Names of the two servers. Each name is both a node name and a peer name. The first server
+/// exports most of the services.
 pub(super) const SERVER_NAMES: [&str; 2] = ["alpha", "beta"];
 
 /// Both servers, in the order of [`SERVER_NAMES`].
@@ -16,8 +16,8 @@ pub(super) const SERVER_NAMES: [&str; 2] = ["alpha", "beta"];
 pub(super) struct ServerPair<'a>(pub(super) [&'a Agent; 2]);
 
 impl ServerPair<'_> {
-    /// Deletes any existing peering on both sides and re-establishes it. The given side deletes
-    /// first and generates the token.
+    /// Deletes any existing peering on both servers and establishes it again. The server at index
+    /// `acceptor` deletes first and generates the token.
     pub(super) fn recreate_peering(&self, acceptor: usize) -> Result<(), String> {
         let dialer = 1 - acceptor;
         self.delete_peering(acceptor)?;
@@ -30,7 +30,8 @@ impl ServerPair<'_> {
                 |rows| rows.as_array().is_none_or(Vec::is_empty),
             )?;
         }
-        // A newly started server may not be ready to sign, so retry with a new token each time.
+        // A newly started server may not have initialized its CA yet, so retry with a new token
+        // each time.
         poll::until(WAIT_TIMEOUT, || {
             let body = json!({ "PeerName": SERVER_NAMES[dialer] }).to_string();
             let token = self.0[acceptor].request_json("POST", "/v1/peering/token", &body)?;
@@ -41,18 +42,19 @@ impl ServerPair<'_> {
         })
     }
 
-    /// Deletes the peering on one side.
+    /// Deletes the peering on the server at index `side`.
     pub(super) fn delete_peering(&self, side: usize) -> Result<(), String> {
         self.0[side].request_json("DELETE", &peering_path(side), "").map(drop)
     }
 
-    /// Exports exactly these services.
+    /// Replaces the exports of the server at index `side` with `services`.
     pub(super) fn export(&self, side: usize, services: &[String]) -> Result<(), String> {
         let entry = exported_services_entry(services, &[SERVER_NAMES[1 - side]]);
         self.0[side].request_json("PUT", "/v1/config", &entry).map(drop)
     }
 
-    /// Counts the services with instances that `side` has imported.
+    /// Returns the number of services that the server at index `side` has imported. Services
+    /// without instances are not counted.
     pub(super) fn count_imported_services(&self, side: usize) -> Result<u64, String> {
         mirror::imported_names(self.0[side], SERVER_NAMES[1 - side]).map(|names| names.len() as u64)
     }
@@ -65,7 +67,8 @@ impl ServerPair<'_> {
         })
     }
 
-    /// Waits until `side` has received a resource on its stream since starting.
+    /// Waits until the server at index `side` has received at least one resource from its peer
+    /// since the server started.
     pub(super) fn wait_for_first_resource(&self, side: usize) -> Result<(), String> {
         let has_received = |row: &Value| !row["StreamStatus"]["LastReceive"].is_null();
         let path = peering_path(side);
@@ -74,8 +77,8 @@ impl ServerPair<'_> {
             .map(drop)
     }
 
-    /// Returns `true` if, since it started, `side` has received a proof that its imports are
-    /// complete.
+    /// Returns `true` if the server at index `side` has verified, since it started, that its
+    /// imported data is current.
     pub(super) fn is_verified(&self, side: usize) -> Result<bool, String> {
         let response = self.0[side].request("GET", &peering_path(side), "")?;
         Ok(response.header("X-Consul-Peer-Freshness") == Some("verified"))
@@ -96,7 +99,8 @@ impl ServerPair<'_> {
         })
     }
 
-    /// Compares both sides once, without waiting.
+    /// Checks once, without waiting, that each server has imported exactly the other server's
+    /// services.
     pub(super) fn check_converged(&self) -> Result<(), String> {
         let [alpha, beta] = self.0;
         mirror::check_all_services(alpha, beta, SERVER_NAMES[0])?;

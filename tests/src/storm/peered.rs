@@ -17,7 +17,7 @@ use crate::log;
 use crate::random::Random;
 use crate::scratch::{Scratch, dir_size};
 
-/// Default number of exported services, with five instances each.
+/// Default number of exported services. Each service has five instances.
 pub const DEFAULT_SERVICE_COUNT: u64 = 200;
 /// Number of writers on the exporter and on the importer.
 const WRITER_COUNTS: [u64; 2] = [8, 2];
@@ -26,11 +26,12 @@ const WRITER_COUNTS: [u64; 2] = [8, 2];
 const EXPORT_RATIO: u64 = 10;
 /// Number of rounds between progress lines.
 const PROGRESS_INTERVAL: u32 = 10;
-/// Number of acknowledged writes after which a round kills its servers even if the import has not
-/// reached its target.
+/// Maximum number of acknowledged writes in a round. At this count the kill happens even if the
+/// importer has not yet imported the planned number of services.
 const MAX_WRITES_BEFORE_KILL: u64 = 2_000;
 
-/// State of the two servers between rounds. Killed servers are not running.
+/// State of the peered crash test between rounds. A server killed in one round stays stopped until
+/// the next round.
 #[derive(Debug)]
 pub struct PeeredStorm {
     scratch: Scratch,
@@ -48,14 +49,15 @@ pub struct PeeredStorm {
 /// Event that starts a round's full sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SyncTrigger {
-    /// The first stream after a server restarts.
+    /// A restarted server reconnects to its peer and syncs on the new stream.
     Restart,
     /// The exports are cleared and then restored, either immediately or after the imports have been
     /// removed.
     Reexport { immediately: bool },
     /// The peering is deleted on both sides and re-established.
     RecreatePeering,
-    /// No sync: one side deletes the peering, which starts removing its imports.
+    /// One server deletes the peering and starts removing its imports. This variant does not start
+    /// a sync.
     DeletePeering,
 }
 
@@ -69,7 +71,8 @@ struct RoundPlan {
     victims: usize,
     /// Number of acknowledged writes that triggers the kill.
     kill_after_writes: u64,
-    /// Number of imported services that triggers the kill, if it is reached first.
+    /// Number of imported services that triggers the kill, unless `kill_after_writes` is reached
+    /// first.
     kill_after_imports: Option<u64>,
 }
 
@@ -133,8 +136,8 @@ pub fn run_peered(
 }
 
 impl PeeredStorm {
-    /// Starts two peered servers. The first exports `services` services and the second a fraction
-    /// of that.
+    /// Starts two peered servers. The first server exports `services` services, and the second
+    /// exports a tenth as many.
     pub fn new(settings: &Settings, services: u64, out: &mut dyn Write) -> Result<Self, String> {
         let scratch = Scratch::new("peered")
             .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
@@ -207,7 +210,7 @@ impl PeeredStorm {
         }
     }
 
-    /// Fails with the first current difference between the servers, if any.
+    /// Checks once that the servers have converged. The error describes the first difference.
     pub fn check_converged(&self) -> Result<(), String> {
         self.pair()?.check_converged()
     }
@@ -217,12 +220,12 @@ impl PeeredStorm {
         self.agents[0].as_ref()
     }
 
-    /// Returns the sync statistics so far.
     pub fn syncs(&self) -> &SyncStats {
         &self.syncs
     }
 
-    /// Returns the report. After a failure, the data directories and logs are preserved.
+    /// Ends the run and returns the report. If the run failed, the data directories and logs are
+    /// preserved.
     pub fn finish(mut self, out: &mut dyn Write) -> Result<Report, String> {
         for data in self.sides.each_ref().map(Side::data_dir) {
             let bytes = dir_size(&data).map_err(|e| format!("{}: {e}", data.display()))?;
@@ -233,7 +236,8 @@ impl PeeredStorm {
         Ok(self.report)
     }
 
-    /// Starts and verifies the servers that are not running, and returns which ones it started.
+    /// Starts each server that is not running and verifies its first responses. Returns `true` for
+    /// each server that this call started.
     fn start_and_verify(&mut self, out: &mut dyn Write) -> Result<[bool; 2], String> {
         let started = self.agents.each_ref().map(Option::is_none);
         for (side, agent) in self.sides.iter_mut().zip(&mut self.agents) {
@@ -311,7 +315,7 @@ impl PeeredStorm {
                     None => Ok(false),
                 }
             });
-        // Classify the kill immediately before it happens.
+        // Record the phase of the sync immediately before killing the servers.
         let counted = waited.and_then(|()| self.count_kill(round_plan, started));
         let mut killed = Ok(());
         let mut tails = String::new();
@@ -322,8 +326,8 @@ impl PeeredStorm {
                 tails.push_str(&log::tail(&agent.process.log(), 20));
             }
         }
-        // Writes acknowledged so far still count. Dropping the receiver stops the writers of a
-        // surviving server.
+        // Dropping the receiver stops the writers of a surviving server. Writes that were already
+        // acknowledged stay in the ledgers.
         drop(ack_rx);
         for (side, threads) in self.sides.iter_mut().zip(threads) {
             side.join_writers(threads)?;
@@ -344,6 +348,7 @@ impl PeeredStorm {
             }
             SyncTrigger::Reexport { .. } | SyncTrigger::RecreatePeering => {
                 // Some services may have lost all their instances, so the exact total is unknown.
+                // Treat the import as partial if it has fewer than 90% of the services.
                 (1..self.exported_service_count() * 9 / 10)
                     .contains(&pair.count_imported_services(1)?)
             }

@@ -21,20 +21,21 @@ const MAX_PRINTED_LOSSES: usize = 50;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     pub seed: u64,
-    /// Rounds that ended with a kill.
+    /// Number of completed rounds. Each round ends with a kill.
     pub rounds: u32,
     pub(super) acknowledged: BTreeMap<WriteKind, u64>,
-    /// Writes that the server rejected.
+    /// Number of writes that the server rejected.
     pub rejected: u64,
     /// Description of the first rejected write.
     pub first_rejection: Option<String>,
-    /// Names with a lost acknowledged write or a value that was never written.
+    /// Number of keys, services and nodes that lost an acknowledged write or held a value that was
+    /// never written.
     pub lost: u64,
-    /// Restarts whose first responses showed a loss.
+    /// Number of restarts after which the first responses showed a lost write.
     pub restarts_with_losses: u32,
-    /// Rounds in which the set of snapshots on disk changed.
+    /// Number of rounds in which the set of snapshots on disk changed.
     pub snapshot_rounds: u32,
-    /// Kills that left a half-written snapshot.
+    /// Number of kills that left a partially written snapshot.
     pub unfinished_snapshots: u32,
     /// Final size of the data directories, in bytes.
     pub disk_bytes: u64,
@@ -48,7 +49,8 @@ impl Report {
         self.acknowledged.values().sum()
     }
 
-    /// Fails if a write was lost, the peers diverged, or a long run lacked the required coverage.
+    /// Fails if a write was lost or the peers diverged. A long run also fails if it wrote no
+    /// snapshot or, when peered, never killed a server during a full sync.
     pub fn verdict(&self) -> Result<(), String> {
         let Self { seed, rounds, lost, .. } = self;
         if *lost > 0 {
@@ -75,7 +77,7 @@ impl Report {
         if losses.is_empty() {
             return Ok(());
         }
-        // The same name may be missing from several responses.
+        // Count each lost key, service or node once, even if it is missing from several responses.
         let mut names: Vec<_> = losses.iter().map(|loss| (loss.table, &loss.name)).collect();
         names.sort();
         names.dedup();
@@ -92,7 +94,8 @@ impl Report {
         }
     }
 
-    /// Recomputes the totals from the writers' cumulative counters.
+    /// Recomputes the totals of acknowledged and rejected writes from the writers' cumulative
+    /// counters.
     pub(super) fn update_write_counts<'w>(
         &mut self,
         writers: impl IntoIterator<Item = &'w Writer>,

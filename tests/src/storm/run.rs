@@ -1,5 +1,5 @@
-//! Single-server crash test. Each round starts the agent, verifies its first responses, writes and
-//! kills it.
+//! Single-server crash test. Each round starts the agent, verifies its first responses, sends
+//! writes, and kills the agent.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -24,7 +24,8 @@ pub struct Settings {
     pub binary: PathBuf,
     /// Number of start-and-kill cycles.
     pub rounds: u32,
-    /// Seed for the writes and kill points. It does not fix their interleaving.
+    /// Random seed for the writes and kill points. The seed does not determine how concurrent
+    /// writes interleave.
     pub seed: u64,
 }
 
@@ -42,7 +43,7 @@ pub struct Storm {
 struct KillPoint {
     /// Number of acknowledged writes that triggers the kill.
     acknowledged: u64,
-    /// `true` if the agent is killed earlier when it is found writing a snapshot.
+    /// `true` to kill the agent early if it is observed writing a snapshot.
     at_snapshot: bool,
 }
 
@@ -54,8 +55,8 @@ impl KillPoint {
     }
 }
 
-/// Runs all rounds and a final verification, writing progress and losses to `out`. An error means
-/// the run could not complete; losses are in the report.
+/// Runs all rounds and a final verification, writing progress and lost writes to `out`. Returns an
+/// error only if the run could not complete. Lost writes are counted in the report.
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let mut storm = Storm::new(settings)?;
     for round in 1..=settings.rounds {
@@ -91,9 +92,10 @@ impl Storm {
         self.side.data_dir()
     }
 
-    /// Starts the agent, verifies its first responses, writes and kills it.
+    /// Starts the agent, verifies its first responses, sends writes, and kills the agent.
     pub fn run_round(&mut self, out: &mut dyn Write) -> Result<(), String> {
-        // List snapshots before starting, since startup writes one if the log is large enough.
+        // List the snapshots before starting the agent, because the agent writes a snapshot at
+        // startup if its Raft log is large enough.
         let before = self.side.snapshots();
         let agent = self.start_and_verify(out)?;
         self.write_and_kill(agent).map_err(|error| self.report.with_round_context(&error))?;
@@ -108,12 +110,12 @@ impl Storm {
         self.start_and_verify(out).map(drop)
     }
 
-    /// Returns the results so far.
     pub fn report(&self) -> &Report {
         &self.report
     }
 
-    /// Returns the report. After a loss, the data directory and log are preserved.
+    /// Ends the run and returns the report. If a write was lost, the data directory and log are
+    /// preserved.
     pub fn finish(mut self, out: &mut dyn Write) -> Result<Report, String> {
         let data_dir = self.data_dir();
         self.report.disk_bytes =
@@ -137,7 +139,8 @@ impl Storm {
             Ok(kill_point.at_snapshot && self.side.snapshots().unfinished)
         });
         let killed = agent.process.kill();
-        // Writes acknowledged so far still count.
+        // Dropping the receiver stops the writers. Writes that were already acknowledged stay in
+        // the ledgers.
         drop(ack_rx);
         self.side.join_writers(threads)?;
         killed.map_err(|e| format!("cannot kill the agent: {e}"))?;

@@ -26,8 +26,8 @@ pub(super) struct Side {
 }
 
 impl Side {
-    /// Creates a side with an empty data directory. Each writer maintains `services_per_writer` exportable
-    /// services.
+    /// Creates the state for one server with an empty data directory. Each writer maintains
+    /// `services_per_writer` exportable services.
     pub(super) fn new(
         scratch: &Scratch,
         spec: AgentSpec,
@@ -43,13 +43,13 @@ impl Side {
         self.scratch.path(&format!("{}-data", self.spec.node))
     }
 
-    /// Returns the writers' exportable services plus the two that all writers register.
+    /// Returns the names of all exportable services: those of each writer, plus `LOCAL_SERVICE` and
+    /// `EXTERNAL_SERVICE`.
     pub(super) fn exportable_services(&self) -> Vec<String> {
         let shared = self.writers.iter().flat_map(Writer::exported_services);
         shared.chain([LOCAL_SERVICE.to_owned(), EXTERNAL_SERVICE.to_owned()]).collect()
     }
 
-    /// Lists the snapshots on disk.
     pub(super) fn snapshots(&self) -> Snapshots {
         Snapshots::list(&self.data_dir())
     }
@@ -88,7 +88,8 @@ impl Side {
         std::mem::take(&mut self.writers).into_iter().map(start).collect()
     }
 
-    /// Joins the writer threads. The receiver must have been dropped.
+    /// Joins the writer threads. The caller must first drop the acknowledgement receiver, so that
+    /// the writers stop.
     pub(super) fn join_writers(&mut self, threads: Vec<JoinHandle<Writer>>) -> Result<(), String> {
         for thread in threads {
             self.writers.push(thread.join().map_err(|_| "a writer panicked".to_owned())?);
@@ -97,8 +98,8 @@ impl Side {
     }
 }
 
-/// Waits until `acknowledged` writes have succeeded or the predicate, checked after each write,
-/// returns `true`. Fails on timeout.
+/// Waits until `acknowledged` writes have succeeded or `should_kill` returns `true`. `should_kill`
+/// is called after each write. Fails on timeout or if all writers have stopped.
 pub(super) fn wait_for_kill_point(
     acknowledged: u64,
     ack_rx: &Receiver<bool>,

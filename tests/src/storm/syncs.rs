@@ -1,22 +1,24 @@
-//! Statistics of a peered run: the sync phase of each kill, and convergence results.
+//! Statistics of a peered crash test: the phase of the sync in which each kill happened, and how
+//! often the servers converged.
 
 use std::time::Duration;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SyncStats {
-    /// Kills of the exporter, the importer, and both at once.
+    /// Number of rounds that killed the exporter, the importer, and both servers, in that order.
     pub kills: [u32; 3],
-    /// Kills while the importer had only part of the services.
+    /// Number of kills that happened while the importer had only some of the services.
     pub partial_import: u32,
-    /// Kills after the first stream following a restart had delivered data but no freshness proof.
+    /// Number of kills that happened after a restarted server had received data from its peer, but
+    /// before it had verified that the data was current.
     pub resync: u32,
-    /// Kills after one side had deleted the peering.
+    /// Number of kills that happened after one server had deleted the peering.
     pub deletions: u32,
-    /// Convergence waits that succeeded.
+    /// Number of times the servers converged within the timeout.
     pub converged: u32,
-    /// Convergence waits that timed out.
+    /// Number of times the servers failed to converge within the timeout.
     pub diverged: u32,
-    /// Duration of the slowest successful convergence wait.
+    /// Longest time that the servers took to converge.
     pub max_convergence_time: Duration,
 }
 

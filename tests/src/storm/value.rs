@@ -6,7 +6,8 @@ use crate::random::Random;
 
 /// Maximum length of a value, in bytes.
 pub(super) const MAX_VALUE_LEN: u64 = 60_000;
-/// Length of the sequence number prefix, in bytes. It is also the minimum value length.
+/// Length of the sequence number at the start of each value, in bytes. No value is shorter than
+/// this prefix.
 const SEQUENCE_PREFIX_LEN: usize = 10;
 
 /// Returns the value for write `number`: `SEQUENCE_PREFIX_LEN` to `MAX_VALUE_LEN` bytes of text.
@@ -20,12 +21,14 @@ pub(super) fn for_write(number: u64) -> String {
     )
 }
 
-/// Returns the value for a write-once key. It is short because these keys accumulate.
+/// Returns the value for a key that is written only once. These values are short because such keys
+/// accumulate over the run.
 pub(super) fn for_permanent_key(number: u64) -> String {
     render(number, SEQUENCE_PREFIX_LEN + Random::seeded(number).below(90) as usize)
 }
 
-/// Identifies the write that produced `bytes`.
+/// Returns the sequence number of the write that produced `bytes`, or `Content::Corrupt` if no
+/// write produces that value.
 pub(super) fn parse(bytes: &[u8]) -> Content {
     let prefix =
         bytes.get(..SEQUENCE_PREFIX_LEN).and_then(|prefix| std::str::from_utf8(prefix).ok());
@@ -39,7 +42,8 @@ pub(super) fn parse(bytes: &[u8]) -> Content {
     }
 }
 
-/// Renders the number followed by filler letters that vary with it.
+/// Builds a value of `length` bytes: the zero-padded `number`, followed by filler letters that
+/// depend on `number`.
 fn render(number: u64, length: usize) -> String {
     const LETTERS: &str = "abcdefghijklmnopqrstuvwxyz";
     let (front, back) = LETTERS.split_at((number % LETTERS.len() as u64) as usize);

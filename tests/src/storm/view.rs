@@ -1,4 +1,5 @@
-//! Captures the first responses after a restart as maps from names to contents.
+//! Captures an agent's first responses after a restart. Each response is parsed into a map from
+//! key, service or node name to its stored value.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, TcpStream};
@@ -29,13 +30,14 @@ const LOCAL_HEALTH_PATH: &str = "/v1/health/service/storm-local";
 const EXTERNAL_HEALTH_PATH: &str = "/v1/health/service/storm-foreign";
 const CATALOG_PATH: &str = "/v1/catalog/services";
 
-/// The part of one response that concerns one table.
+/// The entries of one kind (keys, services, nodes or instances) found in one response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
     /// Request path.
     pub source: &'static str,
     pub table: Table,
-    /// Contents by name. Names not listed are absent.
+    /// Stored value of each key, service or node. A name that is not in the map was absent from the
+    /// response.
     pub contents: BTreeMap<String, Content>,
 }
 
@@ -44,7 +46,8 @@ impl View {
         self.contents.get(name).copied().unwrap_or_default()
     }
 
-    /// Returns `true` if this response determines the outcome of unacknowledged writes.
+    /// Returns `true` if this response shows the final outcome of unacknowledged writes. Views of
+    /// agent services do not, because anti-entropy may still change the catalog.
     pub(super) fn is_definitive(&self) -> bool {
         matches!(
             (self.source, self.table),
@@ -96,14 +99,14 @@ fn wait_until_listening(agent: &mut Agent, deadline: Instant) -> Result<(), Stri
     Ok(())
 }
 
-/// Returns the first successful response, retrying errors such as "no leader". The port is already
-/// open, so a transport error is a failure.
+/// Repeats `GET path` until it succeeds or `deadline` passes, retrying HTTP errors such as "no
+/// leader". Transport errors are not retried, because the port is already open.
 fn get_until_success(port: u16, path: &str, deadline: Instant) -> Result<Value, String> {
     loop {
         let response = http::request(port, "GET", path, "")?;
         match response.status {
             200 => return Ok(response.json()),
-            // The KV API reports an empty prefix as a 404 without a body.
+            // The KV API returns a 404 without a body if no key has the prefix.
             404 if path == KV_PATH && response.body.is_empty() => {
                 return Ok(Value::Array(Vec::new()));
             }
@@ -169,8 +172,8 @@ fn parse_instances(response: &Value) -> Option<BTreeMap<String, Content>> {
     response.as_array()?.iter().map(row).collect()
 }
 
-/// Extracts contents from the catalog's service list. It has only names and tags, so each instance
-/// has a `name=number` tag.
+/// Extracts the stored values from the catalog's service list. The list contains only service names
+/// and tags, so each instance carries its write's sequence number in a `name=number` tag.
 fn parse_tags(
     response: &Value,
     matches_name: impl Fn(&str) -> bool,

@@ -1,4 +1,5 @@
-//! The write requests of the crash test. Each stores its sequence number in the data it writes.
+//! The write requests of the crash test. Each request stores its sequence number in the data that
+//! it writes.
 
 use serde_json::json;
 
@@ -66,7 +67,7 @@ impl WriteRequest {
         Self { kind, table: Table::Keys, name, content, method: "DELETE", path, body }
     }
 
-    /// Registers an agent service.
+    /// Builds a request that registers an agent service.
     pub(super) fn register(name: String, number: u64) -> Self {
         let body = json!({
             "ID": name, "Name": LOCAL_SERVICE, "Port": 1000,
@@ -78,14 +79,14 @@ impl WriteRequest {
         Self { kind, table: Table::Services, name, content, method: "PUT", path, body }
     }
 
-    /// Deregisters an agent service.
+    /// Builds a request that deregisters an agent service.
     pub(super) fn deregister(name: String) -> Self {
         let path = format!("/v1/agent/service/deregister/{name}");
         let (kind, content, body) = (WriteKind::Deregister, Content::Absent, String::new());
         Self { kind, table: Table::Services, name, content, method: "PUT", path, body }
     }
 
-    /// Registers a node with one service.
+    /// Builds a request that registers a catalog node with one service.
     pub(super) fn register_node(name: String, number: u64) -> Self {
         let body = json!({
             "Node": name, "Address": "192.0.2.1",
@@ -100,7 +101,8 @@ impl WriteRequest {
         Self { kind, table: Table::Nodes, name, content, method: "PUT", path, body }
     }
 
-    /// Registers an instance of an exported service. Its port and health are derived from `number`.
+    /// Builds a request that registers an instance of an exported service. The instance's port and
+    /// health are derived from `number`.
     pub(super) fn register_exported(service: &str, instance: u64, number: u64) -> Self {
         let name = format!("{service}-{instance}");
         let status = ["passing", "warning", "critical"][(number % 3) as usize];
@@ -119,7 +121,7 @@ impl WriteRequest {
         Self { kind, table: Table::ExportedInstances, name, content, method: "PUT", path, body }
     }
 
-    /// Deregisters an instance of an exported service.
+    /// Builds a request that deregisters an instance of an exported service.
     pub(super) fn deregister_exported(service: &str, instance: u64) -> Self {
         let name = format!("{service}-{instance}");
         let body = json!({ "Node": instance_node(instance), "ServiceID": name }).to_string();

@@ -1,4 +1,5 @@
-//! A writer that issues random writes to its own set of names and records which were acknowledged.
+//! A client that sends random writes to keys, services and nodes that no other client modifies, and
+//! records which writes were acknowledged.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::SyncSender;
@@ -17,7 +18,7 @@ const REUSED_NODE_COUNT: u64 = 6;
 /// Number of instances of each exported service, each on a separate node.
 const INSTANCES_PER_SERVICE: u64 = 5;
 
-/// A writer whose state persists across rounds. It runs on its own thread while writing.
+/// A client that sends random writes on a separate thread. Its state persists across rounds.
 #[derive(Debug)]
 pub(super) struct Writer {
     number: u64,
@@ -29,7 +30,6 @@ pub(super) struct Writer {
     pub(super) ledger: Ledger,
     /// Acknowledged writes by kind.
     pub(super) acknowledged: BTreeMap<WriteKind, u64>,
-    /// Number of rejected writes.
     pub(super) rejected: u64,
     pub(super) first_rejection: Option<String>,
 }
@@ -49,8 +49,8 @@ impl Writer {
         }
     }
 
-    /// Writes until a request gets no response or the receiver is dropped. Reports on the channel
-    /// whether each write was acknowledged.
+    /// Sends writes until a request gets no response or the receiver of `ack_tx` is dropped. After
+    /// each write, sends `true` on `ack_tx` if the write was acknowledged and `false` otherwise.
     pub(super) fn run(mut self, port: u16, ack_tx: &SyncSender<bool>) -> Self {
         loop {
             let write = self.next_write();

@@ -27,7 +27,8 @@ use super::shell::Output;
 /// All expectations for one command.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Expectation {
-    /// Retry timeout. With `None`, the command runs only once.
+    /// Time for which the command is retried until it meets the expectations. With `None`, the
+    /// command runs only once.
     pub(super) retry_timeout: Option<Duration>,
     exit_code: i32,
     conditions: Vec<Condition>,
@@ -35,7 +36,8 @@ pub(super) struct Expectation {
 
 #[derive(Debug, Clone, PartialEq)]
 enum Condition {
-    /// Output shown on the page. It is matched against stderr if stdout is blank.
+    /// The output shown in the walkthrough document. It is matched against stdout, or against
+    /// stderr if stdout is blank.
     DocumentedOutput(String),
     Contains(String),
     Lacks(String),
@@ -49,7 +51,8 @@ enum Condition {
 }
 
 impl Expectation {
-    /// Sets the output shown on the page.
+    /// Sets the expected output shown in the walkthrough document. Fails if the command already has
+    /// an output block.
     pub(super) fn set_documented_output(&mut self, text: &str) -> Result<(), String> {
         if self
             .conditions
@@ -82,8 +85,8 @@ impl Expectation {
         Ok(())
     }
 
-    /// Fails with the first unmet expectation. `replace` substitutes this run's names into the
-    /// expected text.
+    /// Checks `output` and returns the first unmet expectation as an error. `replace` substitutes
+    /// this run's randomized names into the expected text.
     pub(super) fn check(
         &self,
         output: &Output,

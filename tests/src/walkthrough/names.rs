@@ -1,5 +1,5 @@
-//! Randomizes the page's names and ports, such as `cluster-01` or `8500`, so that a run cannot
-//! depend on the literal values.
+//! Randomizes the names and ports in the walkthrough document, such as `cluster-01` or `8500`, so
+//! that a run cannot depend on the literal values.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,13 @@ use super::page::Page;
 use crate::ports;
 use crate::random::Random;
 
-/// Map from the names on the page to their replacements.
+/// Map from the names and ports in the walkthrough document to their random replacements.
 #[derive(Debug, Clone)]
 pub(super) struct NameMap(BTreeMap<String, String>);
 
 impl NameMap {
-    /// Replaces each number with a free port. Words get a random suffix, which preserves the sort
-    /// order shown on the page.
+    /// Generates the replacements. Each port number is replaced with a free port. Each name gets a
+    /// random suffix, so that names keep the sort order shown in the document.
     pub(super) fn generate(page: &Page, seed: u64) -> Self {
         let mut random = Random::seeded(seed);
         let generate = |original: &String| {
@@ -37,7 +37,8 @@ impl NameMap {
         pairs.join(" ")
     }
 
-    /// Returns the environment variables of `terminal`.
+    /// Returns the environment variables that the walkthrough exports in `terminal`, with names and
+    /// ports replaced.
     pub(super) fn environment(&self, page: &Page, terminal: &str) -> Vec<(String, String)> {
         let variables = page.env.iter().filter(|(owner, _, _)| owner == terminal);
         variables.map(|(_, name, value)| (name.clone(), self.replace(value))).collect()

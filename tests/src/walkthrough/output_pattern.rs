@@ -1,9 +1,9 @@
-//! Matches a command's output against the output shown on the page, line by line and word by word.
+//! Matches a command's output against the output shown in the walkthrough document, line by line.
 //!
-//! Spacing is ignored because column widths depend on the randomized names. `…` matches any text,
-//! or any number of lines when it is alone on a line.
+//! Spacing is ignored because column widths depend on the randomized names. `…` matches any text
+//! within a line. A line that contains only `…` matches any number of lines.
 
-/// Returns `true` if the actual output `actual` matches the pattern `pattern`.
+/// Returns `true` if `actual` matches `pattern`, ignoring spacing and treating `…` as a wildcard.
 pub(super) fn output_matches(pattern: &str, actual: &str) -> bool {
     let (pattern, actual) = (normalized_lines(pattern), normalized_lines(actual));
     wildcard_match(

@@ -1,19 +1,19 @@
-//! Parses the walkthrough into steps. Everything a reader needs is taken from the visible text.
+//! Parses the walkthrough document into executable steps. Commands, files and expected output come
+//! from the text that readers see, and HTML comments add directives for the test runner.
 //!
 //! | Markup | Meaning |
 //! | --- | --- |
 //! | `**Terminal 1**` above an `sh` block | commands for that terminal, run by one `sh -c` |
-//! | such a block ending in ` &` | a background process |
-//! | such a block of `export NAME=value` | environment for that terminal |
-//! | **`NAME`** above an `hcl` or `json` block | a file |
-//! | a `text` block below a command | its expected output; see `output_pattern` |
-//! | `<!-- expect … -->` below a command | additional checks, for the demo only |
+//! | an `sh` block ending in ` &` | a background process |
+//! | an `sh` block of `export NAME=value` lines | environment variables for that terminal |
+//! | **`NAME`** above an `hcl` or `json` block | a file to create |
+//! | a `text` block below a command | the command's expected output; see `output_pattern` |
+//! | `<!-- expect … -->` below a command | additional checks on the command's result |
 //! | `<!-- drawn anew: … -->` | names and ports randomized in each run |
-//! | `<!-- not run -->` above a block | skipped by the demo |
+//! | `<!-- not run -->` above a block | a block that the runner skips |
 
 use super::expectation::Expectation;
 
-/// The parsed walkthrough.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Page {
     /// Names and ports to randomize.
@@ -24,7 +24,7 @@ pub(super) struct Page {
     pub(super) steps: Vec<Step>,
 }
 
-/// One executable block of the page.
+/// One executable code block of the walkthrough document.
 #[derive(Debug, PartialEq)]
 pub(super) struct Step {
     /// Heading of the enclosing section.
@@ -53,7 +53,7 @@ pub(super) enum Action {
     },
 }
 
-/// Context collected from the text before a block.
+/// The label and directives found in the text before a code block.
 #[derive(Debug, Default)]
 struct Preamble {
     /// The last non-blank line of text.
@@ -61,7 +61,7 @@ struct Preamble {
     skipped: bool,
 }
 
-/// Parses the page. Errors include the line number.
+/// Parses the Markdown source of the walkthrough. Errors include the line number.
 pub(super) fn parse(text: &str) -> Result<Page, String> {
     let mut page = Page::default();
     let (mut section, mut preamble) = (String::new(), Preamble::default());

@@ -16,7 +16,7 @@ use crate::{log, poll};
 /// Parameters of a walkthrough run.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Markdown source of the page.
+    /// Markdown source of the walkthrough document.
     pub page: String,
     /// Binary to run as `consul`.
     pub consul: PathBuf,
@@ -37,10 +37,9 @@ pub struct Outcome {
     pub commands: usize,
 }
 
-/// A failed run.
 #[derive(Debug)]
 pub struct Failure {
-    /// Heading of the section that failed, or empty before the first one.
+    /// Heading of the section that failed. Empty if the run failed before the first section.
     pub section: String,
     pub reason: String,
     /// Preserved log directory. The caller is responsible for removing it.
@@ -60,8 +59,8 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// Runs the page, writing a transcript to `out`. All processes are killed on return unless `keep`
-/// is set.
+/// Runs the walkthrough and writes a transcript to `out`. All background processes are killed on
+/// return, unless the run succeeds and `keep_running` is set.
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Outcome, Failure> {
     let setup_failure = |reason: String| Failure { section: String::new(), reason, logs: None };
     let page = page::parse(&settings.page).map_err(setup_failure)?;
@@ -189,7 +188,8 @@ impl<'a> Runner<'a> {
         exited.map(|(status, name)| format!("{name} exited ({status})"))
     }
 
-    /// Returns the log tails for a failure message and preserves the directory.
+    /// Preserves the run's directory and returns the last lines of each process log, for use in a
+    /// failure message.
     fn preserve_and_tail_logs(&mut self) -> String {
         let mut text = String::new();
         for process in &self.processes {
@@ -247,7 +247,7 @@ fn indent(text: &str) -> String {
     lines.join("\n")
 }
 
-/// Truncates overlong lines.
+/// Truncates each line of `text` to `MAX_LINE_WIDTH` characters.
 fn truncate_lines(text: &str) -> String {
     const MAX_LINE_WIDTH: usize = 400;
     let truncate_line = |line: &str| match line.char_indices().nth(MAX_LINE_WIDTH) {

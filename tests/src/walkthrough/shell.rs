@@ -10,13 +10,14 @@ use crate::poll::{self, WAIT_TIMEOUT};
 /// Exit code and output of a command.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Output {
-    /// `None` if killed by a signal.
+    /// Exit code, or `None` if the command was killed by a signal.
     pub(super) code: Option<i32>,
     pub(super) stdout: String,
     pub(super) stderr: String,
 }
 
-/// A working directory and a `PATH` that has the test programs first.
+/// The environment in which walkthrough commands run: a working directory, and a `PATH` that starts
+/// with the programs under test.
 #[derive(Debug)]
 pub(super) struct Shell {
     dir: PathBuf,
@@ -35,7 +36,8 @@ impl Shell {
         Ok(Self { dir: dir.to_path_buf(), path })
     }
 
-    /// Builds the command, removing inherited `CONSUL_*` and proxy variables.
+    /// Builds an `sh -c` command for `text`, without the inherited `CONSUL_*` and proxy environment
+    /// variables.
     pub(super) fn command(&self, text: &str, env: &[(String, String)]) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", text]).current_dir(&self.dir);

@@ -1,4 +1,5 @@
-//! Synchronization points at which the recorder waited for the other cluster to catch up.
+//! Conditions that the replay waits for before certain steps. At the same steps, the script that
+//! recorded Consul waited for the other cluster to catch up.
 
 use product_tests::poll::{self, WAIT_TIMEOUT};
 

@@ -1,5 +1,5 @@
-//! Restricts `/v1/agent/self` and `consul info` to the fields that clients read. The rest describes
-//! implementation internals and is not compared.
+//! Restricts the comparison of `/v1/agent/self` and `consul info` to the fields that clients read.
+//! The remaining fields describe implementation internals and are ignored.
 
 use serde_json::{Map, Value};
 
@@ -9,10 +9,11 @@ use crate::step::Request;
 const COMPARED_SECTIONS: [&str; 5] = ["Config", "Coord", "Member", "Meta", "xDS"];
 const DEBUG_CONFIG_KEYS: [&str; 2] = ["SerfAdvertiseAddrLAN", "GRPCPort"];
 
-/// Compared sections of the statistics that `consul info` prints.
+/// Sections of the `consul info` statistics that are compared with the recording.
 const STATS_SECTIONS: [&str; 2] = ["agent", "consul"];
 
-/// Removes all other fields from both `/v1/agent/self` responses.
+/// If `request` is for `/v1/agent/self`, removes the fields that are not compared from both the
+/// recorded and the actual response.
 pub(crate) fn retain_client_keys(request: &Request, golden: &mut Value, actual: &mut Value) {
     if matches!(request, Request::Http { path, .. } if path == "/v1/agent/self") {
         for value in [golden, actual] {

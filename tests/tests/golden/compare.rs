@@ -1,5 +1,5 @@
-//! Compares a recorded response with ours, byte for byte apart from run-specific values, transport
-//! details and JSON formatting.
+//! Compares a response recorded from Consul with the actual response. The comparison is byte for
+//! byte, except for run-specific values, transport details and JSON formatting.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -13,7 +13,8 @@ use crate::step::{Request, Response};
 use crate::{client_keys, json, unordered};
 use product_tests::dig::Reply;
 
-/// Transport-level headers, which are ignored. The recorder also omitted some of them.
+/// Transport-level headers, which are not compared. Some of these headers are not in the recordings
+/// at all.
 const TRANSPORT_HEADERS: [&str; 6] = [
     "connection",
     "content-length",
@@ -34,7 +35,8 @@ static WHITESPACE_RUN: LazyLock<Regex> =
 static COMMIT_INDEX: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"(?m) \d+ -$").expect("valid regex"));
 
-/// Returns all differences between the two responses to `request`. `normalizer` normalizes our side.
+/// Returns all differences between the recorded and the actual response to `request`. `normalizer`
+/// maps the ports and paths in the actual response to the recorded ones.
 pub(crate) fn compare(
     request: &Request,
     golden: &Response,
@@ -101,7 +103,8 @@ fn compare_headers(
         match actual.get(name) {
             None => differences.push(Difference::missing(&location, value)),
             Some(actual_value) if VOLATILE_HEADERS.contains(&name.as_str()) => {
-                // The index must never be 0, or clients could not block on it.
+                // `X-Consul-Index` must never be 0, because clients cannot use 0 in a blocking
+                // query.
                 if actual_value.is_empty() || (name == "x-consul-index" && actual_value == "0") {
                     differences.push(Difference::changed(&location, value, actual_value));
                 }
@@ -154,7 +157,8 @@ fn compare_bodies(
     }
 }
 
-/// Reports the differing values if both texts are JSON, and otherwise the differing lines.
+/// Compares two texts after masking run-specific values. If both texts are JSON, reports the
+/// differing values. Otherwise, reports the differing lines.
 fn compare_texts(
     location: &str,
     golden: &str,
@@ -205,7 +209,8 @@ fn compare_lines(location: &str, golden: &str, actual: &str, differences: &mut V
     }
 }
 
-/// Collapses whitespace within each line, since column widths depend on masked cells.
+/// Collapses whitespace within each line, because column widths depend on run-specific values. Also
+/// masks the Raft commit index.
 fn normalize_columns(text: &str) -> String {
     let lines: Vec<String> = text
         .split('\n')

@@ -1,5 +1,5 @@
-//! Loads the recordings in `tests/data/golden`: the chapters of each name set and the input files
-//! of the scenario's commands.
+//! Loads the Consul recordings from `tests/data/golden`, and the input files that the recorded
+//! commands read. There is one recording per name set, with one file per chapter.
 
 use std::path::{Path, PathBuf};
 
@@ -25,13 +25,14 @@ fn read_files(name: &str) -> Result<Vec<(String, String)>, String> {
     Ok(files)
 }
 
-/// Returns the scenario's input files, which use the names of set A.
+/// Returns the name and contents of each input file. The contents use the service and peer names of
+/// [`NameSet::A`].
 pub(crate) fn load_input_files() -> Result<Vec<(String, String)>, String> {
     read_files("files")
 }
 
-/// Returns a set's steps in order. They take the IDs of set A so that one table of differences
-/// serves both sets.
+/// Returns the recorded steps of a name set, in order. The steps always get the step IDs of set A,
+/// so that one table of known differences applies to both sets.
 pub(crate) fn load_steps(names: NameSet) -> Result<Vec<Step>, String> {
     let mut steps = read_steps(names)?;
     if names != NameSet::A {

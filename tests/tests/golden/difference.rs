@@ -1,4 +1,4 @@
-//! A single difference between a recorded response and ours.
+//! A single difference between a response recorded from Consul and the actual response.
 
 use std::fmt;
 
@@ -7,7 +7,8 @@ use crate::names::NameSet;
 /// Location and nature of a difference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Difference {
-    /// `status`, `header x-cache`, `body.Nodes[0].ID`, `exit`, `stdout`, `stderr`, `dns answer`, …
+    /// The part of the response that differs, such as `status`, `header x-cache`,
+    /// `body.Nodes[0].ID`, `exit`, `stdout` or `dns answer`.
     pub(crate) location: String,
     change: Change,
 }
@@ -20,7 +21,8 @@ enum Change {
 }
 
 impl Difference {
-    /// Translates the location to the names of set A, which the table of known differences uses.
+    /// Translates the names in `location` to name set A, because the table of known differences is
+    /// written with those names.
     pub(crate) fn translate_to_set_a(mut self, names: NameSet) -> Self {
         self.location = names.translate_back(&self.location);
         self
@@ -39,7 +41,7 @@ impl Difference {
         Self { location: location.to_owned(), change: Change::Missing(golden.to_owned()) }
     }
 
-    /// Creates a difference for a value that only our response has.
+    /// Creates a difference for a value that only the actual response has.
     pub(crate) fn extra(location: &str, actual: &str) -> Self {
         Self { location: location.to_owned(), change: Change::Extra(actual.to_owned()) }
     }

@@ -5,7 +5,8 @@ mod wire;
 use product_tests::dig::Reply;
 use product_tests::dns::{query_tcp, query_udp};
 
-/// Queries a loopback server like `dig`: over UDP, or over TCP for ANY and after truncation.
+/// Queries a loopback DNS server the way `dig` does. Uses UDP, except that ANY queries and retries
+/// after a truncated response use TCP.
 pub(crate) fn resolve(port: u16, name: &str, kind: &str) -> Result<Reply, String> {
     let describe_error = |e: std::io::Error| format!("dig {name} {kind}: {e}");
     let query = wire::encode_query(name, kind)?;

@@ -5,8 +5,8 @@ use serde_json::Value;
 use crate::difference::Difference;
 use crate::mask::Normalizer;
 
-/// Keys whose values only need the same type: indexes, terms, hashes, serial numbers and network
-/// coordinates.
+/// Keys whose values vary between runs, so that only their JSON types are compared. Examples are
+/// Raft indexes, hashes, serial numbers and network coordinates.
 const VOLATILE_KEYS: [&str; 15] = [
     "CreateIndex",
     "ModifyIndex",
@@ -25,7 +25,8 @@ const VOLATILE_KEYS: [&str; 15] = [
     "envoy",
 ];
 
-/// Appends each difference under `location` to `differences`. `normalizer` normalizes our side.
+/// Compares two JSON values and appends each difference to `differences`. `location` is the path of
+/// the values within the response. `normalizer` is applied to the `replayed` value only.
 pub(crate) fn compare(
     location: &str,
     golden: &Value,
@@ -39,8 +40,8 @@ pub(crate) fn compare(
                 let location = format!("{location}.{key}");
                 match actual.get(key) {
                     None => differences.push(Difference::missing(&location, &abbreviate(value))),
-                    // The first heartbeat comes after 15 s, so its presence depends on replay
-                    // speed.
+                    // The first heartbeat is sent after 15 seconds, so `LastHeartbeat` may or may
+                    // not be set, depending on the speed of the replay.
                     Some(Value::Null | Value::String(_)) if key == "LastHeartbeat" => {}
                     Some(other) if VOLATILE_KEYS.contains(&key.as_str()) => {
                         compare_types(&location, value, other, differences)
@@ -99,13 +100,15 @@ pub(crate) fn compare(
     }
 }
 
-/// Blanks the output of a sidecar's first TCP check, which may not have run yet.
+/// Returns an empty string if `text` is a "connection refused" check output, and `text` otherwise.
+/// A sidecar's first TCP check may or may not have run when the response is read.
 fn mask_connection_refused(text: &str) -> &str {
     let refused = text.starts_with("dial tcp ") && text.ends_with("connect: connection refused");
     if refused { "" } else { text }
 }
 
-/// Requires only that the JSON types match and that numbers are both zero or both nonzero.
+/// Reports a difference only if the JSON types differ, or if one number is zero and the other is
+/// not.
 fn compare_types(
     location: &str,
     golden: &Value,

@@ -47,7 +47,7 @@ fn replay_with_alternate_names_matches_recording() {
 
 fn assert_matches_recording(names: NameSet) {
     let report = run_replay(names).unwrap_or_else(|error| panic!("{error}"));
-    // Print the counts even on success.
+    // Print the per-chapter step counts even if the test passes.
     product_tests::print_notice(format!("golden/{}:\n{report}", names.dir_name()).trim_end());
     assert!(report.is_clean(), "golden/{}: responses differ from the recording", names.dir_name());
 }

@@ -8,11 +8,11 @@ use regex::{Captures, Regex};
 
 use crate::token;
 
-/// Patterns and their replacements. Order matters, because a certificate can contain other
-/// patterns.
+/// Regular expressions for run-specific values, each with its placeholder. The order matters,
+/// because a PEM certificate can contain text that matches later expressions.
 static MASKS: LazyLock<Vec<(Regex, &'static str)>> = LazyLock::new(|| {
     let masks = [
-        // The recorded build had no revision.
+        // The recorded Consul build printed no `Revision` line.
         (r"(?m)^Revision [0-9a-f]+\n", ""),
         (r"-----BEGIN [A-Z ]+-----[\s\S]*?-----END [A-Z ]+-----", "PEM"),
         (r"\b[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}\b", "UUID"),
@@ -38,11 +38,12 @@ static MASKS: LazyLock<Vec<(Regex, &'static str)>> = LazyLock::new(|| {
 static PORT_PATTERN: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\b\d{5}\b").expect("valid regex"));
 
-/// Node IDs that are configured explicitly and therefore stay distinguishable.
+/// Node IDs that are set in the agents' configuration. Unlike other UUIDs, each gets a distinct
+/// placeholder.
 const FIXED_NODE_IDS: [&str; 2] =
     ["11111111-1111-1111-1111-111111111111", "22222222-2222-2222-2222-222222222222"];
 
-/// Maps one side's ports and directory to those of the recording.
+/// Maps the ports and working directory of a test run to those in the recording.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Normalizer {
     /// Recorded port for each actual port.

@@ -1,5 +1,5 @@
-//! The two name sets with which the scenario was recorded. Set B is derived from set A by word
-//! substitution, longest match first.
+//! The two sets of service, node and peer names with which the scenario was recorded. Set B is
+//! derived from set A by whole-word substitution, longest match first.
 
 /// Words of set A and their replacements in set B.
 const WORD_REPLACEMENTS: [(&str, &str); 14] = [
@@ -19,14 +19,15 @@ const WORD_REPLACEMENTS: [(&str, &str); 14] = [
     ("10m", "17m"),
 ];
 
-/// Tags, matched with their quotes because `v1` also starts every API path.
+/// Service tags of set A and their replacements in set B. The quotes are included so that the `v1`
+/// in API paths is not replaced.
 const TAG_REPLACEMENTS: [(&str, &str); 2] = [("\"v1\"", "\"blue\""), ("\"v2\"", "\"green\"")];
 
-/// Ports of the registered services.
+/// Service ports of set A and their replacements in set B.
 const PORT_REPLACEMENTS: [(&str, &str); 5] =
     [("9001", "7311"), ("9002", "7312"), ("5432", "7401"), ("9100", "7500"), ("9191", "7591")];
 
-/// A name set and its recording.
+/// A set of service, node and peer names with which the scenario was recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NameSet {
     /// The names recorded in `golden/1.22`.
@@ -44,7 +45,8 @@ impl NameSet {
         }
     }
 
-    /// Returns the base of a cluster's ports in the recording.
+    /// Returns the port number to which the offsets of `cluster`'s ports were added in the
+    /// recording.
     pub(crate) fn base_port(self, cluster: crate::step::Cluster) -> u16 {
         use crate::step::Cluster;
         match (self, cluster) {

@@ -37,7 +37,7 @@ struct ReplayAgent {
     process: Process,
 }
 
-/// Both agents. They are killed on drop.
+/// The two agents of a replay. Both are killed when this value is dropped.
 #[derive(Debug)]
 pub(crate) struct ClusterPair {
     binary: PathBuf,

@@ -11,8 +11,8 @@ use crate::mask::Normalizer;
 use crate::names::NameSet;
 use crate::step::{Cluster, Request, Response, Step};
 
-/// Steps that legitimately differ between the recordings. The first prints sorted tags within one
-/// table cell, and the second queries the tag `v1`, which is `blue` in set B.
+/// Steps that are expected to differ between the two recordings. The first step prints sorted tags
+/// within one table cell. The second step queries the tag `v1`, which is named `blue` in set B.
 const EXPECTED_DIFFERING_STEPS: [&str; 2] = [
     "02 alpha $ consul catalog services -tags",
     "05 beta $ dig v1.backend-service.service.cluster-01.peer.consul SRV",
@@ -59,7 +59,7 @@ fn sorted_response(response: &Response) -> Response {
     }
 }
 
-/// Sorts every array if `text` is JSON, and its lines otherwise.
+/// If `text` is JSON, sorts every array in it. Otherwise, sorts the lines of `text`.
 fn sort_text(text: &str) -> String {
     if let Ok(mut value) = serde_json::from_str::<Value>(text) {
         sort_arrays(&mut value);
@@ -81,7 +81,6 @@ fn sort_arrays(value: &mut Value) {
     }
 }
 
-/// Returns the sort key of an array element.
 fn sort_key(row: &Value) -> String {
     let identifier =
         ["ID", "CheckID", "Name", "Service", "Node"].iter().find_map(|key| row.get(key)?.as_str());
@@ -91,7 +90,8 @@ fn sort_key(row: &Value) -> String {
     service.or(identifier).map_or_else(|| row.to_string(), str::to_owned)
 }
 
-/// Maps set B's ports to set A's, which are 1000 lower.
+/// Returns a normalizer that maps the agent ports in recording B to those in recording A, which are
+/// 1000 lower.
 fn set_b_normalizer() -> Normalizer {
     let mut ports = BTreeMap::new();
     for cluster in [Cluster::Alpha, Cluster::Beta] {

@@ -16,7 +16,7 @@ use crate::{barrier, token};
 const READ_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Timeout for the whole replay, so that a hung agent does not cause a separate timeout at every
-/// step. It is below the ten-minute TTL of the scenario's checks.
+/// step. The value is below the ten-minute TTL of the scenario's health checks.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(500);
 
 /// Result of one step.
@@ -24,11 +24,12 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(500);
 pub(crate) struct StepOutcome {
     pub(crate) id: String,
     pub(crate) chapter: String,
-    /// All differences, including known ones.
+    /// All differences from the recording, including those listed as known.
     pub(crate) differences: Vec<Difference>,
 }
 
-/// Runs every step. Differences listed in `table` do not cause retries.
+/// Replays every step and returns the outcomes. A step is not retried for differences that `table`
+/// lists as known.
 pub(crate) fn replay(
     pair: &ClusterPair,
     names: NameSet,
@@ -59,7 +60,8 @@ struct Replayer<'a> {
 }
 
 impl Replayer<'_> {
-    /// Runs one step, retrying a read until it has no unlisted differences.
+    /// Runs one step and returns its differences. A read-only step is retried until only known
+    /// differences remain or the retries time out.
     fn run_step(&mut self, step: &Step) -> Vec<Difference> {
         let mut found = Vec::new();
         for barrier in barrier::barriers_before(&step.id) {
@@ -70,7 +72,7 @@ impl Replayer<'_> {
         let request = substitute_tokens(&step.request, &self.tokens);
         let retry_timeout = if step.is_repeatable() { READ_RETRY_TIMEOUT } else { Duration::ZERO };
         let mut last = (None, Vec::new());
-        // Use the last attempt, whether it matched or timed out.
+        // Ignore the poll result and report the last attempt, even if that attempt still differs.
         let _ = poll::until(retry_timeout, || {
             last = self.attempt(step, &request);
             if self.table.unlisted(&step.id, &last.1).is_empty() { Ok(()) } else { Err(()) }

@@ -17,9 +17,10 @@ pub(crate) struct Report {
     chapters: BTreeMap<String, (usize, usize)>,
     /// Number of steps with only known differences.
     known_differing: usize,
-    /// Steps with unlisted differences.
+    /// ID and formatted differences of each step that has differences not listed in
+    /// `differences.md`.
     differing: Vec<(String, Vec<String>)>,
-    /// Listed differences that did not occur.
+    /// Differences that are listed in `differences.md` but did not occur.
     stale: Vec<String>,
 }
 
@@ -50,7 +51,7 @@ impl Report {
         report
     }
 
-    /// Returns `true` if exactly the listed differences occurred.
+    /// Returns `true` if every difference is listed as known and every known difference occurred.
     pub(crate) fn is_clean(&self) -> bool {
         self.differing.is_empty() && self.stale.is_empty()
     }

@@ -28,7 +28,7 @@ impl Cluster {
 pub(crate) enum Request {
     /// An HTTP request. Absent and empty bodies are not distinguished.
     Http { method: String, path: String, body: String },
-    /// `consul ARGS`.
+    /// A `consul` command with these arguments.
     Command(Vec<String>),
     /// A DNS query by name and record type.
     Dig { name: String, kind: String },
@@ -45,11 +45,11 @@ pub(crate) enum Response {
     Dig(Reply),
 }
 
-/// One step of a chapter.
+/// One recorded request and its response.
 #[derive(Debug, Clone)]
 pub(crate) struct Step {
-    /// Chapter number and request, such as `05 beta GET /v1/peerings`. Repeats get a suffix such as
-    /// ` (2)`.
+    /// Step ID, made of the chapter number, cluster and request, such as `05 beta GET
+    /// /v1/peerings`. A repeated request gets a suffix such as ` (2)`.
     pub(crate) id: String,
     pub(crate) cluster: Cluster,
     pub(crate) request: Request,
@@ -63,7 +63,8 @@ impl Step {
         self.id.split(' ').next().unwrap_or_default()
     }
 
-    /// Returns `true` if repeating the step has no effect, even on the response's cache headers.
+    /// Returns `true` if the step can be retried safely, because it changes no state and does not
+    /// affect cache headers.
     pub(crate) fn is_repeatable(&self) -> bool {
         const MUTATING_SUBCOMMANDS: [&str; 6] =
             ["write", "delete", "establish", "generate-token", "export", "register"];

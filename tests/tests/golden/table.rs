@@ -10,7 +10,7 @@ pub(crate) struct Row {
     locations: Vec<String>,
 }
 
-/// The known differences, and which of them occurred in this run.
+/// The table of known differences, with a record of the entries that occurred in this run.
 #[derive(Debug, Default)]
 pub(crate) struct KnownDifferences {
     rows: Vec<Row>,
@@ -18,7 +18,7 @@ pub(crate) struct KnownDifferences {
 }
 
 impl KnownDifferences {
-    /// Parses the document. Errors include the line number.
+    /// Parses the table in `differences.md`. Errors include the line number.
     pub(crate) fn parse(document: &str) -> Result<Self, String> {
         let mut rows = Vec::new();
         let mut in_table = false;
@@ -40,7 +40,7 @@ impl KnownDifferences {
         Ok(Self { rows, occurred: Vec::new() })
     }
 
-    /// Returns the differences that no row covers.
+    /// Returns those `differences` of `step` that are not listed in the table.
     pub(crate) fn unlisted<'a>(
         &self,
         step: &str,
@@ -52,7 +52,7 @@ impl KnownDifferences {
             .collect()
     }
 
-    /// Marks the entries that cover these differences as having occurred.
+    /// Marks the table entries that match the `differences` of `step` as having occurred.
     pub(crate) fn mark_occurred(&mut self, step: &str, differences: &[Difference]) {
         let hits: Vec<_> = differences
             .iter()
@@ -101,7 +101,8 @@ fn parse_row(cells: &[&str]) -> Option<Row> {
     (!locations.is_empty()).then_some(Row { step, locations })
 }
 
-/// Returns `true` if `found` is the given location or nested under it.
+/// Returns `true` if `found` matches the glob pattern `location` or is nested under a location that
+/// does.
 fn covers(location: &str, found: &str) -> bool {
     glob_matches(location, found)
         || [".", "[", " "]

@@ -16,12 +16,13 @@ pub(crate) fn find_all(text: &str) -> Vec<&str> {
     TOKEN_PATTERN.find_iter(text).map(|found| found.as_str()).collect()
 }
 
-/// Replaces every token with `TOKEN_PATTERN`.
+/// Replaces every peering token in `text` with the literal text "TOKEN".
 pub(crate) fn redact(text: &str) -> String {
     TOKEN_PATTERN.replace_all(text, "TOKEN").into_owned()
 }
 
-/// Replaces every token with `TOKEN{…}`, its decoded JSON with sorted keys.
+/// Replaces every peering token in `text` with "TOKEN" followed by the token's decoded JSON, with
+/// sorted keys.
 pub(crate) fn expand(text: &str) -> String {
     TOKEN_PATTERN
         .replace_all(text, |found: &Captures<'_>| format!("TOKEN{}", decode_sorted(&found[0])))

@@ -4,7 +4,8 @@ use serde_json::Value;
 
 use crate::step::Request;
 
-/// Endpoints whose tag lists Consul collects in a map.
+/// Endpoints that return service tags in random order, because Consul collects the tags in a Go
+/// map.
 const UNORDERED_TAG_PATHS: [&str; 2] = ["/v1/catalog/services", "/v1/internal/ui/services"];
 
 /// Sorts the tags in a response from one of `UNORDERED_TAG_PATHS`.

@@ -61,8 +61,8 @@ async fn rejections_use_consul_status_codes_and_are_delayed() {
     let expected = "first message when initiating a peering must be: Open";
     assert_status(&status, Code::InvalidArgument, expected);
 
-    // For a peering deleted while disconnected, any caller with its ID gets `Terminated` and
-    // nothing else.
+    // If a peering was deleted while disconnected, any caller that presents its ID receives a
+    // `Terminated` message and nothing else.
     guarded.delete_peering("mallory");
     let mut session =
         open_stream(&token, id, "x").await.expect("the tombstone should admit the stream");
@@ -71,8 +71,9 @@ async fn rejections_use_consul_status_codes_and_are_delayed() {
     guarded.assert_untouched(64);
 }
 
-/// Credentials of any size get a short, delayed error that does not echo them.
-/// `agent::peering::invalid_secrets_never_reach_the_raft_log` checks that they are not logged.
+/// Invalid credentials of any size get a short, delayed error that does not echo the credentials.
+/// `agent::peering::invalid_secrets_never_reach_the_raft_log` checks that they are not written to
+/// the Raft log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_secret_exchange_gets_short_delayed_error() {
     let guarded = GuardedCluster::start("strangers");
@@ -96,7 +97,7 @@ async fn invalid_secret_exchange_gets_short_delayed_error() {
     guarded.assert_untouched(64);
 }
 
-/// Unauthenticated calls that announce 40 MB messages are rejected without buffering them.
+/// An unauthenticated call with a 40 MB first message is rejected before the message is buffered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_oversized_first_message_without_reading_it() {
     let guarded = GuardedCluster::start("announced");
@@ -120,8 +121,8 @@ async fn rejects_oversized_first_message_without_reading_it() {
     guarded.assert_untouched(32);
 }
 
-/// The query index is that of the stored peering, so stream status changes do not wake blocking
-/// queries. peering/I-38
+/// A peering read returns the index of the stored peering, so changes in stream status do not wake
+/// blocking queries. Covers peering/I-38.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocking_peering_read_ignores_stream_status_changes() {
     let guarded = GuardedCluster::start("blocked");
@@ -179,7 +180,8 @@ async fn replicates_change_to_fifty_peers() {
     guarded.assert_untouched(128);
 }
 
-/// Neither an idle call nor an idle connection delays shutdown, and the call gets an error status.
+/// Neither an idle gRPC call nor an idle TCP connection delays shutdown. The idle call ends with an
+/// error status.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_clients_do_not_block_shutdown() {
     let scratch = Scratch::new("hostile-silent").unwrap();
@@ -195,8 +197,8 @@ async fn idle_clients_do_not_block_shutdown() {
     let mut idle_client = client.clone();
     let idle_call =
         tokio::spawn(async move { idle_client.stream_resources(idle_body).await.map(drop) });
-    // The body is polled once the call is sent. A later response on the same connection proves that
-    // it arrived.
+    // The request body is first polled when the idle call is sent. A response to a later call on
+    // the same connection shows that the server has received the idle call.
     is_polled.await.unwrap();
     let mut probe_client = client;
     probe_client.exchange_secret(ExchangeSecretRequest::default()).await.unwrap_err();

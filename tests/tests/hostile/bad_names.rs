@@ -1,5 +1,5 @@
-//! Hostile names are rejected where the name has structure, stored verbatim where it is opaque, and
-//! never allow path traversal.
+//! Tests of malicious names. Names with a required format are rejected, free-form names are stored
+//! verbatim, and no name allows path traversal.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -63,8 +63,8 @@ fn peer_partition_and_namespace_names_must_be_dns_labels() {
     subject.assert_untouched();
 }
 
-/// As in Consul, services, nodes and keys may have any name. DNS omits the names it cannot
-/// represent.
+/// As in Consul, services, checks and nodes may have any name. Names that are not valid in DNS are
+/// omitted from DNS responses.
 #[test]
 fn service_and_node_names_are_stored_verbatim() {
     let mut subject = SeededAgent::start("kept");
@@ -207,8 +207,8 @@ fn rejects_undecodable_paths() {
     subject.assert_untouched();
 }
 
-/// Lists the entries of a directory other than `data`, after checking that all service and check
-/// files are inside `data`.
+/// Returns the sorted entries of `dir`, excluding the data directory `data`. Also asserts that all
+/// service and check files are inside `data`.
 fn files_outside_data_dir(dir: &Path, data: &Path) -> Vec<String> {
     let outside = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
     let mut outside: Vec<String> =

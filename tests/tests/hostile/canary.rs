@@ -9,7 +9,7 @@ use product_tests::http;
 use product_tests::peers::Cluster;
 use product_tests::poll::{self, WAIT_TIMEOUT};
 
-/// Service whose check is toggled.
+/// Name of the service whose health check the canary toggles.
 pub(crate) const CANARY_SERVICE: &str = "pulse";
 
 /// A thread that repeatedly toggles a check on the exporter, writes a key on the importer and waits
@@ -18,13 +18,14 @@ pub(crate) const CANARY_SERVICE: &str = "pulse";
 pub(crate) struct Canary {
     stop: Arc<AtomicBool>,
     rounds: Arc<AtomicUsize>,
-    /// Keys whose write was acknowledged.
+    /// Keys that the canary wrote successfully.
     keys: Arc<Mutex<Vec<String>>>,
     thread: JoinHandle<Result<(), String>>,
 }
 
 impl Canary {
-    /// Starts the thread. `keys` carries over the keys acknowledged before a restart.
+    /// Starts the background thread. After a restart, `keys` holds the keys that were acknowledged
+    /// before the restart.
     pub(crate) fn start(exporter: &Cluster, importer: &Cluster, keys: Vec<String>) -> Self {
         let first = keys.len();
         let endpoints = Endpoints {
@@ -49,7 +50,8 @@ impl Canary {
         Self { stop, rounds, keys, thread }
     }
 
-    /// Waits for one more complete round, stops the thread and returns the acknowledged keys.
+    /// Waits until a round that started after this call has completed. Then stops the thread and
+    /// returns the keys whose writes were acknowledged.
     pub(crate) fn finish(self) -> Vec<String> {
         let rounds_before = self.rounds.load(Ordering::Relaxed);
         // Wait for two rounds, because the current round may have started before this call.
@@ -63,8 +65,8 @@ impl Canary {
         keys
     }
 
-    /// Stops the thread after a server was killed, ignoring its errors, and returns the
-    /// acknowledged keys.
+    /// Stops the thread, ignoring its errors, and returns the keys whose writes were acknowledged.
+    /// Used after a server was killed.
     pub(crate) fn abort(self) -> Vec<String> {
         self.stop_and_join().1
     }

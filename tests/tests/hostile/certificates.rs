@@ -120,8 +120,8 @@ async fn doctor_reports_clock_skew_of_peer() {
     assert!(stdout.contains("BROKEN") && stdout.contains("timedatectl"), "{stdout}");
 }
 
-/// After the peer rotates its roots, the next dial trusts only the new ones. peering/T-14,
-/// peering/I-19
+/// After the peer rotates its CA roots, the next dial trusts only the new roots. Covers
+/// peering/T-14 and peering/I-19.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn next_dial_trusts_roots_received_from_peer() {
     let guarded = GuardedCluster::start("new-roots");

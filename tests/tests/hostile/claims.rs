@@ -1,4 +1,5 @@
-//! A peer that exports names belonging to others, or excessive amounts of data.
+//! Tests with a peer that exports excessive amounts of data, or reuses names from the local cluster
+//! or another peer.
 
 use wire::peerstream::ExportedServiceList;
 use wire::service::HealthCheck;
@@ -14,8 +15,8 @@ const LARGE_SERVICE_COUNT: usize = 100_000;
 async fn imported_names_are_scoped_to_their_peer() {
     let guarded = GuardedCluster::start("names");
     let mut mallory = guarded.dial_as_mallory().await;
-    // The peer reuses the names of the local node, instances and servers, and those of another
-    // peer, including alternate spellings.
+    // The peer reuses local node, instance and server names, as well as names imported from another
+    // peer. Some names differ only in case or separators.
     for (nonce, service, id) in [
         ("1", "web", "web-1"),
         ("2", "consul", "consul"),
@@ -66,7 +67,8 @@ async fn accepts_export_list_with_100k_names() {
     guarded.assert_untouched(192);
 }
 
-/// The import does not disrupt other work and is removed with the peering.
+/// A very large import does not disrupt local data or other peerings, and is removed when its
+/// peering is deleted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imports_100k_services_and_removes_them_with_peering() {
     let guarded = GuardedCluster::start("many");
@@ -84,8 +86,8 @@ async fn imports_100k_services_and_removes_them_with_peering() {
     guarded.assert_untouched(384);
 }
 
-/// A Raft entry holds at most 576 KiB. A larger instance is rejected with the size limit, whichever
-/// field is oversized.
+/// A Raft entry holds at most 576 KiB. An instance that does not fit is rejected with an error that
+/// states the size limit, regardless of which field is oversized.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_only_the_resource_with_oversized_instance() {
     let guarded = GuardedCluster::start("heavy");
@@ -99,11 +101,12 @@ async fn rejects_only_the_resource_with_oversized_instance() {
     oversized[1].0.node.as_mut().unwrap().address = text();
     oversized[2].0.service.as_mut().unwrap().socket_path = text();
     oversized[3].0.checks = vec![HealthCheck { status: text(), ..check("c".into()) }];
-    // Small on the wire, but each stored check repeats the node name.
+    // This instance is small on the wire but large when stored, because each stored check repeats
+    // the node name.
     oversized[4].0.node.as_mut().unwrap().node = "n".repeat(1_000);
     oversized[4].0.checks = (0..5_000).map(|number| check(format!("{number}"))).collect();
     oversized[4].1 = "Nodes[1] is larger than 1048576 bytes";
-    // Names have a lower limit because they appear in many index keys.
+    // Names have a lower size limit than other fields, because names appear in many index keys.
     oversized[5].0.node.as_mut().unwrap().node = "n".repeat(1_025);
     oversized[5].1 = "Nodes[1].Node.Node is longer than 1024 bytes";
     for (number, (oversized, expected)) in oversized.into_iter().enumerate() {
@@ -120,10 +123,11 @@ async fn rejects_only_the_resource_with_oversized_instance() {
         assert!(rejection.contains(expected), "{nonce}: {rejection}");
         guarded.wait_for_trouble("mallory", "ACTIVE", expected);
         assert_eq!(guarded.imported_instances("mallory", &neighbor).len(), 1);
-        // A resource is applied atomically.
+        // A resource is applied atomically, so the small instance in the rejected resource is not
+        // imported either.
         assert_eq!(guarded.imported_instances("mallory", "web"), Vec::<String>::new());
     }
-    // Just under the limit, the instance gets a Raft entry of its own.
+    // An instance just under the size limit is accepted and stored in a separate Raft entry.
     let mut large = spoofed_instance("n", "web", "web-1");
     large.node.as_mut().unwrap().address = "x".repeat(500 * 1024);
     mallory.upsert(EXPORTED_SERVICE, "1", "web", &exported_service(vec![large])).await;
@@ -132,7 +136,7 @@ async fn rejects_only_the_resource_with_oversized_instance() {
     guarded.assert_untouched(96);
 }
 
-/// A peering may import at most 512 MiB, whichever fields hold the bytes.
+/// A peering may import at most 512 MiB in total, regardless of which fields contain the data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_imports_beyond_per_peer_quota() {
     /// Number of services. At 0.5 MiB each, they total 600 MiB.

@@ -45,7 +45,8 @@ fn rejects_second_agent_on_same_data_dir() {
         files
     };
     let files = files_except_log(&data);
-    // Use a different node ID, which must not overwrite the first agent's.
+    // Give the second agent a different node ID, to check that it does not overwrite the first
+    // agent's node ID file.
     let mut second = agent_spec("second");
     second.extra_hcl =
         "node_id = \"11111111-2222-3333-4444-555555555555\" partition = \"team\"".to_owned();
@@ -195,7 +196,8 @@ fn leaves_foreign_data_dir_unmodified() {
     assert_eq!(fs::read_to_string(data.join("notes")).unwrap(), "mine");
 }
 
-/// Each error names the damaged file. The agent neither starts without the data nor modifies it.
+/// Each kind of corruption causes a startup error that names the damaged file. The agent must
+/// neither start with missing data nor modify the file.
 #[test]
 fn rejects_damaged_raft_log_without_modifying_it() {
     let subject = SeededAgent::start("damaged");
@@ -217,7 +219,7 @@ fn rejects_damaged_raft_log_without_modifying_it() {
     let rows = intact.windows(6).enumerate().filter(|(_, window)| window == b"ours/5");
     let rows: Vec<u64> = rows.map(|(offset, _)| offset as u64).collect();
     let corruptions: [(&str, &dyn Fn()); 6] = [
-        // Corrupt every occurrence, since freed pages retain stale copies.
+        // Corrupt every occurrence of the key, because freed database pages retain stale copies.
         ("one byte changed", &|| rows.iter().for_each(|offset| overwrite(*offset, b"0"))),
         ("empty", &|| fs::write(&log, b"").unwrap()),
         ("header zeroed", &|| overwrite(0, &[0; 64])),

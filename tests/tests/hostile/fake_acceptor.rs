@@ -22,7 +22,7 @@ use wire_grpc::{PeerStreamService, PeerStreamServiceServer};
 
 use crate::session::{Frame, PeerStreamSession};
 
-/// Stream secret returned by every exchange.
+/// Stream secret that the mock acceptor returns from every `ExchangeSecret` call.
 pub(crate) const STREAM_SECRET: &str = "5f0c2a4e-stream-secret";
 
 /// A listener that serves the peer stream gRPC service.
@@ -33,7 +33,8 @@ pub(crate) struct MockAcceptor {
     _serving: JoinSet<()>,
 }
 
-/// A stream whose `Open` was received but whose response headers have not been sent.
+/// An incoming stream that the test has not yet accepted or rejected. Its `Open` message has been
+/// received, but no response headers have been sent.
 #[derive(Debug)]
 pub(crate) struct PendingStream {
     inbound: Streaming<ReplicationMessage>,
@@ -132,8 +133,7 @@ async fn serve(listener: TcpListener, routes: Routes, tls: Option<TlsAcceptor>) 
         let tls = tls.clone();
         connections.spawn(async move {
             let builder = http2::Builder::new(TokioExecutor::new());
-            // Connection errors are ignored here, because the test checks them on the dialer's
-            // side.
+            // Ignore connection errors, because the tests observe them on the dialer's side.
             match tls {
                 None => drop(builder.serve_connection(TokioIo::new(tcp), service).await),
                 Some(tls) => {

@@ -36,7 +36,8 @@ fn start_with_size_limit(scratch: &Scratch, spec: AgentSpec, blocks: u32) -> Age
     agent
 }
 
-/// Writes keys until one fails. Returns the acknowledged keys and the failure's status and body.
+/// Writes large KV values until a write fails. Returns the keys that were acknowledged, and the
+/// status and body of the failed response.
 fn fill_disk(agent: &Agent, prefix: &str) -> (Vec<String>, (u16, String)) {
     let value = "x".repeat(400_000);
     let mut acknowledged = Vec::new();
@@ -93,7 +94,8 @@ fn full_disk_rejects_writes_serves_reads_and_loses_nothing() {
             "/v1/catalog/register" => "{\"Node\": \"more\", \"Address\": \"192.0.2.9\"}",
             _ => "{\"Kind\": \"service-defaults\", \"Name\": \"more\"}",
         };
-        // A small write may still fit. Either way, it must get a response.
+        // A small write may still fit on the disk. The request must get a response even if it
+        // fails.
         let response = subject.agent.request("PUT", path, body).unwrap();
         assert!(
             matches!(response.status, 200 | 500),
@@ -175,8 +177,8 @@ fn first_start_on_full_disk_fails_cleanly_and_can_be_retried() {
     assert_eq!(agent.request_json("PUT", "/v1/kv/x", "y"), Ok(Value::Bool(true)));
 }
 
-/// Returns a command that runs the agent under the file size limit and pipes its output through a
-/// `cat` that is not limited. The agent's exit code is preserved.
+/// Returns a command that runs the agent under the file size limit. The agent's output is piped
+/// through a `cat` process without the limit, and the agent's exit code is preserved.
 fn piped_agent_command(blocks: u32) -> Command {
     let mut command = agent::consul_command(std::path::Path::new("sh"));
     let script = format!(

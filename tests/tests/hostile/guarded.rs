@@ -16,8 +16,8 @@ use crate::fake_dialer::dial;
 use crate::session::PeerStreamSession;
 use crate::{consul_binary, memory};
 
-/// Endpoints whose responses must not change: local catalog data, keys and `beta`'s exports. They
-/// exclude what the background traffic modifies.
+/// Endpoints whose responses must not change during a test. They cover the local catalog, KV
+/// entries and the services imported from `beta`, but not the data that the canary modifies.
 const GUARDED_PATHS: [&str; 11] = [
     "/v1/kv/guarded?recurse",
     "/v1/catalog/nodes",
@@ -82,12 +82,12 @@ impl GuardedCluster {
         PeeringToken::decode(response["PeeringToken"].as_str().unwrap()).unwrap()
     }
 
-    /// Dials `alpha` as the peer `dial_as_mallory` and returns the open stream.
+    /// Dials `alpha` as the peer named "mallory" and returns the open stream.
     pub(crate) async fn dial_as_mallory(&self) -> PeerStreamSession {
         dial(&self.generate_token("mallory")).await
     }
 
-    /// Starts a plaintext acceptor and has `alpha` dial it as the peer `start_gamma_acceptor`.
+    /// Starts a plaintext mock acceptor and makes `alpha` dial it as the peer named "gamma".
     pub(crate) async fn start_gamma_acceptor(&self) -> MockAcceptor {
         let acceptor = MockAcceptor::start(None).await;
         self.establish("gamma", &acceptor.token(Vec::new(), "")).unwrap();
@@ -99,7 +99,7 @@ impl GuardedCluster {
         establish(&self.alpha, name, token)
     }
 
-    /// Exports exactly these services to these peers.
+    /// Replaces `alpha`'s exports so that each of `services` is exported to each of `peers`.
     pub(crate) fn export(&self, peers: &[impl AsRef<str>], services: &[impl AsRef<str>]) {
         self.alpha.request_json("PUT", "/v1/config", &exported_services_entry(services, peers));
     }
@@ -123,8 +123,8 @@ impl GuardedCluster {
         names.map(|name| name.unwrap_or_default().to_owned()).collect()
     }
 
-    /// Waits until `consul peering read` shows `state` and a `Trouble` field containing the given
-    /// text.
+    /// Waits until `consul peering read` shows `state`, and its `Trouble` field (the peering's last
+    /// error) contains `expected`.
     pub(crate) fn wait_for_trouble(&self, name: &str, state: &str, expected: &str) {
         let read = || {
             let output = self.alpha.agent.cli(&["peering", "read", "-name", name])?;
@@ -135,7 +135,7 @@ impl GuardedCluster {
             };
             let trouble = field("Trouble:");
             let matches = field("State:") == state && trouble.contains(expected);
-            // An empty `expected` requires the `Trouble` field to be empty.
+            // If `expected` is empty, the peering must report no error in its `Trouble` field.
             if matches && (trouble.is_empty() == expected.is_empty()) {
                 Ok(())
             } else {
@@ -146,7 +146,7 @@ impl GuardedCluster {
             .unwrap_or_else(|stdout| panic!("{name} is not {state} with {expected:?}:\n{stdout}"));
     }
 
-    /// Waits until the peering is in this state.
+    /// Waits until `alpha`'s peering `name` is in `state`.
     pub(crate) fn wait_for_state(&self, name: &str, state: &str) {
         let path = format!("/v1/peering/{name}");
         let result =
@@ -191,7 +191,7 @@ impl GuardedCluster {
         Self { alpha, beta, scratch, baseline_responses, canary, baseline_memory }
     }
 
-    /// Returns the memory growth since the baseline, in MiB.
+    /// Returns the growth of `alpha`'s peak memory usage since the baseline was recorded, in MiB.
     pub(crate) fn memory_growth(&self) -> u64 {
         memory::peak_growth(self.alpha.agent.process.id(), self.baseline_memory)
     }

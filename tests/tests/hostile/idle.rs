@@ -101,7 +101,8 @@ fn connection_limit_is_per_client_address() {
     subject.assert_untouched();
 }
 
-/// The log must identify the client so that the operator can find it.
+/// The log must identify the client that reached the connection limit, so that an operator can find
+/// that client.
 #[test]
 fn logs_client_at_connection_limit_and_serves_local_cli() {
     const REQUEST: &[u8] =
@@ -126,7 +127,7 @@ fn logs_client_at_connection_limit_and_serves_local_cli() {
     .unwrap();
     let members = agent.cli(&["members"]).unwrap();
     assert!(members.status.success(), "{members:?}");
-    // A long-lived command is still rejected, and reports why.
+    // A long-running command such as `consul monitor` is still rejected, and prints the reason.
     let monitor = agent.cli(&["monitor"]).unwrap();
     let message = String::from_utf8_lossy(&monitor.stderr).into_owned();
     assert!(message.contains("429 (too many open connections from this address"), "{monitor:?}");
@@ -138,8 +139,8 @@ fn logs_client_at_connection_limit_and_serves_local_cli() {
     subject.assert_untouched();
 }
 
-/// Uses fifty source addresses so that the per-client limit does not apply. The agent starts with
-/// the usual soft limit of 1024 files.
+/// The test uses fifty source addresses so that no client exceeds the per-client connection limit.
+/// The agent starts with the usual soft limit of 1024 open files.
 #[test]
 fn ten_thousand_partial_heads_use_bounded_memory() {
     let file_limit = raise_open_file_limit();
@@ -178,8 +179,8 @@ fn ten_thousand_partial_heads_use_bounded_memory() {
     subject.assert_untouched();
 }
 
-/// With no free descriptors, existing connections are served, acknowledged writes persist, and the
-/// agent recovers.
+/// An agent that has run out of file descriptors keeps serving existing connections and loses no
+/// acknowledged write. It accepts new connections once descriptors are freed.
 #[test]
 fn serves_existing_connections_when_out_of_descriptors() {
     raise_open_file_limit();
@@ -218,7 +219,8 @@ fn serves_existing_connections_when_out_of_descriptors() {
     subject.assert_serves_other_clients();
 }
 
-/// Other clients are still served, and buffered responses are bounded.
+/// Clients that never read their responses must not block other clients or cause unbounded
+/// buffering.
 #[test]
 fn non_reading_clients_do_not_block_others() {
     let subject = SeededAgent::start("unread");
@@ -259,7 +261,7 @@ fn closes_idle_grpc_connections() {
         .collect();
     probe_read(subject.agent.spec.http_port).unwrap();
     subject.assert_serves_other_clients();
-    // The handshake timeout is ten seconds.
+    // The agent closes these connections when its ten-second handshake timeout elapses.
     let closed = poll::until(WAIT_TIMEOUT, || match count_open_files(&subject) {
         files if files <= before + 2 => Ok(()),
         files => Err(files),
@@ -275,7 +277,7 @@ fn closes_idle_dns_connections() {
     raise_open_file_limit();
     let port = ports::free_port();
     let subject = SeededAgent::start_with_config("dns-idle", &format!("ports {{ dns = {port} }}"));
-    // Send either nothing or the start of a 64 KiB message.
+    // Each connection sends either nothing or only the start of a 64 KiB DNS message.
     let silent: Vec<TcpStream> = (0..1_500)
         .map(|n| {
             send_partial(source_address(0), port, if n % 2 == 0 { b"" } else { b"\xff\xff\x07" })
@@ -287,7 +289,7 @@ fn closes_idle_dns_connections() {
     ]
     .concat();
     let framed = [&[0, u8::try_from(query.len()).unwrap()][..], &query].concat();
-    // UDP is unaffected.
+    // Idle TCP connections do not affect queries over UDP.
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     socket.send_to(&query, ("127.0.0.1", port)).unwrap();

@@ -33,13 +33,13 @@ fn register_services(cluster: &Cluster, names: &[String]) {
     }
 }
 
-/// Starts a real server for the peering `start_gamma`. Each side names the peering after the other's
-/// node.
+/// Starts a real server with the node name "gamma". Each cluster names the peering after the other
+/// cluster's node.
 fn start_gamma(guarded: &GuardedCluster, binary: &Path) -> Cluster {
     Cluster::start(&guarded.scratch, binary, "gamma", "alpha")
 }
 
-/// Waits until the importer matches the exporter for all of `names`.
+/// Waits until the importer has the same tags as the exporter for every service in `names`.
 fn wait_for_convergence(exporter: &Cluster, importer: &Cluster, peer: &str, names: &[String]) {
     let services = |cluster: &Cluster, query: &str| {
         let services =
@@ -63,8 +63,8 @@ fn imported_names(cluster: &Cluster, peer: &str) -> BTreeSet<String> {
     services.as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
 }
 
-/// Returns the imported names at a point in the middle of a sync. Restarts the sync if it finishes
-/// before being observed.
+/// Returns the names of the imported services at a moment when the sync is only partly complete. If
+/// the sync completes before it is observed, triggers another sync.
 fn catch_sync_in_progress(
     exporter: &Cluster,
     importer: &Cluster,
@@ -91,7 +91,7 @@ fn catch_sync_in_progress(
     }
 }
 
-/// An ACK means that the import is durable.
+/// The importer acknowledges a resource only after the resource is durable.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_imports_survive_sigkill() {
     let mut guarded = GuardedCluster::start("kill-importer");
@@ -130,7 +130,7 @@ async fn acknowledged_imports_survive_sigkill() {
     guarded.assert_untouched(96);
 }
 
-/// The acceptor is killed while both sides are importing.
+/// The remote peer, which is the acceptor, is killed while both clusters are importing.
 #[test]
 fn converges_after_sigkill_of_peer() {
     let (local_services, remote_services) = (service_names("ours"), service_names("theirs"));

@@ -1,5 +1,5 @@
-//! Oversized bodies are rejected without being buffered. The error gives the size, the limit and
-//! the setting.
+//! Tests that oversized request bodies are rejected without being buffered. The error states the
+//! body size, the limit and, if there is one, the setting that changes the limit.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -52,7 +52,7 @@ fn rejects_oversized_body_with_limit_in_error() {
     assert_eq!(services.as_object().map(serde_json::Map::len), Some(1));
 }
 
-/// The setting can raise the limit up to the maximum size of a Raft entry.
+/// `kv_max_value_size` can raise the body size limit up to the maximum size of a Raft entry.
 #[test]
 fn kv_max_value_size_raises_the_limit() {
     let subject =
@@ -147,7 +147,7 @@ fn rejects_malformed_chunked_encoding() {
         );
         assert!(response.contains("failed to read the request body"), "{response}");
     }
-    // An endless chunk extension, and an endless trailer.
+    // Send a chunk extension that never ends, and then a trailer that never ends.
     for prefix in [&b"3;"[..], b"0\r\nX-Odd: "] {
         let (mut stream, _) = put(prefix);
         let (sent, _) = flood(&mut stream, &[b'x'; 65_536], FLOOD_BYTES);

@@ -1,9 +1,9 @@
 //! Tests of bad input and faults against the running binary. docs/internals/fault-tests.md lists
 //! each test with the defense it covers.
 //!
-//! The HTTP, DNS and startup tests use the `subject` fixture, and the peering tests use `guarded`.
-//! Both record the server's state first, and afterwards assert that it is unchanged and that memory
-//! stayed bounded.
+//! The HTTP, DNS and startup tests use the fixture in the `subject` module, and the peering tests
+//! use the fixture in `guarded`. Each fixture records the server's state before the test.
+//! Afterwards, it asserts that the state is unchanged and that memory usage stayed bounded.
 
 mod memory;
 mod sockets;

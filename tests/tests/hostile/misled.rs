@@ -1,5 +1,5 @@
-//! Tests with acceptors that reject the dialer, send it invalid data or change their address. They
-//! check which address the dialer tries next and which status it reports.
+//! Tests with acceptors that reject the dialer, send invalid data or change their address. The
+//! tests check which address the dialer tries next and which status the dialer reports.
 
 use tonic::{Code, Status};
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
@@ -38,7 +38,7 @@ async fn reports_rejected_stream_and_redials() {
     let mut acceptor = guarded.start_gamma_acceptor().await;
     let text = "invalid peering stream secret";
     acceptor.next_stream().await.reject(Status::permission_denied(text));
-    // No stream has opened yet, so the stored state is reported.
+    // No stream has been opened yet, so the peering still reports its stored state, `ESTABLISHING`.
     guarded.wait_for_trouble("gamma", "ESTABLISHING", text);
     let session = acceptor.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
@@ -61,7 +61,8 @@ async fn truncates_and_sanitizes_rejection_message() {
     guarded.assert_untouched(64);
 }
 
-/// Invalid roots and addresses are rejected, since they would break the next dial. peering/T-34
+/// Invalid CA roots and server addresses from the peer are rejected, because storing them would
+/// break the next dial. Covers peering/T-34.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_invalid_roots_and_server_addresses() {
     let guarded = GuardedCluster::start("nowhere");
@@ -96,8 +97,8 @@ async fn rejects_invalid_roots_and_server_addresses() {
     guarded.assert_untouched(64);
 }
 
-/// A follower rejects the stream and its leader hint is not a peering address, so the token's next
-/// address is tried. peering/T-6
+/// A follower rejects the stream without naming a usable leader address, so the dialer tries the
+/// next address in the token. Covers peering/T-6.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_next_address_after_follower_rejects() {
     let guarded = GuardedCluster::start("follower");
@@ -129,7 +130,8 @@ async fn dials_server_addresses_received_from_peer() {
     guarded.assert_untouched(64);
 }
 
-/// Consul writes IPv6 addresses without brackets. peering/T-17 peering/I-35
+/// Consul formats IPv6 addresses without brackets, so both forms must be accepted. Covers
+/// peering/T-17 and peering/I-35.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_ipv6_with_and_without_brackets() {
     if let Err(error) = std::net::TcpListener::bind("[::1]:0") {

@@ -1,4 +1,5 @@
-//! Port conflicts: the agent names the port and exits without touching its data.
+//! Tests of port conflicts. The agent must report the port that is in use and exit without
+//! modifying its data directory.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 

@@ -6,7 +6,8 @@ use std::thread;
 use crate::sockets::{connect, flood, send_raw_request};
 use crate::subject::{SeededAgent, probe_read};
 
-/// Maximum number of bytes to send, far above the head size limit.
+/// Maximum number of bytes to send in an endless request head. This is far above the server's size
+/// limit for request heads.
 const FLOOD_BYTES: u64 = 256 << 20;
 
 #[test]
@@ -50,7 +51,7 @@ fn rejects_endless_request_head() {
     subject.assert_memory_bounded(24);
 }
 
-/// A client that stops sending receives an error status.
+/// A client that sends an oversized request head and then stops sending receives an error status.
 #[test]
 fn rejects_oversized_head_with_431() {
     let subject = SeededAgent::start("large-head");
@@ -75,7 +76,7 @@ fn rejects_oversized_head_with_431() {
         response.starts_with("HTTP/1.1 414 ") || response.starts_with("HTTP/1.1 431 "),
         "{response}"
     );
-    // A long target within the limit is served, since filters can be long.
+    // A long URL within the size limit is served, because filter expressions can be long.
     let long = format!("/v1/kv/{}", "x".repeat(60_000));
     assert_eq!(subject.agent.request("GET", &long, "").unwrap().status, 404);
     subject.assert_untouched();
@@ -105,14 +106,14 @@ fn rejects_malformed_request_with_400() {
     subject.assert_untouched();
 }
 
-/// Request smuggling: with conflicting length headers, a proxy could disagree with the server about
-/// where the body ends.
+/// Guards against request smuggling. If the length headers conflict, a proxy and the server could
+/// disagree about where the body ends.
 #[test]
 fn closes_connection_after_conflicting_length_headers() {
     let subject = SeededAgent::start("smuggled");
     let port = subject.agent.spec.http_port;
-    // Sends a request with these length headers, pipelines a second one after the shorter length,
-    // and counts the responses.
+    // Sends a request with the given length headers, immediately followed by a second request on
+    // the same connection. Returns the number of responses.
     let count_responses = |lengths: &str, method: &str| {
         let first = format!("PUT /v1/kv/others HTTP/1.1\r\nHost: x\r\n{lengths}\r\n\r\n0\r\n\r\n");
         let second =

@@ -15,8 +15,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(crate) type Frame = Result<ReplicationMessage, Status>;
 
-/// A manually driven peer stream. It never sends ACKs automatically, and sends heartbeats
-/// automatically only along with upserts.
+/// A peer stream that a test drives manually. It never sends ACKs automatically. The only automatic
+/// heartbeats are those sent with upserts.
 #[derive(Debug)]
 pub(crate) struct PeerStreamSession {
     pub(crate) outbound: mpsc::Sender<Frame>,
@@ -43,8 +43,8 @@ impl PeerStreamSession {
         self.upsert_raw(url, nonce, id, payload.encode_to_vec()).await;
     }
 
-    /// Sends a heartbeat. Streams time out after two minutes without one, which a test on a slow
-    /// machine can exceed.
+    /// Sends a heartbeat. The server closes a stream after two minutes without a heartbeat, and a
+    /// test on a slow machine can take that long.
     pub(crate) async fn send_heartbeat(&self) {
         self.send(Payload::Heartbeat(Heartbeat::default())).await;
     }
@@ -103,7 +103,8 @@ impl PeerStreamSession {
         recv_frame(&mut self.inbound).await
     }
 
-    /// Skips to the reply for `nonce`. Returns `None` for an ACK and the error for a NACK.
+    /// Reads frames until the reply to `nonce` arrives. Returns `None` for an ACK and the error for
+    /// a NACK.
     pub(crate) async fn wait_for_ack(&mut self, nonce: &str) -> Option<wire::status::Status> {
         loop {
             if let Payload::Request(request) =
@@ -115,7 +116,7 @@ impl PeerStreamSession {
         }
     }
 
-    /// Skips to the next resource sent by the peer.
+    /// Reads frames until the peer sends a resource, and returns that resource.
     pub(crate) async fn next_resource(&mut self) -> Response {
         loop {
             if let Payload::Response(response) =

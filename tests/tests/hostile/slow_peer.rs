@@ -1,4 +1,5 @@
-//! Slow and stalled peers: buffering for them is bounded, and they do not block others.
+//! Tests with slow and stalled peers. The server must buffer only a bounded amount for such a peer
+//! and keep serving other peers.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -35,8 +36,8 @@ fn register_bulk(cluster: &Cluster, names: &[String], round: usize) {
     }
 }
 
-/// A peer that subscribes but never reads has at most a 1 MiB window buffered for it, however much
-/// changes.
+/// The server buffers at most one 1 MiB flow-control window for a peer that subscribes but never
+/// reads, regardless of how much data changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn non_reading_peer_blocks_nothing_and_is_marked_failing() {
     let names = bulk_service_names(10);
@@ -47,7 +48,7 @@ async fn non_reading_peer_blocks_nothing_and_is_marked_failing() {
     session.subscribe(EXPORTED_SERVICE).await;
     session.subscribe(TRUST_BUNDLE).await;
     guarded.wait_for_state("gamma", "ACTIVE");
-    // If all of these updates were buffered, they would take twice the memory limit.
+    // Buffering all of these updates would take twice the memory that this test allows.
     for round in 0..50 {
         register_bulk(&guarded.alpha, &names, round % 10);
     }
@@ -76,8 +77,8 @@ async fn peer_that_never_acks_is_limited_to_one_window() {
     let mut mallory = guarded.dial_as_mallory().await;
     mallory.subscribe(EXPORTED_SERVICE).await;
     let (mut nonces, mut received) = (Vec::new(), BTreeSet::new());
-    // Heartbeats are sent every 15 s ahead of queued data, so the first one follows everything the
-    // window allowed.
+    // Read until the first heartbeat. The server sends a heartbeat after 15 seconds, and by then it
+    // has sent every resource that its flow-control window allows.
     loop {
         match mallory.next_frame().await.unwrap() {
             Payload::Response(response) => {
@@ -89,7 +90,7 @@ async fn peer_that_never_acks_is_limited_to_one_window() {
         }
     }
     assert_eq!(nonces.len(), 32, "unacknowledged responses");
-    // ACKs release the remaining resources.
+    // Acknowledging the received resources lets the server send the remaining resources.
     for nonce in nonces {
         mallory.acknowledge(EXPORTED_SERVICE, &nonce).await;
     }
@@ -103,8 +104,8 @@ async fn peer_that_never_acks_is_limited_to_one_window() {
     guarded.assert_untouched(64);
 }
 
-/// Every invalid frame produces a NACK. The server stops reading from a peer that does not read its
-/// NACKs.
+/// The server sends a NACK for every invalid frame. If the peer does not read the NACKs, the server
+/// stops reading from the peer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applies_backpressure_to_peer_that_never_reads() {
     const FRAME_COUNT: usize = 200_000;
@@ -137,8 +138,8 @@ async fn applies_backpressure_to_peer_that_never_reads() {
     guarded.assert_untouched(64);
 }
 
-/// The handshake and the first message each have a ten-second deadline that trickled bytes do not
-/// extend.
+/// The TLS handshake and the first stream message each have a ten-second deadline. Sending bytes
+/// slowly does not extend the deadline.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn times_out_trickled_handshake_and_missing_open() {
     let guarded = GuardedCluster::start("trickle");
@@ -159,7 +160,7 @@ async fn times_out_trickled_handshake_and_missing_open() {
                     }
                 }
                 read = tcp.read(&mut byte) => {
-                    // An alert may precede the close.
+                    // The server may send a TLS alert before it closes the connection.
                     if read.is_err() || read.is_ok_and(|length| length == 0) {
                         break;
                     }

@@ -7,7 +7,6 @@ use product_tests::poll::WAIT_TIMEOUT;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 
-/// Connects to a loopback port.
 pub(crate) fn connect(port: u16) -> TcpStream {
     connect_from(Ipv4Addr::LOCALHOST, port).unwrap()
 }
@@ -52,7 +51,7 @@ pub(crate) fn flood(stream: &mut TcpStream, chunk: &[u8], max_bytes: u64) -> (u6
     (sent, read_until_closed(stream))
 }
 
-/// Raises this process's open file limit to the hard limit and returns it.
+/// Raises this process's open file limit to the hard limit and returns the resulting limit.
 pub(crate) fn raise_open_file_limit() -> u64 {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });

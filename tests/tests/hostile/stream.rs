@@ -1,5 +1,5 @@
-//! An authenticated dialer that violates the protocol. Its frames are rejected or bounded, and the
-//! peering's status reports it.
+//! Tests with an authenticated dialer that violates the protocol. The server must reject the
+//! invalid frames or bound their cost, and report the error in the peering's status.
 
 use tonic::Code;
 use wire::peerstream::replication_message::{Open, Payload, Request, Response};
@@ -16,7 +16,7 @@ use crate::session::assert_status;
 async fn rejects_and_reports_protocol_violations() {
     let guarded = GuardedCluster::start("rules");
     let mut mallory = guarded.dial_as_mallory().await;
-    // A second `Open` and a frame without a nonce are ignored.
+    // The server ignores a second `Open` message and frames without a nonce, such as heartbeats.
     mallory.send(Payload::Open(Open::default())).await;
     mallory.send_heartbeat().await;
     mallory.upsert_raw("type.googleapis.com/no.Such", "1", "web", vec![0xff; 9]).await;
@@ -46,7 +46,7 @@ async fn rejects_and_reports_protocol_violations() {
     guarded.wait_for_trouble("mallory", "ACTIVE", "Checks.Node must be");
     assert_eq!(guarded.imported_instances("mallory", "web"), Vec::<String>::new());
 
-    // A flood of NACKs for resources that were never sent.
+    // Send a flood of NACKs for resources that the server never sent.
     for _ in 0..2_000 {
         let error = Some(wire::status::Status { code: 13, ..Default::default() });
         let (resource_url, response_nonce) = (TRUST_BUNDLE.to_owned(), String::new());
@@ -60,8 +60,8 @@ async fn rejects_and_reports_protocol_violations() {
     guarded.assert_untouched(64);
 }
 
-/// The limit is 50 MiB. A longer declared length is rejected without reading the message.
-/// peering/T-5
+/// The message size limit is 50 MiB. A message that declares a greater length is rejected without
+/// being read. Covers peering/T-5.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_message_closes_only_its_stream() {
     let guarded = GuardedCluster::start("large");
@@ -83,8 +83,8 @@ async fn oversized_message_closes_only_its_stream() {
     guarded.assert_untouched(160);
 }
 
-/// Each instance, check or name takes two bytes on the wire but hundreds in memory if decoded
-/// eagerly.
+/// An empty instance, check or name takes two bytes on the wire, but hundreds of bytes in memory
+/// once decoded. A message with millions of them must be rejected before it is fully decoded.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_decoding_bomb_before_expanding_it() {
     const FIELD_COUNT: usize = 2 * 1024 * 1024;
@@ -104,8 +104,8 @@ async fn rejects_decoding_bomb_before_expanding_it() {
     };
     for (nonce, url, value, expected) in [
         ("1", EXPORTED_SERVICE, empty_fields(1), "Nodes[0].Node must be set"),
-        // The next three cases repeat the checks of one instance, the tags of its service, and the
-        // upstreams of its proxy.
+        // The next three payloads each contain one instance with a huge number of checks, service
+        // tags or proxy upstreams, respectively.
         ("2", EXPORTED_SERVICE, nested(1, empty_fields(3)), "Nodes[0] is larger than"),
         ("3", EXPORTED_SERVICE, nested(1, nested(2, empty_fields(4))), "Nodes[0] is larger than"),
         (
@@ -175,7 +175,8 @@ async fn repeated_subscriptions_send_each_resource_once() {
             mallory.subscribe(url).await;
         }
     }
-    // The ACK for this upsert marks the end of everything the subscriptions caused.
+    // The ACK for this upsert arrives after all resources that the server sends in response to the
+    // subscriptions.
     mallory.upsert(EXPORTED_SERVICE, "end", "x", &exported_service(Vec::new())).await;
     let mut sent = Vec::new();
     loop {
@@ -196,8 +197,8 @@ async fn repeated_subscriptions_send_each_resource_once() {
     guarded.assert_untouched(64);
 }
 
-/// Two streams race with one pending secret. Both belong to the same peer, and the secret is
-/// promoted once. peering/T-20, peering/I-31
+/// Two streams are opened concurrently with the same pending secret. Both are accepted as the same
+/// peer, and the secret is promoted to active only once. Covers peering/T-20 and peering/I-31.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn racing_streams_are_both_accepted_and_one_survives() {
     let guarded = GuardedCluster::start("two-streams");

@@ -52,7 +52,8 @@ impl SeededAgent {
         Self::from_agent(scratch, agent)
     }
 
-    /// Seeds a running agent and records its baseline.
+    /// Writes the seed data to a running agent and records the agent's state and memory usage as
+    /// the baseline.
     pub(crate) fn from_agent(scratch: Scratch, agent: Agent) -> Self {
         seed_data(&agent);
         let baseline_state = dump_state(&agent);
@@ -121,8 +122,8 @@ impl SeededAgent {
     }
 }
 
-/// Returns `true` for a single line or a Consul-style multi-error list that is under 1000 bytes and
-/// free of terminal control characters.
+/// Returns `true` if `message` is a single line or a Consul-style multi-error list, is shorter than
+/// 1000 bytes, and contains no terminal control characters.
 pub(crate) fn is_concise_error(message: &str) -> bool {
     let mut lines = message.lines();
     let is_multi_error = lines.next().is_some_and(|first| first.ends_with("occurred:"));
@@ -152,8 +153,8 @@ fn seed_data(agent: &Agent) {
     }
     let check = json!({ "TTL": "60m", "Status": "passing" });
     put("/v1/agent/service/register", json!({ "Name": "web", "Port": 9001, "Check": check }));
-    // A reported TTL status survives a restart, whereas an initial `passing` status reverts to
-    // critical.
+    // Report the check as passing explicitly. A reported TTL status survives a restart, whereas an
+    // initial `passing` status reverts to critical.
     put("/v1/agent/check/pass/service:web", Value::Null);
     put(
         "/v1/catalog/register",
@@ -169,12 +170,13 @@ fn seed_data(agent: &Agent) {
     put("/v1/partition", json!({ "Name": "team" }));
     put("/v1/namespace", json!({ "Name": "stage" }));
     wait_for_catalog_sync(agent);
-    // The CA is initialized right after the election, and tokens require it.
+    // Peering tokens require the CA, which is initialized shortly after the election, so retry.
     let token = || agent.request_json("POST", "/v1/peering/token", "{\"PeerName\": \"friend\"}");
     poll::until(WAIT_TIMEOUT, token).unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Waits until the agent's own registrations are in the catalog, after which the state is stable.
+/// Waits until the seeded services and checks are in the catalog. After that, the agent's state no
+/// longer changes.
 fn wait_for_catalog_sync(agent: &Agent) {
     let registered = agent.wait_for_json(
         "/v1/health/state/any",

@@ -14,8 +14,8 @@ const KUBECONFIG_BASE64: &str =
 const NEW_TOKEN_REQUIRED: &str =
     "a new peering token must be generated: invalid peering establishment secret";
 
-/// Asserts that `token` is rejected with a short error that does not echo it and leaves no peering.
-/// Returns the error.
+/// Asserts that establishing a peering with `token` fails with a short error, does not echo the
+/// token, and creates no peering. Returns the error.
 fn expect_rejection(guarded: &GuardedCluster, token: &str) -> String {
     let message = guarded.establish("wrong", token).expect_err("taken").trim().to_owned();
     assert!(
@@ -95,7 +95,8 @@ fn rejects_huge_tokens_without_echoing_them() {
         let body = json!({ "PeerName": "wrong", "PeeringToken": "eHh4".repeat(megabytes << 18) });
         let message =
             guarded.alpha.agent.request("POST", "/v1/peering/establish", &body.to_string());
-        // The server does not drain the body, so the response may be lost to a reset.
+        // The server does not drain the request body, so a connection reset may discard the
+        // response.
         if let Ok(response) = message {
             assert_eq!(response.status, 413, "{}", response.body);
             assert!(
@@ -123,7 +124,7 @@ fn rejects_huge_tokens_without_echoing_them() {
         change(&mut token, &huge);
         expect_rejection(&guarded, &token.encode());
     }
-    // Only a few of tens of thousands of unreachable addresses are tried.
+    // Given tens of thousands of unreachable addresses, the dialer tries only a few.
     let unreachable = (0..40_000).map(|n| format!("127.0.0.1:{}", n % 9 + 1)).collect();
     let unreachable = PeeringToken { server_addresses: unreachable, ..decoded };
     let message = guarded.establish("wrong", &unreachable.encode()).expect_err("taken");
@@ -151,7 +152,7 @@ fn rejects_own_superseded_and_used_tokens() {
     }
     assert_eq!(guarded.peering_names(), ["beta", "extra"]);
     guarded.wait_for_state("extra", "ACTIVE");
-    // A name used for a dialing peering cannot also generate a token.
+    // A token cannot be generated for a peer name that this cluster already uses as a dialer.
     let body = json!({ "PeerName": "extra" }).to_string();
     let message = guarded.alpha.agent.request("POST", "/v1/peering/token", &body).unwrap();
     assert!(message.body.contains("there is already an established peering"), "{}", message.body);
@@ -179,8 +180,8 @@ fn acceptor_rejects_token_of_deleted_peering() {
     guarded.assert_untouched(64);
 }
 
-/// If the exchange response is lost, the secret is still consumed and the error asks for a new
-/// token. peering/T-37, peering/I-5
+/// If the response to the secret exchange is lost, the establishment secret is still consumed. A
+/// retry fails with an error that asks for a new token. Covers peering/T-37 and peering/I-5.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_secret_exchange_requires_new_token() {
     let guarded = GuardedCluster::start("lost-exchange");

@@ -19,7 +19,7 @@ use product_tests::{
 use serde_json::{Value, json};
 
 const MANAGEMENT_TOKEN: &str = "aaaaaaaa-0000-0000-0000-00000000000a";
-/// Maximum number of probes in one request.
+/// Maximum number of permission checks in one authorization request.
 const MAX_PROBES: usize = 64;
 
 /// Returns the permission checks made for each token, as `resource:access name`.
@@ -44,7 +44,7 @@ fn permission_probes() -> Vec<String> {
     probes
 }
 
-/// One server under each default policy: deny, then allow.
+/// Two servers: the first with the `deny` default policy and the second with `allow`.
 struct AclServers([Agent; 2]);
 
 impl AclServers {
@@ -68,8 +68,8 @@ impl AclServers {
         self.0.iter().all(|agent| agent.request("PUT", &path, &body).unwrap().status == 200)
     }
 
-    /// Evaluates the probes for a token with `policies`. Returns one digit per probe and server,
-    /// `1` for allowed.
+    /// Runs the permission checks in `probes` with a token that has `policies`. Returns one string
+    /// per server with one digit per check: `1` if allowed and `0` if denied.
     fn evaluate_probes(&self, policies: &[String], probes: &[String]) -> [String; 2] {
         let links: Vec<Value> = policies.iter().map(|name| json!({"Name": name})).collect();
         let (path, body) =

@@ -87,8 +87,8 @@ fn start_sidecar(scratch: &Scratch, cluster: &Cluster, service: &str) -> Process
     scratch.spawn(&format!("{service}-proxy"), command).unwrap()
 }
 
-/// Two peered clusters in which `web` on beta has `db` on alpha as an upstream. No intention allows
-/// the call yet.
+/// Two peered clusters. The service `web` in cluster `beta` has the service `db` in cluster `alpha`
+/// as an upstream. Initially, no intention allows `web` to call `db`.
 struct MeshFixture {
     alpha: Cluster,
     beta: Cluster,

@@ -1,4 +1,4 @@
-//! Behavior that init systems and log consumers rely on.
+//! Tests of agent behavior that init systems and log collectors rely on.
 
 use std::fs;
 use std::os::unix::net::UnixDatagram;
@@ -31,7 +31,8 @@ fn writes_pid_file_and_logs_to_file_and_stdout() {
     spec.extra_hcl = spec.extra_hcl.replace("warn", "info");
     scratch.write("daemon.hcl", &spec.render_config(&scratch.path("daemon-data"))).unwrap();
     let reloaded = || {
-        // The first reload may log before the level changes, so keep signaling.
+        // The first reload may write its log line before the new level takes effect, so send SIGHUP
+        // on every attempt.
         agent.process.send_signal("HUP").unwrap();
         if has_reload_line(&file()) { Ok(()) } else { Err(file()) }
     };

@@ -1,6 +1,6 @@
 //! Runs the real `dig` against live agents and compares its output with tables of expected
-//! responses. Except where noted, the tables also apply to Consul, which can be selected with
-//! `CONSUL_BINARY`.
+//! responses. Except where noted, Consul also passes these tests. Set `CONSUL_BINARY` to run them
+//! against Consul.
 
 mod better;
 mod catalog;

@@ -60,7 +60,7 @@ fn doctor_diagnoses_each_peering_fault() {
     let mut beta = Cluster::start(&scratch, &consul_binary(), "beta", "cluster-a");
     connect(&alpha, &beta);
 
-    // The export names a service that does not exist.
+    // Export a service name that does not exist.
     alpha.register("web", 8080);
     alpha.export(&["weeb"]);
     let expected = ["1 of 1 exports has no service", "Did you mean: web?"];
@@ -95,7 +95,7 @@ fn doctor_diagnoses_each_peering_fault() {
         &["1 of 1 services has no healthy instance", "(127.0.0.1:8080)"],
     );
 
-    // The acceptor is killed. Imported data is still served.
+    // Kill the acceptor. The dialer still serves its imported data.
     alpha.agent.process.kill().unwrap();
     let port = alpha.agent.spec.grpc_tls_port;
     let connection_refused =
@@ -111,11 +111,12 @@ fn doctor_diagnoses_each_peering_fault() {
     let json_fields = ["\"Trouble\":\"failed to connect to", "\"Synced\":false", "\"Freshness\":{"];
     wait_for_output(&beta, &["list", "-format=json"], 0, &json_fields);
     wait_for_output(&beta, &["read", "-name", "cluster-a", "-format=json"], 0, &json_fields);
-    // The failure state survives a restart.
+    // The peering is still reported as failing after the dialer restarts.
     beta.agent.process.kill().unwrap();
     beta = restart_cluster(&scratch, beta);
     wait_for_output(&beta, &["list"], 0, &["cluster-a  FAILING  1 "]);
-    // Wait for a failed dial, or the acceptor could be back before the first attempt.
+    // Wait for a failed dial. Otherwise, the acceptor could be running again before the dialer's
+    // first attempt.
     wait_for_log(&beta, "failed to connect to peer");
     // Once the acceptor is back, `retry` skips the backoff.
     alpha = restart_cluster(&scratch, alpha);
@@ -128,7 +129,7 @@ fn doctor_diagnoses_each_peering_fault() {
     alpha = restart_cluster(&scratch, alpha);
     wait_for_output(&beta, &["retry", "-name", "cluster-a"], 0, &["cluster-a is connected"]);
 
-    // The peering is deleted while the dialer is down. The acceptor has removed it by the time the
+    // Delete the peering while the dialer is down. The acceptor removes the peering before the
     // request returns.
     beta.agent.process.kill().unwrap();
     wait_for_output(

@@ -48,7 +48,8 @@ impl TestCa {
     }
 }
 
-/// Returns an agent spec with HTTPS enabled and `https` added to `tls.https`, and the HTTPS port.
+/// Returns an agent spec with HTTPS enabled, together with the HTTPS port. `https` holds additional
+/// settings for the `tls.https` block.
 fn https_agent_spec(node: &str, https: &str) -> (AgentSpec, u16) {
     let port = ports::free_port();
     let mut spec = AgentSpec::new(&consul_binary(), node, "dc1");
@@ -68,7 +69,7 @@ fn cli_over_https(scratch: &Scratch, port: u16, args: &[&str]) -> Output {
     command.output().unwrap()
 }
 
-/// Builds a `curl_command` command for a path under `/v1`.
+/// Builds a curl command that requests `path`, relative to `/v1`, over HTTPS.
 fn curl_command(dir: &Path, port: u16, path: &str, args: &[&str]) -> Command {
     let mut command = Command::new("curl");
     command.args(["--silent", "--show-error", "--max-time", "600"]).args(args);
@@ -203,7 +204,7 @@ fn reload_rotates_certificates_without_dropping_connections() {
         (Some(CURL_UNTRUSTED_CERT), Some(0))
     );
 
-    // An invalid key pair is rejected, and the old one stays in use.
+    // A reload with an invalid key pair fails, and the previous certificate stays in use.
     scratch.write("server-key.pem", "no key").unwrap();
     let rejected = agent.cli(&["reload"]).unwrap();
     assert!(String::from_utf8_lossy(&rejected.stderr).contains("server-key.pem"), "{rejected:?}");

@@ -9,7 +9,8 @@ use product_tests::{log, print_notice};
 use crate::consul_binary;
 use crate::peers::Cluster;
 
-/// Generates one test of a scenario for each pairing of implementations.
+/// Generates three tests that run a scenario: between two Proconsul clusters, with Consul as the
+/// acceptor, and with Consul as the dialer.
 macro_rules! for_each_pair {
     ($story:path) => {
         #[test]
@@ -63,8 +64,8 @@ impl Pairing {
     const CONSUL_DIALS: Self =
         Self { acceptor: Implementation::Proconsul, dialer: Implementation::Consul };
 
-    /// Starts both clusters, not yet peered. Prints a notice and returns `None` if the oracle is
-    /// needed but not configured.
+    /// Starts both clusters without peering them. Prints a notice and returns `None` if one cluster
+    /// must run Consul but `CONSUL_ORACLE` is not set.
     fn start(self, purpose: &str) -> Option<Clusters> {
         let acceptor = self.acceptor.binary()?;
         let dialer = self.dialer.binary()?;
@@ -99,7 +100,6 @@ struct Clusters {
 }
 
 impl Clusters {
-    /// Peers the two clusters.
     fn connect(&self) {
         crate::peers::connect_with_retry(&self.acceptor, &self.dialer);
     }

@@ -37,7 +37,7 @@ fn wait_for_file(scratch: &Scratch, name: &str) {
     result.unwrap_or_else(|error| panic!("{name}: {error}"));
 }
 
-/// Returns a script that creates the first file and then waits for the second to exist.
+/// Returns a shell script that creates `started_file` and then waits until `release_file` exists.
 fn blocking_script(started_file: &str, release_file: &str) -> String {
     format!("touch {started_file}; while [ ! -e {release_file} ]; do sleep 0.02; done")
 }
@@ -84,7 +84,8 @@ fn contender_waits_until_holder_is_terminated() {
         _ => Err(second.log()),
     };
     poll::until(WAIT_TIMEOUT, is_contending).unwrap();
-    // By the time a later contender times out, the second one has also tried.
+    // Start another contender and let it time out. By then, the second contender has also tried to
+    // acquire the lock.
     let timed_out = agent.cli(&["lock", "-timeout=100ms", "jobs/x", "true"]).unwrap();
     let expected = "Shutdown triggered or timeout during lock acquisition\n";
     assert_eq!(String::from_utf8_lossy(&timed_out.stderr), expected);
@@ -123,7 +124,8 @@ fn semaphore_limits_concurrent_holders() {
         other => Err(format!("{other:?}")),
     };
     poll::until(WAIT_TIMEOUT, is_contending).unwrap();
-    // By the time a later contender times out, the third one has also tried.
+    // Start another contender and let it time out. By then, the third contender has also tried to
+    // acquire the semaphore.
     let late = agent.cli(&["lock", "-n=2", "-timeout=100ms", "jobs/x", "true"]).unwrap();
     assert_eq!(late.status.code(), Some(1));
     assert!(!scratch.path("three").exists());

@@ -1,8 +1,10 @@
-//! Differential test of login decisions against Consul, on generated selectors, claim sets and bind
-//! names. Proconsul may be stricter in the ways listed here, but never more permissive.
+//! Differential test of ACL login decisions against Consul, using generated selectors, claim sets
+//! and bind names. Proconsul may be stricter in the cases that this module exempts, but must never
+//! be more permissive.
 //!
-//! If `CONSUL_ORACLE` names a Consul binary, a new corpus is compared as well. `LOGINS_SEED=N`
-//! reproduces a corpus, and `LOGINS_RECORD=1` saves a smaller one as the recorded sample.
+//! By default, the test compares with recorded Consul decisions. If `CONSUL_ORACLE` names a Consul
+//! binary, a newly generated corpus is also compared with that binary. `LOGINS_SEED=N` reproduces a
+//! corpus, and `LOGINS_RECORD=1` saves a smaller corpus as the new recording.
 
 mod grammar;
 mod oracle;
@@ -15,14 +17,16 @@ use serde_json::{Value, json};
 
 use grammar::Corpus;
 
-/// An implementation's decisions for a corpus.
+/// The login decisions that Consul or Proconsul made for a corpus of test cases.
 #[derive(Debug, Default)]
 struct Decisions {
-    /// For each selector, `1` or `0` for each claim set; empty if the rule was rejected.
+    /// One string per selector, with one digit per claim set: `1` if the selector matched and `0`
+    /// if not. The string is empty if the binding rule was rejected.
     selectors: Vec<String>,
-    /// For each bind type and name, the name bound for each claim set, or empty if none.
+    /// One list per pair of bind type and bind name. Each list holds the name that was bound for
+    /// each claim set, or an empty string if nothing was bound.
     names: Vec<Vec<String>>,
-    /// For each token case, whether the login succeeded.
+    /// One entry per JWT test case, which is `true` if the login succeeded.
     tokens: Vec<bool>,
 }
 
@@ -69,8 +73,9 @@ fn parse_recording(text: &str) -> (Corpus, Decisions) {
     (corpus, consul)
 }
 
-/// Returns `true` if Consul may match where Proconsul does not: a pattern or empty string compared
-/// with a missing claim, a string that is not UTF-8, or a number that Consul rounds.
+/// Returns `true` if Proconsul is allowed to reject a match that Consul accepts. This applies to a
+/// regular expression or empty string compared with a missing claim, a string that is not UTF-8,
+/// and a number that Consul rounds.
 fn may_be_stricter(selector: &str, claims: &Value) -> bool {
     ["matches", "\"\"", "``", "\\xff"].iter().any(|part| selector.contains(part))
         || has_huge_number(claims)
@@ -104,7 +109,8 @@ fn find_differences(corpus: &Corpus, consul: &Decisions) -> Vec<String> {
     for (index, name) in corpus.names.iter().enumerate() {
         for (set, claims) in corpus.claims.iter().enumerate() {
             let (actual, expected) = (&actual.names[index][set], &consul.names[index][set]);
-            // Consul folds the Kelvin sign and the dotted capital I to ASCII, and evaluates HIL.
+            // Proconsul may bind nothing in cases where Consul folds the Kelvin sign or the dotted
+            // capital I to ASCII, evaluates a HIL expression, or rounds a huge number.
             let is_excused = claims.to_string().contains(['\u{212a}', '\u{130}'])
                 || name.1.contains('"')
                 || has_huge_number(claims);

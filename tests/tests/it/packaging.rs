@@ -15,8 +15,8 @@ use crate::consul_binary;
 const CONFIG_SOURCES: [&str; 3] =
     ["README.md", "docs/start/two-machines.md", "packaging/linux/consul.hcl"];
 
-/// Returns the configurations in a file: all of an `.hcl` file, or the Markdown blocks that set
-/// `data_dir`.
+/// Returns the agent configurations in the file `name`. An `.hcl` file is one configuration. In a
+/// Markdown file, each HCL block that mentions `data_dir` is a configuration.
 fn read_configurations(name: &str) -> Vec<String> {
     let text = std::fs::read_to_string(root().join(name)).unwrap();
     if name.ends_with(".hcl") {

@@ -1,4 +1,4 @@
-//! Profiles of a busy agent, as `consul debug` collects them.
+//! Tests the profiles that `consul debug` collects from a busy agent.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, TcpStream};
@@ -50,7 +50,7 @@ fn profiles_of_busy_agent_are_symbolized() {
     for part in [" threads\n", "tokio::", "tasks;HTTP connections;GET /debug/pprof/ 1"] {
         assert!(threads.contains(part), "no {part} among the threads: {threads}");
     }
-    // A reported address resolves to the same symbol.
+    // An address from the thread dump must resolve to the symbol that the dump shows for it.
     let frame = threads.lines().find_map(|args| args.trim().strip_prefix("0x")).unwrap();
     let (address, name) = frame.split_once(' ').unwrap();
     let symbol = agent.request("POST", "/debug/pprof/symbol", &format!("0x{address}")).unwrap();
@@ -73,8 +73,8 @@ fn cpu_profile_stops_when_client_disconnects() {
         };
         poll::until(WAIT_TIMEOUT, check).unwrap();
     };
-    // The profile request has started once the dump counts two `/debug/pprof/` requests: that one
-    // and this poll.
+    // Wait until the CPU profile has started. The thread dump then shows two `/debug/pprof/`
+    // requests: the profile request and the request for the dump.
     wait_for("/debug/pprof/goroutine?debug=1", 200, "HTTP connections;GET /debug/pprof/ 2\n");
     let short = "/debug/pprof/profile?seconds=0.01";
     let rejected = get(short);

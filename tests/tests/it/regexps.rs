@@ -1,6 +1,11 @@
-//! Records how Consul evaluates generated regular expressions. `syntax::random_pattern` is tested against
-//! the recording. To regenerate it, run `CONSUL_ORACLE=path/to/consul cargo test -p product-tests
-//! --test it regexps -- --ignored`.
+//! Records how Consul evaluates generated regular expressions. The regular expression engine in the
+//! `syntax` crate is tested against this recording.
+//!
+//! To regenerate the recording, run:
+//!
+//! ```text
+//! CONSUL_ORACLE=path/to/consul cargo test -p product-tests --test it regexps -- --ignored
+//! ```
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
@@ -15,10 +20,12 @@ use serde_json::{Value, json};
 const RECORDING_PATH: &str = "crates/pure/syntax/tests/data/regexps.jsonl";
 const PATTERN_COUNT: usize = 800;
 const SUBJECT_COUNT: usize = 150;
-/// Number of matching subjects, and of non-matching ones, recorded per pattern.
+/// Maximum number of matching input strings recorded per pattern. The same limit applies to
+/// non-matching strings.
 const SUBJECTS_PER_OUTCOME: usize = 3;
 
-/// Alphabet of the subjects. It excludes `/` and `.`, which would alter a request path.
+/// Characters from which the input strings are generated. `/` and `.` are excluded because the
+/// strings are used in request paths.
 const SUBJECT_ALPHABET: &str = "aaabbbcAkKé\u{212a}α٣12_-,&[]{} \n";
 // The items of each list below are separated by spaces.
 const ATOMS: &str = r"a a a b b c A k é α 1 - & _ , . . ^ $ \w \W \d \D \s \S \b \B \A \z \n \- \[ \pL \PL \p{Lu} \p{^Greek} \pN \x61 \x{e9} \141 \Qa-\E \Q[\E \< { } ] {,2} {01} (?i) (?s) (?m) (?U) (?-i)";
@@ -72,8 +79,9 @@ fn percent_encode(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect::<Vec<_>>().concat()
 }
 
-/// Evaluates a pattern in Consul, using a filter to find the matches and a query template to
-/// extract the groups.
+/// Evaluates the regular expression `pattern` in Consul. A catalog filter finds the matching
+/// `subjects`, and a prepared query template extracts the capture groups. Returns `Null` if Consul
+/// rejects the pattern.
 fn evaluate_in_consul(consul: &Agent, pattern: &str, subjects: &[String]) -> Value {
     let tags: Vec<String> =
         (0..=pattern.matches('(').count()).map(|group| format!("${{match({group})}}")).collect();
@@ -115,7 +123,8 @@ fn evaluate_in_consul(consul: &Agent, pattern: &str, subjects: &[String]) -> Val
 fn record() {
     let oracle = PathBuf::from(std::env::var_os("CONSUL_ORACLE").expect("CONSUL_ORACLE"));
     let scratch = Scratch::new("regexps").unwrap();
-    // The filter is disabled because subjects that contain a newline are used in request paths.
+    // Disable Consul's check for unprintable characters in URLs, because some input strings contain
+    // a newline and are used in request paths.
     let extra_hcl = "disable_http_unprintable_char_filter = true".to_owned();
     let spec = AgentSpec { extra_hcl, ..AgentSpec::new(&oracle, "oracle", "dc1") };
     let consul = Agent::start(&scratch, spec).unwrap();

@@ -40,11 +40,13 @@ fn opens_format_1_data_and_resumes_peering() {
         port_lock.unpack(&scratch, &sample.dir, side);
         sample.start_cluster(&port_lock, &scratch, side)
     });
-    // Changed since that release: local proxies now merge `proxy-defaults` and `service-defaults`.
+    // Expected difference from the recorded release: local proxies now merge `proxy-defaults` and
+    // `service-defaults`.
     let merged = "a /v1/agent/services.web-7-sidecar-proxy.Proxy.Config is new: {\"a\":[1,{\"b\":null}],\"protocol\":\"http\"}";
     sample.wait_for_differences([&a, &b], &[merged], "after loading from disk");
     wait_for_peering([&a, &b]);
-    // Changed since that release: a peer now also sends the sidecars of exported services.
+    // Expected difference from the recorded release: a peer now also sends the sidecars of exported
+    // services.
     let sidecar = "b /v1/catalog/services?peer=cluster-01.web-sidecar-proxy is new: []";
     sample.wait_for_differences([&a, &b], &[merged, sidecar], "after the peering resumed");
     assert_changes_replicate([&a, &b], "web-7");
@@ -105,13 +107,14 @@ fn assert_changes_replicate([a, b]: [&Cluster; 2], web_instance: &str) {
     a.wait_for_imported("shop", "passing");
 }
 
-/// One directory of `tests/data/released`, whose README describes the files.
+/// The sample data of one earlier release, read from a subdirectory of `tests/data/released`. The
+/// README in `tests/data/released` describes the files.
 struct ReleaseSample {
     dir: PathBuf,
     /// Recorded responses, keyed by cluster and path, such as `a /v1/catalog/nodes`.
     responses: Value,
-    /// Contents of `setup.json`: agent settings, tokens, held locks and a login JWT. It is `null`
-    /// for format 1.
+    /// Contents of `setup.json`: agent settings, tokens, held locks and a login JWT. This is `Null`
+    /// for the format 1 sample, which has no such file.
     setup: Value,
 }
 
@@ -140,7 +143,8 @@ impl ReleaseSample {
         Cluster { agent, peer: side.peer_name() }
     }
 
-    /// Polls until only the `expected` differences remain.
+    /// Polls both clusters until their responses differ from the recorded responses in exactly the
+    /// `expected` ways.
     fn wait_for_differences(&self, clusters: [&Cluster; 2], expected: &[&str], context: &str) {
         let result = poll::until(SETTLE_TIMEOUT, || match self.find_differences(clusters) {
             found if found == expected => Ok(()),
@@ -157,7 +161,7 @@ impl ReleaseSample {
             let token = agent.token.as_deref().filter(|_| !path.contains("token="));
             let response =
                 http::request_with_token(token, agent.spec.http_port, "GET", path, "").unwrap();
-            // Errors are recorded as their text.
+            // The recording stores an error response as its body text.
             let actual =
                 if response.status == 200 { response.json() } else { json!(response.body) };
             first_difference(expected, &actual).map(|difference| format!("{key}{difference}"))

@@ -1,4 +1,4 @@
-//! A short soak run, and checks that the soak can fail.
+//! Runs a short soak test, and checks that the soak test reports a failure when it should.
 
 use std::time::Duration;
 

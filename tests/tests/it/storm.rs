@@ -1,4 +1,4 @@
-//! Short crash-recovery runs, and checks that they can fail.
+//! Runs short crash-recovery tests, and checks that they detect lost writes and missing imports.
 
 use product_tests::agent::{Agent, AgentSpec};
 use product_tests::scratch::Scratch;

@@ -1,5 +1,6 @@
-//! Backward compatibility: the surface of each release (its commands, flags, settings, routes and
-//! response fields) must still exist. `tests/data/surface/README.md` describes the recordings.
+//! Backward compatibility tests. The public surface of each earlier release (its commands, flags,
+//! settings, routes and response fields) must still exist. `tests/data/surface/README.md` describes
+//! the recordings.
 
 mod corpus;
 mod declared;
@@ -16,8 +17,8 @@ fn data_dir() -> PathBuf {
     project::root().join("tests/data/surface")
 }
 
-/// Collects the surface of `binary`, which was built from `sources`. Reads are retried for a while
-/// until they show the `expected` facts.
+/// Collects the public surface of `binary`, which was built from `sources`. `GET` requests are
+/// retried for a limited time until their responses contain everything in `expected`.
 fn collect_surface(binary: &Path, sources: &Path, expected: &Surface) -> Surface {
     let mut surface = Surface::default();
     declared::collect_commands(binary, &[], &mut surface);
@@ -53,7 +54,8 @@ fn record() {
     let sources = PathBuf::from(variable("RELEASE_SOURCES"));
     let [first, second] =
         [(); 2].map(|()| collect_surface(&consul_binary(), &sources, &Surface::default()));
-    // Drop facts seen in only one of two runs, since they depend on timing.
+    // Keep only the features observed in both runs. A feature observed in only one run depends on
+    // timing.
     let stable = first.without(&first.without(&second));
     let path = data_dir().join(variable("RELEASE_NAME")).with_extension("tsv");
     std::fs::write(path, stable.to_string()).unwrap();

@@ -1,4 +1,5 @@
 //! Runs docs/start/walkthrough.md, both as written and with the first cluster migrated from Consul.
+//! The `with_acls` module runs the ACL guide in the same way.
 
 mod moved_in;
 mod with_acls;

@@ -1,4 +1,5 @@
-//! The gate's single build: every test binary, and the `consul` that they start.
+//! Builds every test binary, and the `consul` binary that the tests start, in a single cargo
+//! invocation.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -19,7 +20,8 @@ pub(super) struct Suite {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Artifacts {
-    /// The `consul` binary. It has failpoints, because the dev-dependencies of `raft` enable them.
+    /// The `consul` binary. It is built with failpoints, because the dev-dependencies of the `raft`
+    /// crate enable that feature.
     pub(super) consul: PathBuf,
     pub(super) suites: Vec<Suite>,
 }
@@ -35,7 +37,7 @@ pub(super) fn run(root: &Path) -> Result<Artifacts, String> {
     parse_artifacts(&String::from_utf8_lossy(&output.stdout), root)
 }
 
-/// Reads cargo's messages, one JSON object per line.
+/// Extracts the built executables from cargo's JSON messages (one object per line).
 fn parse_artifacts(messages: &str, root: &Path) -> Result<Artifacts, String> {
     let (mut consul, mut suites) = (None, Vec::new());
     for message in messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {

@@ -1,5 +1,6 @@
-//! Finds tests that exist in the sources but in no test binary: behind a feature that nothing
-//! enables, or in a file that no `mod` line names.
+//! Finds tests that exist in the sources but are not compiled into any test binary, for example
+//! because they are behind a feature that is never enabled, or in a file that no `mod` declaration
+//! includes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,8 +9,8 @@ use std::process::Command;
 use super::build::Suite;
 use crate::tidy::{files, mask};
 
-/// Fails if a package declares a test function more often than its binaries contain it. Returns the
-/// number of tests in the binaries.
+/// Fails if a test function in a package's sources is missing from that package's test binaries.
+/// Returns the total number of tests in the binaries.
 pub(super) fn check(root: &Path, suites: &[Suite]) -> Result<usize, String> {
     let mut listings: BTreeMap<&str, String> = BTreeMap::new();
     for suite in suites {

@@ -14,12 +14,12 @@ use crate::{demo, step};
 pub(super) enum Selection {
     /// The test binaries that are not in [`SLOW_SUITES`].
     Quick,
-    /// Everything for which the tools are installed.
+    /// All test binaries, plus the browser and client tests if their tools are installed.
     Full { browser: bool, clients: bool },
 }
 
-/// Test binaries that `--quick` skips, slowest first. A full run starts them first, so that it ends
-/// with short jobs.
+/// Test binaries that `--quick` skips, slowest first. A full run starts these binaries first, so
+/// that only short jobs remain at the end.
 const SLOW_SUITES: &[&str] = &[
     "tests hostile",
     "tests it",
@@ -42,7 +42,7 @@ pub(super) fn concurrency() -> usize {
     (cores() + 1).min(6)
 }
 
-/// Returns the jobs in start order, and the names of the skipped ones.
+/// Returns the jobs in the order in which to start them, and the names of the skipped jobs.
 pub(super) fn plan(
     root: &Path,
     artifacts: &Artifacts,

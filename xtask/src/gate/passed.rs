@@ -7,7 +7,8 @@ use std::process::Command;
 #[derive(Debug)]
 pub(super) struct PassRecord {
     file: PathBuf,
-    /// The program's path and modification time; `None` if the time cannot be read.
+    /// Identifies the build by the program's path and modification time. `None` if the time cannot
+    /// be read.
     build: Option<String>,
 }
 
@@ -18,7 +19,7 @@ impl PassRecord {
         Self { file, build: modified.ok().map(|time| format!("{} {time:?}", program.display())) }
     }
 
-    /// Returns `true` if the latest run was of this build and passed.
+    /// Returns `true` if the job's most recent run used the current build and passed.
     pub(super) fn is_current(&self) -> bool {
         self.build.is_some() && std::fs::read_to_string(&self.file).ok() == self.build
     }

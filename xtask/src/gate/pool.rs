@@ -35,8 +35,8 @@ pub(super) struct Outcome {
     pub(super) log: String,
 }
 
-/// Starts `jobs` in order, at most `concurrency` at a time, and prints a line as each ends. A
-/// failure does not stop the others, so one run reports every failing test.
+/// Starts `jobs` in order, at most `concurrency` at a time, and prints a line when each job ends. A
+/// failed job does not stop the other jobs, so one run reports every failing test.
 pub(super) fn run(jobs: Vec<Job>, concurrency: usize, logs: &Path) -> Vec<Outcome> {
     let queue = Mutex::new(jobs.into_iter());
     let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();

@@ -11,8 +11,9 @@ const FILES: &[(&str, &str, &str)] = &[
         "usr/lib/systemd/system/consul.service",
         "systemd/consul.service",
     ),
-    // Initial configuration, which `postinst` copies to /etc/consul.d if absent. If these were
-    // conffiles, dpkg would prompt for each modified one and block unattended installs.
+    // The initial configuration. `postinst` copies these files to /etc/consul.d if they are absent.
+    // They are not dpkg conffiles, because dpkg prompts about each modified conffile and that would
+    // block unattended installs.
     ("packaging/linux/consul.hcl", "usr/share/proconsul/consul.hcl", "consul.d/consul.hcl"),
     ("packaging/linux/consul.env", "usr/share/proconsul/consul.env", "consul.d/consul.env"),
     (
@@ -63,7 +64,7 @@ impl Contents {
             .map_err(|e| format!("cannot compress the changelog: {e}"))?;
         let path = "usr/share/doc/proconsul/changelog.gz";
         contents.deb_files.push(Member::new(path, 0o644, changelog));
-        // The manual keeps its layout, so that relative links work in both archives.
+        // Keep the directory layout of `docs`, so that relative links work in both archives.
         for page in list_doc_files(root, "docs")? {
             let installed = format!("usr/share/doc/proconsul/{page}");
             contents.add(&installed, &page, 0o644, &read(root, &page)?);

@@ -8,8 +8,11 @@ use super::tarball::{self, Member};
 /// The scripts that dpkg runs, below `packaging/debian/`.
 pub(super) const MAINTAINER_SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
-/// Template of the control file. HashiCorp's package is named `consul`. Ours has a different name,
-/// so that an upgrade never swaps one for the other, and replaces it when installed explicitly.
+/// Template of the control file.
+///
+/// The package is named `proconsul` rather than `consul` (HashiCorp's package), so that a routine
+/// upgrade never swaps one for the other. Installing `proconsul` explicitly replaces the `consul`
+/// package.
 const CONTROL_TEMPLATE: &str = "\
 Package: proconsul
 Version: @VERSION@

@@ -49,7 +49,8 @@ fn linked_packages<'a>(metadata: &'a Value, program: &str) -> Vec<&'a Value> {
     while let Some(id) = pending.pop() {
         let dependencies = nodes.get(id).map(|node| list(&node["deps"])).unwrap_or_default();
         for dependency in dependencies {
-            // A null kind is a normal dependency; the others are build and dev dependencies.
+            // A null `kind` marks a normal dependency. Build and dev dependencies have other kinds
+            // and are not linked.
             let is_linked =
                 list(&dependency["dep_kinds"]).iter().any(|kind| kind["kind"].is_null());
             if let Some(id) = dependency["pkg"].as_str().filter(|id| is_linked && seen.insert(id)) {
@@ -94,9 +95,11 @@ impl Package {
     }
 }
 
-/// Collects the licence texts of all packages. A package published without a licence file uses
-/// those of a package with the same repository and licence, or else the Apache licence if its SPDX
-/// expression allows that.
+/// Groups packages by licence text.
+///
+/// A package without a licence file uses the files of another package with the same repository and
+/// licence. If there is no such package, the Apache licence text is used, provided that the
+/// package's SPDX expression allows it.
 fn group_by_licence_text(packages: &[Package], apache: &str) -> Result<LicenceTexts, String> {
     let mut texts = LicenceTexts::new();
     for package in packages {

@@ -12,8 +12,8 @@ pub(super) const COMPATIBLE_VERSION: &str = "1.22.0";
 #[derive(Debug, Clone)]
 pub(super) struct Release {
     pub(super) version: String,
-    /// Modification time of every file, in Unix seconds. It is not the build time, so that archives
-    /// are reproducible.
+    /// Modification time of every file in the archives, in Unix seconds. The build time is not
+    /// used, so that the archives are reproducible.
     pub(super) date: u64,
     pub(super) executable: Executable,
 }

@@ -24,7 +24,7 @@ impl Member {
 
 /// Writes the members sorted by path, each with the modification time `date` (Unix seconds).
 pub(super) fn write(members: &[Member], date: u64) -> io::Result<Vec<u8>> {
-    // The gzip header has no file name or timestamp either.
+    // Omit the file name and timestamp from the gzip header, so that the output is reproducible.
     let compressed = GzBuilder::new().write(Vec::new(), Compression::default());
     let mut archive = Builder::new(compressed);
     let mut sorted: Vec<&Member> = members.iter().collect();

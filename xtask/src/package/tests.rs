@@ -9,7 +9,8 @@ use flate2::read::GzDecoder;
 use super::executable::Executable;
 use super::*;
 
-/// Owner, group, mode and content by path; a folder has no content.
+/// The owner, group, mode and content of each archive entry, keyed by path. Directories have no
+/// content.
 type Files = BTreeMap<String, (u64, u64, u32, Option<Vec<u8>>)>;
 
 fn sample_release() -> Release {
@@ -89,7 +90,8 @@ fn deb_uses_consul_paths_and_root_ownership() {
     let compressed = files["usr/share/doc/proconsul/changelog.gz"].3.as_deref().unwrap();
     GzDecoder::new(compressed).read_to_string(&mut changelog).unwrap();
     assert_eq!(changelog, std::fs::read_to_string(root().join("CHANGELOG.md")).unwrap());
-    // Files that users edit must never be overwritten.
+    // The package must not ship files under /etc or /opt, because upgrades would overwrite the
+    // user's edits.
     assert!(!files.keys().any(|path| path.starts_with("etc") || path.starts_with("opt")));
 }
 
@@ -123,7 +125,8 @@ fn packaged_docs_have_no_broken_links() {
         let text = String::from_utf8(file.3.clone().unwrap()).unwrap();
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(['#', ')']).next()) {
             let is_page = (link.ends_with(".md") || link.ends_with(".png")) && !link.contains(':');
-            // Pages for contributors may link to files of the repository outside the manual.
+            // Contributor documentation may link to repository files outside `docs`, which are not
+            // packaged.
             let leaves_manual = path.contains("/internals/") && link.starts_with("../../");
             let exists = files.contains_key(&resolve_link(path, link));
             assert!(exists || !is_page || leaves_manual, "{path}: {link}");

@@ -1,5 +1,6 @@
-//! Checks that the pages, headings and trap IDs cited in comments exist in the repository. Comments
-//! must state a reason rather than cite a section of an external document.
+//! Checks that the pages, headings and trap IDs (rows in the tables of known pitfalls) cited in
+//! comments exist in the repository. Comments must state a reason rather than cite a section of an
+//! external document.
 
 use super::Finding;
 use super::comments::{Comment, comments};
@@ -92,8 +93,9 @@ fn is_section(word: &str) -> bool {
     word.split('.').all(|part| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// Returns the trap page and row that a word cites: a hyphenated ID, optionally prefixed with the
-/// page name, such as `peering/`. An ID with any other prefix never resolves.
+/// Parses a citation of a known pitfall (trap), and returns the path of its page and its row ID. A
+/// citation is a hyphenated ID, optionally prefixed with the page name, such as `peering/`. With
+/// any other prefix, the whole word is returned as the ID, so that the lookup fails.
 fn parse_trap_citation(word: &str) -> Option<(&'static str, &str)> {
     let (name, id) = word.split_once('/').unwrap_or(("", word));
     let letter = id.chars().next()?;
@@ -101,7 +103,7 @@ fn parse_trap_citation(word: &str) -> Option<(&'static str, &str)> {
     let number = id.strip_prefix(letter)?;
     let plain = number.strip_prefix('-').unwrap_or(number);
     let is_number = !plain.is_empty() && plain.bytes().all(|b| b.is_ascii_digit());
-    // A bare `T1` is not necessarily a citation.
+    // A word such as `T1`, with neither a hyphen nor a page prefix, is not treated as a citation.
     let cited = is_number && (number != plain || !name.is_empty());
     let is_ours = name.is_empty() || name == page.name;
     cited.then_some((page.path, if is_ours { id } else { word }))
@@ -112,8 +114,9 @@ fn has_row(files: &[SourceFile], traps: &str, id: &str) -> bool {
     file_text(files, traps).is_some_and(|text| text.lines().any(|line| line.starts_with(&row)))
 }
 
-/// Returns an error message if the cited page or heading does not exist. The heading may follow `#`
-/// in `word`, or appear in quotes in `rest`, the comment text from `word` onward.
+/// Returns an error message if the cited page or heading does not exist. `rest` is the comment text
+/// from `word` onward. The heading either follows a `#` in `word`, or appears in quotes after the
+/// path in `rest`.
 fn check_page_citation(word: &str, rest: &str, files: &[SourceFile]) -> Option<String> {
     let (path, anchor) = word.split_once('#').map_or((word, None), |(path, a)| (path, Some(a)));
     let Some(text) = file_text(files, path) else {

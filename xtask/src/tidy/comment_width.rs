@@ -35,8 +35,8 @@ pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
     findings
 }
 
-/// Returns `true` if the line is too long and can be wrapped. A single long word, such as a URL,
-/// cannot.
+/// Returns `true` if the line is too long and can be wrapped. A line that holds a single long word,
+/// such as a URL, cannot be wrapped.
 fn is_too_wide(line: &str) -> bool {
     line.chars().count() > MAX_COLUMNS && line.split_whitespace().count() > 2
 }

@@ -88,8 +88,8 @@ fn collect_reexports(root: &str, modules: &BTreeSet<String>) -> BTreeMap<String,
     names
 }
 
-/// Returns the first segment of each path that starts at the crate root, through `crate::` or
-/// `depth` times `super::`.
+/// Returns the first segment of each path in `text` that starts at the crate root. Such a path
+/// begins with `crate::`, or with `super::` repeated `depth` times.
 fn names_from_root(text: &str, depth: usize) -> BTreeSet<String> {
     let super_prefix = "super::".repeat(depth);
     let mut names = BTreeSet::new();
@@ -131,7 +131,7 @@ fn is_ident_char(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
-/// Returns one cycle, with its first module repeated at the end.
+/// Returns an import cycle if there is one. The cycle's first module is repeated at the end.
 fn find_cycle(imports: &Imports) -> Option<Vec<String>> {
     let mut done = BTreeSet::new();
     imports.keys().find_map(|module| visit(module, imports, &mut Vec::new(), &mut done))

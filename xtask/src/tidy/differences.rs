@@ -1,4 +1,5 @@
-//! Checks that every documented difference from Consul has a class and cites an existing test.
+//! Checks that every documented difference from Consul has a classification (one of `CLASSES`) and
+//! cites an existing test.
 
 use super::files::SourceFile;
 use super::{Finding, links, traps};
@@ -39,7 +40,8 @@ fn check_document(files: &[SourceFile], path: &str) -> Vec<Finding> {
     findings
 }
 
-/// Returns the class and test cells of a row; `None` for headers, the legend and other lines.
+/// Returns the class and test cells of a table row. Returns `None` for header rows, the legend and
+/// lines that are not table rows.
 fn parse_row(line: &str) -> Option<(&str, &str)> {
     let cells: Vec<&str> =
         line.trim().strip_prefix('|')?.strip_suffix('|')?.split(" | ").map(str::trim).collect();

@@ -8,7 +8,7 @@ use super::mask::{item_end, line_of, mask};
 const MAX_P99_LINES: usize = 80;
 const MAX_LINES: usize = 120;
 
-/// Functions that may be longer than the cap, as `path::name`, each with its reason.
+/// Functions that may exceed `MAX_LINES`, as pairs of `path::name` and the reason.
 pub(super) const ALLOWED: &[(&str, &str)] = &[];
 
 /// A function with a body.

@@ -1,5 +1,6 @@
-//! Checks the matrix in docs/internals/fault-tests.md. Every test of the fault suite has a row, and
-//! every row cites existing tests, a defense with its crate, and the failure that it prevents.
+//! Checks the table in docs/internals/fault-tests.md. Every test of the fault suite must have a
+//! row. Every row must cite existing tests, name the defense and the crate that implements it, and
+//! describe the failure that the defense prevents.
 
 use std::collections::BTreeSet;
 
@@ -62,7 +63,7 @@ fn parse_row(line: &str) -> Option<[&str; 3]> {
     (!heading).then_some([*tests, *defence, *failure])
 }
 
-/// Yields the crates that a defense names, each written as a code span before a colon.
+/// Yields the crate names in a row's defense cell. A crate name is a code span followed by a colon.
 fn cited_crates(cell: &str) -> impl Iterator<Item = &str> {
     code_spans(cell).filter(move |name| cell.contains(&format!("`{name}`:")))
 }

@@ -3,8 +3,8 @@
 use super::Finding;
 use super::files::SourceFile;
 
-/// The workspace packages, lowest layer first, each with those that it may list under
-/// `[dependencies]`.
+/// The workspace packages, lowest layer first. Each package is paired with the workspace packages
+/// that it may list under `[dependencies]`.
 const LAYERS: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
     ("syntax", &[]),

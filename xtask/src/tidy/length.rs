@@ -9,7 +9,7 @@ const MAX_MEDIAN_LINES: usize = 150;
 const MAX_P90_LINES: usize = 350;
 const MAX_LINES: usize = 600;
 
-/// Files that may be longer than the cap, each with its reason.
+/// Files that may exceed `MAX_LINES`, as pairs of path and reason.
 pub(super) const ALLOWED: &[(&str, &str)] = &[];
 
 /// Line count statistics of the product's files.

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::Finding;
 use super::files::SourceFile;
 
-/// Reports broken links. `exists` tests a path relative to the workspace root, for targets that are
-/// not text files.
+/// Reports broken links. `exists` checks whether a path relative to the workspace root exists; it
+/// is used for link targets that are not text files, such as images.
 pub(super) fn check(files: &[SourceFile], exists: impl Fn(&str) -> bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in files.iter().filter(|file| file.path.ends_with(".md")) {
@@ -76,7 +76,8 @@ fn resolve_path(file: &str, target: &str) -> Option<String> {
     Some(segments.join("/"))
 }
 
-/// Returns the anchors that GitHub generates. Repeated headings get the suffixes `-1`, `-2`, ….
+/// Returns the anchors that GitHub generates for the headings of a Markdown page. Repeated headings
+/// get the suffixes `-1`, `-2` and so on.
 pub(super) fn anchors(text: &str) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
     for (_, line) in prose_lines(text).filter(|(_, line)| line.starts_with('#')) {

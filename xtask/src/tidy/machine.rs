@@ -3,7 +3,7 @@
 use super::Finding;
 use super::files::SourceFile;
 
-// Concatenated so that this file does not match its own patterns.
+// The patterns are split with `concat!` so that this file does not match them.
 const PATHS: [&str; 4] =
     [concat!("/wo", "rk/"), concat!("/ro", "ot/"), concat!("/ho", "me/"), concat!("/Us", "ers/")];
 const HOSTS: [&str; 7] = [
@@ -37,7 +37,8 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     findings
 }
 
-/// Returns `true` if `path` occurs as an absolute path, not in the middle of another one.
+/// Returns `true` if `line` contains `path` at the start of an absolute path, rather than in the
+/// middle of a longer path.
 fn contains_absolute_path(line: &str, path: &str) -> bool {
     let inside = |c: char| c.is_alphanumeric() || "_-.}~*/".contains(c);
     line.match_indices(path).any(|(at, _)| !line[..at].ends_with(inside))

@@ -21,7 +21,8 @@ pub(crate) fn mask(source: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// Returns the end of the comment or literal that starts at `at`, if one does.
+/// Returns the end offset of the comment or literal that starts at the given offset, or `None` if
+/// none starts there.
 pub(super) fn literal_end(bytes: &[u8], at: usize) -> Option<usize> {
     let rest = &bytes[at..];
     let after_word = at > 0 && is_ident_byte(bytes[at - 1]);
@@ -93,7 +94,7 @@ fn char_end(bytes: &[u8], at: usize) -> Option<usize> {
         let close = bytes.get(at + 3..)?.iter().take(10).position(|&b| b == b'\'')?;
         return Some(at + 3 + close + 1);
     }
-    // One character is at most four bytes long.
+    // A UTF-8 character is at most four bytes long, so the closing quote must be within five bytes.
     let close = bytes[at + 1..].iter().take(5).position(|&b| b == b'\'')?;
     let text = std::str::from_utf8(&bytes[at + 1..at + 1 + close]).ok()?;
     (text.chars().count() == 1).then_some(at + 1 + close + 1)

@@ -1,8 +1,9 @@
 //! Limits the number of methods of a type in product code.
 //!
-//! A method call needs no import, so a large type hides dependencies from the cycle check. The
-//! count covers all inherent `impl` blocks and every project trait with a single implementation.
-//! It works on masked text, because a syntax tree would omit `impl` blocks inside macros.
+//! A method call needs no import, so a large type hides dependencies from the module cycle check.
+//! The count covers all inherent `impl` blocks, and every project trait with a single
+//! implementation. The rule scans source text with comments and literals blanked out, because a
+//! syntax tree would omit `impl` blocks inside macros.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +27,8 @@ struct Block<'a> {
 struct Definitions<'a>(BTreeMap<&'a str, Vec<&'a str>>);
 
 impl<'a> Definitions<'a> {
-    /// Returns the file that defines `name`, and the name. If several do, picks the one nearest to
-    /// `path`.
+    /// Returns the file that defines `name`, together with the name. If several files define it,
+    /// picks the file nearest to `path` in the module tree.
     fn resolve(&self, name: &'a str, path: &str) -> Option<(&'a str, &'a str)> {
         let segments = |path| str::trim_end_matches(path, ".rs").split('/');
         let nearness = |file: &&&'a str| {
@@ -75,7 +76,7 @@ fn count_methods_by_type<'a>(
         blocks.extend(find_items(text, "impl").map(|rest| parse_impl_block(path, rest)));
     }
     let mut counts = BTreeMap::new();
-    // Per trait: its number of methods, and its implementors.
+    // Maps each trait to its number of methods and the types that implement it.
     let mut implemented: BTreeMap<_, (usize, Vec<_>)> = BTreeMap::new();
     for block in blocks {
         let implementor = block.type_name.map(|name| types.resolve(name, block.path));

@@ -4,7 +4,7 @@ use super::Finding;
 use super::files::SourceFile;
 use super::mask::{line_of, mask, test_ranges};
 
-/// The polling helper, which must sleep between attempts.
+/// The file with the polling helper, which is allowed to sleep between attempts.
 const EXEMPT: &str = "tests/src/poll.rs";
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
@@ -31,7 +31,8 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     findings
 }
 
-/// Returns `true` for a wall-clock sleep. Tokio's sleep is virtual in a file that pauses the clock.
+/// Returns `true` if the sleep call at offset `at` waits in real time. A Tokio sleep counts as
+/// virtual if the file pauses Tokio's clock.
 fn is_real_sleep(masked: &str, at: usize) -> bool {
     let before = &masked[..at];
     let virtual_time = masked.contains("start_paused") || masked.contains("time::pause(");

@@ -1,15 +1,17 @@
-//! Checks the trap tables (known pitfalls). Every trap has one row with a class, and every test
-//! that a row names exists and cites the row: `peering/T-7`, `acl/A-7`.
+//! Checks the tables of known pitfalls (traps). Every trap must have exactly one row, with a valid
+//! class. Every test that a row names must exist and cite that row in a comment, such as
+//! `peering/T-7` or `acl/A-7`.
 
 use super::Finding;
 use super::files::SourceFile;
 
-/// A document with a table of traps.
+/// A document with a table of known pitfalls (traps).
 pub(super) struct Page {
     pub(super) path: &'static str,
-    /// Prefix of an ID when a test cites it.
+    /// The prefix that tests use to cite an ID from this page, such as `peering` in `peering/T-7`.
     pub(super) name: &'static str,
-    /// Number of rows for each ID letter. No two pages share a letter.
+    /// The expected number of rows for each ID letter, such as `T`. No two pages use the same
+    /// letter.
     row_counts: &'static [(char, usize)],
 }
 
@@ -99,8 +101,8 @@ fn parse_rows<'a>(path: &'a str, text: &'a str) -> impl Iterator<Item = Row<'a>>
     })
 }
 
-/// Returns the source and comments of `crate::module::function`, where `crate` is the crate's
-/// directory name.
+/// Returns the source text of the test `name`, including the comments above it. `name` has the form
+/// `crate::module::function`, where the first segment is the crate's directory name.
 pub(super) fn find_test_source(files: &[SourceFile], name: &str) -> Option<String> {
     let path: Vec<&str> = name.split("::").collect();
     let (krate, function) = (path.first()?, path.last()?);
@@ -143,8 +145,8 @@ mod tests {
     const TEST: &str =
         "/// peering/T-1, peering/T-12, acl/A-2\n#[test]\nfn frames_are_read() {\n}\n";
 
-    /// Returns the findings for a page with this row for the first ID and valid rows for all
-    /// others.
+    /// Returns the findings for a page that has `row` in place of its first ID's row, and valid
+    /// rows for all other IDs.
     fn findings(page: &Page, row: &str) -> Vec<String> {
         let mut table = format!("| id | what | class | test |\n| --- | --- | --- | --- |\n{row}\n");
         let ids = page.row_counts.iter().flat_map(|(letter, count)| {

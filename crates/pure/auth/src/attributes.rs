@@ -33,7 +33,8 @@ impl Attributes {
         Filter::new(selector, self.fields).map(drop)
     }
 
-    /// Replaces every interpolation value with `fake`, for validating templates.
+    /// Replaces the value of every `${…}` variable with the string `fake`, so that templates can be
+    /// validated without a real login.
     pub(super) fn with_placeholder_values(mut self) -> Self {
         self.values.values_mut().for_each(|value| "fake".clone_into(value));
         self

@@ -45,7 +45,8 @@ pub struct AwsIamSettings {
     entity_details: bool,
     tags: Vec<Str>,
     server_id: Str,
-    /// Overrides the endpoint for IAM requests.
+    /// Overrides the endpoint for IAM requests. If empty, requests go to the AWS host that they
+    /// were signed for.
     iam_endpoint: Str,
     sts_endpoint: Str,
     allowed_headers: Vec<Str>,
@@ -57,7 +58,7 @@ pub struct AwsIamSettings {
 #[derive(Clone, PartialEq, Eq)]
 pub struct SignedRequest {
     pub url: String,
-    /// Includes the signature and the `Host` it was signed for.
+    /// Request headers, including the signature and the `Host` that the request was signed for.
     pub headers: Vec<(String, String)>,
     pub body: String,
 }
@@ -106,7 +107,8 @@ impl AwsIamSettings {
         self.principals.iter().map(|arn| &**arn).find(|arn| aws_principal::has_inner_wildcard(arn))
     }
 
-    /// Runs the checks that apply only when the method is written.
+    /// Runs the additional validation that applies when the auth method is written. Stored auth
+    /// methods skip this validation.
     pub(super) fn validate(&self) -> Result<(), InvalidObject> {
         if let Some(arn) = self.ineffective_principal() {
             return InvalidObject::err(format!(
@@ -150,8 +152,8 @@ impl AwsIamSettings {
         let headers = parse_headers("iam_request_headers", &decoded("iam_request_headers")?)?;
         let body = decoded("iam_request_body")?;
         check_form("iam_request_body", &body, &["GetCallerIdentity"])?;
-        // Forward all headers, including those that embed the entity request: the signature covers
-        // them.
+        // Forward all headers, including the headers that embed the `GetRole` or `GetUser` request,
+        // because the signature covers them.
         let identity = self.build_request("sts", &decoded("iam_request_url")?, headers, body)?;
         if !self.entity_details {
             return Ok((identity, None));
@@ -180,7 +182,8 @@ impl AwsIamSettings {
     ) -> Result<SignedRequest, String> {
         self.check_headers(&headers)?;
         let (host, url) = self.resolve_target(service, raw_url)?;
-        // `Accept` would let the client choose the format of the response.
+        // Drop `Accept`, because it would let the client choose the format of the response. `Host`
+        // is replaced below.
         let is_dropped =
             |name: &str| ["host", "accept"].iter().any(|n| name.eq_ignore_ascii_case(n));
         headers.retain(|(name, _)| !is_dropped(name));
@@ -207,9 +210,9 @@ impl AwsIamSettings {
                 "expected {SERVER_ID_HEADER} to be the method's ServerIDHeaderValue"
             ));
         }
-        // The header must be signed, because anyone could have added an unsigned one. Multiple
-        // `SignedHeaders` lists are rejected, because AWS might verify a different list from the
-        // one checked here.
+        // The server ID header must be covered by the signature, because anyone could have added an
+        // unsigned header. A request with several `SignedHeaders` lists is rejected, because AWS
+        // might verify a different list than this function does.
         let authorization = single_header(headers, "Authorization").unwrap_or_default();
         let lists: Vec<&str> = authorization.split("SignedHeaders=").skip(1).collect();
         let signed = match lists[..] {
@@ -222,12 +225,13 @@ impl AwsIamSettings {
         }
     }
 
-    /// Returns the host the request was signed for and the URL to send it to, which is always the
-    /// configured endpoint or an AWS host.
+    /// Returns the host that the request was signed for, and the URL to send the request to. The
+    /// URL always points to the configured endpoint or to an AWS host.
     fn resolve_target(&self, service: &str, raw_url: &str) -> Result<(String, String), String> {
         let invalid = || format!("invalid URL for {}", service.to_uppercase());
         let (scheme, rest) = raw_url.split_once("://").unwrap_or(("", raw_url));
-        // AWS gives query parameters precedence over the body, and only the body is validated.
+        // Reject query parameters, because AWS gives them precedence over the body and only the
+        // body is validated.
         if rest.contains(['?', '#', '@']) {
             return Err(invalid());
         }
@@ -289,7 +293,8 @@ impl AwsIamSettings {
     }
 }
 
-/// Reads `MaxRetries`. Earlier releases stored any value, so an invalid one counts as zero.
+/// Reads `MaxRetries`. An invalid value counts as zero, because earlier releases stored the setting
+/// without validating it.
 fn read_max_retries(fields: &mut Fields<'_, '_>) -> u32 {
     let Some((_, value)) = fields.take("MaxRetries") else { return 0 };
     let count = value.as_f64().or_else(|| value.as_str()?.parse().ok());
@@ -311,8 +316,9 @@ fn has_prefix_ignoring_case(name: &str, prefix: &str) -> bool {
 fn is_aws_host(service: &str, host: &str) -> bool {
     let Some(rest) = host.strip_suffix(".amazonaws.com") else { return false };
     let (name, region) = rest.split_once('.').unwrap_or((rest, ""));
-    // Regions begin like `eu-` or `eusc-`. `sts.s3.amazonaws.com` and `sts.s3-us-west-2.…` are the
-    // addresses of an S3 bucket called `sts`.
+    // A region name starts with an area such as `eu-` or `eusc-`. Checking this rejects hosts like
+    // `sts.s3.amazonaws.com` and `sts.s3-us-west-2.amazonaws.com`. Those hosts address an S3 bucket
+    // named `sts`, not the STS service.
     let is_area =
         |area: &str| (2..=4).contains(&area.len()) && area.chars().all(|c| c.is_ascii_lowercase());
     let is_region = rest == name

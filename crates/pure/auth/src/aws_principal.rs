@@ -1,4 +1,5 @@
-//! The entries of `BoundIAMPrincipalARNs`: an ARN, optionally with one wildcard at its end.
+//! Matching of the entries in `BoundIAMPrincipalARNs`. Each entry is an ARN that may end with one
+//! wildcard.
 
 /// Returns `true` if `entry` is an IAM or STS ARN.
 pub(super) fn is_arn(entry: &str) -> bool {

@@ -1,8 +1,8 @@
 //! Parsing of the XML responses of AWS STS and IAM.
 //!
-//! The client controls parts of a response, such as its IAM path and tags. Values are therefore
-//! read only from their expected position in a well-formed document with the expected root element
-//! (CVE-2020-16250).
+//! The client controls parts of a response, such as its IAM path and tags, and could use them to
+//! inject fake elements (CVE-2020-16250). The parser therefore requires a well-formed document with
+//! the expected root element, and reads each value only from its expected position.
 
 use std::collections::BTreeMap;
 
@@ -17,19 +17,20 @@ const MAX_ELEMENTS: usize = 256;
 /// The caller identity that AWS returns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AwsIdentity {
-    /// `arn:aws:iam::ACCOUNT:role/NAME` or `…:user/NAME`. Includes the path if entity details were
-    /// fetched.
+    /// ARN of the caller, as `arn:aws:iam::ACCOUNT:role/NAME` or `arn:aws:iam::ACCOUNT:user/NAME`.
+    /// The ARN includes the IAM path only if entity details were fetched.
     pub(super) arn: String,
     pub(super) id: String,
     pub(super) account: String,
     pub(super) path: String,
     pub(super) tags: BTreeMap<String, String>,
-    /// `Role` or `User`.
+    /// Kind of the IAM entity: `Role` or `User`.
     kind: &'static str,
 }
 
 impl AwsIdentity {
-    /// Parses the response to `GetCallerIdentity`, and to `GetRole` or `GetUser` if there is one.
+    /// Parses `identity`, the response to `GetCallerIdentity`. If present, `details` is the
+    /// response to `GetRole` or `GetUser` and adds the entity's path and tags.
     pub(super) fn read(identity: &str, details: Option<&str>) -> Result<Self, String> {
         let document = parse_xml(identity)?;
         let result = result_element(&document, "GetCallerIdentity")?;
@@ -113,8 +114,8 @@ pub fn aws_error_code(response: &str) -> Option<String> {
     child_text(error, "Code").ok().map(model::sanitize_name)
 }
 
-/// Parses a response of at most [`MAX_ELEMENTS`] elements. The parser rejects DTDs, which rules out
-/// entity expansion attacks.
+/// Parses a response of at most [`MAX_ELEMENTS`] elements. The parser rejects DTDs, so entity
+/// expansion attacks are not possible.
 fn parse_xml(xml: &str) -> Result<Document<'_>, String> {
     let elements = xml.split('<').skip(1).filter(|tag| !tag.starts_with('/')).count();
     if elements > MAX_ELEMENTS {
@@ -148,7 +149,8 @@ fn only_child<'a, 'x>(parent: Node<'a, 'x>, name: &str) -> Result<Node<'a, 'x>, 
     }
 }
 
-/// Returns the text of the only child called `name`, which must contain nothing else.
+/// Returns the text of the child element called `name`. Fails unless there is exactly one such
+/// child and it contains only text.
 fn child_text<'a>(parent: Node<'a, '_>, name: &str) -> Result<&'a str, String> {
     let mut content = only_child(parent, name)?.children();
     match (content.next(), content.next()) {

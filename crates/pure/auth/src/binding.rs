@@ -13,9 +13,9 @@ use model::{
 /// The grants and roles that a login binds to its token.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Binding {
-    /// Identities, templated policies, and policies linked by name.
+    /// Identities, templated policies and policies to grant. Policies are referenced by name.
     pub grants: Grants,
-    /// Roles linked by name.
+    /// Roles to grant, referenced by name.
     pub roles: Vec<Link>,
 }
 
@@ -92,8 +92,8 @@ fn apply_rule(
     Ok(())
 }
 
-/// Validates a rule against the attributes its auth method can provide. `blank` supplies the
-/// attribute names.
+/// Validates a binding rule against the attributes that its auth method can provide. `blank` holds
+/// those attributes with empty values.
 pub fn check_binding_rule(rule: &BindingRule, blank: Attributes) -> Result<(), InvalidObject> {
     let invalid = |reason: String| InvalidObject::err(format!("Invalid Binding Rule: {reason}"));
     if let Err(error) = blank.check_selector(&rule.selector) {

@@ -17,8 +17,8 @@ const DEFAULT_LEEWAY_SECS: i64 = 150;
 /// Default clock skew tolerance, in seconds.
 const DEFAULT_CLOCK_SKEW_SECS: i64 = 60;
 
-/// Largest magnitude of a numeric claim: 2^53 - 1. Consul rounds larger numbers, so a selector
-/// would see a different value in Consul than here.
+/// Maximum magnitude of a numeric claim, 2^53 - 1. Consul rounds larger numbers, so a selector
+/// would see different values in Consul and in Proconsul.
 const MAX_SAFE_INTEGER: f64 = 9_007_199_254_740_991.0;
 
 const SELECTOR_FIELDS: &[Field] = &[
@@ -50,7 +50,8 @@ impl ClaimMappings {
 pub struct Leeways {
     /// Assumed lifetime of a token without `exp`.
     pub expiration_leeway: GoDuration,
-    /// Time before `exp` at which a token without `nbf` and `iat` becomes valid.
+    /// Validity period of a token that has neither `nbf` nor `iat`. Such a token becomes valid this
+    /// long before `exp`.
     pub not_before_leeway: GoDuration,
     /// Tolerated clock skew.
     pub clock_skew_leeway: GoDuration,
@@ -116,7 +117,8 @@ impl Leeways {
         if now.saturating_add(skew) < not_before {
             return invalid("token not valid yet (nbf)");
         }
-        // `now` is rounded down, so at equality the token has already expired.
+        // `now` is rounded down to whole seconds, so the token has already expired if both values
+        // are equal.
         if now.saturating_sub(skew) >= expires {
             return invalid("token is expired (exp)");
         }
@@ -127,8 +129,8 @@ impl Leeways {
     }
 }
 
-/// Checks `aud` against the bound audiences. With `strict`, a token that has an audience is
-/// rejected if none is bound.
+/// Checks the `aud` claim against the bound audiences. If `strict` is set and no audiences are
+/// bound, a token that has an audience is rejected.
 pub(super) fn check_audience(claims: &Value, bound: &[Str], strict: bool) -> Result<(), String> {
     let audience: Vec<&str> = match claims.get("aud") {
         Some(Value::String(audience_name)) => vec![audience_name],
@@ -144,8 +146,8 @@ pub(super) fn check_audience(claims: &Value, bound: &[Str], strict: bool) -> Res
     Err(format!("error validating claims: {reason}"))
 }
 
-/// Maps claims to attributes. A missing or null claim is absent for selectors and the empty string
-/// in `${…}`.
+/// Maps claims to attributes. Selectors treat a missing or null claim as absent, while `${…}`
+/// interpolation replaces it with an empty string.
 pub(crate) fn map_claims(claims: &Value, rules: &ClaimMappings) -> Result<Attributes, String> {
     let mut values: BTreeMap<&str, String> = BTreeMap::new();
     for (claim, name) in &rules.values {
@@ -183,9 +185,9 @@ fn find_claim<'c>(claims: &'c Value, name: &str) -> Result<Option<&'c Value>, St
     Ok(found.filter(|value| !value.is_null()))
 }
 
-/// Resolves a JSON pointer, rejecting non-canonical list indexes. Consul accepts `01`, `+1`, `0x1`
-/// and the empty string as indexes, so treating such a claim as absent could satisfy a `not in`
-/// selector that fails in Consul.
+/// Resolves a JSON pointer, and fails on a list index that is not a plain decimal number. Consul
+/// accepts `01`, `+1`, `0x1` and the empty string as indexes. Treating such a claim as absent could
+/// satisfy a `not in` selector that is false in Consul.
 fn resolve_pointer<'c>(claims: &'c Value, pointer: &str) -> Result<Option<&'c Value>, String> {
     for (at, _) in pointer.match_indices('/') {
         let (parent, rest) = pointer.split_at(at);

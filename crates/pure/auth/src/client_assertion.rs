@@ -38,8 +38,9 @@ impl ClientAssertion {
         Ok(Self { key: Secret::new(key.to_string()), audience })
     }
 
-    /// Builds the JWT for one token request. `id` must be unique, `now` is in seconds since the
-    /// Unix epoch, and `sign` computes an RS256 signature from a PEM key and a message.
+    /// Builds the signed JWT for one token request, or returns `None` if signing fails. `id` must
+    /// be unique per request, and `now` is in seconds since the Unix epoch. `sign` computes an
+    /// RS256 signature from a PEM key and a message.
     pub fn build_jwt(
         &self,
         client: &str,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// Replaces each `${name}` with its value, lowercased as service and node names require. `$${`
-/// escapes `${`.
+/// Replaces each `${name}` with the variable's value in lowercase, because service and node names
+/// must be lowercase. The sequence `$${` produces a literal `${`.
 ///
 /// # Errors
 /// Fails on an unknown variable or an unterminated `${`.
@@ -11,8 +11,8 @@ pub(super) fn interpolate(text: &str, values: &BTreeMap<String, String>) -> Resu
     substitute(text, values, lowercase_without_ascii_folding)
 }
 
-/// Lowercases `value`, but never maps a non-ASCII character to ASCII: the Kelvin sign would turn a
-/// look-alike claim into the name of another service.
+/// Lowercases `value` without ever mapping a non-ASCII character to ASCII. Otherwise a claim with a
+/// look-alike character, such as the Kelvin sign for `K`, could become the name of another service.
 fn lowercase_without_ascii_folding(value: &str) -> String {
     let mut lower = String::with_capacity(value.len());
     for c in value.chars() {

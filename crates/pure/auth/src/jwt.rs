@@ -18,10 +18,12 @@ use syntax::decoder::Fields;
 pub const SUPPORTED_ALGORITHMS: [&str; 10] =
     ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA"];
 
-/// Maximum time that `nbf` may be in the future for a discovered provider's token, in seconds.
+/// Maximum time by which the `nbf` claim may lie in the future when the auth method uses OIDC
+/// discovery, in seconds.
 const DISCOVERY_NBF_LEEWAY_SECS: i64 = 300;
 
-/// Google's discovery URL. Its tokens may name the issuer without the scheme.
+/// Google's OIDC discovery URL. Tokens from Google may omit the `https://` scheme in their issuer
+/// claim.
 const GOOGLE_DISCOVERY_URL: &str = "https://accounts.google.com";
 
 /// Registered claims (RFC 7519, 4.1) that decide whether a token is valid.
@@ -101,7 +103,7 @@ pub enum KeySource {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JwtSettings {
     pub source: KeySource,
-    /// `JWTSupportedAlgs`; see [`Self::allows_algorithm`].
+    /// Allowed signature algorithms, from `JWTSupportedAlgs`. See [`Self::allows_algorithm`].
     pub algorithms: Vec<Str>,
     issuer: Str,
     audiences: Vec<Str>,
@@ -179,9 +181,11 @@ impl JwtSettings {
         map_claims(&Value::Null, &self.claims).unwrap_or_else(|_| Attributes::empty())
     }
 
-    /// Returns `true` if a token may be signed with `algorithm`. With discovery, the configured
-    /// algorithms apply, falling back to those the provider `announced`, then to `RS256`. Without
-    /// discovery only the key restricts the algorithm, as in Consul.
+    /// Returns `true` if a token may be signed with `algorithm`.
+    ///
+    /// With OIDC discovery, the configured algorithms apply. If none are configured, the algorithms
+    /// that the provider `announced` apply, and if that list is empty too, only `RS256` is allowed.
+    /// Without discovery, only the key type restricts the algorithm, as in Consul.
     pub fn allows_algorithm(&self, algorithm: &str, announced: &[String]) -> bool {
         match (&self.source, &self.algorithms[..], announced) {
             (KeySource::Static(_) | KeySource::KeySet { .. }, ..) => true,
@@ -227,8 +231,8 @@ impl JwtSettings {
     }
 }
 
-/// Rejects case variants of validated claims. Go's JSON decoder treats `EXP` as `exp`, so Consul
-/// may enforce a claim that we would skip.
+/// Rejects a token that spells a validated claim in another letter case. Go's JSON decoder treats
+/// `EXP` as `exp`, so Consul may enforce a claim that Proconsul would otherwise skip.
 fn reject_claim_case_variants(claims: &Value) -> Result<(), String> {
     let mut keys = claims.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
     let is_variant = |key: &&str| {
@@ -239,8 +243,8 @@ fn reject_claim_case_variants(claims: &Value) -> Result<(), String> {
     })
 }
 
-/// Validates a token from a discovered provider: `exp` is required and has no leeway, and the
-/// configured leeways do not apply.
+/// Validates the issuer and time claims of a token when the auth method uses OIDC discovery. The
+/// `exp` claim is required and has no leeway. The configured leeways do not apply.
 fn check_id_token(claims: &Value, provider: &str, issuer: &str, now: i64) -> Result<(), String> {
     let is_google = provider == GOOGLE_DISCOVERY_URL
         && GOOGLE_DISCOVERY_URL.strip_prefix("https://") == Some(issuer);

@@ -37,7 +37,7 @@ pub struct KubernetesSettings {
 pub struct ServiceAccount {
     /// Kubernetes namespace.
     pub namespace: String,
-    /// Account name, unless overridden by the service name annotation.
+    /// Name of the service account, or the value of its service name annotation if it has one.
     pub name: String,
     pub uid: String,
 }

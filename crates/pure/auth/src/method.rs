@@ -83,9 +83,9 @@ impl Method {
         }
     }
 
-    /// Like [`Self::parse`], with additional checks for a method that is being written. The
-    /// additional checks are skipped for stored methods, where the mistakes they detect break only
-    /// some logins.
+    /// Parses like [`Self::parse`], with additional checks for an auth method that is being
+    /// written. Stored auth methods skip these checks, because the mistakes that they detect break
+    /// only some logins.
     pub fn parse_strict(method: &AuthMethod) -> Result<Self, InvalidObject> {
         let parsed = Self::parse(method)?;
         let checked = match &parsed {
@@ -98,8 +98,8 @@ impl Method {
         Ok(parsed)
     }
 
-    /// Returns a warning if static checks show that a stored method would be rejected if written
-    /// now.
+    /// Returns a warning if a stored auth method has a configuration that would now be rejected on
+    /// write. Only checks that need no network access are run.
     pub fn warning(method: &AuthMethod) -> Option<String> {
         let parsed = match Self::parse(method) {
             Ok(parsed) => parsed,
@@ -138,8 +138,8 @@ impl Method {
     }
 }
 
-/// Consumes the settings in `names`, which do not apply to type `kind`, and rejects any that is
-/// set.
+/// Marks the settings in `names` as read, and returns an error if any of them is set. These
+/// settings do not apply to auth methods of type `kind`.
 fn reject_if_set(
     fields: &mut Fields<'_, '_>,
     names: &[&'static str],

@@ -1,8 +1,9 @@
-//! The `oidc` auth method: the authorization code flow against an OpenID Connect provider.
+//! The `oidc` auth method, which runs the authorization code flow against an OpenID Connect
+//! provider.
 //!
-//! Servers keep no per-login state. The login is encoded in the `state` parameter, which the
-//! browser carries to the provider and back, and is authenticated by an HMAC keyed with the client
-//! secret.
+//! Servers keep no per-login state. The login is encoded in the `state` parameter, and the browser
+//! carries that parameter to the provider and back. An HMAC authenticates the parameter. The HMAC
+//! key is the client secret or the client assertion key.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +26,7 @@ use syntax::decoder::Fields;
 /// Time allowed to complete a login at the provider, in seconds.
 const LOGIN_TIMEOUT_SECS: i64 = 600;
 
-/// Maximum length of a provider's error message that is passed on, in characters.
+/// Maximum length of a provider's error message when it is returned to the caller, in characters.
 const MAX_ERROR_CHARS: usize = 400;
 
 /// `client_assertion_type` of a JWT (RFC 7523, 2.2).
@@ -53,7 +54,8 @@ pub struct OidcSettings {
     pub ca: Str,
     /// The `OIDCClientID` setting.
     pub client_id: Str,
-    /// If set, authenticates the client instead of the client secret.
+    /// Settings for client authentication with a signed JWT. If present, they are used instead of
+    /// the client secret.
     pub assertion: Option<ClientAssertion>,
     secret: Secret<String>,
     pkce: bool,
@@ -131,7 +133,7 @@ impl OidcSettings {
         }
     }
 
-    /// Encodes `login` as an authenticated `encode_state` parameter. Completing the login requires the
+    /// Encodes `login` as an authenticated `state` parameter. Completing the login requires the
     /// same `nonce`.
     pub fn encode_state(&self, method: &str, login: &OidcLogin, nonce: &str) -> String {
         let login = serde_json::to_vec(login).unwrap_or_default();
@@ -151,7 +153,8 @@ impl OidcSettings {
     ) -> Option<OidcLogin> {
         let (login, mac) = state.split_once('.')?;
         let expected = self.mac(&["state", method, nonce, login]);
-        // Compare MACs of the MACs, so that timing reveals nothing about the expected value.
+        // Hash both MACs again before comparing them, so that the comparison time reveals nothing
+        // about the expected MAC.
         if self.mac(&[mac]) != self.mac(&[&expected]) {
             return None;
         }
@@ -173,8 +176,8 @@ impl OidcSettings {
         self.mac(&["nonce", state])
     }
 
-    /// Derives the PKCE code verifier (RFC 7636) from `state`, so that any server can complete the
-    /// login and the verifier never passes through the browser.
+    /// Derives the PKCE code verifier (RFC 7636) from `state`. Any server can therefore complete
+    /// the login, and the verifier never passes through the browser.
     fn pkce_verifier(&self, state: &str) -> String {
         self.mac(&["pkce", state])
     }
@@ -274,8 +277,8 @@ impl OidcSettings {
         }
     }
 
-    /// Maps validated claims to attributes. `userinfo` claims are merged in if they have the same
-    /// subject.
+    /// Maps validated ID token claims to attributes. The claims in `userinfo` are merged in if
+    /// their `sub` claim equals that of the ID token.
     ///
     /// # Errors
     /// Fails if a mapped claim has an unexpected type.

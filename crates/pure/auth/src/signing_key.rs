@@ -10,12 +10,13 @@ const MAX_KEYS: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SigningKey {
-    /// RSA, as big-endian numbers without leading zeros.
+    /// An RSA key. The modulus and exponent are big-endian integers without leading zeros.
     Rsa {
         modulus: Vec<u8>,
         exponent: Vec<u8>,
     },
-    /// An uncompressed point on a NIST curve. The length identifies the curve.
+    /// An ECDSA key, as an uncompressed point on a NIST curve. The length of the point identifies
+    /// the curve.
     Ecdsa(Vec<u8>),
     Ed25519(Vec<u8>),
 }
@@ -24,7 +25,7 @@ pub enum SigningKey {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySet {
     keys: Vec<(Option<String>, SigningKey)>,
-    /// The supported signature algorithms among those that the provider announces.
+    /// Signature algorithms that the provider announces and that Proconsul supports.
     pub algorithms: Vec<String>,
 }
 

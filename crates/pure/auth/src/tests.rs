@@ -1,4 +1,5 @@
-//! Login decisions from a method's JSON configuration to the bound names, for all method types.
+//! Tests of complete login decisions for all auth method types, from the JSON configuration to the
+//! names bound to the token.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use proptest::prelude::*;
@@ -112,7 +113,8 @@ fn missing_claim_does_not_match_pattern() {
         ("value.unmapped matches `^web$`", false),
         ("value.svc matches `^(web)?$`", true),
         ("value.svc not matches `^web$`", true),
-        // This selector is false in Consul, so it must not grant access here.
+        // This selector evaluates to false in Consul, so it must not grant access in Proconsul
+        // either.
         ("not (value.svc matches `^web$`)", false),
     ] {
         assert_eq!(absent.matches_selector(selector), expected, "{selector}");

@@ -6,8 +6,8 @@ use model::{
     acl::{AuthMethod, InvalidObject, MAX_TOKEN_NAME_LEN},
 };
 
-/// Renders the name of a login's token, truncated to the maximum length. Empty if the method has no
-/// format.
+/// Renders the name of the token that a login creates, truncated to [`MAX_TOKEN_NAME_LEN`]
+/// characters. The name is empty if the auth method has no `TokenNameFormat`.
 ///
 /// # Errors
 /// Fails if the format has a syntax error or an unknown variable.
@@ -20,7 +20,8 @@ pub fn token_name(method: &AuthMethod, caller: &Attributes) -> Result<Str, Inval
     Ok(name.chars().take(MAX_TOKEN_NAME_LEN).collect::<String>().into())
 }
 
-/// Validates a method's format against `blank`, the attributes its logins provide.
+/// Validates the `TokenNameFormat` of an auth method. `blank` holds the attributes that the method
+/// can provide, with empty values.
 ///
 /// # Errors
 /// Fails if the format is too long or [`token_name`] would fail.

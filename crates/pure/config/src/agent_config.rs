@@ -85,7 +85,7 @@ pub struct AgentConfig {
     pub cluster: ClusterAddresses,
     /// Client listener addresses: HTTP, HTTPS, DNS, gRPC and gRPC over TLS.
     pub listeners: Listeners,
-    /// `ports.*`; `None` disables a listener.
+    /// Listener ports from the `ports` section.
     pub ports: Ports,
     /// `tls`: TLS settings for HTTPS, gRPC and internal RPC.
     pub tls: TlsConfig,
@@ -99,7 +99,7 @@ pub struct AgentConfig {
     /// `default_intention_policy`: decision when no intention matches; `None` if unset.
     pub default_intention_policy: Option<IntentionPolicy>,
     pub ui: UiConfig,
-    /// `dns_config`, `domain`, `alt_domain`, `recursors`.
+    /// DNS settings from `dns_config`, `domain`, `alt_domain` and `recursors`.
     pub dns: DnsConfig,
     /// `http_config.use_cache`: honors the `?cached` query parameter.
     pub http_use_cache: bool,
@@ -160,7 +160,8 @@ impl AgentConfig {
             return Err(ConfigError::RaftProtocol(other));
         }
         let ports = Ports::build(&settings, server)?;
-        // The unresolved settings are retained too, because a reload compares them.
+        // Templates are resolved in a copy, because a reload compares the original, unresolved
+        // settings.
         let resolved = template::resolve(&settings, environment, &mut warnings)?;
         let cluster = ClusterAddresses::build(&resolved, environment, &ports, &mut warnings)?;
         let listeners = Listeners::build(&resolved, &ports, &mut warnings)?;
@@ -224,8 +225,8 @@ impl AgentConfig {
         Ok((config, warnings))
     }
 
-    /// Returns the directory for server state, or `None` if it is kept in memory, as always in dev
-    /// mode.
+    /// Returns the directory for server state, or `None` if state is kept in memory. Dev mode
+    /// always keeps state in memory.
     pub fn state_dir(&self) -> Option<&Path> {
         self.data_dir.as_deref().filter(|_| !self.dev)
     }

@@ -4,13 +4,15 @@
 
 use serde_json::{Map, Value};
 
-/// Definition fields that are true lists of objects, lowercased and without underscores.
+/// Definition fields that must remain lists even with a single element. Names are lowercased and
+/// have no underscores.
 const LIST_FIELDS: &[&str] = &["checks", "upstreams", "paths", "envoyextensions"];
 
-/// Replaces each single-object list with the object, except in true list fields.
+/// Recursively replaces each list that holds a single object with that object, except in fields
+/// that are meant to be lists.
 pub(crate) fn unwrap_blocks(definition: Map<String, Value>) -> Map<String, Value> {
-    // `ports` is a list only at the top level; deeper, as in a proxy's `config`, it is a
-    // user-defined key.
+    // `ports` is a list field only at the top level. In nested objects, such as a proxy's `config`,
+    // it is a user-defined key.
     unwrap_members(definition, |name| is_list_field(name) || name.eq_ignore_ascii_case("ports"))
 }
 

@@ -14,8 +14,8 @@ pub struct Environment {
     /// Host addresses in interface order, used by address templates and advertise address
     /// detection.
     pub interfaces: Vec<Interface>,
-    /// Marks a placeholder host for validating another host's configuration. Templates need not
-    /// match an address.
+    /// `true` for the placeholder host that is used to validate a configuration offline. Address
+    /// templates then do not have to match any address.
     pub is_example: bool,
 }
 

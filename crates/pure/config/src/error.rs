@@ -13,13 +13,15 @@ pub use self::tls::TlsSettingError;
 /// An error that prevents startup or a reload. The caller prints it after `==> `.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// All configured security settings that this version cannot enforce.
+    /// The configuration enables security settings that this version cannot enforce. Lists all such
+    /// settings.
     #[error("these security settings are not supported by this version; remove them to start without that protection: {}", format_errors(.0))]
     Rejected(Vec<RejectedSetting>),
-    /// A definition that is invalid on its own.
+    /// A service, check, watch or config entry definition is invalid.
     #[error("{section}[{index}]: {cause} ({origin})")]
     Definition {
-        /// `services`, `checks`, `watches` or `config_entries.bootstrap`.
+        /// Section that contains the definition: `services`, `checks`, `watches` or
+        /// `config_entries.bootstrap`.
         section: &'static str,
         /// Index within the section, in source order.
         index: usize,
@@ -115,21 +117,21 @@ pub enum ConfigError {
         "check_output_max_size must be positive, to discard check output use the discard_check_output flag"
     )]
     CheckOutputMaxSize,
-    /// An empty range of sidecar ports.
+    /// `ports.sidecar_min_port` is greater than `ports.sidecar_max_port`.
     #[error(
         "sidecar_min_port must be less than sidecar_max_port. To disable, set both to zero. (min: {min}, max: {max})"
     )]
     SidecarPortRange { min: u16, max: u16 },
-    /// `bootstrap` on a client.
+    /// `bootstrap` is set on a client agent.
     #[error("'bootstrap = true' requires 'server = true'")]
     BootstrapOnClient,
-    /// `bootstrap_expect` on a client.
+    /// `bootstrap_expect` is set on a client agent.
     #[error("'bootstrap_expect > 0' requires 'server = true'")]
     BootstrapExpectOnClient,
-    /// `bootstrap_expect` with `-dev`.
+    /// `bootstrap_expect` is set in dev mode.
     #[error("'bootstrap_expect > 0' not allowed in dev mode")]
     BootstrapExpectInDevMode,
-    /// `bootstrap_expect` with `bootstrap`.
+    /// Both `bootstrap` and `bootstrap_expect` are set.
     #[error("'bootstrap_expect > 0' and 'bootstrap = true' are mutually exclusive")]
     BootstrapExpectWithBootstrap,
     /// Invalid settings for the built-in CA.
@@ -183,7 +185,7 @@ pub enum AddressError {
     #[error("{key} must be an {family} address")]
     Family {
         key: &'static str,
-        /// `ipv4` or `ipv6`.
+        /// Expected IP family: `ipv4` or `ipv6`.
         family: &'static str,
     },
     /// `bind_addr` is a wildcard address and the host has no address to advertise.
@@ -192,10 +194,10 @@ pub enum AddressError {
     /// Two listeners share an address.
     #[error("{name} address {address} already configured for {other}")]
     InUse {
-        /// The later listener.
+        /// Name of the listener whose address is already taken.
         name: &'static str,
         address: String,
-        /// The earlier listener.
+        /// Name of the listener that already uses the address.
         other: &'static str,
     },
 }
@@ -203,7 +205,7 @@ pub enum AddressError {
 /// A violation of the catalog's rules for `node_meta`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NodeMetaError {
-    /// More than 64 pairs.
+    /// `node_meta` has more than 64 pairs.
     #[error("Node metadata cannot contain more than 64 key/value pairs")]
     TooMany,
     #[error("Couldn't load metadata pair ('{key}', '{value}'): {reason}")]

@@ -79,7 +79,8 @@ fn decode_all<T>(
 fn decode_service(raw: &Value, agent_partition: &str) -> Result<ServiceDefinition, String> {
     let mut service = ServiceDefinition::decode(raw).map_err(to_single_line)?;
     require_agent_partition(referenced_partitions(&service), agent_partition)?;
-    // Proxy validation compares this partition with those of the upstreams.
+    // Set the partition before validating, because proxy validation compares it with the partitions
+    // of the upstreams.
     service.partition = agent_partition.into();
     service.validate().map_err(to_single_line)?;
     Ok(service)
@@ -89,14 +90,16 @@ fn decode_check(raw: &Value, agent_partition: &str) -> Result<CheckDefinition, S
     let mut check = CheckDefinition::decode(raw).map_err(to_single_line)?;
     require_agent_partition(vec![&check.partition], agent_partition)?;
     if check.name.is_empty() {
-        // Unlike the HTTP API, files may omit the name.
+        // A check in a configuration file may omit its name, unlike a check registered through the
+        // HTTP API.
         check.name = check.id.clone();
     }
     check.validate_registration().map_err(to_single_line)?;
     Ok(check)
 }
 
-/// Decodes a config entry. The inner `Err` holds its kind if that kind is not writable.
+/// Decodes a config entry. If entries of its kind cannot be written in this version, returns the
+/// kind as the inner `Err`.
 fn decode_config_entry(
     raw: &Value,
     agent_partition: &str,

@@ -25,7 +25,7 @@ use crate::warning::Warning;
 /// Parsed arguments of `consul agent`.
 #[derive(Debug, Clone, Default)]
 pub struct AgentArgs {
-    /// `-config-file`, `-config-dir` and `-hcl`, in command-line order.
+    /// Sources given by `-config-file`, `-config-dir` and `-hcl`, in command-line order.
     pub sources: Vec<SourceRef>,
     /// Settings given as flags.
     pub settings: Source,
@@ -40,10 +40,10 @@ pub struct AgentArgs {
 /// A configuration source given on the command line.
 #[derive(Clone, PartialEq, Eq)]
 pub enum SourceRef {
-    /// `-config-file`. Consul also accepts a directory here.
+    /// A file given by `-config-file`. As in Consul, the path may also be a directory.
     File(String),
-    /// `-config-dir`: its files in alphabetical order, non-recursively. Consul also accepts a file
-    /// here.
+    /// A directory given by `-config-dir`, whose files are read in alphabetical order without
+    /// recursing. As in Consul, the path may also be a file.
     Directory(String),
     /// `-hcl`: an inline fragment, applied after all files and flags.
     Hcl(String),

@@ -40,7 +40,8 @@ pub enum FileError {
 }
 
 impl Format {
-    /// Returns `forced` (`-config-format`) if set, or else the format implied by the extension.
+    /// Returns the format set by `-config-format` (`forced`), or else the format implied by the
+    /// extension. Returns `None` if the extension is unknown.
     pub fn detect(path: &str, forced: Option<Self>) -> Option<Self> {
         if forced.is_some() {
             forced
@@ -74,7 +75,8 @@ impl Format {
     }
 }
 
-/// Matches the extension case-insensitively, for names such as `SERVICE.JSON` on Windows.
+/// Returns `true` if `path` ends with `extension`. Case is ignored, because names such as
+/// `SERVICE.JSON` are common on Windows.
 fn has_extension(path: &str, extension: &str) -> bool {
     let end = path.len().checked_sub(extension.len()).and_then(|end| path.get(end..));
     end.is_some_and(|end| end.eq_ignore_ascii_case(extension))

@@ -47,8 +47,9 @@ impl fmt::Display for Interface {
     }
 }
 
-/// Suggests local addresses of the same family as `requested`, which does not belong to this host.
-/// Falls back to loopback and link-local addresses if there are no others.
+/// Returns local addresses to suggest in place of `requested`, an address that this host does not
+/// have. Only addresses of the same IP family are returned. Unreachable addresses, such as
+/// loopback, are returned only if no address is reachable.
 pub fn suggest_addresses(requested: IpAddr, interfaces: &[Interface]) -> Vec<IpAddr> {
     let same_family =
         || interfaces.iter().filter(|iface| iface.ip.is_ipv4() == requested.is_ipv4());
@@ -89,8 +90,8 @@ pub(crate) fn select_advertise_addr(
     }
     found.sort_by_key(|iface| (!iface.has_default_route, !iface.network().is_forwardable()));
     let (chosen, others) = found.split_first()?;
-    // Also list the default-route address: the chosen private one may be on a container-only
-    // network.
+    // Also list the default route's address as an alternative, because the chosen private address
+    // may be on a container-only network.
     let default_route_addrs =
         reachable().filter(|iface| iface.has_default_route && !chosen.has_default_route);
     Some(AdvertiseSelection {
@@ -103,8 +104,8 @@ pub(crate) fn select_advertise_addr(
 pub(crate) mod tests {
     use super::*;
 
-    /// Parses one interface per line, as in `eth0 10.0.0.5/24 default`. `lo` is loopback; `down`
-    /// marks it as down.
+    /// Parses one interface per line, as in `eth0 10.0.0.5/24 default`. The name `lo` denotes
+    /// loopback, `default` marks the default route, and `down` marks an inactive interface.
     pub(crate) fn parse_interfaces(text: &str) -> Vec<Interface> {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let interface = |line: &str| {
@@ -139,7 +140,8 @@ pub(crate) mod tests {
         let expected = |ip: &str, others| Some((ip.to_owned(), others));
         let lo = "lo 127.0.0.1/8\nlo ::1\n";
         let v4 = |text: &str| advertised(true, &format!("{lo}{text}"));
-        // The public address is still listed, because the private one may be container-only.
+        // The public address is still listed as an alternative, because the private address may be
+        // on a container-only network.
         assert_eq!(v4("eth0 203.0.114.5/24 default\neth1 10.9.0.1/24"), expected("10.9.0.1", 1));
         assert_eq!(v4("eth1 10.9.0.1/24"), expected("10.9.0.1", 0));
         assert_eq!(v4("docker0 172.17.0.1/16\neth0 10.0.0.5/8 default"), expected("10.0.0.5", 1));

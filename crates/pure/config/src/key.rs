@@ -9,8 +9,8 @@ pub struct Key {
     /// Dotted path, such as `ports.http`. A final `*` segment matches any name.
     pub path: &'static str,
     pub kind: Kind,
-    /// Default value in configuration syntax. Empty if there is none, or if it depends on the
-    /// agent's role, in which case `doc` describes it.
+    /// Default value in configuration syntax. Empty if the key has no default, or if the default
+    /// depends on the agent's role and is described in `doc` instead.
     pub default: &'static str,
     /// Default in `-dev` mode; empty if the same as `default`.
     pub dev: &'static str,
@@ -21,8 +21,8 @@ pub struct Key {
     pub flags: &'static [&'static str],
     /// `true` if the value may contain address templates.
     pub templated: bool,
-    /// Key that receives the value: the replacement of a deprecated key, or the list that a single
-    /// definition is appended to.
+    /// Path of the key that receives this key's value, or empty. A deprecated key forwards to its
+    /// replacement, and a singular key such as `service` forwards to its list.
     pub forwards_to: &'static str,
     /// One sentence for the reference page and the help text.
     pub doc: &'static str,
@@ -31,7 +31,7 @@ pub struct Key {
 /// The type of a setting's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// `true` or `false`, also as a string.
+    /// A boolean, also accepted as the string `"true"` or `"false"`.
     Bool,
     /// An integer, also accepted as a string.
     Int,
@@ -47,7 +47,7 @@ pub enum Kind {
     StringList,
     /// A string map; later sources add or overwrite individual entries.
     StringMap,
-    /// Arbitrary JSON; objects from multiple sources are overlaid.
+    /// Arbitrary JSON. Objects from multiple sources are merged by key.
     Any,
     /// A list of raw objects; later sources append to it.
     Blocks,
@@ -61,16 +61,19 @@ pub enum Kind {
 pub enum Support {
     /// Fully supported.
     Supported,
-    /// Validated and accepted without a warning, but has nothing to act on. Holds the reason.
+    /// The setting is validated and accepted without a warning, but is not needed in Proconsul.
+    /// Holds the reason.
     NoOp(&'static str),
-    /// Accepted with a warning. Holds the name of the missing feature.
+    /// The setting's feature is not implemented, so the setting is ignored with a warning. Holds
+    /// the name of the missing feature.
     Unimplemented(&'static str),
-    /// Rejected if enabled, because it is an unimplemented security setting or is invalid in its
-    /// section. Holds the consequence of ignoring it, or its correct location.
+    /// Enabling the setting is an error. For an unimplemented security setting, holds the
+    /// consequence of ignoring it. For a setting in the wrong section, holds an explanation of
+    /// where it is valid.
     Rejected(&'static str),
     /// Accepted with Consul's Enterprise-only warning. Holds the name used in the warning.
     Enterprise(&'static str),
-    /// A deprecated alias of the key in `into`; accepted with a warning.
+    /// A deprecated alias of the key in `forwards_to`; accepted with a warning.
     Deprecated,
     /// An obsolete key with no effect; accepted with a warning.
     Ignored,
@@ -164,8 +167,8 @@ impl Key {
     }
 }
 
-/// Creates a supported, non-reloadable key with no default or flag. The builder methods override
-/// these.
+/// Creates a key that is supported, not reloadable, and has no default or flag. Use the builder
+/// methods on [`Key`] to change those properties.
 pub(crate) const fn key(path: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key {
         path,

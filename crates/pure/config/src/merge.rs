@@ -17,11 +17,11 @@ pub struct SourceText<'a> {
     pub format: Format,
 }
 
-/// Merges all sources. In increasing precedence: defaults, dev defaults, list flags, files, other
-/// flags, `-hcl`.
+/// Merges all configuration sources. In order of increasing precedence, they are: defaults, dev
+/// defaults, list-valued flags, files, other flags, and `-hcl` fragments.
 ///
-/// `files` are in command-line order. Lists are concatenated, so values from list flags come first;
-/// maps are merged by key.
+/// `files` must be in command-line order. Lists are concatenated, so values from list-valued flags
+/// come first. Maps are merged by key.
 ///
 /// # Errors
 /// Fails on the first invalid file or fragment.
@@ -48,8 +48,8 @@ pub fn assemble(
     Ok((settings, warnings))
 }
 
-/// Splits top-level list flags from the rest. As in Consul, lists inside a section belong to the
-/// rest.
+/// Splits the flags into those that set a top-level list and all other flags. As in Consul, a flag
+/// that sets a list inside a section goes in the second group.
 fn split_list_flags(flags: Source) -> (Source, Source) {
     let (lists, values) = flags
         .settings

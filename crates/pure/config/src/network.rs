@@ -51,8 +51,8 @@ const NON_FORWARDABLE: &[Network] = &[
     v6([0xfe80, 0, 0, 0, 0, 0, 0, 0], 10),
 ];
 
-/// IPv4 ranges that are advertised by default: private networks and two ranges used by test
-/// networks.
+/// IPv4 ranges from which an advertise address is preferably chosen: private and link-local
+/// networks, and two ranges used in test environments.
 const PRIVATE: &[Network] = &[
     v4([10, 0, 0, 0], 8),
     v4([100, 64, 0, 0], 10),
@@ -119,7 +119,8 @@ impl Network {
         SPECIAL_PURPOSE.iter().any(|special| special.contains(self.host()))
     }
 
-    /// Returns `true` if the address is in a range that is advertised by default.
+    /// Returns `true` if the address is in [`PRIVATE`], the ranges preferred for the advertise
+    /// address.
     pub(crate) fn is_private(self) -> bool {
         PRIVATE.iter().any(|private| private.contains(self.host()))
     }
@@ -144,7 +145,7 @@ impl Network {
         1_u128.checked_shl(host_bits).map_or(u128::MAX, |size| size - 1)
     }
 
-    /// Replaces the address, truncating it to the width of the IP family.
+    /// Returns a copy with the given address. For IPv4, `address` is truncated to 32 bits.
     pub(crate) fn with_address(self, address: u128) -> Self {
         let ip = match self.ip {
             IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::from_bits(address as u32)),

@@ -6,7 +6,8 @@ use std::fmt;
 use crate::agent_config::AgentConfig;
 use crate::key::{Key, Support};
 
-/// A changed key that requires a restart. Displays as a warning.
+/// A changed key that takes effect only after a restart. Its `Display` output is the warning to
+/// log.
 #[derive(Debug, Clone, Copy)]
 pub struct NeedsRestart(pub &'static Key);
 

@@ -12,7 +12,7 @@ use crate::key::Key;
 #[derive(Clone)]
 pub struct Setting {
     pub key: &'static Key,
-    /// The dotted path; differs from `key.path` where that ends in `*`.
+    /// Dotted path of the setting. It equals `key.path` unless that path ends in the wildcard `*`.
     pub path: String,
     /// The value, normalized to `key.kind`; never null.
     pub value: Value,
@@ -30,7 +30,7 @@ pub enum Origin {
     Flag(&'static str),
     /// A configuration file or `-hcl` fragment.
     Text {
-        /// The file's name, or `flags-0.hcl` for the first `-hcl`.
+        /// File name. `-hcl` fragments are named `flags-0.hcl`, `flags-1.hcl` and so on.
         name: Arc<str>,
         /// Position of the key, if known.
         position: Option<Position>,
@@ -80,7 +80,8 @@ impl fmt::Debug for Setting {
     }
 }
 
-/// Appends lists, merges maps and replaces anything else.
+/// Merges `later` into `earlier`. Lists are concatenated, maps are merged by key, and other values
+/// are replaced.
 pub(crate) fn combine(earlier: &mut Value, later: Value) {
     match (earlier, later) {
         (Value::Array(earlier), Value::Array(later)) => earlier.extend(later),

@@ -21,7 +21,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Creates an empty set, without defaults. Dev mode is a parameter because no key controls it.
+    /// Creates empty settings, without defaults. Dev mode is passed in because it has no
+    /// configuration key.
     pub fn new(dev: bool) -> Self {
         Self { dev, by_path: BTreeMap::new(), block_origins: BTreeMap::new() }
     }
@@ -105,7 +106,8 @@ impl Settings {
         self.get(path)?.value.as_i64()
     }
 
-    /// Returns a non-empty string; for most keys, empty is equivalent to unset.
+    /// Returns a string setting, or `None` if it is unset or empty. For most keys, an empty string
+    /// means unset.
     pub(crate) fn text(&self, path: &str) -> Option<&str> {
         self.get(path)?.value.as_str().filter(|text| !text.is_empty())
     }

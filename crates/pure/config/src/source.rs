@@ -78,7 +78,8 @@ fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, KeyPosi
     let (value, positions) = match format {
         Format::Hcl if !text.trim_start().starts_with('{') => hcl::parse_with_positions(text)?,
         Format::Hcl => {
-            // Reparse as HCL, where a single object is accepted in place of a list.
+            // This `.hcl` file contains JSON. Reparse it with the HCL parser, so that a single
+            // object is accepted in place of a list.
             let (joined, positions) = hcl::parse_repeated_json(text)?;
             (hcl::parse(&joined.to_string())?, positions)
         }
@@ -106,7 +107,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Reads the members of `read_section`, a key table path (empty for the top level).
+    /// Reads the members of the section at the dotted path `section` (empty for the top level).
     fn read_section(
         &mut self,
         section: &str,
@@ -122,7 +123,8 @@ impl Reader {
                     } else {
                         key.path.to_owned()
                     };
-                    // Config entries have their own decoder, which handles HCL's block wrapping.
+                    // Unwrap HCL block lists only in top-level definitions such as services and
+                    // checks. Config entries have their own decoder, which does the unwrapping.
                     let unwrap = key.kind == Kind::Blocks && key.is_top_level();
                     match value::decode(key.kind, value, unwrap) {
                         Ok(value) => {

@@ -12,14 +12,15 @@ use crate::key::Kind;
 pub(crate) struct TypeMismatch {
     /// Expected type, with its article ("a string").
     pub(crate) expected: &'static str,
-    /// Actual type, with its article.
+    /// Actual type, with its indefinite article ("a number").
     pub(crate) found: &'static str,
 }
 
 /// Coerces a value to `kind`.
 ///
-/// Strings are accepted for booleans and numbers, and HCL's single-object lists for objects. If
-/// `unwrap` is set, such lists nested inside blocks are unwrapped too.
+/// A string is accepted for a boolean or a number. A list that holds a single object, as HCL
+/// produces for a block, is accepted for an object. If `unwrap` is `true`, such lists are also
+/// unwrapped inside the blocks of a `Kind::Blocks` value.
 pub(crate) fn decode(kind: Kind, value: &Value, unwrap: bool) -> Result<Value, TypeMismatch> {
     let mismatch = || TypeMismatch { expected: describe_kind(kind), found: describe_type(value) };
     match kind {
@@ -103,7 +104,7 @@ fn to_object_list(value: &Value, unwrap: bool) -> Option<Value> {
     items.map(Value::Array)
 }
 
-/// Describes the type that `kind` expects, with its article.
+/// Describes the type that `kind` expects, such as "a string", for error messages.
 fn describe_kind(kind: Kind) -> &'static str {
     match kind {
         Kind::Bool => "true or false",
@@ -118,7 +119,7 @@ fn describe_kind(kind: Kind) -> &'static str {
     }
 }
 
-/// Describes a value's type, with its article.
+/// Describes a value's type, such as "a list", for error messages.
 pub(crate) fn describe_type(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",

@@ -60,7 +60,8 @@ pub enum Warning {
     NodeNameNotInDns { name: String },
     /// The node name is longer than a DNS label.
     NodeNameTooLong { name: String },
-    /// `bootstrap_expect` is above 1.
+    /// `bootstrap_expect` is greater than 1 and is ignored, because multi-server clusters are not
+    /// supported.
     BootstrapExpectIgnored { servers: u32 },
     /// The HTTP API listens on a non-loopback address without access control.
     UnprotectedApi {
@@ -78,12 +79,12 @@ pub enum Warning {
     /// Unsupported cipher suites were ignored.
     CipherSuitesIgnored {
         key: &'static str,
-        /// Their names, comma-separated.
+        /// Names of the ignored cipher suites, comma-separated.
         suites: String,
     },
     /// TLS is configured for the HTTPS API, but that listener is disabled.
     HttpsDisabled {
-        /// `tls.https` or `tls.defaults`.
+        /// Section with the unused settings: `tls.https` or `tls.defaults`.
         section: &'static str,
     },
     /// The HTTPS API is enabled without an operator-provided certificate.

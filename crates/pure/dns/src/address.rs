@@ -32,7 +32,8 @@ impl Host {
     }
 }
 
-/// Candidate addresses: the main one and the tagged one for each IP family.
+/// The addresses that an answer can use: the main address, and the tagged address for each IP
+/// family.
 struct AddressCandidates<'a> {
     main: &'a str,
     ipv4: &'a str,
@@ -40,8 +41,8 @@ struct AddressCandidates<'a> {
 }
 
 impl<'a> AddressCandidates<'a> {
-    /// Collects the candidates, looking up tagged addresses with `tagged`. With `wan`, WAN tags
-    /// take precedence.
+    /// Collects the candidate addresses, using `tagged` to look up tagged addresses. If `wan` is
+    /// `true`, WAN addresses take precedence over LAN addresses.
     fn new(main: &'a str, wan: bool, tagged: impl Fn(&str) -> Option<&'a str>) -> Self {
         let pick = |wan_tag: &str, local: &str| {
             wan.then(|| tagged(wan_tag)).flatten().or_else(|| tagged(local)).unwrap_or("")
@@ -76,7 +77,8 @@ pub(crate) fn node_host(zone: &Zone, node: &Node, kind: RecordType) -> Option<Ho
     Host::parse(node_address(zone, node, kind))
 }
 
-/// Returns an instance's endpoint: its service address if it has one, otherwise its node's.
+/// Returns the host and port of an instance. The host is the service address if one is set, and
+/// otherwise the node address.
 pub(crate) fn instance_endpoint(
     zone: &Zone,
     instance: &CheckServiceNode,

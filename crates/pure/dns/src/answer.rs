@@ -40,7 +40,7 @@ pub struct PreparedQueryCall<'n> {
     pub partition: &'n str,
     /// Name or ID of the query.
     pub name: &'n str,
-    /// EDNS client subnet address, if the resolver sent one.
+    /// Address from the EDNS Client Subnet option, if the resolver sent that option.
     pub subnet: Option<IpAddr>,
 }
 
@@ -57,12 +57,13 @@ pub(crate) struct Answerer<'a> {
     pub(crate) context: AnswerContext,
     /// Executes prepared queries.
     pub(crate) execute: &'a ExecuteQuery<'a>,
-    /// EDNS client subnet address, if the resolver sent one.
+    /// Address from the EDNS Client Subnet option, if the resolver sent that option.
     pub(crate) subnet: Option<IpAddr>,
     /// `true` if the client supports EDNS. Without EDNS, fewer records are returned for a CNAME
     /// target.
     pub(crate) supports_edns: bool,
-    /// Results from recursors; `None` on the first pass, before they are queried.
+    /// Records returned by the recursors, or `None` on the first pass, before the recursors have
+    /// been queried.
     pub(crate) resolved: Option<&'a Resolved>,
     /// External names that need to be resolved by a recursor.
     pub(crate) unresolved: RefCell<Vec<DomainName>>,
@@ -73,9 +74,10 @@ pub(crate) struct Answerer<'a> {
 pub(crate) struct Question<'a> {
     pub(crate) name: &'a DomainName,
     pub(crate) kind: RecordType,
-    /// Labels to the left of the zone.
+    /// Labels of the queried name, excluding the zone suffix.
     pub(crate) labels: &'a [&'a [u8]],
-    /// The zone in the client's letter case, used as the suffix of names in the answer.
+    /// The zone name in the letter case that the client used. Names in the answer end with this
+    /// suffix.
     pub(crate) client_zone: &'a DomainName,
     /// The zone as configured.
     pub(crate) zone: &'a DomainName,
@@ -87,7 +89,8 @@ impl Answerer<'_> {
     /// Returns all records for a question.
     pub(crate) fn answer(&self, question: &Question<'_>) -> Draft {
         let mut draft = self.lookup_records(question);
-        // Hints apply only to the original question, and need EDNS to be delivered.
+        // Add a hint only for the original question, not for a CNAME target. The hint is sent as an
+        // EDNS option, so the client must support EDNS.
         if draft.rcode == Rcode::NxDomain
             && self.supports_edns
             && question.remaining_cnames == MAX_CNAME_DEPTH
@@ -137,8 +140,8 @@ impl Answerer<'_> {
         found.unwrap_or_else(|| self.nxdomain(question.zone))
     }
 
-    /// Answers with the service's virtual IP. An unknown service and one without a virtual IP both
-    /// yield an empty NOERROR answer.
+    /// Answers with the service's virtual IP. The answer is an empty NOERROR if the service is
+    /// unknown or has no virtual IP. Returns `None` if the name refers to another datacenter.
     fn answer_virtual_ip(
         &self,
         question: &Question<'_>,
@@ -155,8 +158,8 @@ impl Answerer<'_> {
         })
     }
 
-    /// Answers an `addr` lookup with the address encoded in the name. It goes in the additional
-    /// section if another record type was requested.
+    /// Answers an `addr` lookup with the IP address encoded in the name. If the address does not
+    /// match the requested record type, the record goes in the additional section.
     fn answer_addr(&self, question: &Question<'_>, ip: IpAddr) -> Draft {
         let mut draft = Draft::new(Rcode::NoError);
         let section = if question.kind.accepts_address(ip) {
@@ -168,7 +171,8 @@ impl Answerer<'_> {
         draft
     }
 
-    /// Builds an address record whose owner name is lowercased, except for the zone.
+    /// Builds an address record for the queried name. The labels before the zone are lowercased,
+    /// and the zone keeps the client's letter case.
     fn address_record(&self, question: &Question<'_>, ip: IpAddr) -> Option<Record> {
         let left: Vec<Vec<u8>> =
             question.labels.iter().map(|label| label.to_ascii_lowercase()).collect();
@@ -177,7 +181,8 @@ impl Answerer<'_> {
         Some(self.build_record(&name, self.node_ttl(), RecordData::Address(ip)))
     }
 
-    /// Adds the SOA to an empty answer, marking it as NODATA (RFC 2308 section 2.2).
+    /// Adds the zone's SOA record if the answer section is empty, which marks the response as
+    /// NODATA (RFC 2308 section 2.2).
     fn add_soa_if_empty(&self, mut draft: Draft, zone: &DomainName) -> Draft {
         if draft.answers.is_empty() {
             draft.authorities.extend(self.soa(zone));

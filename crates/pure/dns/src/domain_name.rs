@@ -85,12 +85,13 @@ impl DomainName {
 
     /// Returns the name in ASCII lowercase.
     pub fn to_lower(&self) -> Self {
-        // Length bytes are at most 63, below `A`, so they are unaffected.
+        // The length bytes are at most 63, which is below ASCII `A`, so lowercasing does not change
+        // them.
         Self { wire: self.wire.to_ascii_lowercase() }
     }
 
-    /// Splits the name into the labels left of `zone` and the zone in this name's case. Returns
-    /// `None` if the name is not in the zone.
+    /// Splits the name into the labels before `zone` and the zone suffix. The suffix keeps this
+    /// name's letter case. Returns `None` if the name is not in the zone.
     pub fn split_zone(&self, zone: &Self) -> Option<(Vec<&[u8]>, Self)> {
         let mut labels: Vec<&[u8]> = self.labels().collect();
         let inside = labels.len().checked_sub(zone.labels().count())?;

@@ -6,9 +6,9 @@ const PORT_KEYWORD: &str = "port";
 /// Partition, namespace and cluster that a name refers to, in the client's letter case.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Location {
-    /// Partition; `None` means the agent's.
+    /// Partition named in the query, or `None` to use the agent's partition.
     pub partition: Option<String>,
-    /// Namespace; `None` means the default one.
+    /// Namespace named in the query, or `None` to use the default namespace.
     pub namespace: Option<String>,
     pub cluster: Cluster,
 }
@@ -16,7 +16,7 @@ pub struct Location {
 /// The cluster that a name refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Cluster {
-    /// Unspecified: the local datacenter.
+    /// The name specifies no datacenter or peer, so it refers to the local datacenter.
     #[default]
     Local,
     /// A named datacenter.
@@ -50,9 +50,10 @@ impl SuffixKeyword {
 }
 
 impl Location {
-    /// Parses an empty suffix, a bare `<datacenter>`, or any of `<namespace>.ns`, `<partition>.ap`
-    /// and either `<datacenter>.dc` or `<peer>.peer`, in any order. Returns `None` if the suffix is
-    /// invalid.
+    /// Parses the locality suffix of a name. Returns `None` if the suffix is invalid.
+    ///
+    /// The suffix is empty, a bare `<datacenter>`, or a sequence of these pairs in any order:
+    /// `<namespace>.ns`, `<partition>.ap`, and either `<datacenter>.dc` or `<peer>.peer`.
     pub(crate) fn parse(suffix: &[&str]) -> Option<Self> {
         let mut location = Self::default();
         if let [datacenter] = suffix {
@@ -87,13 +88,13 @@ impl Location {
         Some((port, Self::parse(&rest)?))
     }
 
-    /// Returns `true` if the suffix is a keyword with no label before it. Such a suffix can still
-    /// be parsed as a datacenter of that name.
+    /// Returns `true` if the suffix consists of a single keyword, such as `peer` or `port`. Such a
+    /// suffix can still be parsed as the name of a datacenter.
     pub(crate) fn is_bare_keyword(suffix: &[&str]) -> bool {
         matches!(suffix, [keyword] if SuffixKeyword::parse(keyword).is_some() || keyword.eq_ignore_ascii_case(PORT_KEYWORD))
     }
 
-    /// Replaces a peer with the local cluster.
+    /// Returns the location with any peer replaced by the local cluster.
     pub(crate) fn without_peer(mut self) -> Self {
         if let Cluster::Peer(_) = self.cluster {
             self.cluster = Cluster::Local;
@@ -101,8 +102,8 @@ impl Location {
         self
     }
 
-    /// Parses the suffix after `virtual`. A bare label is a peer here, because virtual IPs do not
-    /// cross datacenters.
+    /// Parses the suffix of a `virtual` lookup. A bare label names a peer and not a datacenter,
+    /// because virtual IPs do not cross datacenters.
     pub(crate) fn parse_virtual(suffix: &[&str]) -> Option<Self> {
         let mut location = Self::parse(suffix)?;
         location.cluster = match (suffix, location.cluster) {

@@ -12,7 +12,7 @@ use state::{
 
 use crate::source::{Lookup, Source};
 
-/// Read access to the catalog through a query callback.
+/// Read-only view of the catalog that runs its queries on a [`Source`].
 #[derive(Clone, Copy)]
 pub(crate) struct Catalog<'a> {
     source: &'a dyn Source,
@@ -49,8 +49,8 @@ impl<'a> Catalog<'a> {
         self.source.lookup(query)
     }
 
-    /// Returns the instances that are neither critical nor in maintenance or, with `only_passing`,
-    /// only the passing ones.
+    /// Returns the matching instances that are neither critical nor in maintenance. If
+    /// `only_passing` is set, instances with warnings are excluded too.
     pub(crate) fn healthy_instances(
         &self,
         selector: &InstanceSelector<'_>,
@@ -113,7 +113,8 @@ impl<'a> Catalog<'a> {
         self.query(&query::NamespaceGet { tenancy }).is_some()
     }
 
-    /// Returns the first node with this address, or else the first service.
+    /// Returns the first node that has the address `ip`. If no node has it, returns the first
+    /// service that does.
     pub(crate) fn address_owner(&self, scope: &Scope, ip: IpAddr) -> Option<AddressOwner> {
         let matches_ip = |text: &str| text.parse() == Ok(ip);
         let nodes = self.query(&query::NodeList { scope: scope.clone() });

@@ -6,7 +6,8 @@ use model::tenancy::DEFAULT;
 
 use crate::location::{Cluster, Location};
 
-/// The lookup that a name denotes. Names keep the client's case.
+/// The lookup that a DNS name requests. Service, node and query names keep the client's letter
+/// case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ParsedName {
     /// Instances of a service, optionally filtered by tag.
@@ -14,38 +15,40 @@ pub enum ParsedName {
         name: String,
         /// Restricts the result to instances with this tag.
         tag: Option<String>,
-        /// Restricts the result to instances with this named port, which SRV records then carry.
+        /// Name of a service port. Only instances that have this port are returned, and SRV records
+        /// carry its number.
         port: Option<String>,
         location: Location,
     },
     /// Instances that accept mesh connections for a service. A peer suffix is parsed but ignored.
     Connect {
         name: String,
-        /// Locality of the lookup; never a peer.
+        /// Partition, namespace and datacenter of the lookup. The cluster is never a peer.
         location: Location,
     },
     /// The virtual IP of a service.
     Virtual {
         name: String,
-        /// Locality of the lookup: local or a peer, never another datacenter.
+        /// Partition, namespace and cluster of the lookup. The cluster is local or a peer, never a
+        /// named datacenter.
         location: Location,
     },
     /// Ingress gateways that expose a service.
     Ingress {
         name: String,
-        /// Locality of the lookup; never a peer.
+        /// Partition, namespace and datacenter of the lookup. The cluster is never a peer.
         location: Location,
     },
     Node {
         /// Node name, which may contain dots.
         name: String,
-        /// Locality of the lookup. Nodes exist only in the default namespace.
+        /// Partition and cluster of the node. The namespace is either absent or `default`.
         location: Location,
     },
     PreparedQuery {
         /// Query ID or name, which may contain dots.
         name: String,
-        /// Locality of the query; never a peer or a namespace.
+        /// Partition and datacenter of the prepared query. A peer or namespace cannot be specified.
         location: Location,
     },
     /// An IP address encoded in hexadecimal.
@@ -106,13 +109,15 @@ struct NameSplit<'l> {
     suffix: &'l [&'l str],
 }
 
-/// Parses the labels to the left of the zone. Returns `None` if they do not form a valid name.
+/// Parses the labels that precede the zone suffix. Returns `None` if they do not form a valid
+/// lookup.
 ///
-/// `srv` is `true` for SRV questions, in which a label starting with `_` implies the keyword
-/// `service` after it.
+/// `srv` is `true` for SRV questions. In those, the keyword `service` may be omitted after a label
+/// that starts with `_`.
 ///
-/// The rightmost keyword wins, unless that leaves an invalid suffix. This allows localities that
-/// are named like a keyword, such as the partition `node` in `n1.node.node.ap`.
+/// The name is split at its rightmost keyword. If that leaves an invalid suffix, the next keyword
+/// to the left is tried. A partition, namespace or peer can therefore be named like a keyword, such
+/// as the partition `node` in `n1.node.node.ap`.
 pub fn parse(labels: &[&str], srv: bool) -> Option<ParsedName> {
     let has_complete_suffix = |split: &NameSplit<'_>| !Location::is_bare_keyword(split.suffix);
     let first = candidate_splits(labels, srv)
@@ -125,7 +130,7 @@ pub fn parse(labels: &[&str], srv: bool) -> Option<ParsedName> {
 fn candidate_splits<'l>(labels: &'l [&'l str], srv: bool) -> impl Iterator<Item = NameSplit<'l>> {
     let protocol = labels.iter().rposition(|label| srv && label.starts_with('_'));
     let kind = |index: usize| labels.get(index).and_then(|label| LookupKind::parse(label));
-    // Do not imply `service` where it is written explicitly.
+    // The `service` keyword is implied after the `_protocol` label only if it is not already there.
     let implicit =
         protocol.map(|index| index + 1).filter(|index| kind(*index) != Some(LookupKind::Service));
     (0..=labels.len()).rev().flat_map(move |index| {

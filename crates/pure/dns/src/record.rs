@@ -100,7 +100,8 @@ pub struct Authority {
 /// Data of an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
-    /// Relative weight among records of the same priority, which is always 1.
+    /// Weight of this record relative to the other SRV records in the answer. All records have
+    /// priority 1.
     pub weight: u16,
     /// TCP port.
     pub port: u16,
@@ -144,7 +145,8 @@ impl Record {
         }
     }
 
-    /// Returns `true` for address and CNAME records, which help to resolve a target.
+    /// Returns `true` for address and CNAME records, the types needed to resolve the target of
+    /// another record.
     pub const fn is_glue(&self) -> bool {
         matches!(self.data, RecordData::Address(_) | RecordData::Cname(_))
     }

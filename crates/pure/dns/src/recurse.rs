@@ -17,7 +17,8 @@ pub enum ReplyKind {
     Unrelated,
 }
 
-/// A query to a recursor under a fresh ID: the client's packet, or a lookup of a CNAME target.
+/// A query to send to a recursor, with a new message ID. It is either the client's forwarded packet
+/// or a lookup of a CNAME target.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RecursorQuery {
     packet: Vec<u8>,
@@ -50,7 +51,8 @@ impl RecursorQuery {
         &self.packet
     }
 
-    /// Classifies a packet from the recursor's address. Its ID and question must match the query.
+    /// Classifies a packet received from the recursor. A packet whose ID or question does not match
+    /// this query is unrelated.
     pub fn classify(&self, reply: &[u8]) -> ReplyKind {
         let question = HEADER_LEN..HEADER_LEN + self.question_len;
         let (Some(sent), Some(echoed)) = (self.packet.get(question.clone()), reply.get(question))
@@ -66,7 +68,8 @@ impl RecursorQuery {
         }
     }
 
-    /// Classifies a reply without a question section, which error replies may omit.
+    /// Classifies a reply that is too short to contain the question. Error replies may omit the
+    /// question section.
     fn classify_header_only(&self, reply: &[u8]) -> ReplyKind {
         let is_error =
             reply.len() >= HEADER_LEN && self.has_matching_id(reply) && rcode(reply) != 0;
@@ -89,8 +92,8 @@ fn set_id(packet: &mut [u8], id: u16) {
     }
 }
 
-/// Prepares a recursor's reply for the client by restoring its ID. A reply that is too large is
-/// replaced by an empty one with TC set.
+/// Prepares a recursor's reply for the client by restoring the client's message ID. If the reply is
+/// too large for the transport, an empty reply with the TC flag is returned instead.
 pub fn relay_reply(request: &Request, mut reply: Vec<u8>, transport: Transport) -> Option<Vec<u8>> {
     let max_len = match transport {
         Transport::Tcp => usize::from(u16::MAX),
@@ -116,7 +119,8 @@ pub fn servfail(request: &Request) -> Option<Vec<u8>> {
     )
 }
 
-/// Returns the address and CNAME records in a recursor's answer, or none if it is malformed.
+/// Returns the address and CNAME records in a recursor's reply. Returns an empty list if the reply
+/// is malformed.
 pub fn records(reply: &[u8]) -> Vec<Record> {
     codec::decode_records(reply)
 }

@@ -43,7 +43,8 @@ pub struct Edns {
     pub subnet: Option<Subnet>,
 }
 
-/// A Client Subnet option. It is echoed with scope 0 if the answer is valid for all clients.
+/// An EDNS Client Subnet option (RFC 7871). The response echoes the option, with scope 0 if the
+/// answer is valid for all clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subnet {
     /// Network address.

@@ -21,7 +21,7 @@ const TYPE_DS: u16 = 43;
 /// The listener's next action for a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Send these bytes back.
+    /// Send this encoded response to the client.
     Reply(Vec<u8>),
     /// Send no reply.
     Ignore,
@@ -41,8 +41,8 @@ pub struct PendingAnswer {
     pub names: Vec<DomainName>,
     /// Address record type to request from the recursors.
     pub kind: RecordType,
-    /// Time and seed to finish with. A different seed would select other instances than those whose
-    /// names were resolved.
+    /// Time and shuffle seed of the first pass. The second pass must reuse the seed, or it would
+    /// select instances whose host names were not resolved.
     pub context: AnswerContext,
 }
 
@@ -93,8 +93,9 @@ impl<'a> Responder<'a> {
         }
     }
 
-    /// Builds the reply once recursors have been queried. Unresolved names are returned without
-    /// addresses. Returns `None` only if even an empty reply cannot be encoded.
+    /// Builds the reply after the recursors have been queried. A CNAME whose target could not be
+    /// resolved is returned without addresses. Returns `None` only if even an empty reply cannot be
+    /// encoded.
     pub fn finish(
         &self,
         request: &Request,
@@ -142,8 +143,8 @@ impl<'a> Responder<'a> {
             NameClass::Zone { labels, client_zone, zone } => {
                 let answerer = self.answerer(&request, None);
                 let draft = answerer.answer(&question(&request, &labels, &client_zone, zone));
-                // NS and SOA are answered even without a valid token; only the server list is
-                // hidden.
+                // NS and SOA questions are answered even without a valid ACL token. The answer then
+                // omits the list of servers.
                 let is_zone_query = matches!(request.kind, RecordType::Ns | RecordType::Soa);
                 if !is_zone_query
                     && self.token_is_valid.is_some_and(|token_is_valid| !token_is_valid.get())

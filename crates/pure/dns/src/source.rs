@@ -1,4 +1,4 @@
-//! The queries that DNS resolution runs, as an object-safe interface.
+//! The catalog queries that DNS resolution needs, as an object-safe trait.
 
 use state::{
     ServiceQuery, Store,
@@ -8,7 +8,8 @@ use state::{
     },
 };
 
-/// Runs queries of one type. One generic implementation makes a type a [`Source`].
+/// Runs catalog queries of type `Q`. A type that implements this trait for every `Q` is
+/// automatically a [`Source`].
 pub trait Lookup<Q: StoreQuery> {
     /// Runs `query`. Returns an empty result if it is denied or fails.
     fn lookup(&self, query: &Q) -> Q::Rows;

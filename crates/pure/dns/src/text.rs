@@ -15,8 +15,8 @@ pub(crate) fn node_txt(node: &Node) -> impl Iterator<Item = String> {
     })
 }
 
-/// Formats `key=value`. In the key, a backtick escapes `=`, backticks, and leading or trailing
-/// spaces; in the value, only backticks.
+/// Formats a metadata pair as `key=value` (RFC 1464). In the key, a backtick is inserted before
+/// each `=`, backtick, and leading or trailing space. In the value, only backticks are escaped.
 fn encode_pair(key: &str, value: &str) -> String {
     let inner = key.trim_matches(' ');
     let leading = key.len() - key.trim_start_matches(' ').len();

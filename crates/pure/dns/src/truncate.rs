@@ -13,7 +13,8 @@ use crate::{
 const MIN_UDP_SIZE: usize = 512;
 /// Maximum size of a UDP response, in bytes: 65,535 minus the largest IP and UDP headers.
 const MAX_UDP_SIZE: usize = 65_535 - 68;
-/// Bytes left unused in a datagram. Matches Consul, so that the same number of records fits.
+/// Number of bytes left unused in a datagram. The value matches Consul's, so that both fit the same
+/// number of records in a response.
 const UDP_RESERVED_BYTES: usize = 8;
 /// Maximum size of a TCP response, in bytes: 65,535 minus a DNS header.
 const MAX_TCP_SIZE: usize = 65_535 - 12;
@@ -29,7 +30,8 @@ const MAX_TCP_SRV_ANSWERS: usize = 1_024;
 struct Limits {
     bytes: usize,
     answers: usize,
-    /// `true` if the size is measured uncompressed, because a forwarder may not compress.
+    /// `true` if the response must fit without name compression, because a DNS forwarder may
+    /// re-encode it uncompressed.
     measure_uncompressed: bool,
 }
 
@@ -54,11 +56,12 @@ impl Limits {
 
 /// Encodes as much of an answer as the transport allows.
 ///
-/// Records are dropped in this order: additional records that are not glue, authority records, then
-/// answers from the end together with their glue. CNAMEs are kept, because the other records depend
-/// on them.
+/// Records are dropped in this order: additional records that are not glue, authority records, and
+/// then answer records from the end together with their glue. CNAMEs are kept, because the other
+/// records depend on them.
 ///
-/// If answers were dropped, TC is set when `enable_truncate` is on, over TCP, or when none is left.
+/// If answer records were dropped, the TC flag is set in three cases: `enable_truncate` is on, the
+/// transport is TCP, or no answer record is left.
 pub(crate) fn encode_truncated(
     request: &Request,
     draft: &Draft,
@@ -69,8 +72,8 @@ pub(crate) fn encode_truncated(
     let limits = Limits::new(request, count, transport, config);
     let compression = if config.disable_compression { Compression::Off } else { Compression::On };
     let truncator = Truncator { request, draft, config, compression, limits };
-    // Fast path: nearly all answers fit. `measure_uncompressed` is never set here, because it
-    // implies too many answers.
+    // Fast path for the common case that the whole answer fits. `measure_uncompressed` can be
+    // ignored in this branch, because it is set only if the record count exceeds the limit.
     if count <= limits.answers {
         let full = encode(request, truncator.header(false), draft, compression);
         if full.as_ref().is_some_and(|bytes| bytes.len() <= limits.bytes) {
@@ -113,7 +116,8 @@ impl Truncator<'_> {
         bytes.is_some_and(|bytes| bytes.len() <= self.limits.bytes)
     }
 
-    /// Returns the largest number of answers, up to `count`, that fits.
+    /// Returns the largest number of answer records, up to `count`, that fits within the size
+    /// limit.
     fn max_fitting_answers(&self, count: usize) -> usize {
         let (mut fitting, mut too_many) = (0, count + 1);
         while too_many - fitting > 1 {
@@ -128,7 +132,8 @@ impl Truncator<'_> {
         if fitting == 0 && count > 0 { self.count_fitting_without_glue() } else { fitting }
     }
 
-    /// Returns 1 if the first answer fits without glue, otherwise 0.
+    /// Returns 1 if the first answer record fits within the size limit without its glue records,
+    /// and 0 otherwise.
     fn count_fitting_without_glue(&self) -> usize {
         let mut partial = self.truncated_to(1);
         partial.additionals.clear();

@@ -12,8 +12,8 @@ pub(crate) fn seconds(ttl: Duration) -> u32 {
     u32::try_from(ttl.as_secs()).unwrap_or(MAX_TTL).min(MAX_TTL)
 }
 
-/// Returns a service's TTL from `dns_config.service_ttl`: an exact match, else the longest matching
-/// `prefix*`, else 0.
+/// Returns a service's TTL from `dns_config.service_ttl`, in seconds. An exact match takes
+/// precedence over the longest matching `prefix*` pattern. The TTL is 0 if nothing matches.
 pub(crate) fn service_ttl(config: &DnsConfig, service: &str) -> u32 {
     let is_exact = |pattern: &str| pattern.eq_ignore_ascii_case(service);
     if let Some((_, ttl)) = config.service_ttl.iter().find(|(pattern, _)| is_exact(pattern)) {

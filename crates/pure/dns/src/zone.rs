@@ -25,7 +25,8 @@ pub struct Zone {
     pub(crate) datacenter: String,
     /// The agent's partition.
     pub(crate) partition: String,
-    /// The `translate_wan_addrs` setting: return WAN addresses for peers.
+    /// The `translate_wan_addrs` setting. If `true`, answers for imported services and nodes use
+    /// WAN addresses.
     pub(crate) translate_wan: bool,
     domain: DomainName,
     alt_domain: Option<DomainName>,
@@ -35,8 +36,8 @@ pub struct Zone {
 /// The zone that a name belongs to.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum NameClass<'n> {
-    /// A served zone: the labels to its left, the zone in the client's case, and the zone as
-    /// configured.
+    /// The name is in a served zone. `labels` are the labels before the zone suffix, `client_zone`
+    /// is that suffix in the client's letter case, and `zone` is the zone as configured.
     Zone { labels: Vec<&'n [u8]>, client_zone: DomainName, zone: &'n DomainName },
     /// A reverse lookup, with the labels to the left of `arpa`.
     Reverse(Vec<&'n [u8]>),
@@ -78,7 +79,8 @@ impl Zone {
         &self.config
     }
 
-    /// Classifies a name. If it is in several zones, the longest wins.
+    /// Determines the zone that a name belongs to. If the name is in several zones, the zone with
+    /// the longest name is used.
     pub(crate) fn classify<'n>(&'n self, name: &'n DomainName) -> NameClass<'n> {
         let served = std::iter::once(&self.domain)
             .chain(&self.alt_domain)
@@ -112,8 +114,8 @@ impl Zone {
         let times = self.config.soa;
         Some(Record {
             name: zone.clone(),
-            // The SOA's TTL equals its minimum field, because resolvers use the lower of the two
-            // for negative caching (RFC 2308).
+            // The SOA record's TTL is set to its MINIMUM field, because resolvers use the lower of
+            // the two values for negative caching (RFC 2308).
             ttl: times.min_ttl,
             data: RecordData::Soa(Authority {
                 server: zone.prepend("ns")?,

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{rule::Rule, trust::Trust};
 
-/// Policy for connections that match no intention. Callers from peers are allowed only by an
-/// explicitly set policy.
+/// Policy for connections that match no intention. Callers from a peer are allowed by default only
+/// if the policy is explicitly set to allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub enum DefaultPolicy {
@@ -30,7 +30,8 @@ impl DefaultPolicy {
 #[serde(rename_all = "PascalCase")]
 pub struct Decision {
     pub allowed: bool,
-    /// One-line explanation, in Consul's wording where it has one.
+    /// One-line explanation of the decision. Uses Consul's wording for the cases that Consul also
+    /// has.
     pub reason: String,
     /// Index of the matching rule; `None` if no rule matched.
     pub rule: Option<usize>,
@@ -50,8 +51,8 @@ pub fn decide(rules: &[Rule], caller: &Caller, default: DefaultPolicy) -> Decisi
     decide_any(rules, std::slice::from_ref(caller), default)
 }
 
-/// Authorizes a caller that is known under several peer names. The first rule that matches any of
-/// them applies.
+/// Authorizes a caller that may have several names, one for each peering with its cluster. The
+/// first rule that matches any of the names applies.
 fn decide_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decision {
     let matches_caller = |rule: &Rule| names.iter().any(|caller| rule.matches_caller(caller));
     if let Some(index) = rules.iter().position(matches_caller) {

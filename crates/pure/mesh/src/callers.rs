@@ -1,4 +1,5 @@
-//! Authorization of callers for the API and the CLI, which have no proxy plan.
+//! Authorization of service-to-service calls for the HTTP API and the CLI. Unlike proxies, these
+//! read the intentions directly and not from a proxy plan.
 
 use std::sync::Arc;
 
@@ -43,8 +44,9 @@ impl InboundPolicy {
         }
     }
 
-    /// Authorizes a caller by name. A caller from a peer to which the service is not exported is
-    /// denied regardless of intentions, because the proxies do not trust that peer's certificates.
+    /// Authorizes a caller by name. If the service is not exported to the caller's peer, the caller
+    /// is denied regardless of intentions, because the service's proxies do not trust that peer's
+    /// certificates.
     pub fn decide(&self, caller: &Caller, default: DefaultPolicy) -> Decision {
         let peer = &caller.peer;
         let is_exported =

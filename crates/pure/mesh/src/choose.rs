@@ -2,11 +2,10 @@
 
 use crate::plan::{Endpoint, Upstream};
 
-/// Picks a `usable` endpoint with probability proportional to its weight. `random` must be a fresh
-/// random number for each connection.
+/// Picks a random endpoint among those for which `usable` returns `true`, with probability
+/// proportional to its weight. `random` must be a fresh random number for each connection.
 ///
-/// Returns the index of the endpoint's group in the upstream and the endpoint, or `None` if none is
-/// usable.
+/// Returns the index of the endpoint's group and the endpoint, or `None` if no endpoint is usable.
 pub fn choose(
     upstream: &Upstream,
     random: u64,

@@ -12,7 +12,7 @@ use crate::{
     trust::Trust,
 };
 
-/// Complete configuration of a proxy. Equivalent plans compare equal.
+/// Complete configuration of a proxy. Plans that describe the same configuration compare equal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Plan {
@@ -32,8 +32,8 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns the ACL permissions required to read this plan, the same as for the equivalent
-    /// [`Sidecar`](crate::Sidecar).
+    /// Returns the ACL permissions required to read this plan. They equal the permissions for the
+    /// [`Sidecar`](crate::Sidecar) that the plan was built from.
     pub fn required_permissions(&self) -> Required {
         plan_permissions(
             &self.tenancy,
@@ -71,20 +71,21 @@ pub struct Upstream {
     /// Healthy endpoints, grouped by identity.
     #[serde(rename = "Callees")]
     pub endpoint_groups: Vec<EndpointGroup>,
-    /// Reason that there are no endpoints.
+    /// Reason that the upstream has no endpoints, or `None` if it has some.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "Obstacle")]
     pub error: Option<UpstreamError>,
 }
 
-/// Endpoints that share an SNI and the same identities. They are verified with the roots of
-/// `UpstreamSpec::peer`; see [`Trust::upstream_bundle`].
+/// Endpoints that share an SNI and a set of SPIFFE IDs. Their certificates are verified against the
+/// CA roots of the upstream's peer; see [`Trust::upstream_bundle`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct EndpointGroup {
     /// Server name to send in the TLS handshake.
     pub sni: Str,
-    /// SPIFFE URIs, one of which must be in the server's certificate. Never empty.
+    /// SPIFFE IDs that the endpoints may present. The server's certificate must contain one of
+    /// them. The list is never empty.
     #[serde(rename = "Ids")]
     pub spiffe_ids: Vec<Str>,
     /// Addresses to connect to. Never empty.
@@ -114,7 +115,7 @@ pub enum UpstreamError {
     #[error("the prepared query returned no healthy instance with a sidecar")]
     #[serde(rename = "EmptyQuery")]
     EmptyQueryResult,
-    /// ACLs hide some instances, and none of the visible ones is usable.
+    /// ACLs hide some instances, and no visible instance is usable.
     #[error(
         "its instances are filtered by ACLs: the proxy's token needs service:read on the \
          service and its sidecar, and node:read on their nodes"

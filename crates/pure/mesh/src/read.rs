@@ -60,8 +60,8 @@ pub enum ProxyRef {
     Inline(Sidecar),
 }
 
-/// Reason that no plan can be built yet. The reader watches the rows whose change could resolve the
-/// error.
+/// Reason that a proxy's plan cannot be built yet. The query still watches the relevant rows, so a
+/// blocking query wakes up when the cause may have been resolved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum PlanError {
     /// No service has this ID, or it is not a proxy.
@@ -72,7 +72,8 @@ pub enum PlanError {
     #[error("the cluster has no certificate authority yet")]
     #[serde(rename = "NoAuthority")]
     CaNotInitialized,
-    /// The reader's token lacks a permission of [`Sidecar::required_permissions`]. Never shown to the client.
+    /// The ACL token lacks one of the [`Sidecar::required_permissions`]. The contained sidecar
+    /// configuration is never sent to the client.
     #[error("Permission denied")]
     Denied(Box<Sidecar>),
 }
@@ -87,7 +88,8 @@ impl Query for PlanQuery {
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
         match &self.proxy {
             ProxyRef::Inline(sidecar) => sidecar.required_permissions(),
-            // The service is known only from the catalog, so `plan` checks the permissions.
+            // The proxy's service is not known until its registration is read from the catalog, so
+            // `plan` checks the permissions.
             ProxyRef::Registered { .. } => Required::Nothing,
         }
     }
@@ -150,8 +152,8 @@ pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
     rules(entries.iter().map(|entry| &**entry), service)
 }
 
-/// Returns the roots trusted for callers of `service`: the local ones and those of the peers that
-/// it is exported to. Returns `None` until the cluster has a CA.
+/// Returns the CA roots trusted for callers of `service`: the local roots and the roots of each
+/// peer that the service is exported to. Returns `None` until the cluster has a CA.
 pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
     let mut trust = local_trust(reader)?;
     let partition = &service.tenancy.partition;
@@ -199,8 +201,8 @@ fn read_config_entry(
     reader.query_unfiltered(&query)
 }
 
-/// Returns the peers that a service is exported to. Reads only the config entry, without expanding
-/// `*` into services.
+/// Returns the peers that a service is exported to. Reads only the `exported-services` config
+/// entry, so the result does not depend on the catalog.
 fn consumer_peers(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
     let Service { name, tenancy: Tenancy { partition, namespace } } = service;
     let found =
@@ -264,8 +266,8 @@ fn resolve_service_endpoints(
     })
 }
 
-/// Resolves a prepared query upstream. Sets `spec.peer` to the peer that the results come from,
-/// because that peer's roots verify them.
+/// Resolves the endpoints of a prepared query upstream. Sets `spec.peer` to the peer that the
+/// results come from, because the endpoints must be verified against that peer's CA roots.
 fn resolve_query_endpoints(
     reader: &Reader<'_>,
     spec: &mut UpstreamSpec,
@@ -276,14 +278,15 @@ fn resolve_query_endpoints(
         query: spec.name.clone(),
         limit: 0,
         connect: true,
-        // Sorting by distance to an address is a no-op when no address is given. Plans are
-        // unordered and must not be invalidated by network coordinate updates.
+        // Sorting by IP address without giving an address disables sorting by distance. A plan's
+        // endpoints are unordered, and network coordinate updates must not invalidate the plan.
         near: NEAR_IP.into(),
         agent: Str::default(),
         address: None,
         seed: 0,
     };
-    // Stream status is not in the store, so peers are tried in the query's order.
+    // The store has no peering stream status, so every failover peer is treated as connected and
+    // tried in the query's order.
     let found = reader.execute(&execution, &|_| true).map_err(|_| UpstreamError::UnknownQuery)?;
     if found.nodes.is_empty() {
         let unfiltered = || Reader::new(reader.store()).execute(&execution, &|_| true);
@@ -318,7 +321,8 @@ fn add_peer_trust(
     let bundle = read_peer_bundle(reader, &spec.tenancy.partition, &spec.peer)?;
     // Normalize the peer name, which users may write in any case.
     spec.peer = bundle.peer_name.clone();
-    // A peer of the same name in another partition must not replace the roots that verify callers.
+    // A peer with the same name in another partition must not replace the CA roots that are used to
+    // verify inbound callers.
     if **trust.peers.entry(spec.peer.clone()).or_insert_with(|| Arc::clone(&bundle)) != *bundle {
         return Err(UpstreamError::UnknownPeer);
     }
@@ -373,7 +377,8 @@ fn local_identity(
         return None;
     }
     let service = &instance.service;
-    // Use the name in the instance's certificate, which may differ in case from the upstream's.
+    // Use the service name from the instance's certificate. Its letter case may differ from the
+    // name in the upstream configuration.
     let name = match &*service.kind {
         // The gateway presents the certificate of each service behind it.
         TERMINATING_GATEWAY => &spec.name,
@@ -397,15 +402,16 @@ fn imported_identity(meta: &PeerMeta) -> Option<(Str, Vec<Str>)> {
     (!meta.spiffe_id.is_empty()).then(|| (sni, meta.spiffe_id.clone()))
 }
 
-/// Returns an instance's endpoint, or `None` if it is critical, has weight 0 or has no address.
-/// Imported instances prefer their WAN address.
+/// Returns an instance's endpoint, or `None` if the instance is unhealthy, has weight 0, or has no
+/// address or port. For an imported instance, the WAN address is preferred.
 fn endpoint(instance: &CheckServiceNode, spec: &UpstreamSpec) -> Option<Endpoint> {
     let is_imported = !spec.peer.is_empty();
     let CheckServiceNode { node, service, .. } = instance;
     let weight = match instance.status() {
         CheckStatus::Passing => service.weights.passing,
         CheckStatus::Warning => service.weights.warning,
-        // A prepared query has already filtered by health, and may ignore the failing check.
+        // A prepared query has already filtered its results by health, and may be configured to
+        // ignore the failing check.
         _ if spec.is_query => service.weights.passing,
         CheckStatus::Critical | CheckStatus::Maintenance => 0,
     };

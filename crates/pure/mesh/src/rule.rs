@@ -30,8 +30,8 @@ pub fn rules<'e>(
     let mut intentions = sort_intentions(
         iter_intentions(entries).filter(|intention| intention.matches_destination(destination)),
     );
-    // Names match case-insensitively, so if two sources differ only in case, the one that denies
-    // must come first.
+    // Source names match case-insensitively. If two sources differ only in case, sort the deny rule
+    // first so that it takes precedence.
     intentions.sort_by_cached_key(|intention| {
         let Source { precedence, peer, name, .. } = intention.source;
         (Reverse(*precedence), peer.to_lowercase(), name.to_lowercase(), intention.allows())
@@ -57,8 +57,8 @@ impl Rule {
                 .tenancy_matches(&caller.service)
     }
 
-    /// Returns `true` if the rule allows connections. A rule with L7 permissions decides per
-    /// request and does not count as allowing.
+    /// Returns `true` if the rule's action is `allow`. A rule with L7 permissions applies to
+    /// individual requests, so this method returns `false` for it.
     pub fn allows(&self) -> bool {
         self.source.action == Some(Action::Allow)
     }

@@ -70,8 +70,8 @@ pub enum ApplicationAddress {
 pub struct UpstreamSpec {
     /// Name of the destination service or prepared query.
     pub name: Str,
-    /// Partition and namespace of the destination. For a peer, the partition is the local one that
-    /// has the peering.
+    /// Partition and namespace of the destination. For a destination in a peer, the partition is
+    /// the local partition that contains the peering.
     pub tenancy: Tenancy,
     /// Peer that the destination is imported from; empty for the local cluster.
     #[serde(default)]
@@ -92,9 +92,11 @@ const APPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns the permissions required to read the plan of a proxy, which contains its upstream
-/// endpoints. Imported upstreams need nothing beyond the proxy's own `service:write`. The result of
-/// a prepared query is filtered instead, because its service is not known beforehand.
+/// Returns the ACL permissions required to read a proxy's plan: `service:write` on the proxy's
+/// service, and `service:read` on each local upstream service.
+///
+/// Imported upstreams need no additional permission. Prepared query upstreams need none either,
+/// because their service is not known in advance; their results are filtered by ACLs instead.
 pub(crate) fn plan_permissions<'w>(
     tenancy: &Tenancy,
     service: &Str,
@@ -165,8 +167,9 @@ impl UpstreamSpec {
         }
     }
 
-    /// Converts a registered upstream of a service in `default_tenancy`. Returns `None` if it has neither a
-    /// port nor a socket, which only transparent proxies allow.
+    /// Converts an upstream from a proxy registration. `default_tenancy` applies if the upstream
+    /// names no partition or namespace. Returns `None` if the upstream has neither a local port nor
+    /// a socket path, as is allowed only for transparent proxies.
     fn from_upstream(upstream: &Upstream, default_tenancy: &Tenancy) -> Option<Self> {
         let listen = match (upstream.local_bind_port, &upstream.local_bind_socket_path) {
             (0, path) if path.is_empty() => return None,

@@ -1,5 +1,5 @@
-//! Maps certificates to clusters. A caller belongs to the cluster whose roots verify it, never to a
-//! trust domain that a peer merely claims.
+//! Maps certificates to the clusters that issued them. A caller belongs to the cluster whose CA
+//! roots verify its certificate. A peer's claim to a trust domain is not enough.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,8 +15,8 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 
-/// The CA roots that a proxy may need: the local ones and those of the peers that it calls or
-/// accepts calls from.
+/// The CA roots that a proxy may need: the local cluster's roots, and the roots of each peer that
+/// the proxy calls or accepts calls from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Trust {
@@ -25,7 +25,8 @@ pub struct Trust {
     pub local: Arc<TrustBundle>,
     /// Peer bundles by local peer name.
     pub peers: BTreeMap<Str, Arc<TrustBundle>>,
-    /// Peers whose services may connect: those that the service is exported to.
+    /// Peers whose services may connect to the proxy. These are the peers that the proxy's service
+    /// is exported to.
     pub callers: BTreeSet<Str>,
 }
 
@@ -35,7 +36,8 @@ pub enum IdentityError {
     /// The URI is invalid, or identifies an agent or a gateway.
     #[error("the certificate does not contain a service identity")]
     NotAService,
-    /// The trust domain is neither local nor that of a peer that may connect.
+    /// The trust domain belongs neither to the local cluster nor to a peer that is allowed to
+    /// connect.
     #[error(
         "trust domain {trust_domain:?}, partition {partition:?}, belongs neither to this cluster nor to a peer that the service is exported to"
     )]
@@ -56,10 +58,12 @@ pub enum IdentityError {
 }
 
 impl Trust {
-    /// Resolves a certificate's URI to a caller, with one name for each peering with its cluster.
+    /// Resolves the URI in a certificate to the calling service. Returns one `Caller` for each
+    /// peering with the service's cluster, or a single `Caller` for a local service.
     ///
     /// # Errors
-    /// Fails if the URI is not a service identity, or if its trust domain is unknown or contested.
+    /// Fails if the URI is not a service identity, or if its trust domain is unknown or claimed by
+    /// unrelated peers.
     pub fn callers(&self, uri: &str) -> Result<Vec<Caller>, IdentityError> {
         let Some(SpiffeId::Service(id)) = SpiffeId::parse(uri) else {
             return Err(IdentityError::NotAService);
@@ -89,11 +93,13 @@ impl Trust {
         }
     }
 
-    /// Returns the bundles that verify inbound callers, each valid only for its own trust domain.
+    /// Returns the trust bundles that verify inbound callers. Each bundle is valid only for its own
+    /// trust domain.
     ///
-    /// These are the local bundle and those of the peers that may connect, except any that claim
-    /// the local or a contested trust domain. Several peerings with the same remote partition yield
-    /// one bundle with the roots common to all.
+    /// The result contains the local bundle and the bundles of the peers that may connect. A peer's
+    /// bundle is omitted if it claims the local trust domain, or a trust domain that an unrelated
+    /// peer also claims. Several peerings with the same remote partition yield one bundle that
+    /// holds their common roots.
     pub fn inbound_bundles(&self) -> Vec<TrustBundle> {
         let peer_bundles = self.caller_bundles().filter(|bundle| {
             !self.is_local(&bundle.trust_domain)
@@ -113,8 +119,8 @@ impl Trust {
         bundles
     }
 
-    /// Returns the bundle that verifies upstreams in `peer`, or the local one if `peer` is empty.
-    /// Returns `None` if the peer has no bundle or claims the local trust domain.
+    /// Returns the trust bundle that verifies upstreams in `peer`, or the local bundle if `peer` is
+    /// empty. Returns `None` if the peer has no bundle or claims the local trust domain.
     pub fn upstream_bundle(&self, peer: &str) -> Option<&TrustBundle> {
         if peer.is_empty() {
             return Some(&self.local);
@@ -142,8 +148,9 @@ fn exported_partition(bundle: &TrustBundle) -> &str {
     if bundle.exported_partition.is_empty() { DEFAULT } else { &bundle.exported_partition }
 }
 
-/// Returns `true` if bundles that claim one trust domain share no root. Several peerings with the
-/// same cluster always share one, although a new root may arrive on one of them first.
+/// Returns `true` if several bundles claim the same trust domain but have no root in common.
+/// Peerings with the same cluster always share a root, even during a CA rotation that has reached
+/// only one of them.
 fn is_ambiguous(claims: &[&TrustBundle]) -> bool {
     let Some((first, others)) = claims.split_first() else { return false };
     let is_common = |root: &String| others.iter().all(|other| other.root_pems.contains(root));

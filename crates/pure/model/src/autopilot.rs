@@ -21,11 +21,14 @@ pub struct AutopilotConfig {
     /// Time a new server must stay healthy before it becomes a voter.
     #[serde(with = "duration_text")]
     pub server_stabilization_time: GoDuration,
-    /// Node metadata key for the redundancy zone. Stored only for Enterprise clients.
+    /// Node metadata key for the redundancy zone. Stored for compatibility with Consul Enterprise
+    /// clients, but has no effect.
     pub redundancy_zone_tag: Str,
-    /// Disables automated upgrade migrations. Stored only for Enterprise clients.
+    /// Disables automated upgrade migrations. Stored for compatibility with Consul Enterprise
+    /// clients, but has no effect.
     pub disable_upgrade_migration: bool,
-    /// Node metadata key for the server version. Stored only for Enterprise clients.
+    /// Node metadata key for the server version. Stored for compatibility with Consul Enterprise
+    /// clients, but has no effect.
     pub upgrade_version_tag: Str,
     /// Raft index at creation.
     pub create_index: u64,

@@ -1,4 +1,4 @@
-//! The originator of a request. Every query, command and operation carries one, so that
+//! The originator of a request. Every query, command and operation carries a [`Caller`], so that
 //! authorization is decided in one place.
 
 use serde::{Deserialize, Serialize};

@@ -195,7 +195,8 @@ impl ConfigEntry {
     }
 }
 
-/// Reads `Meta`, and ignores the indexes and hash that clients may echo back.
+/// Reads `Meta`. Ignores `CreateIndex`, `ModifyIndex` and `Hash`, because clients may send them
+/// back unchanged.
 fn read_meta(fields: &mut Fields<'_, '_>) -> BTreeMap<Str, Str> {
     fields.ignore(&["CreateIndex", "ModifyIndex", "Hash"]);
     fields.text_map("Meta")

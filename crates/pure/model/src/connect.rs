@@ -21,7 +21,7 @@ use crate::{Secret, Str, Timestamp, shape};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct CaRoot {
-    /// SHA-1 of the DER, lower-case hex pairs joined by colons.
+    /// SHA-1 fingerprint of the DER-encoded certificate, as lowercase hex pairs joined by colons.
     #[serde(rename = "ID")]
     pub id: String,
     pub name: String,
@@ -33,14 +33,14 @@ pub struct CaRoot {
     pub external_trust_domain: String,
     pub not_before: Timestamp,
     pub not_after: Timestamp,
-    /// PEM, newline-terminated.
+    /// The root certificate in PEM format, with a trailing newline.
     pub root_cert: String,
     /// PEM intermediates that must accompany a leaf certificate. Serialized as `null` when empty.
     #[serde(default, with = "shape::null_when_empty_list")]
     pub intermediate_certs: Vec<String>,
     /// Set on the root that signs new leaf certificates.
     pub active: bool,
-    /// `ec` or `rsa`.
+    /// Key algorithm: `ec` or `rsa`.
     pub private_key_type: String,
     /// Key size in bits.
     pub private_key_bits: u32,
@@ -59,7 +59,7 @@ pub struct CaRoots {
     /// [`CaRoot::id`] of the signing root.
     #[serde(rename = "ActiveRootID")]
     pub active_root_id: String,
-    /// `<cluster id>.consul`.
+    /// Trust domain of the cluster, in the form `<cluster id>.consul`.
     pub trust_domain: String,
     /// All roots, active and inactive, in the order of their creation.
     pub roots: Vec<CaRoot>,
@@ -108,7 +108,8 @@ impl CaState {
     /// Parses the stored configuration.
     pub fn settings(&self) -> CaSettings {
         let config = self.config.iter().map(|(name, value)| (name.to_string(), value.clone()));
-        // The configuration was validated when stored, but a newer release may have added keys.
+        // The configuration was validated before it was stored, but a newer release may have stored
+        // keys that this release rejects. Use the default settings in that case.
         CaSettings::read("", &Value::Object(config.collect())).unwrap_or_default()
     }
 
@@ -132,7 +133,7 @@ pub fn trust_domain(cluster_id: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Uses the stored format from before the CA was configurable.
+    /// Decodes a `CaState` in the format that was stored before the CA became configurable.
     #[test]
     fn state_without_config_uses_default_settings() {
         #[derive(Serialize)]

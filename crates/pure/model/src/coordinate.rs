@@ -10,7 +10,8 @@ use crate::{Str, shape, tenancy::default_name};
 /// Number of dimensions of every coordinate.
 pub const DIMENSIONS: usize = 8;
 
-/// A network coordinate. The distance between two estimates their round-trip time.
+/// A network coordinate. The distance between two coordinates estimates the round-trip time between
+/// their nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Coordinate {
@@ -28,7 +29,8 @@ pub struct Coordinate {
     pub height: f64,
 }
 
-/// Serializes whole numbers as Go does in JSON: `0`, not `0.0`.
+/// A float that is serialized to JSON as Go does it, with whole numbers written as `0` rather than
+/// `0.0`.
 struct GoFloat(f64);
 
 impl Serialize for GoFloat {
@@ -107,21 +109,23 @@ impl Coordinate {
 #[serde(rename_all = "PascalCase")]
 pub struct NodeCoordinate {
     pub node: Str,
-    /// Network segment in which it was measured. Empty for the default segment.
+    /// Network segment in which the coordinate was measured. Empty for the default segment.
     #[serde(default)]
     pub segment: Str,
-    /// Omitted when `default`.
+    /// Partition of the node. Omitted from JSON if it is `default`.
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
     pub coord: Coordinate,
 }
 
-/// Estimated round-trip times from one node to the others.
+/// Estimated round-trip times from one node to all other nodes, in seconds, keyed by lowercased
+/// node name.
 #[derive(Clone, Debug, Default)]
 pub struct Distances(BTreeMap<String, f64>);
 
 impl Distances {
-    /// Computes the distances from the node `from`. Returns `None` if it has no coordinate.
+    /// Computes the distances from the node named `from` to all nodes. Returns `None` if `from` has
+    /// no coordinate.
     pub fn new(from: &str, all: &[Arc<NodeCoordinate>]) -> Option<Self> {
         let mut nodes: BTreeMap<String, BTreeMap<&str, &Coordinate>> = BTreeMap::new();
         for row in all {
@@ -135,7 +139,8 @@ impl Distances {
         Some(Self(nodes.iter().filter_map(distance).collect()))
     }
 
-    /// Stably sorts `rows` by distance, with unknown nodes last. `node` returns a row's node name.
+    /// Sorts `rows` by distance with a stable sort. Rows whose node has no known distance come
+    /// last. The closure `node` returns a row's node name.
     pub fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
         // Differences below one nanosecond are ignored.
         let nanos = |row: &T| {
@@ -150,8 +155,8 @@ impl Distances {
     }
 }
 
-/// Returns the coordinates of two nodes in a common segment. Clients are in one segment and servers
-/// are in all.
+/// Returns the coordinates of two nodes in a network segment that both belong to. A client agent is
+/// in exactly one segment, while a server is in all segments.
 fn coordinates_in_common_segment<'c>(
     first: &BTreeMap<&str, &'c Coordinate>,
     other: &BTreeMap<&str, &'c Coordinate>,

@@ -21,7 +21,7 @@ const GOSSIP_NAME_PREFIX: &str = "consul:event:";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct UserEvent {
-    /// A UUID.
+    /// UUID of the event.
     #[serde(rename = "ID")]
     pub id: Str,
     pub name: Str,
@@ -34,7 +34,7 @@ pub struct UserEvent {
     /// Regular expression that one of the agent's services must match.
     #[serde(default)]
     pub service_filter: Str,
-    /// Regular expression that a tag of that service must match.
+    /// Regular expression that must match a tag of a service selected by `service_filter`.
     #[serde(default)]
     pub tag_filter: Str,
     /// Event format version.
@@ -55,7 +55,7 @@ pub enum EventError {
     /// A filter is not a valid regular expression.
     #[error("Invalid {filter} filter: error parsing regexp: {cause}")]
     Filter {
-        /// `node`, `service` or `tag`.
+        /// Name of the invalid filter: `node`, `service` or `tag`.
         filter: &'static str,
         cause: PatternError,
     },
@@ -118,7 +118,8 @@ impl UserEvent {
         }
     }
 
-    /// Returns the index for blocking queries. It is a hash of the ID, so it is not monotonic.
+    /// Returns the event's index for blocking queries. The index is a hash of the event ID, so it
+    /// is not monotonic.
     pub fn index(&self) -> u64 {
         let digits = self.id.bytes().filter(u8::is_ascii_hexdigit);
         let number = digits.fold(0_u128, |number, digit| {
@@ -128,8 +129,8 @@ impl UserEvent {
         (number >> 64) as u64 ^ number as u64
     }
 
-    /// Returns the event's size in bytes as Consul computes it: the name plus the MessagePack body,
-    /// and the full gossip message.
+    /// Returns two sizes in bytes, computed as in Consul. The first covers the event name and the
+    /// MessagePack body. The second covers the full gossip message.
     fn encoded_sizes(&self) -> (usize, usize) {
         let text = |text: &str| match text.len() {
             short @ 0..32 => 1 + short,
@@ -144,18 +145,19 @@ impl UserEvent {
             short @ 1..256 => 4 + short,
             long => 5 + long,
         };
-        // A map of `ID`, `n`, `p`, `nf`, `sf`, `tf` and `v`.
+        // The body is a MessagePack map with the keys `ID`, `n`, `p`, `nf`, `sf`, `tf` and `v`.
         let packed = 1 + 3 + text(&self.id) + 2 + text(&self.name) + payload + filters + 3;
         let name = GOSSIP_NAME_PREFIX.len() + self.name.len();
-        // A type byte, and a map of `LTime`, `Name`, `Payload` and `CC`.
+        // The gossip message is a type byte followed by a MessagePack map with the keys `LTime`,
+        // `Name`, `Payload` and `CC`.
         let raw = |length: usize| if length < 32 { 1 + length } else { 3 + length };
         (name + packed, 1 + 1 + 7 + 5 + raw(name) + 8 + raw(packed) + 4)
     }
 }
 
 impl EventFilters {
-    /// Returns `true` if the filters select an agent on `node` with `services`, given as name and
-    /// tags.
+    /// Returns `true` if the filters select the agent that runs on `node`. `services` lists the
+    /// agent's services as pairs of name and tags.
     ///
     /// # Errors
     /// Fails if matching exceeds the work limit.

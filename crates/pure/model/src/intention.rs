@@ -1,8 +1,8 @@
 //! Intention matching.
 //!
-//! An [`Intention`] is a view of one source in a `service-intentions` entry. Among the intentions
-//! that match a connection, the one with the highest precedence decides; exact names rank above
-//! wildcards. If none matches, the default policy applies.
+//! An [`Intention`] is a view of one source in a `service-intentions` entry. If several intentions
+//! match a connection, the intention with the highest precedence decides. Exact names rank above
+//! wildcards. If no intention matches, the default policy applies.
 
 mod change;
 mod peer_intentions;
@@ -29,7 +29,8 @@ pub struct Intention<'e> {
     pub source: &'e Source,
 }
 
-/// A local service or a pattern. The name and namespace may be `*`, but not the partition.
+/// A local service, or a pattern that matches local services. The name and namespace may be `*`,
+/// but the partition may not.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Service {
     pub name: Str,
@@ -39,7 +40,7 @@ pub struct Service {
 /// The source of an intention.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Caller {
-    /// Empty for the local cluster.
+    /// Name of the peer that the source service runs in. Empty for the local cluster.
     pub peer: Str,
     /// The source service. For a peer, its partition is always `default`, because the peering
     /// already identifies the remote partition.
@@ -61,7 +62,8 @@ impl Service {
 }
 
 impl Caller {
-    /// Resolves a source, taking omitted tenancy from the entry.
+    /// Builds the caller that an intention source refers to. A local source without a partition or
+    /// namespace inherits them from `entry_tenancy`.
     pub fn from_source(source: &Source, entry_tenancy: &EntryTenancy) -> Self {
         #[cfg(test)]
         callers_made::increment();
@@ -102,8 +104,9 @@ pub fn sort_intentions<'e>(
     intentions
 }
 
-/// Returns all intentions in `entries`, [`sort_intentions`]. Sorting dominates the cost, so filter
-/// [`iter_intentions`] first if only some are needed.
+/// Returns all intentions in `entries`, in the order of [`sort_intentions`]. Sorting dominates the
+/// cost, so a caller that needs only some intentions should filter [`iter_intentions`] and sort the
+/// result.
 pub fn by_precedence<'e>(entries: impl IntoIterator<Item = &'e ConfigEntry>) -> Vec<Intention<'e>> {
     sort_intentions(iter_intentions(entries))
 }
@@ -120,7 +123,8 @@ pub fn find_match<'e>(
     };
     let mut matching = intentions.iter().filter(decides);
     let first = matching.next()?;
-    // Intentions tie only if their names differ in letter case. In that case, a denial wins.
+    // Two matching intentions have the same precedence only if their names differ in letter case
+    // alone. The denying intention wins such a tie.
     let mut tied = matching.take_while(|other| other.source.precedence == first.source.precedence);
     Some(*tied.find(|other| first.allows() && !other.allows()).unwrap_or(first))
 }
@@ -137,7 +141,8 @@ impl Intention<'_> {
         Service { name: self.entry.name.clone(), tenancy: Tenancy { partition, namespace } }
     }
 
-    /// Returns `true` if the source and destination are exactly these, without wildcard matching.
+    /// Returns `true` if the intention's source equals `caller` and its destination equals
+    /// `destination`. Wildcards are compared literally.
     pub fn is_between(&self, caller: &Caller, destination: &Service) -> bool {
         caller.is_exactly(self.source, &self.entry.tenancy) && self.destination() == *destination
     }
@@ -159,8 +164,8 @@ impl Intention<'_> {
         matches_name(&self.entry.name, &service.name) && self.destination().tenancy_matches(service)
     }
 
-    /// Returns `true` if the intention allows all traffic. An L7 intention decides per request, so
-    /// it returns `false`.
+    /// Returns `true` if the intention allows all traffic. Returns `false` for an L7 intention,
+    /// because its decision depends on each request.
     pub fn allows(&self) -> bool {
         self.source.action == Some(Action::Allow)
     }

@@ -49,7 +49,7 @@ impl GossipKey {
     }
 }
 
-/// The keys of a gossip pool. The first is the primary.
+/// The encryption keys of a gossip pool. The first key is the primary key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Keyring {
     keys: Vec<GossipKey>,

@@ -12,7 +12,7 @@ pub struct KvEntry {
     /// Number of times the key has been acquired by a session.
     #[serde(default)]
     pub lock_index: u64,
-    /// Any non-empty UTF-8 string.
+    /// The key, which can be any non-empty UTF-8 string.
     pub key: Str,
     /// Opaque value for the client's use.
     #[serde(default)]
@@ -23,10 +23,10 @@ pub struct KvEntry {
     /// ID of the session holding the lock. Empty if unlocked.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub session: Str,
-    /// Omitted when `default`.
+    /// Partition of the entry. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape_is_default")]
     pub partition: Str,
-    /// Omitted when `default`.
+    /// Namespace of the entry. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape_is_default")]
     pub namespace: Str,
     /// Raft index at creation.

@@ -5,21 +5,21 @@ use std::ops::{Deref, DerefMut};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use syntax::decoder::Fields;
 
-/// A list or map that distinguishes `null` from empty when serialized, as Go does. It otherwise
+/// A list or map that, as in Go, distinguishes `null` from an empty collection when serialized. It
 /// dereferences to the collection.
 ///
-/// Two values are equal if they serialize identically, so a row's index advances whenever its JSON
-/// changes. The stored form keeps the distinction; earlier releases stored every empty value as
-/// `null`.
+/// Two values are equal only if they serialize identically. A row's `ModifyIndex` therefore
+/// advances whenever the row's JSON changes. The stored MessagePack form also keeps the
+/// distinction, although earlier releases stored every empty value as `null`.
 #[derive(Clone, Debug, Default)]
 pub struct Nullable<C> {
     items: C,
-    /// Set if the client wrote `[]` or `{}`. Has no effect while there are items.
+    /// `true` if the client wrote `[]` or `{}`. Ignored while the collection is non-empty.
     is_explicitly_empty: bool,
 }
 
 impl<C: Default + PartialEq> Nullable<C> {
-    /// Reads the field `name` with `read`, such as [`Fields::text_map`].
+    /// Reads the field `name` by calling `read`, a decoder method such as [`Fields::text_map`].
     pub fn read<'a, 'p>(
         fields: &mut Fields<'a, 'p>,
         name: &'static str,
@@ -35,7 +35,7 @@ impl<C: Default + PartialEq> Nullable<C> {
     }
 }
 
-/// An empty collection becomes `null`.
+/// Wraps a collection. An empty collection is then serialized as `null`.
 impl<C> From<C> for Nullable<C> {
     fn from(items: C) -> Self {
         Self { items, is_explicitly_empty: false }

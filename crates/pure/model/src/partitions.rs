@@ -17,14 +17,15 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Partition {
-    /// A lowercase DNS label.
+    /// Name of the partition. Must be a lowercase DNS label.
     pub name: Str,
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub description: Str,
-    /// Stored for client compatibility. Partitions have no separate gossip pools.
+    /// Stored for compatibility with Consul clients. It has no effect, because partitions have no
+    /// separate gossip pools.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub disable_gossip: bool,
-    /// Time at which deletion began. No further writes are accepted.
+    /// Time at which deletion began. A partition that is being deleted accepts no further writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_at: Option<Timestamp>,
     /// Raft index at creation.
@@ -40,7 +41,7 @@ pub struct Partition {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Namespace {
-    /// A lowercase DNS label.
+    /// Name of the namespace. Must be a lowercase DNS label.
     pub name: Str,
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub description: Str,
@@ -49,7 +50,7 @@ pub struct Namespace {
     /// Default policies and roles, added to every token in the namespace.
     #[serde(rename = "ACLs", default, skip_serializing_if = "Map::is_empty")]
     pub acls: Map<String, Value>,
-    /// Time at which deletion began. No further writes are accepted.
+    /// Time at which deletion began. A namespace that is being deleted accepts no further writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_at: Option<Timestamp>,
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
@@ -69,7 +70,7 @@ pub struct Namespace {
     sanitize_name(.name)
 )]
 pub struct InvalidTenancyName {
-    /// `partition` or `namespace`.
+    /// Kind of the invalid name: `partition` or `namespace`.
     pub kind: &'static str,
     pub name: String,
 }
@@ -99,7 +100,7 @@ impl Partition {
         validate_tenancy_name("partition", &self.name)
     }
 
-    /// Returns `true` if `name` is the default partition's.
+    /// Returns `true` if `name` is the name of the default partition.
     pub fn is_builtin(name: &str) -> bool {
         name == DEFAULT
     }
@@ -120,17 +121,19 @@ impl Namespace {
         }
     }
 
-    /// Returns the links in `field`, which is `PolicyDefaults` or `RoleDefaults`.
+    /// Returns the default policies or roles of the namespace. `field` must be `PolicyDefaults` or
+    /// `RoleDefaults`.
     pub fn acl_defaults(&self, field: &str) -> Vec<Link> {
         let named = self.acls.iter().filter(|(name, _)| name.eq_ignore_ascii_case(field));
         let links = named.filter_map(|(_, links)| links.as_array()).flatten();
         let links = links.filter_map(|link| Link::deserialize(link).ok());
-        // An empty link would match any object without a name.
+        // Drop references that have neither an ID nor a name, because they would match any object
+        // whose name is empty.
         links.filter(|link| !link.id.is_empty() || !link.name.is_empty()).collect()
     }
 
-    /// Returns an error message if part of `ACLs` would be ignored, which could silently drop a
-    /// deny policy.
+    /// Returns an error message if `ACLs` has an unknown key or a malformed reference. Ignoring
+    /// such input could silently drop a policy that denies access.
     pub fn acl_problem(&self) -> Option<String> {
         let is_link = |link: &Value| {
             Link::deserialize(link).is_ok_and(|link| !link.id.is_empty() || !link.name.is_empty())

@@ -33,7 +33,7 @@ pub use tombstone::PeeringTombstone;
 
 use crate::{Secret, Str, Timestamp, shape};
 
-/// State of a peering. The log stores the names, not Consul's numeric values.
+/// State of a peering. The Raft log stores the state's name rather than Consul's numeric value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum PeeringState {
@@ -42,11 +42,13 @@ pub enum PeeringState {
     Pending,
     /// This side is dialing and has no stream yet.
     Establishing,
-    /// Computed on read: a stream is up and a message arrived within the last three heartbeats.
+    /// The stream is up and a message arrived within the last three heartbeat intervals. This state
+    /// is computed on read and never stored.
     Active,
-    /// Computed on read: the stream broke or stopped receiving messages.
+    /// The stream broke or stopped receiving messages. This state is computed on read and never
+    /// stored.
     Failing,
-    /// Deleted locally. Its data is being removed.
+    /// The peering was deleted locally, and its imported data is being removed.
     Deleting,
     /// Deleted by the peer.
     Terminated,
@@ -77,8 +79,8 @@ impl fmt::Display for PeeringState {
     }
 }
 
-/// A peering as returned by the API. In the store, `state` is never a computed state and
-/// `stream_status` is empty; the leader overlays live values on read.
+/// A peering as returned by the API. In the state store, `state` is never `Active` or `Failing`,
+/// and `stream_status` is empty. The leader fills in the live values when the peering is read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Peering {
@@ -87,7 +89,7 @@ pub struct Peering {
     pub id: Str,
     /// Local name of the peer.
     pub name: Str,
-    /// Omitted when `default`.
+    /// Partition of the peering. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
     /// Time of local deletion.
@@ -127,7 +129,7 @@ pub struct Peering {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RemoteInfo {
-    /// Empty for Consul Community Edition.
+    /// The peer's partition. Empty if the peer runs Consul Community Edition.
     #[serde(default)]
     pub partition: Str,
     #[serde(default)]
@@ -159,22 +161,24 @@ pub struct StreamStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredPeering {
     pub peering: Peering,
-    /// The token's `ManualServerAddresses`. If set, only these are dialed, since operators supply
-    /// them when the acceptor's own addresses are unreachable.
+    /// The `ManualServerAddresses` from the peering token. If the list is non-empty, only these
+    /// addresses are dialed, because operators supply them when the acceptor's discovered addresses
+    /// are unreachable.
     #[serde(default)]
     pub manual_addresses: Vec<Str>,
-    /// Overlaid by the leader on read. Never stored.
+    /// Live stream status, which the leader fills in when the peering is read. It is never stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub live: Option<LiveStatus>,
 }
 
 impl StoredPeering {
-    /// Returns `true` if this side is the dialer, the only side that has addresses.
+    /// Returns `true` if this cluster is the dialer. Only the dialer stores addresses of the peer.
     pub fn is_dialer(&self) -> bool {
         !self.peering.peer_server_addresses.is_empty() || !self.manual_addresses.is_empty()
     }
 
-    /// Returns the addresses to dial, in order. Manual addresses replace the others.
+    /// Returns the addresses to dial, in order. These are the manual addresses if there are any,
+    /// and the peer's server addresses otherwise.
     pub fn dial_addresses(&self) -> &[Str] {
         if self.manual_addresses.is_empty() {
             &self.peering.peer_server_addresses
@@ -190,19 +194,20 @@ pub struct PeeringSecrets {
     /// Single-use secret embedded in the latest token.
     #[serde(default)]
     pub establishment: Option<Secret<String>>,
-    /// Issued by a secret exchange. Becomes active when a stream first presents it.
+    /// Stream secret issued by a secret exchange. It becomes the active secret when a stream first
+    /// presents it.
     #[serde(default)]
     pub pending: Option<Secret<String>>,
-    /// Authenticates streams.
+    /// Stream secret that currently authenticates replication streams.
     #[serde(default)]
     pub active: Option<Secret<String>>,
 }
 
-/// A peer's CA roots, for verifying its proxies.
+/// A peer's CA roots, used to verify the certificates of the peer's proxies.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TrustBundle {
-    /// `<cluster id>.consul` of the peer.
+    /// Trust domain of the peer, in the form `<cluster id>.consul`.
     pub trust_domain: Str,
     /// Local name of the peer.
     pub peer_name: Str,

@@ -1,5 +1,6 @@
-//! Prepared queries: named service lookups with filters and failover. A query is not serializable
-//! as JSON, because the caller must decide whether to expose its token.
+//! Prepared queries: named service lookups with filters and failover. A query cannot be serialized
+//! as JSON directly, because the caller must first decide whether to expose or redact the query's
+//! ACL token.
 
 mod template;
 mod validation;
@@ -45,11 +46,12 @@ pub struct PreparedQuery {
     pub service: PreparedQueryService,
     #[serde(rename = "DNS", default)]
     pub dns: QueryDns,
-    /// Omitted when `default`.
+    /// Partition of the query. Omitted from JSON if it is `default`.
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// JSON names of the lists and maps in `service` that were written empty rather than omitted.
-    /// The API returns these as `[]` or `{}` instead of `null`; they have no other effect.
+    /// JSON names of the lists and maps in `service` that the client wrote as empty rather than
+    /// omitting them. The API returns those fields as `[]` or `{}` instead of `null`. This list has
+    /// no other effect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub empty_fields: Vec<Str>,
     /// Raft index at creation.
@@ -65,10 +67,11 @@ pub struct PreparedQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct QueryTemplate {
-    /// `name_prefix_match`, or empty if the query is not a template.
+    /// Template type: `name_prefix_match`, or empty if the query is not a template.
     #[serde(rename = "Type")]
     pub kind: Str,
-    /// Pattern whose capture groups are available as `${match(N)}`.
+    /// Regular expression that is matched against the requested name. The template can refer to its
+    /// capture groups as `${match(N)}`.
     pub regexp: LazyPattern,
     /// Drops tags that are empty after interpolation.
     pub remove_empty_tags: bool,
@@ -79,11 +82,12 @@ pub struct QueryTemplate {
 #[serde(rename_all = "PascalCase", default)]
 pub struct PreparedQueryService {
     pub service: Str,
-    /// Not supported. Preserved when restored from a Consul snapshot.
+    /// Sameness group to query. Sameness groups are not supported, but a value restored from a
+    /// Consul snapshot is preserved.
     pub sameness_group: Str,
-    /// Used when there are no healthy local instances.
+    /// Failover policy, used when there are no healthy local instances.
     pub failover: Failover,
-    /// Also excludes instances with a check in the `warning` state.
+    /// Excludes instances with a `warning` check, in addition to instances with a `critical` check.
     pub only_passing: bool,
     /// Checks to ignore when filtering by health.
     #[serde(rename = "IgnoreCheckIDs", with = "shape::null_when_empty_list")]
@@ -106,7 +110,7 @@ pub struct PreparedQueryService {
     /// The service's namespace; `""` means `default`.
     #[serde(skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
-    /// The service's partition; `""` means that of the query.
+    /// Partition of the service. An empty string means the partition of the query.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub partition: Str,
 }
@@ -132,10 +136,10 @@ pub struct FailoverTarget {
     /// Local name of a peer.
     pub peer: Str,
     pub datacenter: Str,
-    /// Empty means the query's partition.
+    /// Partition to query. An empty string means the partition of the prepared query.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub partition: Str,
-    /// Empty means `default`.
+    /// Namespace to query. An empty string means `default`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub namespace: Str,
 }

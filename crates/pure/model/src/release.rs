@@ -6,12 +6,13 @@ use std::sync::OnceLock;
 /// The Consul version reported to clients.
 pub const COMPATIBLE_VERSION: &str = "1.22.0";
 
-/// The commit that a binary was built from. Its date is the commit's, so builds are reproducible.
+/// The commit that a binary was built from. The date is the commit date rather than the build date,
+/// so that builds are reproducible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Build {
     /// Abbreviated commit hash.
     pub revision: &'static str,
-    /// RFC 3339, in UTC.
+    /// Commit date in RFC 3339 format, in UTC.
     pub date: &'static str,
 }
 
@@ -21,8 +22,8 @@ impl Build {
     /// Consul's defaults for a build without version control information.
     pub const UNKNOWN: Self = Self { revision: "", date: "1970-01-01T00:00:01Z" };
 
-    /// Sets the process-wide value; called by `main`. The commit is compiled into the binary crate
-    /// only, so that a new commit rebuilds no library.
+    /// Sets the build information for this process. `main` calls this function. Only the binary
+    /// crate embeds the commit, so a new commit does not force the libraries to be rebuilt.
     pub fn install(self) {
         BUILD.get_or_init(|| self);
     }

@@ -1,5 +1,6 @@
-//! The v2 `ExportedServices` resource, which exports services of one namespace. Unless an operator
-//! has written the `exported-services` config entry, it is generated from these resources.
+//! The v2 `ExportedServices` resource, which exports services of one namespace. The
+//! `exported-services` config entry is generated from these resources, unless an operator has
+//! written that entry by hand.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +13,8 @@ use crate::{
     shape,
 };
 
-/// `Meta` pair that marks a generated entry. Adding it to a hand-written entry hands that entry
-/// over to the generator.
+/// `Meta` key and value that mark an `exported-services` entry as generated. If an operator adds
+/// this pair to a hand-written entry, the entry is generated from the v2 resources from then on.
 const MANAGED_BY_META: (&str, &str) =
     ("managed-by-controller", "consul.io/exported-services-v1-compat");
 
@@ -21,7 +22,7 @@ const MANAGED_BY_META: (&str, &str) =
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceExport {
-    /// Unique within the namespace.
+    /// Name of the resource, unique within its namespace.
     pub name: Str,
     #[serde(default = "shape::default_name")]
     pub partition: Str,
@@ -34,10 +35,10 @@ pub struct ServiceExport {
     pub consumers: Vec<Consumer>,
     #[serde(default)]
     pub metadata: BTreeMap<Str, Str>,
-    /// Distinguishes this resource from earlier ones with the same name.
+    /// Unique ID that distinguishes this resource from earlier resources with the same name.
     #[serde(default)]
     pub uid: Str,
-    /// Changes on every write.
+    /// Opaque version identifier that changes on every write.
     #[serde(default)]
     pub generation: Str,
     /// Raft index at creation.
@@ -110,7 +111,7 @@ impl ServiceExport {
         })
     }
 
-    /// Returns `true` if an `exported-services` entry is generated from these resources.
+    /// Returns `true` if `entry` is marked as generated from v2 `ExportedServices` resources.
     pub fn is_managed(entry: &ExportedServices) -> bool {
         entry
             .meta

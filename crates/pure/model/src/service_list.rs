@@ -31,13 +31,14 @@ pub struct ServiceList {
 }
 
 impl ServiceList {
-    /// Returns `true` if the service itself is listed.
+    /// Returns `true` if the service is listed. Unlike [`Self::should_retain`], this does not match
+    /// the sidecar proxies of listed services.
     pub fn contains(&self, namespace: &str, name: &str) -> bool {
         self.contains_folded(namespace, &name.to_lowercase())
     }
 
-    /// Returns `true` if a stored service should be retained: it is listed, or is the sidecar proxy
-    /// of a listed service. Lists never name the proxies.
+    /// Returns `true` if an imported service should be retained because it is listed or is the
+    /// sidecar proxy of a listed service. A peer's list does not name sidecar proxies.
     pub fn should_retain(&self, namespace: &str, name: &str) -> bool {
         let name = name.to_lowercase();
         self.contains_folded(namespace, &name)

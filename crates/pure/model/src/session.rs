@@ -61,13 +61,14 @@ pub struct Session {
     /// Checks of service instances on the node.
     #[serde(default)]
     pub service_checks: Nullable<Vec<ServiceCheck>>,
-    /// IDs of node checks, as sent by clients for Consul releases before 1.7.
+    /// IDs of node checks, in the legacy field used by clients written for Consul releases before
+    /// 1.7.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<Str>,
-    /// Omitted when `default`.
+    /// Partition of the session. Omitted from JSON if it is `default`.
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// Omitted when `default`.
+    /// Namespace of the session. Omitted from JSON if it is `default`.
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
     /// Raft index at creation.
@@ -129,8 +130,9 @@ impl Session {
         Err(TtlError::OutOfRange { ttl, min_ttl })
     }
 
-    /// Returns the time for which the keys cannot be reacquired after invalidation, which lets the
-    /// former holder notice and stop.
+    /// Returns the time for which the session's keys cannot be reacquired after the session is
+    /// invalidated, capped at one minute. The delay gives the former lock holder time to notice the
+    /// loss and stop.
     pub fn lock_delay(&self) -> Duration {
         Duration::from_nanos(self.lock_delay).min(MAX_LOCK_DELAY)
     }

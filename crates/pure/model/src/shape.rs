@@ -12,8 +12,8 @@ pub(crate) fn is_zero<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// `skip_serializing_if` predicate that omits `default` tenancy names, since Consul Community
-/// Edition emits none.
+/// `skip_serializing_if` predicate for a partition or namespace name that is empty or `default`.
+/// Consul Community Edition never emits these fields.
 pub(crate) fn is_default_name(value: &str) -> bool {
     value.is_empty() || value == crate::tenancy::DEFAULT
 }

@@ -1,5 +1,6 @@
-//! Reimplements the hash that Consul computes over its API structs, which clients compare: FNV-1 of
-//! names and values, XORed so that field and map order do not matter.
+//! Reimplements the hash that Consul computes over its API structs, because clients compare these
+//! hashes. Field names and values are hashed with FNV-1. The results are combined with XOR, so the
+//! order of fields and map entries does not matter.
 
 use serde_json::{Map, Value};
 
@@ -10,7 +11,7 @@ pub(crate) struct StructHash {
 }
 
 impl StructHash {
-    /// Starts the hash of a struct. `name` is empty for an anonymous one.
+    /// Starts the hash of the Go struct type `name`. The name is empty for an anonymous struct.
     pub(crate) fn named(name: &str) -> Self {
         Self { hash: hash_str(name) }
     }
@@ -29,7 +30,7 @@ pub(crate) fn hash_i64(value: i64) -> u64 {
     fnv(&value.to_le_bytes())
 }
 
-/// An absent value hashes like the number zero.
+/// Returns the hash of a Go nil value, which equals the hash of the integer zero.
 pub(crate) fn hash_nil() -> u64 {
     hash_i64(0)
 }

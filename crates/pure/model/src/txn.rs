@@ -34,7 +34,8 @@ verbs! {
     KvVerb:
     /// Writes the key, keeping any existing lock.
     Set = "set",
-    /// Writes the key if its `ModifyIndex` matches. 0 means it must not exist.
+    /// Writes the key if its `ModifyIndex` equals the given index. An index of 0 requires that the
+    /// key does not exist.
     Cas = "cas",
     /// Writes the key and acquires its lock.
     Lock = "lock",
@@ -65,7 +66,8 @@ verbs! {
     CatalogVerb:
     Get = "get",
     Set = "set",
-    /// Writes the row if its `ModifyIndex` matches. 0 means it must not exist.
+    /// Writes the row if its `ModifyIndex` equals the given index. An index of 0 requires that the
+    /// row does not exist.
     Cas = "cas",
     Delete = "delete",
     /// Deletes the row if its `ModifyIndex` matches.
@@ -80,10 +82,11 @@ impl KvVerb {
     }
 }
 
-/// A transaction operation. The row's `ModifyIndex` is the expected index for CAS verbs.
+/// A transaction operation. For check-and-set verbs, the `ModifyIndex` of the supplied row is the
+/// index that the stored row must have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnOperation {
-    /// A KV operation. The entry's session is the one that the operation acts as.
+    /// A KV operation. Verbs that involve a lock use the session ID in the entry's `session` field.
     Kv(KvVerb, KvEntry),
     Node(CatalogVerb, Box<Node>),
     /// An operation on a service instance of the named node.

@@ -5,8 +5,8 @@ const FAILED_PRECONDITION: i32 = 9;
 /// gRPC code 8: a message size or rate limit was exceeded.
 const RESOURCE_EXHAUSTED: i32 = 8;
 
-/// Number of consecutive "not the leader" failures that are retried at the initial delay, rotating
-/// through the addresses, before the delay starts to grow.
+/// Number of consecutive "not the leader" failures that are retried after the initial delay, before
+/// the delay starts to grow. Each retry dials the peer's next address.
 const FAST_RETRIES: u32 = 5;
 /// Initial delay after reaching a follower, in milliseconds.
 const FOLLOWER_DELAY_MS: u64 = 8;
@@ -14,13 +14,15 @@ const FOLLOWER_DELAY_MS: u64 = 8;
 const MAX_FOLLOWER_DELAY_MS: u64 = 8_192;
 /// Delay after a `RESOURCE_EXHAUSTED` status, in milliseconds.
 const EXHAUSTED_DELAY_MS: u64 = 8_192;
-/// Base delay for other failures, in milliseconds. The first delay is twice this value.
+/// Base delay for failures other than `FAILED_PRECONDITION` and `RESOURCE_EXHAUSTED`, in
+/// milliseconds. The first delay is twice this value.
 const BASE_DELAY_MS: u64 = 1_000;
-/// Maximum delay for other failures, in milliseconds.
+/// Maximum delay for failures other than `FAILED_PRECONDITION` and `RESOURCE_EXHAUSTED`, in
+/// milliseconds.
 const MAX_DELAY_MS: u64 = 64_000;
 
-/// Exponential backoff for one dial loop. Delays saturate at a maximum, whereas Consul's overflow
-/// to zero after about sixty failures.
+/// Exponential backoff between attempts to dial one peer. Delays saturate at a maximum. In Consul,
+/// they overflow to zero after about sixty failures.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Backoff {
     failures: u32,
@@ -69,20 +71,20 @@ mod tests {
         assert_eq!(collect_delays(Some(14), 1), [2_000]);
     }
 
-    /// peering/T-6
+    /// Covers trap `peering/T-6`.
     #[test]
     fn retries_quickly_after_reaching_follower() {
         let expected = [8, 8, 8, 8, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, 8192];
         assert_eq!(collect_delays(Some(FAILED_PRECONDITION), 16), expected);
     }
 
-    /// peering/I-39
+    /// Covers trap `peering/I-39`.
     #[test]
     fn resource_exhausted_uses_constant_delay() {
         assert_eq!(collect_delays(Some(RESOURCE_EXHAUSTED), 3), [8192, 8192, 8192]);
     }
 
-    /// peering/I-32
+    /// Covers trap `peering/I-32`.
     #[test]
     fn delays_never_overflow() {
         for (code, ceiling) in

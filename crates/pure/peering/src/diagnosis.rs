@@ -31,7 +31,8 @@ pub struct DiagnosisInput<'a> {
     pub probe: ConnectionProbe,
     /// Problems with the server addresses that this cluster puts in its peering tokens.
     pub address_problems: Vec<String>,
-    /// Name that the peer should use for this cluster in suggested commands: the local datacenter.
+    /// Name under which the suggested commands register this cluster at the peer. It is the name of
+    /// the local datacenter.
     pub local_name: &'a str,
     /// Local DNS domain, without a trailing dot.
     pub domain: &'a str,
@@ -159,7 +160,7 @@ pub fn diagnose_unknown_peer(
     }
 }
 
-/// Returns the findings about the connection itself.
+/// Returns the findings about the peering's state and its connection to the peer.
 fn connection_findings(input: &DiagnosisInput<'_>) -> Vec<Finding> {
     let address_problems = || {
         let problems = input.address_problems.iter();
@@ -192,7 +193,8 @@ fn connection_verdict(findings: &[Finding]) -> Option<Verdict> {
     })
 }
 
-/// Returns `true` if the finding may be intentional and so does not affect the verdict.
+/// Returns `true` if the finding describes a setup that may be intentional. Such a finding does not
+/// affect the verdict.
 const fn is_informational(finding: &Finding) -> bool {
     matches!(finding, Finding::NoAllowingIntention { .. })
 }

@@ -56,8 +56,9 @@ pub struct ProxyPlan<'a> {
     pub other_targets: &'a [ChainTarget],
 }
 
-/// Builds the payload of `<service>-sidecar-proxy`: one instance per gateway, numbered in sorted
-/// order (`peering/T-27`), or one per sidecar if there are no gateways.
+/// Builds the payload of the synthetic service `<service>-sidecar-proxy`, with one instance per
+/// endpoint. `endpoints` are the mesh gateways, or the service's sidecars if there are no gateways.
+/// Instances are numbered in sorted order (`peering/T-27`).
 pub fn proxy_payload(plan: &ProxyPlan<'_>, endpoints: &[CheckServiceNode]) -> ExportedService {
     let nodes = sorted_exportable(endpoints)
         .into_iter()
@@ -103,9 +104,9 @@ impl ProxyPlan<'_> {
         }
     }
 
-    /// Returns the SPIFFE IDs of the other chain targets, without which the importer's sidecars
-    /// would reject failover targets (`peering/T-26`). Targets in other peers have no datacenter or
-    /// local identity and are skipped.
+    /// Returns the SPIFFE IDs of the discovery chain targets other than `main`. Without these IDs,
+    /// the importer's sidecars would reject failover targets (`peering/T-26`). Targets in other
+    /// peers are skipped, because they have no identity in this cluster.
     fn other_spiffe_ids(&self, main: &ServiceName) -> Vec<String> {
         let mut targets: Vec<&ChainTarget> = self
             .other_targets

@@ -46,8 +46,8 @@ impl ServiceName {
 }
 
 impl fmt::Display for ServiceName {
-    /// Formats the name as used in resource IDs and service lists. Partition and namespace are
-    /// omitted in the default namespace.
+    /// Formats the name as used in resource IDs and service lists. For a service in the default
+    /// namespace, the partition and namespace are omitted.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if &*self.namespace != DEFAULT {
             write!(f, "{}/{}/", self.partition, self.namespace)?;
@@ -56,7 +56,8 @@ impl fmt::Display for ServiceName {
     }
 }
 
-/// Returns the last segment of a three-part name, or else the whole text (`peering/T-24`).
+/// Strips the `<partition>/<namespace>/` prefix from a service name. A name without that prefix is
+/// returned unchanged (`peering/T-24`).
 pub fn bare_name(text: &str) -> &str {
     split_qualified(text).map_or(text, |[_, _, name]| name)
 }
@@ -136,7 +137,7 @@ mod tests {
         }
     }
 
-    /// peering/T-24
+    /// Covers trap `peering/T-24`.
     #[test]
     fn splits_only_three_part_names() {
         assert_eq!(bare_name("web"), "web");

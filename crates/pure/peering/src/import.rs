@@ -25,8 +25,8 @@ use crate::{PeerList, Resource, resource::ENTRIES_FIELD};
 pub use error::ImportError;
 pub use list::ListReader;
 
-/// Approximate maximum memory for the rows of one service, excluding their strings, in bytes.
-/// Messages from Consul, which are limited to 8 MiB, stay well below it.
+/// Approximate memory limit for the catalog rows of one imported service, in bytes, not counting
+/// string contents. Messages from Consul are at most 8 MiB and stay well below this limit.
 const MAX_ROWS_BYTES: usize = 100 * 1024 * 1024;
 /// Bytes charged against [`MAX_ROWS_BYTES`] for an instance and its node.
 const INSTANCE_BYTES: usize = 1024;
@@ -51,19 +51,22 @@ pub struct LocalNames {
 /// A write to the local store, derived from a peer's response.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ImportRequest {
-    /// Replaces all rows of one imported service. The instance set is complete, and every instance
-    /// carries the service's name and the exporter's namespace. Instances are sorted by lowercase
-    /// node name and ID; instances on the same node share one node row.
+    /// Replaces all rows of one imported service with the given instances.
+    ///
+    /// Every instance carries the service's name and the exporter's namespace. Instances are sorted
+    /// by lowercase node name and ID. Instances on the same node share one node row.
     Service(ImportedService),
-    /// Removes all of this peer's rows except those of the listed services and their
-    /// `<name>-sidecar-proxy`.
+    /// Removes all services imported from the peer, except the listed services and their synthetic
+    /// `<name>-sidecar-proxy` services.
     List(PeerList),
-    /// Removes synthetic proxies left by an earlier stream for services that no longer have one.
-    /// Derived from the first service list of a stream; no response requests it directly.
+    /// Removes the synthetic proxies of these services, which an earlier stream imported but the
+    /// peer no longer exports. The link derives this request from the first service list of a
+    /// stream; the peer does not send it.
     RemoveProxies(Vec<QualifiedName>),
-    /// Replaces the peer's CA roots, including those trusted by the next dial.
+    /// Replaces the peer's CA roots. The next connection to the peer is verified against the new
+    /// roots.
     TrustBundle(TrustBundle),
-    /// Replaces the addresses used by the next dial. Never empty.
+    /// Replaces the server addresses at which the peer is dialed. The list is never empty.
     ServerAddresses(Vec<Str>),
 }
 
@@ -108,8 +111,8 @@ fn decode_bounded<M: Message + Default>(bytes: &[u8]) -> Result<M, ImportError> 
     Ok(M::decode(bytes)?)
 }
 
-/// Estimates the memory used by an instance's rows, excluding their strings, in bytes. This exceeds
-/// their size on the wire.
+/// Estimates the memory used by an instance's catalog rows, in bytes, not counting string contents.
+/// The decoded rows are larger than their wire encoding.
 pub(crate) fn instance_cost(instance: &CheckServiceNode) -> usize {
     INSTANCE_BYTES + instance.checks.len() * CHECK_BYTES
 }
@@ -161,8 +164,9 @@ fn repeated_entries(payload: &[u8]) -> impl Iterator<Item = Result<&[u8], Import
     })
 }
 
-/// Maps a wire name to its local name. The exporter's partition is dropped, because imports belong
-/// to the peering's partition. The namespace is lowercased, as it is in read requests.
+/// Maps a service name from the wire to its local name. The exporter's partition is dropped,
+/// because imported services belong to the peering's partition. The namespace is lowercased,
+/// because read requests also lowercase it.
 pub(crate) fn imported_name(text: &str) -> QualifiedName {
     let ServiceName { namespace, name, .. } = ServiceName::parse(text, "");
     QualifiedName { namespace: namespace.to_lowercase().into(), name }
@@ -203,7 +207,8 @@ pub fn convert_trust_bundle(
 /// Returns the addresses at which the peer can be dialed.
 ///
 /// # Errors
-/// Fails if the list or any address is empty. Storing either would turn a dialer into an acceptor.
+/// Fails if the list is empty or contains an empty address. Storing such a list would turn the
+/// local cluster from the dialer into an acceptor.
 pub fn convert_server_addresses(payload: &PeeringServerAddresses) -> Result<Vec<Str>, ImportError> {
     if payload.addresses.is_empty() || payload.addresses.iter().any(String::is_empty) {
         return Err(ImportError::NoAddresses);

@@ -64,11 +64,12 @@ pub struct ImportWriter {
     options: ImportWriterOptions,
     /// Pending import requests, in the order received.
     requests: VecDeque<(Ticket, ImportRequest)>,
-    /// Planned batches. There is more than one only after a batch was split.
+    /// Planned batches, in write order. The queue holds more than one batch only after a batch was
+    /// split.
     batches: VecDeque<Batch>,
     /// `true` while the first command of the first batch is in flight.
     is_writing: bool,
-    /// Number of consecutive failed attempts to write that command.
+    /// Number of consecutive failed attempts to write the first command of the first batch.
     failures: usize,
     narrowing: Narrowing,
     pruning: Pruning,
@@ -83,7 +84,8 @@ struct Batch {
     commands: VecDeque<PlannedCommand>,
 }
 
-/// A command and, if available, a smaller equivalent that is tried first.
+/// A Raft command that is waiting to be written. If `narrowed` is set, that smaller equivalent of
+/// `full` is tried first.
 #[derive(Debug)]
 struct PlannedCommand {
     narrowed: Option<Command>,
@@ -163,8 +165,9 @@ impl ImportWriter {
             Err(WriteError::Rejected(ApplyError::StaleEpoch | ApplyError::UnknownPeering(_))) => {
                 self.on_stale_epoch(store);
             }
-            // Rows replaced by a narrowed command still count against the peer's budget, so the
-            // full service may fit where the narrowed one did not.
+            // A narrowed command writes only the changed nodes, and the rows that it replaces still
+            // count against the peer's size budget. The full command may therefore fit although the
+            // narrowed one did not.
             Err(WriteError::Rejected(ApplyError::PeerTooLarge { .. })) if batch.is_narrowed() => {
                 batch.fall_back_to_full();
             }
@@ -173,16 +176,16 @@ impl ImportWriter {
             {
                 self.split_batch();
             }
-            // A retry would be rejected too. NACK it; the peer resends the resource when it
-            // changes.
+            // A retry would fail in the same way, so NACK the resource. The peer resends the
+            // resource when it changes.
             Err(error @ (WriteError::Rejected(_) | WriteError::TooLarge(_))) => {
                 self.complete_batch(&Err(error.to_string()));
             }
         }
     }
 
-    /// Rejects the next request if it is a trust bundle that claims another cluster's trust domain.
-    /// Returns `true` if it did.
+    /// Rejects the next queued request if it is a trust bundle that claims another cluster's trust
+    /// domain. Returns `true` if a request was rejected.
     fn reject_conflicting_bundle(&mut self, store: &Store) -> bool {
         let Some((ticket, ImportRequest::TrustBundle(bundle))) = self.requests.front() else {
             return false;
@@ -279,8 +282,9 @@ impl ImportWriter {
         self.batches.clear();
     }
 
-    /// Resets narrowing and pruning, which depend on earlier writes having succeeded. Each service
-    /// is then written in full again, and the next list is compared with everything stored.
+    /// Resets the state used to write only changes (`narrowing` and `pruning`), because that state
+    /// assumes that all earlier writes succeeded. Afterwards each service is written in full again,
+    /// and the next service list is compared with all stored services.
     fn reset_incremental_state(&mut self) {
         self.pruning = Pruning::default();
         self.narrowing = Narrowing::new(&self.options.partition, &self.options.peer_name);
@@ -292,7 +296,7 @@ impl ImportWriter {
 }
 
 impl Batch {
-    /// Returns `true` if the next command is a narrowed one.
+    /// Returns `true` if the batch's next command writes only the changed nodes of a service.
     fn is_narrowed(&self) -> bool {
         self.commands.front().is_some_and(|planned| planned.narrowed.is_some())
     }

@@ -45,23 +45,23 @@ use exporter::Exporter;
 use importer::Importer;
 use timers::Timers;
 
-/// Time to wait for the peer to close the stream after a Terminated, in milliseconds. Closing
-/// earlier could lose the message (`peering/T-18`).
+/// Time to wait for the peer to close the stream after a `Terminated` frame, in milliseconds.
+/// Closing the stream earlier could lose that frame (`peering/T-18`).
 pub const DRAIN_TIMEOUT_MS: u64 = 30_000;
 
-/// The local end of the stream.
+/// The local cluster's role on the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// This cluster opened the stream and sends Open as its first frame.
+    /// This cluster opened the stream, and sends an `Open` message as its first frame.
     Dialer {
         /// The acceptor's ID of the peering, from the peering token.
         remote_id: Str,
         /// Stream secret obtained in the secret exchange.
         secret: Secret<String>,
-        /// Local datacenter, which the acceptor displays.
+        /// Name of the local datacenter. The acceptor shows it in its peering details.
         datacenter: Str,
     },
-    /// The peer opened the stream, and the server has accepted its Open.
+    /// The peer opened the stream, and this server has accepted the peer's `Open` message.
     Acceptor,
 }
 
@@ -83,7 +83,8 @@ pub struct Link {
     peer_name: Str,
     phase: Phase,
     timers: Timers,
-    /// Control frames (Open, subscriptions, proof requests, Terminated), sent before all others.
+    /// Queue of control frames (`Open`, subscriptions, freshness proof requests and `Terminated`).
+    /// They are sent before any other frame.
     control: VecDeque<ReplicationMessage>,
     importer: Importer,
     exporter: Exporter,
@@ -94,8 +95,8 @@ pub struct Link {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// A Terminated was queued, sent or received. Incoming frames are discarded until the peer
-    /// closes the stream or `until` is reached.
+    /// A `Terminated` frame was queued, sent or received. Incoming frames are discarded until the
+    /// peer closes the stream or the time `until` is reached.
     Draining {
         until: u64,
     },
@@ -103,7 +104,8 @@ enum Phase {
 }
 
 impl Link {
-    /// Creates a link at time `now`, with the subscriptions and a dialer's Open queued for sending.
+    /// Creates a link at time `now` and queues its initial frames: the `Open` message (dialer only)
+    /// and the subscriptions.
     pub fn new(options: LinkOptions, now: u64) -> Self {
         let LinkOptions { role, peer_name, partition } = options;
         let control = frame::initial_frames(&role, &partition);
@@ -235,19 +237,19 @@ impl Link {
                 }
                 match heartbeat.proof {
                     Some(proof) => self.on_proof(&proof, now),
-                    // A heartbeat without a proof means that the peer has unsent data, unless the
-                    // heartbeat is a proof request.
+                    // A heartbeat without a freshness proof means that the peer still has data to
+                    // deliver, unless the heartbeat is itself a request for a proof.
                     None => self.status.proof_withheld |= heartbeat.ask == 0,
                 }
             }
             Some(Payload::Terminated(_)) => self.on_terminated(now),
-            // A second Open and a frame without payload are ignored.
+            // Ignore a repeated `Open` message and any frame without a payload.
             Some(Payload::Open(_)) | None => {}
         }
     }
 
-    /// Queues a proof request, replacing any unsent one, because the proof for the latest request
-    /// also satisfies the earlier ones.
+    /// Queues a request for a freshness proof. An earlier unsent request is dropped, because the
+    /// reply to the latest request also satisfies earlier ones.
     fn request_proof(&mut self, number: u64) {
         if self.phase != Phase::Running {
             return;
@@ -286,15 +288,17 @@ impl Link {
         self.importer.ack_completed(now, &mut self.status);
     }
 
-    /// Verifies the peer's proof. It covers only acknowledged resources, so none of them can still
-    /// be pending here. A mismatch means that data is missing or extra; the stream is then failed,
-    /// because a new one resends everything.
+    /// Checks the peer's freshness proof, a digest of its exports, against the imported data.
+    ///
+    /// The digest covers only acknowledged resources, so all of them are already committed locally.
+    /// A mismatch means that imported data is missing, extra or outdated. The stream is then
+    /// failed, so that the peer resends everything on a new stream.
     fn on_proof(&mut self, proof: &Proof, now: u64) {
         if self.importer.matches_proof(proof) {
             let Proof { index, answers: request_number, .. } = *proof;
             self.status.proof_withheld = false;
-            // The proof covers all resources, so any rejected one has since been imported or
-            // unexported.
+            // The digests match for all resources, so any resource that was rejected earlier has
+            // since been imported or unexported.
             self.status.last_rejection = None;
             self.status.verified = Some(VerifiedProof { at: now, index, request_number });
         } else {
@@ -313,7 +317,8 @@ impl Link {
         if self.phase != Phase::Running {
             return;
         }
-        // An unsent Open must go first, or the acceptor would reject the stream.
+        // Keep the unsent control frames. If the `Open` message is among them, it must precede
+        // `Terminated`, or the acceptor would reject the stream.
         let unsent = std::mem::take(&mut self.control);
         self.start_draining(now);
         self.control = unsent;
@@ -338,8 +343,8 @@ impl Link {
         }
     }
 
-    /// Half-closes the stream on a dialer. Does nothing on an acceptor, whose side closes when it
-    /// returns the gRPC status.
+    /// Half-closes the stream on a dialer. Does nothing on an acceptor, which closes its side by
+    /// returning the gRPC status.
     fn half_close(&mut self) {
         if self.remote_id.is_some() {
             self.effects.push_back(Effect::HalfClose);

@@ -1,22 +1,22 @@
-//! Persistent list of the services that a peer exports. Versions share structure, so cloning is
-//! O(1) and diffing is proportional to the differences.
+//! Immutable, structurally shared list of the services that a peer exports. Cloning is O(1), and
+//! the cost of comparing two versions is proportional to their differences.
 
 use imbl::{OrdMap, ordmap::DiffItem};
 use model::{QualifiedName, Str, catalog::SIDECAR_SUFFIX, tenancy::DEFAULT};
 
-/// One version of a peer's service list. The catalog is case-insensitive, so lookups take
-/// [folded](QualifiedName::folded) names.
+/// One version of a peer's service list. The catalog is case-insensitive, so lookups take names
+/// that are already lowercased with [`QualifiedName::case_folded`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerList {
     /// Occurrence count of each entry. A name stays listed until its last occurrence is removed.
     entries: OrdMap<Entry, u32>,
 }
 
-/// A listed name. Case variants of one service sort together.
+/// A service name on the list. Entries that differ only in letter case sort next to each other.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Entry {
     folded: QualifiedName,
-    /// The peer's spelling, if it differs from the folded name.
+    /// The name as the peer spelled it, if that differs from the lowercase form.
     spelling: Option<Str>,
 }
 
@@ -46,19 +46,22 @@ impl PeerList {
         names.into_iter().map(text).collect()
     }
 
-    /// Iterates over the folded names, once per spelling.
+    /// Iterates over the lowercased names. A name that is listed in several spellings is yielded
+    /// once for each.
     pub(crate) fn names(&self) -> impl Iterator<Item = &QualifiedName> {
         self.entries.keys().map(|entry| &entry.folded)
     }
 
-    /// Returns `true` if the service itself is listed.
+    /// Returns `true` if the list names this service. The sidecar proxy of a listed service does
+    /// not count as listed.
     pub(crate) fn contains(&self, folded: &QualifiedName) -> bool {
         let first = Entry { folded: folded.clone(), spelling: None };
         self.entries.get_next(&first).is_some_and(|(entry, _)| entry.folded == *folded)
     }
 
-    /// Returns `true` if a stored service is retained when this list is applied: it is listed, or
-    /// is the sidecar proxy of a listed service. Lists never name proxies.
+    /// Returns `true` if a stored service should be kept when this list is applied. A service is
+    /// kept if it is listed or is the sidecar proxy of a listed service, because lists never name
+    /// proxies.
     pub(crate) fn retains(&self, folded: &QualifiedName) -> bool {
         let service =
             |name: &str| QualifiedName { namespace: folded.namespace.clone(), name: name.into() };
@@ -66,7 +69,7 @@ impl PeerList {
         self.contains(folded) || proxied().is_some_and(|service| self.contains(&service))
     }
 
-    /// Iterates over the folded names of the entries that are in only one of the two lists.
+    /// Iterates over the lowercased names of the entries that are in only one of the two lists.
     pub(crate) fn difference<'a>(
         &'a self,
         other: &'a Self,

@@ -1,6 +1,6 @@
-//! Proofs that an importer's copy matches the exports.
+//! Freshness proofs, which verify that an importer's data matches the peer's exports.
 //!
-//! Both sides hash each resource as it crossed the wire and XOR the digests together. Equal results
+//! Both sides hash the wire encoding of each resource and XOR the digests together. Equal results
 //! show that no resource is missing, extra or outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,15 +11,15 @@ use wire::peerstream::replication_message::Proof;
 
 use crate::{PeerList, Resource, pruning::Pruning};
 
-/// Maximum number of tracked services without instances. They use no storage, so no other limit
-/// bounds how many a peer can send.
+/// Maximum number of services without instances that are tracked. Such services use no storage, so
+/// no other limit bounds how many of them a peer can send.
 const MAX_EMPTY_SERVICES: usize = 65_536;
 
 /// Digest of one resource, or the XOR of several.
 pub(crate) type Digest = u128;
 
-/// Digest of a service without instances. It is zero so that the sum is the same whether or not
-/// such a service was sent; the peer stores nothing in either case.
+/// Digest of a service without instances. The importer stores nothing for such a service, so its
+/// digest is zero and does not change the XOR of all digests.
 const EMPTY_DIGEST: Digest = 0;
 
 /// Computes the digest of one resource.
@@ -40,7 +40,8 @@ pub(crate) fn digest(resource: Resource, id: &str, payload: &[u8]) -> Digest {
 /// Per-resource digests with an incrementally maintained XOR of all of them.
 #[derive(Debug)]
 pub(crate) struct DigestSet<K> {
-    /// A `None` value means that the peer's copy is unknown, as after a NACK.
+    /// Digest of each resource. A `None` value means that the peer's copy is unknown, for example
+    /// after a NACK.
     rows: BTreeMap<K, Option<Digest>>,
     sum: Digest,
     unknown_count: usize,
@@ -99,12 +100,12 @@ pub(crate) fn build_proof(index: u64, digest: Digest, request_number: u64) -> Pr
     Proof { index, digest: digest.to_be_bytes().to_vec(), answers: request_number }
 }
 
-/// Case-insensitive key of a resource in a proof.
+/// Case-insensitive key of a resource whose digest is part of a freshness proof.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ProofKey {
-    /// A service or synthetic proxy, by [folded](QualifiedName::folded) name.
+    /// A service or synthetic proxy, identified by its lowercased name.
     Service(QualifiedName),
-    /// A resource type that has a single instance.
+    /// A resource type of which a stream has only one resource, such as the trust bundle.
     Singleton(Resource),
 }
 
@@ -186,7 +187,8 @@ impl ImportedDigests {
         self.pruning.list().is_some() && self.missing.is_empty()
     }
 
-    /// Returns `true` if the proof's digest equals that of the imported resources.
+    /// Returns `true` if the digest in the peer's freshness proof equals the combined digest of the
+    /// imported resources.
     pub(crate) fn matches_proof(&self, proof: &Proof) -> bool {
         self.digests.sum().is_some_and(|sum| proof.digest == sum.to_be_bytes())
     }

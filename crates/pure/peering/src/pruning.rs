@@ -1,7 +1,8 @@
-//! Computes which imported services a new list can affect.
+//! Determines which imported services a new service list can affect.
 //!
-//! After a list is applied, only the services that it keeps remain. The next list can therefore
-//! affect only the names that differ, and services received unlisted in between.
+//! Applying a list removes every service that the list does not retain. The next list can therefore
+//! affect only two groups: names that differ between the two lists, and unlisted services that were
+//! received in between.
 
 use std::collections::BTreeSet;
 
@@ -9,12 +10,12 @@ use model::QualifiedName;
 
 use crate::{PeerList, identity::qualified_proxy_name};
 
-/// Maximum number of individually tracked names. Beyond this, the next list is compared with all
-/// imported services.
+/// Maximum number of affected names that are tracked individually. Above this limit, the next
+/// service list is compared with all imported services.
 const MAX_TRACKED_NAMES: usize = 4_096;
 
-/// Tracks the successive lists of one stream, by [folded](QualifiedName::folded) name. Must be
-/// replaced with a new `Pruning` after a removal fails.
+/// Tracks the differences between the successive service lists of one stream, using lowercased
+/// names. If removing a service fails, the caller must replace this value with a new `Pruning`.
 #[derive(Debug, Default)]
 pub(crate) struct Pruning {
     list: Option<PeerList>,

@@ -4,8 +4,8 @@ use model::PeeringState;
 
 use crate::{LinkStatus, VerifiedProof};
 
-/// Time since the last frame within which a peer counts as active (three heartbeats), in
-/// milliseconds.
+/// Maximum time since a peer's last frame for the peering to count as active, in milliseconds.
+/// Equals three heartbeat intervals.
 pub const ACTIVE_WINDOW_MS: u64 = 45_000;
 
 /// The leader's in-memory record of one peering's streams.
@@ -15,15 +15,17 @@ pub struct StreamRecord {
     pub connected: bool,
     /// Status of the current stream, or else the last one.
     pub link: Option<LinkStatus>,
-    /// The latest proof that the imported rows are current, from this or an earlier stream.
+    /// The latest freshness proof, which confirmed that the imported rows were current. It may come
+    /// from an earlier stream.
     pub verified: Option<VerifiedProof>,
-    /// The previous proof, which applies to rows read before the latest one arrived.
+    /// The freshness proof before `verified`. It applies to rows that were read before the latest
+    /// proof arrived.
     pub previous_verified: Option<VerifiedProof>,
-    /// Error that ended the last stream; `None` initially and after a clean end. Retained on a new
-    /// stream until the peer's first frame.
+    /// Error that ended the last stream, or `None` if no stream has ended or the last one ended
+    /// cleanly. The error is kept until the peer sends its first frame on a new stream.
     pub last_error: Option<String>,
-    /// Start of the current outage, in milliseconds: the last frame before the stream broke, or the
-    /// first failed dial. `None` while connected.
+    /// Start time of the current outage, in milliseconds, or `None` while connected. This is the
+    /// time of the last frame before the stream broke, or of the first failed dial.
     pub down_since: Option<u64>,
     /// Number of streams on which the peer has sent a frame.
     pub established_streams: u64,

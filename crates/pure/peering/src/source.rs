@@ -8,13 +8,15 @@ use crate::identity::{ClusterIdentity, ServiceName};
 
 /// A snapshot of the data exported to one peer.
 ///
-/// A link reads it only inside `poll_transmit` and builds each payload from the latest data;
-/// nothing is cached for queued services. Every change must be reported through
-/// [`crate::ExportsChanged`], or it is sent late or never.
+/// A link reads the source only inside `poll_transmit`, and builds each payload from the latest
+/// data just before sending it. Every change must be reported through [`crate::ExportsChanged`]. An
+/// unreported change is sent late or never.
 pub trait ExportSource {
-    /// Returns the exported service names, sorted and excluding `consul`. Must include every name
-    /// that has a proxy, even if it has only a discovery chain, because Consul removes the proxy of
-    /// an unlisted name.
+    /// Returns the exported service names in sorted order, excluding `consul`.
+    ///
+    /// The result must include every service that has a synthetic proxy, even a service that has
+    /// only a discovery chain and no instances. Consul removes the proxy of any service that is not
+    /// listed.
     fn services(&self) -> Vec<Str>;
 
     /// Returns the subset of [`Self::services`] whose lowercase form is in `names`, in the same
@@ -28,12 +30,12 @@ pub trait ExportSource {
     /// Returns the local instances of `service` with their service and node checks.
     fn instances(&self, service: &str) -> Vec<CheckServiceNode>;
 
-    /// Returns the partition's mesh gateways, which may be an empty list. `None` means not known
-    /// yet, and holds back synthetic proxies.
+    /// Returns the partition's mesh gateways, or `None` if they are not known yet. No synthetic
+    /// proxies are sent while the result is `None`.
     fn gateways(&self) -> Option<Vec<CheckServiceNode>>;
 
-    /// Returns the instances that accept mesh connections for `service`. They are exported when
-    /// there are no gateways.
+    /// Returns the instances that accept mesh connections for `service`. If there are no mesh
+    /// gateways, these instances become the endpoints of the synthetic proxy.
     fn sidecars(&self, service: &str) -> Vec<CheckServiceNode> {
         let _ = service;
         Vec::new()
@@ -66,13 +68,14 @@ pub struct ChainTarget {
     /// Resolver subset; empty if none.
     pub subset: Str,
     pub service: ServiceName,
-    /// Datacenter of the target; empty for targets in another peer, which are skipped.
+    /// Datacenter of the target. It is empty for a target in another peer, and the exporter skips
+    /// such targets.
     pub datacenter: Str,
 }
 
 impl ChainTarget {
-    /// Returns the target ID, `[<subset>.]<svc>.<ns>.<ap>.<dc>`, by which a proxy's SPIFFE IDs are
-    /// sorted.
+    /// Returns the target ID, `[<subset>.]<svc>.<ns>.<ap>.<dc>`. The SPIFFE IDs of a synthetic
+    /// proxy are sorted by this ID.
     pub fn id(&self) -> String {
         let ServiceName { partition, namespace, name } = &self.service;
         let target = format!("{name}.{namespace}.{partition}.{}", self.datacenter);

@@ -7,7 +7,8 @@ use state::{Reader, Store, exports::Affected};
 
 use crate::{ClusterIdentity, ExportSource, ExportsChanged, ServiceName};
 
-/// The data exported to one peer, as read by a [`crate::Link`] when it can send.
+/// A view of the state store that provides the data exported to one peer. A [`crate::Link`] reads
+/// it whenever the stream can send.
 #[derive(Clone, Debug)]
 pub struct StoreExports<'s> {
     /// Store snapshot to read from.
@@ -37,7 +38,8 @@ impl StoreExports<'_> {
         if self.suspended {
             return Vec::new();
         }
-        // Skip names with slashes that would parse as an unexported service in another namespace.
+        // Skip a service whose name looks like `<partition>/<namespace>/<name>`. Its wire name
+        // would resolve to a different service, which may not be exported.
         let unambiguous = |name: QualifiedName| {
             let text = wire_name(self.partition, name.clone());
             (!text.contains('/') || self.store_name(&text) == name).then_some(text)

@@ -1,14 +1,14 @@
-//! Persists that the peer has deleted the peering.
+//! Commits the termination of a peering after the peer has deleted it.
 
 use model::Str;
 use state::Command;
 
 use crate::{WriteAttempt, WriteError};
 
-/// Retry state for committing a termination.
+/// Retry state for marking a peering as terminated after the peer deleted it.
 ///
-/// The peer announces the deletion only once, and its data is served until the termination is
-/// committed. Transient failures are therefore retried indefinitely.
+/// The peer announces the deletion only once, and the services imported from it are served until
+/// the termination is committed. Transient failures are therefore retried indefinitely.
 #[derive(Debug)]
 pub struct Termination {
     command: Command,
@@ -26,10 +26,12 @@ impl Termination {
         WriteAttempt::for_failure_count(self.failures, self.command.clone())
     }
 
-    /// Handles the result of an attempt. Returns `true` once the termination is committed.
+    /// Handles the result of an attempt. Returns `true` if the termination is committed, or `false`
+    /// if it must be retried.
     ///
     /// # Errors
-    /// Fails if the command was rejected. The stream ends with this message.
+    /// Fails if the store rejected the command. The caller ends the stream with the returned
+    /// message.
     pub fn on_write_result(&mut self, result: Result<(), WriteError>) -> Result<bool, String> {
         match result {
             Ok(()) => Ok(true),

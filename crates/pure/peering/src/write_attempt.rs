@@ -16,8 +16,8 @@ pub struct WriteAttempt {
 }
 
 impl WriteAttempt {
-    /// Returns the attempt that follows `failures` failed ones. The schedule wraps around after its
-    /// last delay.
+    /// Returns the next attempt to commit `command`, given the number of failures so far. After the
+    /// last delay in `RETRY_DELAYS_MS`, the schedule starts over.
     pub(crate) fn for_failure_count(failures: usize, command: Command) -> Self {
         let wait = RETRY_DELAYS_MS.get(failures % RETRY_DELAYS_MS.len()).copied();
         Self { wait: Duration::from_millis(wait.unwrap_or(0)), command }

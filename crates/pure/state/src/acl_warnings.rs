@@ -41,8 +41,8 @@ pub fn acl_warnings(store: &Store) -> Vec<String> {
     policies.chain(roles).chain(tokens).chain(methods).chain(rules).chain(namespaces).collect()
 }
 
-/// Returns a warning if the rule fails current validation. Rules of an unusable auth method are not
-/// checked.
+/// Returns a warning if the binding rule fails current validation. Returns `None` without checking
+/// the rule if its auth method is missing or invalid.
 pub(crate) fn binding_rule_warning(store: &Store, rule: &BindingRule) -> Option<String> {
     let method = acl_key(&rule.tenancy(), &rule.auth_method.to_lowercase());
     let method = Method::parse(store.acl_auth_methods.get(&method)?).ok()?;
@@ -73,7 +73,8 @@ fn escape_reason(reason: &str) -> String {
     escaped
 }
 
-/// Returns the policy's name with its first (most serious) warning.
+/// Returns a line with the policy's name and its first (most serious) warning, or `None` if the
+/// policy has no warnings.
 pub(crate) fn policy_warning(policy: &Policy) -> Option<String> {
     let warnings = policy.warnings();
     let (first, others) = warnings.split_first()?;

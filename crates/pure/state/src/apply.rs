@@ -48,7 +48,7 @@ use crate::{
 /// Outcome of applying a command.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Applied {
-    /// Reply to the proposer.
+    /// Reply for the client that proposed the command.
     pub reply: Reply,
     /// Every row that was written or deleted, in order. Empty when nothing changed.
     pub touched: Vec<Touched>,
@@ -100,9 +100,10 @@ impl Store {
 }
 
 impl Command {
-    /// Returns `true` if the command can only be rejected before its first write. It then needs no
-    /// rollback copy, so copy-on-write table nodes are cloned once per batch instead of once per
-    /// command.
+    /// Returns `true` if the command can only be rejected before its first write.
+    ///
+    /// Such a command needs no copy of the store for rollback. Without that copy, the copy-on-write
+    /// tree nodes of a table are cloned once per batch instead of once per command.
     const fn validates_before_writing(&self) -> bool {
         matches!(
             self,

@@ -1,4 +1,5 @@
-//! Errors with which the store rejects a command. Messages that clients match on are Consul's.
+//! Errors with which the store rejects a command. Where clients match on the text of an error, the
+//! text is identical to Consul's.
 
 mod acl;
 
@@ -6,8 +7,8 @@ pub use acl::AclApplyError;
 use model::{Str, TxnError, catalog::VirtualAddressError};
 use serde::{Deserialize, Serialize};
 
-/// The reason why a command was rejected and changed nothing. The HTTP API maps these to status
-/// codes in one table.
+/// The reason why a command was rejected. A rejected command changes no rows. The HTTP API maps
+/// each variant to a status code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ApplyError {
     /// A registration has a missing or invalid field.
@@ -66,7 +67,8 @@ pub enum ApplyError {
     UnknownPeering(Str),
     #[error("failed to write peering: cannot write to peering that is marked for deletion")]
     MarkedForDeletion,
-    /// The peer deleted the peering; a token for it could never be used (peering/T-11).
+    /// A token was requested for a peering that the peer has deleted. Such a token could never be
+    /// used (peering/T-11).
     #[error(
         "failed to write peering: the peer has terminated peering \"{0}\"; delete it first, then generate a token"
     )]
@@ -74,7 +76,8 @@ pub enum ApplyError {
     /// A token was requested for a peering in which this cluster is the dialer.
     #[error("cannot create peering with name: \"{0}\"; there is already an established peering")]
     IsDialer(Str),
-    /// The name given to establish belongs to a peering in which this cluster is the acceptor.
+    /// A request to establish a peering used the name of an existing peering in which this cluster
+    /// is the acceptor.
     #[error(
         "cannot create peering with name: \"{0}\"; there is an existing peering expecting to be dialed"
     )]

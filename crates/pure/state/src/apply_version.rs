@@ -1,5 +1,6 @@
-//! Versions of the command set. An unknown command would stop a server, so a command is proposed
-//! only once all servers support it.
+//! Apply versions, which number the revisions of the command set and its behavior. A server stops
+//! when it meets an unknown command, so a command is proposed only after all servers support its
+//! version.
 
 use crate::{Command, Store};
 
@@ -31,7 +32,8 @@ pub(crate) const VIRTUAL_IPS_VERSION: u32 = 4;
 /// time, and a restore caps the restored lock delays.
 pub const WALL_CLOCK_VERSION: u32 = 5;
 
-/// Expands to a command's serialized name: its identifier, or the legacy name given.
+/// Expands to a command's serialized name. This is the `$stored` literal if one is given, and
+/// otherwise the variant's identifier.
 macro_rules! stored_name {
     ($name:ident) => {
         stringify!($name)
@@ -64,9 +66,9 @@ macro_rules! commands {
     };
 }
 
-// A new command, or a new field that changes an existing command's effect, needs the next version.
-// So does any change in validation: gate it on `Store::apply_version`, which has the same value at
-// a given log index on every replay.
+// A new command requires a new apply version, and so does a new field that changes the effect of an
+// existing command. A change in validation must be gated on `Store::apply_version`, because that
+// value is the same at a given log index on every replay.
 commands! {
     Register since 1,
     Deregister since 1,

@@ -27,8 +27,9 @@ const META_FILE: &str = "meta.json";
 const STATE_FILE: &str = "state.bin";
 const SUMS_FILE: &str = "SHA256SUMS";
 
-/// `UnsupportedVersion` of Proconsul archives. Consul, which writes 1, rejects it up front; an unreadable
-/// `state.bin` would otherwise stop its servers permanently.
+/// Value of `Version` in the `meta.json` of Proconsul archives. Consul writes version 1 and rejects
+/// version 2 before restoring anything. Without that rejection, the unreadable `state.bin` would
+/// stop Consul's servers permanently.
 const NATIVE_VERSION: u64 = 2;
 const CONSUL_VERSION: u64 = 1;
 
@@ -41,16 +42,17 @@ pub struct ArchiveMeta {
     /// Snapshot ID, in the form `<term>-<index>-<Unix milliseconds>`.
     #[serde(rename = "ID")]
     pub id: String,
-    /// Index of the last command.
+    /// Raft index of the last command included in the snapshot.
     pub index: u64,
-    /// Term of the leader.
+    /// Raft term in which the snapshot was taken.
     pub term: u64,
     /// Size of `state.bin` in bytes.
     pub size: u64,
 }
 
 impl ArchiveMeta {
-    /// Parses the `meta.json` of a `state.bin` that has `size` bytes.
+    /// Parses `meta.json`. Fails if the format version is unsupported, or if the recorded size
+    /// differs from `size`, the actual size of `state.bin` in bytes.
     fn read(json: &[u8], size: u64) -> Result<Self, ArchiveError> {
         let meta: Self = serde_json::from_slice(json).map_err(|_| {
             ArchiveError::Damaged(format!("{META_FILE} is not valid archive metadata"))
@@ -118,7 +120,8 @@ impl Archive {
         &self.meta
     }
 
-    /// Converts the archive into a store, with warnings.
+    /// Loads the archive's rows into a new store. The result includes warnings about skipped,
+    /// changed or invalid rows.
     pub fn to_store(&self) -> Result<Restored, ArchiveError> {
         if self.meta.version == CONSUL_VERSION {
             return import_consul_snapshot(self.meta.index, &*self.state);

@@ -7,7 +7,8 @@ use crate::{
     keys::{name_prefix, node_id_key, service_key_from_name_index, status_key},
 };
 
-/// Returns a service's name in the casing of its first typical (non-proxy, non-gateway) instance.
+/// Returns a service's name as spelled by its first instance that is neither a proxy nor a gateway.
+/// Returns `None` if there is no such instance.
 pub(crate) fn typical_service_name(store: &Store, service: &Key) -> Option<QualifiedName> {
     let instances = store.services_by_name.range(service);
     let mut rows =
@@ -18,13 +19,14 @@ pub(crate) fn typical_service_name(store: &Store, service: &Key) -> Option<Quali
     })
 }
 
-/// Fills the derived tables if they are empty, as after a snapshot of an earlier release.
+/// Builds the secondary indexes that are empty because the store was loaded from a snapshot of an
+/// earlier release.
 pub(crate) fn fill_derived_indexes(store: &mut Store) {
     store.config_index.refresh(&store.config);
     fill_node_id_index(store);
     if store.checks_by_status.is_unused() {
-        // The indexes of earlier deletions are unknown, so no query may report an index below that
-        // of the newest change.
+        // The Raft indexes of earlier deletions are unknown. Set the floor to the latest change of
+        // any check, so that no query's index can decrease.
         store.checks_by_status.floor = store.checks.max_index();
         for (key, row) in &store.checks.rows {
             let Some([partition, peer, node, ..]) = key.parts_exact::<5>() else { continue };

@@ -1,5 +1,5 @@
-//! Finds stored discovery chains that do not compile, such as those that an earlier release or
-//! Consul accepted above this release's limits.
+//! Finds stored discovery chains that do not compile. For example, Consul or an earlier release may
+//! have accepted a chain that exceeds this release's limits.
 
 use model::{mesh::config_graph::broken_chains, sanitize_name};
 

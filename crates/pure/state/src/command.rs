@@ -1,5 +1,5 @@
-//! Commands that modify the store. Each is replicated through the Raft log and applied on every
-//! server.
+//! Commands that modify the store. Each command is replicated through the Raft log and applied on
+//! every server.
 
 mod acl;
 
@@ -29,14 +29,15 @@ pub const DEFAULT_NODE_GRACE_MS: u64 = 24 * 60 * 60 * 1_000;
     reason = "commands are created, encoded and dropped one at a time"
 )]
 pub enum Command {
-    /// Writes a node, an instance and checks to the catalog. Identical rows keep their index.
+    /// Writes a node, and optionally a service instance and checks, to the catalog. Unchanged rows
+    /// keep their `ModifyIndex`.
     Register(Registration),
     /// Removes a check, an instance or a node. An unknown target is not an error.
     Deregister(Deregistration),
     /// Writes a key. With `cas`, only if the stored `ModifyIndex` matches (0: only if the key does
     /// not exist).
     KvPut {
-        /// The key with its tenancy; indexes in it are ignored.
+        /// The KV entry to write. Its `CreateIndex` and `ModifyIndex` are ignored.
         entry: KvEntry,
         /// Check-and-set index.
         #[serde(default)]
@@ -56,16 +57,18 @@ pub enum Command {
     /// Writes a key and locks it for the entry's session. Replies `Bool(false)` if another session
     /// holds the lock or a lock delay is in effect.
     KvAcquire {
-        /// The key with its tenancy and the session; indexes in it are ignored.
+        /// The KV entry to write, with the session that acquires the lock. Its `CreateIndex` and
+        /// `ModifyIndex` are ignored.
         entry: KvEntry,
     },
     /// Writes a key and unlocks it. Replies `Bool(false)` if the entry's session does not hold the
     /// lock.
     KvRelease {
-        /// The key with its tenancy and the session; indexes in it are ignored.
+        /// The KV entry to write, with the session that releases the lock. Its `CreateIndex` and
+        /// `ModifyIndex` are ignored.
         entry: KvEntry,
     },
-    /// Creates a session with a fresh ID.
+    /// Creates a session. The proposer must have generated a unique session ID.
     SessionCreate(Session),
     /// Destroys a session and releases its locks. An unknown session is not an error.
     SessionDestroy { tenancy: Tenancy, id: Str },
@@ -76,7 +79,7 @@ pub enum Command {
     },
     /// Writes a prepared query that the proposer has validated.
     PreparedQueryPut {
-        /// The query; indexes in it are ignored.
+        /// The query to write. Its `CreateIndex` and `ModifyIndex` are ignored.
         query: PreparedQuery,
         /// If `false`, the query must already exist.
         create: bool,
@@ -91,7 +94,7 @@ pub enum Command {
     /// Writes a config entry that the proposer has normalized.
     ConfigPut {
         tenancy: Tenancy,
-        /// The entry; indexes in it are ignored.
+        /// The config entry to write. Its `CreateIndex` and `ModifyIndex` are ignored.
         entry: ConfigEntry,
         /// Check-and-set index.
         #[serde(default)]
@@ -130,7 +133,8 @@ pub enum Command {
         #[serde(default)]
         cas: Option<u64>,
     },
-    /// Creates or changes a partition; indexes and `deleted_at` in it are ignored.
+    /// Creates or updates a partition. The Raft indexes and `deleted_at` of the given partition are
+    /// ignored.
     PartitionPut {
         partition: Partition,
         /// Rejects the command if the partition exists.
@@ -140,7 +144,8 @@ pub enum Command {
     /// Marks a partition for deletion, which blocks writes to it. [`Self::TenancyCleanup`] removes
     /// its contents.
     PartitionDelete { name: Str },
-    /// Creates or changes a namespace; indexes and `deleted_at` in it are ignored.
+    /// Creates or updates a namespace. The Raft indexes and `deleted_at` of the given namespace are
+    /// ignored.
     NamespacePut {
         namespace: Namespace,
         /// Rejects the command if the namespace exists.
@@ -150,22 +155,23 @@ pub enum Command {
     /// Marks a namespace for deletion, which blocks writes to it. [`Self::TenancyCleanup`] removes
     /// its contents.
     NamespaceDelete { tenancy: Tenancy },
-    /// Removes a batch of rows from a marked partition or namespace, and finally its own row.
-    /// Replies `Bool(true)` if more remain.
+    /// Removes a batch of rows from a partition or namespace that is marked for deletion. Once it
+    /// is empty, the partition or namespace itself is removed. Replies `Bool(true)` if more rows
+    /// remain.
     TenancyCleanup {
         partition: Str,
         /// Namespace to clean up; `None` for the whole partition.
         #[serde(default)]
         namespace: Option<Str>,
     },
-    /// Installs the CA of a new cluster. Replies `Bool(false)` if one exists.
+    /// Installs the CA of a new cluster. Replies `Bool(false)` if the cluster already has a CA.
     CaInitialise(CaState),
     /// Replaces the CA to reconfigure it, rotate the root or prune old roots. Replies `Bool(false)`
     /// if the CA has changed since `index`.
     CaReplace {
         /// Complete CA state. The indexes of its roots are ignored.
         ca: CaState,
-        /// See [`crate::Store::ca_index`].
+        /// Expected value of [`crate::Store::ca_index`], for check-and-set.
         index: u64,
     },
     /// Records a generated peering token: creates the acceptor's row if needed and stores the
@@ -176,8 +182,9 @@ pub enum Command {
         /// The token's establishment secret, which replaces that of any earlier token.
         establishment: Secret<String>,
     },
-    /// Exchanges the single-use establishment secret for a stream secret. The new secret stays
-    /// pending until a stream presents it, because the reply may be lost.
+    /// Exchanges the single-use establishment secret for a stream secret. The stream secret stays
+    /// pending until the dialer opens a stream with it, because the response that carries it may be
+    /// lost.
     PeeringExchange {
         /// Local peering ID.
         id: Str,
@@ -197,11 +204,11 @@ pub enum Command {
         /// Partition and datacenter reported by the dialer.
         remote: RemoteInfo,
     },
-    /// Writes the dialer's peering row and stream secret in one commit, after it has exchanged its
-    /// token.
+    /// Writes the dialer's peering row and stream secret in one commit, after the dialer has
+    /// exchanged its token for that secret.
     PeeringEstablish {
-        /// The peering row. An existing dialer with that name keeps its ID and create index, and
-        /// its metadata unless new metadata is given.
+        /// The peering to write. If a dialer peering with this name exists, its ID and
+        /// `CreateIndex` are kept. Its metadata is also kept unless new metadata is given.
         peering: StoredPeering,
         /// Secret used to open streams.
         active: Secret<String>,
@@ -222,8 +229,9 @@ pub enum Command {
         #[serde(default)]
         epoch: Option<u64>,
     },
-    /// Removes a batch of data imported by a deleted or terminated peering, then its trust bundle,
-    /// and its row if it was deleted locally. Replies `Bool(true)` if more remains.
+    /// Removes a batch of the data imported through a deleted or terminated peering. The last step
+    /// removes the trust bundle and, if the peering was deleted locally, the peering itself.
+    /// Replies `Bool(true)` if more data remains.
     PeeringCleanup {
         /// Local peering ID.
         id: Str,
@@ -237,7 +245,8 @@ pub enum Command {
         /// The bundle. Its peer name and partition are replaced with the local ones.
         bundle: TrustBundle,
     },
-    /// Replaces the acceptor's server addresses, which initially come from the token.
+    /// Replaces the addresses at which a dialer reaches the acceptor's servers. The initial
+    /// addresses come from the peering token.
     PeeringAddresses {
         /// Local peering ID.
         id: Str,
@@ -262,7 +271,8 @@ pub enum Command {
         id: Str,
         /// Epoch of the originating stream.
         epoch: u64,
-        /// Complete services, or parts of one.
+        /// The services to replace. Each element is a complete service, or one part of a service
+        /// that is too large for a log entry.
         services: Vec<ImportedService>,
     },
     /// Removes imported services, and their proxies, that are not on the peer's export list. Occurs
@@ -283,7 +293,7 @@ pub enum Command {
     },
     /// Changes ACL objects.
     Acl(AclCommand),
-    /// Stages one part of an archive for a restore. The first part discards those of any earlier
+    /// Stages one part of an archive for a restore. Part 0 discards the staged parts of any earlier
     /// restore.
     RestorePart {
         /// Restore ID.
@@ -307,8 +317,8 @@ pub enum Command {
     /// Removes a batch of restored nodes whose grace period has ended. Replies `Bool(true)` if more
     /// remain.
     NodesExpire,
-    /// Removes a restored node before its grace period ends. Replies `Bool(false)` if the node is
-    /// not awaited.
+    /// Removes a restored node whose agent has not joined, without waiting for its grace period to
+    /// end. Replies `Bool(false)` if the node is not in a grace period.
     NodeForceLeave {
         partition: Str,
         /// Node name, case-insensitive.
@@ -316,7 +326,7 @@ pub enum Command {
     },
     /// Writes the autopilot configuration.
     AutopilotPut {
-        /// Complete configuration; its indexes are ignored.
+        /// The complete configuration. Its `CreateIndex` and `ModifyIndex` are ignored.
         config: AutopilotConfig,
         /// Check-and-set index.
         #[serde(default)]
@@ -324,7 +334,7 @@ pub enum Command {
     },
     /// Records that every server supports this apply version. Never lowers the version.
     RaiseApplyVersion {
-        /// See [`Command::since`].
+        /// The apply version that all servers support. See [`Command::since`].
         version: u32,
     },
 }
@@ -356,9 +366,9 @@ pub struct ImportedService {
     pub namespace: Str,
     pub name: Str,
     pub instances: Vec<CheckServiceNode>,
-    /// Inclusive start of the range of stored instances that this part replaces, as lowercase node
-    /// name and service ID. `None` means unbounded. Stored instances in the range that are not in
-    /// `instances` are removed.
+    /// Inclusive start of the range of stored instances that this part replaces, as a lowercase
+    /// node name and service ID. `None` means unbounded. Stored instances in the range are removed
+    /// unless they are in `instances`.
     #[serde(default)]
     pub from: Option<(Str, Str)>,
     /// Exclusive end of the range that starts at [`Self::from`]. `None` means unbounded.

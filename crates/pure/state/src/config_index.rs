@@ -23,10 +23,11 @@ pub(crate) struct ConfigIndex(Arc<Contents>);
 
 #[derive(Clone, Default)]
 struct Contents {
-    /// The indexed version of the table's rows.
+    /// The version of the `config` table's rows from which this index was built.
     rows: OrdMap<Key, Row<ConfigEntry>>,
-    /// Entries keyed by group and table key. A group is either a kind, or a kind plus the
-    /// partition, namespace and lowercase name of a service that the entry references.
+    /// Config entries, keyed by a group key and their key in the table. Each entry is in the group
+    /// of its kind. It is also in one group per service that it references, keyed by kind,
+    /// partition, namespace and lowercase service name.
     groups: OrdMap<(Key, Key), Arc<ConfigEntry>>,
 }
 
@@ -49,8 +50,8 @@ impl ConfigIndex {
         self.0 = Arc::new(contents);
     }
 
-    /// Updates the index after a write or removal of `key`, which must be the only change since it
-    /// was current.
+    /// Updates the index after `key` was written or removed. The index must have been up to date
+    /// before that change.
     pub(crate) fn update(&mut self, table: &Table<ConfigEntry>, key: &Key) {
         let contents = Arc::make_mut(&mut self.0);
         let before = std::mem::replace(&mut contents.rows, table.rows.clone());
@@ -62,12 +63,12 @@ impl ConfigIndex {
         }
     }
 
-    /// Returns all entries of a kind, in table order.
+    /// Returns all config entries of a kind, in key order.
     pub(crate) fn of_kind(&self, kind: &str) -> Vec<&ConfigEntry> {
         self.group_entries(&Key::of(&[kind]))
     }
 
-    /// Returns the entries of a kind that reference a service, in table order.
+    /// Returns the config entries of a kind that reference `service`, in key order.
     pub(crate) fn leading_to(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
         self.group_entries(&reference_group_key(kind, service))
     }

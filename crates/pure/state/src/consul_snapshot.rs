@@ -37,8 +37,8 @@ pub(crate) mod kinds {
 
     /// Returns `true` if records of this type may hold secrets such as tokens or private keys.
     pub(crate) const fn has_secret(kind: u8) -> bool {
-        // 29: chunks of any large write. 31: system metadata, including the server management
-        // token.
+        // Type 29 holds chunks of arbitrary large writes. Type 31 holds system metadata, including
+        // the server management token.
         matches!(
             kind,
             PREPARED_QUERY
@@ -90,7 +90,7 @@ pub(crate) mod kinds {
 
 /// The records of a `state.bin`, read one at a time.
 pub(crate) struct Records<'s> {
-    /// Highest index, from the header.
+    /// Highest Raft index in the snapshot, as recorded in its header.
     pub(crate) last_index: u64,
     /// Size of the header in bytes.
     pub(crate) header_size: u64,

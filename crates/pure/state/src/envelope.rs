@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize, de::IgnoredAny};
 
 use crate::{Command, msgpack};
 
-/// Version of the stored encoding. Raise it when older releases could not read the output; adding
-/// fields with defaults does not require that.
+/// Version of the encoding of log entries and snapshots. Raise it when older releases would be
+/// unable to read the new encoding. Adding a field with a default value does not require a new
+/// version.
 pub const FORMAT: u16 = 1;
 
 /// Initial size of the encoding buffer, in bytes. Most commands fit.
@@ -22,12 +23,12 @@ pub struct RequestId(pub u64, pub u64);
 /// A command with its proposer's timestamp and request ID.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Envelope {
-    /// [`FORMAT`] of the writer.
+    /// The [`FORMAT`] version of the release that wrote the envelope.
     pub format: u16,
     /// Log time, in milliseconds since the Unix epoch. It comes from a monotonic clock and does not
     /// follow steps of the wall clock.
     pub now: u64,
-    /// Generated once per client request.
+    /// ID for deduplicating retries. It is generated once per client request.
     pub request_id: RequestId,
     pub command: Command,
 }
@@ -46,7 +47,7 @@ struct StoredEnvelope<C> {
 /// Error encoding or decoding a log entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EnvelopeError {
-    /// Corrupt, or not written by Proconsul.
+    /// The entry is corrupt, or was not written by Proconsul.
     #[error("stored command cannot be read: {0}")]
     Damaged(String),
     /// The command was introduced by a newer release.
@@ -57,7 +58,7 @@ pub enum EnvelopeError {
         "stored command uses format {found}, but this release supports up to {FORMAT}; run the newer release"
     )]
     Newer {
-        /// The writer's format.
+        /// Format version found in the entry.
         found: u16,
     },
 }

@@ -27,7 +27,8 @@ pub struct ExecuteRequest {
     pub limit: usize,
     /// If `true`, returns mesh-capable instances regardless of the query's setting.
     pub connect: bool,
-    /// Node to sort by proximity to, overriding the query's `Near`. May be empty.
+    /// Name of the node by whose proximity the results are sorted. If not empty, it overrides the
+    /// query's `Near`.
     pub near: Str,
     /// Node name of the agent that received the request.
     pub agent: Str,
@@ -64,7 +65,8 @@ impl Query for ExecuteRequest {
     type Output = Result<Executed, QueryLookupError>;
 
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
-        // Not filtered: reading imported services does not require `peering:read`.
+        // Read the peering without ACL filtering, because reading imported services does not
+        // require `peering:read`.
         let is_active = |scope: &Scope| {
             let row = reader.peering(&scope.partition, &scope.peer);
             row.is_some_and(|row| {
@@ -87,7 +89,8 @@ impl Query for ExecuteRequest {
         false
     }
 
-    /// Returns 0: the rows are watched individually, so they are already counted as dependencies.
+    /// Returns 0. Each returned row is already tracked as a separate dependency, so it must not be
+    /// counted twice.
     fn row_count(_: &Self::Output) -> usize {
         0
     }
@@ -195,8 +198,8 @@ fn node_with_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Opt
     nodes.iter().find(|node| matches_address(&node.address)).map(|node| node.node.clone())
 }
 
-/// Returns the primary target, then the failover targets in order. Other datacenters are
-/// unreachable and are skipped.
+/// Returns the query's primary target, followed by its failover targets in order. Targets in other
+/// datacenters are skipped, because Proconsul does not support WAN federation.
 fn failover_targets(query: &PreparedQuery) -> Vec<Target> {
     let scope = |partition: &Str, peer: &Str| {
         let partition = if partition.is_empty() { &query.partition } else { partition };

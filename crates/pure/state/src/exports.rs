@@ -53,8 +53,9 @@ pub struct Consumers {
 }
 
 impl Store {
-    /// Returns `true` if the service has a proxy or a Connect-native instance. Only then is a proxy
-    /// exported as well. Changes are reported in [`Affected::listing_changed`].
+    /// Returns `true` if the service has a proxy or a Connect-native instance. A sidecar proxy is
+    /// exported along with the service only in that case. [`Affected::listing_changed`] reports
+    /// when the result may have changed.
     pub fn has_proxy(&self, partition: &str, service: &QualifiedName) -> bool {
         let prefix = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
         self.services_by_destination.range(&prefix).next().is_some()
@@ -78,20 +79,23 @@ impl Store {
 }
 
 impl Reader<'_> {
-    /// Like [`Store::has_proxy`], but records the dependency.
+    /// Like [`Store::has_proxy`], but also records a dependency, so that a blocking query wakes
+    /// when the result changes.
     pub fn has_proxy(&self, partition: &str, service: &QualifiedName) -> bool {
         let prefix = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
         !self.range(&self.store.services_by_destination, &prefix).is_empty()
     }
 
-    /// Returns the sorted names exported to `peer`. An exact name is listed even without instances;
-    /// `*` expands to all typical services with instances. `consul` is never exported.
+    /// Returns the sorted names of the services exported to `peer`. A service exported by exact
+    /// name is listed even if it has no instances. `*` expands to all registered services except
+    /// proxies and gateways. The `consul` service is never exported.
     pub fn exports_to(&self, partition: &str, peer: &str) -> Vec<QualifiedName> {
         collect_exports(self, partition, peer, |service| expand_names(self, partition, service))
     }
 
-    /// Returns the subset of [`Self::exports_to`] that is in `candidates` (lowercase), without
-    /// expanding `*` to other services.
+    /// Returns the names from [`Self::exports_to`] that are also in `candidates`. The candidates
+    /// must be lowercase. A `*` export is matched only against the candidates, instead of being
+    /// expanded to all services.
     pub fn exports_among(
         &self,
         partition: &str,
@@ -116,8 +120,8 @@ impl Reader<'_> {
         })
     }
 
-    /// Returns the local typical instances of an exported service. Proxies, gateways and imported
-    /// instances are excluded.
+    /// Returns the local instances of an exported service. Proxies, gateways and imported instances
+    /// are excluded.
     pub fn exported_instances(
         &self,
         partition: &str,
@@ -181,15 +185,16 @@ impl Reader<'_> {
     }
 }
 
-/// Expands the entry's elements that list `peer` as a consumer. The result is sorted and
-/// deduplicated.
+/// Returns the services exported to `peer`, sorted and deduplicated. `expand` maps each element of
+/// the `exported-services` entry that lists the peer as a consumer to service names.
 fn collect_exports(
     reader: &Reader<'_>,
     partition: &str,
     peer: &str,
     expand: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
 ) -> Vec<QualifiedName> {
-    // Case-sensitive, as in Consul, although peering lookups are not (peering/T-21).
+    // Consumer names are matched case-sensitively, as in Consul, although peerings are looked up
+    // case-insensitively (peering/T-21).
     let is_for_peer = |service: &&ExportedService| {
         service.consumers.iter().any(|consumer| &*consumer.peer == peer)
     };
@@ -205,7 +210,8 @@ fn exported_services_entry(reader: &Reader<'_>, partition: &str) -> Option<Arc<C
     reader.entry(&Tenancy::of_partition(partition), "exported-services", partition)
 }
 
-/// Returns the services that one element of the entry matches.
+/// Returns the names of the services that one element of the `exported-services` entry matches,
+/// expanding `*`.
 fn expand_names(
     reader: &Reader<'_>,
     partition: &str,
@@ -220,7 +226,8 @@ fn expand_names(
     }
 }
 
-/// Looks up one typical service and returns its name in the registered casing.
+/// Returns the service's name as it was registered. Returns `None` for the `consul` service, and
+/// for a service that has no instances other than proxies and gateways.
 fn typical_service(
     reader: &Reader<'_>,
     partition: &str,

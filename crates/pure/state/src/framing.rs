@@ -6,7 +6,8 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 /// Maximum size of one row of an archive, in bytes: twice the largest KV value.
 pub(crate) const MAX_ROW_BYTES: u64 = 64 << 20;
 
-/// A stream of msgpack values. A value above a limit yields [`ErrorKind::FileTooLarge`].
+/// Reader for a stream of msgpack values. Reading a value that exceeds a size or item limit fails
+/// with [`ErrorKind::FileTooLarge`].
 pub(crate) struct ValueReader<'r>(BufReader<Box<dyn Read + 'r>>);
 
 /// Payload that follows a value's header.

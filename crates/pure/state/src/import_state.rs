@@ -2,12 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The stream whose imports are accepted for a peering.
+/// Import state of a peering. It identifies the stream whose imports are accepted, and tracks the
+/// size of the imported data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ImportState {
-    /// The index at which the stream began.
+    /// Raft index at which the current stream began. Imports with another epoch are rejected.
     pub(crate) epoch: u64,
-    /// The sum of this peering's `import_bytes`.
+    /// Total size of the peering's imported data, in bytes. Equals the sum of its rows in
+    /// `import_bytes`.
     #[serde(default)]
     pub(crate) bytes: u64,
 }

@@ -50,7 +50,8 @@ impl Key {
         Some(Self(bytes.into()))
     }
 
-    /// Decodes the parts, including a trailing partial one.
+    /// Decodes the key into its parts. An unterminated last part, as built by `with_partial`, is
+    /// included.
     pub fn parts(&self) -> Vec<String> {
         let mut parts = Vec::new();
         let mut part = Vec::new();

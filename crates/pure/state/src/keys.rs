@@ -36,8 +36,8 @@ pub(crate) fn scope_prefix(scope: &Scope) -> Key {
     Key::of(&[&scope.partition, &scope.peer])
 }
 
-/// Returns the prefix of one namespace, or of the whole scope for the wildcard, in tables whose
-/// third key part is the namespace.
+/// Returns the key prefix of one namespace, for tables whose third key part is the namespace. For
+/// the wildcard namespace, returns the prefix of the whole scope.
 pub(crate) fn namespace_prefix(scope: &Scope, namespace: &str) -> Key {
     match namespace {
         ALL_NAMESPACES => scope_prefix(scope),
@@ -75,7 +75,8 @@ pub(crate) fn check_key(scope: &Scope, node: &str, namespace: &str, check_id: &s
     Key::of(&[&scope.partition, &scope.peer, &fold_case(node), namespace, &fold_case(check_id)])
 }
 
-/// Returns the key of a node's coordinate, or with `None` the prefix of all its segments.
+/// Returns the key of a node's coordinate in one network segment. If `segment` is `None`, returns
+/// the prefix of the node's coordinates in all segments.
 pub(crate) fn coordinate_key(scope: &Scope, node: &str, segment: Option<&str>) -> Key {
     let (partition, peer, node) = (&scope.partition, &scope.peer, fold_case(node));
     match segment {
@@ -200,8 +201,8 @@ pub(crate) fn config_key(tenancy: &Tenancy, kind: &str, name: &str) -> Key {
     Key::of(&[&tenancy.partition, namespace_of_kind(tenancy, kind), kind, &fold_case(name)])
 }
 
-/// Returns the prefix of a kind's entries, or with [`ALL_NAMESPACES`] of all entries in the
-/// partition.
+/// Returns the key prefix of the config entries of `kind` in a namespace. For [`ALL_NAMESPACES`],
+/// returns the prefix of all config entries in the partition, regardless of kind.
 pub(crate) fn config_prefix(tenancy: &Tenancy, kind: &str) -> Key {
     match namespace_of_kind(tenancy, kind) {
         ALL_NAMESPACES => Key::of(&[&tenancy.partition]),
@@ -222,7 +223,8 @@ pub(crate) fn acl_key(tenancy: &Tenancy, id: &str) -> Key {
     Key::of(&[&tenancy.partition, &tenancy.namespace, id])
 }
 
-/// Returns the prefix of a namespace's ACL objects, or with [`ALL_NAMESPACES`] of the partition's.
+/// Returns the key prefix of the ACL objects in a namespace. For [`ALL_NAMESPACES`], returns the
+/// prefix of the whole partition.
 pub(crate) fn acl_prefix(tenancy: &Tenancy) -> Key {
     match &*tenancy.namespace {
         ALL_NAMESPACES => Key::of(&[&tenancy.partition]),

@@ -1,5 +1,7 @@
-//! Named msgpack encoding, and decoding of possibly corrupt input. All store types share one reader
-//! type and one writer type, because each additional one is monomorphized for every type.
+//! Encodes and decodes msgpack with named fields. The decoder tolerates corrupt input.
+//!
+//! All store types share one reader type and one writer type. Each additional reader or writer type
+//! would be monomorphized for every store type, increasing code size and compile time.
 
 mod decoder;
 mod tokens;
@@ -41,7 +43,8 @@ pub(crate) fn write_to<T: Serialize>(to: &mut dyn Write, value: &T) -> io::Resul
     sink.flush()
 }
 
-/// A buffer that is drained into a stream, if there is one.
+/// Write buffer. If `stream` is set, the buffer is drained into it when full; otherwise the buffer
+/// grows.
 struct Sink<'a> {
     buffer: Vec<u8>,
     stream: Option<&'a mut dyn Write>,
@@ -81,7 +84,8 @@ impl Write for Sink<'_> {
 /// Describes a decoding error without quoting the input, which may hold secrets.
 pub(crate) fn describe_error(error: &Error) -> String {
     match error {
-        // Only "missing field" is safe: other messages may quote values.
+        // Pass through only "missing field" messages. Other messages may quote input values, which
+        // may be secrets.
         Error::Syntax(text) | Error::Uncategorized(text) => match text.starts_with("missing field")
         {
             true => text.clone(),

@@ -1,5 +1,6 @@
-//! The permissions that commands and transaction operations require. The matches are exhaustive,
-//! so a new command does not compile without them. Queries declare their own in [`crate::query`].
+//! Determines the ACL permissions that commands and transaction operations require. The `match`
+//! expressions are exhaustive, so a new command does not compile until its permissions are
+//! declared. Queries declare their permissions in [`crate::query`].
 
 mod commands;
 mod txn;

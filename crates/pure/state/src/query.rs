@@ -1,20 +1,22 @@
-//! The read API of the store: one type per query, each with its own result type.
+//! The read API of the store. Each query is a type with its own result type.
 //!
-//! A query is a plain value. It is the key of the server's result cache, and the request that an
-//! agent sends to a server. It runs against one version of the store through a [`Reader`], which
-//! records the rows read; these give the result its index and wake blocking queries.
+//! A query is a plain value. It serves as the key of the server's result cache, and as the request
+//! that an agent sends to a server. A query runs against one version of the store through a
+//! [`Reader`]. The reader records the rows that were read; they determine the result's index and
+//! which changes wake a blocking query.
 //!
-//! * A [`StoreQuery`] needs only the store. It reads its rows regardless of ACLs and declares the
+//! * A [`StoreQuery`] needs only the store. It reads its rows regardless of ACLs, and declares the
 //!   permissions and the [`Filter`] that [`Reader::query`] then enforces.
-//! * A [`Query`] is anything that a server can run. Every store query is one. The others are
-//!   composed of store queries, or also read the leader's memory through [`LeaderView`]. Tuples,
-//!   vectors and options of queries are queries too: they read one version and have one index.
+//! * A [`Query`] is anything that a server can run. Every `StoreQuery` is a `Query`. Other queries
+//!   combine several store queries, or also read the leader's in-memory state through
+//!   [`LeaderView`]. Tuples, vectors and options of queries are queries too; all their parts read
+//!   the same store version and share one index.
 //!
-//! Neither trait has a default for permissions or filtering. To add a query, implement one of them
-//! and add the type to the `rpc_queries!` list in the `server` crate.
+//! Neither trait has a default for permissions or filtering. To add a query, implement one of the
+//! traits and add the type to the `rpc_queries!` list in the `server` crate.
 //!
-//! In all queries, `scope` selects the local catalog or one imported from a peer. In list queries,
-//! the namespace may be [`model::tenancy::ALL_NAMESPACES`].
+//! In all queries, `scope` selects either the local catalog or the catalog imported from a peer. In
+//! list queries, the namespace may be [`model::tenancy::ALL_NAMESPACES`].
 #![allow(missing_docs, reason = "the fields that most queries share are described above")]
 
 mod acl;
@@ -65,11 +67,12 @@ use crate::{Dependency, Reader, Store};
 pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     type Output: Clone + Debug + PartialEq + Send + Sync + 'static;
 
-    /// Set if [`Self::run`] reads stream status, so that a cached result expires with it.
+    /// `true` if [`Self::run`] reads the status of peering streams. A cached result then expires
+    /// when that status changes.
     const READS_STREAMS: bool = false;
 
-    /// Set if callers with equal ACL rules share one filtered result. Such a query is always run
-    /// again with the caller's permissions; a restricted caller never gets the unfiltered result.
+    /// `true` if callers with equal ACL rules share one filtered result. Such a query is always run
+    /// with the caller's permissions, so a restricted caller never receives the unfiltered result.
     const SHARES_FILTERED_RESULTS: bool = false;
 
     /// Computes the result, which must hold only data that the reader's permissions allow.
@@ -89,12 +92,15 @@ pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// Returns the approximate size of a result, in rows, which is charged to the cache's budget.
     fn row_count(output: &Self::Output) -> usize;
 
-    /// Returns `true` only if filtering would certainly change nothing, which saves a second run.
+    /// Returns `true` if `authorizer` certainly may read all of the unfiltered output, so that the
+    /// query need not run again with filtering. May return `false` when unsure.
     fn is_fully_visible(&self, _output: &Self::Output, _authorizer: &Authorizer) -> bool {
         false
     }
 
-    /// Returns a copy of the result with current stream status, which is added after the cache.
+    /// Returns a copy of the output with the current status of peering streams added, or `None` if
+    /// this query has no stream status. It is called after the cache lookup, so the status is never
+    /// cached.
     fn with_stream_status(
         _output: &Self::Output,
         _leader: &dyn LeaderView,
@@ -122,7 +128,8 @@ pub trait StoreQuery: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// filtered.
     fn permissions(&self, key_list: KeyListPolicy) -> Required;
 
-    /// Returns the filter for callers who have the required permissions.
+    /// Returns the ACL filter that is applied to the result once the required permissions have been
+    /// checked.
     fn filter(&self) -> Filter<Self>;
 
     /// See [`Query::row_count`].
@@ -212,7 +219,7 @@ impl Rows for BTreeMap<model::Str, Vec<model::Str>> {
 pub enum KeyListPolicy {
     /// Listing a prefix needs no permission; the keys are filtered.
     Disabled,
-    /// Listing a prefix also requires `key:list` on it.
+    /// Listing a prefix requires `key:list` on that prefix. The keys are filtered as well.
     Enabled,
 }
 
@@ -224,7 +231,8 @@ pub trait LeaderView {
     /// Returns the peering with the state and freshness of its stream. Takes constant time.
     fn with_live_state(&self, row: &StoredPeering) -> StoredPeering;
 
-    /// Like [`Self::with_live_state`], plus the `StreamStatus` with its lists of services.
+    /// Like [`Self::with_live_state`], but also fills in `StreamStatus`, including the lists of
+    /// imported and exported services.
     fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering>;
 }
 
@@ -244,11 +252,12 @@ impl Store {
 }
 
 impl Reader<'_> {
-    /// Runs a query with the reader's permissions, and adds its dependencies to the reader's.
+    /// Runs a query with the reader's permissions, and records its dependencies in the reader.
     ///
-    /// Missing permissions yield [`Rows::denied`] rather than an error, since this may be one part
-    /// of a larger query. Hidden rows are still read, so they count towards the index and wake
-    /// blocking queries: neither reveals which rows are hidden.
+    /// If permissions are missing, returns [`Rows::denied`] instead of an error, because the query
+    /// may be one part of a larger query. Rows hidden by ACLs are still read, so they affect the
+    /// index and wake blocking queries like any other row. Neither the index nor wakeups therefore
+    /// reveal which rows are hidden.
     pub fn query<Q: StoreQuery>(&self, query: &Q) -> Q::Rows {
         let rows = query.read(self);
         let Some(acl) = AclFilter::from_reader(self) else { return rows };
@@ -259,7 +268,8 @@ impl Reader<'_> {
         query.filter().apply(query, rows, &acl)
     }
 
-    /// Like [`Self::query`], but regardless of ACLs, for rows that the caller does not receive.
+    /// Like [`Self::query`], but ignores ACLs. Use it only for rows that are not returned to the
+    /// caller.
     pub fn query_unfiltered<Q: StoreQuery>(&self, query: &Q) -> Q::Rows {
         query.read(self)
     }

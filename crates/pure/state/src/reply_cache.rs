@@ -22,7 +22,7 @@ const MAX_REPLY_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct CachedReply {
-    /// Index of the command.
+    /// Raft index of the command that produced the reply.
     pub(crate) index: u64,
     /// The leader's clock when the command was applied, in milliseconds.
     #[serde(default)]
@@ -46,9 +46,11 @@ impl ReplyCache {
         self.by_index.get(index).map(|cached| &cached.reply)
     }
 
-    /// Caches a reply, then evicts the oldest ones until the age, count and size limits hold.
+    /// Caches a reply, then evicts the oldest replies until the cache is within its age, count and
+    /// size limits.
     pub(crate) fn put(&mut self, index: u64, now: u64, request: RequestId, reply: Reply) {
-        // A transaction can return entire key trees, which would evict all other replies.
+        // Do not cache large transaction results. A transaction can return entire key trees, and
+        // caching those would evict all other replies.
         let should_keep =
             reply_bytes(&reply) <= MAX_REPLY_BYTES || !matches!(reply, Reply::Results(_));
         let reply = if should_keep { reply } else { Reply::Rejected(ApplyError::TxnResultEvicted) };
@@ -124,7 +126,8 @@ fn name_bytes(PeeredName { service_name, peer }: &PeeredName) -> usize {
     ROW_OVERHEAD + name.len() + namespace.len() + partition.len() + peer.len()
 }
 
-/// Returns the message length, which varies because errors quote user-supplied names.
+/// Returns the length of the error's message, in bytes. The length varies because errors quote
+/// user-supplied names.
 fn error_bytes(error: &ApplyError) -> usize {
     error.to_string().len()
 }

@@ -26,7 +26,7 @@ pub enum ArchiveError {
     /// The archive is corrupt.
     #[error("the archive is damaged: {0}; copy or save it again")]
     Damaged(String),
-    /// The rows exceed this many bytes in total.
+    /// The archive's data exceeds the size limit for a restore. Holds the limit, in bytes.
     #[error(
         "the archive contains more than {0} bytes of data, the maximum for a restore: delete data in the source cluster and save a new snapshot"
     )]
@@ -80,7 +80,7 @@ impl ArchiveError {
 /// Serializes and compresses a store for replication through the Raft log.
 ///
 /// # Errors
-/// Fails only if a row cannot be serialized, which does not happen for our types.
+/// Fails only if a row cannot be serialized. No current row type can fail to serialize.
 pub fn pack_for_log(store: &Store) -> io::Result<Vec<u8>> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     store.write_snapshot_to(&mut encoder)?;
@@ -93,7 +93,7 @@ pub(crate) fn unpack_from_log(parts: &[&[u8]]) -> Result<Store, ArchiveError> {
     read_store(&LogParts { current: &[], rest: parts })
 }
 
-/// Decodes a native snapshot, row by row.
+/// Decodes a store from the `state.bin` of a Proconsul archive, row by row.
 pub(crate) fn read_store(state: &dyn ArchiveSource) -> Result<Store, ArchiveError> {
     let from_io = |error: io::Error| ArchiveError::from_io(&error);
     let mut reader = Rewindable::open(state).map_err(from_io)?;
@@ -104,7 +104,8 @@ pub(crate) fn read_store(state: &dyn ArchiveSource) -> Result<Store, ArchiveErro
     store.map_err(ArchiveError::from_snapshot_error)
 }
 
-/// Reads as the concatenation of the parts; as an [`ArchiveSource`], yields the decompressed bytes.
+/// The compressed parts of an archive, as staged in the log. The `Read` impl yields the
+/// concatenated parts, and the [`ArchiveSource`] impl yields their decompressed content.
 #[derive(Clone, Copy)]
 struct LogParts<'p> {
     current: &'p [u8],

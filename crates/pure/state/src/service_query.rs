@@ -10,11 +10,12 @@ pub struct ServiceQuery {
     pub scope: Scope,
     pub namespace: Str,
     pub name: Str,
-    /// Selects the instances that accept mesh traffic for `name`, instead of those with that name.
+    /// If `true`, selects the proxies and Connect-native instances that accept mesh traffic for
+    /// `name`, instead of the instances named `name`.
     #[serde(default)]
     pub connect: bool,
-    /// Tags that an instance must all have, compared case-insensitively as in Consul. Ignored with
-    /// `connect`.
+    /// Tags that every selected instance must have, compared case-insensitively as in Consul.
+    /// Ignored if `connect` is set.
     #[serde(default)]
     pub tags: Vec<Str>,
 }

@@ -27,12 +27,12 @@ pub enum SnapshotError {
         "snapshot uses format {found}, but this release supports up to {FORMAT}; run the newer release"
     )]
     Newer {
-        /// The writer's format.
+        /// Format version found in the snapshot.
         found: u16,
     },
 }
 
-/// The serialized form of a table. Its maps are shared with the table.
+/// The serialized form of a table. It shares the table's maps instead of copying them.
 #[derive(Serialize, Deserialize)]
 #[serde(bound(serialize = "V: Serialize", deserialize = "V: DeserializeOwned"))]
 struct TableSnapshot<V> {
@@ -56,7 +56,8 @@ impl<V> From<&Table<V>> for TableSnapshot<V> {
 
 macro_rules! document {
     ($($(#[$key:meta])* $table:ident: $id:ident of $row:ty,)*) => {
-        /// Every field of [`Store`]; a field that a later release adds has a default here.
+        /// The serialized form of a [`Store`]. Missing fields take their default values, so that
+        /// snapshots from earlier releases can be read.
         #[derive(Serialize, Deserialize)]
         #[serde(default)]
         struct Document {
@@ -109,8 +110,8 @@ macro_rules! document {
 tables!(document);
 
 impl Document {
-    /// Decodes a snapshot. It is neither generic nor inlined, because it compiles to megabytes of
-    /// code that would be duplicated in each calling crate.
+    /// Decodes a snapshot. This function is neither generic nor inlined, because it compiles to
+    /// megabytes of code that would otherwise be duplicated in each calling crate.
     #[inline(never)]
     fn read(reader: &mut dyn Read) -> Result<Self, DecodeError> {
         msgpack::read_from(reader)

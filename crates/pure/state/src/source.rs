@@ -4,7 +4,8 @@ use std::io::{self, Read, Seek, SeekFrom};
 
 /// The bytes of an archive, or of one of its members. They are read in several passes.
 pub trait ArchiveSource {
-    /// Starts a pass at the first byte. Readers of earlier passes are not used afterwards.
+    /// Returns a reader positioned at the first byte. The caller stops using any reader returned
+    /// earlier.
     ///
     /// # Errors
     /// Returns the errors of the underlying storage.

@@ -25,11 +25,13 @@ macro_rules! store {
             /// The leader's clock at the last command, in milliseconds. Never decreases.
             pub(crate) now: u64,
             $($(#[$key])* pub(crate) $table: Table<$row>,)*
-            /// Commands up to this version may be proposed.
+            /// The cluster's apply version. Only commands introduced up to this version may be
+            /// proposed.
             pub(crate) apply_version: u32,
             /// Recent replies, so that a retried write is applied once.
             pub(crate) replies: ReplyCache,
-            /// Derived from `config`, and not stored.
+            /// Lookup index over the `config` table. It is rebuilt on load and is not part of
+            /// snapshots.
             pub(crate) config_index: ConfigIndex,
         }
 
@@ -74,8 +76,8 @@ impl Store {
         self.index
     }
 
-    /// Returns the index of the last archive restore, or 0. Versions before and after it are
-    /// unrelated.
+    /// Returns the index of the last archive restore, or 0 if there was none. Store versions from
+    /// before and after a restore have unrelated contents.
     pub const fn restored_at(&self) -> u64 {
         self.base
     }

@@ -40,7 +40,7 @@ pub(crate) struct Row<V> {
     pub(crate) value: Arc<V>,
 }
 
-// Not derived, which would require `V: Clone`.
+// Implemented by hand, because deriving `Clone` would require `V: Clone`.
 impl<V> Clone for Row<V> {
     fn clone(&self) -> Self {
         Self { index: self.index, value: self.value.clone() }
@@ -57,9 +57,9 @@ pub(crate) struct Table<V>(Arc<Contents<V>>);
 pub(crate) struct Contents<V> {
     pub(crate) id: TableId,
     pub(crate) rows: OrdMap<Key, Row<V>>,
-    /// Deleted keys with their deletion index, so that a range's index does not decrease when its
-    /// newest row is deleted. Keys deleted together share one tombstone at their prefix
-    /// ([`Self::remove_below`]).
+    /// Deleted keys, each with the Raft index of its deletion. Tombstones keep a range's index from
+    /// decreasing when its newest row is deleted. Keys deleted together by [`Self::remove_below`]
+    /// share one tombstone at their prefix.
     pub(crate) tombstones: OrdMap<Key, u64>,
     /// The highest index of any reaped tombstone.
     pub(crate) floor: u64,
@@ -134,8 +134,8 @@ impl<V> Contents<V> {
         self.max_index_below(&Key::of(&[]))
     }
 
-    /// Returns the highest index of a write or deletion under `prefix`, or the floor. Scans the
-    /// rows of at most two blocks.
+    /// Returns the highest Raft index of a write or deletion under `prefix`, but at least the
+    /// table's `floor`. Scans the rows of at most two blocks.
     pub(crate) fn max_index_below(&self, prefix: &Key) -> u64 {
         let mut newest = self.covering_tombstone(prefix).unwrap_or(0).max(self.floor);
         let (mut first, mut last) = (None, None);
@@ -225,8 +225,9 @@ impl<V> Contents<V> {
         })
     }
 
-    /// Returns the highest index of a deletion under `prefix`, or the floor. With many tombstones,
-    /// it may return the higher index of a live row.
+    /// Returns the highest Raft index of a deletion under `prefix`, but at least the table's
+    /// `floor`. If there are too many tombstones to scan, live rows are included too, so the result
+    /// may be higher.
     pub(crate) fn max_deletion_index_below(&self, prefix: &Key) -> u64 {
         let above = self.covering_tombstone(prefix).unwrap_or(0).max(self.floor);
         let mut below = self.tombstones_below(prefix).map(|(_, index)| *index);
@@ -250,7 +251,8 @@ impl<V> Contents<V> {
         let mut newest = None;
         let mut next = Some(key.clone());
         while let Some((found, index)) = next.take().and_then(|at| self.tombstones.get_prev(&at)) {
-            // Any other prefix of `key` is no longer than the common prefix.
+            // Any remaining tombstone that is a prefix of `key` sorts before `found`, so it cannot
+            // be longer than the common prefix of the two.
             let common = key.common_prefix(found);
             if common == *found {
                 newest = newest.max(Some(*index));
@@ -262,15 +264,16 @@ impl<V> Contents<V> {
         newest
     }
 
-    /// Returns the index of a key's row or tombstone, or the floor. It never decreases, because a
-    /// new row's index is above every floor.
+    /// Returns the Raft index of the last write or deletion of `key`, but at least the table's
+    /// `floor`. The result never decreases over time.
     pub(crate) fn index_of(&self, key: &Key) -> u64 {
         let row = self.rows.get(key).map(|row| row.index);
         row.or_else(|| self.covering_tombstone(key)).unwrap_or(0).max(self.floor)
     }
 
     pub(crate) fn put(&mut self, index: u64, key: Key, value: impl Into<Arc<V>>) {
-        // `remove` clones the path to the key even when the key is absent.
+        // Check first, because `OrdMap::remove` copies shared tree nodes even when the key is
+        // absent.
         if self.tombstones.contains_key(&key) {
             self.tombstones.remove(&key);
         }
@@ -284,8 +287,8 @@ impl<V> Contents<V> {
         Some(row.value)
     }
 
-    /// Removes a row and records one tombstone for the whole `group`. For secondary indexes that
-    /// are only read by group.
+    /// Removes a row and records a single tombstone at the prefix `group`. Use this only for
+    /// secondary indexes that queries read by that prefix.
     pub(crate) fn remove_from_group(&mut self, index: u64, key: &Key, group: &Key) {
         if self.rows.remove(key).is_some() {
             self.add_tombstone(index, group);
@@ -294,13 +297,15 @@ impl<V> Contents<V> {
 
     /// Removes a row without a tombstone. For tables that no query reads.
     pub(crate) fn remove_untracked(&mut self, key: &Key) {
-        // `remove` clones the path to the key even when the key is absent.
+        // Check first, because `OrdMap::remove` copies shared tree nodes even when the key is
+        // absent.
         if self.rows.contains_key(key) {
             self.rows.remove(key);
         }
     }
 
-    /// Removes all rows under `prefix` and returns their keys. Several rows share one tombstone.
+    /// Removes all rows under `prefix` and returns their keys. If several rows are removed, a
+    /// single tombstone is recorded at `prefix`.
     pub(crate) fn remove_below(&mut self, index: u64, prefix: &Key) -> Vec<Key> {
         let keys: Vec<Key> = self.range(prefix).map(|(key, _)| key.clone()).collect();
         if let [key] = &keys[..] {
@@ -359,7 +364,8 @@ impl<V> AnyTable for Table<V> {
             self.tombstones.remove(&key);
             self.floor = self.floor.max(at);
         }
-        // Constant key churn, as in a queue, leaves empty blocks behind.
+        // A workload that keeps creating and deleting keys, such as a queue, leaves empty blocks
+        // behind. Rebuild the blocks when there are too many.
         if self.blocks.len() > 8 + 8 * (self.rows.len() + self.tombstones.len()) / BLOCK_SIZE {
             self.rebuild_blocks();
         }

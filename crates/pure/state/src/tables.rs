@@ -8,110 +8,125 @@
 macro_rules! tables {
     ($make:ident) => {
         $make! {
-            /// (partition, peer, node)
+            /// Catalog nodes. Key: (partition, peer, node).
             nodes: Nodes of model::Node,
-            /// (partition, peer, node, namespace, service id)
+            /// Service instances. Key: (partition, peer, node, namespace, service ID).
             services: Services of model::NodeService,
-            /// (partition, peer, namespace, service name, node, service id)
+            /// Index of service instances by service name. Key: (partition, peer, namespace,
+            /// service name, node, service ID).
             services_by_name: ServicesByName of (),
-            /// (partition, peer, namespace, destination, node, service id) of proxies and native
-            /// instances
+            /// Index of proxies and Connect-native instances by destination service. Key:
+            /// (partition, peer, namespace, destination, node, service ID).
             services_by_destination: ServicesByDestination of (),
-            /// (partition, peer, kind, namespace, service name, node, service id) of instances with
-            /// a kind
+            /// Index of proxies and gateways by service kind. Key: (partition, peer, kind,
+            /// namespace, service name, node, service ID).
             services_by_kind: ServicesByKind of (),
-            /// (partition, peer, node, namespace, check id)
+            /// Health checks. Key: (partition, peer, node, namespace, check ID).
             checks: Checks of model::HealthCheck,
-            /// (partition, peer, node, namespace, service id or "", check id)
+            /// Index of checks by service instance. Key: (partition, peer, node, namespace, service
+            /// ID, check ID). The service ID is empty for a node check.
             checks_by_instance: ChecksByInstance of (),
-            /// (partition, namespace, key)
+            /// KV entries. Key: (partition, namespace, key).
             kv: Kv of model::KvEntry,
-            /// (partition, namespace, kind, name)
+            /// Config entries. Key: (partition, namespace, kind, name).
             config: Config of model::ConfigEntry,
-            /// (partition)
+            /// Admin partitions. Key: (partition).
             partitions: Partitions of model::Partition,
-            /// (partition, namespace)
+            /// Namespaces. Key: (partition, namespace).
             namespaces: Namespaces of model::Namespace,
-            /// (partition, lower-case name)
+            /// Peerings. Key: (partition, lowercase name).
             peerings: Peerings of model::peering::StoredPeering,
-            /// (peering id) → key in `peerings`
+            /// Maps a peering ID to the peering's key in `peerings`.
             peerings_by_id: PeeringsById of crate::Key,
-            /// (peering id)
+            /// Establishment and stream secrets of peerings. Key: (peering ID).
             secrets: Secrets of model::peering::PeeringSecrets,
-            /// (partition, lower-case peer name)
+            /// Trust bundles of peers. Key: (partition, lowercase peer name).
             trust_bundles: TrustBundles of model::peering::TrustBundle,
-            /// (peering id)
+            /// Import epoch and total imported size of each peering. Key: (peering ID).
             imports: Imports of crate::import_state::ImportState,
-            /// (peering id, namespace, lower-case service name, first node, first service id) of
-            /// each part of an imported service → its approximate size in bytes
+            /// Approximate size of each part of an imported service, in bytes. Key: (peering ID,
+            /// namespace, lowercase service name, the part's first node, the part's first service
+            /// ID).
             import_bytes: ImportBytes of u64,
-            /// () → the only row
+            /// The CA state. The table has a single row with an empty key.
             ca: Ca of model::connect::CaState,
-            /// (peering id) → tombstone of a peering that was deleted locally
-            /// Holds peering tombstones. The name is part of the storage format.
+            /// Tombstones of peerings that were deleted locally. Key: (peering ID). The table keeps
+            /// its legacy name because the name is part of the storage format.
             farewells: Farewells of model::peering::PeeringTombstone,
-            /// (partition, peer, status, node, namespace, check id)
+            /// Index of checks by status. Key: (partition, peer, status, node, namespace, check
+            /// ID).
             checks_by_status: ChecksByStatus of (),
-            /// (partition, "", namespace, lower-case service name) of local services with a typical
-            /// instance → the name in its original case
+            /// Names, in their original case, of the local services that have an instance other
+            /// than a proxy or gateway. Key: (partition, empty peer, namespace, lowercase service
+            /// name).
             service_names: ServiceNames of model::QualifiedName,
-            /// (partition, peer, lower-case node ID, node) of nodes with a UUID
+            /// Index of nodes by ID, for nodes whose ID has the length of a UUID. Key: (partition,
+            /// peer, lowercase node ID, node).
             nodes_by_id: NodesById of (),
-            /// (partition, namespace, id)
+            /// ACL policies. Key: (partition, namespace, policy ID).
             acl_policies: AclPolicies of model::acl::Policy,
-            /// (partition, namespace, lower-case name) → id
+            /// Maps (partition, namespace, lowercase policy name) to the policy's ID.
             acl_policy_names: AclPolicyNames of model::Str,
-            /// (partition, namespace, id)
+            /// ACL roles. Key: (partition, namespace, role ID).
             acl_roles: AclRoles of model::acl::Role,
-            /// (partition, namespace, lower-case name) → id
+            /// Maps (partition, namespace, lowercase role name) to the role's ID.
             acl_role_names: AclRoleNames of model::Str,
-            /// (partition, namespace, accessor)
+            /// ACL tokens. Key: (partition, namespace, accessor ID).
             acl_tokens: AclTokens of model::acl::Token,
-            /// (fingerprint of an accessor or a secret) → key in `acl_tokens`
+            /// Maps the fingerprint of an accessor ID or secret ID to the token's key in
+            /// `acl_tokens`.
             acl_token_ids: AclTokenIds of crate::Key,
-            /// (expiration time, accessor) → key in `acl_tokens`
+            /// Index of tokens by expiration time. Maps (expiration time, accessor ID) to the
+            /// token's key in `acl_tokens`.
             acl_token_ends: AclTokenEnds of crate::Key,
-            /// (partition, namespace, lower-case name)
+            /// ACL auth methods. Key: (partition, namespace, lowercase name).
             acl_auth_methods: AclAuthMethods of model::acl::AuthMethod,
-            /// (partition, namespace, id)
+            /// ACL binding rules. Key: (partition, namespace, rule ID).
             acl_binding_rules: AclBindingRules of model::acl::BindingRule,
-            /// () → index of the last ACL bootstrap
+            /// Raft index of the last ACL bootstrap. The table has a single row with an empty key.
             acl_bootstrap: AclBootstrap of u64,
-            /// (partition, namespace, session id)
+            /// Sessions. Key: (partition, namespace, session ID).
             sessions: Sessions of model::Session,
-            /// (partition, node, namespace, session id)
+            /// Index of sessions by node. Key: (partition, node, namespace, session ID).
             sessions_by_node: SessionsByNode of (),
-            /// (partition, node, namespace of the check, check id, namespace, session id)
+            /// Index of sessions by the checks they depend on. Key: (partition, node, check
+            /// namespace, check ID, session namespace, session ID).
             sessions_by_check: SessionsByCheck of (),
-            /// (partition, namespace, session id, key) of keys that are locked
+            /// Index of locked KV entries by session. Key: (partition, namespace, session ID, KV
+            /// key).
             locks: Locks of (),
-            /// (partition, namespace, key) → end of the lock delay, in milliseconds of the leader's
-            /// clock
+            /// End of the lock delay of a KV entry, in milliseconds of log time. Key: (partition,
+            /// namespace, KV key).
             lock_delays: LockDelays of u64,
-            /// (partition, id)
+            /// Prepared queries. Key: (partition, query ID).
             prepared_queries: PreparedQueries of model::PreparedQuery,
-            /// (partition, lower-case name) of queries with a name → id
+            /// Maps (partition, lowercase name) to the ID of a named prepared query.
             prepared_query_names: PreparedQueryNames of model::Str,
-            /// (partition, lower-case name, which may be empty) of templates → id
+            /// Maps (partition, lowercase name) to the ID of a prepared query template. A
+            /// template's name may be empty.
             prepared_query_templates: PreparedQueryTemplates of model::Str,
-            /// (partition, session id, id) of queries that are bound to a session
+            /// Index of prepared queries by the session they are bound to. Key: (partition, session
+            /// ID, query ID).
             prepared_queries_by_session: PreparedQueriesBySession of (),
-            /// (partition, "", node, segment)
+            /// Network coordinates. Key: (partition, empty peer, node, segment).
             coordinates: Coordinates of model::NodeCoordinate,
-            /// (restore, number) → one part of an archive that is being restored
+            /// Staged parts of an archive that is being restored. Key: (restore ID, part number).
             restores: Restores of model::Secret<serde_bytes::ByteBuf>,
-            /// (partition, peer, namespace, lower-case service name)
+            /// Virtual IPs of services. Key: (partition, peer, namespace, lowercase service name).
             virtual_addresses: VirtualAddresses of model::catalog::VirtualAddress,
-            /// (ten-digit number) of released virtual IPs
+            /// Released virtual IPs that can be reused. Key: the offset into the virtual IP range,
+            /// padded to ten digits.
             free_virtual_addresses: FreeVirtualAddresses of (),
-            /// () → the highest virtual IP number ever allocated
+            /// Highest offset into the virtual IP range that was ever allocated. The table has a
+            /// single row with an empty key.
             last_virtual_address: LastVirtualAddress of u32,
-            /// (partition, namespace, lower-case name)
+            /// `ExportedServices` resources of the v2 API. Key: (partition, namespace, lowercase
+            /// name).
             service_exports: ServiceExports of model::ServiceExport,
-            /// () → the only row
+            /// The autopilot configuration. The table has a single row with an empty key.
             autopilot: Autopilot of model::AutopilotConfig,
-            /// (partition, "", node) of restored nodes whose agents have not joined yet → expiry,
-            /// in milliseconds of the leader's clock
+            /// Restored nodes whose agents have not joined yet, each with the end of its grace
+            /// period in milliseconds of log time. Key: (partition, empty peer, node).
             awaited_nodes: AwaitedNodes of u64,
         }
     };

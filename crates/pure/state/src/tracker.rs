@@ -48,11 +48,12 @@ struct Tracker {
     filtered_by_acls: bool,
     index: u64,
     dependencies: Vec<Dependency>,
-    /// Tables that are depended on as a whole.
+    /// Tables on which the query depends as a whole, because it read too many individual rows.
     whole_tables: Vec<TableId>,
 }
 
-/// One version of the store, read through a tracker.
+/// Read access to one version of the store. It records the rows and ranges that a query reads, and
+/// holds the caller's ACL permissions.
 #[derive(Debug)]
 pub struct Reader<'s> {
     pub(crate) store: &'s Store,
@@ -77,7 +78,8 @@ impl<'s> Reader<'s> {
         self.tracker.borrow().filtered_by_acls
     }
 
-    /// Records whether ACLs removed anything from a result.
+    /// Marks the result as filtered by ACLs if `filtered_by_acls` is `true`. The mark is never
+    /// cleared.
     pub(crate) fn mark_filtered(&self, filtered_by_acls: bool) {
         self.tracker.borrow_mut().filtered_by_acls |= filtered_by_acls;
     }
@@ -106,7 +108,7 @@ impl<'s> Reader<'s> {
         rows.into_iter().map(|(key, row)| (key, &row.value)).collect()
     }
 
-    /// Depends on all rows under `prefix` without scanning them.
+    /// Records a dependency on all rows under `prefix`, without scanning them.
     pub(crate) fn watch<V>(&self, table: &Table<V>, prefix: &Key) {
         self.record(table.id, prefix, false, table.max_index_below(prefix));
     }
@@ -123,8 +125,8 @@ impl<'s> Reader<'s> {
             // Deduplicate first: the list may hold only a few rows that were read repeatedly, such
             // as `proxy-defaults`.
             deduplicate(&mut tracker.dependencies);
-            // Widen unless the list shrank by half; otherwise every further row could trigger
-            // another sort.
+            // Switch to whole-table dependencies unless deduplication halved the list. Otherwise
+            // every further row could trigger another sort.
             if tracker.dependencies.len() > MAX_DEPENDENCIES / 2 {
                 widen_to_tables(&mut tracker.dependencies);
                 tracker.whole_tables =
@@ -147,7 +149,7 @@ fn deduplicate(dependencies: &mut Vec<Dependency>) {
     dependencies.dedup();
 }
 
-/// Replaces all dependencies on a table by one on the whole table.
+/// Replaces the dependencies on each table with a single dependency on that whole table.
 fn widen_to_tables(dependencies: &mut Vec<Dependency>) {
     let mut tables: Vec<TableId> = dependencies.iter().map(|d| d.table).collect();
     tables.sort();

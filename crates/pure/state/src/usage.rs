@@ -17,7 +17,7 @@ const MESH_KINDS: [&str; 6] = [
 ];
 const CONNECT_NATIVE: &str = "connect-native";
 
-/// Row counts, excluding imported rows.
+/// Numbers of objects in the local cluster. Objects imported from peers are not counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub nodes: usize,

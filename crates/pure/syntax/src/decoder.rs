@@ -26,29 +26,30 @@ use crate::{duration::GoDuration, spelling, strconv::parse_bool};
 
 type Str = Arc<str>;
 
-/// Type coercion mode. `null` is always treated as absent.
+/// Type coercion mode. Both modes treat a `null` value as an absent key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Typing {
-    /// No coercion.
+    /// Values must already have the expected type.
     Strict,
-    /// Strings, numbers and booleans convert to each other, and a one-element list to its element,
-    /// as in HCL1.
+    /// Strings, numbers and booleans are converted to the expected scalar type. A one-element list
+    /// is accepted in place of its element, as in HCL version 1.
     Weak,
 }
 
-/// A cursor over the keys of one object. Each reader takes Consul's CamelCase name, and matches
-/// keys ignoring case and underscores.
+/// A cursor over the keys of one object. Each accessor method takes a field name in Consul's
+/// CamelCase spelling, and matches it against the keys ignoring case and underscores.
 #[derive(Debug)]
 pub struct Fields<'a, 'p> {
     path: String,
     typing: Typing,
     remaining: Vec<(&'a str, &'a Value)>,
-    /// Key names that readers have asked for so far, used to suggest corrections for unknown keys.
+    /// Field names requested so far. They are the candidates for spelling suggestions on unknown
+    /// keys.
     requested: Vec<&'static str>,
     problems: &'p mut Vec<Problem>,
 }
 
-/// Initial capacity that fits the keys of most objects.
+/// Initial capacity of the list of requested field names, large enough for most objects.
 const TYPICAL_KEY_COUNT: usize = 16;
 
 /// Maximum number of problems that get a spelling suggestion. Untrusted input may contain a huge
@@ -64,9 +65,10 @@ pub fn is_spelling_of(written: &str, name: &str) -> bool {
     written == name || normalize_key(written).eq(normalize_key(name))
 }
 
-/// Returns the name that `written` is most likely a typo of.
+/// Returns the entry of `names` that is closest in spelling to the key `written`, or `None` if no
+/// entry is close.
 fn closest_key(written: &str, names: &[&'static str]) -> Option<&'static str> {
-    // Bound the work for long untrusted keys.
+    // Truncate the key, so that a very long untrusted key cannot make the comparison expensive.
     let written: String = normalize_key(written).take(100).collect();
     spelling::closest(&written, names.iter().copied())
 }
@@ -77,8 +79,10 @@ fn join_path(path: &str, key: &str) -> String {
 }
 
 impl<'a, 'p> Fields<'a, 'p> {
-    /// Creates a weakly typed cursor over `value` at `path` (`""` for the root). Records a problem
-    /// unless it is an object or a list of one.
+    /// Creates a weakly typed cursor over `value`, which is located at `path` (`""` for the root).
+    ///
+    /// Records a type mismatch unless `value` is an object, `null`, or a one-element list of
+    /// either.
     pub fn new(path: &str, value: &'a Value, problems: &'p mut Vec<Problem>) -> Self {
         Self::with_typing(Typing::Weak, path, value, problems)
     }
@@ -103,8 +107,10 @@ impl<'a, 'p> Fields<'a, 'p> {
         join_path(&self.path, key)
     }
 
-    /// Returns `true` if `name` is `[]` or `{}`, which the readers treat as absent. Call it before
-    /// reading the key.
+    /// Returns `true` if the value of the key `name` is `[]` or `{}`.
+    ///
+    /// The list and map accessors do not distinguish an empty collection from an absent key. Call
+    /// this method first, because reading a key consumes it.
     pub fn is_empty_collection(&self, name: &str) -> bool {
         self.remaining.iter().any(|(key, value)| {
             let is_empty = value.as_array().is_some_and(Vec::is_empty)
@@ -113,7 +119,8 @@ impl<'a, 'p> Fields<'a, 'p> {
         })
     }
 
-    /// Consumes `name` and returns its path and raw value, unless it is absent or `null`.
+    /// Consumes the key `name` and returns its path and raw value. Returns `None` if the key is
+    /// absent or `null`.
     pub fn take(&mut self, name: &'static str) -> Option<(String, &'a Value)> {
         if self.remaining.is_empty() {
             return None;
@@ -143,8 +150,10 @@ impl<'a, 'p> Fields<'a, 'p> {
         Some((self.path_of(key), value))
     }
 
-    /// Returns `true` if `name` is an explicit `null`, which the readers treat as absent. Call it
-    /// before reading the key.
+    /// Returns `true` if the value of the key `name` is an explicit `null`.
+    ///
+    /// The accessors do not distinguish `null` from an absent key. Call this method first, because
+    /// reading a key consumes it.
     pub fn is_null(&self, name: &str) -> bool {
         self.remaining.iter().any(|(key, value)| value.is_null() && is_spelling_of(key, name))
     }
@@ -156,7 +165,8 @@ impl<'a, 'p> Fields<'a, 'p> {
         (!value.is_null()).then_some((path, value))
     }
 
-    /// Passes `read` through, recording a type mismatch at `path` if it is `None`.
+    /// Returns the conversion result `converted` unchanged. If the conversion failed (`None`),
+    /// records a type mismatch at `path`.
     fn record_if_mismatch<T>(
         &mut self,
         expected: &'static str,
@@ -239,7 +249,8 @@ impl<'a, 'p> Fields<'a, 'p> {
     pub fn duration(&mut self, name: &'static str) -> Option<GoDuration> {
         let (path, value) = self.take_scalar(name)?;
         let duration = match value {
-            // Go rejects an empty string. Go clients omit the key, but others send it empty.
+            // Treat an empty string as unset. Go's parser rejects it, but clients in other
+            // languages send it instead of omitting the key.
             Value::String(text) if text.is_empty() => return None,
             Value::String(text) => match text.parse() {
                 Ok(duration) => Some(duration),
@@ -329,7 +340,7 @@ impl<'a, 'p> Fields<'a, 'p> {
             .collect()
     }
 
-    /// Reads an opaque object unchanged.
+    /// Reads an object with arbitrary contents, without decoding its values.
     pub fn object(&mut self, name: &'static str) -> Map<String, Value> {
         let pairs = self.take_map_entries(name).into_iter();
         pairs.map(|(key, _, value)| (key.to_owned(), value.clone())).collect()
@@ -372,8 +383,10 @@ impl<'a, 'p> Fields<'a, 'p> {
         items.into_iter().map(|(path, value)| self.read(&path, value, &mut read)).collect()
     }
 
-    /// Rejects `""` for a limit, which the readers would treat as unlimited. Call it before reading
-    /// the key.
+    /// Records a problem if the value of the key `name` is `""`.
+    ///
+    /// This is meant for settings that hold a limit, where an empty string would otherwise be
+    /// decoded as "no limit". Call this method first, because reading a key consumes it.
     pub fn reject_empty(&mut self, name: &str) {
         for (key, value) in &self.remaining {
             if value.as_str() == Some("") && is_spelling_of(key, name) {

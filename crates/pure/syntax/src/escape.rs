@@ -9,7 +9,8 @@ pub(crate) enum Escaped {
     CodePoint(u32),
 }
 
-/// Decodes the escape after a backslash and returns it with its length in (ASCII) characters.
+/// Decodes the escape sequence that follows a backslash. Returns the decoded value and the length
+/// of the sequence in bytes.
 ///
 /// On error, returns the offset of the first invalid character.
 pub(crate) fn decode_escape(text: &str) -> Result<(Escaped, usize), usize> {

@@ -57,21 +57,24 @@ pub const MAX_SELECTOR_STEPS: u64 = 5_000_000;
 /// ```
 #[derive(Clone, Debug)]
 pub struct Filter {
-    /// `None` matches every row.
+    /// The compiled expression, or `None` for the empty expression, which matches every row.
     predicate: Option<Predicate>,
 }
 
 impl Filter {
     /// Compiles an expression against the schema `row`. An empty expression matches every row.
     ///
-    /// Syntax errors, unknown fields, invalid operators and mistyped values are all detected here.
-    /// Patterns must be valid in Go, so that a binding selector grants no more than in Consul.
+    /// Compilation detects syntax errors, unknown fields, invalid operators and mistyped values.
+    /// Regular expressions must use Go's syntax, so that the selector of an ACL binding rule never
+    /// grants more access than it would in Consul.
     pub fn new(text: &str, row: &'static [Field]) -> Result<Self, FilterError> {
         Self::compile(text, row, Compiler::new(Dialect::Go, MAX_PATTERN_BYTES))
     }
 
-    /// Like [`Self::new`], for filters that make no access decisions: patterns may also use
-    /// [`Dialect::GoOrRust`], and share `pattern_bytes` of memory.
+    /// Compiles an expression like [`Self::new`], for a filter that makes no access decisions.
+    ///
+    /// Regular expressions may use the wider [`Dialect::GoOrRust`] syntax. Together they may use
+    /// `pattern_bytes` bytes of memory.
     pub fn for_listing(
         text: &str,
         row: &'static [Field],

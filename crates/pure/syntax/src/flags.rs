@@ -38,7 +38,7 @@ pub struct Flag<'a> {
 }
 
 impl<'a, S: AsRef<str>> CommandLine<'a, S> {
-    /// Creates a cursor over arguments that exclude the command name.
+    /// Creates a cursor over `args`, which must not include the command name.
     pub const fn new(args: &'a [S]) -> Self {
         Self { rest: args }
     }

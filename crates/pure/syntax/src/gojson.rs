@@ -2,8 +2,8 @@
 
 use memchr::{memchr, memchr3};
 
-/// Escapes `<`, `>` and `&` as Go does. In JSON they occur only inside strings, so the whole text
-/// can be scanned.
+/// Escapes `<`, `>`, `&`, U+2028 and U+2029 in serialized JSON, as Go's encoder does. These
+/// characters can occur only inside JSON strings, so the text does not need to be parsed.
 pub fn escape_html(bytes: Vec<u8>) -> Vec<u8> {
     // Go also escapes U+2028 and U+2029, whose UTF-8 encodings start with 0xe2.
     let found = [memchr3(b'<', b'>', b'&', &bytes), memchr(0xe2, &bytes)];

@@ -42,7 +42,7 @@ impl GoTime {
         (in_range && !overflows_second).then_some(Self { seconds, nanoseconds })
     }
 
-    /// Creates an instant from nanoseconds since the Unix epoch, which covers the years 1677 to
+    /// Creates a timestamp from nanoseconds since the Unix epoch. An `i64` covers the years 1677 to
     /// 2262.
     pub const fn from_unix_nanos(nanoseconds: i64) -> Self {
         Self {
@@ -111,7 +111,7 @@ impl FromStr for GoTime {
 /// A timestamp parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimeError {
-    /// Not RFC 3339.
+    /// The text is not in RFC 3339 format.
     #[error("invalid time {0:?}: expected an RFC 3339 timestamp such as 2026-11-22T21:06:24Z")]
     Syntax(String),
     /// A date, time or offset component is out of range.
@@ -128,10 +128,10 @@ pub fn format_rfc3339(unix_nanos: i64) -> String {
     GoTime::from_unix_nanos(unix_nanos).rfc3339()
 }
 
-/// Parses RFC 3339 into nanoseconds since the Unix epoch.
+/// Parses an RFC 3339 timestamp into nanoseconds since the Unix epoch.
 ///
-/// Years outside 1678 to 2261 are out of range. That includes Go's zero time; parse a [`GoTime`] if
-/// the input may contain it.
+/// Fails if the result does not fit in an `i64`, which covers the years 1677 to 2262. Go's zero
+/// time is outside that range, so parse a [`GoTime`] instead if the input may be the zero time.
 pub fn parse_rfc3339(text: &str) -> Result<i64, TimeError> {
     text.parse::<GoTime>()?
         .unix_nanos()

@@ -28,8 +28,9 @@ pub use json::parse as parse_json;
 pub use positions::{KeyPositions, Position};
 pub use repeated_json::parse as parse_repeated_json;
 
-/// Maximum nesting depth of blocks, labels and lists. Protects the parser and consumers of its
-/// values from stack overflow. Real files stay below 15.
+/// Maximum nesting depth of blocks, labels and lists. The limit prevents stack overflows in the
+/// parser and in code that traverses the parsed value. Real configuration files nest fewer than 15
+/// levels.
 pub const MAX_DEPTH: usize = 100;
 
 /// Parses a document as JSON if it starts with `{`, and as HCL version 1 otherwise.

@@ -5,8 +5,9 @@ use std::borrow::Cow;
 /// Length of `\uXXXX`, in bytes.
 const ESCAPE_LEN: usize = 6;
 
-/// Replaces each escaped lone surrogate with `\ufffd`, as Go's decoder does. Programs that truncate
-/// UTF-16 strings produce them. Offsets are preserved, so error positions stay correct.
+/// Replaces each escaped lone surrogate with `\ufffd`, as Go's decoder does. Lone surrogates come
+/// from programs that truncate UTF-16 strings. The replacement has the same length, so error
+/// positions stay correct.
 pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
     let (mut result, mut pos) = (Cow::Borrowed(json), 0);
     while let Some(offset) = json.as_bytes().iter().skip(pos).position(|byte| *byte == b'\\') {
@@ -17,7 +18,7 @@ pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
                 result.to_mut().replace_range(pos..pos + ESCAPE_LEN, r"\ufffd");
                 ESCAPE_LEN
             }
-            // Skips the escaped character, which may be a backslash.
+            // Skip the backslash and the escaped character, which may itself be a backslash.
             _ => 2,
         };
     }

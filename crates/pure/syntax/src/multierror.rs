@@ -2,7 +2,8 @@
 
 use std::fmt::Display;
 
-/// Formats a count (`2 errors occurred:`), one bulleted line per error, and an empty line.
+/// Formats `errors` as a heading with their count (`2 errors occurred:`), followed by one bulleted
+/// line per error and an empty line.
 pub fn format_errors<T: Display>(errors: &[T]) -> String {
     let plural = if errors.len() == 1 { "error" } else { "errors" };
     let list: String = errors.iter().map(|error| format!("\t* {error}\n")).collect();

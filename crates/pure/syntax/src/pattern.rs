@@ -18,13 +18,14 @@ pub use error::PatternError;
 const MAX_LENGTH: usize = 64 * 1024;
 /// Maximum size of the automaton of one pattern, in bytes.
 const MAX_AUTOMATON_BYTES: usize = 1 << 20;
-/// Maximum size of a pattern multiplied by its number of groups, in bytes: a search keeps the
-/// positions of all groups for every state.
+/// Maximum product of a compiled pattern's size, in bytes, and its number of capture groups. The
+/// product estimates the memory of a search, which stores the positions of all groups for every
+/// automaton state.
 const MAX_CAPTURE_BYTES: usize = 16 << 20;
 /// Size of the cache of a pattern's lazy DFA, in bytes.
 const DFA_CACHE_BYTES: usize = 256 * 1024;
-/// Maximum nesting of groups and repetitions. The compiler recurses, and Go's 1,000 levels would
-/// overflow the stack of a thread.
+/// Maximum nesting depth of groups and repetitions. Go allows 1,000 levels, but that depth would
+/// overflow the stack in the recursive regex compiler.
 const MAX_DEPTH: u32 = 64;
 
 /// The syntax that patterns may use.
@@ -32,7 +33,8 @@ const MAX_DEPTH: u32 = 64;
 pub enum Dialect {
     /// Go's syntax only.
     Go,
-    /// Go's syntax, falling back to that of Rust's `regex`, which earlier releases accepted.
+    /// Go's syntax, with the syntax of Rust's `regex` crate as a fallback. Earlier Proconsul
+    /// releases accepted the Rust syntax.
     GoOrRust,
 }
 
@@ -48,15 +50,16 @@ pub struct Compiler {
 #[derive(Clone, Debug)]
 pub struct Pattern {
     regex: Regex,
-    /// The group of `regex` that holds the whole match.
+    /// Index of the capture group in `regex` that holds the whole match.
     first_group: usize,
-    /// Number of groups as written, the whole match included.
+    /// Number of capture groups in the source pattern, plus one for the whole match.
     groups: usize,
-    /// Maximum number of states that are active at one byte of a text.
+    /// Upper bound on the number of automaton states that are active at any one byte of the input.
     max_active_states: u64,
 }
 
-/// A parsed pattern; see the fields of [`Pattern`].
+/// The syntax tree of a pattern. `first_group` and `groups` have the same meaning as in
+/// [`Pattern`].
 struct Parsed {
     hir: Hir,
     first_group: usize,
@@ -64,8 +67,8 @@ struct Parsed {
 }
 
 impl Compiler {
-    /// Creates a compiler whose patterns may use `max_bytes` in total. The last pattern may exceed
-    /// that by its own size.
+    /// Creates a compiler whose patterns may use `max_bytes` of memory in total. The last pattern
+    /// compiled may overshoot the limit by up to its own size.
     pub const fn new(dialect: Dialect, max_bytes: usize) -> Self {
         Self { dialect, memory: Budget::new(max_bytes as u64) }
     }
@@ -133,8 +136,8 @@ impl Pattern {
         self.regex.is_match(text)
     }
 
-    /// Returns an upper bound on the steps that [`Self::is_match`] takes. A search cannot be
-    /// interrupted, so callers charge this before starting it.
+    /// Returns an upper bound on the steps that [`Self::is_match`] takes on `text`. A search cannot
+    /// be interrupted, so callers deduct this cost from their budget before they search.
     pub const fn cost(&self, text: &str) -> u64 {
         self.max_active_states.saturating_mul(text.len() as u64 + 1)
     }

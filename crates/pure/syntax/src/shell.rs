@@ -4,8 +4,9 @@ use std::fmt::Write;
 
 /// Quotes a word for a POSIX shell.
 ///
-/// Control characters are written as `printf` escapes, because a terminal interprets them even
-/// inside quotes. The shell drops trailing newlines.
+/// A word with control characters is written as a `$(printf …)` substitution, because a terminal
+/// interprets those characters even inside quotes. Command substitution drops any trailing newlines
+/// of the word.
 pub fn quoted(word: &str) -> String {
     let is_safe = |c: char| c.is_ascii_alphanumeric() || "@%+=:,./_-".contains(c);
     if !word.is_empty() && word.chars().all(is_safe) {

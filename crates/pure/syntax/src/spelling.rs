@@ -3,10 +3,11 @@
 /// Maximum edit distance that still counts as a misspelling.
 const MAX_DISTANCE: usize = 2;
 
-/// Returns the candidate with the smallest case-insensitive edit distance from `input`.
+/// Returns the candidate with the smallest case-insensitive edit distance from `input`, or `None`
+/// if no candidate is close enough.
 ///
-/// The distance may be at most two, or one for words of up to four letters, where two edits would
-/// change half the word.
+/// The maximum distance is two. If either word has at most four letters, the maximum is one,
+/// because two edits would change half the word.
 ///
 /// ```
 /// use syntax::spelling::closest;

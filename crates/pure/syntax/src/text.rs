@@ -66,7 +66,8 @@ fn decode_bytes(bytes: Vec<u8>) -> Result<String, EncodingError> {
         }
         [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
-        // UTF-16 without a BOM: our formats start with an ASCII character and contain no NUL.
+        // Detect UTF-16 without a byte order mark. All supported file formats start with an ASCII
+        // character and contain no NUL, so a NUL in the first two bytes indicates UTF-16.
         [b' '..=b'~', 0, ..] => decode_utf16(&bytes, u16::from_le_bytes),
         [0, b' '..=b'~', ..] => decode_utf16(&bytes, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] => decode_utf8(rest.to_vec()),

@@ -1,18 +1,19 @@
-//! Detects leading or trailing whitespace in values. As in Consul it is preserved, but it is hard
-//! to spot, so errors and warnings point it out.
+//! Detects leading or trailing whitespace in values. Proconsul preserves such whitespace, as Consul
+//! does. The whitespace is hard to spot, so errors and warnings point it out.
 
 use serde_json::{Map, Value};
 
 use crate::{decoder::is_spelling_of, sanitize::sanitize_name};
 
-/// Keys whose values are compared or dialed, and are not secret.
+/// Keys whose values are checked for stray whitespace. These values are names and addresses that
+/// must match exactly, and are not secret.
 const CHECKED_KEYS: [&str; 7] =
     ["Name", "ID", "Address", "Peer", "Service", "DestinationName", "DestinationPeer"];
 /// Keys of opaque objects, whose contents are not inspected.
 const OPAQUE_KEYS: [&str; 4] = ["Arguments", "Config", "Header", "Meta"];
 
-/// Returns a hint to append to an error that quotes `value`, or an empty string if it has no stray
-/// whitespace.
+/// Returns a hint to append to an error message that quotes `value`. The hint is empty unless
+/// `value` has leading or trailing whitespace.
 pub fn hint_suffix(value: &str) -> &'static str {
     if value.trim() == value { "" } else { " (with leading or trailing whitespace)" }
 }

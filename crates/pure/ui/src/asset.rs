@@ -23,8 +23,8 @@ pub struct Asset {
     hash: String,
 }
 
-/// The style sheet without comments and indentation. It is inlined in every page because it blocks
-/// rendering.
+/// The style sheet, with comments and indentation removed. It is inlined in every page, because a
+/// separate request for it would block rendering.
 pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| {
     let sheet = concat!(
         include_str!("../assets/tokens.css"),
@@ -39,7 +39,8 @@ pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| {
     lines.collect::<Vec<_>>().join("\n")
 });
 
-/// The `Content-Security-Policy` header of every page. The only style that it allows is [`STYLE`].
+/// The `Content-Security-Policy` header of every page. It allows no styles other than the inlined
+/// [`STYLE`].
 pub static CONTENT_SECURITY_POLICY: LazyLock<String> = LazyLock::new(|| {
     let style = STANDARD.encode(Sha256::digest(STYLE.as_bytes()));
     format!(
@@ -47,8 +48,8 @@ pub static CONTENT_SECURITY_POLICY: LazyLock<String> = LazyLock::new(|| {
     )
 });
 
-/// The script's modules in concatenation order. A module may import only functions, which are
-/// hoisted, from a later one.
+/// The JavaScript modules, in the order in which they are concatenated into `live.js`. A module may
+/// import only functions from a later module, because function declarations are hoisted.
 const SCRIPTS: [&str; 11] = [
     include_str!("../assets/script/elements.js"),
     include_str!("../assets/script/clock.js"),
@@ -74,8 +75,8 @@ static ASSETS: LazyLock<[Asset; 2]> = LazyLock::new(|| {
     ]
 });
 
-/// Converts a line of a module for the concatenated bundle by dropping `import` lines and `export`
-/// keywords.
+/// Converts one line of a JavaScript module for the concatenated bundle. Returns `None` for an
+/// `import` line, and strips a leading `export` keyword.
 fn bundle_line(line: &str) -> Option<String> {
     let is_import = line.starts_with("import ");
     (!is_import).then(|| line.strip_prefix("export ").unwrap_or(line).to_owned() + "\n")
@@ -85,7 +86,8 @@ fn bundle_line(line: &str) -> Option<String> {
 /// Responses for a hashed name may be cached indefinitely (`Cache-Control: max-age=31536000,
 /// immutable`).
 ///
-/// After an upgrade, an open page may still request the old hash; it gets the new file.
+/// The hash is ignored in the lookup. A page that was opened before an upgrade and requests an old
+/// hash therefore gets the current file.
 pub fn asset(name: &str) -> Option<&'static Asset> {
     let plain = match name.split('.').collect::<Vec<_>>().as_slice() {
         [stem, _, extension] => format!("{stem}.{extension}"),

@@ -16,12 +16,12 @@ pub(crate) struct Commands {
 
 impl HtmlSafe for Commands {}
 
-/// A fragment of a command.
+/// A piece of a displayed command. It is either static text or a value that follows a form field.
 #[derive(Clone, Debug)]
 struct Fragment {
     text: String,
-    /// Name of the form value that the client-side script substitutes as the user types: a field
-    /// name, `body`, `flags`, `call` or `file`. Empty for static text.
+    /// Name of the form value that the client-side script substitutes for this fragment as the user
+    /// types. It is a form field name, `body`, `flags`, `call` or `file`, or empty for static text.
     binding: &'static str,
     /// `true` if the value is quoted for a configuration file instead of a shell.
     is_in_file: bool,
@@ -44,7 +44,8 @@ impl Commands {
         self.append_bound("", text)
     }
 
-    /// Appends a shell word that tracks a form field to the last command.
+    /// Appends a shell word to the last command. The client-side script keeps the word in sync with
+    /// the form value named `binding`.
     pub(crate) fn append_bound(mut self, binding: &'static str, text: impl Into<String>) -> Self {
         if let Some(block) = self.blocks.last_mut() {
             block.push(Fragment { text: text.into(), binding, is_in_file: false });
@@ -52,8 +53,8 @@ impl Commands {
         self
     }
 
-    /// Appends a quoted string that tracks a form field to the last block, which is a configuration
-    /// file.
+    /// Appends a quoted string to the last block, which must be a configuration file. The
+    /// client-side script keeps the string in sync with the form value named `binding`.
     pub(crate) fn append_bound_in_file(mut self, binding: &'static str, text: &str) -> Self {
         if let Some(block) = self.blocks.last_mut() {
             let text = serde_json::Value::from(text).to_string();
@@ -77,7 +78,7 @@ impl Commands {
         self.add_curl(context, "--request DELETE ", api_path)
     }
 
-    /// Adds a `curl_prefix` command with the given options.
+    /// Adds a `curl` command that requests `api_path` with the given options.
     pub(crate) fn add_curl(
         self,
         context: &RenderContext<'_>,

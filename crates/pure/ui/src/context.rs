@@ -25,10 +25,11 @@ use crate::{
 pub(crate) struct RenderContext<'a> {
     pub(crate) shell: &'a Shell,
     pub(crate) data: &'a PageData,
-    /// Time against which ages are rendered. `None` for live updates, in which the browser fills in
-    /// ages, so that elapsed time alone does not produce an update.
+    /// Current time, from which relative times such as `4 s ago` are computed. It is `None` when
+    /// rendering live updates. The browser then fills in the relative times, so the passing of time
+    /// alone causes no update.
     pub(crate) now: Option<Timestamp>,
-    /// The page's [`crate::Parts::fingerprint`].
+    /// Hash that identifies this version of the page; see [`crate::Parts::fingerprint`].
     pub(crate) fingerprint: &'a str,
 }
 
@@ -85,8 +86,8 @@ impl RenderContext<'_> {
         self.with_parameters(path, TenancyLevel::Namespace)
     }
 
-    /// Adds only the page's partition to an API path, for objects that are partition-wide or named
-    /// with their namespace.
+    /// Adds the page's partition, but not its namespace, to an API path. Used for objects that are
+    /// partition-wide or whose name includes the namespace.
     pub(crate) fn partition_api_path(&self, path: &str) -> String {
         self.with_parameters(path, TenancyLevel::Partition)
     }
@@ -101,13 +102,13 @@ impl RenderContext<'_> {
         }
     }
 
-    /// Returns the absolute URL of an API path, for `curl_prefix` commands.
+    /// Returns the absolute URL of an API path, for use in `curl` commands.
     pub(crate) fn url(&self, api_path: &str) -> String {
         format!("{}{api_path}", self.shell.address)
     }
 
-    /// Starts a `curl_prefix` command. With ACLs enabled, it sends the token from `CONSUL_HTTP_TOKEN`, as
-    /// the CLI does.
+    /// Returns the start of a `curl` command, up to and including `options`. If ACLs are enabled,
+    /// the command sends the token from `CONSUL_HTTP_TOKEN`, as the CLI does.
     pub(crate) fn curl_prefix(&self, options: &str) -> String {
         let token = match self.shell.visitor {
             UserIdentity::AclsDisabled => "",
@@ -136,10 +137,11 @@ impl RenderContext<'_> {
         Age { at: *at, now: self.now, with_ago_suffix: true }
     }
 
-    /// Returns the URL of the page's update stream.
+    /// Returns the URL of the page's live update stream.
     ///
-    /// It is empty for an error page, and for a page that reports an invalid token, because
-    /// anonymous updates would immediately remove that notice.
+    /// The URL is empty for an error page and for a page that reports an invalid token. In the
+    /// second case, updates would be rendered for an anonymous user and would immediately remove
+    /// the notice about the token.
     pub(crate) fn updates_url(&self) -> String {
         let has_invalid_token = self.shell.visitor == UserIdentity::InvalidToken;
         if has_invalid_token || matches!(self.data.body, Body::Error { .. }) {
@@ -180,8 +182,8 @@ impl RenderContext<'_> {
         }
     }
 
-    /// Returns `true` if the user lacks read access to a resource type that the page needs, so an
-    /// empty list does not mean that nothing exists.
+    /// Returns `true` if the user lacks read access to a resource type that the page displays. In
+    /// that case an empty list does not mean that no objects exist.
     pub(crate) const fn lacks_read_access(&self) -> bool {
         !self.data.permissions.missing_reads.is_empty()
     }

@@ -91,8 +91,8 @@ pub enum Body {
     },
 }
 
-/// Estimated cache cost of a page, in rows. A page displays a few hundred rows, but its data may
-/// contain more.
+/// Estimated cost of caching a page's data, measured in store rows. A page displays a few hundred
+/// rows, but its data may contain more.
 const PAGE_ROW_COUNT: usize = 1_000;
 
 /// Page queries run only on the local server and are never sent over RPC.
@@ -109,8 +109,8 @@ impl Query for Page {
         self.data(reader, &live, leader.now())
     }
 
-    /// Returns the permissions for KV pages. Other pages need none, because their results are
-    /// filtered instead.
+    /// Returns the ACL permissions required for KV pages. Other pages require no permission,
+    /// because their results are filtered by ACLs instead.
     fn required_permissions(&self, key_list: KeyListPolicy) -> Required {
         let tenancy = || self.location.tenancy.clone();
         let list_permissions = |prefix: Str| {

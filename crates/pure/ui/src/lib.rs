@@ -1,29 +1,34 @@
-//! The web UI: renders page data from the store as HTML, and bundles the style sheet and one small
-//! script.
+//! The web UI. This crate renders page data from the store as HTML, and bundles the style sheet and
+//! one small script.
 //!
-//! The crate is pure: time is an argument, and it does no I/O. Pages are read-only. Every action is
-//! a call to the public `/v1` API made by the script, so there is no form that another site could
-//! post to.
+//! The crate does no I/O and takes the time as an argument. Pages are read-only. The script
+//! performs every action by calling the public `/v1` API, so there is no form that another site
+//! could post to.
 //!
 //! # Serving the UI
 //!
-//! 1. [`Page::parse`] parses the still-escaped path and query. `None`, or another datacenter, is a
-//!    404.
-//! 2. [`LivePeerings`] holds the leader's result for `PeeringList`, since only the leader has stream state.
-//! 3. [`Page::data`] reads the page's data through a `state::Reader`, whose dependencies, together
-//!    with changes of [`LivePeerings`], determine when the page must be refreshed.
-//! 4. [`PageData`] renders as HTML inside a [`Shell`]. The status is 200, or 404 unless
-//!    [`PageData::is_found`]; the response must carry [`CONTENT_SECURITY_POLICY`].
+//! 1. [`Page::parse`] parses the percent-encoded path and query. The response is a 404 if the
+//!    result is `None` or names another datacenter.
+//! 2. [`LivePeerings`] holds the leader's result for `PeeringList`, because only the leader has the
+//!    state of the peering streams.
+//! 3. [`Page::data`] reads the page's data through a `state::Reader`. The page must be refreshed
+//!    when the rows that were read change, or when [`LivePeerings`] changes.
+//! 4. [`PageData`] renders as HTML inside a [`Shell`]. The status is 200 if [`PageData::is_found`]
+//!    returns `true`, and 404 otherwise. The response must carry [`CONTENT_SECURITY_POLICY`].
 //!
 //! Other routes:
 //!
 //! * `GET {base}` redirects to [`Page::home`].
 //! * `GET {base}assets/NAME` serves an [`asset`].
-//! * `GET {base}live?page=PATH&mark=MARK` is a `text/event-stream`. PATH, unescaped once, is a
-//!   page's path and query. The server keeps the [`Parts`] that it sent last: initially the page's
-//!   own if their [`Parts::fingerprint`] is MARK, and none otherwise. After each change it sends
-//!   [`Part::to_event`] for each of [`Parts::changed_since`]. It sends [`heartbeat_event`] at the start and every ten
-//!   seconds.
+//! * `GET {base}live?page=PATH&mark=MARK` streams live updates as a `text/event-stream`.
+//!
+//! # Live updates
+//!
+//! PATH is the percent-encoded path and query of a page, and MARK is the [`Parts::fingerprint`] of
+//! the version that the browser shows. The server remembers the [`Parts`] that the browser has. It
+//! starts with the page's current parts if their fingerprint equals MARK, and with no parts
+//! otherwise. After each change, it sends [`Part::to_event`] for each part returned by
+//! [`Parts::changed_since`]. It also sends [`heartbeat_event`] at the start and every ten seconds.
 
 mod url;
 

@@ -17,8 +17,9 @@ impl LivePeerings {
         Self { by_id: by_id.collect() }
     }
 
-    /// Overlays the leader's stream state on a stored peering. The store may be newer, so a peering
-    /// that has since been deleted is not reported as active.
+    /// Returns the stored peering combined with the leader's stream state. The store may be newer
+    /// than the stream state, so a peering that is stored as deleting or terminated keeps that
+    /// state.
     pub(crate) fn overlay(&self, stored: &Arc<StoredPeering>) -> Arc<StoredPeering> {
         let Some(live) = self.by_id.get(&stored.peering.id) else { return stored.clone() };
         let mut row = StoredPeering::clone(stored);

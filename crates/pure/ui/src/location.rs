@@ -10,7 +10,7 @@ use crate::url;
 /// `[_PARTITION/][~NAMESPACE/][:PEER/]DATACENTER/`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PageLocation {
-    /// The datacenter. The HTTP handler rejects any but the cluster's own.
+    /// Name of the datacenter. The HTTP handler rejects any datacenter other than the local one.
     pub datacenter: Str,
     pub tenancy: Tenancy,
     /// The peer whose imported data is shown; empty for local data.
@@ -18,8 +18,8 @@ pub struct PageLocation {
 }
 
 impl PageLocation {
-    /// Removes the location from the front of `parts`. Returns `None` if there is no datacenter
-    /// segment.
+    /// Parses the location from the leading path segments and removes those segments from `parts`.
+    /// Returns `None` if there is no datacenter segment.
     pub(crate) fn take_from_segments(parts: &mut Vec<String>) -> Option<Self> {
         let mut location =
             Self { datacenter: "".into(), tenancy: Tenancy::default(), peer: "".into() };
@@ -47,8 +47,8 @@ impl PageLocation {
         }
     }
 
-    /// Returns the path prefix of pages in this location, for the data of `peer` if it is not
-    /// empty.
+    /// Returns the path prefix of pages in this location. If `peer` is not empty, the prefix
+    /// selects the data imported from that peer.
     pub(crate) fn prefix(&self, peer: &str) -> String {
         let mut path = String::new();
         for (sigil, name) in [
@@ -94,7 +94,7 @@ impl PageLocation {
 /// The tenancy level that an API request or a command addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TenancyLevel {
-    /// An object that is partition-wide or is named with its namespace.
+    /// An object that belongs to a whole partition, or whose name already includes its namespace.
     Partition,
     /// An object in one namespace.
     Namespace,

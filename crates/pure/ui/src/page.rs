@@ -105,8 +105,8 @@ impl Page {
     }
 }
 
-/// Parses a KV path: `a/b/` is a folder, `a/b/edit` the key `a/b`, and `a/b/create` a new key in
-/// `a/b/`.
+/// Parses the path of a KV page. `a/b/` lists a folder, `a/b/edit` edits the key `a/b`, and
+/// `a/b/create` creates a key in the folder `a/b/`.
 fn parse_kv_path(parts: &[&str]) -> PageKind {
     let joined = |parts: &[&str]| -> Str { parts.join("/").into() };
     match parts {

@@ -1,7 +1,8 @@
-//! Page fragments that update live.
+//! Page fragments ("parts") that are updated live.
 //!
-//! A template wraps such an element in `<!--[-->` and `<!--]-->`. The element has an `id`, which
-//! the client-side script uses to find the DOM node to replace. Parts can nest.
+//! A template marks an element as a part by wrapping it in `<!--[-->` and `<!--]-->`. The element
+//! must have an `id`, which the client-side script uses to find the DOM node to replace. Parts can
+//! nest.
 
 use std::{collections::BTreeMap, fmt::Write};
 
@@ -11,7 +12,7 @@ use sha2::{Digest, Sha256};
 const BEGIN_MARKER: &str = "<!--[-->";
 const END_MARKER: &str = "<!--]-->";
 
-/// An element that updates live.
+/// An HTML element that is replaced in the browser when its content changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     /// The element's `id` attribute.
@@ -24,7 +25,7 @@ pub struct Part {
     parent: Option<usize>,
 }
 
-/// All parts of a page, parents before their children.
+/// All live-updated elements of a page, with parents before their children.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Parts(Vec<Part>);
 
@@ -66,8 +67,8 @@ impl Parts {
         self.0.iter()
     }
 
-    /// Returns the parts to send to a browser that shows `older`. If a part was added, removed or
-    /// moved, its parent is sent instead.
+    /// Returns the parts that must be sent to update a browser that shows the version `older`. If a
+    /// part was added, removed or moved, its parent is sent instead.
     pub fn changed_since(&self, older: &Self) -> Vec<&Part> {
         let skeletons: BTreeMap<&str, &str> =
             older.0.iter().map(|part| (part.id.as_str(), part.skeleton.as_str())).collect();

@@ -23,7 +23,8 @@ pub struct Shell {
 pub struct IntentionPolicy {
     /// `true` if local callers are allowed.
     pub allows_local: bool,
-    /// `true` if callers are allowed from the peers that a service is exported to.
+    /// `true` if calls are allowed by default from any peer that the destination service is
+    /// exported to.
     pub allows_peers: bool,
 }
 
@@ -50,7 +51,7 @@ pub enum UserIdentity {
 pub enum FeatureState {
     On,
     Off {
-        /// The configuration that enables it, such as `peering { enabled = true }`.
+        /// The configuration that would enable the feature, such as `peering { enabled = true }`.
         setting: Str,
     },
 }

@@ -16,8 +16,8 @@ pub(crate) fn encode_path(key: &str) -> String {
     utf8_percent_encode(key, ESCAPED_IN_PATH).to_string()
 }
 
-/// Percent-encodes a key for an API path. The API removes empty segments, so a slash that would
-/// create one is encoded too.
+/// Percent-encodes a KV key for use in an API path. The API removes empty path segments, so a slash
+/// that would create an empty segment is encoded too.
 pub(crate) fn encode_api_path(key: &str) -> String {
     let escaped = encode_path(key);
     let parts = escaped.split_inclusive('/');

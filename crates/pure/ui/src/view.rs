@@ -102,7 +102,8 @@ fn joined<'s>(words: impl IntoIterator<Item = &'s Str>) -> String {
     words.into_iter().map(|word| &**word).collect::<Vec<_>>().join(", ")
 }
 
-/// Renders a template. This can fail only if a `Display` implementation fails, and none does.
+/// Renders a template. Rendering fails only if a `Display` implementation returns an error, which
+/// none of those in the templates do.
 fn render_template(template: &impl Template) -> String {
     template.render().unwrap_or_default()
 }

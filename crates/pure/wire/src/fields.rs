@@ -1,11 +1,13 @@
 //! Iterates over the fields of an encoded message without decoding it.
 //!
-//! This lets callers apply limits to untrusted input one element at a time: two bytes on the wire
-//! can decode to hundreds of bytes in memory.
+//! Callers use this to apply limits to untrusted input one element at a time. Decoding a whole
+//! message at once is risky, because two bytes on the wire can expand to hundreds of bytes in
+//! memory.
 
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-/// The input is not a valid message: a field is truncated or has a deprecated or unknown wire type.
+/// Error for input that is not a valid protobuf message, for example because a field is truncated
+/// or has a deprecated or unknown wire type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 
@@ -47,7 +49,8 @@ impl<'a> Iterator for Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Reads the next field. The content is `None` for a numeric field.
+    /// Reads the next field and returns its number and content. The content is `None` for a numeric
+    /// field. Returns `None` if the field is malformed.
     fn field(&mut self) -> Option<(u32, Option<&'a [u8]>)> {
         let key = u32::try_from(self.varint()?).ok()?;
         let number = key >> 3;
@@ -130,7 +133,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whenever both accept the input, this reader and `prost` yield the same values.
+        /// Checks that the field iterator and `prost` yield the same values for every input that
+        /// both accept.
         #[test]
         fn agrees_with_prost(bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
             let read: Result<Vec<_>, _> = fields(&bytes).collect();

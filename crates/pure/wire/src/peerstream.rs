@@ -1,4 +1,5 @@
-//! The stream's frames (`ReplicationMessage`), its payloads, and the secret exchange.
+//! Messages of the peering stream: the `ReplicationMessage` frame, its payloads, and the request
+//! and response of `ExchangeSecret`.
 // Generated code; see `proto/peerstream.proto` for documentation.
 #![allow(unreachable_pub, unused_qualifications, clippy::all)]
 

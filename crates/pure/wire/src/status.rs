@@ -1,4 +1,5 @@
-//! `Status`, the error detail of a NACK.
+//! The `Status` message, which carries the error when a peer rejects a replicated resource (a
+//! NACK).
 // Generated code; see `proto/status.proto` for documentation.
 #![allow(unreachable_pub, unused_qualifications, clippy::all)]
 

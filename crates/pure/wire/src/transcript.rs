@@ -1,9 +1,10 @@
 //! Recordings of the peering stream between two Consul servers, for tests (feature `transcript`).
 //!
-//! A recording is a text file of phases, each headed by `=== 4.024s title`. A phase contains HTTP/2
-//! events such as `4.026s connection 1 acceptor -> dialer MESSAGE stream 1 StreamResources 842
-//! bytes`, each ended by an empty line. A message is followed by its JSON and by a line `hex …`
-//! with its bytes.
+//! A recording is a text file that is divided into phases. Each phase starts with a line such as
+//! `=== 4.024s title` and contains HTTP/2 events. An event starts with a line such as `4.026s
+//! connection 1 acceptor -> dialer MESSAGE stream 1 StreamResources 842 bytes` and ends with an
+//! empty line. A `MESSAGE` event also contains the message as JSON, and a `hex …` line with the
+//! encoded bytes.
 
 mod parse;
 
@@ -13,11 +14,12 @@ use crate::peerstream::ReplicationMessage;
 
 pub use parse::TranscriptError;
 
-/// A recording of two Consul 1.22 clusters that ends with the acceptor, which generated the token,
-/// deleting the peering.
+/// A recording of a peering between two Consul 1.22 clusters. At the end, the acceptor (the cluster
+/// that generated the token) deletes the peering.
 pub const GENERATOR_DELETES: &str = include_str!("../tests/data/1.22-generator-deletes.txt");
 
-/// A recording of two Consul 1.22 clusters that ends with the dialer deleting the peering.
+/// A recording of a peering between two Consul 1.22 clusters. At the end, the dialer deletes the
+/// peering.
 pub const DIALER_DELETES: &str = include_str!("../tests/data/1.22-dialer-deletes.txt");
 
 /// A parsed recording.
@@ -67,7 +69,7 @@ pub enum EventKind {
     Settings,
     /// A GOAWAY frame.
     GoAway,
-    /// Headers, or trailers if `end` is set.
+    /// A HEADERS frame. It carries trailers if `end` is `true`.
     Headers {
         /// Header names and values, in order.
         fields: Vec<(String, String)>,
@@ -95,7 +97,8 @@ impl Transcript {
 }
 
 impl Event {
-    /// Decodes the event's replication frame, or returns `None` if it has none.
+    /// Decodes the `ReplicationMessage` that this event carries. Returns `None` unless the event is
+    /// a `StreamResources` message.
     pub fn frame(&self) -> Option<Result<ReplicationMessage, DecodeError>> {
         match &self.kind {
             EventKind::Message { method, bytes, .. } if method == "StreamResources" => {

@@ -1,4 +1,5 @@
-//! Type URLs of the stream's four resource types (docs/internals/peering-protocol.md, "Resources").
+//! Type URLs of the peering stream's four resource types (docs/internals/peering-protocol.md,
+//! "Resources").
 //!
 //! A type URL serves both as the `ResourceURL` of requests and responses and as the type of the
 //! `Any` payload.

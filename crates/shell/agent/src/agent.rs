@@ -106,7 +106,7 @@ impl Agent {
         if !config.server {
             return Err(StartError::ClientMode);
         }
-        // Created before the TLS files are read, so that no change is missed.
+        // Create the watcher before reading the TLS files, so that no change to them is missed.
         let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
         let definitions = FileDefinitions::read(&config)?;
         let tls = TlsFiles::read(&config.tls)?;
@@ -396,10 +396,11 @@ impl Agent {
     /// # Errors
     /// Fails if the new configuration is invalid; the old one stays in effect.
     pub async fn reload(&self) -> Result<(), LoadError> {
-        // Serialize reloads, or older files could overwrite newer ones.
+        // Serialize reloads. Otherwise a slower reload could apply an older configuration over a
+        // newer one.
         let _guard = self.shared.reload_lock.lock().await;
         let args = self.shared.args.clone();
-        // Reading files blocks.
+        // Reading files blocks, so do it on a blocking thread.
         let loaded = tokio::task::spawn_blocking(move || {
             let (next, warnings) = load(&args)?;
             let tls = TlsFiles::read(&next.tls)?;
@@ -425,7 +426,8 @@ impl Agent {
             .dns
             .reload(dns_settings(&next))
             .map_err(|error| LoadError::Dns(error.to_string()))?;
-        // Certificates are replaced even if no setting has changed: their files may have.
+        // Replace the certificates even if no setting has changed, because the contents of their
+        // files may have changed.
         self.shared.tls.replace(tls_configs);
         self.shared.certificates.replace(tls.certificates);
         self.shared.certificates.warn_of_expiry();
@@ -433,7 +435,8 @@ impl Agent {
         self.shared.rate_limiter.reload(next.limits.requests);
         self.shared.config.send_replace(Arc::new(next));
         let local = self.local().clone();
-        // Spawned so that it completes even if the requesting client disconnects.
+        // Register in a separate task, so that the registration completes even if the client that
+        // requested the reload disconnects.
         let registering = self.shared.tasks.spawn(async move {
             for problem in local.register_file_definitions(services, checks).await {
                 tracing::error!("{problem}");
@@ -481,7 +484,8 @@ impl Agent {
 
     /// Sets the process's log feed. Only the first call has an effect.
     pub fn set_log_feed(&self, feed: LogFeed) {
-        // Fails only if already set. A process has a single log, so that is harmless.
+        // `set` fails only if a feed is already set. A process has a single log, so the error is
+        // harmless.
         let _ = self.shared.log.set(feed);
     }
 

@@ -34,7 +34,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Tokens {
     configured: BTreeMap<AgentTokenKind, Secret<String>>,
-    /// Tokens set through the API. An empty one masks the configured token.
+    /// Tokens set through the API. An empty secret hides the configured token of the same kind.
     overrides: BTreeMap<AgentTokenKind, Secret<String>>,
 }
 
@@ -92,7 +92,8 @@ impl AgentTokens {
         self.shared.tokens.read()
     }
 
-    /// Returns the caller for a request's token, falling back to the default token.
+    /// Returns the caller for a request that carries `request_token`. A request without a token
+    /// uses the agent's default token.
     pub fn caller(&self, request_token: Option<Secret<String>>) -> Caller {
         let tokens = self.tokens();
         let is_recovery = |secret: &Secret<String>| {
@@ -107,8 +108,9 @@ impl AgentTokens {
         }
     }
 
-    /// Returns the caller used when the agent acts on behalf of others, which limits it to the
-    /// agent token's permissions.
+    /// Returns the caller for requests that the agent makes with its agent token, or with the
+    /// default token if no agent token is set. Unlike `Caller::Agent`, this caller is limited by
+    /// that token's ACLs.
     pub(crate) fn agent_caller(&self) -> Caller {
         let tokens = self.tokens();
         let token =
@@ -152,7 +154,7 @@ mod tests {
         }
     }
 
-    /// acl/A-30, acl/A-31, acl/A-49
+    /// Covers traps acl/A-30, acl/A-31 and acl/A-49.
     #[test]
     fn falls_back_to_default_token() {
         let tokens = [(AgentTokenKind::Default, "d"), (AgentTokenKind::AgentRecovery, "r")];

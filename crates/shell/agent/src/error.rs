@@ -2,7 +2,7 @@
 
 use std::{io, net::IpAddr, path::PathBuf};
 
-/// Maximum number of addresses listed in an error. A container host can have hundreds.
+/// Maximum number of addresses listed in an error, because a container host can have hundreds.
 const MAX_LISTED_ADDRESSES: usize = 8;
 
 /// Error starting the agent. Nothing is left running.
@@ -29,7 +29,7 @@ pub enum StartError {
         address: String,
         cause: io::Error,
     },
-    /// A DNS port that cannot be bound; the cause names transport and address.
+    /// A DNS port cannot be bound. `cause` includes the transport and the address.
     #[error(
         "failed to listen for DNS: {cause}; choose another port with ports.dns, or -1 to \
          disable DNS"
@@ -51,14 +51,16 @@ pub enum StartError {
     )]
     InUse {
         path: PathBuf,
-        /// The holder's PID in parentheses with a leading space, or empty if unknown.
+        /// PID of the process that holds the lock, formatted in parentheses with a leading space;
+        /// empty if unknown.
         process: String,
     },
-    /// This agent is already running.
+    /// Another process is already running with this agent's ports and data directory.
     #[error("this agent is already running{process}: it holds the ports and the data directory \"{}\"", path.display())]
     AlreadyRunning {
         path: PathBuf,
-        /// The holder's PID in parentheses with a leading space, or empty if unknown.
+        /// PID of the process that holds the lock, formatted in parentheses with a leading space;
+        /// empty if unknown.
         process: String,
     },
     /// The data directory cannot be used.

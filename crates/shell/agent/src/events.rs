@@ -1,4 +1,4 @@
-//! In-memory buffer of recent user events that match this agent.
+//! In-memory buffer of the recent user events whose filters match this agent.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -36,7 +36,8 @@ impl Events {
         recent.iter().cloned().collect()
     }
 
-    /// Returns a receiver that is notified of every event, including those for other agents.
+    /// Returns a receiver that is notified of every event, including events whose filters exclude
+    /// this agent.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.shared.clock.subscribe()
     }

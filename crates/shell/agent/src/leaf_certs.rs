@@ -72,14 +72,15 @@ impl LeafCertCache {
             return Ok(leaf);
         }
         let _guard = slot.signing_lock.lock().await;
-        // Another caller may have renewed it while we waited for the lock.
+        // Another caller may have renewed the certificate while this caller waited for the lock.
         match slot.current() {
             Some(leaf) if is_valid(&leaf) => Ok(leaf),
             _ => self.renew(&slot, &roots).await,
         }
     }
 
-    /// Like [`Self::get`], but blocks until the certificate's index differs from `index` or `wait`
+    /// Returns the service's certificate like [`Self::get`], but first blocks until the
+    /// certificate's index differs from `index`, the caller's permissions change, or `wait`
     /// elapses.
     pub async fn get_blocking(
         &self,
@@ -102,7 +103,8 @@ impl LeafCertCache {
         let found = current.borrow().clone();
         match found {
             Some(leaf) => Ok(leaf),
-            // Nothing is cached, so the caller's index predates an agent restart.
+            // No certificate is cached, for example because the agent has restarted since the
+            // caller's last request. Issue a new one.
             None => self.get(caller, service).await,
         }
     }

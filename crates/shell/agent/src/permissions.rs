@@ -31,7 +31,7 @@ pub enum AgentAction<'a> {
     ReadService(&'a str, &'a str),
     /// Change a service, its checks and its certificate, by its namespace and name.
     WriteService(&'a str, &'a str),
-    /// Fire an event of this name.
+    /// Fire a user event with the given name.
     FireEvent(&'a str),
     /// List the gossip keys.
     ReadKeyring,
@@ -96,7 +96,8 @@ impl RegistrationAcl<'_> {
                 self.agent.authorize(caller, AgentAction::WriteService(&row.namespace, name))?;
             }
         }
-        // The `consul` instance exists only in the catalog, not in the local registry.
+        // Check for replacement of the `consul` instance separately, because it exists only in the
+        // catalog and not in the local registry.
         if has_server_id(&row, &local.node().partition) {
             self.agent.authorize(
                 caller,
@@ -120,8 +121,9 @@ impl RegistrationAcl<'_> {
         self.authorize_service_id(caller, &service.namespace, &service.id)
     }
 
-    /// Authorizes the use of a check ID that is taken or reserved. `service_id` is the new check's
-    /// service instance.
+    /// Authorizes the use of a check ID. A reserved ID may require `node:write`, and an ID in use
+    /// requires permission to change the existing check. `service_id` is the service instance of
+    /// the new check.
     fn authorize_check_id(
         &self,
         caller: &Caller,
@@ -159,7 +161,7 @@ impl RegistrationAcl<'_> {
                 self.agent.authorize(caller, AgentAction::WriteService(namespace, &service.service))
             }
             None if service_id.is_empty() => self.agent.authorize(caller, AgentAction::WriteNode),
-            // The caller reports the unknown service.
+            // An unknown service needs no permission; the calling handler reports it as not found.
             None => Ok(()),
         }
     }
@@ -182,7 +184,8 @@ impl AgentAction<'_> {
             Self::WriteNode => on_node(Resource::Node, Write),
             Self::ReadService(namespace, name) => service(Read, namespace, name),
             Self::WriteService(namespace, name) => service(Write, namespace, name),
-            // Consul's error does not name the permission here.
+            // Consul's error for a denied event does not name the missing permission, so conceal
+            // it.
             Self::FireEvent(name) => {
                 Permission::named(Resource::Event, Write, &Tenancy::default(), &name.into())
                     .concealed()

@@ -16,7 +16,7 @@ use crate::{Agent, checks::Program};
 use job::{ExecEvent, Job, PreparedJob};
 use output::OutputChunks;
 
-/// Minimum interval between heartbeats of a silent program.
+/// Minimum interval between heartbeats, which are sent while a program produces no output.
 const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// Exit code reported when the program cannot be started.
 const START_FAILURE_CODE: i32 = 255;
@@ -41,7 +41,7 @@ pub(crate) enum ExecError {
 /// Writer of this agent's results for one job.
 struct JobReporter<'a> {
     agent: &'a Agent,
-    /// The agent's token; an event grants no permissions.
+    /// The agent token, used for all KV access because the event carries no token.
     caller: Caller,
     /// Key prefix, ending in the node name.
     prefix: String,

@@ -58,7 +58,7 @@ impl Agent {
     /// Returns this agent's current metric naming rules.
     pub fn metric_names(&self) -> MetricNames {
         let (first, now) = (&self.startup_config().telemetry, &self.config().telemetry);
-        // Only the filter is reloadable.
+        // The metric filter is the only telemetry setting that a reload can change.
         MetricNames { filter: now.filter.clone(), ..MetricNames::new(first, host_name()) }
     }
 

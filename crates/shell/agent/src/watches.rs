@@ -13,7 +13,8 @@ use crate::Agent;
 
 /// Executes watch queries with the semantics of the HTTP API.
 pub trait WatchSource: Clone + Send + Sync + 'static {
-    /// Returns the index and result. With `after`, blocks until the index exceeds it.
+    /// Runs the watch's query and returns its index and result. If `after` is set, blocks until the
+    /// index exceeds that value.
     ///
     /// # Errors
     /// Returns a one-line description of the failure.
@@ -34,8 +35,8 @@ pub async fn run(agent: Agent, source: impl WatchSource) {
         for watch in &config.watches {
             let task = run_watch(watch.clone(), source.clone(), replaced.clone());
             let stopping = agent.stopping().clone();
-            // A running handler finishes even if its watch is replaced, as it may have triggered
-            // the reload.
+            // Let a running handler finish even if a reload replaces its watch, because the handler
+            // itself may have triggered the reload.
             agent.spawn(async move {
                 stopping.run_until_cancelled(Box::pin(task)).await;
             });

@@ -37,7 +37,7 @@ use rustls::ClientConfig;
 /// A client for one agent. It does not connect until the first request.
 pub(crate) struct Client {
     options: ClientOptions,
-    /// Set only for HTTPS.
+    /// TLS configuration; `None` unless the address uses HTTPS.
     tls: Option<Arc<ClientConfig>>,
     /// The previous request's connection, if it can be reused.
     idle: RefCell<Option<SendRequest<upload::RequestBody>>>,

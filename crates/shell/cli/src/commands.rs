@@ -1,4 +1,4 @@
-//! The commands, one module for each top-level command. `registry` lists them.
+//! CLI commands, with one module per top-level command. The `registry` module lists all commands.
 
 pub(crate) mod acl;
 pub(crate) mod catalog;

@@ -12,7 +12,8 @@ use crate::goflag::FlagDoc;
 use crate::registry;
 use crate::subcommand::EntryKind;
 
-/// Variables set by the shell: the command line, and the cursor's byte offset in it.
+/// Environment variable in which the shell passes the command line to complete. `COMP_POINT` holds
+/// the cursor's byte offset.
 const COMP_LINE: &str = "COMP_LINE";
 const COMP_POINT: &str = "COMP_POINT";
 
@@ -27,8 +28,9 @@ pub(crate) fn complete_from_env(environment: &Environment) -> Option<Vec<String>
     Some(candidates(input))
 }
 
-/// Returns the candidates for a partial command line that starts with the program name. Returns
-/// none for free-form arguments, so that the shell falls back to file names.
+/// Returns the completion candidates for a partial command line that starts with the program name.
+/// For free-form arguments the list is empty, so that the shell falls back to completing file
+/// names.
 fn candidates(input: &str) -> Vec<String> {
     let mut words: Vec<String> = input.split_whitespace().skip(1).map(str::to_owned).collect();
     let current = match input.ends_with(char::is_whitespace) {
@@ -105,7 +107,7 @@ mod tests {
             ("consul config read -kind exp", &["exported-services"]),
             ("consul agent -config-d", &["-config-dir"]),
             ("consul --v", &["--version"]),
-            // File and service names are left to the shell and the user.
+            // File names and service names have no candidates.
             ("consul config write ", &[]),
             ("consul peering read -name ", &[]),
             ("consul nosuch ", &[]),

@@ -19,12 +19,12 @@ impl ConfigFile {
     }
 }
 
-/// Loads files, and the files in directories in alphabetical order. Directory entries with an
-/// unknown extension are skipped with a warning. `forced` overrides the format implied by the
-/// extension.
+/// Loads the configuration files at `paths`. A directory contributes its files in alphabetical
+/// order; those with an unknown extension are skipped with a warning. `forced` overrides the format
+/// implied by the extension.
 ///
 /// # Errors
-/// Fails on the first file that is unreadable or has an unknown extension.
+/// Fails if a file is unreadable, or if a file named in `paths` has an unknown extension.
 pub(crate) fn read(
     environment: &Environment,
     paths: &[String],

@@ -12,7 +12,7 @@ pub struct Environment {
     pub stdin: Box<dyn Read>,
     /// Standard output and standard error.
     pub console: Console,
-    /// Base directory for relative paths; empty for the process's working directory.
+    /// Base directory for relative paths. If empty, the process's working directory is used.
     pub directory: PathBuf,
 }
 

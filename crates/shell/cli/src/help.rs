@@ -1,5 +1,5 @@
-//! Renders help pages in Consul's layout: usage, description, then flags in two sections.
-//! Command-specific flags come first, because users look for those.
+//! Renders help pages in Consul's layout: usage, description, then flags. Command-specific flags
+//! are listed before the HTTP API flags, because users consult them more often.
 
 use syntax::flags::{format_flag, wrap_paragraph};
 

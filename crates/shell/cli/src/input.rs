@@ -43,7 +43,8 @@ pub(crate) fn read_stdin(environment: &mut Environment) -> Result<Vec<u8>, Input
     }
 }
 
-/// Reads a file for `@path` and stdin for `-`; any other argument is the value itself.
+/// Resolves a data argument: `@path` reads a file, `-` reads stdin, and any other argument is used
+/// literally.
 pub(crate) fn read_data_arg(
     environment: &mut Environment,
     arg: &str,
@@ -55,7 +56,7 @@ pub(crate) fn read_data_arg(
     }
 }
 
-/// Reads stdin for `-`, and otherwise the file at `read_file_or_stdin`.
+/// Reads stdin if `path` is `-`, and the file at `path` otherwise.
 pub(crate) fn read_file_or_stdin(
     environment: &mut Environment,
     path: &str,

@@ -26,7 +26,7 @@ mod subcommand;
 mod system;
 mod unknown;
 
-// Public for the fuzz targets, which parse command lines with it.
+// `goflag` is public so that the fuzz targets can parse command lines with it.
 pub mod goflag;
 pub mod report;
 

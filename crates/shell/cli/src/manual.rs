@@ -109,8 +109,8 @@ fn write_option(text: &mut String, flag: &FlagDoc) {
     let _ = writeln!(text, ".TP\n.B {name}\n{}", escape_roff(&flag.doc));
 }
 
-/// Escapes text for roff: backslashes, a leading control character, and dashes, so that they can be
-/// copied.
+/// Escapes backslashes, dashes and a leading control character for roff. Dashes are escaped so that
+/// flags copied from the rendered page are plain ASCII.
 fn escape_roff(text: &str) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let text = text.replace('\\', "\\e").replace('-', "\\-").replace('…', "...");

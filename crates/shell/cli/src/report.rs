@@ -25,13 +25,14 @@ impl Report {
         Self::default()
     }
 
-    /// Outputs text, which may span several lines, and a newline. Control characters other than
+    /// Creates a report that prints `text` followed by a newline. Control characters other than
     /// newlines and tabs are escaped.
     pub fn text(text: impl AsRef<str>) -> Self {
         Self::bytes(terminal::escape_block(text.as_ref()).as_bytes())
     }
 
-    /// Outputs one line that may contain untrusted names; embedded newlines are escaped too.
+    /// Creates a report that prints a single line. Embedded newlines are escaped, so the text may
+    /// contain untrusted names.
     pub(crate) fn line(text: impl AsRef<str>) -> Self {
         Self::lines([text])
     }
@@ -48,7 +49,7 @@ impl Report {
         Self::raw_lines(lines.into_iter().map(|line| terminal::escape_line(line.as_ref())))
     }
 
-    /// Outputs each item as [`Self::text`] does.
+    /// Creates a report that prints each item as a block of text, escaped as in [`Self::text`].
     pub(crate) fn blocks<T: AsRef<str>>(blocks: impl IntoIterator<Item = T>) -> Self {
         Self::raw_lines(blocks.into_iter().map(|block| terminal::escape_block(block.as_ref())))
     }

@@ -64,7 +64,8 @@ pub fn run_in(argv: Vec<String>, mut environment: Environment) -> i32 {
     }
 }
 
-/// Handles a top-level flag that needs no subcommand. Returns `None` if `word` is not one.
+/// Runs a top-level flag that needs no subcommand, such as `-manual`. Returns `None` if the
+/// argument is not such a flag.
 fn run_global_flag(word: &str, environment: &Environment) -> Option<Result<Report, Failure>> {
     let name = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;
     match name {
@@ -153,7 +154,8 @@ impl CommandLine {
         }
         let words: Vec<String> =
             rest.iter().take_while(|word| !word.starts_with('-')).cloned().collect();
-        // Do not mistake an unimplemented command for its group plus a stray argument.
+        // Check for unimplemented commands first, so that `connect envoy` is not parsed as the
+        // `connect` group with a stray argument.
         let entry = match registry::find_unimplemented(&words) {
             Some(_) => None,
             None => registry::longest_match(&words),

@@ -18,11 +18,11 @@ use syntax::flags::FlagError;
 /// A subcommand's handling of positional arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PositionalArgs {
-    /// Passed to the subcommand.
+    /// Positional arguments are passed to the subcommand.
     Accepted,
-    /// Ignored as in Consul, but with a warning on stderr.
+    /// Positional arguments are ignored, as in Consul, but a warning is printed to stderr.
     Ignored,
-    /// Rejected with an error.
+    /// Positional arguments cause an error.
     Rejected,
 }
 
@@ -56,7 +56,7 @@ impl Invocation<'_> {
             .map_err(|error| Failure::new(format!("Error connecting to Consul agent: {error}")))
     }
 
-    /// Like [`Self::client`], for commands that add their own error prefix.
+    /// Like [`Self::client`], but returns the raw error so that the caller can add its own prefix.
     pub(crate) fn try_client(&self, flags: &ClientFlags) -> Result<Client, ClientError> {
         ClientOptions::resolve(flags, self.environment).and_then(Client::new)
     }

@@ -4,8 +4,8 @@ use syntax::spelling::closest;
 
 use crate::registry;
 
-/// Returns the error message for `words`, which start with the group `group_path` (empty at the top
-/// level).
+/// Returns the error message for an unknown command. `words` is the command line, and `group_path`
+/// is the command group that it starts with (empty at the top level).
 pub(crate) fn unknown_command_message(group_path: &'static str, words: &[String]) -> String {
     let depth = group_path.split(' ').filter(|word| !word.is_empty()).count();
     let unknown_word = words.get(depth).map(String::as_str).unwrap_or_default();
@@ -25,8 +25,8 @@ pub(crate) fn unknown_command_message(group_path: &'static str, words: &[String]
     format!("unknown command \"{command}\"; did you mean {suggestion}?")
 }
 
-/// Returns the subcommands of any group with this name, such as `kv export or services export`.
-/// Empty if there are more than three.
+/// Lists the subcommands named `unknown_word` in all groups, such as `kv export or services
+/// export`. Returns an empty string if there are no matches or more than three.
 fn matches_in_other_groups(unknown_word: &str) -> String {
     let paths = registry::ENTRIES.iter().map(|entry| entry.page.path);
     let matches: Vec<&str> =

@@ -9,13 +9,13 @@ use tokio::{
     time::sleep,
 };
 
-/// Delay before the next address is tried concurrently.
+/// Delay before a concurrent connection attempt to the next address is started.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects to the first address that accepts.
+/// Resolves `target` and connects to the first of its addresses that accepts a connection.
 ///
 /// # Errors
-/// The resolver's error, or the first connection error if all addresses fail.
+/// Returns the resolver's error, or the first connection error if all addresses fail.
 pub async fn connect(target: impl ToSocketAddrs) -> io::Result<TcpStream> {
     let addresses = interleave_families(lookup_host(target).await?.collect());
     race_connections(addresses, TcpStream::connect).await
@@ -48,8 +48,8 @@ where
     }
 }
 
-/// Interleaves IPv4 and IPv6 addresses, because a whole family is often unreachable. The resolver's
-/// first family goes first.
+/// Interleaves IPv4 and IPv6 addresses, because often all addresses of one family are unreachable.
+/// The family of the resolver's first address comes first.
 fn interleave_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let Some(first) = addresses.first().copied() else { return addresses };
     let (preferred, fallback): (Vec<_>, Vec<_>) =
@@ -70,8 +70,8 @@ mod tests {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
 
-    /// Simulates a connection by port: 1 hangs, 2 is refused, and any other connects after that
-    /// many milliseconds.
+    /// Simulates a connection attempt whose outcome depends on the port. Port 1 hangs, port 2 is
+    /// refused, and any other port connects after that number of milliseconds.
     async fn mock_connect(address: SocketAddr) -> io::Result<SocketAddr> {
         match address.port() {
             1 => std::future::pending().await,
@@ -95,7 +95,7 @@ mod tests {
         assert_eq!((reached.unwrap(), waited), (10, 510));
         let (reached, waited) = first(&["10.0.0.1:2", "10.0.0.2:10"]).await;
         assert_eq!((reached.unwrap(), waited), (10, 10));
-        // A slow attempt can still win.
+        // A slow attempt keeps running after the next attempt starts, and can still finish first.
         assert_eq!(first(&["10.0.0.1:300", "10.0.0.2:400"]).await.0.unwrap(), 300);
         let (refused, _) = first(&["10.0.0.1:2", "10.0.0.2:2"]).await;
         assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);

@@ -18,7 +18,8 @@ use crate::{
 enum ShutdownMode {
     /// Leave the cluster gracefully, then exit with code 0.
     Leave,
-    /// Exit without leaving. The exit code is 1, as in Consul, except under a service manager.
+    /// Exit without leaving the cluster. The exit code is 1, as in Consul, or 0 under a service
+    /// manager.
     Immediate,
 }
 
@@ -109,7 +110,8 @@ async fn serve(
     }
     match mode {
         ShutdownMode::Leave => 0,
-        // A nonzero code would make the service manager mark its own stop as a failure.
+        // Exit with 0 under a service manager, because it would otherwise record the stop that it
+        // requested as a failure.
         ShutdownMode::Immediate => i32::from(!manager.is_present()),
     }
 }
@@ -182,7 +184,8 @@ async fn wait_for_shutdown(
     }
 }
 
-/// Waits for a second signal, which aborts the shutdown.
+/// Waits for a second SIGINT or SIGTERM. A second signal makes the agent exit without finishing its
+/// graceful shutdown.
 async fn wait_for_second_signal() {
     let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
     let [Ok(mut interrupt), Ok(mut terminate)] = kinds.map(signal) else {

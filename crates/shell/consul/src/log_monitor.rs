@@ -31,7 +31,8 @@ impl<S> Filter<S> for MonitorFilter {
     }
 
     fn callsite_enabled(&self, metadata: &'static Metadata<'static>) -> Interest {
-        // The feed rebuilds the interest cache whenever subscribers are added or removed.
+        // Returning `never` is safe, because the feed rebuilds tracing's interest cache whenever a
+        // subscriber is added or removed.
         match is_enabled(metadata.target(), *metadata.level(), self.0.max_level()) {
             true => Interest::sometimes(),
             false => Interest::never(),
@@ -43,8 +44,8 @@ impl<S> Filter<S> for MonitorFilter {
     }
 }
 
-/// Returns `true` if an event passes the requested level. Noisy libraries are capped as in the main
-/// log.
+/// Returns `true` if an event should be sent to subscribers at the `requested` level. Noisy
+/// libraries are limited to the same levels as in the main log.
 fn is_enabled(target: &str, level: Level, requested: LevelFilter) -> bool {
     let name = target.split("::").next().unwrap_or(target);
     let cap = if name == RAFT_CRATE {

@@ -34,7 +34,7 @@ pub(crate) struct LogHandle {
 impl LogHandle {
     /// Sets the minimum level that is logged.
     pub(crate) fn set_level(&self, level: LogLevel) {
-        // Fails only if the subscriber has been dropped.
+        // Reloading the filter fails only if the global subscriber has been dropped.
         let _ = self.filter.reload(targets_for_level(level));
     }
 }

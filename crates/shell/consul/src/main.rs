@@ -18,8 +18,8 @@ mod signals;
 
 use std::process::ExitCode;
 
-/// jemalloc, because the system allocator fragments around long-lived state and cannot return
-/// memory to the OS.
+/// The global allocator. jemalloc is used because the system allocator fragments around long-lived
+/// state and then cannot return memory to the OS.
 #[cfg(all(feature = "jemalloc", target_os = "linux", not(target_env = "musl")))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -41,13 +41,15 @@ fn main() -> ExitCode {
         model::release::Build { revision, date }.install();
     }
     signals::ignore_harmless();
-    // This fails only if a provider is already installed, and none is yet.
+    // Installation fails only if a crypto provider is already installed, and no provider is
+    // installed at this point.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let argv: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();
     let code = match argv.split_first() {
         Some((command, rest)) if command == "agent" => agent_command::run(rest),
         _ => {
-            // Each proxied connection uses two sockets.
+            // Raise the open file limit for the proxy, because each proxied connection uses two
+            // sockets.
             if argv.starts_with(&["connect".to_owned(), "proxy".to_owned()]) {
                 agent::raise_open_file_limit();
             }

@@ -7,9 +7,9 @@ use signal_hook::{
     flag,
 };
 
-/// Go programs survive these signals, so operators may send them to any `consul` process. SIGUSR1
-/// makes an agent dump its metrics. With SIGXFSZ handled, exceeding the file size limit becomes a
-/// reportable error.
+/// Signals that do not terminate a Go program, so operators may send them to any `consul` process.
+/// An agent dumps its metrics on SIGUSR1. Handling SIGXFSZ turns exceeding the file size limit into
+/// an ordinary I/O error.
 const HARMLESS_SIGNALS: [i32; 8] =
     [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGXFSZ];
 

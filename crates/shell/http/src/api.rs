@@ -107,8 +107,8 @@ impl HttpApi {
         &self.shared.agent
     }
 
-    /// Returns `true` if `Access-Control-Allow-Origin` is configured, which permits cross-origin
-    /// requests.
+    /// Returns `true` if the operator has permitted cross-origin requests by configuring an
+    /// `Access-Control-Allow-Origin` response header.
     pub(crate) fn allows_cross_origin(&self) -> bool {
         let mut headers = self.shared.response_headers.iter();
         headers.any(|(name, _)| name == http::header::ACCESS_CONTROL_ALLOW_ORIGIN)

@@ -86,7 +86,7 @@ impl Call {
         &self.api.agent().local().node().datacenter
     }
 
-    /// Returns the value of `?peer=`, which is empty for local data.
+    /// Returns the value of `?peer=`, or an empty string if the request addresses local data.
     pub(crate) fn peer(&self) -> &str {
         self.params.get("peer")
     }
@@ -143,7 +143,7 @@ impl Call {
         self.api.agent().config().dev
     }
 
-    /// Returns the complete body, or the 413 error of JSON endpoints.
+    /// Returns the complete request body, or a 413 error if the body exceeded the size limit.
     pub(crate) fn body_bytes(&self) -> Result<&Bytes, HttpError> {
         match &self.body {
             ReceivedBody::Complete(bytes) => Ok(bytes),
@@ -164,7 +164,8 @@ impl Call {
         body::decode(self.body_bytes()?, read).map_err(decode_error)
     }
 
-    /// Parses an optional numeric parameter. An invalid value yields 500, as in Consul.
+    /// Parses an optional numeric query parameter. An invalid value results in HTTP status 500, as
+    /// in Consul.
     pub(crate) fn number_param(&self, name: &str) -> Result<Option<u64>, HttpError> {
         if !self.params.has(name) {
             return Ok(None);

@@ -51,7 +51,8 @@ pub(crate) enum Dispatched {
 }
 
 impl Dispatched {
-    /// Waits for the response, which still lacks the headers common to all responses.
+    /// Waits for the response. The caller must still add the headers that are common to all
+    /// responses.
     pub(crate) async fn into_reply(self, api: &HttpApi) -> Reply {
         match self {
             Self::Done(reply) => reply,

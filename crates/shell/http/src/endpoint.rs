@@ -19,8 +19,8 @@ pub(crate) struct Endpoint {
     /// The allowed methods, in the order of Consul's `Allow` header.
     pub(crate) methods: &'static [&'static str],
     pub(crate) body_type: BodyType,
-    /// Skips the up-front token check, because the endpoint is public or authenticates the caller
-    /// itself.
+    /// If `true`, the token is not validated before the handler runs, because the endpoint is
+    /// public or authenticates the caller itself.
     pub(crate) skips_token_check: bool,
     pub(crate) handler: fn(Call) -> HandlerFuture,
 }
@@ -42,7 +42,7 @@ pub(crate) enum BodyType {
 pub(crate) enum RouteMatch<'p> {
     /// An endpoint and the path suffix after its prefix.
     Endpoint(&'static Endpoint, &'p str),
-    /// The path lacks only the trailing `/` of this prefix endpoint.
+    /// The request path would match this prefix endpoint if it had a trailing `/`.
     MissingSlash(&'static str),
     NotFound,
 }
@@ -50,7 +50,7 @@ pub(crate) enum RouteMatch<'p> {
 /// Endpoints indexed by path.
 pub(crate) struct RouteTable {
     by_path: HashMap<&'static str, &'static Endpoint>,
-    /// Length of the longest path.
+    /// Length of the longest endpoint path, in bytes.
     max_path_len: usize,
 }
 
@@ -67,8 +67,8 @@ impl RouteTable {
         if let Some(endpoint) = self.by_path.get(path) {
             return RouteMatch::Endpoint(endpoint, "");
         }
-        // "/" is not a prefix match. Untrusted paths may have thousands of slashes, so bound the
-        // search.
+        // The root endpoint "/" never matches as a prefix. An untrusted path may have thousands of
+        // slashes, so try only prefixes up to the length of the longest endpoint path.
         let ends = path.match_indices('/').map(|(at, _)| at + 1).skip_while(|end| *end == 1);
         let ends: Vec<usize> = ends.take_while(|end| *end <= self.max_path_len).collect();
         for (prefix, rest) in ends.into_iter().rev().map(|end| path.split_at(end)) {

@@ -12,8 +12,8 @@ use syntax::filter::Field;
 use crate::{call::Call, error::HttpError};
 
 impl Call {
-    /// Returns the rows that match `?filter=`, which is evaluated on their JSON form. An invalid
-    /// expression is an error even if there are no rows.
+    /// Returns the rows whose JSON form matches the `?filter=` expression. An invalid expression is
+    /// an error even if there are no rows.
     pub(crate) async fn apply_filter<T: Serialize + Send + 'static>(
         &self,
         rows: Vec<T>,
@@ -52,7 +52,7 @@ impl Call {
     }
 }
 
-/// Metadata pairs, all of which a node must have.
+/// The key-value pairs that a node's metadata must contain to match `?node-meta=`.
 pub(crate) struct NodeMetaFilter<'c>(Vec<(&'c str, &'c str)>);
 
 impl NodeMetaFilter<'_> {

@@ -19,8 +19,8 @@ use self::stream_quota::StreamQuota;
 pub(crate) struct LiveViews {
     /// The listener's URL scheme: `http` or `https`.
     scheme: &'static str,
-    /// Keyed by page name and by the address of the query result, which differs between ACL
-    /// permissions.
+    /// The views, keyed by page name and by the memory address of the query result. Callers with
+    /// different ACL permissions get different results, so they never share a view.
     views: Mutex<HashMap<(String, usize), Weak<LiveView>>>,
     streams: StreamQuota,
 }

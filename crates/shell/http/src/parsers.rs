@@ -67,7 +67,8 @@ pub fn parse_query(raw: &str) -> Result<Vec<(String, String)>, String> {
     Ok(params.pairs().map(pair).collect())
 }
 
-/// Percent-encodes a name or value; the inverse of the decoding in [`query`].
+/// Percent-encodes a query parameter name or value. This is the inverse of the decoding in
+/// [`parse_query`].
 pub fn encode_query(text: &str) -> String {
     percent::encode_query(text)
 }
@@ -107,7 +108,7 @@ pub struct WaitTimes {
     pub max: std::time::Duration,
 }
 
-/// The result of [`options`].
+/// The result of [`parse_options`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParsedOptions {
     /// The requested partition, in lower case.

@@ -80,8 +80,8 @@ pub fn endpoints() -> impl Iterator<Item = (&'static str, &'static [&'static str
     ENDPOINTS.iter().map(|endpoint| (endpoint.path, endpoint.methods))
 }
 
-/// Maps a request path to its endpoint's path. The raw path may contain a secret, and has too many
-/// distinct values to group by.
+/// Returns the path of the endpoint that serves a request path. Use the result for grouping
+/// requests, because raw paths may contain secrets and have too many distinct values.
 pub(crate) fn endpoint_path(path: &str) -> &'static str {
     match ROUTE_TABLE.find(path) {
         RouteMatch::Endpoint(endpoint, _) => endpoint.path,

@@ -35,7 +35,7 @@ impl Line {
                 value => text.push_str(&value.to_string()),
             }
         }
-        // Keep each record on one line, even if its message has several.
+        // Escape newlines, so that a record with a multi-line message still occupies one line.
         text.replace('\n', "\\n") + "\n"
     }
 

@@ -32,8 +32,8 @@ impl<S: Subscriber> Layer<S> for OutputLayer {
         let line = line_from_event(event);
         let line = if self.json { line.to_json() } else { line.to_text() };
         for writer in self.writers.lock().iter_mut() {
-            // A full disk or closed pipe must not stop the process, and there is nowhere to report
-            // it.
+            // Ignore write errors. A full disk or closed pipe must not stop the process, and there
+            // is nowhere left to report the error.
             let _ = writer.write_all(line.as_bytes()).and_then(|()| writer.flush());
         }
     }

@@ -1,7 +1,7 @@
 //! The list of metrics that an agent emits, from which `docs/reference/metrics.md` is generated.
 //!
-//! Emitters name their metrics directly. A test of the HTTP API compares this list with the
-//! metrics of running agents.
+//! The code that emits a metric does not use this list, but spells out the metric's name. An HTTP
+//! API test checks that the list matches the metrics of running agents.
 
 /// The way in which a metric's values are aggregated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,11 +19,10 @@ pub enum MetricType {
 pub struct Definition {
     /// Name without the configured prefix and the host name.
     pub name: &'static str,
-    /// Aggregation of its values.
     pub kind: MetricType,
     /// Names of all labels that its series can have.
     pub labels: &'static [&'static str],
-    /// One line of Markdown.
+    /// Description of the metric, as one line of Markdown.
     pub description: &'static str,
 }
 

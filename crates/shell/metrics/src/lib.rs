@@ -25,7 +25,7 @@ const INTERVAL_MS: u64 = 10_000;
 
 const RATE_LIMIT_METRIC: &str = "rpc.rate_limit.exceeded";
 
-/// Label names and values. A pair with an empty name is unused.
+/// The labels of a series, as name-value pairs. A pair with an empty name is an unused slot.
 pub type Labels = [(&'static str, &'static str); 2];
 
 /// A metric name with its labels.
@@ -69,7 +69,7 @@ pub struct Reading {
 pub struct Metrics {
     rows: Mutex<BTreeMap<Series, SeriesState>>,
     sinks: OnceLock<Vec<mpsc::Sender<Measurement>>>,
-    /// Index of the interval of the first measurement.
+    /// Index of the aggregation interval in which the first measurement was recorded.
     first_interval: OnceLock<u64>,
 }
 
@@ -85,7 +85,8 @@ struct SeriesState {
 }
 
 impl SeriesState {
-    /// Rolls over to `interval` if it is a new one.
+    /// Finishes the current interval and starts `interval`, unless `interval` is the current or the
+    /// preceding interval.
     fn advance(&mut self, interval: u64) {
         // A measurement that is one interval old comes from a delayed thread and counts toward the
         // current interval. An older one means that the wall clock was stepped back, so roll over.
@@ -119,7 +120,8 @@ impl Series {
             return labels.map(|(name, value)| (name, value.to_owned())).into();
         }
         let display = |(name, value): &(&'static str, &'static str)| match *name {
-            // The trailing `_` distinguishes `/v1/kv/` from `/v1/kv`.
+            // A trailing slash becomes a trailing `_`, so that `/v1/kv/` and `/v1/kv` get different
+            // labels.
             "path" => (*name, value.trim_start_matches('/').replace('/', "_")),
             _ => (*name, (*value).to_owned()),
         };
@@ -152,7 +154,7 @@ impl Metrics {
     fn record(&self, series: Series, kind: Kind, value: f64) {
         self.record_at(current_interval(), series, kind, value);
         for sink in self.sinks.get().into_iter().flatten() {
-            // A slow sink loses measurements rather than blocking the caller.
+            // If a sink's queue is full, drop the measurement rather than block the caller.
             let _ = sink.try_send(Measurement { series, kind, value });
         }
     }

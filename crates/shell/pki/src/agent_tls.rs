@@ -20,18 +20,19 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct CertAndKey {
     pub cert_params: String,
-    /// PKCS#8 PEM.
+    /// The private key, in PKCS#8 PEM format.
     pub private_key: Secret<String>,
 }
 
 /// Parameters of a new agent CA.
 #[derive(Clone, Debug, Default)]
 pub struct AgentCaParams {
-    /// Common name; if empty, one is derived from the serial number.
+    /// Subject common name. If empty, the name `Consul Agent CA <serial number>` is used.
     pub common_name: String,
     /// Validity period.
     pub lifetime: Duration,
-    /// DNS name constraints; empty means unconstrained.
+    /// DNS domains that the CA may issue certificates for (name constraints). An empty list permits
+    /// all domains.
     pub permitted_domains: Vec<String>,
     /// Optional URI SAN that identifies the cluster.
     pub uri: Option<String>,
@@ -45,7 +46,8 @@ pub struct AgentCertParams {
     pub addresses: Vec<IpAddr>,
     /// Validity period.
     pub lifetime: Duration,
-    /// Adds the `serverAuth` and `clientAuth` extended key usages that agents need.
+    /// If `true`, the certificate gets the `serverAuth` and `clientAuth` extended key usages, which
+    /// agents need.
     pub for_agents: bool,
 }
 

@@ -11,10 +11,11 @@ use crate::{fingerprint, pem};
 /// An error parsing a PEM certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
-    /// No well-formed PEM block.
+    /// The input contains no well-formed PEM block.
     #[error("no PEM-encoded data found")]
     NoPem,
-    /// The first block is not a certificate. Holds its label, truncated to 40 characters.
+    /// The first PEM block is not a certificate. Holds the block's label, truncated to 40
+    /// characters.
     #[error("the first PEM block is {0:?}; expected \"CERTIFICATE\"")]
     UnexpectedBlock(String),
     /// The block's bytes are not the DER of an X.509 certificate.
@@ -28,20 +29,22 @@ pub enum CertificateError {
 /// Certificate fields reported by `/v1/connect/ca/roots` and the leaf endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateInfo {
-    /// SHA-1 of the DER, lower-case hex pairs joined by colons: a root's `ID`.
+    /// SHA-1 digest of the DER encoding, as colon-separated lowercase hex. The API reports it as a
+    /// root's `ID`.
     pub id: String,
-    /// The lowest 64 bits of the serial number: a root's `SerialNumber`.
+    /// Lowest 64 bits of the serial number. The API reports them as a root's `SerialNumber`.
     pub serial_number: u64,
-    /// The whole serial number as hex pairs joined by colons (`07`): a leaf's `SerialNumber`.
+    /// Full serial number as colon-separated hex, such as `07`. The API reports it as a leaf's
+    /// `SerialNumber`.
     pub serial_hex: String,
     /// The subject key identifier as hex pairs joined by colons; empty when the certificate has
     /// none.
     pub signing_key_id: String,
     pub not_before: Timestamp,
     pub not_after: Timestamp,
-    /// `ec` or `rsa`; empty for other key types.
+    /// Key type: `ec`, `rsa`, or an empty string for any other type.
     pub private_key_type: &'static str,
-    /// Key size in bits; 0 for other key types.
+    /// Key size in bits, or 0 if the key is neither EC nor RSA.
     pub private_key_bits: u32,
 }
 
@@ -91,7 +94,7 @@ fn key_type_and_bits(certificate: &X509Certificate<'_>) -> (&'static str, u32) {
     let Ok(key) = certificate.public_key().parsed() else { return ("", 0) };
     let bits = u32::try_from(key.key_size()).unwrap_or_default();
     match key {
-        // P-521 coordinates are padded to 66 bytes.
+        // P-521 coordinates are padded to 66 bytes, so the parser reports 528 bits for that curve.
         PublicKey::EC(_) => ("ec", if bits == 528 { 521 } else { bits }),
         PublicKey::RSA(_) => ("rsa", bits),
         _ => ("", 0),
@@ -136,7 +139,7 @@ mod tests {
             info.signing_key_id,
             "fb:f3:2d:66:90:8a:02:8d:6f:7c:d1:ed:b3:e2:fe:92:f7:2d:98:dc:21:77:25:bc:fb:6e:62:96:40:e0:26:ed"
         );
-        // 2026-11-22T21:06:14Z and 2036-11-19T21:06:14Z
+        // The certificate is valid from 2026-11-22T21:06:14Z to 2036-11-19T21:06:14Z.
         assert_eq!(info.not_before, to_timestamp(1_795_381_574));
         assert_eq!(info.not_after, to_timestamp(1_795_381_574 + 3650 * 86_400));
         assert_eq!((info.private_key_type, info.private_key_bits), ("ec", 256));

@@ -20,21 +20,21 @@ pub enum CaError {
     #[error("peering token invalid CA: entry {entry}: not usable as a trust anchor: {cause}")]
     Root {
         entry: usize,
-        /// Single-line cause.
+        /// The error reported by rustls, on a single line.
         cause: String,
     },
 }
 
-/// Checks that each entry starts with a valid PEM certificate and that all of its certificates are
-/// usable as trust anchors, so that a client configuration can always be built from an accepted
-/// list.
+/// Validates the CA list of a peering token.
 ///
-/// An empty list is valid and means that the peer is dialed in plaintext.
+/// Each entry must start with a valid PEM certificate, and all certificates in the entry must be
+/// usable as trust anchors. A TLS client configuration can therefore be built from any non-empty
+/// list that passes. An empty list is valid and means that the peer is dialed in plaintext.
 pub fn check_ca_pems(ca_pems: &[String]) -> Result<(), CaError> {
     trust_roots(ca_pems).map(drop)
 }
 
-/// Builds a root store from all certificates of all entries.
+/// Builds a root store from every certificate in the PEM strings `ca_pems`.
 pub(crate) fn trust_roots(ca_pems: &[String]) -> Result<RootCertStore, CaError> {
     let mut roots = RootCertStore::empty();
     for (entry, text) in (1..).zip(ca_pems) {

@@ -17,8 +17,8 @@ use crate::{cert_info, server_verifier::check_validity};
 #[derive(Debug)]
 pub(crate) struct CaFileClientVerifier {
     pub(crate) inner: Arc<dyn ClientCertVerifier>,
-    /// Certificates that a client may present directly. The holder of such a key could issue a
-    /// client certificate anyway.
+    /// The certificates of the CA file. A client may present one of them as its own certificate.
+    /// This is safe because the holder of a CA key could issue a client certificate anyway.
     pub(crate) pinned: Vec<CertificateDer<'static>>,
 }
 

@@ -18,21 +18,23 @@ use crate::{
     name_constraints, validity,
 };
 
-/// Validity of a cross-signed certificate. Leaves of the old root expire sooner, unless the
-/// operator raised their TTL.
+/// Validity period of a cross-signed certificate. With the default leaf TTL, all leaves issued by
+/// the old root expire within this period.
 const CROSS_SIGNED_LIFETIME: Duration = Duration::from_secs(7 * 86_400);
 
-/// Maximum number of cross-signed certificates sent with a leaf. rustls-webpki does not build paths
-/// with more intermediates, so older certificates would be useless.
+/// Maximum number of cross-signed certificates sent with a leaf. rustls-webpki accepts at most six
+/// intermediates in a chain, so additional certificates would be useless.
 const MAX_CROSS_SIGNED_CERTS: usize = 6;
 
-/// Cross-signs `new` with `old`, and appends the unexpired cross-signed certificates of `old`.
+/// Cross-signs the root `new` with the root `old`, and stores the result as the first intermediate
+/// of `new`. The unexpired intermediates of `old` are stored after it.
 ///
-/// Leaves of `new` then also verify against up to six previous roots. `now` is in seconds since the
-/// Unix epoch.
+/// Leaves issued by `new` then also verify against up to six previous roots. `now` is in seconds
+/// since the Unix epoch.
 ///
 /// # Errors
-/// On failure, `new` is left unchanged.
+/// Fails if `old` cannot sign or the certificate of `new` cannot be copied. `new` is then left
+/// unchanged.
 pub fn attach_cross_signed(
     old: &CaRoot,
     old_key: &Secret<String>,
@@ -46,9 +48,11 @@ pub fn attach_cross_signed(
     Ok(())
 }
 
-/// Returns a PEM copy of `new` signed by `old`, valid for seven days from `now` (Unix seconds).
+/// Returns a PEM copy of the root certificate `new`, signed by `old` and valid for seven days from
+/// `now` (Unix seconds).
 ///
-/// Presented with a leaf of `new`, it lets a verifier that trusts only `old` build a chain.
+/// When this copy is sent along with a leaf issued by `new`, a verifier that trusts only `old` can
+/// build a chain.
 pub(crate) fn cross_sign(
     new: &CaRoot,
     old: &CaRoot,
@@ -68,16 +72,20 @@ pub(crate) fn cross_sign(
         .ok_or(SignError::Validity { now, seconds: CROSS_SIGNED_LIFETIME.as_secs() })?;
     let key = SubjectPublicKeyInfo::from_der(root.public_key().raw)?;
     let signed = params.signed_by(&key, &issuer)?;
-    // A subject that re-encodes differently would break chain building for every verifier.
+    // Verifiers compare names byte for byte when they build a chain, so the copied subject must
+    // have exactly the original encoding.
     match cert_info::parse(signed.der())?.subject().as_raw() == root.subject().as_raw() {
         true => Ok(signed.pem()),
         false => Err(SignError::Subject),
     }
 }
 
-/// Copies an extension, omitting the authority key identifier and URI name constraints.
-/// rustls-webpki rejects every service certificate issued under an intermediate with URI name
-/// constraints.
+/// Copies a root's extension for use in the cross-signed certificate. Returns `None` if the
+/// extension must be omitted.
+///
+/// The authority key identifier is omitted because the issuer changes. URI name constraints are
+/// removed because rustls-webpki rejects every service certificate issued under an intermediate
+/// that has them.
 fn copy_extension(extension: &X509Extension<'_>) -> Option<CustomExtension> {
     let value = match extension.parsed_extension() {
         ParsedExtension::AuthorityKeyIdentifier(_) => return None,

@@ -15,13 +15,14 @@ pub(crate) fn colon_hex(bytes: &[u8]) -> String {
     text
 }
 
-/// Computes a root's ID, the SHA-1 of its DER. Used only as an identifier, not for security.
+/// Computes a root's ID, which is the SHA-1 digest of the DER-encoded certificate. The digest
+/// serves only as an identifier, so SHA-1's weakness does not matter.
 pub(crate) fn certificate_id(der: &[u8]) -> String {
     colon_hex(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, der).as_ref())
 }
 
-/// Computes the key identifier as Consul does: the full SHA-256 of the SubjectPublicKeyInfo DER.
-/// rcgen's own methods truncate it to 20 bytes.
+/// Computes a key identifier as Consul does, as the full SHA-256 digest of the DER-encoded
+/// SubjectPublicKeyInfo. rcgen's built-in methods would truncate the digest to 20 bytes.
 pub(crate) fn key_identifier(subject_public_key_info: &[u8]) -> Vec<u8> {
     digest::digest(&digest::SHA256, subject_public_key_info).as_ref().to_vec()
 }

@@ -6,8 +6,8 @@ use rustls::{ClientConfig, Error, pki_types::CertificateDer};
 
 use crate::{pem, tls::provider, trust_certificates};
 
-/// Builds a client configuration that trusts the certificates in `ca_pem`, or the system roots if
-/// it is empty.
+/// Builds a client configuration that trusts the certificates in `ca_pem`. If `ca_pem` is empty,
+/// the system roots are trusted instead.
 ///
 /// # Errors
 /// Fails if none of the certificates is usable.

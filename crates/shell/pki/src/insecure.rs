@@ -16,10 +16,10 @@ pub fn accept_any_server(
     builder.dangerous().with_custom_certificate_verifier(Arc::new(NoVerification(algorithms)))
 }
 
-/// A verifier that accepts everything.
+/// A verifier that accepts every server certificate and handshake signature.
 ///
-/// The certificate may have a version or key that verifiers no longer support. Handshake signatures
-/// are not checked either, since they prove nothing without a trusted certificate.
+/// Signatures are not checked because they prove nothing without a trusted certificate. Skipping
+/// the check also allows certificates whose X.509 version or key type rustls does not support.
 #[derive(Debug)]
 struct NoVerification(WebPkiSupportedAlgorithms);
 
@@ -55,7 +55,7 @@ impl ServerCertVerifier for NoVerification {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         let mut schemes = self.0.supported_schemes();
-        // Legacy servers support only SHA-1 signatures.
+        // Also offer SHA-1 schemes, because some legacy servers support no others.
         schemes.extend([SignatureScheme::RSA_PKCS1_SHA1, SignatureScheme::ECDSA_SHA1_Legacy]);
         schemes
     }

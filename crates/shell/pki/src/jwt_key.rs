@@ -98,7 +98,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns a token that claims `algorithm`, signed with a new P-256 key, and that key.
+    /// Generates a P-256 key and returns a JWT signed with it, together with the public key. The
+    /// JWT's header names `algorithm`, even if that does not match the key.
     fn signed_jwt(algorithm: &str) -> (Jwt, SigningKey) {
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let key = parse_signing_key(&pair.public_key_pem()).unwrap();

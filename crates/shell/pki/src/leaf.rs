@@ -21,11 +21,11 @@ use crate::{
 /// A server's certificate and its key.
 #[derive(Clone, Debug)]
 pub struct ServerLeaf {
-    /// The leaf and any intermediates, PEM, newline-terminated.
+    /// The leaf certificate followed by any intermediates, in PEM format with a trailing newline.
     pub chain_pem: String,
     /// The chain in DER, leaf first.
     pub chain: Vec<CertificateDer<'static>>,
-    /// PKCS#8 PEM.
+    /// The private key, in PKCS#8 PEM format.
     pub private_key: Secret<String>,
     /// The only DNS name for which the certificate is valid.
     pub server_name: String,
@@ -71,11 +71,12 @@ pub enum SignError {
     Sign(#[from] rcgen::Error),
 }
 
-/// Issues the certificate that servers of `datacenter` present to peers.
+/// Issues the certificate that the servers of `datacenter` present to peers.
 ///
-/// It has a P-256 key, an empty subject, one DNS and one URI SAN, and both server and client usage.
-/// The type of `root_key` determines the signature algorithm. It is valid for `ttl` (72 h in
-/// Consul) from one minute before `now` (Unix seconds).
+/// The certificate has a P-256 key, an empty subject, one DNS SAN and one URI SAN, and permits both
+/// server and client authentication. The type of `root_key` determines the signature algorithm. The
+/// validity period starts one minute before `now` (Unix seconds) and lasts for `ttl` (72 hours by
+/// default in Consul).
 pub fn issue_server_leaf(
     root: &CaRoot,
     root_key: &Secret<String>,
@@ -119,8 +120,8 @@ pub(crate) fn chain_pem(leaf: &Certificate, root: &CaRoot, now: u64) -> String {
     leaf.pem() + &unexpired.map(String::as_str).collect::<String>()
 }
 
-/// Builds an issuer after checking that the key matches the root. Every peer would reject a leaf
-/// signed with another key.
+/// Builds an issuer from a root certificate and its key. Fails if the key does not match the
+/// certificate, because peers would reject every leaf signed with that key.
 pub(crate) fn load_issuer(
     root_pem: &str,
     root_key: &Secret<String>,

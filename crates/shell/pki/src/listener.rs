@@ -19,17 +19,19 @@ use crate::{
 /// The operator's TLS settings for one listener.
 #[derive(Clone, Debug, Default)]
 pub struct ListenerSettings {
-    /// Certificate to present; defaults to the one issued by the cluster's CA.
+    /// The certificate to present. If `None`, the listener presents the server certificate issued
+    /// by the cluster's CA.
     pub identity: Option<OperatorIdentity>,
     /// CAs that client certificates must chain to. `None` disables client authentication.
     pub client_ca: Option<ClientAuthority>,
     /// Disables TLS 1.2.
     pub tls13_only: bool,
-    /// IANA names of the TLS 1.2 cipher suites to offer; empty offers all.
+    /// IANA names of the TLS 1.2 cipher suites to enable. An empty list enables all supported
+    /// suites.
     pub cipher_suites: Vec<&'static str>,
 }
 
-/// Server configurations for both listeners, built but not yet installed.
+/// TLS server configurations for the HTTPS and gRPC listeners, built but not yet installed.
 #[derive(Clone)]
 pub struct ListenerConfigs {
     https: Arc<ServerConfig>,
@@ -44,17 +46,18 @@ struct GrpcConfigs {
     non_peering: Arc<ServerConfig>,
 }
 
-/// The active TLS configurations of both listeners, replaceable at runtime.
+/// The active TLS configurations of the HTTPS and gRPC listeners. They can be replaced at runtime.
 pub struct ListenerTls {
     certificate: Arc<PeeringCertificate>,
     current: ArcSwap<ListenerConfigs>,
 }
 
 impl ListenerConfigs {
-    /// Builds the configurations of both listeners. `certificate` is the cluster's own.
+    /// Builds the configurations of the HTTPS and gRPC listeners. `certificate` is the server
+    /// certificate issued by the cluster's CA.
     ///
     /// # Errors
-    /// Fails if no usable cipher suite remains, or a client CA set is empty.
+    /// Fails if no usable cipher suite is enabled, or if a listener's set of client CAs is empty.
     pub fn new(
         https: &ListenerSettings,
         grpc: &ListenerSettings,
@@ -132,8 +135,8 @@ fn server_config(
     Ok(Arc::new(config))
 }
 
-/// Returns a provider with all TLS 1.3 suites and the named TLS 1.2 suites, or all if `names` is
-/// empty.
+/// Returns a crypto provider with all TLS 1.3 cipher suites and the TLS 1.2 suites listed in
+/// `names`. If `names` is empty, all TLS 1.2 suites are enabled.
 fn provider_with_suites(names: &[&str]) -> CryptoProvider {
     let mut provider = tls::provider();
     let is_enabled = |suite: &SupportedCipherSuite| {

@@ -4,8 +4,9 @@ use rustls_pki_types::ServerName;
 
 pub use model::connect::trust_domain;
 
-/// Returns `server.<dc>.peering.<trust domain>`, the SNI that peers dial and the servers' only DNS
-/// SAN. `trust_domain` comes from [`trust_domain`].
+/// Returns `server.<dc>.peering.<trust domain>`. Peers send this name as SNI, and it is the only
+/// DNS SAN of the server certificate. Use [`trust_domain`] to derive the `trust_domain` argument
+/// from the cluster ID.
 pub fn peering_server_name(datacenter: &str, trust_domain: &str) -> String {
     format!("server.{datacenter}.peering.{trust_domain}")
 }
@@ -35,7 +36,7 @@ pub struct ServerNameError {
 /// contain them. An IP address is accepted but not sent as SNI.
 pub fn parse_server_name(name: &str) -> Result<ServerName<'static>, ServerNameError> {
     ServerName::try_from(name.to_owned()).map_err(|_| {
-        // The token is untrusted, so the name could be megabytes long.
+        // Truncate the name, because it comes from an untrusted token and could be megabytes long.
         ServerNameError { name: name.chars().take(255).collect() }
     })
 }

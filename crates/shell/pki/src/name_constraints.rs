@@ -11,11 +11,12 @@ use x509_parser::asn1_rs::{Any, FromDer};
 const SEQUENCE: u8 = 0x30;
 const PERMITTED: u8 = 0xa0;
 const EXCLUDED: u8 = 0xa1;
-/// Tags of a `GeneralName`.
+/// DER tag of the `uniformResourceIdentifier` variant of a `GeneralName`.
 const URI: u8 = 0x86;
 const DIRECTORY_NAME: u8 = 0xa4;
 
-/// The content of a `NameConstraints` sequence, split into URI subtrees and the rest.
+/// The content of a `NameConstraints` sequence, with the URI subtrees separated from the subtrees
+/// of other name types.
 #[derive(Debug, Default)]
 struct Constraints<'a> {
     permitted: Vec<&'a str>,
@@ -26,7 +27,7 @@ struct Constraints<'a> {
 }
 
 impl<'a> Constraints<'a> {
-    /// Returns `None` if the DER is malformed.
+    /// Parses the content of a `NameConstraints` sequence. Returns `None` if the DER is malformed.
     fn parse(content: &'a [u8]) -> Option<Self> {
         let mut parsed = Self::default();
         for (list, subtrees) in parse_der_elements(content)? {
@@ -64,8 +65,10 @@ impl<'a> Constraints<'a> {
     }
 }
 
-/// Matches as Go's crypto/x509 does: a domain covers itself and its subdomains, a leading dot
-/// restricts it to subdomains, and the empty constraint covers everything.
+/// Returns `true` if `host` matches the name constraint, by the rules of Go's `crypto/x509`.
+///
+/// A domain matches itself and its subdomains. A domain with a leading dot matches only its
+/// subdomains. An empty constraint matches every host.
 fn covers(constraint: &str, host: &str) -> bool {
     let (constraint, host) = (constraint.to_ascii_lowercase(), host.to_ascii_lowercase());
     host.strip_suffix(&constraint).is_some_and(|prefix| match constraint.chars().next() {
@@ -75,17 +78,18 @@ fn covers(constraint: &str, host: &str) -> bool {
     })
 }
 
-/// Makes the roots usable for certificates with a URI in `trust_domain`, where their constraints
-/// permit it. The caller must check that the leaf's URI is in that trust domain.
+/// Removes the URI constraints from each root whose constraints permit `trust_domain`, so that
+/// rustls-webpki accepts leaves with a URI SAN. The caller must then check that the leaf's URI is
+/// in `trust_domain`.
 pub(crate) fn strip_satisfied_uri_constraints(roots: &mut RootCertStore, trust_domain: &str) {
     for anchor in &mut roots.roots {
         strip_uri_constraints_if(anchor, |constraints| constraints.permits(trust_domain));
     }
 }
 
-/// Removes all URI constraints, for a verifier that identifies the remote end by DNS name only.
-/// Such a verifier gains nothing from them, because the CA could issue the same certificate without
-/// a URI.
+/// Removes the URI constraints from all roots, for a verifier that identifies the remote end only
+/// by DNS name. URI constraints give such a verifier no protection, because the CA could issue the
+/// same certificate without a URI.
 pub(crate) fn strip_uri_constraints(roots: &mut RootCertStore) {
     for anchor in &mut roots.roots {
         strip_uri_constraints_if(anchor, |_| true);
@@ -118,8 +122,8 @@ pub(crate) fn unusable_reason(anchor: &TrustAnchor<'_>, trust_domain: &str) -> O
     Some(reason)
 }
 
-/// Removes URI subtrees from a `nameConstraints` extension value. Returns `None` if nothing
-/// remains; a malformed value is returned unchanged.
+/// Removes the URI subtrees from the value of a `nameConstraints` extension. Returns `None` if no
+/// subtree remains. A malformed value is returned unchanged.
 pub(crate) fn without_uris(value: &[u8]) -> Option<Vec<u8>> {
     let parsed = match parse_der_elements(value).as_deref() {
         Some(&[(SEQUENCE, content)]) => Constraints::parse(content),

@@ -53,16 +53,16 @@ pub struct OperatorIdentity {
 #[derive(Clone, Debug)]
 pub struct ClientAuthority {
     pub(crate) roots: RootCertStore,
-    /// The same certificates in their original DER.
+    /// The DER encodings of the CA certificates that were added to `roots`.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
 }
 
 impl OperatorChain {
-    /// Parses a PEM chain, leaf first. Other block types are ignored, so the key may be in the same
-    /// file.
+    /// Parses a PEM certificate chain, leaf first. Other block types are ignored, so the key may be
+    /// in the same file. Expiry is not checked.
     ///
     /// # Errors
-    /// Fails if there is no certificate or the first is malformed. The caller must check expiry.
+    /// Fails if there is no certificate or the first certificate is malformed.
     pub fn from_pem(pem: &[u8]) -> Result<Self, OperatorError> {
         let (chain, malformed_blocks) = parse_certificates(pem);
         let first = chain.first().ok_or(OperatorError::NoCertificate)?;
@@ -102,9 +102,11 @@ impl OperatorChain {
     }
 }
 
-/// Checks that the key matches a certificate that rustls cannot parse, namely X.509 version 1,
-/// which `openssl x509 -req` produces without extensions. Returns `None` if this cannot be
-/// determined.
+/// Checks whether the key matches the certificate, for certificates that rustls cannot parse.
+/// Returns `None` if the public keys cannot be extracted.
+///
+/// rustls cannot parse X.509 version 1 certificates, which `openssl x509 -req` produces when no
+/// extensions are given.
 fn keys_match(pair: &CertifiedKey) -> Option<bool> {
     let (_, certificate) = x509_parser::parse_x509_certificate(pair.cert.first()?).ok()?;
     Some(certificate.public_key().raw == &*pair.key.public_key()?)

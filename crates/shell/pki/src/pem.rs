@@ -4,9 +4,10 @@ use x509_parser::pem::Pem;
 
 pub(crate) const CERTIFICATE: &str = "CERTIFICATE";
 
-/// Returns the well-formed blocks in order. Skips surrounding text and truncated or non-base64
-/// blocks, as Go's decoder does, so that any CA that Consul accepts in a peering token is accepted
-/// here.
+/// Returns the well-formed PEM blocks of `text` in order.
+///
+/// Surrounding text, truncated blocks and blocks with invalid base64 are skipped. Go's decoder does
+/// the same, so Proconsul accepts every CA that Consul accepts in a peering token.
 pub(crate) fn blocks(text: &str) -> impl Iterator<Item = Pem> {
     Pem::iter_from_buffer(text.as_bytes()).filter_map(Result::ok)
 }

@@ -30,7 +30,8 @@ const ROOT_NAME: &str = "Consul CA Primary Cert";
 /// A newly created root and its private key.
 #[derive(Clone, Debug)]
 pub struct NewRoot {
-    /// The public part as the API reports it: active, with no intermediates and both indexes 0.
+    /// The root as the API reports it. It is marked active and has no intermediates, and its create
+    /// and modify indexes are 0.
     pub root: CaRoot,
     /// PEM-encoded private key.
     pub private_key: Secret<String>,
@@ -59,10 +60,10 @@ pub enum RootError {
     /// TLS clients would reject the certificate as a trust anchor.
     #[error("the root certificate is unusable: {0}")]
     Unusable(String),
-    /// Certificates issued by the root would not chain to it.
+    /// The imported root failed a trial signing, so it cannot issue certificates that chain to it.
     #[error("the root certificate cannot be used for signing: {0}")]
     CannotSign(#[from] SignError),
-    /// The certificate is not allowed to sign certificates.
+    /// The certificate is not a CA, or its key usage does not permit signing certificates.
     #[error(
         "the root certificate is not a CA: it needs the basic constraint CA:TRUE, and keyCertSign if it restricts key usage"
     )]
@@ -85,8 +86,9 @@ pub enum RootError {
 
 /// Creates the root described by `settings` for the cluster `cluster_id` (a UUID).
 ///
-/// Imports the operator's certificate if there is one; otherwise self-signs with the operator's key
-/// or a new one. `now` is in seconds since the Unix epoch.
+/// If `settings` contains a root certificate, that certificate is validated and imported. Otherwise
+/// a self-signed root is generated, using the private key from `settings` or a new key. `now` is in
+/// seconds since the Unix epoch.
 pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<NewRoot, RootError> {
     let cluster_id = cluster_id.to_ascii_lowercase();
     let key = match &settings.private_key {
@@ -123,8 +125,9 @@ pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<New
     Ok(NewRoot { root, private_key: key.pem })
 }
 
-/// Validates the operator's root and returns only its first certificate, because the result is
-/// included in every peering token.
+/// Validates an operator-provided root and returns its certificate as PEM. Only the first PEM block
+/// of `text` is kept, because the result is published in every peering token and `text` might also
+/// contain a private key.
 fn import_root(
     text: &str,
     key: &RootKey,
@@ -155,9 +158,11 @@ fn import_root(
     Ok(pem::encode(pem::CERTIFICATE, der))
 }
 
-/// Builds root parameters with Consul's subject, extensions and key identifiers. Unlike Consul's,
-/// the root is backdated by a minute, so that a peer with a slow clock can dial immediately (trap
-/// `peering/T-45`).
+/// Builds the certificate parameters of a root, with the same subject format, extensions and key
+/// identifiers as Consul.
+///
+/// Unlike in Consul, the root is backdated by a minute, so that a peer with a slow clock can dial
+/// immediately (trap `peering/T-45`).
 fn root_params(
     cluster_id: &str,
     key: &RootKey,
@@ -180,15 +185,16 @@ fn root_params(
     params.key_identifier_method =
         KeyIdMethod::PreSpecified(fingerprint::key_identifier(&key.pair.subject_public_key_info()));
     params.use_authority_key_identifier_extension = true;
-    // The API reports the serial as a JSON number, and 53 bits are exact in every JSON parser.
+    // The API reports the serial as a JSON number. Limit it to 53 bits, so that JSON parsers that
+    // use doubles read it exactly.
     let serial = fingerprint::random_serial(53).map_err(random)?;
     params.serial_number = Some(SerialNumber::from(serial));
     validity::set_period(&mut params, now, lifetime).ok_or(RootError::Validity(now))?;
     Ok(params)
 }
 
-/// Builds `CN=pri-<8 random characters>.consul.ca.<first 8 of the cluster id>.consul`. The random
-/// part distinguishes a cluster's successive roots.
+/// Builds the subject `CN=pri-<8 random characters>.consul.ca.<first 8 characters of the cluster
+/// ID>.consul`. The random part distinguishes the successive roots of one cluster.
 fn generate_subject(cluster_id: &str) -> Result<DistinguishedName, RootError> {
     let label = fingerprint::random_label(8).map_err(|_| RootError::Random)?;
     let cluster: String = cluster_id.chars().take(8).collect();

@@ -1,8 +1,8 @@
 //! Server certificate verification against a CA file.
 //!
-//! Accepts a certificate issued by a CA in the file. Like OpenSSL and Go, also accepts a
-//! certificate that is itself in the file, which is how self-signed certificates from `openssl req
-//! -x509` are used.
+//! The verifier accepts a certificate issued by a CA in the file. Like OpenSSL and Go, it also
+//! accepts a certificate that is itself in the file. That supports self-signed server certificates,
+//! such as those from `openssl req -x509`.
 
 use std::sync::Arc;
 
@@ -38,13 +38,14 @@ pub fn trust_certificates(
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
 }
 
-/// Describes a server certificate error, in Go's wording where it has one, with a hint. Returns
-/// `None` for other handshake failures.
+/// Returns a message for a server certificate verification error, or `None` for any other handshake
+/// failure. The message uses Go's wording where an equivalent exists, and adds a hint on how to fix
+/// the error.
 pub fn describe_verification_error(error: &Error) -> Option<String> {
     let Error::InvalidCertificate(cause) = error else { return None };
     let text = match cause {
-        // A CA certificate presented as the leaf, as from `openssl req -x509`, is reported as
-        // `Other`.
+        // rustls reports `Other` when the server presents a CA certificate as its leaf, such as a
+        // certificate from `openssl req -x509`.
         CertificateError::UnknownIssuer
         | CertificateError::BadSignature
         | CertificateError::Other(_) => {
@@ -96,7 +97,7 @@ pub(crate) fn check_validity(end_entity: &CertificateDer<'_>, now: UnixTime) -> 
 #[derive(Debug)]
 struct CaFileVerifier {
     inner: Arc<WebPkiServerVerifier>,
-    /// Certificates that a server may present directly.
+    /// The certificates of the CA file. A server may present one of them as its own certificate.
     pinned: Vec<CertificateDer<'static>>,
 }
 

@@ -28,13 +28,14 @@ const CSR_LABEL: &str = "CERTIFICATE REQUEST";
 /// A new service key and its CSR. The key stays on the agent; the CSR is sent to the leader.
 #[derive(Clone, Debug)]
 pub struct NewServiceKey {
-    /// PKCS#10 PEM, newline-terminated.
+    /// The certificate signing request, in PKCS#10 PEM format with a trailing newline.
     pub csr_pem: String,
     /// P-256 key in SEC 1 PEM, as in Consul's responses.
     pub private_key: Secret<String>,
 }
 
-/// A CSR with a verified signature, which proves possession of the key.
+/// A certificate signing request (CSR) whose signature has been verified. The signature proves that
+/// the requester holds the private key.
 #[derive(Clone, Debug)]
 pub struct ServiceCsr {
     service: ServiceId,
@@ -46,7 +47,7 @@ pub struct ServiceCsr {
 /// A service's certificate. The private key stays with the requester.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceLeaf {
-    /// The leaf and any intermediates, PEM, newline-terminated.
+    /// The leaf certificate followed by any intermediates, in PEM format with a trailing newline.
     pub chain_pem: String,
     /// SPIFFE URI of the service.
     pub uri: String,
@@ -88,7 +89,7 @@ pub enum IssueError {
     /// The root has expired, so no verifier would accept the leaf.
     #[error("the CA root has expired: configure a new one with `consul connect ca set-config`")]
     RootExpired,
-    /// The root cannot sign.
+    /// Signing failed, for example because the root's certificate or key is invalid.
     #[error(transparent)]
     Sign(#[from] SignError),
 }
@@ -157,11 +158,12 @@ impl ServiceCsr {
 
 /// Signs a CSR for a service in `datacenter`.
 ///
-/// The certificate is valid for `ttl` (`LeafCertTTL`, 72 h in Consul) from one minute before `now`
-/// (Unix seconds).
+/// The validity period starts one minute before `now` (Unix seconds) and lasts for `ttl`. `ttl` is
+/// the `LeafCertTTL` setting, which defaults to 72 hours.
 ///
 /// # Errors
-/// Fails if the service belongs to another trust domain or datacenter, or the root cannot sign.
+/// Fails if the service belongs to another trust domain or datacenter, if the root has expired, or
+/// if signing fails.
 pub fn issue_service_leaf(
     root: &CaRoot,
     root_key: &Secret<String>,

@@ -52,16 +52,18 @@ pub enum PeerCertRejection {
     /// No trust bundle covers the certificate's trust domain and partition.
     #[error("{0:?} belongs to a cluster that is not trusted")]
     UntrustedCluster(String),
-    /// The server's identity is not among the expected ones.
+    /// The upstream server's SPIFFE URI is not an expected identity, or lies outside the trust
+    /// domain of the bundle.
     #[error("the server identified as {0:?}, which is not the requested service")]
     UnexpectedIdentity(String),
 }
 
 impl ServiceIdentity {
-    /// Parses a chain (leaf first) and its key.
+    /// Parses a PEM certificate chain (leaf first) and its private key.
     ///
     /// # Errors
-    /// Fails if either is malformed or they do not match.
+    /// Fails if the chain or key is malformed, if the leaf does not have exactly one URI SAN, or if
+    /// the key does not match the leaf.
     pub fn new(chain_pem: &str, private_key: &Secret<String>) -> Result<Self, TlsError> {
         let chain: Vec<CertificateDer<'static>> = pem::blocks(chain_pem)
             .filter(|block| block.label == pem::CERTIFICATE)
@@ -79,12 +81,14 @@ impl ServiceIdentity {
         &self.uri
     }
 
-    /// Builds the server configuration for inbound connections.
+    /// Builds the TLS server configuration for inbound connections.
     ///
-    /// Clients must present a certificate from one of `bundles`. A peer's bundle covers only its
-    /// trust domain and exported partition; the local bundle (without a peer name) covers all
-    /// partitions. Unparsable roots are skipped. This only authenticates; authorize the caller
-    /// using [`leaf_uri`].
+    /// Clients must present a certificate that chains to one of `bundles`. A peer's bundle is
+    /// accepted only for that peer's trust domain and exported partition. The local bundle, which
+    /// has no peer name, is accepted for all partitions. Roots that cannot be parsed are skipped.
+    ///
+    /// The handshake only authenticates the client. The caller must authorize the identity that
+    /// [`leaf_uri`] returns.
     ///
     /// # Errors
     /// Fails if rustls rejects the provider's cipher suites.
@@ -105,9 +109,11 @@ impl ServiceIdentity {
         Ok(Arc::new(config))
     }
 
-    /// Builds the client configuration for an upstream that must identify as one of `ids`.
+    /// Builds the TLS client configuration for an upstream that must present one of the SPIFFE URIs
+    /// in `ids`.
     ///
-    /// Only the roots of `bundle` are trusted, and only for its trust domain. Dial with [`sni`].
+    /// Only the roots of `bundle` are trusted, and only for the bundle's trust domain. Use [`sni`]
+    /// to build the server name for the connection.
     ///
     /// # Errors
     /// Fails if the bundle has no usable root.
@@ -162,15 +168,17 @@ pub fn leaf_uri(chain: &[CertificateDer<'_>]) -> Option<String> {
     uris.next().is_none().then(|| uri.to_owned())
 }
 
-/// Returns the SNI for an upstream. A name that is invalid in DNS results in no SNI being sent,
-/// which sidecars do not require.
+/// Converts an upstream's SNI string to a rustls server name.
+///
+/// If `name` is not a valid DNS name, returns a placeholder IP address, so that the handshake
+/// carries no SNI. Sidecar proxies do not require SNI.
 pub fn sni(name: &str) -> ServerName<'static> {
     let no_sni = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([127, 0, 0, 1])));
     ServerName::try_from(name.to_ascii_lowercase()).unwrap_or(no_sni)
 }
 
-/// Describes a handshake failure, using the [`PeerCertRejection`] message if there is one and rustls's
-/// otherwise.
+/// Returns a message for a failed handshake. If a verifier rejected the certificate with a
+/// [`PeerCertRejection`], that reason is returned. Otherwise the text of `error` is returned.
 pub fn describe_handshake_error(error: &io::Error) -> String {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
@@ -230,7 +238,8 @@ impl ClusterVerifier {
 }
 
 impl ClientCertVerifier for DownstreamVerifier {
-    /// Sends no hints, because they would reveal the trusted clusters to unauthenticated clients.
+    /// Returns no CA name hints, because the hints would reveal the trusted clusters to
+    /// unauthenticated clients.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
@@ -295,8 +304,8 @@ impl ServerCertVerifier for UpstreamVerifier {
             now,
             self.algorithms.all,
         )?;
-        // A peer supplies the expected IDs of its services, so also check the trust domain.
-        // Otherwise the peer could claim an identity in ours.
+        // The expected IDs of imported services come from the peer, so also check the trust domain.
+        // Otherwise the peer could claim an identity in the local trust domain.
         let (host, path) =
             split_spiffe_uri(&uri).ok_or_else(|| rejection_error(PeerCertRejection::NoIdentity))?;
         let is_expected = |id: &Str| {
@@ -331,7 +340,8 @@ impl ServerCertVerifier for UpstreamVerifier {
     }
 }
 
-/// Splits a SPIFFE URI. The trust domain is case-insensitive; the path is not.
+/// Splits a SPIFFE URI into its trust domain and its path. Callers must compare the trust domain
+/// case-insensitively and the path exactly.
 fn split_spiffe_uri(uri: &str) -> Option<(&str, &str)> {
     let rest = uri.strip_prefix("spiffe://")?;
     Some(rest.split_at(rest.find('/').unwrap_or(rest.len())))
@@ -341,21 +351,23 @@ fn rejection_error(reason: PeerCertRejection) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(reason))))
 }
 
-/// Collects the bundle's parsable roots, so that one corrupt root does not cut off the whole
-/// cluster.
+/// Builds a root store from a trust bundle, or returns `None` if the bundle has no usable root.
+/// Roots that cannot be parsed are skipped, so that one corrupt root does not block all traffic
+/// with that cluster.
 fn bundle_roots(bundle: &TrustBundle) -> Option<RootCertStore> {
     let mut roots = RootCertStore::empty();
     let blocks = bundle.root_pems.iter().flat_map(|text| pem::blocks(text));
     roots.add_parsable_certificates(
         blocks.filter(|block| block.label == pem::CERTIFICATE).map(|block| block.contents.into()),
     );
-    // Both verifiers accept only URIs of the bundle's trust domain.
+    // Removing the URI constraints is safe, because the upstream and downstream verifiers both
+    // accept only URIs in the bundle's trust domain.
     name_constraints::strip_satisfied_uri_constraints(&mut roots, &bundle.trust_domain);
     (!roots.is_empty()).then_some(roots)
 }
 
-/// Returns a provider that prefers AES-128. Encryption accounts for half of a proxy's CPU time, and
-/// AES-256 costs 25 % more.
+/// Returns a crypto provider that prefers AES-128. Encryption accounts for half of a proxy's CPU
+/// time, and AES-256 costs 25 % more than AES-128.
 fn provider() -> CryptoProvider {
     let mut provider = tls::provider();
     let is_fast = |suite: &rustls::SupportedCipherSuite| {

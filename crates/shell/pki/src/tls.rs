@@ -45,10 +45,11 @@ pub enum TlsError {
     Rustls(#[from] rustls::Error),
 }
 
-/// The certificate that servers present to peers, replaceable at runtime.
+/// The certificate that servers present to peers. It can be replaced at runtime.
 ///
-/// Initially empty: handshakes fail until [`PeeringCertificate::replace`] is called, because a
-/// certificate from another CA must never appear on this port (trap `peering/T-15`).
+/// No certificate is installed initially, and handshakes fail until [`PeeringCertificate::replace`]
+/// is called. There is no fallback, because peers must never be shown a certificate from a CA other
+/// than the cluster's (trap `peering/T-15`).
 #[derive(Default)]
 pub struct PeeringCertificate {
     current: ArcSwapOption<InstalledLeaf>,
@@ -104,7 +105,8 @@ impl PeeringCertificate {
     pub(crate) fn matches_server_name(&self, server_name: &str) -> bool {
         match self.current.load().as_ref() {
             Some(installed) => installed.leaf.server_name.eq_ignore_ascii_case(server_name),
-            // Without a certificate, fall back to matching the name's pattern.
+            // No certificate is installed yet, so the exact name is unknown. Check for the form
+            // `server.<dc>.peering.<trust domain>` instead.
             None => server_name.starts_with("server.") && server_name.contains(".peering."),
         }
     }
@@ -117,20 +119,23 @@ impl fmt::Debug for PeeringCertificate {
 }
 
 impl ResolvesServerCert for PeeringCertificate {
-    /// Returns the leaf issued by the cluster's CA, regardless of SNI. If the operator configured a
-    /// certificate for other names, [`crate::ListenerTls`] dispatches on the name first.
+    /// Returns the leaf issued by the cluster's CA, regardless of SNI. [`crate::ListenerTls`]
+    /// chooses between this resolver and an operator-provided certificate before this method is
+    /// called.
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.current.load().as_ref().map(|leaf| Arc::clone(&leaf.certified))
     }
 }
 
-/// Builds the dialer's configuration: trusts only `ca_pems`, presents no certificate and offers
-/// `h2`.
+/// Builds the dialer's TLS configuration. It trusts only `ca_pems`, presents no client certificate
+/// and offers `h2` through ALPN. Session resumption is disabled, so every connection is verified
+/// against these roots.
 ///
 /// A server that negotiates no ALPN protocol is accepted, because Consul servers negotiate none
-/// (trap `peering/T-1`); the caller must use HTTP/2 regardless of `alpn_protocol()`. Dial with
-/// [`crate::server_name`] of the token's `ServerName`, even if the address is an IP (trap
-/// `peering/T-3`). Resumption is disabled, so every connection is verified against these roots.
+/// (trap `peering/T-1`). The caller must therefore use HTTP/2 regardless of `alpn_protocol()`.
+///
+/// The caller must use the token's `ServerName`, parsed with [`crate::parse_server_name`], as the
+/// TLS server name, even when it dials an IP address (trap `peering/T-3`).
 pub fn peering_client_config(ca_pems: &[String]) -> Result<Arc<ClientConfig>, TlsError> {
     let mut roots = check::trust_roots(ca_pems)?;
     name_constraints::strip_uri_constraints(&mut roots);

@@ -11,10 +11,10 @@ const BACKDATE_SECONDS: u64 = 60;
 /// The last second that an X.509 date can express: the end of the year 9999.
 const MAX_UNIX_SECONDS: u64 = 253_402_300_799;
 
-/// Sets the validity period to start one minute before `now` (Unix seconds) and last for
-/// `lifetime`. As in Consul, it therefore also ends one minute early.
+/// Sets the validity period to start one minute before `now` (Unix seconds) and to last for
+/// `lifetime`. The period therefore ends one minute before `now + lifetime`, as in Consul.
 ///
-/// Returns `None` if the end is after the year 9999.
+/// Returns `None` if the period would end after the year 9999.
 pub(crate) fn set_period(
     params: &mut CertificateParams,
     now: u64,

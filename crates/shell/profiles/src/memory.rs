@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, fs, io};
 
 use crate::pprof::Frame;
 
-/// Returns resident memory in bytes by category, each as a pseudo-stack with the innermost frame
-/// first.
+/// Returns resident memory in bytes by category. Each category is expressed as a stack of synthetic
+/// frames, innermost first, so that it can be used in a pprof profile.
 ///
 /// # Errors
 /// Fails if `/proc` is unavailable.

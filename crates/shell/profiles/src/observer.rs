@@ -25,7 +25,8 @@ use crate::{
 pub const OBSERVER_ARGV0: &str = "consul: profile";
 /// Sampling interval, in milliseconds.
 const SAMPLE_INTERVAL_MS: u8 = 10;
-/// Maximum number of distinct stacks. Beyond it, only the innermost frame is recorded.
+/// Maximum number of distinct stacks in a profile. Once the limit is reached, further samples
+/// record only their innermost frame.
 const MAX_STACKS: usize = 20_000;
 
 /// CPU time and sample count of one stack.
@@ -36,7 +37,7 @@ pub fn observer_main(args: impl Iterator<Item = OsString>) -> i32 {
     let args: Vec<String> = args.map(|arg| arg.to_string_lossy().into_owned()).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let agent = std::os::unix::process::parent_id();
-    // The agent writes one byte once it has granted ptrace permission. EOF means that it has
+    // The agent writes one byte once it has granted ptrace permission. EOF means that the agent has
     // exited.
     let mut go_ahead = [0; 1];
     if io::stdin().read_exact(&mut go_ahead).is_err() {
@@ -76,7 +77,7 @@ fn ptrace_denied_message() -> String {
         .to_owned()
 }
 
-/// Signals the agent that it may start other observers.
+/// Tells the agent that this observer has attached, so that the agent may start other observers.
 fn report_attached() {
     // Ignore a failed write: if the agent has exited, `wait_for_next_sample` detects it.
     let _ = io::stdout().write_all(b"\n").and_then(|()| io::stdout().flush());
@@ -94,8 +95,8 @@ fn sample_cpu_profile(
 ) -> Result<Vec<u8>, String> {
     let mut process = open_agent_process(agent)?;
     let agent_exited = |_| "the agent has exited".to_owned();
-    // Probe ptrace permission on a thread that is not in uninterruptible sleep, because such a
-    // thread cannot be stopped.
+    // Test for ptrace permission on one thread. Choose a thread that is not in uninterruptible
+    // sleep, because a thread in that state cannot be stopped.
     let mut threads = thread_ids(agent).map_err(agent_exited)?.into_iter();
     let probe =
         threads.find(|thread| thread_state(agent, *thread).is_some_and(|state| state != 'D'));
@@ -105,7 +106,7 @@ fn sample_cpu_profile(
     on_attached();
     let (from, start) = (SystemTime::now(), Instant::now());
     let on_cpu_time = |thread| thread_cpu_time(agent, thread).map(|time| time.on_cpu);
-    // CPU time already attributed, per thread.
+    // The CPU time of each thread that has already been attributed to a stack.
     let mut attributed: HashMap<i32, Duration> = HashMap::new();
     for thread in thread_ids(agent).map_err(agent_exited)? {
         attributed.insert(thread, on_cpu_time(thread).unwrap_or_default());
@@ -119,14 +120,15 @@ fn sample_cpu_profile(
             if thread_state(agent, thread) != Some('R') {
                 continue;
             }
-            // Skip the sample on error. EPERM at this point means that another observer is tracing
-            // the thread, or is the one tracer that Yama currently allows.
+            // Skip the sample on error. At this point, EPERM means that another observer is tracing
+            // the thread, or that the Yama security module currently allows only that other
+            // observer to trace the agent.
             let Ok(mut stack) = process.capture_stack(thread) else { continue };
             if stacks.len() >= MAX_STACKS {
                 stack.truncate(1);
             }
-            // Attribute all CPU time since the previous sample, so the total is right even for
-            // short time slices.
+            // Attribute all of the thread's CPU time since its previous sample to this stack, so
+            // that the total is correct even if the thread runs in short bursts.
             let now = on_cpu_time(thread);
             let before = now.and_then(|now| attributed.insert(thread, now)).unwrap_or_default();
             let spent = now.map(|now| now.saturating_sub(before));
@@ -158,16 +160,16 @@ fn sample_cpu_profile(
     profile.encode().map_err(|error| error.to_string())
 }
 
-/// Waits one sampling interval. Returns `false` if the agent closed stdin, because its client
-/// disconnected or it exited.
+/// Waits one sampling interval. Returns `false` if the agent closed stdin, which means that the
+/// HTTP client disconnected or the agent exited.
 fn wait_for_next_sample() -> bool {
     let stdin = io::stdin();
     let mut watched = [PollFd::new(stdin.as_fd(), PollFlags::empty())];
     !matches!(poll(&mut watched, PollTimeout::from(SAMPLE_INTERVAL_MS)), Ok(1..))
 }
 
-/// Dumps all thread stacks, plus the task counts that the agent sends on stdin as lines such as
-/// `tasks;HTTP connections 12` (outermost first).
+/// Dumps all thread stacks, plus the task counts that the agent sends on stdin. The task counts use
+/// the folded stack format, outermost frame first, such as `tasks;HTTP connections 12`.
 fn dump_stacks(agent: u32, as_text: bool) -> Result<Vec<u8>, String> {
     let mut tasks = String::new();
     io::stdin().read_to_string(&mut tasks).map_err(|error| error.to_string())?;
@@ -236,7 +238,8 @@ fn format_stacks(threads: Vec<(String, Vec<Frame>)>, tasks: &str) -> String {
     text + tasks
 }
 
-/// Symbolizes the addresses given on stdin as `0x12+0x34`.
+/// Reads addresses from stdin, separated by `+` as in `0x12+0x34`, and resolves them to function
+/// names.
 fn symbolize(agent: u32) -> Result<Vec<u8>, String> {
     let mut input = String::new();
     io::stdin().read_to_string(&mut input).map_err(|error| error.to_string())?;

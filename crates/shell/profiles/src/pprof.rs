@@ -62,8 +62,8 @@ struct ProfileProto {
     default_sample_type: i64,
 }
 
-/// The type and unit of a sample value. Here and in the following messages, strings are indexes
-/// into the string table.
+/// The type and unit of a sample value. In all pprof messages, a string is stored as an index into
+/// the string table.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct ValueType {
     #[prost(int64, tag = "1")]
@@ -74,7 +74,7 @@ struct ValueType {
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Sample {
-    /// Innermost frame first.
+    /// The location IDs of the sample's stack, innermost frame first.
     #[prost(uint64, repeated, tag = "1")]
     location_id: Vec<u64>,
     #[prost(int64, repeated, tag = "2")]
@@ -142,8 +142,8 @@ impl Profile {
             values.iter().map(|(kind, unit)| profile.value_type(kind, unit)).collect();
         let first = profile.proto.sample_type.first();
         profile.proto.default_sample_type = first.map_or(0, |first| first.kind);
-        // Tools treat locations without a mapping as incomplete, so add one that is marked as
-        // symbolized.
+        // pprof tools treat locations without a mapping as incomplete, so add a single mapping that
+        // is marked as symbolized.
         let filename = profile.intern("consul");
         let mapping = Mapping { id: 1, memory_limit: u64::MAX, filename, has_functions: true };
         profile.proto.mapping.push(mapping);

@@ -14,7 +14,7 @@ use nix::{
 
 use crate::{pprof::Frame, program::ElfObject, stack::ThreadSnapshot};
 
-/// Maximum number of frames to unwind. Outer frames beyond it are dropped.
+/// Maximum number of frames to unwind. The outermost frames of a deeper stack are dropped.
 const MAX_FRAMES: usize = 256;
 /// Number of retries, 1 ms apart, while another process is tracing the thread.
 const MAX_ATTACH_RETRIES: usize = 100;
@@ -45,7 +45,8 @@ impl TracedProcess {
     /// See [`ThreadSnapshot::capture`].
     pub(crate) fn capture_stack(&mut self, thread: i32) -> Result<Vec<u64>, Errno> {
         let mut snapshot = ThreadSnapshot::capture(thread, &self.memory);
-        // A thread can have only one tracer, and another observer will detach soon.
+        // A thread can have only one tracer. Retry on EPERM, because another observer that is
+        // tracing the thread will detach soon.
         for _ in 0..MAX_ATTACH_RETRIES {
             if !matches!(snapshot, Err(Errno::EPERM)) {
                 break;

@@ -43,7 +43,8 @@ pub(crate) struct ElfObject {
 struct SymbolTable {
     /// `(start, end, name offset)` of each function, sorted by address in the file.
     ranges: Vec<(u64, u64, u32)>,
-    /// The raw string table. It has hundreds of thousands of names, so they are decoded on demand.
+    /// The raw ELF string table. Names are decoded on demand, because there are hundreds of
+    /// thousands of them.
     names: Vec<u8>,
 }
 

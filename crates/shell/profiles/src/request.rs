@@ -16,8 +16,9 @@ use crate::observer::OBSERVER_ARGV0;
 const SELF_EXE: &str = "/proc/self/exe";
 /// Allows one CPU profile at a time; concurrent ones would record each other's sampling.
 static CPU_PROFILE_LOCK: Semaphore = Semaphore::const_new(1);
-/// Serializes one-shot observers, each of which uses tens of megabytes and runs for half a second.
-/// A CPU profile also holds this lock until its observer has attached.
+/// Serializes one-shot observers (stack dumps and symbolization), because each uses tens of
+/// megabytes and runs for half a second. A CPU profile also holds this lock until its observer has
+/// attached.
 static OBSERVER_LOCK: Semaphore = Semaphore::const_new(1);
 /// Running observers, newest last.
 static OBSERVERS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
@@ -48,8 +49,8 @@ pub enum StackFormat {
 
 /// Grants an observer permission to trace this process until dropped.
 ///
-/// Yama lets a process name only one tracer, so the permission goes to the newest observer. Other
-/// children of the agent, such as check scripts, never get it.
+/// The Yama security module lets a process name only one tracer, so the most recently started
+/// observer gets the permission. Other children of the agent, such as check scripts, never get it.
 struct PtracePermission(Option<Pid>);
 
 impl PtracePermission {
@@ -72,7 +73,8 @@ impl Drop for PtracePermission {
 
 fn allow_newest_tracer(observers: &[Pid]) {
     let newest = observers.last().map_or(PTracer::None, |observer| PTracer::ProcessID(*observer));
-    // An error means that the kernel has no Yama restriction.
+    // Ignore errors: the call fails if the kernel has no Yama ptrace restriction, and then no
+    // permission is needed.
     let _ = set_ptracer(newest);
 }
 
@@ -83,9 +85,9 @@ async fn lock_observer() -> Result<SemaphorePermit<'static>, ProfileError> {
 /// Captures a CPU profile of this process for the given duration. Dropping the future cancels it.
 pub async fn capture_cpu_profile(duration: Duration) -> Result<Vec<u8>, ProfileError> {
     let _permit = CPU_PROFILE_LOCK.try_acquire().map_err(|_| ProfileError::Busy)?;
-    // Only the newest observer has ptrace permission. Hold the lock until this observer has
-    // attached, so that its startup does not overlap with a one-shot observer. One-shot observers
-    // that start later only make it skip samples.
+    // Only the most recently started observer has ptrace permission. Hold the lock until this
+    // observer has attached, so that no other observer takes the permission during startup. An
+    // observer that starts later only causes this profile to skip some samples.
     let startup_permit = lock_observer().await?;
     run_observer(&["cpu", &duration.as_secs_f64().to_string()], None, Some(startup_permit)).await
 }
@@ -102,14 +104,15 @@ pub async fn capture_stacks(tasks: &str, format: StackFormat) -> Result<Vec<u8>,
     .await
 }
 
-/// Symbolizes addresses given as `0x12+0x34`, one function per output line.
+/// Resolves addresses to function names. The addresses are separated by `+`, as in `0x12+0x34`. The
+/// output has one line per address.
 pub async fn symbolize(addresses: &str) -> Result<Vec<u8>, ProfileError> {
     let _permit = lock_observer().await?;
     run_observer(&["names"], Some(addresses), None).await
 }
 
-/// Runs an observer. `startup_permit` is released on its first output byte, which signals that it has
-/// attached.
+/// Runs an observer process and returns its output. `startup_permit` is released when the observer
+/// writes its first byte, the signal that it has attached.
 async fn run_observer(
     args: &[&str],
     input: Option<&str>,
@@ -130,13 +133,14 @@ async fn run_observer(
         // observer has already exited, and its stderr holds the cause.
         let _ = pipe.write_all(format!("\n{}", input.unwrap_or_default()).as_bytes()).await;
     }
-    // An observer that takes no input treats a closed stdin as cancellation, so keep it open for
-    // those.
+    // Close stdin to mark the end of the input. Keep stdin open for an observer without input,
+    // because that observer treats a closed stdin as cancellation.
     if input.is_some() {
         stdin = None;
     }
     if let (Some(_permit), Some(stdout)) = (startup_permit, &mut observer.stdout) {
-        // A failed observer writes nothing here and reports the cause on stderr.
+        // Ignore a read error: an observer that fails to attach writes nothing to stdout and
+        // reports the cause on stderr.
         let _ = stdout.read_u8().await;
     }
     let output = observer.wait_with_output().await?;

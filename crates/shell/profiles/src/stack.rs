@@ -35,7 +35,8 @@ struct StoppedThread {
 impl StoppedThread {
     fn new(thread: Pid) -> Result<Self, Errno> {
         ptrace::seize(thread, Options::empty())?;
-        // From here on, `Drop` detaches on every path.
+        // Create the guard immediately, so that `Drop` detaches from the thread if a later step
+        // fails.
         let mut stopped = Self { thread, signal: None };
         ptrace::interrupt(thread)?;
         if let WaitStatus::Stopped(_, signal) = waitpid(thread, Some(WaitPidFlag::__WALL))? {

@@ -6,14 +6,16 @@ use mesh::Decision;
 
 /// The control plane's authorization interface.
 pub trait Authority: Send + Sync + 'static {
-    /// Decides whether the service with this SPIFFE URI may connect.
+    /// Decides whether the client service identified by the SPIFFE URI `uri` may connect.
     ///
-    /// Called for each connection after the TLS handshake. If it returns `None` or exceeds
-    /// [`crate::Limits::authorize_timeout`], the proxy falls back to the intentions in its plan.
+    /// The proxy calls this method for each connection after the TLS handshake. If the call returns
+    /// `None` or takes longer than [`crate::Limits::authorize_timeout`], the proxy falls back to
+    /// the intentions in its [`mesh::Plan`].
     fn authorize(&self, uri: &str) -> impl Future<Output = Option<Decision>> + Send;
 }
 
-/// An [`Authority`] that makes no decisions, so that the intentions in the plan always apply.
+/// An [`Authority`] that never makes a decision, so that the proxy always uses the intentions in
+/// its [`mesh::Plan`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PlanOnly;
 

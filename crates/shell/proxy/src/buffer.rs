@@ -6,7 +6,7 @@ use std::{
     ops::{Deref, DerefMut},
 };
 
-/// Buffer size in bytes: four TLS records.
+/// Size of a pooled buffer, in bytes. It equals the payload of four maximum-size TLS records.
 pub(crate) const BUFFER_SIZE: usize = 64 * 1024;
 /// Maximum number of free buffers per thread.
 const MAX_POOLED: usize = 32;

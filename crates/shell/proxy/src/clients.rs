@@ -27,7 +27,8 @@ struct ClientTable {
 
 #[derive(Debug, Default)]
 struct ClientState {
-    /// Pending handshakes, oldest first.
+    /// Cancellation tokens of this client's pending handshakes, keyed by increasing ID so that the
+    /// oldest comes first.
     pending_handshakes: BTreeMap<u64, CancellationToken>,
     open_connections: usize,
 }
@@ -38,7 +39,8 @@ pub(crate) struct HandshakePermit {
     clients: Arc<ClientLimiter>,
     address: IpAddr,
     id: u64,
-    /// Cancelled when this handshake is evicted by a newer one.
+    /// Token that is cancelled when this handshake is evicted to make way for a newer handshake
+    /// from the same client.
     pub(crate) evicted: CancellationToken,
 }
 
@@ -118,7 +120,8 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// Normalizes an address for accounting. An IPv6 /64 counts as one client.
+/// Returns the key under which connections from `address` are counted. All IPv6 addresses in one
+/// /64 prefix count as a single client.
 fn client_key(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => {

@@ -30,9 +30,9 @@ impl Transmit for MeshStream {
 /// The reason why a connection ended.
 #[derive(Debug)]
 pub(crate) enum CloseReason {
-    /// Both sides closed cleanly.
+    /// Both ends of the connection closed cleanly.
     Clean,
-    /// One side failed.
+    /// Reading from or writing to one end of the connection failed.
     Failed(RelayError),
     /// Authorization was revoked.
     Revoked,
@@ -47,14 +47,15 @@ pub(crate) struct ConnectionContext {
     pub(crate) limits: Limits,
     /// Tracks all tasks, so that shutdown can wait for them.
     pub(crate) tasks: TaskTracker,
-    /// Cancelled to terminate all remaining connections.
+    /// Token that is cancelled to terminate all remaining connections.
     pub(crate) force_close: CancellationToken,
     pub(crate) suspension: Suspension,
 }
 
 impl ConnectionContext {
-    /// Relays data until both sides close, one fails, or `revoked` completes. Resets both sides unless
-    /// they closed cleanly.
+    /// Relays data between the application and the TLS connection until both close, either fails,
+    /// `revoked` completes, or the drain timeout expires. Both sockets are reset unless they closed
+    /// cleanly.
     pub(crate) async fn proxy_connection(
         &self,
         mut plain: LocalStream,
@@ -63,9 +64,9 @@ impl ConnectionContext {
         revoked: impl Future<Output = ()>,
     ) -> CloseReason {
         let _open = OpenGuard::new(&self.counters);
-        // Set zero linger up front, so that the sockets are also reset if this process is killed.
-        // Otherwise the kernel would close both cleanly, and a truncated stream would look
-        // complete.
+        // Enable reset-on-close (`SO_LINGER` of zero) before relaying, so that the sockets are also
+        // reset if this process is killed. Otherwise the kernel would close both sockets cleanly,
+        // and a truncated stream would look complete.
         plain.enable_reset_on_drop();
         tls.get_ref().0.get_ref().enable_reset_on_drop();
         let close_reason = tokio::select! {

@@ -26,8 +26,8 @@ use crate::{
     socket::{LocalStream, ResetOnDrop},
 };
 
-/// The current inbound TLS configuration and rules. Replaced only when these change, not on every
-/// plan update.
+/// The current TLS configuration and intention rules for inbound connections. It is replaced only
+/// when the certificate, the inbound settings or the trust bundles change.
 #[derive(Debug)]
 struct InboundPolicy {
     plan: Arc<Plan>,
@@ -35,13 +35,14 @@ struct InboundPolicy {
     tls: Arc<ServerConfig>,
 }
 
-/// Maximum time that the plan may lag behind the authority.
+/// Maximum time for an intention change that the [`Authority`] already applies to reach the proxy's
+/// plan.
 const MAX_PLAN_LAG: Duration = Duration::from_secs(90);
 
 /// The reason why an inbound handshake failed.
 #[derive(Debug)]
 enum HandshakeFailure {
-    /// The client disconnected, as TCP health checks do.
+    /// The client disconnected before the handshake completed, as TCP health checks do.
     Disconnected,
     Rejected(String),
 }
@@ -224,7 +225,9 @@ impl<A: Authority> Shared<A> {
         }
     }
 
-    /// Authorizes through the authority, falling back to the plan if it is unavailable.
+    /// Authorizes the client `uri` through the [`Authority`]. If the authority times out or makes
+    /// no decision, the intentions in the plan decide. All clients are denied while the proxy is
+    /// suspended.
     async fn authorize_client(
         &self,
         uri: &str,
@@ -272,10 +275,11 @@ fn authorize_by_plan(uri: &str, policy: Option<&InboundPolicy>) -> Decision {
     }
 }
 
-/// Completes when the plan denies this client.
+/// Waits until the intentions in the plan no longer allow the client `uri`.
 ///
-/// The authority may allow a client before the plan does. If the plan still denies the client after
-/// [`MAX_PLAN_LAG`], the authorization is assumed to have been revoked in the meantime.
+/// The [`Authority`] may have allowed the client because of an intention that has not reached the
+/// plan yet. An initial denial by the plan therefore counts as a revocation only if it persists for
+/// [`MAX_PLAN_LAG`].
 async fn wait_for_revocation(uri: &str, mut policy: watch::Receiver<Option<Arc<InboundPolicy>>>) {
     let deadline = Instant::now() + MAX_PLAN_LAG;
     let mut was_allowed = false;
@@ -293,7 +297,7 @@ async fn wait_for_revocation(uri: &str, mut policy: watch::Receiver<Option<Arc<I
                 Err(_) => return,
             }
         };
-        // The sender is gone, so the last plan stays in effect.
+        // The policy sender has been dropped, so no further update can revoke this connection.
         if changed.is_err() {
             return std::future::pending().await;
         }

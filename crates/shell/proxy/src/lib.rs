@@ -2,15 +2,15 @@
 //!
 //! The inbound side terminates TLS, authorizes each client and relays its bytes to the local
 //! application. The outbound side opens a local listener per upstream and relays each connection
-//! over TLS to a healthy instance. A failure on one side resets the other, so that a truncated
-//! stream is never mistaken for a complete one.
+//! over TLS to a healthy instance. If one end of a relayed connection fails, the other end is
+//! reset, so that a truncated stream is never mistaken for a complete stream.
 //!
 //! The crate neither calls the HTTP API nor issues certificates. The caller provides:
 //!
-//! * [`Settings`] in a [`tokio::sync::watch`] channel: the plan ([`mesh::plan`]) and the service's
-//!   certificate and key ([`pki::ServiceIdentity`]). On an update, listeners are reconciled and
-//!   connections that are still authorized stay open. If the sender is dropped, the last settings
-//!   remain in effect.
+//! * [`Settings`] in a [`tokio::sync::watch`] channel. They hold the plan ([`mesh::plan`]), which
+//!   lists the proxy's listeners, upstreams and intentions, and the service's certificate and key
+//!   ([`pki::ServiceIdentity`]). On an update, listeners are reconciled and connections that are
+//!   still authorized stay open. If the sender is dropped, the last settings remain in effect.
 //! * an [`Authority`] that authorizes each client, with the plan as the fallback.
 //! * optionally, a flag that suspends the proxy ([`Proxy::with_suspension`]).
 //! * a cancellation token for shutdown.
@@ -19,9 +19,10 @@
 //! # async fn run(first: proxy::Settings) {
 //! let (settings, receiver) = tokio::sync::watch::channel(first);
 //! let stop = tokio_util::sync::CancellationToken::new();
-//! let proxy = proxy::Proxy::new(receiver, proxy::PlanAlone);
+//! let proxy = proxy::Proxy::new(receiver, proxy::PlanOnly);
 //! let counters = proxy.counters();
-//! proxy.run(stop).await; // until `stop` is cancelled and the last connection has ended
+//! // Runs until `stop` is cancelled and the last connection has ended.
+//! proxy.run(stop).await;
 //! println!("{:?}", counters.read());
 //! # drop(settings); }
 //! ```

@@ -1,24 +1,26 @@
-//! Per-client limits, and timeouts that the plan does not specify.
+//! Per-client limits, and the timeouts that are not part of the service's proxy configuration.
 
 use std::time::Duration;
 
 /// Resource limits and timeouts. The defaults suit a sidecar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Maximum pending handshakes per client address. Exceeding it evicts the oldest, so stalled
-    /// handshakes cannot block new ones.
+    /// Maximum number of pending handshakes per client address. At the limit, a new connection
+    /// evicts the oldest pending handshake, so that stalled handshakes cannot block new clients.
     pub max_handshakes: usize,
-    /// Maximum open connections per client address; further ones are rejected.
+    /// Maximum number of open connections per client address. Further connections are rejected.
     pub max_connections: usize,
     /// Timeout for an authorization decision from the authority.
     pub authorize_timeout: Duration,
-    /// Time for which an unreachable instance is used only as a last resort.
+    /// Time for which an upstream instance is avoided after a failed connection attempt. During
+    /// that time, the instance is tried only if no other instance is left.
     pub ejection_time: Duration,
     /// Maximum number of instances tried per outbound connection.
     pub max_dial_attempts: usize,
     /// Grace period for open connections on shutdown or suspension.
     pub drain_timeout: Duration,
-    /// Maximum time to deliver a failed side's remaining data to the other side.
+    /// Maximum time spent, after one end of a connection fails, on delivering the data that it
+    /// already sent to the other end.
     pub linger_timeout: Duration,
 }
 

@@ -24,7 +24,7 @@ const BACKLOG: u32 = i32::MAX.cast_unsigned();
 /// A handle to a running accept loop.
 #[derive(Debug)]
 pub(crate) struct Listener {
-    /// Stops the task on drop.
+    /// Guard that stops the accept loop when dropped.
     stop: DropGuard,
     task: JoinHandle<()>,
 }
@@ -40,7 +40,8 @@ impl Listener {
         Self::spawn(connections, async move { listen(&addr, &description, on_accept).await })
     }
 
-    /// Like [`Self::start`], for an upstream listener, which may also be a Unix socket.
+    /// Spawns an accept loop like [`Self::start`], for an upstream's local address, which may be a
+    /// TCP address or a Unix socket.
     pub(crate) fn start_local(
         connections: &ConnectionContext,
         addr: BindAddress,
@@ -130,7 +131,8 @@ async fn bind_tcp(addr: &HostPort) -> io::Result<TcpListener> {
     result
 }
 
-/// Calls `attempt` until it succeeds, logging each new error once.
+/// Calls `attempt` until it binds a listener. An error is logged only if it differs from the
+/// previous error.
 async fn bind_with_retry<L, F>(addr: &impl Display, description: &str, attempt: impl Fn() -> F) -> L
 where
     F: Future<Output = io::Result<L>>,
@@ -174,7 +176,8 @@ mod tests {
         let listener = bind_tcp(&HostPort { address: "127.0.0.1".into(), port: 0 }).await.unwrap();
         let address = listener.local_addr().unwrap();
         for number in 0..burst {
-            // Nothing is accepted, so a connection beyond the backlog never completes.
+            // The test never calls `accept`, so a connection that does not fit in the backlog would
+            // time out.
             let connected =
                 tokio::time::timeout(Duration::from_secs(30), TcpStream::connect(address));
             connected

@@ -1,5 +1,5 @@
-//! Rate limiting of warnings that remote clients can trigger: at most one per second, so they
-//! cannot fill the disk.
+//! Rate limiting for warnings that remote clients can trigger. Each category is logged at most once
+//! per second, so that clients cannot fill the disk with log output.
 
 use std::{
     fmt,
@@ -32,7 +32,9 @@ impl ThrottledLog {
         }
     }
 
-    /// Returns the number of suppressed warnings if another may be logged now.
+    /// Checks whether a warning may be logged now. If so, returns the number of warnings suppressed
+    /// since the last logged warning. Otherwise counts this warning as suppressed and returns
+    /// `None`.
     fn try_acquire(&self) -> Option<u64> {
         let mut state = self.state.lock();
         if state.last.is_some_and(|last| last.elapsed() < MIN_INTERVAL) {

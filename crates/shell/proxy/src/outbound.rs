@@ -19,7 +19,7 @@ use crate::{
     socket::{LocalStream, ResetOnDrop},
 };
 
-/// The current targets of one upstream.
+/// The current endpoints of one upstream, and the TLS configurations for connecting to them.
 #[derive(Debug)]
 struct Route {
     upstream: Upstream,

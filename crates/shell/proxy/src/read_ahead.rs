@@ -1,5 +1,5 @@
-//! Read buffering below TLS. rustls reads 4 KiB at a time, which would take five system calls per
-//! record.
+//! A read buffer between the TCP socket and rustls. rustls reads 4 KiB at a time, so without the
+//! buffer a full-size TLS record would take five system calls.
 
 use std::{
     io::{self, IoSlice},

@@ -6,7 +6,7 @@ const HEADER_LEN: u8 = 5;
 /// The position in a stream of TLS records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecordTracker {
-    /// Number of bytes seen of the current header.
+    /// Number of bytes of the current record header that have been seen so far.
     header_bytes_seen: u8,
     /// The last two header bytes seen. Once the header is complete, they hold the payload length.
     length: u16,
@@ -15,7 +15,7 @@ pub(crate) struct RecordTracker {
 }
 
 impl RecordTracker {
-    /// Advances past these bytes.
+    /// Advances the position past `bytes`, the next chunk of the stream.
     pub(crate) fn advance(&mut self, mut bytes: &[u8]) {
         loop {
             let skipped = self.payload_remaining.min(bytes.len());

@@ -19,9 +19,9 @@ use crate::{buffer::Buffer, counters::add, socket::Transmit};
 /// Byte counters for both directions.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ByteCounters<'c> {
-    /// From the application to the TLS connection.
+    /// Number of bytes relayed from the application to the TLS connection.
     pub(crate) encrypted: &'c AtomicU64,
-    /// From the TLS connection to the application.
+    /// Number of bytes relayed from the TLS connection to the application.
     pub(crate) decrypted: &'c AtomicU64,
 }
 
@@ -37,9 +37,11 @@ pub(crate) struct RelayError {
 enum DirectionState {
     #[default]
     Copying,
-    /// The sender reached EOF; the receiver is being shut down.
+    /// The sending socket reached EOF, and the write half of the receiving socket is being shut
+    /// down.
     ShuttingDown,
-    /// The sender failed; its earlier data is being flushed before the receiver is reset.
+    /// The sending socket failed. The data already read from it is being flushed before the
+    /// receiving socket is reset.
     Flushing,
     Ended,
 }
@@ -56,8 +58,9 @@ enum CopyError {
 struct Direction {
     state: DirectionState,
     has_read: bool,
-    /// Set when a write to the sender has failed. The failed write consumes the socket's pending
-    /// error, so the sender's EOF would otherwise look like a clean close.
+    /// `true` once an I/O operation on this direction's source socket has failed. The failed
+    /// operation consumes the socket's pending error, so the next read returns EOF. This flag keeps
+    /// that EOF from being forwarded as a clean close.
     sender_failed: bool,
     /// Buffered data; `bytes[pos..end]` is not yet written.
     bytes: Option<Buffer>,
@@ -65,12 +68,13 @@ struct Direction {
     end: usize,
 }
 
-/// Relays data until both sides reach EOF. A half-closed side keeps receiving.
+/// Relays data in both directions until both streams reach EOF. A stream that has closed its write
+/// half keeps receiving data.
 ///
 /// # Errors
-/// Fails if either side fails, after delivering its remaining data to the other side for at most
-/// `linger`. The caller must then reset that side, so that it does not mistake the truncated stream
-/// for a complete one.
+/// Fails if either stream fails. Before returning, spends at most `linger` on delivering the failed
+/// stream's remaining data to the other stream. The caller must then reset the other stream, so
+/// that its remote end does not mistake the truncated data for a complete stream.
 pub(crate) async fn relay<P, T>(
     plain: &mut P,
     tls: &mut T,
@@ -103,8 +107,10 @@ where
 }
 
 impl Direction {
-    /// Delivers a failed sender's remaining data. Meanwhile discards the receiver's output, because
-    /// it may not read until it has finished writing.
+    /// Delivers the data that the failed stream `from` has already sent to `to`.
+    ///
+    /// Data arriving from `to` is discarded in the meantime, because its remote end may not start
+    /// reading until it has finished writing.
     async fn deliver_remaining<R, W>(&mut self, from: &mut R, to: &mut W, counter: &AtomicU64)
     where
         R: AsyncRead + Unpin,
@@ -159,8 +165,9 @@ impl Direction {
                         self.pos += written;
                         continue;
                     }
-                    // A TLS read fills the buffer with all available records. One write for four
-                    // records is cheaper than four writes, despite the copy.
+                    // A TLS read fills the buffer with as many records as are available. Copying
+                    // four records into one buffer and writing once is cheaper than writing four
+                    // times.
                     let mut read = ReadBuf::new(bytes);
                     match from.as_mut().poll_read(cx, &mut read) {
                         Poll::Pending => {
@@ -168,8 +175,9 @@ impl Direction {
                             ready!(to.as_mut().poll_flush(cx)).map_err(CopyError::Receiver)?;
                             return Poll::Pending;
                         }
-                        // As in Go, EOF at a record boundary without close_notify is a clean close,
-                        // because many clients close that way.
+                        // Every read error except `UnexpectedEof` is a failure. rustls returns
+                        // `UnexpectedEof` for EOF without a `close_notify` alert. Many clients
+                        // close that way, so it counts as a clean close, as in Go.
                         Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
                             (self.bytes, self.state) = (None, DirectionState::Flushing);
                             return Poll::Ready(Err(CopyError::Sender(error)));

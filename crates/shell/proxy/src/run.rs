@@ -34,9 +34,11 @@ impl<A: Authority> Proxy<A> {
         Self { limits, ..self }
     }
 
-    /// Sets the suspension flag. While `suspended` is true, all listeners are closed, so that TCP
-    /// checks of the proxy fail. Open connections are reset after [`Limits::drain_timeout`], because a
-    /// suspended proxy receives no intention updates.
+    /// Sets the flag that suspends the proxy.
+    ///
+    /// While `suspended` is `true`, all listeners are closed, so that TCP health checks of the
+    /// proxy fail. Open connections are reset after [`Limits::drain_timeout`], because a suspended
+    /// proxy receives no intention updates.
     #[must_use]
     pub fn with_suspension(self, suspended: watch::Receiver<bool>) -> Self {
         Self { suspension: Suspension(suspended), ..self }
@@ -52,7 +54,7 @@ impl<A: Authority> Proxy<A> {
     pub async fn run(self, stop: CancellationToken) {
         let Self { mut settings, authority, limits, counters, mut suspension } = self;
         let (tasks, force_close) = (TaskTracker::new(), CancellationToken::new());
-        // Also terminates connections if this future is dropped.
+        // The guard terminates all connections if this future is dropped before it completes.
         let _force_close_guard = force_close.clone().drop_guard();
         let connections = ConnectionContext {
             counters,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use mesh::Plan;
 use pki::ServiceIdentity;
 
-/// The plan and the proxy's identity. They are separate so that the plan never contains the private
-/// key.
+/// The proxy's configuration (its plan) and its TLS identity. The identity is a separate field, so
+/// that the plan never contains the private key.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Listeners, upstreams, intentions and trust bundles.

@@ -14,9 +14,10 @@ use tokio::{
     net::{TcpStream, UnixStream},
 };
 
-/// Keepalive settings that detect a dead remote host on an idle connection after two minutes. Do
-/// not add `TCP_USER_TIMEOUT`: it also counts time spent at a zero window, so it would reset a
-/// connection whose reader has merely paused.
+/// TCP keepalive settings, which detect a dead remote host on an idle connection after two minutes.
+///
+/// Do not add `TCP_USER_TIMEOUT`. That timeout also runs while the receive window is zero, so it
+/// would reset a connection whose reader has merely paused.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(60))
     .with_interval(Duration::from_secs(15))
@@ -32,8 +33,10 @@ pub(crate) trait ResetOnDrop {
     fn disable_reset_on_drop(&self);
 }
 
-/// A stream whose written data may still be queued in the kernel. A reset discards that data
-/// immediately, and a closed socket discards it after a few minutes.
+/// A stream that can wait until the kernel has sent all data written to it.
+///
+/// Waiting prevents data loss. The kernel discards unsent data immediately when a socket is reset,
+/// and a few minutes after a socket is closed.
 pub(crate) trait Transmit {
     /// Returns `Ready` once all written bytes have been sent, or the connection has failed. The
     /// caller should not write afterwards.
@@ -60,8 +63,8 @@ impl LocalStream {
     }
 }
 
-/// Enables `TCP_NODELAY` and keepalive. Errors are ignored: they occur on a connection that has
-/// just closed, which the next read reports.
+/// Enables `TCP_NODELAY` and keepalive. Errors are ignored, because they occur only if the
+/// connection has just closed, and the next read reports the close.
 pub(crate) fn configure_tcp(stream: &TcpStream) {
     let _ = stream.set_nodelay(true);
     let _ = SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE);
@@ -79,8 +82,8 @@ impl Transmit for TcpStream {
         if SockRef::from(self).set_tcp_notsent_lowat(1).is_err() {
             return Poll::Ready(());
         }
-        // The runtime's cached readiness may predate the low-water mark, so poll the kernel
-        // directly.
+        // Tokio's cached readiness may date from before `TCP_NOTSENT_LOWAT` was set, so query the
+        // kernel directly with `poll`.
         let is_writable = || {
             let mut socket = [PollFd::new(self.as_fd(), PollFlags::POLLOUT)];
             match poll(&mut socket, PollTimeout::ZERO) {
@@ -106,7 +109,8 @@ impl Transmit for LocalStream {
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
         match self {
             Self::Tcp(stream) => stream.poll_transmitted(cx),
-            // A write puts the bytes directly into the receiver's queue.
+            // A write to a Unix socket puts the bytes directly into the receiver's queue, so no
+            // data is ever unsent.
             Self::Unix(_) => Poll::Ready(()),
         }
     }

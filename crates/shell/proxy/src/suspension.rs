@@ -26,7 +26,7 @@ impl Suspension {
         }
     }
 
-    /// Waits until a suspension has lasted for `grace` without interruption.
+    /// Waits until the proxy has been suspended continuously for the duration `grace`.
     pub(crate) async fn wait_until_active_for(mut self, grace: Duration) {
         loop {
             self.wait_for_state(true).await;

@@ -17,8 +17,11 @@ pub(crate) struct SocketFile {
 }
 
 impl SocketFile {
-    /// Listens at `path`. `mode` is octal, or empty to use the umask. A stale socket from a killed
-    /// process is replaced; any other existing file is an error.
+    /// Listens on a Unix socket at `path`. `mode` gives the file permissions in octal. If it is
+    /// empty, the umask applies.
+    ///
+    /// A stale socket left behind by a killed process is replaced. Any other existing file causes
+    /// an error.
     pub(crate) async fn bind(path: &str, mode: &str, backlog: u32) -> io::Result<Self> {
         let mode = (!mode.is_empty()).then(|| parse_mode(mode)).transpose()?;
         let is_socket = fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());

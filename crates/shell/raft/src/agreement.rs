@@ -1,5 +1,5 @@
-//! Negotiation of the apply version: the newest command version that all servers support. A single
-//! server uses its own.
+//! Negotiates the cluster's apply version, which is the newest command version that all servers
+//! support. A single-server cluster uses the highest version that its server supports.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::{
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Raises the cluster's apply version to the one this server supports, once it is the leader.
+/// Waits until this server is the leader, then raises the cluster's apply version to
+/// `supported_version`.
 pub(crate) async fn raise_apply_version(
     proposer: Proposer,
     machine: StateMachine,
@@ -34,7 +35,8 @@ pub(crate) async fn raise_apply_version(
                 tracing::warn!(%error, known = supported_version, "failed to raise the command version; retrying");
             }
         }
-        // Wait out a disk failure: the disk may recover without a leader change.
+        // Wait until the disk recovers before retrying. Waiting for a leader change would not work,
+        // because the disk can recover without one.
         health.wait_while_degraded().await;
         if health.fatal_reason().is_some() {
             return;

@@ -1,6 +1,10 @@
-//! The server's two clocks. Steady time measures durations: it is initialized from the wall clock,
-//! is monotonic, and advances during system suspend. Wall time is steady time plus all later steps
-//! of the system clock; all user-visible times are wall time.
+//! The server's two clocks.
+//!
+//! Steady time measures durations. It is initialized from the system clock, is monotonic, and keeps
+//! advancing while the system is suspended.
+//!
+//! Wall time is steady time plus all steps of the system clock since initialization. All
+//! user-visible times are wall time.
 
 use std::{
     sync::atomic::{AtomicI64, Ordering},
@@ -34,7 +38,8 @@ pub struct Clock {
 impl Clock {
     /// Creates a clock anchored to the current wall clock.
     pub fn anchored_now() -> Self {
-        // The thread may be preempted between readings, so use the faster of two attempts.
+        // The thread may be preempted between reading the uptime and the wall clock. Read both
+        // twice, and keep the attempt that took less time.
         let attempt = || {
             let (before, wall) = (rt::uptime(), rt::unix_millis());
             let clock = Self {
@@ -71,7 +76,8 @@ impl Clock {
     pub fn wall_offset(&self) -> i64 {
         let cached_offset = self.offset.load(Ordering::Relaxed);
         let (before, wall, after) = (rt::uptime(), rt::unix_millis(), rt::uptime());
-        // The wall clock was read at some moment between the two uptimes.
+        // The wall clock was read between the two uptime readings, so the true offset lies between
+        // these bounds.
         let [min_offset, max_offset] =
             [after, before].map(|uptime| boot_time(wall, uptime).saturating_sub(self.boot_time));
         if (min_offset.saturating_sub(STEP_TOLERANCE_MS)

@@ -18,14 +18,15 @@ pub(crate) async fn run(
 ) {
     let mut finished = machine.subscribe_snapshot_attempts();
     loop {
-        // Also needed at startup: a crash may have occurred between a snapshot and its purge.
+        // Purge before waiting, including on the first iteration: the previous process may have
+        // crashed between a snapshot and its purge.
         if let Some(upto) = machine.purgeable_index()
             && raft.trigger().purge_log(upto).await.is_err()
         {
             return;
         }
-        // Let the log grow to the snapshot's size, so that small changes do not rewrite a large
-        // store.
+        // Wait until the log is at least as large as the last snapshot, so that a large store is
+        // not rewritten after only small changes.
         log.wait_for_growth(snapshot_after.max(machine.snapshot_bytes())).await;
         let before = machine.snapshot_count();
         while machine.snapshot_count() == before {

@@ -28,7 +28,7 @@ use crate::{
 pub struct Counters {
     /// Number of log commits, each with one fsync.
     pub log_commits: u64,
-    /// Number of entries in those commits.
+    /// Total number of entries written by all log commits.
     pub log_entries: u64,
     /// Number of snapshots written.
     pub snapshots: u64,
@@ -71,13 +71,13 @@ impl Consensus {
         self.inner.has_new_log
     }
 
-    /// Proposes a command and returns its reply once it is committed and applied, and thus visible
-    /// in [`Self::store`]. Retries with the same request ID across leadership changes.
+    /// Proposes a command and returns its reply once the command is committed, applied and visible
+    /// in [`Self::store`]. If leadership changes, the proposal is retried with the same request ID.
     ///
     /// # Errors
     /// Only [`ProposeError::TooLarge`], [`ProposeError::Encode`], [`ProposeError::NotLeader`],
     /// [`ProposeError::Failed`], [`ProposeError::Busy`] and [`ProposeError::TooNew`] guarantee that
-    /// nothing was written.
+    /// nothing was written. After any other error, the command may still be applied.
     pub async fn propose(
         &self,
         request: RequestId,
@@ -135,7 +135,8 @@ impl Consensus {
         let metrics = metrics.borrow_watched();
         let leader = metrics.current_leader?;
         if leader == metrics.id {
-            // The address recorded in the log may be outdated.
+            // This server is the leader. Use its configured address, because the address recorded
+            // in the log may be outdated.
             return self.leadership().borrow().is_leader.then(|| self.inner.server_address.clone());
         }
         metrics.membership_config.membership().get_node(&leader).map(|node| node.addr.clone())
@@ -179,9 +180,9 @@ impl Consensus {
     /// Stops Raft: rejects new proposals, resolves pending ones and joins the threads. On return
     /// the data directory is unlocked. The last store version remains readable.
     pub async fn shutdown(&self) {
-        // A full disk must not block shutdown.
+        // Stop retrying failed commits first, so that a full disk cannot block shutdown.
         self.inner.log.stop_retrying();
-        // Fails only if Raft has already stopped.
+        // Ignore the result: `shutdown` fails only if Raft has already stopped.
         let _ = self.inner.raft.shutdown().await;
         self.inner.tasks.iter().for_each(AbortHandle::abort);
         self.inner.machine.close().await;

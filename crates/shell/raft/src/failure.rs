@@ -1,5 +1,6 @@
-//! Write availability. While the disk is full or failing, writes are rejected until it recovers.
-//! Any other failure is permanent, and its reason is returned with every rejected write.
+//! Tracks whether this server can accept writes. While the disk is full or failing, writes are
+//! rejected until the disk recovers. Any other failure is permanent. Every rejected write reports
+//! the reason for the failure.
 
 use std::{io, sync::Arc};
 
@@ -18,7 +19,7 @@ pub enum Health {
 }
 
 impl Health {
-    /// Returns the reason why writes are rejected, if they are.
+    /// Returns the reason why writes are rejected, or `None` if writes are accepted.
     pub fn rejection_reason(&self) -> Option<&Arc<str>> {
         match self {
             Self::Healthy => None,

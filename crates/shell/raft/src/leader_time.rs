@@ -1,5 +1,6 @@
-//! Log time, the timestamp assigned to commands. The store measures durations such as lock delays
-//! with it, so it follows the monotonic clock regardless of wall clock steps.
+//! Log time, which is the timestamp assigned to commands. The store uses log time to measure
+//! durations such as lock delays. It therefore follows the monotonic clock and ignores steps of the
+//! wall clock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -17,8 +18,8 @@ impl LogClock {
         Self { clock: Clock::anchored_now(), offset: AtomicU64::new(0) }
     }
 
-    /// Returns log time and wall time in Unix milliseconds. `stored` is the log time of the latest
-    /// command.
+    /// Returns the current log time and wall time, in milliseconds since the Unix epoch. `stored`
+    /// is the log time of the latest applied command; the returned log time is never earlier.
     pub(crate) fn now(&self, stored: u64) -> (u64, u64) {
         let steady = self.clock.millis();
         let offset = stored.saturating_sub(steady);

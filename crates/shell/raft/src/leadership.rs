@@ -14,7 +14,7 @@ pub struct Leadership {
     /// `true` if this server is the leader and has applied all previously acknowledged writes, so
     /// leader tasks may start.
     pub is_leader: bool,
-    /// Latest known term. Every server start and leader change begins a new one.
+    /// Latest known Raft term. A new term begins at every server start and every leader change.
     pub term: u64,
 }
 
@@ -44,7 +44,8 @@ pub(crate) async fn track(
     }
     match &raft.metrics().borrow_watched().running_state {
         Ok(()) | Err(Fatal::Stopped) => {}
-        // No-op if the log or the state machine already recorded a failure.
+        // `set_failed` keeps the earlier reason if the log or the state machine has already
+        // recorded a failure.
         Err(fatal) => health.set_failed(&format!("Raft failed: {fatal}; restart the agent")),
     }
     leadership.send_modify(|leadership| leadership.is_leader = false);

@@ -1,14 +1,19 @@
 //! The replicated log under the state store, built on openraft.
 //!
 //! [`Consensus`] is the only handle. A write is a [`state::Command`] passed to
-//! [`Consensus::propose`]; it returns once the entry is durable on a quorum and applied. Applying
-//! produces a new immutable [`state::Store`], which is published in a fixed order: first the
-//! pointer that [`Consensus::store`] loads, then the [`watch`] registrations of blocking queries,
-//! then each [`Subscription`], and last the reply to the proposer. A reader that is woken therefore
-//! always finds the change that woke it, and a client always reads its own write.
+//! [`Consensus::propose`], which returns once the entry is durable on a quorum and applied.
+//! Applying produces a new immutable [`state::Store`]. The new store is published in a fixed order:
 //!
-//! The crate knows nothing of ACLs, RPC forwarding or leader tasks. Proposals are local: a server
-//! that does not lead rejects them, and the caller decides whether to try elsewhere.
+//! 1. The pointer that [`Consensus::store`] loads is swapped.
+//! 2. The [`watch`] registrations of blocking queries are woken.
+//! 3. Each [`Subscription`] is notified.
+//! 4. The proposer receives its reply.
+//!
+//! A woken reader therefore always sees the change that woke it, and a client always reads its own
+//! write.
+//!
+//! ACLs, RPC forwarding and leader tasks are outside this crate. A server that is not the leader
+//! rejects proposals, and the caller decides whether to try another server.
 //!
 //! | Modules | Role |
 //! |---|---|

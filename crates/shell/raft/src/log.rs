@@ -43,7 +43,8 @@ pub(crate) use disk::{DiskLog, MetadataKey};
 /// Maximum size of a batched read, in bytes.
 const MAX_READ_BYTES: usize = 1 << 20;
 
-/// Maximum number of retries of a failed read while writes are healthy.
+/// Maximum number of retries of a failed log read. Retries during a known disk failure are not
+/// counted.
 const MAX_READ_RETRIES: u32 = 5;
 const READ_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -77,7 +78,7 @@ struct Shared {
 pub(crate) struct LogCounters {
     /// Number of commits, each with one fsync.
     pub(crate) commits: AtomicU64,
-    /// Number of entries in those commits.
+    /// Total number of entries written by all commits.
     pub(crate) entries: AtomicU64,
 }
 
@@ -189,8 +190,8 @@ impl Shared {
         self.tail.lock()
     }
 
-    /// Reads like [`Self::read`], but retries while the disk is failing, because an error here
-    /// stops Raft.
+    /// Like [`Self::read`], but retries while the disk is failing, because returning a read error
+    /// would stop Raft.
     async fn read_with_retry(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let mut attempts = MAX_READ_RETRIES;
         loop {
@@ -198,12 +199,13 @@ impl Shared {
                 Err(error) if error.kind() != io::ErrorKind::InvalidData && attempts > 0 => error,
                 result => return result,
             };
-            // The failure is permanent, so the file will not be reopened.
+            // After a permanent failure the writer never reopens the file, so a retry cannot
+            // succeed.
             if self.health.fatal_reason().is_some() {
                 return Err(error);
             }
-            // Attempts do not count during a known disk failure. Otherwise retry a few times, as
-            // the writer may be about to report one.
+            // During a known disk failure, retry without limit. Otherwise allow only a few retries,
+            // in case the writer is about to report a disk failure.
             if self.health.rejection_reason().is_none() {
                 attempts -= 1;
             }
@@ -213,14 +215,15 @@ impl Shared {
         }
     }
 
-    /// Reads entries in `start..end`, up to `limit` bytes but at least one.
+    /// Reads the entries in `start..end`, up to a total of `limit` bytes. The first entry is
+    /// returned even if it exceeds the limit.
     fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let (start, mut newer, boundary, view) = {
             let tail = self.tail();
             let start = tail.purged().map_or(start, |purged| start.max(purged.index + 1));
             let boundary = tail.first_index().unwrap_or(u64::MAX);
-            // Take the view under the lock, so that it contains any entry evicted from the tail
-            // afterwards.
+            // Take the disk view while the tail is locked. Otherwise an entry could be evicted from
+            // the tail in between, and be missed by both reads.
             let view = if start < boundary.min(end) { Some(self.disk.view()?) } else { None };
             (start, tail.entries(start, end, limit), boundary, view)
         };
@@ -334,8 +337,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             entries.iter().for_each(|entry| tail.push(entry.clone()));
         }
         self.send(Job::Append { entries, flushed: FlushCallback::new(callback) })?;
-        // The runtime schedules Raft right after each proposer, which would append entries one at a
-        // time. Yield so that other proposals accumulate into a batch during the disk write.
+        // The runtime schedules the Raft task right after each proposer, so entries would be
+        // appended one at a time. Yield, so that other proposals accumulate into a batch during the
+        // disk write.
         rt::yield_now().await;
         Ok(())
     }

@@ -1,7 +1,9 @@
-//! The Raft state machine, which turns committed entries into store versions. Commands are applied
-//! on a dedicated thread so that batches do not block the runtime. A single cheap command is
-//! applied inline, because the thread handoff would cost several times more. Snapshots are built
-//! concurrently.
+//! The Raft state machine. It applies committed entries to produce new store versions.
+//!
+//! Commands are applied on a dedicated thread, so that large batches do not block the async
+//! runtime. A single cheap command is applied inline instead, because handing it to the thread
+//! would cost several times more than applying it. Snapshots are built while later entries are
+//! applied.
 
 mod applier;
 mod builder;
@@ -41,8 +43,9 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 #[derive(Clone)]
 pub(crate) struct StateMachine {
     worker: Arc<Worker<Job>>,
-    /// The applier. The lock is uncontended, since Raft serializes its calls. It is a `std` mutex,
-    /// because poisoning stops the state machine after a panic in a command.
+    /// State for applying entries. The lock is uncontended, because Raft serializes its calls. A
+    /// `std` mutex is used so that a panic in a command poisons the lock and stops the state
+    /// machine.
     applier: Arc<Mutex<Applier>>,
     publisher: Arc<Publisher>,
     builder: SnapshotWriter,
@@ -98,8 +101,9 @@ impl StateMachine {
         self.builder.snapshots().newest_bytes()
     }
 
-    /// Writes a final snapshot after [`Self::close`]. The next startup then skips log replay, which
-    /// is faster and stops a stricter later release from revalidating accepted commands.
+    /// Writes a final snapshot after [`Self::close`], so that the next startup need not replay the
+    /// log. That makes startup faster. It also prevents a later release with stricter validation
+    /// from rejecting commands that were already accepted.
     pub(crate) async fn write_final_snapshot(&self) {
         let (version, snapshots) = (self.publisher.version(), self.builder.snapshots().clone());
         if snapshots.is_current(&version) {

@@ -19,12 +19,12 @@ pub enum Storage {
 #[derive(Clone, Debug)]
 pub struct Options {
     pub storage: Storage,
-    /// The `host:port` at which other servers reach this one.
+    /// The `host:port` address at which other servers reach this server.
     pub server_address: String,
-    /// Bootstraps a single-server cluster if the log is empty. Otherwise an empty server waits to
-    /// be added to a cluster.
+    /// If `true` and the log is empty, bootstraps a single-server cluster. If `false`, a server
+    /// with an empty log waits to be added to a cluster.
     pub bootstrap: bool,
-    /// Size of the log entries after which a snapshot is written, in bytes.
+    /// Total size of new log entries that triggers a snapshot, in bytes.
     pub snapshot_after_bytes: u64,
     /// Delay before retrying a failed snapshot.
     pub snapshot_retry_after: Duration,

@@ -28,8 +28,8 @@ pub const MAX_COMMAND_BYTES: usize = (512 << 10) + COMMAND_OVERHEAD_BYTES;
 /// Allowance for the parts of a command other than the KV value, in bytes.
 pub const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 
-/// Minimum size charged for a queued proposal, covering its task and channel. With 64 MiB, at most
-/// 65,536 proposals are queued.
+/// Minimum size that a queued proposal counts for, in bytes, to cover the memory of its task and
+/// channel. With the default queue limit of 64 MiB, at most 65,536 proposals can be queued.
 const MIN_QUEUED_BYTES: u32 = 1 << 10;
 
 /// Maximum time that a proposal waits for a leader.
@@ -84,7 +84,8 @@ impl Proposer {
         command: Command,
     ) -> Result<Reply, ProposeError> {
         let current = self.machine.publisher().version().store.apply_version();
-        // Raising the version beyond what this server supports would halt it.
+        // Check `RaiseApplyVersion` against this server's highest supported version, because
+        // applying a higher version would stop this server.
         let (required, current) = match command {
             Command::RaiseApplyVersion { version } => (version, self.apply_version),
             _ => (command.since(), current),
@@ -131,7 +132,8 @@ impl Proposer {
         permit.map_err(|_| ProposeError::Stopped)
     }
 
-    /// Returns the log time, plus the wall time if it differs and all servers support it.
+    /// Returns the current log time and wall time, in milliseconds. The wall time is `None` if it
+    /// equals the log time, or if the cluster's apply version predates `WALL_CLOCK_VERSION`.
     pub(crate) fn now(&self) -> (u64, Option<u64>) {
         let store = self.machine.publisher().version().store.clone();
         let (now, wall) = self.time.now(store.now());
@@ -183,8 +185,9 @@ impl Proposer {
         }
     }
 
-    /// Handles a redirect. Right after an election it may name no leader or this server; the write
-    /// is then retried until the deadline.
+    /// Handles Raft's request to forward a write to the leader. Fails with `NotLeader` if another
+    /// server is the leader. Right after an election the leader may be unknown or be this server;
+    /// in that case returns `Ok` until `deadline`, so that the write is retried.
     fn handle_redirect(
         &self,
         to: ForwardToLeader<TypeConfig>,
@@ -213,8 +216,9 @@ impl Proposer {
     }
 }
 
-/// Withdraws an error's claim that nothing was written. An entry that this server discarded may
-/// have been replicated first, and another leader can still commit it.
+/// Converts an error that guarantees that nothing was written into `Unconfirmed`. Used after this
+/// server has discarded the entry: the entry may have been replicated first, so another leader can
+/// still commit it.
 fn after_discard(error: ProposeError) -> ProposeError {
     match error {
         ProposeError::NotLeader { .. } | ProposeError::Failed { .. } => {

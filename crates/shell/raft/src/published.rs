@@ -48,8 +48,8 @@ impl Subscription {
     }
 }
 
-/// Subscribers with the same table filter. Waking uninterested subscribers would cost more than a
-/// single write.
+/// Subscribers that share a table filter. Subscribers are grouped so that a batch wakes only those
+/// that it concerns; waking all of them would cost more than applying a single write.
 struct SubscriberGroup {
     /// Table filter; `None` matches all tables.
     tables: Option<&'static [TableId]>,
@@ -69,7 +69,8 @@ impl SubscriberGroup {
     }
 }
 
-/// The publishing side, written only by the applier.
+/// Publishes store versions to readers, blocking queries and subscribers. Only the applier
+/// publishes.
 pub(crate) struct Publisher {
     version: ArcSwap<StoreVersion>,
     watchers: Watchers,
@@ -95,7 +96,8 @@ impl Publisher {
         &self.watchers
     }
 
-    /// Subscribes to all batches, or to those that change one of these tables.
+    /// Subscribes to the batches that change any of `tables`, or to all batches if `tables` is
+    /// `None`.
     pub(crate) fn subscribe(&self, tables: Option<&'static [TableId]>) -> Subscription {
         let mut groups = self.groups();
         if let Some(group) = groups.iter().find(|group| group.tables == tables) {
@@ -129,7 +131,8 @@ impl Publisher {
         }
     }
 
-    /// Publishes a version that does not follow from the previous one, such as one from a snapshot.
+    /// Publishes an unrelated store version, such as one restored from a snapshot. Wakes all
+    /// blocking queries and makes all subscribers rescan.
     pub(crate) fn replace(&self, version: StoreVersion) {
         self.swap(version);
         self.watchers.fire_all();

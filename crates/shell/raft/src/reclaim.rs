@@ -1,8 +1,8 @@
-//! Throttled release of the disk space of deleted files.
+//! Releases the disk space of deleted files gradually.
 //!
-//! The OS frees a file's blocks and cached pages on its last close. Each snapshot obsoletes an
-//! older snapshot and about as much log. Freeing them at once would delay the log's syncs, and thus
-//! all writes.
+//! The OS frees a deleted file's blocks and cached pages when the file is last closed. Each new
+//! snapshot makes an older snapshot obsolete, along with a similar amount of log. Freeing all of
+//! that at once would delay the log's syncs, and thus all writes.
 
 use std::{
     fs::{self, File},
@@ -15,12 +15,12 @@ use std::{
 
 use crate::rt::{CancellableSleep, Worker};
 
-/// Bytes truncated from a deleted file per step; the size of a log segment.
+/// Number of bytes truncated from a deleted file in one step. Equal to the size of a log segment.
 const CHUNK_BYTES: u64 = 8 << 20;
 /// Delay after each step.
 const STEP_DELAY: Duration = Duration::from_millis(10);
-/// Maximum number of files per batch that are freed gradually. The rest are closed immediately, so
-/// deleted files cannot fill the disk.
+/// Maximum number of files per batch that are freed gradually. Further files are closed
+/// immediately, so that a backlog of deleted files cannot fill the disk.
 const MAX_THROTTLED_FILES: usize = 256;
 
 /// An open handle to a deleted file.
@@ -86,10 +86,11 @@ fn free_all<T: Reclaimable>(mut files: Vec<T>, mut pause: impl FnMut()) {
 pub(crate) struct UnlinkedFile(File);
 
 impl UnlinkedFile {
-    /// Unlinks a file. Returns `None` if there is nothing to free: it could not be opened, or has
-    /// another link, as in a hard-linked backup.
+    /// Unlinks a file and returns a handle for freeing its space gradually. Returns `None` if the
+    /// file could not be opened, or if it still has another link, as in a hard-linked backup.
     pub(crate) fn remove(path: &Path) -> io::Result<Option<Self>> {
-        // A symlink's target keeps its link, so it is not truncated either.
+        // If `path` is a symlink, this opens its target. The target still has a link after the
+        // removal, so it is not truncated.
         let file = File::options().write(true).open(path).ok();
         fs::remove_file(path)?;
         Ok(file

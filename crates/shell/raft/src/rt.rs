@@ -59,7 +59,8 @@ pub fn suspended_time() -> Duration {
     #[cfg(target_os = "linux")]
     {
         use rustix::time::{ClockId, clock_gettime};
-        // Read in this order, so that the gap between the readings does not count as suspend time.
+        // Read `Boottime` before `Monotonic`, so that the time between the two readings is not
+        // counted as suspend time.
         let since_start = clock_gettime(ClockId::Boottime);
         let awake = clock_gettime(ClockId::Monotonic);
         let span = |at: rustix::time::Timespec| Duration::try_from(at).unwrap_or_default();
@@ -69,7 +70,8 @@ pub fn suspended_time() -> Duration {
     Duration::ZERO
 }
 
-/// Returns the time since boot, including suspend. Unaffected by virtual time.
+/// Returns the time since boot, including time spent suspended. It is not affected by tokio's
+/// paused test clock.
 pub fn uptime() -> Duration {
     use rustix::time::{ClockId, clock_gettime};
     #[cfg(target_os = "linux")]
@@ -97,7 +99,8 @@ pub async fn timeout_at<F: Future>(deadline: Instant, future: F) -> Result<F::Ou
     tokio::time::timeout_at(deadline, future).await
 }
 
-/// Returns the system time in milliseconds since the Unix epoch, or 0 if it is earlier.
+/// Returns the system time in milliseconds since the Unix epoch, or 0 if the clock is set before
+/// the epoch.
 pub fn unix_millis() -> u64 {
     let millis = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)

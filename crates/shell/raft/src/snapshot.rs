@@ -53,7 +53,8 @@ impl Snapshots {
         Self { directory: None, retained: Arc::default(), reclaimer: Arc::default() }
     }
 
-    /// Opens the snapshots in a directory, and reads the newest one. Removes unfinished files.
+    /// Opens the snapshots in `directory`, removes partly written snapshot files, and loads the
+    /// newest snapshot.
     pub(crate) fn open(directory: &Path) -> Result<(Self, StoreVersion), OpenError> {
         let io_error =
             |action, path: &Path, source| OpenError::Io { action, path: path.into(), source };
@@ -80,7 +81,8 @@ impl Snapshots {
         ))
     }
 
-    /// Saves `version` as the latest snapshot and removes all but the latest two. Blocking.
+    /// Saves `version` as the latest snapshot and removes all but the latest two snapshots. Blocks
+    /// on file I/O.
     pub(crate) fn save(&self, version: &StoreVersion) -> io::Result<()> {
         let Some(LogId { index, .. }) = version.applied else { return Ok(()) };
         let data = match &self.directory {
@@ -139,7 +141,7 @@ impl Snapshots {
     }
 }
 
-/// Loads the version from a local or received snapshot. Blocking.
+/// Loads the store version from a local or received snapshot. Blocks on file I/O.
 pub(crate) fn load(meta: &SnapshotMeta, data: SnapshotData) -> io::Result<StoreVersion> {
     let store = match data {
         SnapshotData::Memory(store) => store,

@@ -64,7 +64,8 @@ pub(crate) fn write(path: &Path, version: &StoreVersion) -> io::Result<()> {
         .and_then(|()| fs::rename(&unfinished, path))
         .and_then(|()| sync_directory(path));
     if written.is_err() {
-        // Free the space for the next attempt. The original error is the one to report.
+        // Remove the partial file to free space for the next attempt. A failure to remove it is
+        // ignored, so that the write error is reported.
         let _ = fs::remove_file(&unfinished);
     }
     written.map_err(|error| {
@@ -87,7 +88,8 @@ pub(crate) fn to_bytes(version: &StoreVersion) -> io::Result<Vec<u8>> {
     Ok(bytes.into_inner())
 }
 
-/// Writes the body and then the header, which holds its length and checksum.
+/// Writes the body first and the header last, because the header holds the body's length and
+/// checksum.
 fn write_to(to: &mut (impl Write + Seek), version: &StoreVersion) -> io::Result<()> {
     to.seek(SeekFrom::Start(HEADER_LEN as u64))?;
     let meta = stored::encode(&StoredMeta::from(&version.meta()));

@@ -41,7 +41,8 @@ pub(crate) struct RaftNode {
 }
 
 impl Drop for RaftNode {
-    /// Stops the tasks and the writer even without [`super::Consensus::shutdown`].
+    /// Stops the background tasks and the log writer's retries, in case
+    /// [`super::Consensus::shutdown`] was not called.
     fn drop(&mut self) {
         self.tasks.iter().for_each(AbortHandle::abort);
         self.log.stop_retrying();
@@ -131,7 +132,7 @@ pub(crate) struct OpenedStorage {
 }
 
 impl OpenedStorage {
-    /// Checks that the log and snapshots are consistent. Blocking.
+    /// Recovers the log and checks that it is consistent with the snapshots. Blocks on file I/O.
     pub(crate) fn new(
         disk: DiskLog,
         snapshots: Snapshots,
@@ -139,7 +140,8 @@ impl OpenedStorage {
     ) -> Result<Self, OpenError> {
         let applied = version.applied.map(|id| id.index);
         let log = disk.recover(applied)?;
-        // A snapshot received from another server may briefly be ahead of the log.
+        // Check this only for a single-server cluster. With several servers, a snapshot received
+        // from the leader may briefly be ahead of the log.
         if version.membership.membership().voter_ids().eq([log.server_id]) {
             disk.check_covers_snapshot(applied)?;
         }
@@ -153,7 +155,7 @@ impl OpenedStorage {
     }
 }
 
-/// Opens or creates the files and checks their consistency. Blocking.
+/// Opens or creates the log and snapshots, and checks their consistency. Blocks on file I/O.
 fn open(storage: &Storage) -> Result<OpenedStorage, OpenError> {
     let (disk, snapshots, version) = match storage {
         Storage::Memory => (DiskLog::in_memory()?, Snapshots::in_memory(), StoreVersion::default()),
@@ -161,7 +163,7 @@ fn open(storage: &Storage) -> Result<OpenedStorage, OpenError> {
             let directory = data.join("raft");
             create_directory(&directory)?;
             reject_foreign_data(&directory)?;
-            // Opened first, because this locks the directory.
+            // Open the log before the snapshots, because opening the log locks the directory.
             let disk = DiskLog::open(&directory.join("raft.db"))?;
             let (snapshots, version) = Snapshots::open(&directory)?;
             for changed in [&directory, data] {
@@ -184,12 +186,12 @@ fn create_directory(directory: &Path) -> Result<(), OpenError> {
     created.map_err(|source| OpenError::Io { action: "create", path: directory.into(), source })
 }
 
-/// Rejects a directory with another program's Raft files, where a new cluster would silently
-/// replace the expected one.
+/// Rejects a directory that contains another program's files. Starting there would silently create
+/// a new, empty cluster instead of the one that the operator expects.
 fn reject_foreign_data(directory: &Path) -> Result<(), OpenError> {
     let failed = |source| OpenError::Io { action: "list", path: directory.into(), source };
-    // Consul servers write `peers.info` with every log backend, and their log may also be named
-    // `raft.db`.
+    // Detect a Consul server's data by `peers.info`. Consul writes that file with every log
+    // backend, whereas its log may be named `raft.db` just like Proconsul's.
     if directory.join("peers.info").try_exists().map_err(failed)? {
         let reason = "it contains the data of a HashiCorp Consul server; move it elsewhere or use another data directory, and restore that server's state from a snapshot: see docs/start/migrating.md";
         return Err(OpenError::Corrupt { path: directory.into(), reason: reason.to_owned() });
@@ -199,7 +201,7 @@ fn reject_foreign_data(directory: &Path) -> Result<(), OpenError> {
     }
     for file in fs::read_dir(directory).map_err(failed)? {
         let name = file.map_err(failed)?.file_name().to_string_lossy().into_owned();
-        // mke2fs creates `lost+found`, and the directory may be a mount point.
+        // Allow `lost+found`, because the directory may be the mount point of an ext4 file system.
         if !name.starts_with("raft.db") && !name.starts_with("snapshot-") && name != "lost+found" {
             let reason = format!(
                 "it contains {name:?}, which belongs to another program; use a different data directory"
@@ -213,8 +215,8 @@ fn reject_foreign_data(directory: &Path) -> Result<(), OpenError> {
 fn config() -> Result<Arc<Config>, OpenError> {
     let config = Config {
         cluster_name: "consul".into(),
-        // Timeouts for multi-server clusters. Heartbeats only waste CPU on a single server, whose
-        // election does not wait for these timeouts.
+        // These timeouts matter only in multi-server clusters. They are long because heartbeats
+        // only waste CPU on a single server, and a single server's election does not wait for them.
         heartbeat_interval: 5_000,
         election_timeout_min: 15_000,
         election_timeout_max: 30_000,
@@ -222,7 +224,8 @@ fn config() -> Result<Arc<Config>, OpenError> {
         // Start a new term at every startup. Applying its first entry proves that all earlier
         // entries are applied.
         enable_leader_restore: Some(false),
-        // Snapshots and purges are triggered by size instead; see `compaction`.
+        // Disable openraft's automatic snapshots and purges. The `compaction` module triggers both
+        // based on the log's size.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()

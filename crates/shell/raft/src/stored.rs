@@ -1,6 +1,8 @@
-//! Encoding of Raft's own records in the log and snapshots: a format byte followed by msgpack with
-//! named fields. Fields may only be added, each with a default. The format changes when older
-//! releases could not read the data.
+//! Encodes Raft's own records in the log and in snapshots, as a format byte followed by msgpack
+//! with named fields.
+//!
+//! Fields may only be added, and each new field needs a default. The format byte must be raised for
+//! any change that older releases could not read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +19,14 @@ const FORMAT_VERSION: u8 = 1;
 /// deep.
 const MAX_DEPTH: usize = 100;
 
-/// A decoding failure. It never quotes the input, which may contain secrets.
+/// Error decoding a stored record. The message never quotes the input, because the input may
+/// contain secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RecordDecodeError {
     /// The bytes are corrupt or were written by another program.
     #[error("it is corrupt or was not written by this program")]
     Corrupt,
-    /// Written by a newer release, in this format version.
+    /// The record was written by a newer release. Holds the record's format version.
     #[error(
         "it uses format {0}, but this release supports up to {FORMAT_VERSION}; run the newer release"
     )]
@@ -135,7 +138,7 @@ struct StoredEntry<'a> {
 
 #[derive(Serialize, Deserialize)]
 enum StoredPayload<'a> {
-    /// The first entry of a new leader, which has no content.
+    /// The empty entry that a new leader appends at the start of its term.
     Blank,
     /// An encoded [`state::Envelope`].
     Command(#[serde(borrow)] &'a Bytes),

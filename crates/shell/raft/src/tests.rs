@@ -47,8 +47,8 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for OnDisk {
     }
 }
 
-/// Runs the suite except `last_applied_state`, which skips from entry 3 to 5. Our state machine
-/// rejects gaps.
+/// Runs openraft's storage test suite, except for `last_applied_state`. That test applies entry 5
+/// right after entry 3, and this state machine rejects gaps.
 async fn run_suite<B, G>(builder: &B)
 where
     B: StoreBuilder<TypeConfig, LogStore, StateMachine, G>,

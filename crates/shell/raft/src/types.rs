@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use state::Reply;
 
 openraft::declare_raft_types!(
-    /// One leader per term, numeric node IDs with an address, and commands as bytes.
+    /// Type configuration for openraft: one leader per term, numeric node IDs with an address, and
+    /// commands as encoded bytes.
     pub(crate) TypeConfig:
         D = EncodedCommand,
         R = Outcome,

@@ -1,4 +1,4 @@
-//! The unit of publication: a store version with its log position.
+//! An immutable version of the store together with its log position, as published to readers.
 
 use std::sync::Arc;
 
@@ -10,9 +10,9 @@ use crate::types::{LogId, SnapshotMeta, StoredMembership};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoreVersion {
     pub(crate) store: Arc<Store>,
-    /// The last entry that was applied to it.
+    /// ID of the last log entry that was applied to `store`.
     pub(crate) applied: Option<LogId>,
-    /// Cluster membership as of that entry.
+    /// Cluster membership as of the `applied` entry.
     pub(crate) membership: StoredMembership,
 }
 

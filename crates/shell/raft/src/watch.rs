@@ -123,7 +123,8 @@ impl Watchers {
 }
 
 impl TableWatches {
-    /// Removes the registrations that a change of `key` fires, since each fires only once.
+    /// Moves the registrations that a change of `key` triggers into `woken`. They are removed from
+    /// the table because a registration fires only once.
     fn take_triggered(&mut self, key: &[u8], woken: &mut Vec<Waiters>) {
         woken.extend(self.rows.remove(key));
         let mut emptied = false;
@@ -166,7 +167,7 @@ fn wake(woken: impl IntoIterator<Item = Waiters>) {
     }
 }
 
-/// The registration of one reader. Dropping it removes it.
+/// One reader's registration for changes. Dropping it unregisters the reader.
 pub struct Registration {
     id: u64,
     signal: Arc<Signal>,
@@ -177,7 +178,8 @@ pub struct Registration {
 impl Registration {
     /// Waits until a watched row has changed. Cancel-safe.
     pub async fn changed(&self) {
-        // `notify_waiters` also wakes a `Notified` that was created but not awaited yet.
+        // Create the future before checking the flag, so that no wakeup is lost. `notify_waiters`
+        // also wakes a `Notified` that has not been awaited yet.
         let woken = self.signal.wake.notified();
         if !self.has_changed() {
             woken.await;

@@ -34,8 +34,8 @@ pub(crate) use resolver::AclResolver;
 pub(crate) use tokens::TokenWriter;
 pub use tokens::{BootstrapAcl, SetToken};
 
-/// Returns the object's ID and `true` if the object is new. A new ID is derived from the request
-/// ID, so that a retry finds the object that it created.
+/// Returns the object's ID, and `true` if the object is new. If `id` is empty, a new ID is derived
+/// from the request ID, so that a retried request finds the object created by its first attempt.
 fn resolve_id(id: &Str, request: RequestId, message: &str) -> Result<(Str, bool), RpcError> {
     if id.is_empty() {
         return Ok((uuid_from_request(request), true));

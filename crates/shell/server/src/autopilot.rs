@@ -4,7 +4,7 @@ use state::{Command, TableId, query};
 
 use crate::{replica::Replica, tasks::Term};
 
-/// Runs until this server loses leadership.
+/// Seeds the autopilot configuration whenever none is stored, until this server loses leadership.
 pub(crate) async fn maintain_autopilot_config(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&[TableId::Autopilot]);
     loop {
@@ -19,7 +19,8 @@ pub(crate) fn has_autopilot_config(replica: &Replica) -> bool {
     replica.store().query(&query::AutopilotGet).is_some()
 }
 
-/// Writes the configured settings unless some are stored. Returns `false` on failure.
+/// Writes the agent's autopilot settings to the store unless a configuration is already stored.
+/// Returns `false` if the write fails.
 pub(crate) async fn seed_autopilot_config(replica: &Replica) -> bool {
     if has_autopilot_config(replica) {
         return true;

@@ -212,8 +212,8 @@ impl CaManager {
         // Key generation can take seconds, so it runs on a blocking thread.
         let changed = rt::run_blocking(move || updated_ca(&ca, params, now)).await;
         let Some(ca) = changed.map_err(|error| RpcError::internal(&error))?? else { return Ok(()) };
-        // The index is checked last, so that repeating a request that was already applied succeeds
-        // despite its outdated index.
+        // Check the CAS index only after finding that the request changes something, so that
+        // repeating an already applied request succeeds despite its outdated index.
         if is_stale {
             let text =
                 "ModifyIndex did not match existing: read the current configuration and retry";

@@ -84,13 +84,14 @@ impl ClusterClient {
         self.local.acl.resolve(caller)
     }
 
-    /// Runs a query, blocking if `options` ask for it. The result is filtered by the caller's
-    /// permissions at the time of the response; a change of them also ends the wait.
+    /// Runs a query, as a blocking query if `options` request one. The result is filtered by the
+    /// permissions that the caller has when the response is built. A change to those permissions
+    /// also ends the wait.
     ///
     /// # Errors
     /// [`RpcError::TokenNotFound`] or [`RpcError::PermissionDenied`] if the caller is not
-    /// authorized. [`RpcError::NoLeader`] after [`crate::ServerOptions::rpc_hold_timeout`], unless the read is
-    /// [`crate::Consistency::Stale`].
+    /// authorized. [`RpcError::NoLeader`] after [`crate::ServerOptions::rpc_hold_timeout`], unless
+    /// the read is [`crate::Consistency::Stale`].
     pub fn query<Q: RpcQuery>(
         &self,
         caller: &Caller,
@@ -100,7 +101,8 @@ impl ClusterClient {
         self.query_local(caller, query, options)
     }
 
-    /// Like [`Self::query`], for a query without a wire format, such as a UI page.
+    /// Runs a query like [`Self::query`], but also accepts queries that have no wire format, such
+    /// as those of UI pages.
     ///
     /// # Errors
     /// See [`Self::query`].
@@ -118,7 +120,8 @@ impl ClusterClient {
         let restricted = self.authorize_and_wait(caller, query, options, &mut poll).await?;
         let read = engine.read(query, polled);
         let Some(identity) = restricted else { return Ok(read) };
-        // Checked after the read, so that data written after a revocation is never returned.
+        // Authorize again after the read, so that data written after a token was revoked is never
+        // returned.
         let identity = self.reauthorize(caller, query, identity)?;
         Ok(engine.filter(query, read, &identity))
     }
@@ -146,7 +149,8 @@ impl ClusterClient {
     /// Executes a prepared query against the local store; see [`Self::query_stale`].
     ///
     /// # Errors
-    /// [`RpcError::TokenNotFound`] for the query's own token or, if it has none, the caller's.
+    /// [`RpcError::TokenNotFound`] if the effective token is unknown. The token stored in the
+    /// prepared query takes precedence over the caller's token.
     pub fn execute_stale(
         &self,
         caller: &Caller,
@@ -168,7 +172,8 @@ impl ClusterClient {
         if self.acls_enabled() {
             self.require(caller, &command.required_permissions(&self.local.replica.store()))?;
         } else {
-            // Agent-only and server-only restrictions do not depend on rows.
+            // With ACLs disabled, only the agent-only and server-only restrictions apply. They do
+            // not depend on stored data, so an empty store suffices.
             check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;
         }
         gateway_certificate::validate_inline_certificate(&command)?;
@@ -221,7 +226,8 @@ impl ClusterClient {
         self.local.replica.store().usage()
     }
 
-    /// Like [`Self::status`], but authorized.
+    /// Returns the cluster's leader and servers like [`Self::status`], after authorizing the
+    /// caller.
     ///
     /// # Errors
     /// [`RpcError::PermissionDenied`] without `operator:read`.
@@ -242,8 +248,8 @@ impl ClusterClient {
         Ok(self.local.status.health())
     }
 
-    /// Returns `true` if the partition exists, even if marked for deletion. Partitions and
-    /// namespaces are few, so every agent has all of them.
+    /// Returns `true` if the partition exists, even if it is marked for deletion. The lookup is
+    /// local, because every agent holds the full list of partitions and namespaces.
     pub fn has_partition(&self, partition: &str) -> bool {
         self.local.replica.store().has_partition(partition)
     }
@@ -264,12 +270,13 @@ impl ClusterClient {
     /// Checks that peering is enabled.
     ///
     /// # Errors
-    /// Consul's message, followed by the setting that enables peering.
+    /// If peering is disabled, fails with Consul's message followed by the name of the setting that
+    /// enables it.
     pub fn require_peering(&self) -> Result<(), RpcError> {
         self.local.peerings.require_peering()
     }
 
-    /// Waits until there is a leader that has applied every write that was acknowledged before.
+    /// Waits until the cluster has a leader that has applied all previously acknowledged writes.
     ///
     /// # Errors
     /// [`RpcError::NoLeader`] after [`crate::ServerOptions::rpc_hold_timeout`].
@@ -308,10 +315,11 @@ impl ClusterClient {
         self.local.saver.save_archive().await
     }
 
-    /// Begins a restore, before any of the archive is read. Waits for a restore that is under way.
+    /// Authorizes a restore and returns an empty upload for its archive. If another restore is
+    /// running, waits for it to finish.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] without `acl:write`, and [`RpcError::NoLeader`].
+    /// [`RpcError::PermissionDenied`] without `acl:write`, or [`RpcError::NoLeader`].
     pub async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {
         self.local.replica.wait_ready().await?;
         self.authorize_snapshot(caller)?;
@@ -354,8 +362,9 @@ impl ClusterClient {
         Some(Caller::Client(Some(secret)))
     }
 
-    /// Authorizes the query and blocks until its result is due. Returns the identity to filter the
-    /// result for, or `None` if no filtering is needed.
+    /// Authorizes the query and waits until its result changes or its wait time elapses; a
+    /// non-blocking query returns at once. Returns the identity whose ACLs must filter the result,
+    /// or `None` if no filtering is needed.
     async fn authorize_and_wait(
         &self,
         caller: &Caller,
@@ -447,7 +456,8 @@ impl ClusterClient {
     }
 }
 
-/// The part of [`Query`] that authorization needs, so that it is compiled once for all queries.
+/// The subset of [`Query`] that authorization needs. It is used as a trait object, so that the
+/// authorization code is not monomorphized for every query type.
 trait AccessRules: Sync {
     fn permissions(&self, key_list_policy: KeyListPolicy) -> Required;
     fn needs_filtering(&self) -> bool;

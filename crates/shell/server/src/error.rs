@@ -22,10 +22,11 @@ pub enum RpcError {
         /// The leader's RPC address, `host:port`.
         leader: String,
     },
-    /// The token is unknown or has expired. Use another one.
+    /// The token is unknown or has expired. Retry with a different token.
     #[error("{}ACL not found", if *.is_bootstrapped { "" } else { NOT_BOOTSTRAPPED_PREFIX })]
     TokenNotFound {
-        /// False until the first management token exists.
+        /// `false` until ACLs have been bootstrapped, that is, until the first management token
+        /// exists.
         is_bootstrapped: bool,
     },
     /// The caller lacks a permission, or a peer or an auth method rejected its credentials.
@@ -40,7 +41,7 @@ pub enum RpcError {
     /// A concurrent write interfered. Read the current state before trying again.
     #[error("{0}")]
     Conflict(String),
-    /// The request exceeds a size limit. Make it smaller.
+    /// The request exceeds a size limit, and succeeds only if it is made smaller.
     #[error("{0}")]
     TooLarge(String),
     /// The request was rejected by a rate limit or a full write queue. Retry with backoff.
@@ -105,7 +106,7 @@ impl From<ProposeError> for RpcError {
             ProposeError::TooLarge { .. } => Self::TooLarge(message),
             ProposeError::Busy { .. } => Self::RateLimited(message),
             ProposeError::Failed { .. } | ProposeError::TooNew { .. } => Self::Unavailable(message),
-            // The entry may be in the log already, where the next leader can commit it.
+            // The entry may already be in the Raft log, so the next leader could still commit it.
             ProposeError::NoLeader | ProposeError::Unconfirmed { .. } | ProposeError::Stopped => {
                 Self::OutcomeUnknown(message)
             }

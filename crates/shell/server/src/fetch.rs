@@ -47,7 +47,8 @@ const CONNECTION_HEADERS: [&str; 9] = [
     "upgrade",
 ];
 
-/// A request to another server. It has no `Debug` because headers and body hold credentials.
+/// An outgoing HTTP request. It does not implement `Debug`, because its headers and body contain
+/// credentials.
 pub(crate) struct FetchRequest<'f> {
     pub(crate) method: Method,
     pub(crate) url: &'f str,
@@ -57,7 +58,7 @@ pub(crate) struct FetchRequest<'f> {
     pub(crate) body: String,
 }
 
-/// A complete response.
+/// An HTTP response whose body has been read in full.
 pub(crate) struct FetchResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
@@ -87,10 +88,11 @@ impl<'f> FetchRequest<'f> {
         Self { method: Method::GET, url, ca, headers: Vec::new(), body: String::new() }
     }
 
-    /// Sends the request, retrying as `retry` allows. Any HTTP status is `Ok`.
+    /// Sends the request, retrying according to `retry`. Any response is `Ok`, whatever its HTTP
+    /// status.
     ///
     /// # Errors
-    /// The reason why the last attempt got no response.
+    /// Returns the reason why the last attempt received no response.
     pub(crate) async fn send(&self, retry: RetryPolicy) -> Result<FetchResponse, String> {
         let (start, mut retries) = (rt::now(), 0);
         loop {
@@ -173,7 +175,7 @@ impl<'f> FetchRequest<'f> {
         let find_header = |header_name: &str| {
             headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(header_name))
         };
-        // A signed request names the host that it was signed for.
+        // Prefer an explicit `Host` header, because a signed request's signature covers it.
         let host = find_header("host").map_or(host, |(_, host)| host);
         let mut request = Request::builder().method(&self.method).uri(target).header(HOST, host);
         if find_header("user-agent").is_none() {

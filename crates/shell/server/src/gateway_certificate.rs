@@ -8,7 +8,8 @@ use state::{ApplyError, Command};
 /// Rejects an `inline-certificate` entry that a gateway could not use. All other commands pass.
 ///
 /// # Errors
-/// The reason, in Consul's wording where there is one.
+/// Fails if the certificate or key is invalid, or if they do not match. The error uses Consul's
+/// message where one exists.
 pub(crate) fn validate_inline_certificate(command: &Command) -> Result<(), ApplyError> {
     let Command::ConfigPut { entry: ConfigEntry::InlineCertificate(entry), .. } = command else {
         return Ok(());

@@ -1,5 +1,6 @@
-//! State that must exist before a leader is reported. Scripts and service managers take a leader to
-//! mean that the management token, the autopilot configuration and the CA are usable.
+//! State that must exist before a leader is reported. Scripts and service managers assume that the
+//! management token, the autopilot configuration and the CA are usable as soon as a leader is
+//! reported.
 
 use std::sync::Arc;
 
@@ -34,9 +35,9 @@ impl InitialState {
         self.initialized.cancelled().await;
     }
 
-    /// Returns `true` if the leader may be reported to clients. This is also the case after a
-    /// failed attempt, because an unusable CA configuration must not make the rest of the server
-    /// look unavailable.
+    /// Returns `true` if the leader may be reported to clients, that is, once the initial state
+    /// exists or an attempt to write it has finished. A failed attempt counts, because an unusable
+    /// CA configuration must not make the whole server look unavailable.
     pub(crate) fn is_initialized(&self) -> bool {
         // The store is checked too, so that a client that has seen the CA also sees a leader.
         self.initialized.is_cancelled() || self.has_initial_state()

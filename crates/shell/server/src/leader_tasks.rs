@@ -51,7 +51,8 @@ pub(crate) struct LeaderTasks {
 }
 
 impl LeaderTasks {
-    /// Follows leadership in the background until the server stops.
+    /// Spawns a background task that starts the leader tasks whenever this server becomes leader,
+    /// until the server stops.
     pub(crate) fn start(self) {
         self.tasks.clone().spawn(Arc::new(self).follow_leadership());
     }

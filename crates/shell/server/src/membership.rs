@@ -1,6 +1,7 @@
-//! This server's catalog entries: its node, the `consul` service and the `serfHealth` check. Consul
-//! clients expect them, and peering tokens take the server's address from them. They are in the
-//! default partition; an agent in another partition also has its node and check there.
+//! Maintains this server's catalog entries: its node, the `consul` service and the `serfHealth`
+//! check. Consul clients expect these entries, and peering tokens take the server's address from
+//! them. The entries are in the default partition. If the agent belongs to another partition, its
+//! node and check are also registered in that partition.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -55,7 +55,8 @@ pub trait Operate: Into<Operation> {
     /// The result of the operation.
     type Outcome;
 
-    /// Takes the result out of an [`Outcome`]; `None` if that belongs to another operation.
+    /// Extracts this operation's result from an [`Outcome`]. Returns `None` if the outcome belongs
+    /// to a different operation.
     fn outcome(outcome: Outcome) -> Option<Self::Outcome>;
 }
 
@@ -99,7 +100,8 @@ operations! {
     GenerateToken => GeneratedToken,
     /// Establishes a peering from another cluster's token.
     Establish => (),
-    /// Requests a freshness proof from a peer. Returns the request's sequence number.
+    /// Asks a peer to verify that the data imported from it is current. Returns the request's
+    /// sequence number.
     AskForProof => u64,
     /// Diagnoses peerings.
     ExaminePeerings => Vec<Diagnosis>,
@@ -144,7 +146,7 @@ impl Operation {
         match self {
             Self::GenerateToken(request) => peering_permission(Write, &request.partition),
             Self::Establish(request) => peering_permission(Write, &request.partition),
-            // Read access to a peering includes the freshness of its data.
+            // Checking the freshness of imported data requires only read access to the peering.
             Self::AskForProof(request) => peering_permission(Read, &request.partition),
             Self::ExaminePeerings(request) => request.required_permissions(),
             Self::RetryPeering(request) => peering_permission(Write, &request.partition),
@@ -156,7 +158,8 @@ impl Operation {
             Self::SignLeaf(request) => request.required_permissions(),
             Self::SetAclObject(request) => request.required_permissions(),
             Self::SetToken(request) => request.required_permissions(),
-            // Bootstrap succeeds only once, and a login carries its own credential.
+            // No ACL permission is needed: bootstrap succeeds only once, and a login carries its
+            // own credential.
             Self::BootstrapAcl(_) | Self::LogIn(_) | Self::BeginOidc(_) => Required::Nothing,
             Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
                 Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
@@ -179,8 +182,8 @@ pub(crate) struct OperationRouter {
 }
 
 impl OperationRouter {
-    /// Runs an operation. Boxed and not inlined, or each calling crate would get a copy of the code
-    /// of all operations.
+    /// Runs an operation. The future is boxed and the function is never inlined, so that calling
+    /// crates do not each compile a copy of every operation.
     #[inline(never)]
     pub(crate) fn operate(
         &self,

@@ -21,10 +21,10 @@ pub struct ServerOptions {
     pub node_meta: BTreeMap<Str, Str>,
     /// Lower-case name of the datacenter.
     pub datacenter: Str,
-    /// The agent's partition. The server is always in the default partition, and its node is also
-    /// registered in this one.
+    /// The agent's partition. The server itself is always in the default partition; its node is
+    /// additionally registered in the agent's partition.
     pub partition: Str,
-    /// The address at which other machines reach this one.
+    /// IP address at which other machines reach this server.
     pub advertise: IpAddr,
     /// The node's addresses in the catalog, by network and family: `lan`, `wan`, `lan_ipv4`, …
     pub tagged_addresses: BTreeMap<Str, Str>,
@@ -57,7 +57,7 @@ pub struct ServerOptions {
     pub rpc_hold_timeout: Duration,
     /// Compatible Consul version, such as `1.22.0`. Clients parse it.
     pub version: &'static str,
-    /// The agent's registry, in which the server records its own series.
+    /// The agent's metrics registry, which the server also records to.
     pub metrics: Arc<Metrics>,
 }
 

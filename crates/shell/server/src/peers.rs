@@ -77,7 +77,8 @@ impl PeeringManager {
         reconcile::reconcile_peerings(self, term).await;
     }
 
-    /// Closes all streams and discards their freshness proofs. Dialers reconnect.
+    /// Closes all peering streams and discards their freshness proofs (confirmations that imported
+    /// data is current). Dialers then reconnect.
     pub(crate) fn reset_streams(&self) {
         for id in self.streams.running_ids() {
             self.streams.reset_proof(&id);
@@ -107,7 +108,8 @@ impl PeeringManager {
     /// Checks that peering is enabled.
     ///
     /// # Errors
-    /// Consul's message, followed by the setting that enables peering.
+    /// If peering is disabled, fails with Consul's message followed by the name of the setting that
+    /// enables it.
     pub(crate) fn require_peering(&self) -> Result<(), RpcError> {
         if self.peering_enabled() {
             return Ok(());
@@ -126,8 +128,8 @@ impl PeeringManager {
         meta: &BTreeMap<Str, Str>,
     ) -> Result<(), RpcError> {
         self.require_peering()?;
-        // The command checks this again, but by then a token may have been consumed or a
-        // certificate issued.
+        // The store checks the partition again when it applies the command, but by then a peering
+        // token may have been consumed or a certificate issued.
         self.replica.store().require_partition(partition).map_err(RpcError::Rejected)?;
         validate_name(name).map_err(|error| RpcError::InvalidRequest(error.to_string()))?;
         validate_meta(meta).map_err(|error| {
@@ -161,8 +163,8 @@ impl PeeringManager {
         }
     }
 
-    /// Commits a new import epoch for a stream and returns it. A dialer passes the ID of the peer
-    /// that it dialed.
+    /// Commits a new import epoch for a stream and returns the epoch. On the dialing side,
+    /// `peer_id` is the ID of the peer that was dialed.
     async fn begin_import(&self, id: &Str, peer_id: Option<&Str>) -> Result<u64, RpcError> {
         let command = Command::ImportBegin { id: id.clone(), peer_id: peer_id.cloned() };
         match self.replica.command(command).await? {
@@ -172,7 +174,7 @@ impl PeeringManager {
     }
 }
 
-/// Failpoint with which tests pause replication (`peering-export=return`).
+/// Returns `true` if a test has paused replication with the failpoint `peering-export=return`.
 fn is_export_paused() -> bool {
     fail::fail_point!("peering-export", |_| true);
     false

@@ -44,7 +44,7 @@ pub struct ReadOptions {
     pub min_index: u64,
     /// Maximum time to block.
     pub wait: Duration,
-    /// Selects the servers that may respond.
+    /// Consistency mode, which determines the servers that may respond.
     pub consistency: Consistency,
 }
 
@@ -57,26 +57,28 @@ impl ReadOptions {
 /// The result of a query, with the metadata that becomes Consul's response headers.
 #[derive(Clone, Debug)]
 pub struct QueryResult<T> {
-    /// May be shared with other readers.
+    /// The cached result, possibly shared with other readers.
     pub result: Arc<CachedResult<T>>,
-    /// The index to block on next; never 0. It also rises when the caller's permissions change.
+    /// Index to pass to the next blocking query; never 0. The index also increases when the
+    /// caller's permissions change.
     pub index: u64,
     /// True if the cluster has a leader.
     pub known_leader: bool,
     /// Time since the responding server last heard from the leader.
     pub last_contact: Duration,
-    /// The result includes every write committed before this time, by the server's clock.
+    /// Time of the read on the server's clock. The result includes every write committed before
+    /// this time.
     pub at: Timestamp,
-    /// The time of the response, by the same clock.
+    /// Time of the response on the server's clock.
     pub now: Timestamp,
-    /// True if ACLs removed something. Never set for anonymous callers.
+    /// `true` if ACLs removed anything from the result. Always `false` for anonymous callers.
     pub filtered_by_acls: bool,
 }
 
-/// Looks up the current result of the query that a reader blocks on.
+/// A callback that looks up the current result of a blocking query and returns that result's watch.
 pub(crate) type PollResult<'q> = dyn FnMut() -> Option<Arc<ResultWatch>> + Send + 'q;
 
-/// The read side of a server.
+/// Runs queries against the local store, with caching, blocking and ACL filtering.
 #[derive(Debug)]
 pub(crate) struct QueryEngine {
     replica: Replica,
@@ -128,7 +130,8 @@ impl QueryEngine {
         let deadline = rt::now() + options.wait;
         while let Some(watch) = poll().filter(|watch| watch.index() <= options.min_index) {
             let _blocked = BlockedReaderGuard::new(&self.blocked_readers);
-            // The timeout alone would never fire if every result were outdated immediately.
+            // Check the deadline explicitly too: if every result is outdated immediately,
+            // `timeout_at` never reports a timeout.
             if rt::timeout_at(deadline, watch.changed()).await.is_err() || rt::now() >= deadline {
                 break;
             }
@@ -136,8 +139,8 @@ impl QueryEngine {
         Ok(())
     }
 
-    /// Returns the current, unfiltered result. `polled` is the last one seen by [`Self::wait`], if
-    /// any.
+    /// Returns the current, unfiltered result. `polled` is the last result that [`Self::wait`] saw,
+    /// if any, and is reused if it is still current.
     pub(crate) fn read<Q: Query>(
         &self,
         query: &Q,
@@ -169,8 +172,8 @@ impl QueryEngine {
         }
     }
 
-    /// Returns the output for a caller with these permissions, without an index; `None` is
-    /// unrestricted.
+    /// Runs a query against the local store and returns its output without an index. The output is
+    /// filtered by `authorizer`, or unfiltered if that is `None`.
     pub(crate) fn read_stale<Q: Query>(
         &self,
         query: &Q,
@@ -218,8 +221,9 @@ impl QueryEngine {
         if !query.is_fully_visible(all.value(), authorizer) {
             let (value, is_filtered) = self.run_restricted(query, authorizer);
             let value = Q::with_stream_status(&value, &self.overlay).unwrap_or(value);
-            // This run may have read a newer store, from which a hidden row of `all` is gone. An
-            // unfiltered run therefore does not prove that `all` is safe to return.
+            // The restricted run may have read a newer store, in which a row of `all` that the
+            // caller may not see has been deleted. So even if the run filtered nothing, `all` is
+            // safe to return only if the two values are equal.
             if is_filtered || value != *all.value() {
                 return (all.filtered(value), is_filtered);
             }
@@ -238,7 +242,8 @@ impl QueryEngine {
     }
 }
 
-/// Counts one blocked reader until dropped, which includes cancellation.
+/// A guard that counts one blocked reader until it is dropped, so that cancelled queries are also
+/// subtracted.
 struct BlockedReaderGuard<'e>(&'e AtomicU64);
 
 impl<'e> BlockedReaderGuard<'e> {

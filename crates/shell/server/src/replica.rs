@@ -50,8 +50,8 @@ impl Replica {
         };
         let address = options.server_address();
         let mut consensus = raft::Options::new(storage, address);
-        // Allow for a command's overhead, and never lower the default limit, which other commands
-        // need.
+        // Raise the command size limit to fit the largest value plus the command's overhead. Never
+        // go below the default limit, because other commands rely on it.
         let max_bytes = options.max_value_bytes.saturating_add(raft::COMMAND_OVERHEAD_BYTES);
         consensus.max_command_bytes = consensus.max_command_bytes.max(max_bytes);
         consensus.metrics = Arc::clone(&options.metrics);
@@ -181,11 +181,13 @@ impl Replica {
         }
     }
 
-    /// Runs `read` and watches the rows that it read. Returns the value, its index and the watch.
+    /// Runs `read` and watches the rows that it accessed. Returns the value, its index and the
+    /// watch registration.
     ///
-    /// To catch a change between the read and the registration, it reads again if the store has
-    /// changed. If the second read touches other rows, the registration is returned already fired,
-    /// because retrying until the store is stable might never end on a busy server.
+    /// If the store changed before the watch was registered, `read` runs a second time so that the
+    /// change is not missed. If the second run accesses different rows, the registration is
+    /// returned in the fired state, because retrying until the store is stable might never end on a
+    /// busy server.
     pub(crate) fn read_and_watch<T>(
         &self,
         read: impl Fn(&Reader<'_>) -> T,

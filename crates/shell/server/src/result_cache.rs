@@ -22,14 +22,16 @@ use state::query::Query;
 pub(crate) use cached_result::ResultWatch;
 pub use cached_result::{CachedResult, Encodings};
 
-/// Total number of rows that cached results may hold or watch. A watched row takes about 200 bytes.
+/// Maximum total number of rows that cached results may hold or watch. A watched row takes about
+/// 200 bytes.
 const MAX_ROWS: usize = 200_000;
-/// Fixed cost of an entry, in rows.
+/// Fixed overhead of a cache entry, expressed as a number of rows that count towards [`MAX_ROWS`].
 const ENTRY_COST: usize = 8;
 /// Lifetime of an entry. Without it, one-off lookups of unknown names would stay forever, because
 /// nothing invalidates them. The cost is that a hot query is recomputed once per lifetime.
 const ENTRY_TTL: Duration = Duration::from_secs(60);
-/// Total size of cached encodings. Beyond it, results are encoded for each reader.
+/// Maximum total size of cached encodings, in bytes. Once the limit is reached, results are encoded
+/// separately for each reader.
 const MAX_ENCODED_BYTES: usize = 128 * 1024 * 1024;
 
 #[derive(Debug)]
@@ -104,7 +106,8 @@ impl Hash for dyn Key {
 }
 
 impl ResultCache {
-    /// Returns the cached result if it is current, and otherwise caches the one from `run`.
+    /// Returns the cached result of `query` if it is current. Otherwise calls `run`, and caches and
+    /// returns its result.
     pub(crate) fn get<Q: Query>(
         &self,
         query: &Q,
@@ -115,7 +118,7 @@ impl ResultCache {
             CachedResult::shared(value, watch, Arc::clone(&self.encoding_budget))
         };
         let erased = self.slot(query);
-        // Equal keys have the same type, so this always succeeds.
+        // Equal keys have the same query type, so the downcast always succeeds.
         let Some(slot) = erased.downcast_ref::<Slot<Q::Output>>() else { return compute() };
         let mut cached = slot.lock();
         if let Some(current) = cached.as_ref().filter(|result| result.is_current()) {
@@ -144,15 +147,17 @@ impl ResultCache {
         slot
     }
 
-    /// Records the cost of a new result, then evicts expired entries, and the oldest ones while the
-    /// cache is over budget. Blocked readers keep their own reference to an evicted result.
+    /// Records the cost of a new result. Then evicts expired entries, and evicts the oldest entries
+    /// until the cache is within budget. Blocked readers keep their own reference to an evicted
+    /// result.
     fn record_cost_and_evict(&self, query: &dyn Key, slot: &Arc<AnySlot>, rows: usize) {
         let mut entries = self.entries.lock();
         let entry = entries.by_query.get_mut(query).filter(|entry| Arc::ptr_eq(&entry.slot, slot));
         let Some(entry) = entry else { return };
         let previous = std::mem::replace(&mut entry.cost, rows + ENTRY_COST);
         entries.cost = entries.cost + rows + ENTRY_COST - previous;
-        // Dropped after the lock is released, because unregistering many watches is slow.
+        // Evicted entries are dropped after the lock is released, because unregistering many
+        // watches is slow.
         let mut evicted = Vec::new();
         let now = rt::now();
         while entries.order.len() > 1

@@ -27,7 +27,7 @@ use crate::{
     tasks::Tasks,
 };
 
-/// A running server. Clones share it.
+/// A running server. Clones refer to the same server.
 ///
 /// Requests go through [`Self::cluster`]. The other methods concern this process only: its
 /// lifecycle, its listeners and its gauges.

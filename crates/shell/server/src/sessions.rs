@@ -48,7 +48,8 @@ impl CreateSession {
 }
 
 impl RenewSession {
-    /// Requires `session:write` on the session's node, or nothing if the session does not exist.
+    /// Returns the required permission: `session:write` on the session's node. No permission is
+    /// required if the session does not exist.
     pub(crate) fn required_permissions(&self, store: &Store) -> Required {
         store.session(&self.tenancy, &self.id).map_or(Required::Nothing, |session| {
             Permission::named(Resource::Session, Write, &self.tenancy, &session.node)
@@ -91,10 +92,11 @@ impl SessionManager {
         Ok(id)
     }
 
-    /// Renews a session; `None` if it does not exist or is being expired.
+    /// Renews a session and returns it. Returns `None` if the session does not exist or is being
+    /// expired.
     ///
     /// # Errors
-    /// [`RpcError::NoLeader`].
+    /// [`RpcError::NoLeader`] if no leader becomes ready in time.
     pub(crate) async fn renew_session(
         &self,
         RenewSession { tenancy, id }: RenewSession,

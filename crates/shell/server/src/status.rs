@@ -26,7 +26,7 @@ pub struct ServerStatus {
     /// The node's UUID.
     pub id: Str,
     pub node: Str,
-    /// The `ip:port` at which other servers reach it.
+    /// The `ip:port` at which other servers reach this server.
     pub address: String,
     pub is_leader: bool,
     pub is_voter: bool,
@@ -38,7 +38,7 @@ pub struct ServerHealth {
     pub server: ServerStatus,
     /// Compatible Consul version.
     pub version: Str,
-    /// The metadata of its node.
+    /// Metadata of the server's node.
     pub meta: BTreeMap<Str, Str>,
     /// Set if the server has had recent contact with the leader and its log is not far behind.
     pub is_healthy: bool,
@@ -46,9 +46,9 @@ pub struct ServerHealth {
     pub stable_since: Timestamp,
     /// Time since the last contact with the leader.
     pub last_contact: Duration,
-    /// The term of the last entry of its log.
+    /// Term of the last entry in the server's Raft log.
     pub last_term: u64,
-    /// The index of the last entry of its log.
+    /// Index of the last entry in the server's Raft log.
     pub last_index: u64,
 }
 

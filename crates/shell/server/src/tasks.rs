@@ -78,8 +78,8 @@ impl Term {
         }
     }
 
-    /// Waits for the next change or, if the task `has_failed`, at most for the retry interval.
-    /// Returns false if the term ends first.
+    /// Waits for the next change. If `has_failed` is set, waits at most [`RETRY_INTERVAL`]. Returns
+    /// `false` if the term or the subscription ends first.
     pub(crate) async fn next_change(&self, changes: &mut Subscription, has_failed: bool) -> bool {
         let retry_at = rt::now() + RETRY_INTERVAL;
         tokio::select! {

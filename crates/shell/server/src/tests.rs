@@ -179,7 +179,8 @@ async fn future_log_time_does_not_expire_valid_tokens() {
     server.cluster().operate(&Caller::Server, update).await.unwrap();
     server.shutdown().await;
 
-    // Replaying the log gives the same result at any later time.
+    // Delete the snapshots to force a replay of the log. The replay must give the same result
+    // whatever the wall clock shows.
     for file in std::fs::read_dir(directory.path().join("raft")).unwrap().flatten() {
         if file.file_name().to_string_lossy().starts_with("snapshot-") {
             std::fs::remove_file(file.path()).unwrap();

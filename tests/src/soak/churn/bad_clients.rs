@@ -23,7 +23,7 @@ const INVALID_REQUESTS: [(&str, &str, &str); 8] = [
     ("GET", "/v1/no/such/path", ""),
 ];
 
-/// Request prefixes that are never completed.
+/// Incomplete or malformed requests that the client sends before it abandons the connection.
 const PARTIAL_REQUESTS: [&[u8]; 7] = [
     b"",
     b"GET /v1/kv/x HT",

@@ -8,7 +8,7 @@ use super::{StepContext, Workload};
 use crate::random::Random;
 use crate::soak::side::Side;
 
-/// Number of services. Each node has at most one instance of each.
+/// Number of services. Each node has at most one instance of each service.
 pub(super) const SERVICE_COUNT: u64 = 40;
 const NODE_COUNT: u64 = 6;
 

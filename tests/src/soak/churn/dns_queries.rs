@@ -64,7 +64,7 @@ impl Workload for DnsWorkload {
             _ => ("UDP", query_udp(self.side.dns, &packet)),
         };
         let response = response.map_err(|e| format!("{transport}: {e}"))?;
-        // The ID must match and the QR bit must be set.
+        // The response must have the query's ID, and its QR (response) bit must be set.
         let header = (response.get(..2), response.get(2).map(|flags| flags & 0x80));
         if header != (packet.get(..2), Some(0x80)) {
             return Err(format!("{transport}: response does not match the query"));

@@ -20,7 +20,8 @@ const LIST_PATH: &str = "/v1/kv/soak/?recurse";
 const KEY_COUNT: u64 = 200;
 const MAX_VALUE_LEN: u64 = 20_000;
 
-/// The KV workload. Clones share the ledger, so it can be checked after the worker stops.
+/// The KV workload. Clones share the ledger of writes, so that the ledger can be checked after the
+/// worker stops.
 #[derive(Debug, Clone)]
 pub(in crate::soak) struct KvWorkload {
     side: Side,

@@ -29,7 +29,8 @@ impl PeeringWorkload {
         Duration::from_millis(self.random.below(max.as_millis() as u64))
     }
 
-    /// Deletes the peering on both sides, either back to back or waiting for each removal.
+    /// Deletes the short-lived peering in both clusters, starting with the cluster at index
+    /// `first`. A random choice decides if the second deletion waits for the first to complete.
     fn delete_on_both_sides(
         &mut self,
         context: StepContext<'_>,
@@ -47,8 +48,8 @@ impl PeeringWorkload {
     }
 }
 
-/// Deletes the second peering if it exists. Its removal may already have started if the peer
-/// terminated it.
+/// Deletes the short-lived peering from one cluster. A 404 is accepted, because the peering may
+/// already be gone if the peer terminated it.
 fn delete_second_peering(side: &Side) -> Result<(), String> {
     let path = format!("/v1/peering/{}", side.second_peer);
     let response = http::request(side.http, "DELETE", &path, "")?;

@@ -37,10 +37,11 @@ impl BlockingQueryWorkload {
         }
     }
 
-    /// Reads the current index, then blocks until it changes.
+    /// Reads the current index of `path`, then sends a blocking query that waits up to two seconds
+    /// for a change.
     fn wait_for_change(&self, path: &str) -> Result<(), String> {
         let first = http::request(self.side.http, "GET", path, "")?;
-        // The second peering may not exist at the moment.
+        // The short-lived peering may not exist at the moment, so 404 and 500 are acceptable.
         if ![200, 404, 500].contains(&first.status) {
             return Err(format!("GET {path}: {} {}", first.status, first.body.trim()));
         }
@@ -54,7 +55,7 @@ impl BlockingQueryWorkload {
         }
     }
 
-    /// Starts a blocking query on an unreachable index, then disconnects.
+    /// Starts a blocking query with an index that the server will never reach, then disconnects.
     fn abandon_query(&mut self, context: StepContext<'_>, path: &str) -> std::io::Result<()> {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, self.side.http));
         let mut stream = TcpStream::connect_timeout(&address, WAIT_TIMEOUT)?;

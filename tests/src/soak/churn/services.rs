@@ -27,7 +27,7 @@ impl ServiceWorkload {
 
     fn register(&mut self, id: u64) -> Result<(), String> {
         let http = self.side.http;
-        // Active checks target the agent's own HTTP port, where probes have no side effects.
+        // TCP and HTTP checks target the agent's HTTP port, where probes have no side effects.
         let second_check = match self.random.below(3) {
             0 => json!({ "TCP": format!("127.0.0.1:{http}"), "Interval": "1s" }),
             1 => {

@@ -46,7 +46,6 @@ pub(super) fn encode_query(name: &str, kind: &str) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// Decodes a DNS message.
 pub(super) fn decode(bytes: &[u8]) -> Result<Reply, String> {
     let mut cursor = Cursor { bytes, offset: 0 };
     cursor.read_reply().ok_or_else(|| format!("malformed DNS response near byte {}", cursor.offset))

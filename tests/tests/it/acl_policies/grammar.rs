@@ -1,5 +1,5 @@
-//! A grammar of ACL policies in HCL and JSON. Few labels are used, so that rules collide, and each
-//! production has a small chance of a mistake.
+//! Generates random ACL policies in HCL and JSON. The generator uses only a few resource names, so
+//! that rules overlap, and occasionally makes a deliberate mistake.
 
 use product_tests::random::Random;
 
@@ -31,7 +31,7 @@ const UNUSUAL_LEVELS: &[&str] = &[
 ];
 const UNUSUAL_SETTINGS: &[&str] =
     &["name", "prefix", "intention", "intentions", "Policy", "policy"];
-/// Tokens that a mutation may insert.
+/// Lexical tokens that a mutation may insert into a policy.
 const MUTATION_TOKENS: &[&str] = &[
     "{",
     "}",
@@ -56,7 +56,7 @@ enum Value {
     Block(Vec<Item>),
 }
 
-/// A keyword with its labels, and its value.
+/// One policy item: its keyword followed by any labels, and its value.
 struct Item(Vec<String>, Value);
 
 struct Generator<'r> {
@@ -87,7 +87,7 @@ impl Generator<'_> {
         choices[self.random.below(choices.len() as u64) as usize]
     }
 
-    /// Picks from `usual`, or from the other list with probability `1 / count`.
+    /// Picks from `unusual` with probability `1 / count`, and from `usual` otherwise.
     fn pick_biased(
         &mut self,
         usual: &[&'static str],

@@ -1,5 +1,5 @@
-//! Calls under default-deny ACLs with the minimal tokens of docs/guides/mesh.md, and what happens
-//! when a sidecar's token stops being accepted.
+//! Tests service calls under default-deny ACLs with the minimal tokens from docs/guides/mesh.md.
+//! Also tests how a sidecar behaves when its token is no longer accepted.
 
 use std::net::{Ipv4Addr, TcpStream};
 
@@ -91,7 +91,7 @@ impl<'s> AclCluster<'s> {
     /// Registers a service and starts its sidecar, both with the service's token.
     fn start_sidecar(&self, service: &str, port: u16, upstreams: &Value) -> (Process, Token) {
         let (token, public) = (self.install_service_token(service), ports::free_port());
-        // The same TCP check as the default, with a shorter interval.
+        // Use the sidecar's default TCP check, but with a shorter interval.
         let check = json!({"TCP": format!("127.0.0.1:{public}"), "Interval": "1s"});
         let sidecar = json!({"Port": public, "Check": check, "Proxy": {"Upstreams": upstreams}});
         let body = json!({"Name": service, "Port": port, "Connect": {"SidecarService": sidecar}});
@@ -107,7 +107,8 @@ impl<'s> AclCluster<'s> {
         self.scratch.spawn(&format!("{service}-proxy"), command).unwrap()
     }
 
-    /// Waits until the sidecar of `db` has this status.
+    /// Waits until the health of `db`'s sidecar is `status`. `query` is the query string of the
+    /// health request.
     fn wait_for_db_status(&self, query: &str, status: &str) {
         self.wait_for(&format!("/v1/health/connect/db?{query}"), |rows| {
             let Some(checks) = rows[0]["Checks"].as_array() else { return false };
@@ -197,8 +198,8 @@ fn minimal_tokens_cover_peering_calls_and_revocation() {
     alpha.wait_for_db_status("", "critical");
     beta.wait_for_db_status("peer=east", "critical");
 
-    // An intention that changes while the sidecar is suspended applies to the first connection
-    // after it resumes.
+    // The sidecar is suspended because its token was deleted. An intention changed during the
+    // suspension must apply to the first connection after the sidecar resumes.
     set_intention("deny");
     alpha.install_service_token("db");
     beta.wait_for_db_status("peer=east", "passing");
@@ -245,8 +246,8 @@ fn sidecar_suspends_without_permission_and_survives_token_rotation() {
     assert_denied(upstream_port, &backend, "without service:write");
     wait_for_log(&db, "lacks permission 'service:write' on \"db\"); grant that permission");
 
-    // A suspended sidecar does not fall back to its cached intentions when the agent becomes
-    // unreachable.
+    // A sidecar that is suspended for lack of permissions must not fall back to its cached
+    // intentions when the agent becomes unreachable.
     alpha.agent.process.kill().unwrap();
     wait_for_log(&db, "check that the agent is running");
     assert_denied(upstream_port, &backend, "rejected, and then without an agent");

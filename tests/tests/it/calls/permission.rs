@@ -48,8 +48,8 @@ fn peer_calls_reach_backend_only_while_allowed() {
     alpha.wait_for_state("ACTIVE");
     beta.wait_for_state("ACTIVE");
 
-    // On SIGTERM, a proxy closes its listener and drains open connections. Retry first, because a
-    // restarted agent has not yet seen the sidecar as healthy.
+    // On SIGTERM, a proxy closes its listener and drains open connections. The call before the
+    // signal is retried, because the restarted agent may not yet consider the sidecar healthy.
     let mut last = poll::until(WAIT_TIMEOUT, || call_upstream(upstream_port)).unwrap();
     proxies[1].send_signal("TERM").unwrap();
     poll::until(WAIT_TIMEOUT, || match call_upstream(upstream_port) {

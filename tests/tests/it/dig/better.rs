@@ -1,4 +1,5 @@
-//! Intentional DNS differences from Consul. These tests fail against a Consul binary.
+//! Tests of intentional differences from Consul's DNS behavior. These tests fail against a Consul
+//! binary.
 
 use product_tests::scratch::Scratch;
 
@@ -15,7 +16,7 @@ fn always_echoes_edns_and_rejects_unknown_versions() {
     catalog.register_many(&resolver.agent, "many", 60, true);
     let expected = "version: 0, flags:; udp: 1232";
     for question in [
-        // A truncated response with additional address records.
+        // This query gets a truncated response with additional address records.
         "many.service.consul SRV +bufsize=1232 +ignore",
         "absent.service.consul A +bufsize=1232",
         "www.example A +bufsize=1232",

@@ -7,15 +7,16 @@ use product_tests::agent::Agent;
 use product_tests::random::Random;
 use serde_json::{Value, json};
 
-/// The randomized network and base port of one run.
+/// The random IP network and base port from which this run's addresses and ports are derived.
 #[derive(Debug, Clone)]
 pub(super) struct Catalog {
     network: u8,
     port: u16,
 }
 
-/// A service instance: node, node address, service, service address (or empty), tags, status and
-/// weights. An address is a table placeholder such as `n1`, or a host name.
+/// A service instance. The fields are the node name, node address, service name, service address
+/// (or empty), tags, health status and weights. Each address is either a placeholder such as `n1`
+/// or a host name.
 struct Instance(
     &'static str,
     &'static str,
@@ -47,7 +48,8 @@ const INSTANCES: &[Instance] = &[
     Instance("inner-node", "n1.node.consul", "on-inner", "", &[], "passing", [1, 1]),
 ];
 
-/// Returns the offset of an instance's port, as used in the tables' `{port N}`.
+/// Returns the offset of an instance's port from the base port. The expectation tables refer to the
+/// port as `{port OFFSET}`.
 fn port_offset(service: &str, node: &str) -> u16 {
     match (service, node) {
         ("web", "n1") => 1,
@@ -65,7 +67,8 @@ impl Catalog {
         Self { network, port: 2_000 + random.below(30_000) as u16 }
     }
 
-    /// Resolves a table placeholder to this run's address.
+    /// Returns this run's IP address for a placeholder such as `n1`, or `None` if the placeholder
+    /// is unknown.
     fn resolve_address(&self, placeholder: &str) -> Option<IpAddr> {
         let ipv4 = |third, last| Ipv4Addr::new(10, self.network, third, last).into();
         let ipv6 =
@@ -86,7 +89,8 @@ impl Catalog {
         })
     }
 
-    /// Expands the placeholders `{n1}`, `{hex n1}`, `{HEX n1}`, `{reverse n1}` and `{port 1}`.
+    /// Replaces placeholders such as `{n1}`, `{hex n1}`, `{HEX n1}`, `{reverse n1}` and `{port 1}`
+    /// in `text` with this run's addresses and ports.
     pub(super) fn expand(&self, text: &str) -> String {
         let mut expanded = String::new();
         let mut rest = text;
@@ -124,8 +128,8 @@ impl Catalog {
         self.put_registration(agent, node);
     }
 
-    /// Registers `count` instances on separate nodes. With `service_address`, each instance has a service
-    /// address distinct from its node address.
+    /// Registers `count` instances on separate nodes. If `service_address` is `true`, each instance
+    /// has a service address that differs from its node address.
     pub(super) fn register_many(
         &self,
         agent: &Agent,

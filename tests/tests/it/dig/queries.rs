@@ -21,7 +21,7 @@ fn start_exporter(scratch: &Scratch, local: &Resolver, node: &'static str, port:
     remote
 }
 
-/// Waits until the query resolves to exactly `ports`.
+/// Waits until the SRV records of the prepared query list exactly `ports`.
 fn wait_for_ports(local: &Resolver, ports: &[&str]) {
     let result = poll::until(WAIT_TIMEOUT, || {
         let reply = local.dig("web.query.consul SRV");

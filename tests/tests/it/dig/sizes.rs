@@ -4,7 +4,8 @@ use product_tests::scratch::Scratch;
 
 use super::{Resolver, catalog::Catalog, skip_without_dig};
 
-/// A query and its expected answer count, or `None` if the datagram size determines it.
+/// A DNS query and its expected number of answer records. `answers` is `None` if the response
+/// should contain as many records as fit in the datagram.
 struct SizeCase {
     question: &'static str,
     answers: Option<usize>,
@@ -18,7 +19,8 @@ const fn size_case(question: &'static str, answers: Option<usize>, max_bytes: us
 
 const ALL_ANSWERS: Option<usize> = Some(60);
 
-/// Cases for the default `udp_answer_limit`, which gives 3 answers to a 512-byte client.
+/// Test cases for the default `udp_answer_limit`, which limits a 512-byte response to three answer
+/// records.
 const DEFAULT_CASES: &[SizeCase] = &[
     size_case("+noedns +ignore A", Some(3), 512),
     size_case("+noedns +ignore SRV", Some(3), 512),
@@ -40,7 +42,8 @@ fn start_with_many_instances(scratch: &Scratch, extra_hcl: &str) -> Resolver {
     resolver
 }
 
-/// Checks every case. With `truncated`, incomplete responses must set the TC flag.
+/// Runs each query in `sizes` and checks the size and record count of its response. If `truncated`
+/// is `true`, incomplete responses must have the TC flag set.
 fn assert_sizes(resolver: &Resolver, sizes: &[SizeCase], truncated: bool) {
     for SizeCase { question, answers, max_bytes } in sizes {
         let reply = resolver.dig(&format!("many.service.consul {question}"));
@@ -88,7 +91,7 @@ fn enable_truncate_sets_tc_flag() {
     let resolver = start_with_many_instances(&scratch, settings);
     let limited = [
         size_case("+noedns +ignore A", Some(5), 512),
-        // The size is computed without name compression.
+        // Only four SRV records fit, because the size is computed without name compression.
         size_case("+noedns +ignore SRV", Some(4), 512),
         size_case("+bufsize=600 +ignore A", None, 600),
         size_case("+bufsize=1232 +ignore SRV", None, 1_232),
@@ -110,6 +113,7 @@ fn caps_non_edns_answers_at_eight_and_can_disable_compression() {
     let plain = start_with_many_instances(&scratch, settings);
     assert_sizes(&plain, &[size_case("+noedns +ignore A", Some(8), 512)], false);
     let all = plain.dig("many.service.consul A +tcp +noedns");
-    // The size is the header, the question, and a 21-byte name plus 14 bytes for each record.
+    // The expected size is a 12-byte header, a 25-byte question, and 60 records of a 21-byte name
+    // plus 14 bytes each.
     assert_eq!((all.answer.len(), all.size), (60, 12 + 25 + 60 * (21 + 14)));
 }

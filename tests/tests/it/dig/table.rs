@@ -8,9 +8,10 @@
 //!   additional n1.node.dc1.consul. 0 IN A {n1}
 //! ```
 //!
-//! One or more lines of dig arguments are followed by the status and flags, then by exactly the
-//! records of each section. `{q}` is the query name as typed and `SOA_RECORD` is the SOA record of
-//! `consul.`. The catalog expands all other placeholders.
+//! An entry starts with one or more lines of `dig` arguments. The indented lines give the expected
+//! status and flags, followed by every expected record with its section. `{q}` stands for the query
+//! name as typed, and "authority SOA" stands for the SOA record of `consul.`. All other
+//! placeholders are expanded by [`Catalog`].
 
 use product_tests::dig::Reply;
 
@@ -26,7 +27,7 @@ pub(super) struct Row {
     expected: Vec<String>,
 }
 
-/// Parses a table.
+/// Parses a table into one row per query.
 pub(super) fn parse_rows(table: &str) -> Vec<Row> {
     let mut rows: Vec<Row> = Vec::new();
     let mut group_start = 0;
@@ -38,7 +39,8 @@ pub(super) fn parse_rows(table: &str) -> Vec<Row> {
                 }
             }
             None => {
-                // A query line after expectations starts a new group.
+                // A query that follows expectation lines starts a new entry. The queries of one
+                // entry share the same expected response.
                 if rows.last().is_some_and(|row| !row.expected.is_empty()) {
                     group_start = rows.len();
                 }

@@ -6,8 +6,8 @@ use product_tests::scratch::Scratch;
 
 use super::{Resolver, catalog::Catalog, skip_without_dig};
 
-/// Creates the partition `team` and a `dev` namespace in both partitions, and registers `web` in
-/// all four tenancies.
+/// Creates the partition `team`, and a namespace `dev` in both `default` and `team`. Registers
+/// `web` in all four combinations of partition and namespace.
 fn seed_tenancies(agent: &Agent) -> Catalog {
     for (path, body) in [
         ("/v1/partition", r#"{ "Name": "team" }"#),

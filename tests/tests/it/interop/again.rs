@@ -1,5 +1,5 @@
-//! Re-peering under the same names: over a terminated peering, with another cluster, and with the
-//! roles swapped.
+//! Tests that reuse a peer name: after the peering was terminated, for a different cluster, and
+//! with the acceptor and dialer swapped.
 
 use product_tests::scratch::Scratch;
 
@@ -19,8 +19,9 @@ mod with_another_cluster {
     for_each_pair!(super::other_cluster_scenario);
 }
 
-/// Points the peer name at another cluster while the first stream is still healthy. Skipped for a
-/// Consul dialer, which would keep the old stream.
+/// Establishes the peering with a different cluster under the same peer name, while the stream to
+/// the first cluster is still healthy. Skipped if the dialer is Consul, which would keep the old
+/// stream.
 fn other_cluster_scenario(pair: Pairing) {
     if pair.dialer == Implementation::Consul {
         return;
@@ -41,8 +42,9 @@ fn other_cluster_scenario(pair: Pairing) {
     clusters.assert_no_panics();
 }
 
-/// Uses the second token before the dialer learns of the first peering's deletion. The late
-/// termination must not end the new peering, as it does with a Consul dialer.
+/// Establishes a new peering before the dialer learns that the previous peering was deleted. The
+/// late termination message must not end the new peering. Skipped if the dialer is Consul, which
+/// does end the new peering.
 fn immediate_scenario(pair: Pairing) {
     if pair.dialer == Implementation::Consul {
         return;
@@ -63,7 +65,7 @@ fn scenario(pair: Pairing) {
     clusters.connect();
     assert_replication(clusters.both_directions(), &[], "first");
 
-    // A new token can be used over a terminated peering.
+    // A terminated peering can be established again with a new token.
     acceptor.delete_peering();
     dialer.wait_for_state("TERMINATED");
     clusters.connect();

@@ -1,5 +1,5 @@
-//! A server frozen with SIGSTOP keeps its connections open but silent. Its peer reports the
-//! failure, keeps serving imported data, and recovers after SIGCONT.
+//! A server frozen with SIGSTOP keeps its connections open but sends nothing. Its peer must report
+//! the failure, keep serving imported data, and recover after SIGCONT.
 
 use product_tests::http::HttpReply;
 use product_tests::poll::{self, WAIT_TIMEOUT};
@@ -7,7 +7,8 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use super::{Implementation, Pairing};
 use crate::peers::Cluster;
 
-/// Maximum data age for a healthy peer, in milliseconds. Heartbeats arrive every 15 s.
+/// Maximum age of the data imported from a healthy peer, in milliseconds. A healthy peer sends a
+/// heartbeat every 15 seconds.
 const MAX_HEALTHY_AGE_MS: u64 = 20_000;
 
 for_each_pair!(scenario);
@@ -32,8 +33,8 @@ fn scenario(pair: Pairing) {
 
     frozen.agent.process.send_signal("STOP").unwrap();
     if pair == Pairing::BOTH_PROCONSUL {
-        // The data is unchanged, but a frozen peer cannot send a freshness proof. Retry, because an
-        // earlier proof may still be in flight.
+        // The data is unchanged, but a frozen peer cannot confirm that the imported data is
+        // current. Retry, because a confirmation sent before the freeze may still be in flight.
         let fails = || {
             watcher.wait_synced("2s").err().ok_or("reported as synced although the peer is frozen")
         };

@@ -7,7 +7,8 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 
 use crate::peers::Cluster;
 
-/// Waits until each service matches, then rechecks them all in one pass. Returns the elapsed time.
+/// Waits until the importer matches the exporter for each of `services`, then checks all services
+/// once more. Returns the elapsed time.
 pub(super) fn wait_for_convergence(
     exporter: &Cluster,
     importer: &Cluster,

@@ -1,5 +1,6 @@
-//! Migration from Consul: a Proconsul server replaces a Consul server at the same addresses and
-//! restores its snapshot. Its Consul peer keeps working without any change.
+//! Tests migration from Consul. A Proconsul server replaces a Consul server at the same addresses
+//! and restores that server's snapshot. The peer cluster, which still runs Consul, must keep
+//! working without changes.
 
 use model::{Secret, Str, peering::TrustBundle};
 use pki::ServiceIdentity;
@@ -22,8 +23,8 @@ fn migrates_acceptor_from_consul_snapshot() {
     scenario(|acceptor, dialer| (acceptor, dialer));
 }
 
-/// Migrates one of two peered Consul clusters. `roles` maps (acceptor, dialer) to (migrating,
-/// remaining).
+/// Migrates one of two peered Consul clusters to Proconsul. `roles` takes the acceptor and the
+/// dialer, and returns the cluster to migrate followed by the cluster that stays on Consul.
 fn scenario(roles: fn(Cluster, Cluster) -> (Cluster, Cluster)) {
     let Some(oracle) = Implementation::Consul.binary() else { return };
     let scratch = Scratch::new("moved-in").unwrap();
@@ -102,7 +103,7 @@ fn fetch_local_roots(cluster: &Cluster) -> TrustBundle {
     trust_bundle(&roots["TrustDomain"], pems)
 }
 
-/// Returns one cluster's roots as imported by its peer.
+/// Returns the CA roots of the cluster `source`, as imported by `importer`.
 fn fetch_peer_roots(importer: &Cluster, source: &Cluster) -> TrustBundle {
     let peering = importer.request_json("GET", &format!("/v1/peering/{}", importer.peer), "");
     let pems = peering["PeerCAPems"].as_array().unwrap().iter();

@@ -1,4 +1,4 @@
-//! The peer can still reach a service after the case of its exported name changes.
+//! A peer can still reach a service after the letter case of the exported service name changes.
 
 use serde_json::json;
 

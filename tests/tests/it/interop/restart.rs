@@ -1,5 +1,5 @@
-//! Kills each side with SIGKILL while both sides accept writes. Each must then converge on exactly
-//! the other's exports.
+//! Kills each server with SIGKILL while both clusters accept writes. Each cluster must then import
+//! exactly what the other exports.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -66,8 +66,8 @@ fn kill_under_write_load(victim: Cluster, other: &Cluster, names: &[String]) -> 
     })
 }
 
-/// Changes health and removes and restores instances in a scrambled order. Writes that fail while
-/// the server is down are skipped.
+/// Registers, deregisters and changes the health of instances in a scrambled order until `stop` is
+/// set. Writes that fail while the server is down are skipped.
 fn write_until(stop: &AtomicBool, writer: &CatalogWriter, names: &[String], written: &AtomicUsize) {
     let mut step: usize = 0;
     while !stop.load(Ordering::Relaxed) {

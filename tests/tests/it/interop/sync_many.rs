@@ -1,4 +1,5 @@
-//! Syncs hundreds of five-instance services in both directions at once, followed by many changes.
+//! Syncs hundreds of services with five instances each in both directions at once, then replicates
+//! many changes to those services.
 
 use product_tests::print_notice;
 

@@ -15,7 +15,7 @@ fn scenario(pair: Pairing) {
     let names: Vec<String> =
         (0..SERVICE_COUNT).map(|number| format!("service-{number:02}")).collect();
     let mut exports: Vec<&str> = names.iter().map(String::as_str).collect();
-    // A service that is exported but not registered.
+    // Also export a service that is not registered.
     exports.push("nobody");
     let writers =
         clusters.both_directions().map(|(exporter, _)| CatalogWriter::for_cluster(exporter));
@@ -52,8 +52,8 @@ fn scenario(pair: Pairing) {
             local.assert_synced();
             assert_converged(local, other, std::slice::from_ref(name));
             if pair == Pairing::BOTH_PROCONSUL {
-                // On the importer, the call also waits for the peer's changes if the peer supports
-                // proofs.
+                // If both clusters run Proconsul, `-wait=synced` on the importer also waits for the
+                // exporter's latest changes.
                 writer.deregister(name, 1).unwrap();
                 other.assert_synced();
                 assert_converged(local, other, std::slice::from_ref(name));

@@ -1,12 +1,13 @@
-//! Registers instances on agentless nodes. Such writes are in the catalog once acknowledged and
-//! survive a server kill.
+//! Registers instances directly in the catalog, on nodes without an agent. These writes are visible
+//! as soon as they are acknowledged and survive a SIGKILL of the server.
 
 use product_tests::http;
 use serde_json::{Value, json};
 
 use crate::peers::Cluster;
 
-/// Writes to one cluster by port, so it stays usable across server restarts.
+/// A client that registers instances in one cluster's catalog. It addresses the server by port, so
+/// it stays usable across server restarts.
 #[derive(Debug, Clone)]
 pub(super) struct CatalogWriter {
     node: String,
@@ -19,8 +20,8 @@ impl CatalogWriter {
         Self { node: spec.node.clone(), port: spec.http_port }
     }
 
-    /// Registers an instance on the node with the same number, with one passing check and one in
-    /// `status`.
+    /// Registers instance number `instance` of `service` on the node with the same number. The
+    /// instance has one passing check and one check with `status`.
     pub(super) fn register(
         &self,
         service: &str,
@@ -66,8 +67,8 @@ impl CatalogWriter {
     }
 }
 
-/// Runs a closure for each number in `0..count` on several threads, since Consul takes milliseconds
-/// per write.
+/// Calls `task` for each number in `0..count`, on several threads. Sequential writes would be slow,
+/// because Consul takes milliseconds per write.
 pub(super) fn run_in_parallel(count: usize, task: impl Fn(usize) + Sync) {
     const THREADS: usize = 8;
     std::thread::scope(|scope| {

@@ -1,4 +1,5 @@
-//! No process of a job outlives its lock, and a job can use its terminal.
+//! Tests of the child command (job) run by `consul lock`. No process of the job may outlive the
+//! lock, and the job must be able to use the terminal.
 
 use std::path::Path;
 
@@ -10,8 +11,8 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use super::{spawn_cli, spawn_lock, start_agent};
 use crate::consul_binary;
 
-/// `sh worker NAME` writes its PID to the file NAME and runs until the scratch directory is
-/// removed.
+/// Shell script that simulates a long-running job. `sh worker NAME` writes its PID to the file
+/// `NAME` and runs until the scratch directory is removed.
 const WORKER_SCRIPT: &str = "echo $$ > $1; while [ -e worker ]; do sleep 0.1; done";
 
 fn setup(purpose: &str) -> (Scratch, Agent) {
@@ -97,7 +98,7 @@ fn lock_lost_as_job_exits_is_a_failure() {
 fn job_can_read_from_terminal() {
     let (scratch, agent) = setup("lock-terminal");
     scratch.write("job", "read one; read two < /dev/tty; echo $one $two > typed").unwrap();
-    // `script` of util-linux provides the terminal.
+    // The `script` program from util-linux provides a pseudo-terminal.
     let line = r#"printf 'a\nb\n' | script -qec '"$CONSUL" lock -pass-stdin x sh job' /dev/null"#;
     let mut command = agent::consul_command(Path::new("sh"));
     command.args(["-c", line]).env("CONSUL", consul_binary()).env("SHELL", "/bin/sh");

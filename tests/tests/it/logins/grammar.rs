@@ -11,15 +11,16 @@ pub(super) const NESTED_POLICY: &str = "team/web";
 /// One hour in nanoseconds, the only leeway format that Consul accepts.
 const HOUR_NANOS: i64 = 3_600_000_000_000;
 
-/// The inputs of one comparison.
+/// The generated test cases on which Proconsul and Consul are compared.
 #[derive(Debug, Default)]
 pub(super) struct Corpus {
     pub(super) claims: Vec<Value>,
     pub(super) selectors: Vec<String>,
     /// Bind type and bind name.
     pub(super) names: Vec<(String, String)>,
-    /// Token cases. `method` indexes [`token_method_configs`], `claims` has times as offsets from now in
-    /// seconds, and `is_odd` marks a claim that we may reject even if Consul accepts it.
+    /// JWT test cases, as JSON objects. `method` is an index into [`token_method_configs`].
+    /// `claims` holds the claims, with times as offsets from now in seconds. `is_odd` is `true` if
+    /// the JWT has an unusual claim that Proconsul may reject even if Consul accepts it.
     pub(super) tokens: Vec<Value>,
 }
 
@@ -214,8 +215,8 @@ impl Generator {
         self.pick(choices)
     }
 
-    /// Generates a token case. Offsets stay at least 20 s from every leeway boundary, so a slow
-    /// login gets the same result.
+    /// Generates a JWT test case. Its times stay at least 20 seconds away from every leeway
+    /// boundary, so that a slow login gets the same result.
     fn random_token_case(&mut self) -> Value {
         let method = self.0.below(6);
         let mut claims = Map::new();

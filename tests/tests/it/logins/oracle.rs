@@ -37,7 +37,8 @@ acl {
 }
 "#;
 
-/// Number of selectors for each auth method. One login evaluates them all.
+/// Number of selectors attached to each auth method. A single login evaluates all selectors of its
+/// method.
 const SELECTORS_PER_METHOD: usize = 100;
 
 struct Oracle {
@@ -49,7 +50,8 @@ fn unix_now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs().try_into().unwrap()
 }
 
-/// Serves a discovery document and the key on the loopback address until the process ends.
+/// Starts a mock OIDC provider on a loopback port and returns its URL. The provider serves a
+/// discovery document and the public key until the process exits.
 fn start_provider(key: &KeyPair) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -89,7 +91,8 @@ impl Oracle {
         response.unwrap().status == 200
     }
 
-    /// Logs in and returns the bound names, which are empty on failure.
+    /// Logs in with a JWT that contains `claims`, and returns the names of the identities, roles
+    /// and policies on the resulting token. The set is empty if the login fails.
     fn log_in(&self, method: &str, claims: &Value) -> BTreeSet<String> {
         let encode_segment = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let signed =

@@ -36,8 +36,8 @@ fn try_build_rule(method: &Method, kind: &str, name: &str, selector: &str) -> Op
     check_binding_rule(&rule, method.blank_attributes()).is_ok().then_some(rule)
 }
 
-/// Returns the name that a rule binds. Like a server, it drops links to nonexistent roles and
-/// policies.
+/// Returns the identity, role or policy name that `rule` binds for `caller`. Nonexistent roles and
+/// policies are ignored, as they are by a server.
 fn bound_name(rule: Option<&BindingRule>, caller: Option<&Attributes>) -> Option<String> {
     let Binding { grants, roles } = apply_binding_rules([rule?], caller?, &"dc1".into()).ok()?;
     let services = grants.service_identities.iter().map(|identity| &*identity.service_name);

@@ -1,4 +1,4 @@
-//! Compares a response with the recorded one.
+//! Compares a current response with the response recorded from an earlier release.
 
 use serde_json::{Map, Value};
 

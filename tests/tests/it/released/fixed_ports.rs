@@ -1,5 +1,5 @@
-//! Runs released data on its original fixed ports, because each cluster has stored the other's
-//! address.
+//! Runs the sample data of earlier releases on the original ports. The ports must stay the same
+//! because each cluster has stored its peer's address.
 
 use std::fs::File;
 use std::ops::Range;
@@ -30,7 +30,8 @@ impl Side {
         if self == Self::A { "cluster-02" } else { "cluster-01" }
     }
 
-    /// Returns the HTTP port. The other ports are offsets from it.
+    /// Returns the cluster's HTTP port. All other ports of the cluster are at fixed offsets from
+    /// the HTTP port.
     fn http_port(self) -> u16 {
         let Range { start, .. } = RELEASE_DATA_PORTS;
         if self == Self::A { start } else { start + 100 }
@@ -44,8 +45,8 @@ pub(super) struct PortLock {
 }
 
 impl PortLock {
-    /// Waits for the lock. It is taken on the temporary directory, which all checkouts share, and
-    /// is released however the process exits.
+    /// Waits for and acquires the lock. The lock is a file lock on the system's temporary
+    /// directory, which all checkouts share. The OS releases it when the process exits.
     pub(super) fn acquire() -> Self {
         let dir = File::open(std::env::temp_dir()).unwrap();
         poll::until(WAIT_TIMEOUT, || dir.try_lock())
@@ -53,7 +54,6 @@ impl PortLock {
         Self { _lock: dir }
     }
 
-    /// Returns the agent spec for one cluster.
     pub(super) fn agent_spec(&self, binary: &Path, side: Side) -> AgentSpec {
         let http_port = side.http_port();
         AgentSpec {
@@ -87,9 +87,9 @@ impl PortLock {
     }
 }
 
-/// Points a TCP check at the agent's HTTP port, so that it contacts no other process. A loopback
-/// host is preserved, so a check aimed at a loopback address on which the agent does not listen
-/// still fails, as it did when recorded.
+/// Redirects a TCP check to the agent's HTTP port, so that the check contacts no other process. A
+/// loopback host is kept. A check for a loopback address on which the agent does not listen
+/// therefore still fails, as it did in the recording.
 fn redirect_tcp_check(check: &mut Value, port: u16) {
     if let Some(address) = check["ChkType"].get_mut("TCP") {
         let host = address.as_str().and_then(|address| address.split(':').next());
@@ -98,7 +98,8 @@ fn redirect_tcp_check(check: &mut Value, port: u16) {
     }
 }
 
-/// Extends a persisted TTL check status, which may have expired since the release.
+/// Moves the expiry time of a persisted TTL check status to tomorrow. The stored status may have
+/// expired since the sample was recorded.
 fn extend_ttl(state: &mut Value) {
     let tomorrow = SystemTime::now() + Duration::from_hours(24);
     let since = tomorrow.duration_since(SystemTime::UNIX_EPOCH).unwrap();

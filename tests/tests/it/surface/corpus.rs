@@ -1,5 +1,5 @@
-//! Runs the corpus of requests, commands and files against a build and records what it accepts and
-//! returns.
+//! Runs a fixed list of HTTP requests and CLI commands against a build. Records which of them the
+//! build accepts and which fields it returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,7 +14,8 @@ use serde_json::Value;
 use super::data_dir;
 use super::facts::{self, Surface};
 
-/// Total time for which reads are repeated while they lack an expected fact.
+/// Total time for which `GET` requests are retried while a response lacks an expected field or
+/// header.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 const MANAGEMENT_TOKEN: &str = "5a3b1e00-0000-4000-8000-0000000000aa";
@@ -69,7 +70,8 @@ struct CorpusRunner<'a> {
     agent: &'a Agent,
     expected: &'a Surface,
     deadline: Instant,
-    /// The latest value of each top-level string in a response, for `{{Field}}`.
+    /// The latest value of each top-level string field seen in a response. A `{{Field}}`
+    /// placeholder in a later line of the corpus is replaced with the value of that field.
     variables: BTreeMap<String, String>,
 }
 
@@ -92,7 +94,8 @@ impl<'a> CorpusRunner<'a> {
         }
     }
 
-    /// Runs one line and returns its facts, which are empty if the build rejects it.
+    /// Runs the request or command on one corpus line. Returns the observed response fields,
+    /// headers and metric names, or an empty set if the build rejects the line.
     fn run_line(&mut self, line: &str) -> BTreeSet<String> {
         let line = self.variables.iter().fold(line.to_owned(), |line, (name, value)| {
             line.replace(&format!("{{{{{name}}}}}"), value)
@@ -126,8 +129,8 @@ impl<'a> CorpusRunner<'a> {
         let value = serde_json::from_str::<Value>(&output).unwrap_or_default();
         facts::collect_field_paths("", &value, &mut found);
         if path.starts_with("/v1/agent/metrics") {
-            // Counters and samples cover only the last ten seconds, so their names are checked in
-            // the Prometheus output instead.
+            // The JSON output lists only the counters and samples of the last ten seconds. Their
+            // names are checked in the Prometheus output instead.
             found
                 .retain(|fact| !fact.starts_with(".Counters[]") && !fact.starts_with(".Samples[]"));
             found.extend(metric_names(&output, &value["Gauges"]));

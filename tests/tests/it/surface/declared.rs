@@ -25,14 +25,15 @@ pub(super) fn collect_commands(binary: &Path, path: &[&str], surface: &mut Surfa
     }
 }
 
-/// Adds the settings in `docs/reference/configuration.md`, which a test in `config` keeps in sync
-/// with the key table.
+/// Adds the settings listed in `docs/reference/configuration.md` to `surface`. A test in the
+/// `config` crate keeps that page in sync with the supported configuration keys.
 pub(super) fn collect_settings(sources: &Path, surface: &mut Surface) {
     let page = std::fs::read_to_string(sources.join("docs/reference/configuration.md")).unwrap();
     for row in page.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<_> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
         let ["", key, _, _, flag, reload, support, ..] = cells[..] else { continue };
-        // A documented no-op counts as effective. Released pages call it `idle`.
+        // A setting documented as a no-op counts as effective. The reference pages of earlier
+        // releases use the term "idle" for such settings.
         let is_effective =
             support == "yes" || support.starts_with("no-op") || support.starts_with("idle");
         let facts = [
@@ -46,7 +47,8 @@ pub(super) fn collect_settings(sources: &Path, surface: &mut Surface) {
     }
 }
 
-/// Returns the paths in the route table. The caller queries a running agent for their methods.
+/// Returns the HTTP paths in the source of the route table. The caller asks a running agent for the
+/// methods of each path.
 pub(super) fn read_routes(sources: &Path) -> Vec<String> {
     let table = std::fs::read_to_string(sources.join("crates/shell/http/src/routes.rs")).unwrap();
     let literals = table.split('"').skip(1).step_by(2);

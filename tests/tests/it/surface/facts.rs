@@ -1,4 +1,5 @@
-//! A release's surface as a set of facts, and its file format.
+//! The public surface of a release, represented as a set of facts such as "this command has this
+//! flag", and the file format that stores the facts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,8 +7,9 @@ use std::path::Path;
 
 use serde_json::Value;
 
-/// Facts by subject, such as the flags of a command. A file has one line per subject, with its
-/// facts after it, separated by tabs.
+/// Map from a subject, such as a command or route, to the facts recorded about it, such as its
+/// flags. The file format has one line per subject, with the subject and its facts separated by
+/// tabs.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Surface(BTreeMap<String, BTreeSet<String>>);
 
@@ -64,8 +66,8 @@ impl fmt::Display for Surface {
     }
 }
 
-/// Collects the paths in a JSON value with their types, such as `.Checks[].Status:string`. A `null`
-/// only records that the field exists.
+/// Adds the path and type of every field in `value` to `found`, such as `.Checks[].Status:string`.
+/// A `null` field is added without a type.
 pub(super) fn collect_field_paths(path: &str, value: &Value, found: &mut BTreeSet<String>) {
     if !path.is_empty() {
         found.insert(path.to_owned());

@@ -11,7 +11,7 @@ use super::{assert_page_passes, read_page};
 struct Archive {
     name: &'static str,
     datacenter: &'static str,
-    /// Node name of its only server.
+    /// Node name of the only server in the snapshot.
     server: &'static str,
     peers: &'static [&'static str],
     /// Loopback port that the restored cluster dials, if it is a dialer.
@@ -65,7 +65,8 @@ fn assert_passes_after_restore(archive: &Archive) {
     let migration_section = migration_section(archive);
     let mut page = read_page();
     for (from, to) in [
-        // The cluster keeps the name of its datacenter.
+        // The restored cluster keeps the snapshot's datacenter name, so remove `dc1` from the
+        // randomized names.
         (" dc1 dc2 ", " dc2 "),
         ("datacenter = \"dc1\"", &format!("datacenter = {:?}", archive.datacenter)),
         ("## Register a service on each side\n", &migration_section),
@@ -85,8 +86,8 @@ fn assert_passes_after_restore(archive: &Archive) {
     assert_page_passes(page);
 }
 
-/// Returns the steps that restore the snapshot and remove the old server, its services and its
-/// peerings.
+/// Returns a walkthrough section that restores the snapshot and then removes the snapshot's server,
+/// services and peerings.
 fn migration_section(archive: &Archive) -> String {
     let path = format!("crates/pure/state/tests/archives/{}.snap", archive.name);
     let path = project::root().join(path);

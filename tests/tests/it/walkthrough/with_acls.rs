@@ -5,7 +5,8 @@ use product_tests::project;
 
 use super::run_page;
 
-/// A step of the guide that must be denied once one of its rules is lowered to `read`.
+/// An ACL rule in the guide, and a command that must be denied if the rule is lowered from `write`
+/// to `read`.
 struct RequiredRule {
     cluster: &'static str,
     /// Policy name, as in the guide's file `NAME-policy.hcl`.
@@ -44,7 +45,8 @@ const REQUIRED_RULES: [RequiredRule; 8] = [
 ];
 
 impl RequiredRule {
-    /// Returns a section in the guide's format that creates the weaker token and expects a denial.
+    /// Returns a Markdown section in the guide's format. The section creates a token with this rule
+    /// lowered to `read` and expects the command to be denied.
     fn render_section(&self, number: usize) -> String {
         let Self { cluster, policy, line, command, arguments } = self;
         let terminal = if *cluster == "east" { "**Terminal 1**" } else { "**Terminal 2**" };

@@ -34,7 +34,8 @@ pub struct AgentTokenConfig {
 }
 
 impl AgentTokenKind {
-    /// Names of each token: the configuration key first, then legacy API aliases.
+    /// Accepted names of each token kind. The first name is the configuration key; any further
+    /// names are legacy API aliases.
     const NAMES: [(Self, &[&str]); 6] = [
         (Self::Default, &["default", "acl_token"]),
         (Self::Agent, &["agent", "acl_agent_token"]),

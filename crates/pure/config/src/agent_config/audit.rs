@@ -37,7 +37,7 @@ struct RawSink {
     max_files: i64,
 }
 
-/// Builds the configured sinks. Returns none if auditing is disabled.
+/// Builds the configured audit sinks. Returns an empty list if auditing is disabled.
 pub(super) fn build(
     settings: &Settings,
     warnings: &mut Vec<Warning>,

@@ -20,7 +20,8 @@ pub enum IntentionPolicy {
 pub struct ConnectConfig {
     /// `connect.enabled`; true by default.
     pub enabled: bool,
-    /// `connect.ca_config.cluster_id`: fixes the trust domain's UUID; random when not set.
+    /// `connect.ca_config.cluster_id`: UUID of the trust domain. If unset, a random UUID is
+    /// generated.
     pub cluster_id: Option<String>,
     /// `connect.ca_config`: initial CA configuration of a new cluster.
     pub ca: CaSettings,

@@ -11,10 +11,12 @@ use crate::read::{duration, is_enabled};
 use crate::setting::Origin;
 use crate::settings::Settings;
 
-/// Raw JSON definitions; [`crate::FileDefinitions`] decodes them.
+/// Service, check and config entry definitions as raw JSON, to be decoded by
+/// [`crate::FileDefinitions`].
 ///
-/// Services and checks are normalized to their JSON shape, with either spelling of field names.
-/// Config entries from HCL files still represent objects as single-element lists.
+/// Services and checks are normalized to their JSON shape; their field names may be in snake_case
+/// or CamelCase. In config entries from HCL files, objects are still represented as single-element
+/// lists.
 #[derive(Clone, PartialEq, Default)]
 pub struct Definitions {
     /// `service` and `services`, in source order.
@@ -52,10 +54,10 @@ impl PartialEq for Definition {
 pub struct CheckSettings {
     /// `check_output_max_size`, in bytes; at least 1, 4096 by default.
     pub output_max_size: usize,
-    /// `check_update_interval`: minimum interval between syncs of output-only changes; 5 min by
-    /// default.
+    /// `check_update_interval`: minimum interval between catalog syncs when only a check's output
+    /// has changed; 5 min by default.
     pub update_interval: Duration,
-    /// `enable_script_checks`: also allows script checks registered through the HTTP API.
+    /// `enable_script_checks`: allows script checks to be registered through the HTTP API.
     pub enable_remote_scripts: bool,
     /// `enable_local_script_checks`: allows script checks from files. Defaults to
     /// `enable_script_checks`.

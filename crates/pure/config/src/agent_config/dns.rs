@@ -21,9 +21,10 @@ pub struct DnsConfig {
     pub recursor_strategy: RecursorStrategy,
     /// `recursor_timeout`; 2 s by default.
     pub recursor_timeout: Duration,
-    /// `node_ttl`; 0 s by default.
+    /// `node_ttl`: TTL of node lookups; 0 s by default.
     pub node_ttl: Duration,
-    /// `service_ttl`: by service name, with `*` and `prefix*` patterns.
+    /// `service_ttl`: TTL of service lookups, keyed by service name. Keys may be `*` or `prefix*`
+    /// wildcards.
     pub service_ttl: BTreeMap<String, Duration>,
     /// `only_passing`: excludes instances in the `warning` state.
     pub only_passing: bool,
@@ -35,7 +36,8 @@ pub struct DnsConfig {
     pub enable_truncate: bool,
     /// `disable_compression`: disables name compression.
     pub disable_compression: bool,
-    /// `enable_additional_node_meta_txt`: TXT records of node metadata in the additional section.
+    /// `enable_additional_node_meta_txt`: adds node metadata as TXT records to the additional
+    /// section.
     pub node_meta_txt: bool,
     pub soa: Soa,
 }
@@ -43,7 +45,7 @@ pub struct DnsConfig {
 /// Order in which recursors are queried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecursorStrategy {
-    /// Configured order (the default).
+    /// Queries recursors in the configured order (the default).
     Sequential,
     /// Starts with a randomly chosen recursor.
     Random,

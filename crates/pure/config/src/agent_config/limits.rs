@@ -16,16 +16,18 @@ const DEFAULT_SESSION_TTL_MIN: Duration = Duration::from_secs(10);
 /// `limits`: request size (in bytes), handshake, connection and rate limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// `limits.kv_max_value_size`; 524288 by default, capped at 32 MiB.
+    /// `limits.kv_max_value_size`: maximum size of a KV value, in bytes; 512 KiB by default and at
+    /// most 32 MiB.
     pub kv_max_value_size: u64,
-    /// `limits.txn_max_req_len`: never less than `kv_max_value_size`, and at most 32 MiB.
+    /// `limits.txn_max_req_len`: maximum size of a transaction request, in bytes; at least
+    /// `kv_max_value_size` and at most 32 MiB.
     pub txn_max_req_len: u64,
     /// `session_ttl_min`; 10 s by default.
     pub session_ttl_min: Duration,
     /// `limits.https_handshake_timeout`; 5 s by default. Zero disables the timeout.
     pub https_handshake_timeout: Duration,
-    /// `limits.http_max_conns_per_client`, across HTTP and HTTPS; 200 by default. Values below 1
-    /// mean unlimited.
+    /// `limits.http_max_conns_per_client`: maximum number of HTTP and HTTPS connections per client;
+    /// 200 by default. A configured value below 1 means unlimited.
     pub http_max_conns_per_client: usize,
     /// `limits.request_limits`: server-side rate limits.
     pub requests: RequestLimits,
@@ -47,9 +49,11 @@ pub struct Performance {
 /// Graceful-leave behavior on SIGTERM and SIGINT.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaveConfig {
-    /// `leave_on_terminate`: SIGTERM leaves gracefully; true on clients, false on servers.
+    /// `leave_on_terminate`: leaves the cluster gracefully on SIGTERM. Defaults to `true` on
+    /// clients and `false` on servers.
     pub on_terminate: bool,
-    /// `skip_leave_on_interrupt`: SIGINT stops without leaving; true on servers, false on clients.
+    /// `skip_leave_on_interrupt`: stops without leaving the cluster on SIGINT. Defaults to `true`
+    /// on servers and `false` on clients.
     pub skip_on_interrupt: bool,
 }
 

@@ -24,19 +24,21 @@ pub enum ListenAddr {
 pub struct Listeners {
     /// `client_addr`: default addresses for all listeners.
     pub client_addrs: Vec<IpAddr>,
-    /// `addresses.http` with `ports.http`; may hold Unix sockets.
+    /// HTTP API addresses, from `addresses.http` and `ports.http`. May include Unix sockets.
     pub http: Vec<ListenAddr>,
-    /// `addresses.https` with `ports.https`; may hold Unix sockets.
+    /// HTTPS API addresses, from `addresses.https` and `ports.https`. May include Unix sockets.
     pub https: Vec<ListenAddr>,
-    /// `addresses.dns` with `ports.dns`, for UDP and TCP alike.
+    /// DNS addresses for both UDP and TCP, from `addresses.dns` and `ports.dns`.
     pub dns: Vec<SocketAddr>,
-    /// `addresses.grpc` with `ports.grpc`; may hold Unix sockets.
+    /// Plaintext gRPC addresses, from `addresses.grpc` and `ports.grpc`. May include Unix sockets.
     pub grpc: Vec<ListenAddr>,
-    /// `addresses.grpc_tls` with `ports.grpc_tls`; may hold Unix sockets.
+    /// gRPC TLS addresses, from `addresses.grpc_tls` and `ports.grpc_tls`. May include Unix
+    /// sockets.
     pub grpc_tls: Vec<ListenAddr>,
 }
 
-/// `ports.*`; `None` means disabled (configured as `-1` or `0`).
+/// Listener ports from the `ports` section. `None` means that the listener is disabled (configured
+/// as `-1` or `0`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ports {
     /// DNS port; 8600 by default.
@@ -55,8 +57,8 @@ pub struct Ports {
     pub serf_lan: u16,
     /// WAN gossip port; 8302 by default.
     pub serf_wan: Option<u16>,
-    /// `sidecar_min_port` to `sidecar_max_port`, 21000 to 21255 by default: the ports assigned to
-    /// sidecars that are registered without one.
+    /// Range of ports assigned to sidecars that are registered without a port (`sidecar_min_port`
+    /// to `sidecar_max_port`); 21000 to 21255 by default.
     pub sidecar: Option<RangeInclusive<u16>>,
 }
 
@@ -135,8 +137,8 @@ impl Listeners {
     }
 }
 
-/// Returns a listener's addresses: those under `key`, or else `common`. Empty if the port is
-/// disabled.
+/// Returns the addresses configured under `key`, falling back to the `client_addr` addresses in
+/// `common`. Returns an empty list if the port is disabled.
 fn listen_addrs(
     settings: &Settings,
     key: &'static str,

@@ -28,8 +28,8 @@ pub struct LogConfig {
 /// A log file and its rotation policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogFile {
-    /// Path of the active file. A configured directory (trailing slash) resolves to `consul.log` in
-    /// it.
+    /// Path of the active log file. If the configured path ends with a slash, `consul.log` is
+    /// appended.
     pub path: PathBuf,
     /// `log_rotate_duration`: age at which the file is rotated; 24 h by default.
     pub max_age: Duration,
@@ -87,7 +87,7 @@ impl LogFile {
     }
 }
 
-/// Parses case-insensitively.
+/// Parses a log level name, ignoring case.
 impl FromStr for LogLevel {
     type Err = ConfigError;
 

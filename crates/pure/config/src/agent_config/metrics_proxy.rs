@@ -16,8 +16,8 @@ pub struct MetricsProxy {
     pub base_url: Option<Secret<String>>,
     /// `add_headers`, as name-value pairs.
     pub add_headers: Secret<Vec<(String, String)>>,
-    /// `path_allowlist`: allowed paths, including the path of `base_url`. Empty allows every path
-    /// under it.
+    /// `path_allowlist`: paths that may be proxied, each including the path prefix of `base_url`.
+    /// An empty list allows every path under `base_url`.
     pub path_allowlist: Vec<String>,
 }
 

@@ -15,7 +15,7 @@ use crate::warning::Warning;
 pub struct NodeConfig {
     /// `node_name`, or the host name. Never empty.
     pub name: String,
-    /// `node_id`, or a generated candidate.
+    /// Node ID from `node_id`, or a newly generated ID if that setting is absent.
     pub id: NodeId,
     /// `node_meta`: at most 64 pairs.
     pub meta: BTreeMap<String, String>,
@@ -23,9 +23,11 @@ pub struct NodeConfig {
     pub datacenter: String,
     /// `primary_datacenter`, lower case; defaults to the local datacenter.
     pub primary_datacenter: String,
-    /// `partition`, lower case; `default` when not set. It need not exist yet.
+    /// `partition`: the node's admin partition, in lower case; `default` if unset. The partition
+    /// does not have to exist yet.
     pub partition: String,
-    /// `lan`, `lan_ipv4`, `wan`, `wan_ipv4`, … as registered in the catalog.
+    /// Tagged addresses to register in the catalog, keyed by `lan`, `lan_ipv4`, `wan`, `wan_ipv4`
+    /// and so on.
     pub tagged_addresses: BTreeMap<String, String>,
 }
 
@@ -87,7 +89,7 @@ fn check_meta(meta: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Returns the reason why a metadata pair is invalid, if it is.
+/// Returns the reason why a metadata pair is invalid, or `None` if the pair is valid.
 fn meta_pair_error(key: &str, value: &str) -> Option<&'static str> {
     let is_valid_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     if key.is_empty() {
@@ -110,7 +112,7 @@ fn meta_pair_error(key: &str, value: &str) -> Option<&'static str> {
 pub enum NodeId {
     /// Set through `node_id`; used as is.
     Configured(String),
-    /// A random candidate. An ID already stored in `data_dir` takes precedence.
+    /// A randomly generated ID, used only if `data_dir` does not already store a node ID.
     Generated(String),
 }
 

@@ -3,7 +3,7 @@
 use crate::error::ConfigError;
 use crate::settings::Settings;
 
-/// The rate limit mode. The numbers are those of Consul's `DebugConfig`.
+/// Rate limit mode. The discriminants match the values that Consul reports in `DebugConfig`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequestLimitMode {
     /// No rate limiting.
@@ -19,13 +19,13 @@ pub enum RequestLimitMode {
 pub struct RequestLimits {
     /// `mode`; `disabled` by default.
     pub mode: RequestLimitMode,
-    /// `read_rate`, per second; `None` for no limit.
+    /// `read_rate`: maximum reads per second; `None` for no limit.
     pub read_rate: Option<f64>,
-    /// `write_rate`, per second; `None` for no limit.
+    /// `write_rate`: maximum writes per second; `None` for no limit.
     pub write_rate: Option<f64>,
 }
 
-// The rates are never NaN.
+// `Eq` holds despite the `f64` fields, because the rates are never NaN.
 impl Eq for RequestLimits {}
 
 impl RequestLimits {

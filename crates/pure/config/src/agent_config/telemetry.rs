@@ -13,7 +13,7 @@ pub struct TelemetryConfig {
     pub prefix: String,
     /// `disable_hostname`: omits the hostname from gauge names.
     pub disable_hostname: bool,
-    /// `prefix_filter` and `filter_default`.
+    /// Metric filter built from `prefix_filter` and `filter_default`.
     pub filter: MetricFilter,
     /// `prometheus_retention_time`; zero disables `/v1/agent/metrics?format=prometheus`.
     pub prometheus_retention_time: Duration,
@@ -32,7 +32,7 @@ pub struct TelemetryConfig {
 pub struct MetricFilter {
     /// Decision for metrics that match no rule.
     allow_by_default: bool,
-    /// `(prefix, allow)` pairs.
+    /// Filter rules, as pairs of a metric name prefix and `true` to allow or `false` to block.
     rules: Vec<(String, bool)>,
 }
 

@@ -145,7 +145,8 @@ fn loads_consul_test_harness_config() {
     assert_eq!(addr_strings(&config.listeners.grpc_tls), ["127.0.0.1:20008"]);
     assert_eq!(config.cluster.rpc_advertise.to_string(), "127.0.0.1:20006");
     assert_eq!(config.peering, PeeringEnabled::On);
-    // Consul does not emit this warning.
+    // The harness enables HTTPS without a certificate. Proconsul warns about that, although Consul
+    // does not.
     assert_eq!(warnings, [Warning::HttpsWithoutCertificate]);
 }
 
@@ -267,7 +268,7 @@ fn bootstrap_expect_one_is_bootstrap_mode() {
         build(&["-data-dir", "/d", "-server", "-bootstrap-expect=1"], "").unwrap();
     assert!(config.bootstrap);
     assert_eq!(config.bootstrap_expect, 0);
-    // This is the normal setup for a single server, so there is no warning.
+    // `bootstrap_expect = 1` is the normal setup for a single server, so it causes no warning.
     assert_eq!(warnings, [""; 0]);
 }
 

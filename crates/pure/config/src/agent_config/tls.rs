@@ -13,25 +13,26 @@ use super::listeners::Ports;
 pub struct TlsConfig {
     /// `tls.https`: the HTTPS API.
     pub https: TlsSection,
-    /// `tls.grpc`: gRPC connections with a server name other than the peering one.
+    /// `tls.grpc`: gRPC connections, except those that request the peering server name through SNI.
     pub grpc: TlsSection,
     /// `tls.internal_rpc`: validated but unused, because there is no traffic between agents.
     pub internal_rpc: TlsSection,
 }
 
-/// TLS settings of one listener. Holds file paths; the files are not read here.
+/// TLS settings of one listener. Only file paths are stored; this crate does not read the files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsSection {
-    /// `cert_file` and `key_file`.
+    /// Certificate and private key, from `cert_file` and `key_file`.
     pub identity: Option<TlsIdentity>,
-    /// `ca_file`, falling back to `ca_path`.
+    /// Trusted CA certificates, from `ca_file` or, if that is unset, `ca_path`.
     pub authority: Option<TlsAuthority>,
     /// `verify_incoming`: requires client certificates signed by the CA. Implies that `authority`
     /// is set.
     pub verify_incoming: bool,
-    /// `tls_min_version`.
+    /// Minimum TLS version, from `tls_min_version`.
     pub min_version: TlsVersion,
-    /// `tls_cipher_suites`: supported TLS 1.2 cipher suites to offer; empty offers all.
+    /// `tls_cipher_suites`: TLS 1.2 cipher suites to offer. If empty, all supported suites are
+    /// offered.
     pub cipher_suites: Vec<&'static str>,
 }
 
@@ -67,7 +68,8 @@ pub enum TlsVersion {
     V1_3,
 }
 
-/// The full path of a key in its section and in `tls.defaults`.
+/// The two dotted paths under which a TLS setting can be configured: in a specific section, and in
+/// `tls.defaults`.
 #[derive(Clone, Copy)]
 struct KeyPaths {
     own: &'static str,
@@ -214,8 +216,8 @@ impl TlsSection {
     }
 }
 
-/// Returns the key that applies: the section's if it is set, even to an empty value, or else the
-/// default.
+/// Returns the path of the key that takes effect. The section's key wins if it is set, even to an
+/// empty value; otherwise the `tls.defaults` key applies.
 fn effective_key(settings: &Settings, paths: KeyPaths) -> &'static str {
     if settings.get(paths.own).is_some() { paths.own } else { paths.default }
 }

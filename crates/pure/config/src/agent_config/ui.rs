@@ -26,7 +26,7 @@ impl UiConfig {
         let parts: Vec<&str> = configured.split('/').filter(|part| !part.is_empty()).collect();
         let content_path = match parts.as_slice() {
             [] => "/ui/".to_owned(),
-            // The UI would shadow the HTTP API.
+            // A content path under `/v1` would shadow the HTTP API.
             ["v1", ..] => return Err(ConfigError::ContentPathShadowsApi(configured.to_owned())),
             parts => format!("/{}/", parts.join("/")),
         };

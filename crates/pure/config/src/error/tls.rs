@@ -6,12 +6,12 @@ pub enum TlsSettingError {
     /// `verify_outgoing` is set in `tls.grpc`.
     #[error("verify_outgoing is not valid in the tls.grpc stanza")]
     VerifyOutgoingInGrpc,
-    /// `verify_server_hostname` in `tls.https` or `tls.grpc`.
+    /// `verify_server_hostname` is set in `tls.https` or `tls.grpc`.
     #[error(
         "verify_server_hostname is only valid in the tls.defaults and tls.internal_rpc stanzas"
     )]
     MisplacedVerifyServerHostname,
-    /// `use_auto_cert` outside of `tls.grpc`.
+    /// `use_auto_cert` is set outside `tls.grpc`.
     #[error("use_auto_cert is only valid in the tls.grpc stanza")]
     MisplacedUseAutoCert,
     /// An unknown TLS version.

@@ -3,7 +3,7 @@
 use crate::key::Kind::{Blocks, Bool, Duration, Secret, String};
 use crate::key::{Key, key};
 
-/// Reason why ACL cache settings, which apply only to client agents, have no effect.
+/// Reason why the ACL cache settings have no effect. Those settings apply only to client agents.
 const RESOLVES_LOCALLY_REASON: &str = "this agent is a server and resolves tokens locally";
 
 pub(super) const KEYS: &[Key] = &[

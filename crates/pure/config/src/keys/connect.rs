@@ -34,7 +34,8 @@ pub(super) const KEYS: &[Key] = &[
         String,
         "UUID of the trust domain. Generated at random by default.",
     ),
-    // These apply only when a cluster first starts; afterwards, use `consul connect ca set-config`.
+    // The following CA settings apply only when a cluster first starts. Afterwards, use `consul
+    // connect ca set-config`.
     key(
         "connect.ca_config.private_key",
         Secret,

@@ -3,7 +3,7 @@
 use crate::key::Kind::{Bool, Duration, Int, Secret, StringList};
 use crate::key::{Key, key};
 
-/// The missing feature that these keys depend on.
+/// Name of the unimplemented feature that the gossip keys depend on.
 const MISSING_FEATURE: &str = "membership";
 /// Reason why the CIDR allowlists are rejected.
 const UNFILTERED_GOSSIP_REASON: &str = "gossip would be accepted from every network";

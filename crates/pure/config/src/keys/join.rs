@@ -3,7 +3,7 @@
 use crate::key::Kind::{Bool, Duration, Int, StringList};
 use crate::key::{Key, key};
 
-/// The missing feature that these keys depend on.
+/// Name of the unimplemented feature that the join keys depend on.
 const MISSING_FEATURE: &str = "membership";
 
 pub(super) const KEYS: &[Key] = &[

@@ -7,9 +7,9 @@ use crate::key::{Key, key};
 const AGENT_TRAFFIC_FEATURE: &str = "traffic between agents (a cluster is a single server)";
 /// The missing feature that `tls.https.verify_outgoing` depends on.
 const CHECK_TLS_FEATURE: &str = "TLS for checks";
-/// Reason why `use_auto_cert` is rejected in other sections.
+/// Reason why `use_auto_cert` is rejected outside `tls.grpc`.
 const GRPC_ONLY_REASON: &str = "valid only in `tls.grpc`";
-/// Reason why `verify_server_hostname` is rejected in other sections.
+/// Reason why `verify_server_hostname` is rejected in `tls.https` and `tls.grpc`.
 const INTERNAL_RPC_ONLY_REASON: &str = "valid only in `tls.defaults` and `tls.internal_rpc`";
 /// Reason why `verify_outgoing` is rejected in `tls.grpc`.
 const NO_OUTGOING_REASON: &str = "the gRPC listener makes no outgoing connections";
@@ -17,8 +17,8 @@ const NO_OUTGOING_REASON: &str = "the gRPC listener makes no outgoing connection
 /// Defines the ten keys of a `tls` section.
 ///
 /// `$about` is inserted into each description. `$outgoing`, `$hostname` and `$auto` set the support
-/// status of `verify_outgoing`, `verify_server_hostname` and `use_auto_cert`; `$most` sets it for
-/// the rest.
+/// status of `verify_outgoing`, `verify_server_hostname` and `use_auto_cert` respectively. `$most`
+/// sets the support status of the other seven keys.
 macro_rules! section {
     ($name:literal, $about:literal, $most:ident, $outgoing:ident, $hostname:ident, $auto:ident) => {
         [
@@ -143,7 +143,7 @@ const fn reject_outside_grpc(key: Key) -> Key {
 
 pub(super) const KEYS: &[Key] = &concat_sections();
 
-/// Concatenates the four sections.
+/// Concatenates the keys of the four `tls` sections into one array.
 const fn concat_sections() -> [Key; 40] {
     let [a0, a1, a2, a3, a4, a5, a6, a7, a8, a9] = DEFAULTS_KEYS;
     let [b0, b1, b2, b3, b4, b5, b6, b7, b8, b9] = HTTPS_KEYS;

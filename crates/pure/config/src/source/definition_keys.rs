@@ -11,7 +11,8 @@ use syntax::{
 use super::{KeyProblem, join_path};
 use crate::key::Key;
 
-/// Returns the unknown keys in the definitions under `key`, which the source spells as `name`.
+/// Returns the unknown keys in the service or check definitions under `key`. `name` is the spelling
+/// of `key` in the source.
 pub(super) fn find_unknown_keys(
     key: &Key,
     name: &str,
@@ -43,8 +44,8 @@ pub(super) fn find_unknown_keys(
     unknown.collect()
 }
 
-/// Returns the position of the key at `path`. List indexes are ignored, because elements share one
-/// position map.
+/// Returns the source position of the key at `path`. List indexes in the path are ignored, because
+/// all elements of a list share one position map.
 fn position(positions: &KeyPositions, path: &str) -> Option<Position> {
     let (section, key) = path.rsplit_once('.').unwrap_or(("", path));
     let sections = section.split('.').filter(|name| !name.is_empty());

@@ -11,7 +11,7 @@ use syntax::{
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("failed to parse {source_name}: {problem}")]
 pub struct SourceError {
-    /// The file's name, or `flags-0.hcl` for the first `-hcl`.
+    /// File name. `-hcl` fragments are named `flags-0.hcl`, `flags-1.hcl` and so on.
     pub source_name: String,
     pub problem: SourceProblem,
 }
@@ -35,7 +35,7 @@ pub enum KeyProblem {
         path: String,
         /// Source position, if known.
         position: Option<Position>,
-        /// A valid key within edit distance two.
+        /// A valid key to suggest, at most two edits away from the unknown key.
         suggestion: Option<String>,
     },
     /// The value has the wrong type for the key.
@@ -44,7 +44,7 @@ pub enum KeyProblem {
         path: String,
         /// Expected type, with its article ("a string").
         expected: &'static str,
-        /// Actual type, with its article.
+        /// Actual type, with its indefinite article ("a number").
         found: &'static str,
         /// Source position, if known.
         position: Option<Position>,

@@ -35,8 +35,9 @@ pub(super) fn canonicalize(settings: Vec<Setting>) -> Source {
     Source { settings: current, warnings }
 }
 
-/// Keeps the deprecated `verify_incoming` from reaching `tls.grpc` through `tls.defaults`. It
-/// predates client certificate verification on gRPC.
+/// Sets `tls.grpc.verify_incoming` to `false` if the source uses the deprecated `verify_incoming`
+/// and has no gRPC value of its own. The deprecated key predates client certificate verification on
+/// gRPC, so gRPC must not inherit it through `tls.defaults`.
 fn exempt_grpc_from_verify_incoming(old: &[Setting], current: &mut Vec<Setting>) {
     let Some(key) = keys::find("tls.grpc.verify_incoming") else { return };
     let Some(legacy) = old.iter().find(|setting| setting.key.path == "verify_incoming") else {

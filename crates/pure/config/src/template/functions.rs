@@ -187,13 +187,14 @@ fn compare(left: &Interface, right: &Interface, criterion: &str) -> Ordering {
         "private" => by(&|iface| (!iface.network().is_special()).into()),
         "size" => family.then(by(&|iface| iface.prefix.into())),
         "type" => family,
-        // The remaining criterion is `port`; interface addresses have no port, so they compare
+        // The only other criterion is `port`. Interface addresses have no port, so they all compare
         // equal.
         _ => Ordering::Equal,
     }
 }
 
-/// Keeps the interfaces that match the criterion, or those that do not if `include` is `false`.
+/// Returns the interfaces that match the criterion. If `include` is `false`, returns the interfaces
+/// that do not match instead.
 fn filter_by_criterion(
     list: Vec<Interface>,
     criterion: &str,
@@ -297,7 +298,7 @@ fn has_flags(iface: &Interface, flags: &[&str]) -> bool {
     has_all || flags.iter().any(address_flag)
 }
 
-/// Skips the first `offset` entries; a negative offset keeps only that many from the end.
+/// Skips the first `offset` interfaces. A negative offset `-n` keeps only the last `n` interfaces.
 fn apply_offset(list: &[Interface], offset: &Value) -> Result<Vec<Interface>, TemplateError> {
     let offset = match offset {
         Value::Number(offset) => Some(*offset),
@@ -317,8 +318,8 @@ fn apply_offset(list: &[Interface], offset: &Value) -> Result<Vec<Interface>, Te
     rest.map(<[Interface]>::to_vec).ok_or_else(too_few)
 }
 
-/// Implements `math`: offsets the address from itself or from the network address, or applies a
-/// mask.
+/// Implements the `math` template function. `address` adds an offset to the interface's address,
+/// `network` adds an offset to its network address, and `mask` applies a prefix length.
 fn apply_math(
     iface: &Interface,
     operation: &str,

@@ -73,7 +73,7 @@ fn filters_sorts_and_joins_interfaces() {
         ),
         ("{{ attr \"address\" (GetPrivateInterfaces | limit 1) }}", "10.9.0.1"),
         ("{{ . | include \"address\" \"^10\\.\" | attr \"address\" }}", "10.9.0.1"),
-        // The DNS resolver address of a cloud VPC.
+        // This template computes the address of a cloud VPC's DNS resolver.
         (
             "{{ GetPrivateInterfaces | include \"type\" \"IP\" | math \"network\" \"+2\" | attr \"address\" }}",
             "10.9.0.2",

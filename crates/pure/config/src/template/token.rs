@@ -9,13 +9,10 @@ pub(super) enum Token {
     /// A quoted string.
     Text(String),
     Number(i64),
-    /// `|`
     Pipe,
-    /// `(`
     OpenParen,
-    /// `)`
     CloseParen,
-    /// `.`: all interfaces.
+    /// The `.` token, which evaluates to all interfaces.
     Dot,
 }
 
@@ -23,7 +20,7 @@ pub(super) enum Token {
 pub(super) struct Action<'t> {
     pub(super) tokens: Vec<Token>,
     pub(super) remaining: &'t str,
-    /// Set by `{{- `, which trims whitespace before the action.
+    /// `true` if the action opens with `{{- `, which trims the whitespace before the action.
     pub(super) trims_before: bool,
 }
 

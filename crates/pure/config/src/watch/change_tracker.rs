@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::WatchQuery;
 
-/// Delay after the first failure. It grows with the square of the number of consecutive failures.
+/// Retry delay after the first failure. The delay grows with the square of the number of
+/// consecutive failures.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(5);
 /// Maximum delay after a failure.
 const MAX_BACKOFF: Duration = Duration::from_secs(180);
@@ -30,7 +31,8 @@ impl ChangeTracker {
         self.index = 0;
     }
 
-    /// Records a query result and returns it if it differs from the previous one.
+    /// Records a query result and returns it if the handler should run. That is the case if the
+    /// result has changed or, for an event watch, if the index has changed.
     pub fn observe(&mut self, query: &WatchQuery, index: u64, result: Value) -> Option<Value> {
         let result = query.drop_seen_events(result, self.index);
         if !query.is_ordered() {
@@ -38,7 +40,8 @@ impl ChangeTracker {
             self.index = index;
             return changed.then_some(result);
         }
-        // An index that goes backwards indicates a state reset, so start over.
+        // An index that goes backwards means that the server's state was reset, so restart from
+        // index 0.
         self.index = if index < self.index { 0 } else { index };
         if self.result.as_ref() == Some(&result) {
             return None;
@@ -86,7 +89,7 @@ mod tests {
         let new = event("00000000-0000-0000-0000-000000000001");
         assert_eq!(tracker.observe(&events, 3 ^ 5, json!([old])), Some(json!([old])));
         assert_eq!(tracker.observe(&events, 3 ^ 5, json!([old])), None);
-        // Event indexes are unordered, so a lower one also signals a change.
+        // Event indexes are unordered, so a lower index also signals a change.
         assert_eq!(tracker.observe(&events, 1, json!([old, new])), Some(json!([new])));
         assert_eq!(tracker.index(), Some(1));
     }

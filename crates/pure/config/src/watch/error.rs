@@ -10,7 +10,8 @@ pub enum WatchError {
     MissingType,
     #[error("Unsupported watch type: {0}; valid types are {types}", types = SUPPORTED_TYPES)]
     Unsupported(String),
-    /// A type intended for long-running API clients, such as `connect_leaf`.
+    /// The watch type, such as `connect_leaf`, is available only to API clients and cannot be used
+    /// in the agent's configuration or the CLI.
     #[error("Watch type {0} is not allowed in agent config; valid types are {types}", types = SUPPORTED_TYPES)]
     ReservedType(String),
     /// A required parameter is missing.
@@ -32,7 +33,7 @@ pub enum WatchError {
     #[error("Expecting {name} to be {expected}")]
     WrongType {
         name: &'static str,
-        /// Expected type, with its article.
+        /// Expected type, with its indefinite article ("a string").
         expected: &'static str,
     },
     /// An unknown `handler_type`.

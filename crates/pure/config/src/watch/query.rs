@@ -7,19 +7,19 @@ use super::{WatchError, zero_values};
 /// Parameters of a watch. Empty values mean unset.
 #[derive(Debug, Default)]
 pub struct Parameters<'a> {
-    /// Key to watch, for `key`.
+    /// Key to watch, for `key` watches.
     pub key: &'a str,
-    /// Prefix to watch, for `keyprefix`.
+    /// Key prefix to watch, for `keyprefix` watches.
     pub prefix: &'a str,
-    /// Service name, for `service` and `checks`.
+    /// Service name, for `service` and `checks` watches.
     pub service: &'a str,
-    /// Tags that instances must all have, for `service`.
+    /// Tags that an instance must have, for `service` watches.
     pub tags: &'a [String],
-    /// Excludes instances with non-passing checks, for `service`.
+    /// Excludes instances with non-passing checks, for `service` watches.
     pub passing_only: Option<bool>,
-    /// Check state to filter by, for `checks`.
+    /// Check state to filter by, for `checks` watches.
     pub state: &'a str,
-    /// Event name to filter by, for `event`.
+    /// Event name to filter by, for `event` watches.
     pub name: &'a str,
     /// Filter expression.
     pub filter: &'a str,
@@ -32,7 +32,7 @@ pub struct Parameters<'a> {
 pub struct WatchQuery {
     /// Endpoint path; ends in `/` if `name` is appended.
     pub endpoint: &'static str,
-    /// Unescaped path suffix.
+    /// Key, prefix, service name or check state to append to `endpoint`; not percent-encoded.
     pub name: String,
     /// Unescaped query parameters.
     pub parameters: Vec<(&'static str, String)>,
@@ -42,7 +42,7 @@ pub struct WatchQuery {
 /// Shape of the response, which determines its post-processing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ResponseKind {
-    /// Passed through unchanged.
+    /// A response that is passed to the handler unchanged.
     Raw,
     /// A list of KV entries; null if there are none.
     KvList,
@@ -131,7 +131,7 @@ impl WatchQuery {
         matches!(self.response_kind, ResponseKind::KvList | ResponseKind::KvEntry)
     }
 
-    /// Converts a response body to the handler's payload. `None` stands for a 404.
+    /// Converts a response body to the handler's payload. `body` is `None` for a 404 response.
     pub fn to_payload(&self, body: Option<Value>) -> Value {
         match (self.response_kind, body) {
             (ResponseKind::KvEntry, Some(Value::Array(keys))) => {
@@ -158,7 +158,8 @@ impl WatchQuery {
         self.response_kind != ResponseKind::Events
     }
 
-    /// Drops events up to and including the one identified by `index`. Other results are unchanged.
+    /// Drops events up to and including the event whose index is `index`. Results of other watch
+    /// types are returned unchanged.
     pub(super) fn drop_seen_events(&self, result: Value, index: u64) -> Value {
         match (self.response_kind, result) {
             (ResponseKind::Events, Value::Array(mut events)) => {

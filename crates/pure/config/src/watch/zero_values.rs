@@ -41,7 +41,7 @@ mod tests {
     #[test]
     fn handlers_get_the_zero_fields_of_the_go_client() {
         let check = json!({"Interval": "", "Definition": {"HTTP": "http://a", "Interval": "5s"}});
-        // `Definition` as `consul watch` 1.22 prints it for this check.
+        // The check's `Definition`, as printed by `consul watch` in Consul 1.22.
         let printed = json!({"Interval": "", "Definition": {
             "Interval": "5s", "Timeout": "0s", "DeregisterCriticalServiceAfter": "0s",
             "HTTP": "http://a", "Header": null, "Method": "", "Body": "", "TLSServerName": "",

@@ -11,9 +11,10 @@ const MAX_RECORDS_WITHOUT_EDNS: usize = 5;
 const MAX_EXTERNAL_NAMES: usize = 16;
 
 impl Answerer<'_> {
-    /// Resolves a host name to its addresses, CNAMEs and node TXT records. Names in the served
-    /// zones are looked up locally. External names are taken from the recursors' results or, on the
-    /// first pass, collected for resolution.
+    /// Resolves a host name to its addresses, CNAMEs and node TXT records.
+    ///
+    /// Names in the served zones are looked up locally. An external name is collected for the
+    /// recursors on the first pass, and answered from their results on the second pass.
     pub(super) fn follow_cname(&self, host: &DomainName, question: &Question<'_>) -> Vec<Record> {
         let NameClass::Zone { labels, client_zone, zone } = self.zone.classify(host) else {
             return self.external_records(host);
@@ -47,8 +48,9 @@ impl Answerer<'_> {
         Vec::new()
     }
 
-    /// Like [`Self::follow_cname`], for a service instance. Local records get the service's TTL; external
-    /// ones keep their own.
+    /// Resolves the host name of a service instance, like [`Self::follow_cname`], but returns only
+    /// address and CNAME records. Records in the served zones get the service's `ttl`, and external
+    /// records keep their own TTL.
     pub(super) fn follow_service_cname(
         &self,
         host: &DomainName,

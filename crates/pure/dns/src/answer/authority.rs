@@ -12,8 +12,7 @@ use crate::{
 const MAX_NAME_SERVERS: usize = 3;
 
 impl Answerer<'_> {
-    /// Answers an SOA or NS question with the zone's records, whichever name in the zone was
-    /// queried.
+    /// Answers an SOA or NS question. Every name in the zone gets the zone's own SOA or NS records.
     pub(super) fn answer_authority(&self, question: &Question<'_>) -> Draft {
         let (servers, glue) = self.name_servers(question);
         let mut draft = Draft::new(Rcode::NoError);
@@ -41,7 +40,8 @@ impl Answerer<'_> {
 
     /// Returns NS records for up to three random healthy servers, and their glue records.
     fn name_servers(&self, question: &Question<'_>) -> (Vec<Record>, Vec<Record>) {
-        // Servers are always in the default partition, regardless of the agent's.
+        // Servers are always registered in the default partition, even if this agent is in another
+        // partition.
         let locality = Locality::local(DEFAULT);
         let mut servers = self.catalog.healthy_instances(&locality.selector(
             model::catalog::CONSUL_SERVICE_NAME,

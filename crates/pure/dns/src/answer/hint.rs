@@ -1,4 +1,4 @@
-//! Hints for NXDOMAIN answers to names that are close to a valid one.
+//! Builds "did you mean" hints for NXDOMAIN answers when the queried name resembles a valid name.
 
 use model::{Scope, tenancy::DEFAULT};
 
@@ -8,9 +8,11 @@ use super::{Answerer, Question, locality::Locality};
 const KEYWORDS: [&str; 6] = ["service", "peer", "dc", "node", "connect", "virtual"];
 
 impl Answerer<'_> {
-    /// Returns a hint for a question that resulted in NXDOMAIN. If the non-keyword labels name a
-    /// local service, or a peer and one of its services, the hint is the correct name or a note
-    /// that no instance is healthy.
+    /// Returns a hint for a question that resulted in NXDOMAIN.
+    ///
+    /// There is a hint only if the non-keyword labels name a local service, or a peer and one of
+    /// its services. The hint suggests the correct name. If the name was already correct, the hint
+    /// states that no instance is healthy.
     pub(super) fn nxdomain_hint(&self, question: &Question<'_>) -> Option<String> {
         let labels: Option<Vec<String>> = question
             .labels

@@ -1,5 +1,6 @@
-//! Maps the locality in a name to a catalog scope and back. Names in answers are qualified so that
-//! querying this agent for them finds the same row.
+//! Converts between the locality suffix of a DNS name (namespace, partition, datacenter or peer)
+//! and a catalog scope. Names in answers are qualified so that querying this agent for them finds
+//! the same node or service.
 
 use std::net::IpAddr;
 
@@ -48,8 +49,8 @@ impl Locality {
 }
 
 impl Answerer<'_> {
-    /// Returns `true` if the partition and namespace in a name exist. For a peer only the partition
-    /// is checked, because its namespaces are known only through imports.
+    /// Returns `true` if the partition and namespace in a DNS name exist. For a peer, only the
+    /// partition is checked, because the peer's namespaces need not exist locally.
     pub(super) fn tenancy_exists(&self, location: &Location) -> bool {
         if location.partition.is_none() && location.namespace.is_none() {
             return true;
@@ -63,7 +64,8 @@ impl Answerer<'_> {
         })
     }
 
-    /// Resolves a name's locality. Returns `None` for another datacenter, which is unreachable.
+    /// Converts the locality suffix of a name to a catalog scope and namespace. Returns `None` if
+    /// the name refers to another datacenter, because other datacenters cannot be queried.
     pub(super) fn resolve_locality(&self, location: &Location) -> Option<Locality> {
         let partition = self.resolve_partition(location);
         let scope = match &location.cluster {
@@ -77,7 +79,7 @@ impl Answerer<'_> {
         Some(Locality { scope, namespace: namespace(location) })
     }
 
-    /// Returns the partition in the name, or else the agent's.
+    /// Returns the partition given in the DNS name, or the agent's partition if the name has none.
     pub(super) fn resolve_partition(&self, location: &Location) -> String {
         let agent_partition = || self.zone.partition.clone();
         location.partition.as_ref().map_or_else(agent_partition, |name| name.to_lowercase())
@@ -103,9 +105,9 @@ impl Answerer<'_> {
         zone.prepend(&format!("{service}.service.{}", self.format_suffix(locality, true)))
     }
 
-    /// Formats the locality suffix: `dc1`, `team.ap.dc1.dc`, `dev.ns.dc1.dc`, `east.peer` and so
-    /// on. An agent in a non-default partition always includes the partition, because a name
-    /// without one would refer to its own.
+    /// Formats the locality suffix of a DNS name, such as `dc1`, `team.ap.dc1.dc`, `dev.ns.dc1.dc`
+    /// or `east.peer`. An agent in a non-default partition always includes the partition, because a
+    /// name without a partition refers to the agent's partition.
     fn format_suffix(&self, locality: &Locality, namespaced: bool) -> String {
         let mut parts = String::new();
         if namespaced && *locality.namespace != *DEFAULT {

@@ -9,11 +9,11 @@ use crate::{
 };
 
 impl Answerer<'_> {
-    /// Returns a node's records, or `None` if it does not exist.
+    /// Returns a node's records, or `None` if the node does not exist.
     ///
-    /// As in Consul, record types that nodes never have are answered without a lookup, and an empty
-    /// answer has no SOA. An SOA would let resolvers cache the negative result beyond the next
-    /// registration.
+    /// As in Consul, a question for a record type that nodes never have gets an empty answer
+    /// without a catalog lookup. Empty answers carry no SOA record, because an SOA would let
+    /// resolvers keep caching the negative result after the node's next registration.
     pub(super) fn answer_node(
         &self,
         question: &Question<'_>,

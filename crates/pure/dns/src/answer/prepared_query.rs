@@ -8,7 +8,8 @@ use crate::{
 };
 
 impl Answerer<'_> {
-    /// Returns the query's instances in result order, or `None` if there are none.
+    /// Executes a prepared query and returns records for its instances, in result order. Returns
+    /// `None` if the query does not exist, has no results, or is in another datacenter.
     pub(super) fn answer_prepared_query(
         &self,
         question: &Question<'_>,

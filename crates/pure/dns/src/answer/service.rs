@@ -86,8 +86,9 @@ impl Answerer<'_> {
         self.add_soa_if_empty(draft, question.zone)
     }
 
-    /// Builds one record per distinct address. A host name is used only if there is no IP address,
-    /// because a CNAME must be the only record for its name.
+    /// Builds one record per distinct instance address. A host name is returned, as a CNAME, only
+    /// if no instance has a matching IP address, because a CNAME must be the only record for its
+    /// name.
     fn address_records(
         &self,
         question: &Question<'_>,
@@ -198,14 +199,15 @@ impl Answerer<'_> {
     }
 }
 
-/// Returns the instance with the named port as its port, or `None` if it has no such port.
+/// Sets the instance's port to its port named `name`. Returns `None` if the instance has no such
+/// port.
 fn with_named_port(mut instance: CheckServiceNode, name: &str) -> Option<CheckServiceNode> {
     let named = instance.service.port_named(name)?.clone();
     if !named.default {
         let service = Arc::make_mut(&mut instance.service);
         service.port = named.port;
-        // A tagged address's port applies only to the default port, so override it for any other
-        // named port.
+        // The port in a tagged address maps only the default port. For any other named port, use
+        // that port in the tagged addresses too.
         for address in service.tagged_addresses.values_mut() {
             address.port = named.port;
         }

@@ -28,7 +28,7 @@ pub enum PacketRejection {
         opcode: u8,
         /// The RD flag.
         recursion_desired: bool,
-        /// The AD (0x20) and CD (0x10) flags, in their header positions.
+        /// The client's AD (0x20) and CD (0x10) flags, as bits of the fourth header byte.
         dnssec: u8,
         /// FORMERR or NOTIMP.
         rcode: Rcode,
@@ -80,8 +80,8 @@ pub fn decode(packet: &[u8]) -> Result<Request, PacketRejection> {
     })
 }
 
-/// Returns `true` for exactly one question, at most one answer and one authority record, and at
-/// most two additional records (OPT and TSIG).
+/// Returns `true` if the header counts show exactly one question, at most one answer record, at
+/// most one authority record, and at most two additional records (OPT and TSIG).
 const fn has_valid_counts(counts: [u8; 8]) -> bool {
     let [q, questions, a, answers, n, authorities, x, additionals] = counts;
     q == 0

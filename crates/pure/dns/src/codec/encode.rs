@@ -41,8 +41,8 @@ pub struct Header {
     pub recursion_available: bool,
 }
 
-/// Encodes a response, echoing the question and, if the client sent one, an OPT record. Returns
-/// `None` if it exceeds the maximum message size.
+/// Encodes a response. The question is echoed, and an OPT record is added if the request had one.
+/// Returns `None` if the response exceeds the maximum message size.
 pub fn encode(
     request: &Request,
     header: Header,
@@ -94,7 +94,8 @@ pub fn encode_question(id: u16, name: &DomainName, kind: RecordType) -> Vec<u8> 
     writer.into_bytes()
 }
 
-/// Encodes the header-only reply to an invalid packet, or returns `None` if it is dropped.
+/// Encodes the header-only error reply to an invalid packet. Returns `None` if the packet should be
+/// dropped without a reply.
 pub fn encode_rejection(rejected: PacketRejection) -> Option<[u8; HEADER_LEN]> {
     let PacketRejection::Reply { id, opcode, recursion_desired, dnssec, rcode } = rejected else {
         return None;
@@ -170,11 +171,11 @@ fn write_data<'n>(writer: &mut Writer<'n>, data: &'n RecordData) {
 
 /// Writes the OPT record, echoing the client's UDP size and subnet and adding any error hint.
 fn write_opt(writer: &mut Writer<'_>, edns: &Edns, rcode_high: u8, draft: &Draft) {
-    // The owner is the root name.
+    // The owner name of an OPT record is the root.
     writer.bytes(&[0]);
     writer.write_u16(TYPE_OPT);
     writer.write_u16(edns.udp_size.max(MIN_UDP_SIZE));
-    // Version 0 and no flags.
+    // The TTL field holds the high bits of the response code, EDNS version 0, and no flags.
     writer.bytes(&[rcode_high, 0, 0, 0]);
     writer.write_length_prefixed(|writer| {
         if let Some(subnet) = edns.subnet {

@@ -1,13 +1,13 @@
-//! Low-level message writer: integers, length prefixes and compressed names (RFC 1035 section
-//! 4.1.4). The compression table borrows names instead of copying them.
+//! Low-level writer for DNS messages: integers, length prefixes and compressed names (RFC 1035,
+//! section 4.1.4). The compression table borrows names instead of copying them.
 
 use std::collections::BTreeMap;
 
 use super::Compression;
 use crate::DomainName;
 
-/// Number of name suffixes that are searched linearly. Nearly all messages have fewer; any further
-/// ones go in a map.
+/// Maximum number of name suffixes that the compression table keeps in a linearly searched list.
+/// Most messages have fewer suffixes. Additional suffixes are stored in a map.
 const LINEAR_SEARCH_LIMIT: usize = 32;
 /// Maximum offset of a compression pointer (14 bits).
 const MAX_POINTER_OFFSET: u16 = 0x3FFF;
@@ -22,7 +22,7 @@ pub(super) struct Writer<'n> {
     compression: Compression,
     /// The first [`LINEAR_SEARCH_LIMIT`] name suffixes written, with their offsets.
     offsets: Vec<(&'n [u8], u16)>,
-    /// Offsets of any further suffixes.
+    /// Offsets of the name suffixes written after `offsets` became full.
     overflow_offsets: BTreeMap<&'n [u8], u16>,
 }
 
@@ -100,7 +100,7 @@ impl<'n> Writer<'n> {
                     self.bytes(head);
                     return self.write_pointer(offset);
                 }
-                // The shorter suffixes of a recorded suffix are already recorded too.
+                // This suffix is already in the compression table, so all shorter suffixes are too.
                 Some(_) => break,
                 None => self.record_suffix(suffix, start + wire.len()),
             }

@@ -33,7 +33,7 @@ fn peer(name: &str) -> Location {
     in_cluster(Cluster::Peer(name.into()))
 }
 
-/// Adds namespace `dev` and partition `with_team_partition`.
+/// Sets the location's namespace to `dev` and its partition to `team`.
 fn with_dev_team_tenancy(location: Location) -> Location {
     Location { partition: Some("team".into()), namespace: Some("dev".into()), ..location }
 }
@@ -66,7 +66,8 @@ fn parses_rfc_2782_names() {
     assert_eq!(parse_name("_web._tcp.dc2", true), service("web", None, dc("dc2")));
     // The `service` keyword is optional only for SRV questions.
     assert_eq!(parse_name("_web._tcp", false), None);
-    // Unless both labels start with an underscore, they are a tag and a service.
+    // The RFC 2782 form requires an underscore on both labels. Otherwise the labels are a tag and a
+    // service name.
     assert_eq!(parse_name("_a.web.service", true), service("web", Some("_a"), local()));
 }
 

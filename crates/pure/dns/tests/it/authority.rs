@@ -83,7 +83,7 @@ fn answers_use_the_queried_domain() {
     }
     let refused = fixture.query("web.service.consul", A);
     assert_eq!((refused.status().as_str(), refused.flags().as_str()), ("REFUSED", "qr rd"));
-    // With nested zones, the longer one wins.
+    // If one zone is nested in the other, the zone with the longer name is used.
     fixture.config.alt_domain = Some("service.corp.example.com.".into());
     assert_eq!(fixture.query("web.service.corp.example.com", A).status(), "NXDOMAIN");
     assert_eq!(fixture.query("web.service.service.corp.example.com", A).values(), ["10.1.0.1"]);

@@ -56,7 +56,8 @@ pub(crate) struct Instance {
 }
 
 impl Instance {
-    /// Creates an instance. With an empty `address`, the node's address applies.
+    /// Creates a passing instance on port 8080. If `address` is empty, the instance uses the node's
+    /// address.
     pub(crate) fn new(node: &str, node_address: &str, service: &str, address: &str) -> Self {
         let json = json!({"Node": node, "Address": node_address, "Datacenter": "dc1"});
         let id = format!("{service}-{node}");

@@ -72,7 +72,8 @@ fn resolves_imported_services_and_nodes() {
     );
     assert_eq!(reply.additionals(), ["0a090002.addr.consul. 0 IN A 10.9.0.2"]);
     assert_eq!(fixture.query("far.node.east.peer.consul", A).values(), ["10.9.0.1"]);
-    // A bare label is a datacenter, and imported rows never appear in local lookups.
+    // A bare label after `service` names a datacenter, not a peer. Imported nodes and services
+    // never appear in local lookups.
     assert_eq!(fixture.query("web.service.east.consul", A).status(), "NXDOMAIN");
     assert_eq!(fixture.query("far.node.consul", A).status(), "NXDOMAIN");
     assert_eq!(fixture.query("web.service.west.peer.consul", A).status(), "NXDOMAIN");
@@ -154,7 +155,8 @@ fn node_nodata_has_no_soa() {
         ("n1.node.consul", Txt),
         ("n1.node.consul", Srv),
         ("n1.node.consul", Other(15)),
-        // These types are answered without a node lookup.
+        // Nodes never have these record types, so the answer is empty even for a node that does not
+        // exist.
         ("absent.node.consul", Srv),
         ("n1.node.dc2.consul", Other(15)),
     ] {

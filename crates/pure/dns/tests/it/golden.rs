@@ -59,8 +59,8 @@ fn parse_dig(text: &'static str) -> RecordedQuery<'static> {
     }
 }
 
-/// Builds the recording's importing cluster: its server, a local service, and the export of
-/// `cluster-01`.
+/// Builds the importing cluster of the recording, with its server, one local service, and one
+/// service imported from the peer `cluster-01`.
 fn importing_cluster() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.datacenter = "dc2";

@@ -5,7 +5,7 @@ use model::catalog::ServicePort;
 
 use crate::fixture::{Fixture, Instance};
 
-/// Builds an instance of `shop_instance` whose first port is the default.
+/// Builds an instance of the service `shop`. The first of `ports` is the default port.
 fn shop_instance(node: &str, address: &str, ports: &[(&str, u16)]) -> Instance {
     let mut instance = Instance::new(node, address, "shop", "").tags(&["v1"]).port(ports[0].1);
     let entry = |&(name, port): &(&str, u16)| ServicePort {

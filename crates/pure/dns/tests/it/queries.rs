@@ -12,7 +12,7 @@ use crate::{
     reply::{Edns, Reply, encode_query},
 };
 
-/// Registers `web` on two local nodes, and on one node of peer `east`.
+/// Builds a catalog with `web` on two local nodes and on one node imported from the peer `east`.
 fn sample_catalog() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.register(&Instance::new("n1", "10.0.0.1", "web", ""));
@@ -21,8 +21,8 @@ fn sample_catalog() -> Fixture {
     fixture
 }
 
-/// Sends a query, with the prepared query `geo` stubbed to return the instances of `web` in
-/// `scope`. Also returns the arguments that the stub received.
+/// Sends a DNS query, with the prepared query `geo` stubbed to return the instances of `web` in
+/// `scope`. Returns the reply and the arguments that the stub received.
 fn query_with_stub(
     fixture: &Fixture,
     scope: &Scope,

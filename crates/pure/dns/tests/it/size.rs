@@ -46,7 +46,8 @@ fn udp_answer_limit_applies_without_edns() {
     fixture.config.enable_truncate = true;
     assert_eq!(query_udp(&fixture, A, Edns::None).flags(), "qr aa tc rd");
     assert_eq!(query_udp(&fixture_with_instances(2, 0), A, Edns::None).answers().len(), 2);
-    // Without TC, an empty answer would look like NODATA.
+    // The TC flag is set even with `enable_truncate` off, because an empty answer without it would
+    // look like NODATA.
     fixture.config.enable_truncate = false;
     fixture.config.udp_answer_limit = 0;
     let none = query_udp(&fixture, A, Edns::None);
@@ -199,7 +200,8 @@ proptest! {
         let (returned, all) = (reply.answers().len(), full.answers().len());
         let has_tc = reply.message.metadata.truncation;
         prop_assert_eq!(has_tc, returned < all && (truncate || returned == 0));
-        // Answers are dropped from the end, so the rest is a prefix.
+        // Answer records are dropped from the end, so the truncated answer is a prefix of the full
+        // answer.
         prop_assert_eq!(&full.answers()[..returned], &reply.answers()[..]);
     }
 }

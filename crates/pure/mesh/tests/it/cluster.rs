@@ -5,7 +5,8 @@ use model::Tenancy;
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reader, Reply, RequestId, Store};
 
-/// A test cluster. Each peering's ID equals its name, and its import starts with its trust bundle.
+/// A test cluster. Each peering's ID equals its name, and `add_peer` imports the peer's trust
+/// bundle.
 pub(crate) struct Cluster {
     pub(crate) store: Store,
 }
@@ -37,7 +38,8 @@ impl Cluster {
         reply
     }
 
-    /// Registers an instance, given as in `/v1/catalog/register`, on a node in dc1.
+    /// Registers a service instance on a node in `dc1`. `service` has the JSON form used by
+    /// `/v1/catalog/register`.
     pub(crate) fn register(&mut self, node: &str, service: &Value, status: &str) {
         self.apply(&json!({"Register": {
             "scope": {"partition": "default", "peer": ""},

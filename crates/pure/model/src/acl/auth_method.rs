@@ -22,9 +22,9 @@ object! {
             skip_serializing_if = "shape::is_zero"
         )]
         pub max_token_ttl: GoDuration,
-        /// Unique within the namespace.
+        /// Name of the auth method, unique within its namespace.
         pub name: Str,
-        /// `jwt`, `kubernetes`, `aws-iam` or `oidc`.
+        /// Type of the auth method: `jwt`, `kubernetes`, `aws-iam` or `oidc`.
         #[serde(rename = "Type")]
         pub kind: Str,
         #[serde(default, skip_serializing_if = "str::is_empty")]
@@ -80,7 +80,7 @@ fn redact(value: &mut Value) {
     }
 }
 
-/// Returns the first secret key whose value is the redaction placeholder.
+/// Returns the first secret key whose value is the placeholder [`REDACTED`].
 fn find_redacted_setting(settings: &Map<String, Value>) -> Option<&str> {
     settings.iter().find_map(|(setting, value)| match value {
         _ if is_secret(setting) && *value == REDACTED => Some(setting.as_str()),
@@ -122,7 +122,8 @@ impl AuthMethod {
             let text = format!("MaxTokenTTL {ttl} cannot be less than {MIN_TOKEN_TTL}");
             return InvalidObject::err(text);
         }
-        // Writing back a redacted read would overwrite the secrets with the placeholder.
+        // If a client reads an auth method and writes it back, the redaction placeholder would
+        // overwrite the real secrets.
         if let Some(setting) = find_redacted_setting(&self.config.0) {
             return invalid(&format!(
                 "{setting} is {REDACTED:?}, the placeholder for a redacted secret; provide the actual secret"

@@ -30,7 +30,8 @@ use crate::{Caller, Str, Tenancy};
 /// An ACL resource type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Resource {
-    /// ACL policies, roles, tokens and auth methods. Also governs snapshots, which contain them.
+    /// ACL policies, roles, tokens and auth methods. This resource also governs snapshots, because
+    /// snapshots contain ACL data.
     Acl,
     /// Agent endpoints, by node name.
     Agent,
@@ -54,11 +55,11 @@ pub enum Resource {
     Query,
     /// Services, their checks and their config entries.
     Service,
-    /// Sessions, by node name.
+    /// Sessions, matched by the name of their node.
     Session,
 }
 
-/// A requested access level. Each level includes the previous ones.
+/// A requested access level. `Write` includes `List`, and `List` includes `Read`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Access {
     Read,
@@ -77,7 +78,7 @@ pub enum Names {
     One(Str),
     /// All names with this prefix.
     Prefix(Str),
-    /// At least one name.
+    /// At least one name, no matter which.
     Any,
     /// Every possible name.
     Every,
@@ -99,9 +100,9 @@ pub enum Required {
     Nothing,
     /// A single permission.
     Permission(Permission),
-    /// All of these.
+    /// Every requirement in the list must be met.
     All(Vec<Self>),
-    /// At least one of these.
+    /// At least one requirement in the list must be met.
     Any(Vec<Self>),
     /// Wraps a requirement so that a denial does not name the missing permission, which could
     /// reveal that a resource exists.

@@ -4,8 +4,8 @@ use super::{TemplateVariables, object_macro::object};
 use crate::Str;
 
 object! {
-    /// Maps identities that log in through an auth method and match a selector to a role, policy or
-    /// identity.
+    /// A rule that grants a role, policy or identity to callers who log in through an auth method
+    /// and match the rule's selector.
     pub struct BindingRule {
         #[serde(rename = "ID")]
         pub id: Str,
@@ -16,7 +16,7 @@ object! {
         /// Filter expression over the caller's attributes. An empty selector matches every caller.
         #[serde(default)]
         pub selector: Str,
-        /// `service`, `node`, `role`, `policy` or `templated-policy`.
+        /// Kind of object to bind: `service`, `node`, `role`, `policy` or `templated-policy`.
         pub bind_type: Str,
         /// Name to bind. Supports `${…}` interpolation.
         pub bind_name: Str,

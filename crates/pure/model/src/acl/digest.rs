@@ -1,5 +1,5 @@
-//! Content hashes for comparing ACL objects, and fingerprints for indexing secrets without storing
-//! them in keys.
+//! Content hashes for comparing ACL objects, and fingerprints that serve as lookup keys in place of
+//! secrets.
 
 use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,8 @@ use crate::{Str, shape};
 pub struct ContentHash(#[serde(with = "shape::base64_bytes")] Vec<u8>);
 
 impl ContentHash {
-    /// Computes the SHA-256 of `texts`. Each is length-prefixed, so the encoding is unambiguous.
+    /// Computes the SHA-256 of a sequence of strings. Each string is prefixed with its length, so
+    /// different sequences never produce the same input.
     pub(super) fn compute<'t>(texts: impl IntoIterator<Item = &'t str>) -> Self {
         let mut hasher = Sha256::new();
         for text in texts {

@@ -12,14 +12,14 @@ use super::{
 };
 use crate::{Str, tenancy::DEFAULT};
 
-/// A link to a policy or role. Only the ID is stored, because names can change; responses include
-/// both.
+/// A reference to a policy or role. Only the ID is stored, because the name can change. API
+/// responses include both the ID and the name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Link {
     #[serde(rename = "ID", default)]
     pub id: Str,
-    /// Current name of the target.
+    /// Current name of the referenced policy or role.
     #[serde(default)]
     pub name: Str,
 }
@@ -40,7 +40,7 @@ impl fmt::Display for GrantOwner {
     }
 }
 
-/// The sources of a token's or role's permissions, other than roles.
+/// The policies, identities and templated policies attached to a token or role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Grants {

@@ -1,4 +1,5 @@
-//! Tenancy of ACL objects. Every object belongs to a namespace, as do the objects it links to.
+//! Macros that add tenancy fields and methods to ACL objects. Every ACL object belongs to a
+//! namespace.
 
 use super::Token;
 

@@ -15,7 +15,7 @@ object! {
     pub struct Policy {
         #[serde(rename = "ID")]
         pub id: Str,
-        /// Unique within the namespace.
+        /// Name of the policy, unique within its namespace.
         pub name: Str,
         #[serde(default)]
         pub description: Str,
@@ -42,7 +42,8 @@ impl Policy {
     }
 
     /// Returns `true` if the policy lists `datacenter` only with different letter case. Consul does
-    /// not apply it there, so it grants nothing, but its denials still apply.
+    /// not apply the policy in that datacenter. In Proconsul the policy then grants nothing, but
+    /// its denials still apply.
     pub fn only_restricts_in(&self, datacenter: &str) -> bool {
         !self.applies_in(datacenter)
             && self.datacenters.iter().any(|name| name.eq_ignore_ascii_case(datacenter))
@@ -51,7 +52,7 @@ impl Policy {
     /// Parses the rules of a stored policy.
     ///
     /// # Errors
-    /// As [`Rules::load`].
+    /// Fails in the same cases as [`Rules::load`].
     pub fn load_rules(&self) -> Result<Rules, RulesError> {
         let rules = Rules::load(&self.rules, &self.tenancy())?;
         let is_global = self.is_builtin() && self.tenancy() == Tenancy::default();
@@ -98,8 +99,8 @@ pub(super) fn applies_in(datacenters: &[Str], datacenter: &str) -> bool {
     datacenters.is_empty() || datacenters.iter().any(|name| **name == *datacenter)
 }
 
-/// Returns a warning for the first name with uppercase letters, since datacenter names are
-/// lowercase.
+/// Returns a warning for the first datacenter name that has uppercase letters. Such a name never
+/// matches, because datacenter names are lowercase.
 pub(super) fn datacenter_warning<'n>(names: impl IntoIterator<Item = &'n Str>) -> Option<String> {
     let name = names.into_iter().find(|name| name.contains(|c: char| c.is_ascii_uppercase()))?;
     let name = sanitize_name(name);

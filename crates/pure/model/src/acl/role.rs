@@ -11,7 +11,7 @@ object! {
     pub struct Role {
         #[serde(rename = "ID")]
         pub id: Str,
-        /// Unique within the namespace.
+        /// Name of the role, unique within its namespace.
         pub name: Str,
         #[serde(default)]
         pub description: Str,
@@ -23,7 +23,8 @@ object! {
 }
 
 impl Role {
-    /// Validates everything except the links, and merges duplicate grants.
+    /// Validates the role and merges duplicate grants. Does not check that the referenced policies
+    /// exist.
     pub fn normalized(mut self) -> Result<Self, InvalidObject> {
         if self.name.is_empty() {
             return InvalidObject::err("Invalid Role: no Name is set");

@@ -7,7 +7,8 @@ use super::authorization::quoted_label;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RuleLine {
     resource: &'static str,
-    /// Resource name or prefix, in which `{name}` is a variable. `None` for an unlabeled resource.
+    /// Resource name or prefix. The placeholder `{name}` in it is replaced during rendering. `None`
+    /// for an unlabeled resource.
     label: Option<&'static str>,
     level: &'static str,
     /// Access level for intentions, if explicit.
@@ -35,7 +36,7 @@ impl RuleLine {
     }
 }
 
-/// Renders `rules` as HCL, substituting `name` for the variable.
+/// Renders `rules` as HCL, replacing the placeholder `{name}` in labels with `name`.
 pub(super) fn render(rules: &[RuleLine], name: &str) -> String {
     let mut text = String::new();
     for RuleLine { resource, label, level, intentions } in rules {

@@ -27,7 +27,7 @@ pub struct Template {
 enum VariableKind {
     Service,
     Node,
-    /// Not restricted to the identity name syntax.
+    /// An API gateway. Gateway names need not follow the syntax of identity names.
     Gateway,
 }
 
@@ -214,7 +214,8 @@ impl TemplatedPolicy {
         applies_in(&self.datacenters, datacenter)
     }
 
-    /// Renders the rules. Empty if the template is unknown, such as one added by a later release.
+    /// Renders the rules as HCL. Returns an empty string if the template is unknown, for example
+    /// because a later release added it.
     pub fn rules(&self) -> String {
         self.rules_in(&Tenancy::default())
     }

@@ -91,7 +91,8 @@ impl Token {
         if self.local { GrantOwner::LocalToken } else { GrantOwner::Token }
     }
 
-    /// Validates everything except the links, and merges duplicate grants.
+    /// Validates the token and merges duplicate grants. Does not check that the referenced policies
+    /// and roles exist.
     pub fn normalized(mut self) -> Result<Self, InvalidObject> {
         if self.name.chars().count() > MAX_TOKEN_NAME_LEN {
             let text =
@@ -103,7 +104,8 @@ impl Token {
         Ok(self)
     }
 
-    /// Validates a caller-supplied ID for a new token. `field` names it in the error.
+    /// Validates a caller-supplied accessor or secret ID for a new token. `field` is the field name
+    /// to use in the error message.
     pub fn check_id(field: &str, id: &str) -> Result<(), InvalidObject> {
         let invalid =
             |reason: &str| InvalidObject::err(format!("Invalid Token: {field} - {reason}"));

@@ -15,10 +15,10 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentService {
-    /// Empty for a typical service.
+    /// Service kind, such as `connect-proxy`. Empty for a typical service.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub kind: Str,
-    /// Unique per node.
+    /// Instance ID, unique per node.
     #[serde(rename = "ID")]
     pub id: Str,
     pub service: Str,
@@ -37,7 +37,7 @@ pub struct AgentService {
         deserialize_with = "shape::null_is_default"
     )]
     pub ports: Vec<ServicePort>,
-    /// Defaults to the node's address if empty.
+    /// Address of the instance. If empty, clients use the node's address.
     #[serde(default)]
     pub address: Str,
     /// Unix socket path, used instead of a port.
@@ -64,15 +64,15 @@ pub struct AgentService {
     /// Present only for Connect-native instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connect: Option<AgentConnect>,
-    /// Omitted when `default`.
+    /// Namespace of the instance. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
-    /// Omitted when `default`.
+    /// Partition of the instance. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
     #[serde(default)]
     pub datacenter: Str,
-    /// Present only if set on the instance itself.
+    /// Locality set on the instance. The node's locality is not used as a fallback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locality: Option<AgentLocality>,
 }
@@ -95,7 +95,8 @@ impl From<&Locality> for AgentLocality {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentConnect {
-    /// Always true: the object is absent otherwise.
+    /// Always `true`, because the `Connect` object is omitted for services that are not
+    /// Connect-native.
     #[serde(default)]
     pub native: bool,
 }
@@ -127,7 +128,7 @@ impl AgentService {
         }
     }
 
-    /// Sets the content hash, as returned by `/v1/agent/service/:id`.
+    /// Computes and sets the content hash that `/v1/agent/service/:id` returns.
     pub fn with_content_hash(mut self) -> Self {
         self.content_hash = format!("{:x}", content_hash(&self)).into();
         self

@@ -15,7 +15,8 @@ use crate::{Secret, Str};
 /// checks consistency and [`CheckDefinition::kind`] derives the check type.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct CheckDefinition {
-    /// Unique per node. By default derived from the service or the name.
+    /// Check ID, unique per node. If empty, the ID is derived from the service ID or the check
+    /// name.
     pub id: Str,
     pub name: Str,
     /// Initial status. Empty means critical.
@@ -49,7 +50,7 @@ pub struct CheckDefinition {
     pub h2ping: Str,
     /// Defaults to `true` when `h2ping` is set.
     pub h2ping_use_tls: bool,
-    /// The container to run the script in.
+    /// ID of the Docker container in which the script runs.
     pub docker_container_id: Str,
     /// Shell to use in the container.
     pub shell: Str,
@@ -76,13 +77,14 @@ pub struct CheckDefinition {
     pub failures_before_warning: i64,
     /// Consecutive failures required to become critical.
     pub failures_before_critical: i64,
-    /// Time in critical state after which its service is deregistered; zero means never.
+    /// Time that the check may stay critical before its service is deregistered. Zero disables
+    /// deregistration.
     pub deregister_critical_service_after: GoDuration,
     /// Maximum size of the stored output, in bytes. Zero selects the agent's limit.
     pub output_max_size: i64,
-    /// Empty means `default`.
+    /// Partition of the check. An empty string means `default`.
     pub partition: Str,
-    /// Empty means `default`.
+    /// Namespace of the check. An empty string means `default`.
     pub namespace: Str,
 }
 
@@ -95,9 +97,10 @@ impl CheckDefinition {
         decode(json, Self::read)
     }
 
-    /// Reads all keys of Consul's API, in any spelling that Consul accepts.
+    /// Reads a check definition from `fields`, accepting every key spelling that Consul accepts.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
-        // Agents set these when a proxy exposes a check, and clients may echo them back.
+        // Consul agents set these keys when a proxy exposes a check. Ignore them, because clients
+        // may send them back.
         fields.ignore(&["ProxyHTTP", "ProxyGRPC"]);
         let h2ping = fields.text("H2PING");
         Self {

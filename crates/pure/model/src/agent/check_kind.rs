@@ -96,7 +96,7 @@ impl CheckDefinition {
         kinds.into_iter().find_map(|(matches, kind)| matches.then_some(kind))
     }
 
-    /// Returns `true` if the check runs a program, which the operator must explicitly enable.
+    /// Returns `true` if the check runs a program. The operator must explicitly enable such checks.
     pub fn is_script(&self) -> bool {
         !self.script_args.is_empty()
     }

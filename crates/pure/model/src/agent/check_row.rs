@@ -71,15 +71,15 @@ impl CheckDefinition {
         let mut row =
             self.fill_common_fields(HealthCheck::new(node.into(), self.row_id().id), service);
         row.name = self.name.clone();
-        // Consul reports zero durations as `0s` here, but omits them for checks embedded in a
-        // service.
+        // Consul reports a zero duration as `0s` for standalone checks, but as an empty string for
+        // checks embedded in a service.
         row.interval = self.interval.to_string().into();
         row.timeout = self.timeout.to_string().into();
         row
     }
 
-    /// Builds the row of a check embedded in `service`. `number` is its 1-based position if there
-    /// are several.
+    /// Builds the row of a check embedded in `service`. `number` is the 1-based position of the
+    /// check, or `None` if the service has only one check.
     pub(super) fn embedded_row(
         &self,
         node: &str,

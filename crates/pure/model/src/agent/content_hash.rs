@@ -35,7 +35,8 @@ pub fn content_hash(service: &AgentService) -> u64 {
         .field("Proxy", service.proxy.as_ref().map(hash_proxy).unwrap_or_else(hash_nil))
         .field("Connect", connect.unwrap_or_else(hash_nil))
         .field("PeerName", hash_str(""));
-    // Omitted when empty, so that the hashes of single-port services stay unchanged.
+    // `Ports` is hashed only if it is non-empty, so that the hashes of single-port services stay
+    // unchanged.
     if service.ports.is_empty() {
         return fields.hash;
     }
@@ -92,7 +93,7 @@ fn hash_proxy(proxy: &AgentProxy) -> u64 {
         .hash
 }
 
-/// Hashes transparent proxy settings. The default value hashes as `hash_nil`.
+/// Hashes transparent proxy settings. Default settings hash like a nil pointer in Go.
 fn hash_transparent_proxy(settings: &TransparentProxy) -> u64 {
     if *settings == TransparentProxy::default() {
         return hash_nil();

@@ -44,13 +44,15 @@ impl ServiceDefinition {
         row
     }
 
-    /// Returns the embedded checks of `instance`, as built by [`Self::instance`], on `node`.
+    /// Returns the checks embedded in this definition, with their initial rows on `node`.
+    /// `instance` must be the result of [`Self::instance`].
     pub fn planned_checks(&self, node: &str, instance: &NodeService) -> Vec<PlannedCheck> {
         plan_checks(&self.checks, node, instance)
     }
 }
 
-/// Builds the rows of `checks`, numbering their default IDs if there are several.
+/// Builds the initial rows of `checks`. If there is more than one check, each default check ID gets
+/// a numeric suffix.
 pub(super) fn plan_checks(
     checks: &[CheckDefinition],
     node: &str,
@@ -69,7 +71,8 @@ fn clamp_weights(weights: RawWeights) -> Weights {
     Weights { passing: clamp(weights.passing), warning: clamp(weights.warning) }
 }
 
-/// Adds an IP address to the LAN and WAN tags of its family, unless they are already set.
+/// If the instance's address is an IP address, copies it to the LAN and WAN tagged addresses of
+/// that IP family. Existing tagged addresses are kept.
 fn add_default_tagged_addresses(row: &mut NodeService) {
     let Ok(ip) = row.address.parse::<IpAddr>() else { return };
     let tags = if ip.to_canonical().is_ipv4() {

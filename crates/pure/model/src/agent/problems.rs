@@ -2,7 +2,7 @@
 
 use syntax::multierror::format_errors;
 
-/// A non-empty list of errors. Displays as `N errors occurred:` followed by one line each.
+/// A non-empty list of errors. Displays as `N errors occurred:`, followed by one line per error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", format_errors(.0))]
 pub struct MultiError(Vec<String>);

@@ -11,7 +11,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ScopedId {
     pub namespace: Str,
-    /// As an instance ID, the empty string denotes the node itself.
+    /// ID of the instance or check. An empty instance ID refers to the node itself.
     pub id: Str,
 }
 
@@ -35,7 +35,7 @@ impl ScopedId {
         Self { namespace: row.namespace.clone(), id: row.check_id.clone() }
     }
 
-    /// Returns `true` if both refer to the same catalog row. The catalog compares IDs
+    /// Returns `true` if `self` and `other` refer to the same catalog row. The catalog compares IDs
     /// case-insensitively.
     pub fn eq_ignore_case(&self, other: &Self) -> bool {
         self.namespace == other.namespace && self.id.to_lowercase() == other.id.to_lowercase()

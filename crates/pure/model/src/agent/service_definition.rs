@@ -14,24 +14,26 @@ use crate::{
 /// A user-supplied definition of a service instance.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ServiceDefinition {
-    /// Empty for a typical service; `connect-proxy`, `mesh-gateway`, …
+    /// Service kind, such as `connect-proxy` or `mesh-gateway`. Empty for a typical service.
     pub kind: Str,
-    /// Unique per node. Defaults to the name.
+    /// Instance ID, unique per node. Defaults to the service name.
     pub id: Str,
     pub name: Str,
     pub tags: Vec<Str>,
     /// `true` if `Tags` was given as `[]` rather than omitted.
     pub has_empty_tags: bool,
-    /// IP address or host name; empty means the node's.
+    /// IP address or host name. If empty, the node's address is used.
     pub address: Str,
     pub tagged_addresses: BTreeMap<Str, ServiceAddress>,
     pub meta: Nullable<BTreeMap<Str, Str>>,
-    /// TCP port, or 0 for none. If `ports` is set, this is its default port.
+    /// TCP port, or 0 if there is none. If `ports` is non-empty, this field holds the default port
+    /// from that list.
     pub port: u16,
     pub ports: Vec<ServicePort>,
     /// Unix socket path, used instead of a port.
     pub socket_path: Str,
-    /// `Check`, unless it is empty, followed by `Checks`.
+    /// All embedded checks: the `Check` field if it is non-empty, followed by the elements of
+    /// `Checks`.
     pub checks: Vec<CheckDefinition>,
     /// DNS weights, not yet range-checked.
     pub weights: Option<RawWeights>,
@@ -43,9 +45,9 @@ pub struct ServiceDefinition {
     pub locality: Option<Locality>,
     pub proxy: ConnectProxy,
     pub connect: ConnectDefinition,
-    /// Empty means `default`.
+    /// Partition of the instance. An empty string means `default`.
     pub partition: Str,
-    /// Empty means `default`.
+    /// Namespace of the instance. An empty string means `default`.
     pub namespace: Str,
 }
 
@@ -58,7 +60,7 @@ pub struct RawWeights {
     pub warning: i64,
 }
 
-/// The `Connect` object.
+/// The `Connect` object of a service definition, which holds its service mesh settings.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ConnectDefinition {
     /// The service is Connect-native and handles mTLS itself.
@@ -76,7 +78,7 @@ impl ServiceDefinition {
         decode(json, Self::read)
     }
 
-    /// Reads all keys of Consul's API, in any spelling that Consul accepts.
+    /// Reads a service definition from `fields`, accepting every key spelling that Consul accepts.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         let single = fields.nested("Check", CheckDefinition::read);
         let single = single.filter(|check| *check != CheckDefinition::default());

@@ -9,7 +9,7 @@ use crate::{
     catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
 };
 
-/// One instance with its checks and the worst status among them.
+/// A service instance with its checks and their aggregated status.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentServiceHealth {
@@ -26,7 +26,8 @@ fn word<S: serde::Serializer>(status: &CheckStatus, serializer: S) -> Result<S::
 }
 
 impl AgentServiceHealth {
-    /// Combines an instance with `checks`, which include the node checks.
+    /// Builds the health of `service` from `checks`. The caller must pass the node's checks as well
+    /// as the instance's checks.
     pub fn new<'a>(service: AgentService, checks: impl Iterator<Item = &'a HealthCheck>) -> Self {
         let checks: Vec<&HealthCheck> = checks.collect();
         Self {
@@ -61,7 +62,8 @@ fn effective_status(check: &HealthCheck) -> CheckStatus {
     CheckStatus::parse(&check.status).unwrap_or(CheckStatus::Critical)
 }
 
-/// A check as returned by these endpoints, which always leave some fields empty.
+/// A check as returned by the `/v1/agent/health/service` endpoints. As in Consul, the type,
+/// definition and indexes are always empty.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentCheck {

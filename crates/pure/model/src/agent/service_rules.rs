@@ -1,4 +1,5 @@
-//! Validation of service definitions, with Consul's messages and order of checks.
+//! Validation of service definitions. The error messages and the order of validation match
+//! Consul's.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -58,7 +59,7 @@ pub enum DefinitionError {
     /// The namespace name is invalid.
     #[error("Invalid service: {0}")]
     Namespace(#[from] InvalidTenancyName),
-    /// An address of the wrong family.
+    /// A tagged address does not belong to the IP family that its tag names.
     #[error(transparent)]
     TaggedAddress(#[from] TaggedAddressError),
 }
@@ -122,7 +123,8 @@ impl ServiceDefinition {
         self.port == 0 && self.socket_path.is_empty()
     }
 
-    /// Returns violations of the rules that also apply to a sidecar whose port is not yet assigned.
+    /// Returns the validation errors that do not depend on an assigned port. These rules can
+    /// therefore be applied to a sidecar before the agent assigns its port.
     fn port_independent_problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if !self.ports.is_empty() && !self.kind.is_empty() {

@@ -12,10 +12,12 @@ use crate::{
 pub const SIDECAR_LISTENING_CHECK_NAME: &str = "Connect Sidecar Listening";
 
 impl ServiceDefinition {
-    /// Returns the sidecar's definition with defaults inherited from the parent instance.
+    /// Returns the sidecar's definition with defaults inherited from the parent instance, or `None`
+    /// if there is no sidecar.
     ///
-    /// An unset port stays 0 for the agent to assign from its range. Default checks are not added
-    /// here, because [`default_sidecar_checks`] needs that port.
+    /// An unset port stays 0, and the agent later assigns a port from its sidecar port range. This
+    /// method does not add the default checks, because [`default_sidecar_checks`] needs the
+    /// assigned port.
     pub fn sidecar(&self) -> Option<Self> {
         let mut sidecar = Self::clone(self.connect.sidecar_service.as_ref()?);
         let id = self.instance_id();
@@ -74,8 +76,8 @@ impl ServiceDefinition {
     }
 }
 
-/// Returns the checks for a sidecar that defines none: a TCP check on its listener and an alias of
-/// its parent instance.
+/// Returns the default checks for a sidecar that defines no checks: a TCP check of the sidecar's
+/// listener and an alias check of the parent instance.
 pub fn default_sidecar_checks(sidecar: &NodeService) -> Vec<CheckDefinition> {
     let host = match &*sidecar.address {
         "" => &sidecar.proxy.local_service_address,

@@ -95,7 +95,8 @@ impl CheckDefinition {
         if let Some(problem) = problems.into_iter().next() {
             return Err(problem);
         }
-        // Consul writes `false` for every unset flag, including this one.
+        // Consul stores `H2PingUseTLS` for every check type. The flag is meaningful only for H2PING
+        // checks.
         check.h2ping_use_tls &= !check.h2ping.is_empty();
         if check.interval < GoDuration::ZERO {
             check.interval = GoDuration::ZERO;

@@ -62,12 +62,13 @@ impl fmt::Display for CheckStatus {
 #[serde(rename_all = "PascalCase")]
 pub struct HealthCheck {
     pub node: Str,
-    /// Unique per node.
+    /// Check ID, unique per node.
     #[serde(rename = "CheckID")]
     pub check_id: Str,
     #[serde(default)]
     pub name: Str,
-    /// `passing`, `warning`, `critical` (or a peer's `maintenance`).
+    /// Status of the check: `passing`, `warning` or `critical`. Checks imported from a peer may
+    /// also have the status `maintenance`.
     #[serde(default)]
     pub status: Str,
     #[serde(default)]
@@ -75,14 +76,14 @@ pub struct HealthCheck {
     /// Output of the last run.
     #[serde(default)]
     pub output: Str,
-    /// Empty for a node check.
+    /// ID of the service instance that the check belongs to. Empty for a node check.
     #[serde(rename = "ServiceID", default)]
     pub service_id: Str,
     #[serde(default)]
     pub service_name: Str,
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub service_tags: Vec<Str>,
-    /// `http`, `ttl`, `tcp`, …
+    /// Check type, such as `http`, `ttl` or `tcp`.
     #[serde(rename = "Type", default)]
     pub kind: Str,
     /// Time between runs, as a Go duration. Empty for checks that are not periodic.
@@ -100,10 +101,10 @@ pub struct HealthCheck {
     /// Definition for an external monitor to run. `{}` for checks run by agents.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub definition: Map<String, Value>,
-    /// Omitted when `default`.
+    /// Partition of the check. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// Omitted when `default`.
+    /// Namespace of the check. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
     /// Raft index at creation.

@@ -14,7 +14,7 @@ pub struct Node {
     /// UUID of the agent, empty for nodes registered without one.
     #[serde(rename = "ID", default)]
     pub id: Str,
-    /// The node's name, unique in its scope.
+    /// Name of the node, unique within its partition and peer.
     pub node: Str,
     /// IP address or host name.
     #[serde(default)]
@@ -22,13 +22,13 @@ pub struct Node {
     /// Datacenter of the cluster that owns the node.
     #[serde(default)]
     pub datacenter: Str,
-    /// Omitted when `default`.
+    /// Partition of the node. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
     /// The peer that the node was imported from.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub peer_name: Str,
-    /// `lan`, `lan_ipv4`, `wan`, `wan_ipv4`, …
+    /// Additional addresses, keyed by a tag such as `lan`, `lan_ipv4`, `wan` or `wan_ipv4`.
     #[serde(default)]
     pub tagged_addresses: Nullable<BTreeMap<Str, Str>>,
     /// User metadata, limited by [`super::validate_meta`].

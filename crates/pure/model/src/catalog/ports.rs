@@ -7,15 +7,16 @@ use syntax::decoder::Fields;
 
 use crate::Str;
 
-/// One entry of `Ports`.
+/// A named port in the `Ports` list of a service instance.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServicePort {
-    /// Unique within the instance.
+    /// Name of the port, unique within the instance.
     pub name: Str,
     /// TCP port, never 0.
     pub port: u16,
-    /// Marks the port used by clients that do not name one. Set on exactly one entry.
+    /// Marks the port that clients use if they do not specify a port name. Exactly one entry must
+    /// be the default.
     pub default: bool,
 }
 
@@ -28,14 +29,14 @@ pub enum PortsError {
     /// An entry without a port number.
     #[error("Ports.Port must be non-zero")]
     ZeroPort,
-    /// Two entries have the same name, truncated here to 64 characters.
+    /// Two entries have the same name. The error holds the first 64 characters of the name.
     #[error("Ports.Name {0:?} has to be unique")]
     DuplicateName(String),
     #[error("only one port can be marked as default")]
     MultipleDefaults,
     #[error("one of the Ports must be marked as Default")]
     NoDefault,
-    /// `Port` is set too, and contradicts the list.
+    /// `Port` is set and differs from the default entry in `Ports`.
     #[error("Port {port} differs from the default port in Ports ({default}); omit Port")]
     PortMismatch {
         /// The value of `Port`.
@@ -59,13 +60,15 @@ impl ServicePort {
     }
 }
 
-/// Returns `port`, or the default of `ports` if it is 0.
+/// Returns `port` if it is non-zero. Otherwise returns the default port in `ports`, or 0 if there
+/// is no default.
 pub(super) fn port_or_default(port: u16, ports: &[ServicePort]) -> u16 {
     let default = ports.iter().find(|entry| entry.default).filter(|_| port == 0);
     default.map_or(port, |entry| entry.port)
 }
 
-/// Validates `Ports` against `Port`, which may be 0 or repeat the default, as it does in responses.
+/// Validates the `Ports` list. `port` must be 0 or equal the default port in the list. An equal
+/// value is allowed because API responses contain both fields.
 pub fn validate_ports(port: u16, ports: &[ServicePort]) -> Result<(), PortsError> {
     let (mut names, mut default) = (BTreeSet::new(), None);
     for entry in ports {

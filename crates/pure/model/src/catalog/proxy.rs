@@ -38,7 +38,7 @@ pub struct ConnectProxy {
     /// Unix socket path, used instead of the address and port.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub local_service_socket_path: Str,
-    /// `""`, `direct` or `transparent`.
+    /// Proxy mode: `direct`, `transparent`, or empty if unset.
     #[serde(default)]
     pub mode: Str,
     /// Opaque settings for the proxy.
@@ -67,7 +67,7 @@ pub struct ConnectProxy {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct MeshGatewayMode {
-    /// `""`, `none`, `local` or `remote`.
+    /// Gateway mode: `none`, `local`, `remote`, or empty if unset.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub mode: Str,
 }
@@ -162,12 +162,12 @@ pub struct Connect {
     pub peer_meta: Option<PeerMeta>,
 }
 
-/// Peer-supplied details for dialing an imported instance: the SNI to send and the identities to
-/// expect from its gateway or the instance behind it.
+/// Details that a peer supplies for dialing an imported instance. They include the SNI to send and
+/// the identities that the peer's gateway or instance may present.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PeerMeta {
-    /// Server names for TLS; one in practice.
+    /// TLS server names to send. In practice the list has exactly one element.
     #[serde(
         rename = "SNI",
         default,
@@ -183,7 +183,7 @@ pub struct PeerMeta {
         deserialize_with = "shape::null_is_default"
     )]
     pub spiffe_id: Vec<Str>,
-    /// `tcp`, `http`, `http2`, `grpc`.
+    /// Protocol of the service: `tcp`, `http`, `http2` or `grpc`.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub protocol: Str,
 }

@@ -11,10 +11,12 @@ use super::{
 impl ConnectProxy {
     /// Reads `Proxy` without applying defaults.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
-        // Consul derives this from config entries, and clients may echo it back.
+        // Consul derives `MutualTLSMode` from config entries. Ignore the key, because clients may
+        // send it back.
         fields.ignore(&["MutualTLSMode"]);
         let expose = fields.nested("Expose", |fields| {
-            // Consul accepts this in configuration files, but no release has used it.
+            // Consul accepts `Expose.Port` in configuration files, but no release has used the
+            // value.
             fields.ignore(&["Port"]);
             Expose::read(fields)
         });
@@ -41,7 +43,7 @@ impl ConnectProxy {
 
 impl Upstream {
     fn read(fields: &mut Fields<'_, '_>) -> Self {
-        // Consul sets this on upstreams derived from config entries.
+        // Consul sets `CentrallyConfigured` on upstreams derived from config entries.
         fields.ignore(&["CentrallyConfigured"]);
         fields.reject_if_set("DestinationPort");
         Self {
@@ -75,7 +77,7 @@ impl Expose {
         Self {
             checks: fields.flag("Checks").unwrap_or_default(),
             paths: fields.objects("Paths", |fields| {
-                // Agents set this on paths derived from checks.
+                // Consul agents set `ParsedFromCheck` on paths derived from checks.
                 fields.ignore(&["ParsedFromCheck"]);
                 ExposePath {
                     listener_port: fields.number("ListenerPort"),

@@ -27,7 +27,7 @@ pub struct AccessLogs {
     /// Disables logging of connections that match no filter chain.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub disable_listener_logs: bool,
-    /// `""`, `stdout`, `stderr` or `file`.
+    /// Log destination: `stdout`, `stderr`, `file`, or empty if unset.
     #[serde(rename = "Type", skip_serializing_if = "str::is_empty")]
     pub sink: Str,
     /// Log file path, for the `file` sink.

@@ -10,7 +10,8 @@ use crate::{Scope, Str};
 pub struct Registration {
     /// Partition and peer that the rows belong to.
     pub scope: Scope,
-    /// The full node. With `skip_node_update`, only its name matters.
+    /// The node to register. If `skip_node_update` is set and the node already exists, only the
+    /// node's name is used.
     pub node: Node,
     /// Leaves an existing node unchanged.
     #[serde(default)]
@@ -30,10 +31,10 @@ pub struct Deregistration {
     pub node: Str,
     /// Namespace of the instance.
     pub namespace: Str,
-    /// ID of the instance to remove, or empty.
+    /// ID of the instance to remove. Empty if the request does not name an instance.
     #[serde(default)]
     pub service_id: Str,
-    /// ID of the check to remove, or empty.
+    /// ID of the check to remove. Empty if the request does not name a check.
     #[serde(default)]
     pub check_id: Str,
 }
@@ -63,17 +64,17 @@ pub enum RegistrationError {
         /// The node being registered.
         node: Str,
     },
-    /// `0.0.0.0` or `::` as an instance's address.
+    /// The instance's address is `0.0.0.0` or `::`.
     #[error("Invalid service address")]
     UnspecifiedAddress,
 }
 
 impl Registration {
-    /// Fills in defaults, such as IDs from names and the node name in checks, and validates the
-    /// rest.
+    /// Fills in defaults and validates the registration. Missing service and check IDs default to
+    /// the names, and checks without a node get the registration's node.
     ///
     /// # Errors
-    /// Returns the first missing or invalid field.
+    /// Returns an error for the first missing or invalid field.
     pub fn normalize(&mut self) -> Result<(), RegistrationError> {
         if self.node.node.is_empty() {
             return Err(RegistrationError::MissingNode);

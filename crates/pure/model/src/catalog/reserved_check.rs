@@ -28,7 +28,7 @@ impl ReservedCheckId {
     }
 
     /// Returns `true` if `id` is reserved for the node or for an instance other than `service_id`.
-    /// Writing such a check requires `node:write`, even if no check has the ID yet.
+    /// Writing such a check requires `node:write`, even if the check does not exist yet.
     pub fn requires_node_write(id: &str, service_id: &str) -> bool {
         let maintenance_id = || format!("{SERVICE_MAINTENANCE_PREFIX}:{service_id}").to_lowercase();
         Self::detect(id).is_some() && id.to_lowercase() != maintenance_id()

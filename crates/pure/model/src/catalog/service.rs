@@ -46,7 +46,7 @@ pub struct ServiceAddress {
 }
 
 impl ServiceAddress {
-    /// Reads one of `TaggedAddresses`.
+    /// Reads one entry of `TaggedAddresses`.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self { address: fields.text("Address"), port: fields.number("Port") }
     }
@@ -70,14 +70,14 @@ impl Default for Weights {
     }
 }
 
-/// A service instance in the catalog. Its node is part of the row's key.
+/// A service instance in the catalog. The node name is stored in the row's key, not in this struct.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeService {
-    /// Empty for a typical service; `connect-proxy`, `mesh-gateway`, …
+    /// Service kind, such as `connect-proxy` or `mesh-gateway`. Empty for a typical service.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub kind: Str,
-    /// Unique per node.
+    /// Instance ID, unique per node.
     #[serde(rename = "ID", default)]
     pub id: Str,
     /// The service's name, shared by its instances.
@@ -85,7 +85,7 @@ pub struct NodeService {
     pub service: Str,
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub tags: Vec<Str>,
-    /// Defaults to the node's address if empty.
+    /// Address of the instance. If empty, clients use the node's address.
     #[serde(default)]
     pub address: Str,
     #[serde(
@@ -97,7 +97,8 @@ pub struct NodeService {
     /// User metadata, limited by [`super::validate_meta`].
     #[serde(default)]
     pub meta: Nullable<BTreeMap<Str, Str>>,
-    /// TCP port, or 0 for none. If `ports` is set, this is its default port.
+    /// TCP port, or 0 if there is none. If `ports` is non-empty, this field holds the default port
+    /// from that list.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub port: u16,
     /// Named ports; empty for an instance with at most one port.
@@ -123,10 +124,10 @@ pub struct NodeService {
     pub proxy: ConnectProxy,
     #[serde(default)]
     pub connect: Connect,
-    /// Omitted when `default`.
+    /// Partition of the instance. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// Omitted when `default`.
+    /// Namespace of the instance. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
     /// The peer that the instance was imported from. Serialized even when empty.
@@ -146,7 +147,8 @@ impl NodeService {
         if self.id.is_empty() { &self.service } else { &self.id }
     }
 
-    /// Sets `port` from the default of `ports` if it is 0, as it may be in rows stored by Consul.
+    /// Sets `port` to the default port in `ports` if `port` is 0. Rows stored by Consul may have
+    /// only `ports` set.
     pub fn fill_default_port(&mut self) {
         self.port = port_or_default(self.port, &self.ports);
     }

@@ -114,8 +114,9 @@ impl ServiceNode {
 const ROW_OVERHEAD_BYTES: usize = 1_024;
 
 impl CheckServiceNode {
-    /// Estimates the size in the Raft log, in bytes: all sender-controlled strings plus a fixed
-    /// overhead. Used to enforce limits on imported data.
+    /// Estimates the size of this row in the Raft log, in bytes. The estimate is the length of all
+    /// sender-controlled strings plus a fixed overhead. It is used to enforce limits on imported
+    /// data.
     pub fn approximate_bytes(&self) -> usize {
         let Self { node, service, checks } = self;
         let proxied =

@@ -1,5 +1,5 @@
-//! Virtual IPs. Each mesh service is assigned one, so that a transparent proxy can identify a
-//! connection's destination.
+//! Virtual IPs. Each mesh service is assigned a virtual IP, so that a transparent proxy can
+//! identify a connection's destination.
 
 use std::net::Ipv4Addr;
 
@@ -16,7 +16,8 @@ const VIRTUAL_IP_BASE: u32 = u32::from_be_bytes([240, 0, 0, 0]);
 #[serde(rename_all = "PascalCase")]
 pub struct VirtualAddress {
     pub service: PeeredName,
-    /// Offset of the allocated address from the base, starting at 1.
+    /// Offset of the allocated address from 240.0.0.0, the base of the virtual IP range. The first
+    /// offset is 1.
     pub number: u32,
     /// Manually assigned addresses, sorted.
     #[serde(default)]

@@ -57,7 +57,8 @@ settings! {
         jwt: Option<GatewayJwt> as "JWT" unless "is_zero",
     }
 
-    /// JWT requirements of a gateway. Consul Community Edition defines no fields here.
+    /// JWT requirements of a gateway. The struct is empty because Consul Community Edition defines
+    /// no fields for it.
     pub struct GatewayJwt {}
 }
 
@@ -92,8 +93,8 @@ impl ApiGateway {
         })
     }
 
-    /// Returns an error message if listeners on the same port differ in hostname or protocol, which
-    /// prevents merging them.
+    /// Returns an error message if two listeners on the same port differ in hostname or protocol.
+    /// Such listeners cannot be merged.
     fn port_problem(&self) -> Option<String> {
         let mut ports: BTreeMap<i64, &ApiGatewayListener> = BTreeMap::new();
         self.listeners.iter().find_map(|listener| {

@@ -1,6 +1,6 @@
-//! Limits the work of compiling discovery chains to validate one write, since other writes are
-//! blocked meanwhile. The limits determine which writes are rejected, so changing them requires a
-//! new apply version.
+//! Limits how much discovery chain compilation the validation of one write may perform, because
+//! other writes are blocked during validation. The limits determine which writes are rejected, so
+//! changing them requires a new apply version of the state machine.
 
 use std::cell::Cell;
 
@@ -11,8 +11,8 @@ use super::validation::{InvalidEntry, reject};
 /// redirects and nested splits.
 const FREE_CHAIN_SIZE: usize = 200;
 
-/// Maximum sum, over all compiled chains, of the size in excess of `FREE_CHAIN_SIZE`. Large enough for a
-/// write to compile a maximum-size chain several times.
+/// Budget for one write. Each compiled chain consumes the part of its size that exceeds
+/// `FREE_CHAIN_SIZE`. The budget is large enough to compile a chain of maximum size several times.
 const MAX_EXCESS_SIZE: usize = 60_000;
 
 /// Tracks the cost of the large chains compiled so far.
@@ -20,7 +20,8 @@ const MAX_EXCESS_SIZE: usize = 60_000;
 pub struct ChainBudget(Cell<usize>);
 
 impl ChainBudget {
-    /// Fails once the budget is exceeded and no further chain may be compiled.
+    /// Returns an error if the budget is exceeded. The caller must not compile further chains in
+    /// that case.
     pub fn check(&self) -> Result<(), InvalidEntry> {
         if self.0.get() <= MAX_EXCESS_SIZE {
             return Ok(());

@@ -5,8 +5,9 @@ use syntax::decoder::Fields;
 
 use crate::{Str, Tenancy, shape, tenancy::default_name};
 
-/// Partition and namespace of an entry. Each is omitted when `default`, as in Consul Community
-/// Edition. After decoding, an empty value means that of the request.
+/// Partition and namespace of a config entry. As in Consul Community Edition, the value `default`
+/// is omitted from JSON. In a freshly decoded entry, an empty value stands for the request's
+/// partition or namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct EntryTenancy {

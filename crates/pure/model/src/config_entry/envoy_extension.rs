@@ -14,7 +14,8 @@ const BUILTIN_EXTENSIONS: [&str; 6] = [
     "builtin/wasm",
 ];
 
-/// Version constraint operators. Longer operators precede their prefixes.
+/// Version constraint operators. Two-character operators come first, so that `>=` is matched before
+/// `>`.
 const CONSTRAINT_OPERATORS: [&str; 7] = ["!=", ">=", "<=", "~>", "=", ">", "<"];
 
 pub(super) fn read_extensions(

@@ -10,8 +10,9 @@ use crate::{catalog::CONSUL_SERVICE_NAME, peering::validate_name, sanitize_name}
 const MAX_WARNINGS: usize = 10;
 
 impl ExportedServices {
-    /// Returns one warning per name that has no effect. `services` are the catalog's service names
-    /// and `peers` the peering names. These are not errors, because either may be created later.
+    /// Returns a warning for each exported service or consumer peer that has no effect. `services`
+    /// lists the service names in the catalog, and `peers` lists the peering names. An unknown name
+    /// is not an error, because the service or peering may be created later.
     pub fn ineffective_exports(&self, services: &[&str], peers: &[&str]) -> Vec<String> {
         let (mut warnings, mut warned) = (Vec::new(), Vec::new());
         let mut warn = |name: &str, text: String| {

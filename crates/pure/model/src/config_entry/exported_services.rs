@@ -12,7 +12,8 @@ use super::{
 };
 use crate::{Str, shape, tenancy::DEFAULT};
 
-/// The exports of one partition. The entry is named after the partition, so each has at most one.
+/// The exports of one partition. The entry is named after its partition, so a partition has at most
+/// one such entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ExportedServices {
@@ -42,7 +43,7 @@ pub struct ExportedServices {
 pub struct ExportedService {
     /// Service name, or `*` for all services except `consul`.
     pub name: Str,
-    /// Empty means `default`.
+    /// Namespace of the service. An empty string means `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
     #[serde(
@@ -51,8 +52,8 @@ pub struct ExportedService {
         deserialize_with = "shape::null_is_default"
     )]
     pub consumers: Vec<Consumer>,
-    /// Index of the first consumer that names a sameness group. These are unsupported and fail
-    /// validation, so the group's name is not stored.
+    /// Position of the first consumer that names a sameness group. Sameness groups are unsupported
+    /// and fail validation, so the group's name is not stored.
     #[serde(skip)]
     sameness_consumer: Option<usize>,
 }
@@ -128,7 +129,8 @@ impl ExportedService {
         }
     }
 
-    /// Rejects sameness group consumers, which are unsupported.
+    /// Returns an error message if a consumer names a sameness group. Sameness groups are
+    /// unsupported.
     fn sameness_problem(&self) -> Option<String> {
         let j = self.sameness_consumer?;
         Some(format!(".Consumers[{j}]: sameness-groups are an enterprise-only feature"))

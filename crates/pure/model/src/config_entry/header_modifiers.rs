@@ -23,7 +23,8 @@ impl HeaderModifiers {
         self.add.len() + self.set.len() + self.remove.len()
     }
 
-    /// Merges two sets of modifications. `later` wins on conflicts.
+    /// Merges two sets of header modifications. If both modify the same header, the value in
+    /// `later` wins.
     pub(crate) fn merged(first: Option<&Self>, later: Option<&Self>) -> Option<Self> {
         let is_non_empty = |changes: &&Self| **changes != Self::default();
         let (first, later) = (first.filter(is_non_empty), later.filter(is_non_empty));

@@ -35,7 +35,7 @@ settings! {
     pub struct HttpRouteRule {
         filters: HttpFilters as "Filters",
         response_filters: HttpResponseFilters as "ResponseFilters",
-        /// The rule applies if any of these match.
+        /// Match conditions. The rule applies to a request that satisfies at least one of them.
         matches: Nullable<Vec<HttpMatch>> as "Matches",
         /// Backend services.
         services: Nullable<Vec<HttpService>> as "Services",

@@ -6,7 +6,8 @@ use serde_json::Value;
 use super::ConfigEntry;
 use crate::catalog::ConnectProxy;
 
-/// Settings that `proxy-defaults`, `service-defaults` and a proxy's registration share.
+/// Dotted JSON paths of the ignored settings that are common to `proxy-defaults`,
+/// `service-defaults` and proxy registrations.
 const COMMON_PROXY_PATHS: &[&str] = &[
     "Mode",
     "TransparentProxy",
@@ -50,7 +51,8 @@ const MESH_PATHS: &[&str] = &[
 ];
 const REGISTRATION_PATHS: &[&str] = &["Upstreams.MeshGateway.Mode"];
 
-/// Modes that match the built-in proxy's behavior.
+/// Values of `Mode` settings that match the built-in proxy's behavior and therefore cause no
+/// warning.
 const SUPPORTED_MODES: [&str; 3] = ["direct", "none", "strict"];
 
 impl ConfigEntry {

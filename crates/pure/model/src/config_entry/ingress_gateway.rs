@@ -159,7 +159,8 @@ impl IngressListener {
 }
 
 impl IngressService {
-    /// Returns `request` or `response` if those headers are modified on a non-HTTP listener.
+    /// Returns `"request"` or `"response"` if the service modifies headers in that direction
+    /// although the listener's protocol is not HTTP-based.
     fn unsupported_headers(&self, listener: &IngressListener) -> Option<&'static str> {
         let headers = [("request", &self.request_headers), ("response", &self.response_headers)];
         let is_set = |headers: &Option<HeaderModifiers>| {
@@ -169,7 +170,8 @@ impl IngressService {
         modified.filter(|_| !is_http_like(&listener.protocol)).map(|(direction, _)| direction)
     }
 
-    /// Validates the service for `listener`. The caller appends the port to the message.
+    /// Returns an error message if the service is invalid on `listener`. The caller appends the
+    /// listener's port to the message.
     fn problem(&self, listener: &IngressListener) -> Option<String> {
         let (name, is_tcp) = (&*self.name, &*listener.protocol == "tcp");
         let text = if is_tcp && name == WILDCARD {

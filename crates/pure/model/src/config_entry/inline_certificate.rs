@@ -61,8 +61,8 @@ impl InlineCertificate {
     }
 }
 
-/// Returns `true` if `text` contains a PEM block whose label ends with `label`. Key labels may
-/// start with the algorithm.
+/// Returns `true` if `text` contains a valid PEM block whose label ends with `label`. Only the
+/// suffix is compared, because key labels may start with an algorithm, as in `RSA PRIVATE KEY`.
 fn has_pem_block(text: &str, label: &str) -> bool {
     let mut lines = text.lines().map(str::trim_end);
     while let Some(line) = lines.next() {

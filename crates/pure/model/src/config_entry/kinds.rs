@@ -70,8 +70,8 @@ macro_rules! kinds {
         }
 
         impl ConfigEntry {
-            /// Returns `true` if entries of `kind` are partition-wide. These are stored in the
-            /// default namespace.
+            /// Returns `true` if entries of `kind` are partition-wide. Such entries are stored in
+            /// the partition's default namespace.
             pub fn is_shared_kind(kind: &str) -> bool {
                 match kind {
                     $($kind => is_shared!($home),)*
@@ -101,7 +101,8 @@ macro_rules! kinds {
                 }
             }
 
-            /// Returns the tenancy. Directly after decoding, either part may be empty.
+            /// Returns the entry's tenancy. The partition and namespace may be empty directly after
+            /// decoding.
             pub const fn tenancy(&self) -> &EntryTenancy {
                 match self {
                     $(Self::$entry(entry) => &entry.tenancy,)*
@@ -137,8 +138,8 @@ macro_rules! kinds {
     };
 }
 
-// `of a partition` marks partition-wide kinds, and `guarded as` names the ACL resource. Each type
-// has its own module with `read` and `normalize`.
+// In this table, `of a partition` marks a partition-wide kind, and `guarded as` names the ACL
+// resource that protects the kind. Each type defines `read` and `normalize` in its own module.
 kinds! {
     /// Listeners of an API gateway.
     "api-gateway": ApiGateway of a namespace, guarded as Mesh,

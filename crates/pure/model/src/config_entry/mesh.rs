@@ -23,14 +23,14 @@ use crate::{Str, shape};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Mesh {
-    /// Always `mesh`. Never serialized or deserialized.
+    /// Name of the entry, always `mesh`. The field is never serialized or deserialized.
     #[serde(skip, default = "kind")]
     pub(super) name: Str,
     pub transparent_proxy: MeshTransparentProxy,
     /// Allows other entries to set `MutualTLSMode` to `permissive`.
     #[serde(rename = "AllowEnablingPermissiveMutualTLS", skip_serializing_if = "shape::is_zero")]
     pub allow_enabling_permissive_mutual_tls: bool,
-    /// Makes a route table invalid if any route refers to an unknown cluster.
+    /// Makes Envoy reject a route table in which any route refers to an unknown cluster.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub validate_clusters: bool,
     #[serde(rename = "TLS", skip_serializing_if = "Option::is_none")]

@@ -1,7 +1,9 @@
-//! Config entry fields that exist in Consul's Go client v1.34.5 but are not supported.
+//! Config entry fields that exist in Consul's Go client v1.34.5 but that Proconsul does not
+//! support.
 //!
-//! The client sends some of them even when they are unset, so an unset field is dropped. A set one
-//! is rejected: ignoring `ExtAuthz` or `Invert` would change which requests are allowed.
+//! The Go client sends some of these fields even when they are unset, so unset fields are dropped.
+//! An entry that sets such a field is rejected, because ignoring `ExtAuthz` or `Invert` would
+//! change which requests are allowed.
 
 use std::borrow::Cow;
 
@@ -11,8 +13,8 @@ use syntax::decoder::{Problem, is_spelling_of, is_zero_value};
 /// Entry kinds that the Go client defines but that are not supported.
 pub(super) const NEWER_KINDS: [&str; 1] = ["rate-limit"];
 
-/// The unsupported fields, as the entry kind, the dotted paths of the enclosing objects, and the
-/// field names. A path through a list applies to each of its elements.
+/// The unsupported fields. Each row holds an entry kind, the dotted paths of the enclosing objects,
+/// and the field names. If a path passes through a list, it applies to every element of the list.
 const NEWER_FIELDS: &[(&str, &[&str], &[&str])] = &[
     ("api-gateway", &[""], &["TLS", "Defaults", "ExtAuthz"]),
     ("api-gateway", &["Listeners"], &["MaxRequestHeadersKB"]),
@@ -45,8 +47,8 @@ const NEWER_FIELDS: &[(&str, &[&str], &[&str])] = &[
 const OUTLIER_DETECTION_FIELDS: &[&str] =
     &["Consecutive5xx", "ConsecutiveGatewayFailure", "EnforcingConsecutiveGatewayFailure"];
 
-/// Fields whose zero value means "not set". The remaining fields are pointers in Go, so `0` and
-/// `{"Enabled": false}` count as explicitly set.
+/// Unsupported fields whose zero value means "not set". All other unsupported fields are pointers
+/// in Go, so for them even `0` or `{"Enabled": false}` counts as set.
 const UNSET_WHEN_ZERO: [&str; 3] = ["TLS", "ExtProc", "Invert"];
 
 /// Strips the unsupported fields from `entry`, reporting a problem for each one that is set.
@@ -65,7 +67,9 @@ pub(super) fn without_newer_fields<'v>(
     entry
 }
 
-/// Removes `names` from the objects at `steps` below `value`, which is at `path`.
+/// Follows the keys in `steps` down from `value` and removes the fields `names` from the objects
+/// found there. Reports a problem for each removed field that was set. `path` is the location of
+/// `value`, for error messages.
 fn remove_fields(
     value: &mut Value,
     steps: &[&str],

@@ -9,7 +9,7 @@ use crate::{
     acl::{Access, Names, Permission, Required, Resource},
 };
 
-/// Kinds that have no Rust type in this crate.
+/// Names of entry kinds that have no Rust type in this crate.
 const BOUND_GATEWAY: &str = "bound-api-gateway";
 const SAMENESS_GROUP: &str = "sameness-group";
 
@@ -22,7 +22,8 @@ pub fn required_to_read(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
         ApiGateway::KIND | BOUND_GATEWAY | IngressGateway::KIND | TerminatingGateway::KIND => {
             Permission::named(Resource::Service, Access::Read, tenancy, name)
         }
-        // Any proxy with `service:write` needs these entries to validate its callers' JWTs.
+        // A proxy needs JWT providers to validate its callers' tokens, so `service:write` on any
+        // service also allows reading them.
         JwtIssuer::KIND => {
             let any_service = Permission {
                 resource: Resource::Service,
@@ -39,8 +40,9 @@ pub fn required_to_read(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
     }
 }
 
-/// Returns the permissions required to write an entry. Routing traffic to another service also
-/// requires `service:read` on it, unless it is imported from a peer.
+/// Returns the permissions required to write an entry. An entry that routes traffic to another
+/// local service also requires `service:read` on that service. Services imported from a peer need
+/// no such permission.
 pub fn required_to_write(tenancy: &Tenancy, entry: &ConfigEntry) -> Required {
     let on_entry = entry_permission(tenancy, entry.kind(), entry.name(), Access::Write);
     let empty = Str::from("");
@@ -76,8 +78,8 @@ pub fn required_to_write(tenancy: &Tenancy, entry: &ConfigEntry) -> Required {
     Required::All([on_entry].into_iter().chain(on_targets).collect())
 }
 
-/// Returns a resolver's targets as service, namespace, partition and peer. Empty parts default to
-/// those of the entry.
+/// Returns a resolver's redirect and failover targets, each as `[service, namespace, partition,
+/// peer]`. An empty service, namespace or partition stands for the resolver's own.
 fn resolver_targets<'e>(resolver: &'e ServiceResolver, empty: &'e Str) -> Vec<[&'e Str; 4]> {
     let redirects = resolver.redirect.iter();
     let mut targets: Vec<[&Str; 4]> = redirects

@@ -31,7 +31,7 @@ const MAX_SOCKET_DIR_LEN: usize = 70;
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxyDefaults {
-    /// Always `global`.
+    /// Name of the entry, always `global`.
     pub name: Str,
     /// Opaque proxy settings, such as `protocol`. Serialized as `null` when absent.
     pub config: Option<Map<String, Value>>,
@@ -56,8 +56,8 @@ pub struct ProxyDefaults {
 }
 
 impl ProxyDefaults {
-    /// Returns the default protocol for services whose `service-defaults` set none. Empty if not
-    /// configured.
+    /// Returns the default protocol for services that have no protocol in `service-defaults`, or an
+    /// empty string if no default is configured.
     pub fn protocol(&self) -> &str {
         let entry =
             self.config.iter().flatten().find(|(key, _)| key.eq_ignore_ascii_case("protocol"));

@@ -15,11 +15,12 @@ const PERMISSIVE: &str = "permissive";
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxySettings {
-    /// `""`, `direct` or `transparent`.
+    /// Proxy mode: `direct`, `transparent`, or empty if unset.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub mode: Str,
     pub transparent_proxy: TransparentProxy,
-    /// `""`, `strict`, or `permissive`, which also accepts connections without mTLS.
+    /// Inbound mTLS mode: `strict`, `permissive`, or empty if unset. In `permissive` mode the proxy
+    /// also accepts connections without mTLS.
     #[serde(rename = "MutualTLSMode", skip_serializing_if = "str::is_empty")]
     pub mutual_tls_mode: Str,
     pub mesh_gateway: MeshGatewayMode,
@@ -81,7 +82,6 @@ impl ProxySettings {
     }
 }
 
-/// Validates `AccessLogs`.
 pub(super) fn validate_access_logs(logs: &AccessLogs) -> Result<(), InvalidEntry> {
     match &*logs.sink {
         "" | "stderr" | "stdout" => {}

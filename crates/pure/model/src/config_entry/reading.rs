@@ -8,8 +8,8 @@ use syntax::decoder::{Fields, Problem, read_object};
 
 use crate::{Str, Timestamp};
 
-/// Reads a map from user-defined keys to objects. Errors go to `problems`, because the field cursor
-/// tracks only known keys.
+/// Reads a map from user-defined keys to objects. Errors inside the map are appended to `problems`,
+/// because `fields` tracks only predefined keys.
 pub(super) fn read_object_map<T>(
     fields: &mut Fields<'_, '_>,
     name: &'static str,
@@ -29,8 +29,9 @@ pub(super) fn read_object_map<T>(
 
 /// Reads an opaque object, or returns `None` if it is absent.
 ///
-/// HCL turns every block into a one-element list. As in Consul, such lists are unwrapped under the
-/// object's own keys, and recursively within them.
+/// The HCL parser represents each block as a one-element list. As in Consul, this function replaces
+/// a one-element list in the object with its element, and does the same recursively inside that
+/// element.
 pub(super) fn read_opaque_object(
     fields: &mut Fields<'_, '_>,
     name: &'static str,

@@ -4,7 +4,7 @@ use super::settings::settings;
 use crate::{Str, shape::is_zero};
 
 settings! {
-    /// A reference to a config entry or to a section of one.
+    /// A reference to a config entry, or to a section of an entry such as a listener.
     pub struct ResourceReference {
         kind: Str as "Kind",
         name: Str as "Name",

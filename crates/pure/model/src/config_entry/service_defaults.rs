@@ -36,7 +36,7 @@ pub fn is_http_like(protocol: &str) -> bool {
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceDefaults {
     pub name: Str,
-    /// `""`, `tcp`, `http`, `http2` or `grpc`.
+    /// Protocol of the service: `tcp`, `http`, `http2`, `grpc`, or empty if unset.
     pub protocol: Str,
     #[serde(flatten)]
     pub proxy: ProxySettings,
@@ -60,7 +60,8 @@ pub struct ServiceDefaults {
     /// Balancing of connections across proxy threads: `""` or `exact_balance`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub balance_inbound_connections: Str,
-    /// Rejected if set, as in Consul Community Edition.
+    /// Rate limits. As in Consul Community Edition, validation rejects an entry that sets this
+    /// field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate_limits: Option<RateLimits>,
     /// Extensions, in the order in which they are applied.

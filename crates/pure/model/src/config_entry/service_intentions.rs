@@ -28,7 +28,7 @@ use crate::Str;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceIntentions {
-    /// The destination service; `*` for all.
+    /// Name of the destination service, or `*` for all services.
     pub name: Str,
     /// Sources, sorted by descending precedence.
     pub sources: Vec<Source>,

@@ -40,7 +40,7 @@ pub struct ServiceResolver {
     /// Named subsets of the instances.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub subsets: BTreeMap<Str, Subset>,
-    /// Resolves another target instead of this service.
+    /// Redirect to another target, which is then resolved in place of this service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub redirect: Option<Redirect>,
     /// Failover settings by subset name. The key `*` applies to every subset that is not listed.
@@ -127,8 +127,9 @@ impl ServiceResolver {
         self.subsets.contains_key(name)
     }
 
-    /// Returns `true` if `service` is this service (or empty) and `subset` is not defined. Subsets
-    /// of other services are not checked here.
+    /// Returns `true` if `subset` names a subset of this resolver's service that the resolver does
+    /// not define. An empty `service` means this resolver's service. Always returns `false` for
+    /// other services.
     fn lacks_subset(&self, service: &str, subset: &str) -> bool {
         let is_this_service = service.is_empty() || service == &*self.name;
         !subset.is_empty() && is_this_service && !self.has_subset(subset)

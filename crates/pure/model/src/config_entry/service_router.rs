@@ -32,7 +32,8 @@ const RETRY_CONDITIONS: [&str; 12] = [
 entry! {
     /// The L7 routes of one service.
     pub struct ServiceRouter {
-        /// The first matching route wins. Unmatched requests go to the service itself.
+        /// Routes, in evaluation order. The first matching route wins, and unmatched requests go to
+        /// the router's own service.
         routes: Nullable<Vec<ServiceRoute>> as "Routes",
     }
 }
@@ -40,9 +41,9 @@ entry! {
 settings! {
     /// A match condition and its destination.
     pub struct ServiceRoute {
-        /// Matches all requests if absent.
+        /// Match condition. If absent, the route matches all requests.
         matching: Option<RouteMatch> as "Match" unless "is_zero",
-        /// Defaults to the service itself.
+        /// Destination of matching requests. Defaults to the router's own service.
         destination: Option<RouteDestination> as "Destination" unless "is_zero",
     }
 
@@ -51,9 +52,10 @@ settings! {
         http: Option<HttpRouteMatch> as "HTTP" unless "is_zero",
     }
 
-    /// Conditions that an HTTP request must all satisfy.
+    /// Conditions on an HTTP request. A request matches only if it satisfies all of them.
     pub struct HttpRouteMatch {
-        /// At most one of the three path matchers may be set.
+        /// Exact path to match. At most one of `path_exact`, `path_prefix` and `path_regex` may be
+        /// set.
         path_exact: Str as "PathExact" unless "is_zero",
         path_prefix: Str as "PathPrefix" unless "is_zero",
         path_regex: Str as "PathRegex" unless "is_zero",

@@ -19,7 +19,7 @@ use crate::{
 entry! {
     /// The traffic splits of one service.
     pub struct ServiceSplitter {
-        /// The weights must sum to 100.
+        /// Weighted destinations. Their weights must sum to 100.
         #[serde(with = "null_when_empty_list")]
         splits: Vec<ServiceSplit> as "Splits",
     }
@@ -56,7 +56,7 @@ impl ServiceSplitter {
             let service = if split.service.is_empty() { &self.name } else { &split.service };
             let (subset, namespace) = (&*split.service_subset, &*split.namespace);
             let partition = &*split.partition;
-            // A destination may repeat if its splits modify headers.
+            // Several splits may have the same destination if they modify headers.
             let is_plain = split.request_headers.is_none() && split.response_headers.is_none();
             if is_plain && !seen.insert((&**service, subset, namespace, partition)) {
                 let service = &**service;

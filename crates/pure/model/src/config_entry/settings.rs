@@ -1,8 +1,9 @@
-//! Macros that derive a config entry struct, its serialization and its decoder from one declaration
-//! per field.
+//! Macros that generate a config entry struct, its serialization and its decoder from one
+//! declaration per field.
 //!
-//! `unless "is_zero"` omits a field from the JSON while it is unset. Other fields are always
-//! serialized; a `Nullable` list or map keeps the form in which it was written.
+//! A field declared with `unless "is_zero"` is omitted from the JSON while it is unset. Other
+//! fields are always serialized. An empty `Nullable` list or map is serialized as it was written,
+//! either as `null` or as an empty collection.
 
 use std::collections::BTreeMap;
 
@@ -116,7 +117,7 @@ macro_rules! entry {
         #[derive(Clone, Debug, PartialEq, Eq, Default, serde::Serialize, serde::Deserialize)]
         #[serde(rename_all = "PascalCase", default)]
         pub struct $name {
-            /// Unique within the kind and namespace.
+            /// Name of the entry, unique within its kind and namespace.
             pub name: $crate::Str,
             $(
                 $(#[$doc])*

@@ -19,10 +19,10 @@ pub struct Status {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Condition {
-    /// `Accepted`, `Bound`, `Conflicted` or `ResolvedRefs`.
+    /// Condition type: `Accepted`, `Bound`, `Conflicted` or `ResolvedRefs`.
     #[serde(rename = "Type")]
     pub kind: Str,
-    /// `True` or `False`.
+    /// `True` if the condition holds, otherwise `False`.
     pub status: Str,
     /// Machine-readable reason.
     pub reason: Str,
@@ -71,15 +71,16 @@ impl ConfigEntry {
         }
     }
 
-    /// Copies the status from `stored`, the entry that this one replaces.
+    /// Copies the status from `stored`, the previous version of this entry.
     pub fn copy_status_from(&mut self, stored: &Self) {
         if let (Some(status), Some(stored_status)) = (self.status_mut(), stored.status()) {
             status.clone_from(stored_status);
         }
     }
 
-    /// Returns a copy with the given conditions, or `None` if they are unchanged. New conditions
-    /// get `now` as their transition time.
+    /// Returns a copy of the entry with the given status conditions. Returns `None` if the
+    /// conditions are unchanged or the kind has no status. New or changed conditions get `now` as
+    /// their transition time.
     pub(crate) fn with_conditions(
         &self,
         mut conditions: Vec<Condition>,

@@ -16,8 +16,8 @@ pub(super) const MAX_META_VALUE_LEN: usize = 512;
 #[error("{0}")]
 pub struct InvalidEntry(pub String);
 
-/// Returns `Err` with the given message. It may quote user input, so control characters are
-/// escaped, except for the newlines and tabs that format error lists.
+/// Returns `Err` with the given message. The message may quote user input, so control characters
+/// are escaped. Newlines and tabs are kept, because error lists use them for formatting.
 pub(crate) fn reject<T>(reason: impl Into<String>) -> Result<T, InvalidEntry> {
     let mut reason = reason.into();
     let needs_escape = |c: char| c.is_control() && !matches!(c, '\n' | '\t');

@@ -3,8 +3,8 @@
 use super::ConfigEntry;
 
 impl ConfigEntry {
-    /// Returns the messages that `consul config write` prints after `WARNING: `. Only explicitly
-    /// configured settings produce one.
+    /// Returns the messages that `consul config write` prints after `WARNING: `. Only settings that
+    /// this entry sets explicitly produce a warning.
     pub fn warnings(&self) -> Vec<&'static str> {
         let warning = match self {
             Self::ServiceDefaults(entry) if entry.proxy.is_permissive() => {

@@ -16,8 +16,8 @@ use crate::{Secret, Str, stored_times::duration_text};
 /// stored key.
 pub const KEY_PLACEHOLDER: &str = "(kept)";
 
-/// Config key whose value is returned as the provider's `State`, as in Consul. The built-in CA has
-/// no other provider state.
+/// Config key whose value the API returns as the provider's `State`, as in Consul. The built-in CA
+/// has no other provider state.
 pub const PROVIDER_STATE_KEY: &str = "test_state";
 
 const MAX_PER_SECOND_KEY: &str = "CSRMaxPerSecond";
@@ -52,7 +52,8 @@ pub struct CaSettings {
     /// `LeafCertTTL`: lifetime of server and service certificates.
     #[serde(with = "duration_text")]
     pub leaf_cert_ttl: GoDuration,
-    /// `IntermediateCertTTL`; the built-in CA of a primary datacenter has no intermediates.
+    /// `IntermediateCertTTL`: lifetime of intermediate certificates. The built-in CA of a primary
+    /// datacenter issues no intermediates.
     #[serde(with = "duration_text")]
     pub intermediate_cert_ttl: GoDuration,
     /// `RootCertTTL`: lifetime of a generated root.
@@ -64,8 +65,8 @@ pub struct CaSettings {
     pub private_key: Option<Secret<String>>,
     /// `RootCert`: the PEM certificate for the operator-supplied key.
     pub root_cert: Option<String>,
-    /// The configuration as stored and returned: the given values under their canonical names, with
-    /// [`KEY_PLACEHOLDER`] in place of a private key.
+    /// The configuration as it is stored and returned by the API. It holds the operator's values
+    /// under their canonical key names, with [`KEY_PLACEHOLDER`] in place of a private key.
     pub config: BTreeMap<Str, Value>,
 }
 
@@ -113,7 +114,8 @@ impl CaKeyKind {
             ("" | "ec", 0 | 256) => Ok(Self::P256),
             ("" | "ec", 384) => Ok(Self::P384),
             ("" | "ec", 521) => Ok(Self::P521),
-            // Consul accepts P-224, but no RFC 8446 implementation can verify with it.
+            // Consul accepts P-224, but TLS 1.3 (RFC 8446) defines no signature scheme for that
+            // curve.
             ("" | "ec", 224) => {
                 unsupported("P-224 cannot be used with TLS 1.3; use 256, 384 or 521")
             }
@@ -160,9 +162,11 @@ impl CaSettings {
     pub fn read(path: &str, config: &Value) -> Result<Self, CaSettingsError> {
         let mut problems = Vec::new();
         let (settings, kind, bits) = read_object(path, config, &mut problems, |fields| {
-            // These appear in older configurations and have no effect in Consul either.
+            // These keys appear in older configurations. They have no effect on the CA, in Consul
+            // or in Proconsul.
             fields.ignore(&["RotationPeriod", "SkipValidate", PROVIDER_STATE_KEY]);
-            // Read only to validate them: `signing_limit` takes the values from `config`.
+            // These two settings are read only to validate their types. `signing_limit` later takes
+            // their values from `config`.
             let _: (f64, u32) =
                 (fields.number(MAX_PER_SECOND_KEY), fields.number(MAX_CONCURRENT_KEY));
             let Self { leaf_cert_ttl, intermediate_cert_ttl, root_cert_ttl, key_kind, .. } =
@@ -187,7 +191,8 @@ impl CaSettings {
         Self { key_kind: CaKeyKind::parse(&kind, bits)?, config, ..settings }.validated()
     }
 
-    /// Returns the signing limit: `CSRMaxPerSecond`, or `CSRMaxConcurrent` if that is 0.
+    /// Returns the signing limit. `CSRMaxPerSecond` applies if it is positive. Otherwise
+    /// `CSRMaxConcurrent` applies if it is positive, and otherwise signing is unlimited.
     pub fn signing_limit(&self) -> SigningLimit {
         let rate = self.numeric_setting(MAX_PER_SECOND_KEY).unwrap_or(DEFAULT_MAX_PER_SECOND);
         match self.numeric_setting(MAX_CONCURRENT_KEY) {
@@ -248,8 +253,8 @@ impl CaSettings {
     }
 }
 
-/// Returns the first certificate block of a PEM text that may also contain a key. Empty if there is
-/// none.
+/// Returns the first certificate block in a PEM string, or an empty string if there is none. The
+/// input may also contain a private key.
 fn first_certificate(text: &str) -> &str {
     const END: &str = "-----END CERTIFICATE-----";
     let block = text.find("-----BEGIN CERTIFICATE-----").and_then(|begin| text.get(begin..));

@@ -17,7 +17,7 @@ pub enum SpiffeId {
 pub struct ServiceId {
     /// The trust domain.
     pub host: Str,
-    /// Lowercased. `default` if the URI has no partition.
+    /// Partition name in lowercase, or `default` if the URI has no partition.
     pub partition: Str,
     pub namespace: Str,
     pub datacenter: Str,

@@ -25,15 +25,16 @@ pub enum IntentionChange {
         partition: Str,
         /// Must match the stored destination.
         destination: Service,
-        /// As in [`Self::Create`].
+        /// The new source and its action. The timestamps in the source are ignored.
         source: Source,
     },
     /// Creates or replaces the intention between two services.
     Put {
         destination: Service,
-        /// As in [`Self::Create`].
+        /// The source and its action.
         source: Source,
-        /// Entry metadata echoed by the client. It must be empty or unchanged.
+        /// Metadata of the config entry, as sent back by the client. It must be empty or equal the
+        /// stored metadata.
         meta: BTreeMap<Str, Str>,
     },
     /// Deletes the intention between two services, if there is one.
@@ -58,10 +59,10 @@ pub enum IntentionError {
         "cannot use legacy intention API to edit intentions with a destination of {0:?} after editing them via a service-intentions config entry"
     )]
     NotLegacy(Str),
-    /// An update named an unknown UUID.
+    /// An update refers to a UUID that no intention has.
     #[error("Cannot modify non-existent intention: '{0}'")]
     UpdateNotFound(Str),
-    /// A delete named an unknown UUID.
+    /// A delete refers to a UUID that no intention has.
     #[error("Cannot delete non-existent intention: {0:?}")]
     DeleteNotFound(Str),
     /// The destination of an intention is immutable.
@@ -114,8 +115,8 @@ impl IntentionChange {
         }
     }
 
-    /// Returns the destination's updated entry, or `None` if nothing changes. An entry without
-    /// sources must be deleted.
+    /// Applies the change to `old`, the destination's current entry. Returns the updated entry, or
+    /// `None` if nothing changes. The caller must delete the entry if it has no sources left.
     pub fn apply(
         &self,
         old: Option<&ServiceIntentions>,
@@ -125,7 +126,7 @@ impl IntentionChange {
             Self::Create { destination, source } => create(destination, source, old, now)?,
             Self::Update { source, .. } => Some(update(source, old, now)?),
             Self::Put { destination, source, meta } => {
-                // Clients may echo the stored metadata.
+                // Clients may send the stored metadata back unchanged, but they may not modify it.
                 if !meta.is_empty() && old.is_none_or(|old| old.meta != *meta) {
                     return Err(IntentionError::MetaChanged);
                 }
@@ -150,8 +151,8 @@ fn create(
 ) -> Result<Option<ServiceIntentions>, IntentionError> {
     let mut entry = old.cloned().unwrap_or_else(|| empty_entry(destination));
     if source_position_by_id(&entry, &source.legacy_id).is_some() {
-        // The request is a retry of one that was already applied, since each request generates a
-        // new UUID.
+        // Each request generates a new UUID, so a known UUID means that this request is a retry and
+        // has already been applied.
         return Ok(None);
     }
     if source_position(&entry, &Caller::from_source(source, &entry.tenancy)).is_some() {
@@ -341,7 +342,8 @@ mod tests {
     fn adding_a_source_takes_linear_time() {
         let cost = |sources: usize| {
             let mut entry = apply_change(None, &put("web", "deny")).unwrap();
-            // Legacy fields are restored per source, which must not be quadratic.
+            // Give every source a legacy ID. Applying a change restores the legacy fields of each
+            // source, and the test checks that this takes linear time.
             let source = Source { legacy_id: "u-1".into(), ..entry.sources[0].clone() };
             entry.sources = (0..sources)
                 .map(|number| Source { name: format!("s-{number}").into(), ..source.clone() })

@@ -1,5 +1,5 @@
-//! An index of the intentions that allow a peer's services, by destination. Avoids scanning all
-//! intentions for each of thousands of exported services.
+//! An index, by destination, of the intentions that allow traffic from a peer's services. The index
+//! avoids scanning all intentions once for each of thousands of exported services.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,8 @@ impl<'e> PeerIntentions<'e> {
         Self { by_destination }
     }
 
-    /// Returns the intentions whose destination matches `service`, [`sort_intentions`].
+    /// Returns the intentions whose destination matches `service`, in the order of
+    /// [`sort_intentions`].
     pub fn for_destination(&self, service: &Service) -> Vec<Intention<'e>> {
         let exact = (&*service.name != WILDCARD).then(|| service.name.to_lowercase());
         let names = exact.as_deref().into_iter().chain([WILDCARD]);

@@ -43,8 +43,9 @@ use crate::config_entry::{ProxyDefaults, ServiceDefaults};
 /// The default protocol of a service.
 pub const TCP: &str = "tcp";
 
-/// Returns the lowercased protocol of a service. If it has `service-defaults`, these decide,
-/// defaulting to `tcp`; otherwise `proxy-defaults` does.
+/// Returns the lowercased protocol of a service. The protocol comes from the service's
+/// `service-defaults` if that entry exists, and from `proxy-defaults` otherwise. If the chosen
+/// entry sets no protocol, the result is `tcp`.
 pub fn protocol(service: Option<&ServiceDefaults>, global: Option<&ProxyDefaults>) -> String {
     let global_protocol = || global.map_or("", ProxyDefaults::protocol);
     let configured = service.map_or_else(global_protocol, |service| &*service.protocol);

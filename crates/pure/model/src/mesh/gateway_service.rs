@@ -21,7 +21,7 @@ pub const ANY_SERVICE: &str = "*";
 pub struct GatewayService {
     pub gateway: ServiceName,
     pub service: ServiceName,
-    /// `ingress-gateway` or `terminating-gateway`.
+    /// Kind of the gateway: `ingress-gateway` or `terminating-gateway`.
     pub gateway_kind: Str,
     /// Listener port of an ingress gateway.
     #[serde(skip_serializing_if = "shape::is_zero")]
@@ -47,8 +47,8 @@ pub struct GatewayService {
     /// Set if the row was expanded from a wildcard.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub from_wildcard: bool,
-    /// `service` if it is in the catalog, or `destination` if it is defined only by
-    /// `service-defaults`.
+    /// Kind of the linked service. The value is `service` if the service is in the catalog, or
+    /// `destination` if only a `service-defaults` entry defines it.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_kind: Str,
     /// Raft index at which the gateway's entry was created.
@@ -60,8 +60,8 @@ pub struct GatewayService {
     pub auto_host_rewrite: bool,
 }
 
-/// Returns the services listed in an ingress or terminating gateway entry, possibly including
-/// [`ANY_SERVICE`]. Empty for other kinds.
+/// Returns the services listed in an ingress or terminating gateway entry. The list may include the
+/// wildcard [`ANY_SERVICE`]. Returns an empty list for other entry kinds.
 pub fn gateway_service_ids(entry: &ConfigEntry) -> Vec<ServiceId> {
     match entry {
         ConfigEntry::IngressGateway(entry) => {
@@ -87,7 +87,8 @@ pub fn gateway_service_ids(entry: &ConfigEntry) -> Vec<ServiceId> {
 }
 
 impl GatewayService {
-    /// Returns one row per service listed in a gateway entry. Empty for other kinds.
+    /// Returns one row for each service listed in an ingress or terminating gateway entry. Returns
+    /// an empty list for other entry kinds.
     pub fn from_entry(entry: &ConfigEntry) -> Vec<Self> {
         let (create_index, modify_index) = entry.indexes();
         let mut rows = match entry {

@@ -82,14 +82,14 @@ impl fmt::Display for Verdict {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Step {
-    /// Goal of the step. Empty if it continues the previous step.
+    /// Goal of the step. Empty if this step continues the previous step.
     pub purpose: String,
-    /// Cluster or host on which to run it. Empty if implied or irrelevant.
+    /// Cluster or host on which to run the command. Empty if the location is implied or irrelevant.
     #[serde(rename = "Place")]
     pub location: String,
     /// The command or configuration line.
     pub command: String,
-    /// Optional explanation of its effect.
+    /// Optional explanation of what the command does.
     pub remark: String,
 }
 
@@ -97,9 +97,9 @@ pub struct Step {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceHealth {
-    /// Service name, prefixed with its namespace unless that is `default`.
+    /// Service name. It is prefixed with the namespace unless the namespace is `default`.
     pub name: Str,
-    /// Number of instances without a critical check, which DNS returns.
+    /// Number of instances that have no critical check. DNS lookups return only these instances.
     pub healthy: usize,
     /// Total number of instances.
     pub instances: usize,

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Str, Timestamp};
 
-/// A problem or a notable observation. Addresses are the `host:port` that was dialed.
+/// A problem or notable observation about a peering. Each `address` field holds the `host:port`
+/// that was dialed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "Kind", rename_all_fields = "PascalCase")]
 pub enum Finding {
@@ -48,9 +49,9 @@ pub enum Finding {
     /// The peer no longer has this peering.
     #[serde(rename = "Forgotten")]
     UnknownToPeer { address: Str },
-    /// Another cluster has replaced this one by using a newer token.
+    /// Another cluster has taken over this peering by using a newer peering token.
     Superseded { address: Str },
-    /// The peer rejected the stream for another reason.
+    /// The peer rejected the stream for a reason that no other variant covers.
     #[serde(rename = "Refused")]
     StreamRejected { address: Str, reason: String },
     /// The stream failed to start or broke immediately.
@@ -106,7 +107,7 @@ pub enum Finding {
     /// them. This may be intended.
     #[serde(rename = "NobodyMayCall")]
     NoAllowingIntention { services: Vec<Str> },
-    /// A kind unknown to this version.
+    /// A kind of finding that this release does not recognize.
     #[serde(other)]
     Other,
 }
@@ -127,7 +128,7 @@ pub struct UnregisteredService {
 #[serde(rename_all = "PascalCase")]
 pub struct UnhealthyService {
     pub name: Str,
-    /// Its instances, all critical. Empty if it has none.
+    /// The service's instances, all of which are critical. Empty if the service has no instances.
     pub instances: Vec<UnhealthyInstance>,
 }
 

@@ -1,27 +1,31 @@
-//! Freshness of the data imported from a peer. Consul peers send no proofs, so only the time of
-//! their last message is known.
+//! Freshness of the data imported from a peer.
+//!
+//! A Proconsul peer sends freshness proofs, which confirm that the imported data matches the peer's
+//! exports. A Consul peer sends no such proofs, so only the time of its last message is known.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
 
-/// Stream status beyond Consul's fields. The leader overlays it on read; it is never stored.
+/// Stream status that Proconsul reports in addition to Consul's fields. The leader fills it in when
+/// the peering is read. It is never stored.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LiveStatus {
     /// Freshness of the imported rows. `None` until the first message arrives.
     pub freshness: Option<Freshness>,
-    /// The previous proof, which applies to rows read before the latest one arrived.
+    /// The previous freshness proof. It applies to rows that were read before the latest proof
+    /// arrived.
     #[serde(rename = "proved_before")]
     pub previous_proof: Option<Freshness>,
-    /// Highest verification request number covered by this stream's last proof. `None` for peers
-    /// that send no proofs.
+    /// Highest verification request number that the latest freshness proof on this stream covers.
+    /// `None` if the peer sends no freshness proofs.
     #[serde(rename = "answered")]
     pub last_verified_request: Option<u64>,
-    /// Set if the stream is up, all exports are acknowledged and all services the peer lists are
-    /// imported.
+    /// `true` if the stream is up, the peer has acknowledged all exports, and every service that
+    /// the peer exports has been imported.
     pub synced: bool,
-    /// Cause of the last stream failure, cleared when the peer responds again, or of the last
-    /// rejection by either side.
+    /// Last error of the peering. It describes either the last stream failure or the last resource
+    /// rejected by either side. A stream failure is cleared when the peer responds again.
     pub trouble: Option<String>,
     /// Start of the current outage, as observed by this server.
     #[serde(default)]
@@ -34,18 +38,19 @@ pub struct LiveStatus {
 /// Freshness of imported rows. Times are from the leader's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Freshness {
-    /// A message arrived from the peer. This proves nothing about individual rows, but is all that
-    /// Consul peers provide.
+    /// A message arrived from the peer, but no freshness proof did. A message does not confirm that
+    /// any row is current. Consul peers never provide more than this.
     #[serde(rename = "Heard")]
     Unverified {
         /// Time of the last message.
         at: Timestamp,
     },
-    /// The peer proved that the imported rows exactly match its exports.
+    /// The peer sent a freshness proof, which confirms that the imported rows exactly match the
+    /// peer's exports.
     Verified {
-        /// Time of the last proof.
+        /// Time of the last freshness proof.
         at: Timestamp,
-        /// The peer's store index that the proof covers.
+        /// Index of the peer's state store at which the imported rows were confirmed to match.
         index: u64,
     },
 }
@@ -59,13 +64,15 @@ impl Freshness {
         }
     }
 
-    /// Returns the age in milliseconds, never negative.
+    /// Returns the time since the last message or freshness proof, in milliseconds. The result is
+    /// never negative.
     pub fn age_millis(self, now: Timestamp) -> i64 {
         let (Self::Unverified { at } | Self::Verified { at, .. }) = self;
         now.0.saturating_sub(at.0).max(0) / 1_000_000
     }
 
-    /// Returns the proof's index, if verified.
+    /// Returns the peer's store index that the freshness proof covers, or `None` if the data is
+    /// unverified.
     pub const fn index(self) -> Option<u64> {
         match self {
             Self::Unverified { .. } => None,

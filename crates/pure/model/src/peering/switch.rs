@@ -3,7 +3,8 @@
 /// Value of `peering.enabled`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeeringEnabled {
-    /// Disabled, unless the state already has peerings, in which case it is enabled with a warning.
+    /// The setting is absent. Peering is disabled, unless the state store already has peerings. In
+    /// that case peering is enabled with a warning.
     Unset,
     /// `peering { enabled = true }`, or dev mode.
     On,

@@ -22,7 +22,7 @@ pub struct PeeringToken {
     pub peer_id: String,
     /// Single-use secret for the secret exchange.
     pub establishment_secret: Secret<String>,
-    /// Absent in tokens from Consul 1.13.
+    /// The acceptor's partition and datacenter. Absent in tokens from Consul 1.13.
     pub remote: Option<TokenRemoteInfo>,
 }
 
@@ -30,7 +30,7 @@ pub struct PeeringToken {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TokenRemoteInfo {
-    /// Empty for Consul Community Edition.
+    /// The acceptor's partition. Empty if the acceptor runs Consul Community Edition.
     #[serde(default)]
     pub partition: String,
     #[serde(default)]
@@ -104,9 +104,9 @@ impl PeeringToken {
         STANDARD.encode(json.to_string())
     }
 
-    /// Decodes a token without validating it. Keys are case-insensitive and unknown keys are
-    /// ignored. Line breaks and surrounding whitespace or double quotes are stripped, since tokens
-    /// are copied by hand, often out of JSON.
+    /// Decodes a token without validating it. Keys are case-insensitive, and unknown keys are
+    /// ignored. Line breaks, surrounding whitespace and surrounding double quotes are stripped,
+    /// because users copy tokens by hand, often out of JSON.
     pub fn decode(text: &str) -> Result<Self, TokenError> {
         let text = text.trim();
         let unquoted = text.strip_prefix('"').and_then(|text| text.strip_suffix('"'));
@@ -162,8 +162,8 @@ impl PeeringToken {
         }
     }
 
-    /// Checks that the token is usable by a dialer, in the same order as Consul. The `pki` crate
-    /// validates the CA certificates.
+    /// Checks that a dialer can use the token. The checks run in the same order as in Consul. The
+    /// CA certificates are not checked here but in the `pki` crate.
     pub fn validate(&self) -> Result<(), TokenError> {
         if self.server_addresses.is_empty() && self.manual_server_addresses.is_empty() {
             return Err(TokenError::MissingAddresses);
@@ -211,7 +211,7 @@ fn classify_decode_error(text: &str, error: &DecodeError) -> TokenError {
         false if text.starts_with(['"', '\'', '“', '”', '„', '‘', '’']) => {
             TokenError::Quoted(at)
         }
-        // Longer input is unlikely to be a file name.
+        // Input of 256 bytes or more, or with a space, is unlikely to be a file name.
         false if is_file_name && text.len() < 256 && !text.contains(' ') => {
             TokenError::FileName(at)
         }

@@ -5,11 +5,12 @@ use serde::{Deserialize, Serialize};
 use super::StoredPeering;
 use crate::Secret;
 
-/// Record of a local deletion, kept until the peer has been notified. A peer that was offline keeps
-/// serving its imported data until then.
+/// Record of a locally deleted peering, kept until the peer has been notified of the deletion. A
+/// peer that was offline keeps serving its imported data until it receives the notification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeeringTombstone {
-    /// The deleted row with its IDs, `deleted_at` and, on a dialer, its connection details.
+    /// The deleted peering, with its IDs and `deleted_at`. On the dialer, it also holds the
+    /// connection details.
     pub row: StoredPeering,
     /// Stream secret for delivering the notification. Set only on the dialer.
     #[serde(default)]

@@ -17,7 +17,8 @@ const MAX_RENDERED_BYTES: usize = 64 * 1024;
 /// of matching the template's pattern against this untrusted input.
 const MAX_NAME_BYTES: usize = 1024;
 
-/// An error rendering a template. The messages start like Consul's.
+/// An error rendering a template. Where Consul has the same error, the message starts with Consul's
+/// wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
     #[error("Bad Template.Type '{0}'")]
@@ -63,7 +64,8 @@ impl InterpolationScope for TemplateContext<'_> {
     }
 }
 
-/// Strips `prefix` from `name`, ignoring case, because some DNS resolvers randomize it.
+/// Strips `prefix` from `name`. The comparison ignores case, because some DNS resolvers randomize
+/// the case of query names.
 fn strip_prefix_ignoring_case<'n>(name: &'n str, prefix: &str) -> &'n str {
     match name.split_at_checked(prefix.len()) {
         Some((head, rest)) if head.eq_ignore_ascii_case(prefix) => rest,

@@ -9,7 +9,8 @@ const INVALID_SECRET_ERROR: &str = "invalid peering stream secret";
 /// Error returned when the acceptor has no secret for the peering.
 const NO_SECRET_ERROR: &str = "peering must be re-established";
 
-/// Maps the error text with which the peer at `address` rejected the stream to a finding.
+/// Converts a stream rejection to a finding. `text` is the error message returned by the peer's
+/// server at `address`.
 pub fn classify_rejection(address: &str, text: &str) -> Finding {
     let address: Str = address.into();
     if text.contains(UNKNOWN_PEER_ERROR) {

@@ -13,7 +13,7 @@ use super::{ReportContext, is_informational};
 
 pub use commands::peering_command;
 
-/// Maximum number of services listed by name. The rest are only counted.
+/// Maximum number of services that a report lists by name. Further services are only counted.
 const MAX_NAMES: usize = 20;
 
 /// Rendered text of one or more findings. `summary` is printed after the peer's name and the
@@ -116,8 +116,8 @@ fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
     }
 }
 
-/// Describes the age of imported data: `verified complete 4 s ago`, or `last heard from 4 s ago`
-/// for a peer that sends no proofs.
+/// Describes the age of imported data, for example `verified complete 4 s ago`. For a peer that
+/// sends no freshness proofs, the text is `last heard from 4 s ago`.
 fn describe_freshness(context: &ReportContext<'_>) -> Option<String> {
     let freshness = context.freshness?;
     let age = Elapsed(freshness.age_millis(context.now).cast_unsigned() / 1_000 * 1_000);
@@ -127,7 +127,7 @@ fn describe_freshness(context: &ReportContext<'_>) -> Option<String> {
     })
 }
 
-/// Joins up to [`MAX_NAMES`] names with commas and appends a count of the rest.
+/// Joins up to [`MAX_NAMES`] names with commas and appends the number of omitted names.
 fn join_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     let omitted = names.len().saturating_sub(MAX_NAMES);
     let mut text = names.take(MAX_NAMES).collect::<Vec<_>>().join(", ");
@@ -137,7 +137,7 @@ fn join_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     text
 }
 
-/// Formats a count with its noun: `1 service`, `2 services`.
+/// Formats a count followed by the singular or plural word: `1 service`, `2 services`.
 fn pluralize(count: usize, noun: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{count} {noun}{plural}")

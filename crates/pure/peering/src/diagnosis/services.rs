@@ -126,7 +126,8 @@ fn display_name(name: &QualifiedName) -> Str {
     }
 }
 
-/// Returns `true` if the instance is excluded from DNS answers.
+/// Returns `true` if the instance is critical or in maintenance. DNS responses exclude such
+/// instances.
 fn is_critical(instance: &CheckServiceNode) -> bool {
     instance.status() >= CheckStatus::Critical
 }
@@ -188,8 +189,8 @@ fn find_unregistered_exports(
         .then_some(Finding::ExportsUnregistered { total: exported.len(), services })
 }
 
-/// Returns a finding that lists the exported mesh services that no intention allows any of this
-/// peer's services to call, if there are any.
+/// Finds the exported mesh services that the peer cannot call because no intention allows it.
+/// Returns `None` if there are no such services, or if mesh traffic is allowed by default.
 fn find_denied_exports(
     reader: &Reader<'_>,
     input: &DiagnosisInput<'_>,

@@ -9,7 +9,7 @@ use state::{Command, Envelope, FORMAT, Reply, RequestId, query};
 
 use super::*;
 
-/// 2026-12-18T15:58:00Z
+/// The current time in these tests, 2026-12-18T15:58:00Z, in Unix milliseconds.
 const NOW_MS: u64 = 1_797_609_480_000;
 const ADDRESS: &str = "10.9.0.1:8503";
 const FIX_EXPORT_COMMANDS: [&str; 3] = [
@@ -346,8 +346,8 @@ fn export_to_unknown_peer_is_reported_missing() {
     assert_eq!(diagnosis.summary, "there is no such peering");
 }
 
-/// Without `-partition`, the first command would delete the default partition's peering of the same
-/// name.
+/// Without `-partition`, the suggested `consul peering delete` would delete the peering of the same
+/// name in the default partition.
 #[test]
 fn commands_include_partition_of_each_side() {
     let row = json!({"peering": {

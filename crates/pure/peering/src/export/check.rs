@@ -1,5 +1,5 @@
-//! Collapses an instance's checks into one, so that a peer sees its status but not the individual
-//! checks.
+//! Aggregates an instance's health checks into a single check, so that a peer sees the overall
+//! status but not the individual checks.
 
 use model::CheckServiceNode;
 use model::catalog::{CheckStatus, NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX};

@@ -83,8 +83,8 @@ fn to_string_map(map: &BTreeMap<Str, Str>) -> BTreeMap<String, String> {
     map.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
-/// Returns the metadata pairs that an importer's store accepts. A single invalid pair would make it
-/// reject the whole service.
+/// Returns the metadata pairs that an importer's store accepts. A single invalid pair would make
+/// the importer reject the whole service.
 fn exportable_meta(meta: &BTreeMap<Str, Str>) -> BTreeMap<String, String> {
     if validate_meta(meta).is_ok() {
         return to_string_map(meta);

@@ -52,7 +52,7 @@ fn overall_status(checks: &[(&str, &str)]) -> Option<String> {
     payload.nodes[0].checks.first().map(|check| check.status.clone())
 }
 
-/// peering/T-25, peering/I-14
+/// Covers traps `peering/T-25` and `peering/I-14`.
 #[test]
 fn checks_collapse_to_worst_status() {
     assert_eq!(overall_status(&[]), None);
@@ -117,8 +117,8 @@ fn instances_are_sorted_and_stripped() {
     assert_eq!(node.meta["consul-version"], "1.22.0");
 }
 
-/// A Consul importer crashes on the first three cases and rejects the whole service on the fourth.
-/// peering/T-10
+/// A Consul importer crashes on some malformed instances, such as one without a node name, and
+/// rejects the whole service if an instance has invalid metadata (`peering/T-10`).
 #[test]
 fn omits_data_that_breaks_consul_importer() {
     let mut imported = web_service("i");
@@ -187,7 +187,7 @@ fn proxy_plan<'a>(
     ProxyPlan { service, identity, peer_name: "cluster-02", protocol, other_targets }
 }
 
-/// peering/T-27
+/// Covers trap `peering/T-27`.
 #[test]
 fn proxy_has_one_instance_per_gateway() {
     let identity = identity();
@@ -266,7 +266,8 @@ fn target(name: &str, subset: &str, datacenter: &str) -> ChainTarget {
     }
 }
 
-/// For TCP, the importer sees each target's own identity. peering/T-26
+/// Mesh gateways do not terminate TCP traffic, so the importer sees the SPIFFE ID of each discovery
+/// chain target (`peering/T-26`).
 #[test]
 fn tcp_lists_the_identities_of_all_targets() {
     let identity = identity();
@@ -305,7 +306,7 @@ fn qualified_name_is_split_into_tenancy() {
     assert_eq!(exported.service, "web-sidecar-proxy");
 }
 
-/// peering/T-41
+/// Covers trap `peering/T-41`.
 #[test]
 fn encoding_is_independent_of_row_order() {
     let rows = [

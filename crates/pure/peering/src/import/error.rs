@@ -23,16 +23,18 @@ pub enum ImportError {
     /// The payload is not a valid protobuf message of its type.
     #[error("cannot decode the payload: {0}")]
     Decode(#[from] wire::DecodeError),
-    /// The payload's protobuf framing is invalid; detected before decoding an entry.
+    /// The payload's protobuf framing is invalid.
     #[error("cannot decode the payload: a field is truncated or has an unknown wire type")]
     Malformed,
     /// The payload does not fit in a Raft log entry.
     #[error("the payload is larger than {limit} bytes")]
     PayloadTooLarge { limit: usize },
-    /// An instance does not fit in a Raft log entry, either encoded or as rows.
+    /// An instance is too large for a Raft log entry, either in its wire encoding or after
+    /// conversion to catalog rows.
     #[error("Nodes[{entry}] is larger than {limit} bytes")]
     InstanceTooLarge { entry: usize, limit: usize },
-    /// A name is too long. Names are bounded because they are part of many keys.
+    /// A name is too long. Name lengths are limited because the store copies each name into many
+    /// keys.
     #[error("{field} is longer than {limit} bytes")]
     NameTooLong {
         /// Path of the field in the message.
@@ -65,7 +67,7 @@ pub enum ImportError {
         field: &'static str,
         actual: i32,
     },
-    /// The named ports would be invalid in a local registration.
+    /// The instance's named ports fail the validation that applies to local registrations.
     #[error("Nodes[{entry}].Service: {cause}")]
     InvalidPorts { entry: usize, cause: model::catalog::PortsError },
     /// An instance belongs to a different service than the resource.

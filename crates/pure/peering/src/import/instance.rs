@@ -22,8 +22,8 @@ const NODE_FIELD: u32 = 1;
 const SERVICE_FIELD: u32 = 2;
 const CHECKS_FIELD: u32 = 3;
 
-/// Maximum estimated size of an instance, in bytes. The estimate can be up to twice the size in the
-/// Raft log, so anything larger cannot fit in an entry.
+/// Maximum estimated size of a decoded instance, in bytes. The estimate is at most twice the
+/// instance's size in the Raft log, so an instance above this limit cannot fit in a log entry.
 const MAX_INSTANCE_BYTES: usize = 2 * MAX_IMPORT_BYTES;
 
 /// Decoder for the instance at index `entry` of service `name`.
@@ -68,7 +68,8 @@ impl InstanceReader<'_> {
         }
         let checks = checks.into_values().collect();
         let row = CheckServiceNode { node: Arc::new(node), service: Arc::new(service), checks };
-        // Rows can outgrow their encoding, because each check repeats its node and service names.
+        // The decoded rows can be larger than their wire encoding, because each check row repeats
+        // the node and service names.
         if row.approximate_bytes() > MAX_INSTANCE_BYTES {
             return Err(ImportError::InstanceTooLarge {
                 entry: self.entry,
@@ -107,7 +108,8 @@ impl InstanceReader<'_> {
             let expected = truncate_untrusted(&self.name.name).to_owned();
             return Err(ImportError::ServiceMismatch { entry: self.entry, expected, actual });
         }
-        // Use the resource ID's spelling, which service lists also use to look up the rows.
+        // Store the service name as spelled in the resource ID, because service lists use that
+        // spelling to look up the rows.
         let mut row = NodeService::new(id, self.name.name.clone());
         row.namespace = self.name.namespace.clone();
         row.kind = service.kind.into();
@@ -196,8 +198,8 @@ impl InstanceReader<'_> {
         })
     }
 
-    /// Verifies a check's node or service reference. It may be empty, but must not name a different
-    /// owner, under which the check would then be stored.
+    /// Verifies that a check's node or service reference is empty or matches the instance that it
+    /// was sent with. Otherwise the check would be stored under a different node or instance.
     fn validate_check_owner(
         &self,
         actual: &str,
@@ -213,8 +215,8 @@ impl InstanceReader<'_> {
     }
 }
 
-/// Converts weights. Missing or invalid ones default to 1 and 1, as in a registration without
-/// weights.
+/// Converts an instance's weights. If they are missing or invalid, both the passing and the warning
+/// weight are 1, as in a registration without weights.
 fn weights(weights: Option<sent::Weights>) -> Weights {
     let read = |weights: sent::Weights| {
         let passing = u16::try_from(weights.passing).ok().filter(|passing| *passing > 0)?;
@@ -223,8 +225,8 @@ fn weights(weights: Option<sent::Weights>) -> Weights {
     weights.and_then(read).unwrap_or_default()
 }
 
-/// Keeps only the proxy's destination. The other fields configure the exporter's own proxies and do
-/// not apply locally.
+/// Converts a proxy configuration, keeping only the destination service. The other fields configure
+/// the exporter's own proxies and do not apply locally.
 fn proxy(proxy: sent::ConnectProxyConfig) -> ConnectProxy {
     ConnectProxy {
         destination_service_name: proxy.destination_service_name.into(),

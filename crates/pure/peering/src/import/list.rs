@@ -18,15 +18,16 @@ pub struct ListReader {
 }
 
 impl ListReader {
-    /// Decodes the names in an encoded ExportedServiceList.
+    /// Decodes the names in an encoded `ExportedServiceList`.
     ///
-    /// The old and new payloads are walked as in a merge. Exporters sort their lists; unsorted
-    /// input gives the same result, but with more removals and re-insertions.
+    /// The previous and the new payload are compared in a single merge pass, which assumes that the
+    /// exporter sorted its list. Unsorted input gives the same result, but causes more removals and
+    /// re-insertions.
     ///
     /// # Errors
-    /// Fails if a name is empty, too long or not UTF-8, or if there are too many names. The
-    /// previous list is then discarded, so that repeated short invalid lists cannot each cost a
-    /// walk over a long one.
+    /// Fails if the payload is malformed, if a name is empty, too long or not UTF-8, or if there
+    /// are too many names. The previous list is then discarded. Otherwise a peer could force a scan
+    /// of a long previous list with every short invalid list that it sends.
     pub fn read(&mut self, payload: &[u8]) -> Result<PeerList, ImportError> {
         let Self { payload: previous, mut list } = std::mem::take(self);
         let mut previous = repeated_entries(&previous).flatten().enumerate().peekable();

@@ -270,7 +270,8 @@ fn enforces_size_limits_while_decoding() {
     };
     let large = error_after(|row| service_mut(row).address = "x".repeat(MAX_IMPORT_BYTES));
     assert_eq!(large, "Nodes[1] is larger than 524288 bytes");
-    // Small on the wire, but each stored check repeats its node and service names.
+    // This instance is small on the wire but large when decoded, because each stored check repeats
+    // the node and service names.
     let large = error_after(|row| {
         let check = row.checks.remove(0);
         let numbered = |number| HealthCheck { check_id: format!("{number}"), ..check.clone() };

@@ -1,5 +1,5 @@
-//! Packs services into Raft log entries: several small ones per entry, or a large one across
-//! several entries.
+//! Packs imported services into Raft log entries. Several small services share one entry, and a
+//! large service is split across several entries.
 
 use std::collections::VecDeque;
 
@@ -9,8 +9,11 @@ use state::{ImportedService, MAX_IMPORT_BYTES};
 use super::entries::pack;
 use crate::{ImportRequest, Ticket};
 
-/// Returns the services of each of the next log entries: `first`, plus those at the front of
-/// `queue` that fit in the same entry. These are dequeued and their tickets appended to `tickets`.
+/// Plans the Raft log entries that import `first`, and returns the services of each entry.
+///
+/// A service that is too large for one entry is split across several. Otherwise, services are
+/// popped from `queue` while they fit in the same entry as `first`, and their tickets are appended
+/// to `tickets`.
 pub(super) fn next_entries(
     first: ImportedService,
     queue: &mut VecDeque<(Ticket, ImportRequest)>,

@@ -8,8 +8,9 @@ use state::{Command, Store};
 use super::{ImportWriterOptions, removals::removal_commands};
 use crate::{PeerList, identity::qualified_proxy_name, pruning::Pruning};
 
-/// Returns commands that remove the peer's stored services that `list` does not keep. The peer's
-/// rows must not change before they are applied; the stream guarantees this by waiting for them.
+/// Returns commands that remove the peer's stored services that are not on `list`. The peer's rows
+/// must not change before the commands are applied. The stream guarantees this by writing nothing
+/// else in between.
 pub(super) fn remove_unlisted(
     list: &PeerList,
     pruning: &mut Pruning,

@@ -12,13 +12,13 @@ use state::{Command, ImportedService, ServiceQuery, Store};
 
 use crate::import::qualified_name;
 
-/// A service is written in full again once narrowed imports have replaced more than `1 /
-/// MAX_REPLACED_DIVISOR` of its bytes. Until then, the replaced rows still count against the peer's
-/// budget.
+/// Limits the stale rows that narrowed (partial) imports may accumulate. Once they have replaced
+/// more than `1 / MAX_REPLACED_DIVISOR` of a service's bytes, the service is written in full again.
+/// Until then, the replaced rows still count against the peer's size budget.
 const MAX_REPLACED_DIVISOR: usize = 4;
 
-/// Narrows the imports of one stream. The first update of each service is written in full, so a new
-/// stream repairs whatever is stored.
+/// Reduces the service updates of one stream to the nodes that changed. The first update of each
+/// service is written in full, so that a new stream corrects any stale stored data.
 #[derive(Debug)]
 pub(super) struct Narrowing {
     scope: Scope,
@@ -30,7 +30,7 @@ pub(super) struct Narrowing {
 struct FullWrite {
     /// Size of the rows in the full write, in bytes.
     bytes: usize,
-    /// Size of the rows since replaced by narrowed imports, in bytes.
+    /// Total size of the rows that partial imports have replaced since the full write, in bytes.
     replaced_bytes: usize,
 }
 
@@ -47,10 +47,12 @@ impl Narrowing {
         Self { scope: Scope::peer(partition, peer_name), full_writes: BTreeMap::new() }
     }
 
-    /// Returns a smaller command with the same effect on `store`, if there is one.
+    /// Returns a smaller command that has the same effect on `store` as `command`, or `None` if
+    /// there is no such command.
     ///
-    /// The peer's rows must not change before it is applied; the stream guarantees this by waiting
-    /// for it. If a command is rejected, this `Narrowing` must be replaced with a new one.
+    /// The peer's rows must not change before the returned command is applied. The stream
+    /// guarantees this by writing nothing else in between. If the store rejects a command, the
+    /// caller must replace this `Narrowing` with a new one.
     pub(super) fn narrow(&mut self, command: &Command, store: &Store) -> Option<Command> {
         let Command::ReplaceImported { id, epoch, services } = command else { return None };
         match &services[..] {
@@ -58,8 +60,8 @@ impl Narrowing {
                 let services = self.diff_service(service, store)?;
                 Some(Command::ReplaceImported { id: id.clone(), epoch: *epoch, services })
             }
-            // Services may share a node, so writing the first can change what the second needs to
-            // write.
+            // A command with several services is written in full. The services may share a node, so
+            // writing one service can change what the next one needs to write.
             services => {
                 services.iter().for_each(|service| self.record_full_write(service));
                 None
@@ -86,7 +88,7 @@ impl Narrowing {
         changes
     }
 
-    /// Records that a service is written without narrowing.
+    /// Records that `service` is written in full, and resets its count of replaced bytes.
     fn record_full_write(&mut self, service: &ImportedService) {
         if is_complete(service) {
             let bytes = approximate_size(&service.instances);
@@ -97,8 +99,10 @@ impl Narrowing {
     }
 }
 
-/// Returns `true` for a complete, non-empty service. Only those are tracked: each part of a split
-/// service is charged to the peer's budget separately, and a removal is not charged.
+/// Returns `true` if `service` has instances and is not one part of a split service.
+///
+/// Only such services are tracked for narrowing. Each part of a split service is charged to the
+/// peer's size budget separately, and a removal is not charged at all.
 fn is_complete(service: &ImportedService) -> bool {
     service.from.is_none() && service.until.is_none() && !service.instances.is_empty()
 }
@@ -118,8 +122,8 @@ fn stored(store: &Store, scope: &Scope, service: &ImportedService) -> Vec<CheckS
     store.query(&query)
 }
 
-/// Returns one part per changed node, or `None` if the changes exceed the share set by
-/// [`MAX_REPLACED_DIVISOR`].
+/// Returns one partial import for each node whose rows changed. Returns `None` if the changes
+/// exceed `1 / MAX_REPLACED_DIVISOR` of the service's last full write.
 fn changed_nodes(
     service: &ImportedService,
     stored: &[CheckServiceNode],
@@ -165,8 +169,8 @@ impl NodeRows<'_> {
     }
 }
 
-/// Compares rows conservatively: differences that the store would normalize away only cause a
-/// redundant write.
+/// Returns `true` if the received instance equals the stored one. The comparison may report a
+/// difference that the store would normalize away, which only causes a redundant write.
 fn is_same_instance(received: &CheckServiceNode, stored: &CheckServiceNode) -> bool {
     received.node.same_content(&stored.node)
         && is_same_service(&received.service, &stored.service)
@@ -174,7 +178,8 @@ fn is_same_instance(received: &CheckServiceNode, stored: &CheckServiceNode) -> b
         && received.checks.iter().zip(&stored.checks).all(|(check, stored)| {
             let mut check = HealthCheck::clone(check);
             if !check.service_id.is_empty() {
-                // Stored checks copy these fields from their service; peers omit them.
+                // The store copies the service name and tags into each service check, but peers do
+                // not send them.
                 check.service_name = received.service.service.clone();
                 check.service_tags = received.service.tags.clone();
             }
@@ -182,8 +187,8 @@ fn is_same_instance(received: &CheckServiceNode, stored: &CheckServiceNode) -> b
         })
 }
 
-/// Compares services, ignoring the virtual IP that the local store assigns to mesh services. Peers
-/// never send it.
+/// Returns `true` if the services are equal, ignoring the virtual IP. The local store assigns that
+/// address to mesh services, and peers never send it.
 fn is_same_service(received: &NodeService, stored: &NodeService) -> bool {
     let Some(virtual_address) = stored.tagged_addresses.get(VIRTUAL_IP_TAG) else {
         return received.same_content(stored);

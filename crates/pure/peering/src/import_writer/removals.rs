@@ -34,7 +34,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns the number of services removed by each entry, asserting that none is too large.
+    /// Plans the removal of `count` services with names of `length` bytes, and returns the number
+    /// of services in each Raft log entry. Asserts that no entry is too large.
     fn removals_per_entry(count: usize, length: usize) -> Vec<usize> {
         let name = |number: usize| QualifiedName {
             namespace: "n".repeat(length).into(),

@@ -45,8 +45,8 @@ pub(super) fn find_conflict(
     })
 }
 
-/// Returns `true` if the bundles share a root. A cluster sends the same roots on all its peerings,
-/// but a new root may arrive on one of them first.
+/// Returns `true` if the bundles share a root certificate. Requiring identical roots would be too
+/// strict, because during a CA rotation the new root may arrive on one peering before another.
 fn has_common_root(bundle: &TrustBundle, other: &TrustBundle) -> bool {
     bundle.root_pems.iter().any(|root| other.root_pems.contains(root))
 }
@@ -117,15 +117,15 @@ mod tests {
             "a peer may replace its own roots"
         );
 
-        // The same cluster, peered with another local partition.
+        // Peering a second local partition with the same remote cluster is not a conflict.
         apply(&mut store, &json!({"PartitionPut": {"partition": {"Name": "red"}, "create": true}}));
         let row = json!({"ID": "r", "Name": "east", "Partition": "red", "State": "PENDING"});
         let peering = json!({"peering": {"peering": row}, "establishment": "none"});
         apply(&mut store, &json!({"PeeringGenerate": peering}));
         assert_eq!(find_conflict(&bundle("east.consul", "", &["e"]), "r", &store), None);
 
-        // No conflict: a second peering with the same cluster, another partition of a known
-        // cluster, or the trust domain of a deleted peering.
+        // None of these is a conflict: a second peering with the same cluster, a peering with
+        // another partition of a known cluster, and reuse of a deleted peering's trust domain.
         assert_eq!(conflict_message(&store, bundle("east.consul", "", &["e"])), None);
         assert_eq!(conflict_message(&store, bundle("east.consul", "team", &["e", "new"])), None);
         assert_eq!(conflict_message(&store, bundle("home.consul", "team", &["h"])), None);

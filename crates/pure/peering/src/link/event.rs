@@ -18,30 +18,33 @@ pub enum Event {
     Frame(ReplicationMessage),
     /// Exported data may have changed.
     ExportsChanged(ExportsChanged),
-    /// An import was committed or has failed permanently. An exporter resends a rejected resource
-    /// only when it changes, so the server retries before reporting failure (`peering/T-35`).
+    /// An import was committed or has failed permanently. The server must retry transient failures
+    /// before it reports an error, because the exporter resends a rejected resource only when that
+    /// resource changes (`peering/T-35`).
     Imported {
         ticket: Ticket,
-        /// The error text is sent to the exporter and must not contain secrets.
+        /// Result of the import. The error text is sent to the exporter and must not contain
+        /// secrets.
         result: Result<(), String>,
     },
-    /// Requests an immediate proof that the imported data is current.
+    /// Asks the peer for an immediate freshness proof, which confirms that the imported data is
+    /// current.
     RequestProof {
-        /// Non-zero, increasing sequence number. The responding proof carries this number or a
-        /// higher one.
+        /// Sequence number of the request, non-zero and increasing. The peer's reply carries this
+        /// number or a higher one.
         number: u64,
     },
     /// The peering was deleted locally: notify the peer and end the stream.
     LocalDelete,
-    /// The peer closed its side: a half-close seen by an acceptor, or status OK seen by a dialer. A
-    /// stream error needs no event; the link is simply dropped.
+    /// The peer closed its side of the stream. An acceptor sees this as a half-close, and a dialer
+    /// as gRPC status OK. There is no event for a stream error; the caller just drops the link.
     PeerEof,
     /// The deadline from `next_timeout` was reached.
     Timer,
 }
 
-/// Exports that need to be re-read. Over-reporting only costs time, because unchanged payloads are
-/// not resent; under-reporting leaves the peer with stale data.
+/// Notification of the exports that the link must read again. Reporting too much only costs time,
+/// because unchanged payloads are not resent. Reporting too little leaves the peer with stale data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExportsChanged {
     /// Store index up to which all changes have been reported.
@@ -55,8 +58,9 @@ pub struct ExportsChanged {
     /// Lowercase names of services whose instances, checks, nodes or discovery chain changed. Names
     /// that are not exported are ignored.
     pub names: BTreeSet<Str>,
-    /// Subset of `names` that gained or lost an instance. These are resent even if the payload is
-    /// unchanged, because the peer may have moved the instance to another service in the meantime.
+    /// Subset of `names` that gained or lost an instance. These services are resent even if their
+    /// payload is unchanged, because the peer may meanwhile have moved the instance to another
+    /// service.
     pub membership_changed: BTreeSet<Str>,
     /// The mesh gateways changed.
     pub gateways: bool,
@@ -69,14 +73,16 @@ pub struct ExportsChanged {
 /// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Write this request, in ticket order, and report the result with [`Event::Imported`].
+    /// Write this import request to the store, in ticket order, and report the result with
+    /// [`Event::Imported`].
     Import(Ticket, ImportRequest),
     /// The peer deleted the peering: mark it terminated. The stream then drains.
     Terminated,
     /// Close the sending side (dialer only). Emitted after the last frame was polled.
     HalfClose,
-    /// End the stream with this error; the peering is failing.
+    /// End the stream with this error and report the peering as failing.
     Fail { code: Code, message: String },
-    /// The stream ended cleanly: an acceptor returns status OK, a dialer closes the connection.
+    /// The stream ended cleanly. An acceptor should return gRPC status OK, and a dialer should
+    /// close the connection.
     Ended,
 }

@@ -1,5 +1,5 @@
-//! Cached list of the service names exported to one peer. Only names that may have changed are
-//! re-read from the store, although the protocol always sends the whole list.
+//! Cached list of the service names exported to one peer. The protocol always sends the whole list,
+//! but only the names that may have changed are read from the store again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +9,12 @@ use wire::fields::put_field;
 
 use crate::{ExportSource, resource::ENTRIES_FIELD};
 
-/// Maximum number of individually invalidated names. Beyond this, the whole list is re-read.
+/// Maximum number of stale names that are tracked individually. Above this limit, the whole list is
+/// read from the store again.
 const MAX_STALE_NAMES: usize = 4_096;
 
-/// Exported names as last read. No service payload is sent for any other name.
+/// The exported service names, as last read from the store. Payloads are sent only for services on
+/// this list.
 #[derive(Debug, Default)]
 pub(super) struct ExportList {
     names: OrdSet<Str>,
@@ -26,7 +28,8 @@ pub(super) struct ExportList {
 /// Result of re-reading the stale names.
 #[derive(Debug)]
 pub(super) struct ListRefresh {
-    /// Re-read names that are exported, whether new or not; sorted.
+    /// The refreshed names that are currently exported, in sorted order. Includes names that were
+    /// already on the list.
     pub(super) listed: Vec<Str>,
     /// Names removed from the list, including those replaced by a different spelling.
     pub(super) removed: Vec<Str>,
@@ -39,7 +42,7 @@ impl ExportList {
         &self.names
     }
 
-    /// Returns the listed spelling of a lowercase name.
+    /// Returns the name as it is spelled on the list, given its lowercase form.
     pub(super) fn listed_spelling(&self, folded: &str) -> Option<&Str> {
         self.by_lowercase.get(folded)
     }
@@ -90,11 +93,11 @@ impl ExportList {
     }
 }
 
-/// Deduplicates names by their lowercase form.
+/// Deduplicates exported names by their lowercase form.
 ///
-/// Stores are case-insensitive, so two spellings are one service to the peer, and withdrawing one
-/// would remove both. Synthetic proxy names are dropped: as services they have no instances to
-/// send, and would overwrite the peer's proxies with an empty set.
+/// Catalogs are case-insensitive, so the peer treats two spellings as one service, and withdrawing
+/// one spelling would remove both. Names ending in `-sidecar-proxy` are dropped. Exporting such a
+/// name as a service would overwrite the peer's synthetic proxy with an empty instance list.
 fn by_lowercase(names: Vec<Str>) -> BTreeMap<Str, Str> {
     let mut by_lowercase = BTreeMap::new();
     for name in names {

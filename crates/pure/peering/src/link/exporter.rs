@@ -23,8 +23,9 @@ use crate::identity::{proxy_name, wire_tenancy_name};
 use crate::proof::{self, Digest, DigestSet, digest};
 use crate::{ExportSource, Resource};
 
-/// Maximum size of a response, in bytes: the limit of Consul 1.14.2 and later, minus framing. A
-/// larger response would end the stream on every attempt, so it is reported instead of sent.
+/// Maximum size of a response, in bytes. This is the message size limit of Consul 1.14.2 and later,
+/// minus framing. A larger response would end the stream on every attempt, so the resource is
+/// reported as oversized and not sent.
 pub(super) const MAX_FRAME_BYTES: usize = 8 * 1024 * 1024 - 16;
 
 #[derive(Debug, Default)]
@@ -32,33 +33,36 @@ pub(super) struct Exporter {
     subscriptions: BTreeSet<Resource>,
     /// `true` if the peer supports namespaces.
     supports_namespaces: bool,
-    /// `true` if the peer supports proofs.
+    /// `true` if the peer supports freshness proofs.
     supports_proofs: bool,
-    /// `true` if something was sent since the last proof, or the peer requested one.
+    /// `true` if a freshness proof should be sent, because a resource was sent since the last proof
+    /// or the peer requested a proof.
     proof_due: bool,
-    /// `true` if the peer requested a proof and no heartbeat has been sent since.
+    /// `true` if the peer requested a freshness proof and no heartbeat has been sent since.
     proof_requested: bool,
     /// Oversized resources reported in the last heartbeat.
     reported_oversized: Vec<Oversized>,
-    /// Highest proof request number received from the peer.
+    /// Highest sequence number among the peer's requests for a freshness proof.
     last_proof_request: u64,
     /// Store index up to which all changes are queued, in flight or sent.
     index: u64,
     last_nonce: u64,
     queue: Queue,
     window: Window,
-    /// Resources that changed while their previous payload was in flight. They are requeued once it
-    /// is ACKed or NACKed.
+    /// Resources that changed while their previous payload was in flight. Each is requeued when the
+    /// peer ACKs or NACKs that payload.
     deferred: BTreeSet<ResourceKey>,
-    /// Window space needed by the front of the queue, in bytes, if it did not fit.
+    /// Size of the response at the front of the queue, in bytes, if that response did not fit in
+    /// the send window.
     blocked_bytes: Option<usize>,
     list: ExportList,
-    /// Services whose proxy withdrawal the peer rejected. Retried when the list is next refreshed.
+    /// Services for which the peer rejected the removal of the synthetic proxy. The removal is
+    /// retried when the export list is next refreshed.
     rejected_withdrawals: BTreeSet<Str>,
     gateways_are_stale: bool,
     gateways: Option<Vec<CheckServiceNode>>,
-    /// Digest of the last payload sent for each resource. `None` if the peer's copy is unknown, as
-    /// after a NACK, which allows the same payload to be resent.
+    /// Digest of the last payload sent for each resource. A value of `None` means that the peer's
+    /// copy is unknown, for example after a NACK, so an identical payload may be sent again.
     sent: DigestSet<ResourceKey>,
 }
 
@@ -74,8 +78,9 @@ impl Exporter {
         &self.subscriptions
     }
 
-    /// Handles a subscription by scheduling all resources of its type. The list and the proxies are
-    /// sent with the services; subscribing to the list alone yields nothing.
+    /// Handles a subscription by scheduling all resources of the subscribed type. The service list
+    /// and the synthetic proxies are sent for a subscription to services. A subscription to the
+    /// list alone sends nothing.
     pub(super) fn subscribe(&mut self, resource: Resource, peer: &Abilities) {
         self.subscriptions.insert(resource);
         self.supports_namespaces |= peer.namespaces;
@@ -141,7 +146,7 @@ impl Exporter {
         } else if let ResourceKey::Proxy(name) = &key
             && !self.window.contains(&key)
         {
-            // The peer may still hold a proxy whose withdrawal it rejected.
+            // The peer rejected the removal of this proxy, so it may still have the proxy.
             self.sent.put(key.clone(), None);
             self.rejected_withdrawals.insert(name.clone());
         }
@@ -155,14 +160,14 @@ impl Exporter {
         self.window.remove(nonce)
     }
 
-    /// Returns the proof for a heartbeat, or `None` if the peer does not support proofs or has not
-    /// acknowledged the latest version of every resource.
+    /// Returns the freshness proof to include in a heartbeat. Returns `None` if the peer does not
+    /// support proofs or has not acknowledged the latest version of every resource.
     pub(super) fn build_proof(&mut self, status: &LinkStatus) -> Option<Proof> {
         if !self.supports_proofs {
             return None;
         }
-        // A heartbeat without a proof signals pending data, so a proof must follow even if nothing
-        // else is sent.
+        // A heartbeat without a freshness proof tells the peer that data is pending. A proof must
+        // therefore follow later, even if no further resource is sent.
         self.proof_due = !self.is_settled(status);
         if self.proof_due {
             return None;
@@ -170,16 +175,19 @@ impl Exporter {
         Some(proof::build_proof(self.index, self.sent.sum()?, self.last_proof_request))
     }
 
-    /// Records the peer's request for a proof.
+    /// Records the peer's request for a freshness proof.
     pub(super) fn on_proof_request(&mut self, number: u64) {
         self.proof_due = true;
         self.proof_requested = true;
         self.last_proof_request = self.last_proof_request.max(number);
     }
 
-    /// Returns `true` if a heartbeat without a proof should be sent now, because the peer requested
-    /// a proof or the set of oversized resources changed. No proof is possible while a resource is
-    /// oversized or rejected, and the peer would mistake silence for a hung server.
+    /// Returns `true` if a heartbeat without a freshness proof should be sent now. That is the case
+    /// when the exporter is idle and either the peer requested a proof or the set of oversized
+    /// resources changed.
+    ///
+    /// No proof can be built while a resource is oversized or rejected. Without this heartbeat, the
+    /// peer would mistake the silence for a hung server.
     pub(super) fn is_report_due(&self, status: &LinkStatus) -> bool {
         let is_idle = self.window.len() == 0 && self.queue.len() == 0;
         self.supports_proofs
@@ -197,8 +205,8 @@ impl Exporter {
         self.reported_oversized.clone()
     }
 
-    /// Returns a proof to send between heartbeats, if something was sent since the last one or the
-    /// peer requested it.
+    /// Returns a freshness proof to send ahead of the next regular heartbeat, if one is due and can
+    /// be built. A proof is due after a resource was sent or the peer requested one.
     pub(super) fn take_due_proof(&mut self, status: &LinkStatus) -> Option<Proof> {
         if self.proof_due { self.build_proof(status) } else { None }
     }
@@ -209,7 +217,7 @@ impl Exporter {
         if status.sent_all {
             status.last_nack = None;
         }
-        // A peer that accepts proofs also sends them.
+        // A peer that accepts freshness proofs also sends them.
         status.supports_proofs = self.supports_proofs;
         status.unacknowledged = self.window.len();
         status.unsent = self.queue.len().saturating_add(self.deferred.len());
@@ -295,17 +303,18 @@ impl Exporter {
         }
         if withdrawn {
             self.sent.remove(&key);
-            // The peer treats all case variants as one proxy, so this withdrawal also removes the
-            // proxy that is still listed. It cannot be skipped, because Consul loses an instance
-            // whose ID changes only in case.
+            // The peer treats proxy names case-insensitively, so withdrawing the old spelling also
+            // removes the proxy under the new spelling, which must then be resent. The withdrawal
+            // is still needed, because Consul loses an instance whose ID changes only in case.
             if let ResourceKey::Proxy(name) = &key
                 && let Some(listed) = self.list.listed_spelling(&name.to_lowercase())
                 && listed != name
             {
                 let proxy = ResourceKey::Proxy(listed.clone());
                 self.force_resend(proxy.clone());
-                // Resend the listed proxy first, because calls to the service fail until it
-                // arrives. It is delayed only if an earlier version is still unacknowledged.
+                // Resend the proxy ahead of other resources, because calls to the service fail
+                // until the proxy arrives. It is delayed only if an earlier version is still
+                // unacknowledged.
                 self.queue.push_front(proxy);
             }
         } else {
@@ -356,17 +365,18 @@ impl Exporter {
     /// because the next list removes it.
     fn unlist(&mut self, name: &Str) {
         if self.sent.remove(&ResourceKey::Service(name.clone())) {
-            // The service may have been sent after the last list. The next list can then be
-            // identical to that one, but must still be sent to remove the service.
+            // The service may have been sent after the last service list. The next list could then
+            // be identical to the last one, but it must still be sent so that the peer removes the
+            // service.
             self.sent.put(ResourceKey::List, None);
         }
         self.queue.remove(&ResourceKey::Service(name.clone()));
         self.blocked_bytes = None;
         let proxy = ResourceKey::Proxy(name.clone());
         if self.sent.contains(&proxy) {
-            // The next list may remove the proxy at the peer before its withdrawal is sent. If the
-            // service is exported again by then, the proxy must be resent even though it is
-            // unchanged.
+            // The next service list may remove the proxy at the peer before the proxy's withdrawal
+            // is sent. If the service is exported again by then, the proxy must be resent even
+            // though it is unchanged.
             self.force_resend(proxy);
         } else {
             self.queue.remove(&proxy);
@@ -381,9 +391,9 @@ impl Exporter {
         self.queue.push(key);
     }
 
-    /// Queues new resources, proxy withdrawals, and then the list. Instances are never sent after a
-    /// list that omits their service, because the peer would keep them indefinitely
-    /// (`peering/T-13`).
+    /// Queues newly exported resources, then proxy withdrawals, then the service list. A service
+    /// must never be sent after a list that omits it, because the peer would keep its instances
+    /// indefinitely (`peering/T-13`).
     fn queue_refreshed(&mut self, refresh: ListRefresh, source: &dyn ExportSource) {
         let ListRefresh { listed, has_changed, .. } = refresh;
         let (proxied, unproxied): (Vec<Str>, Vec<Str>) =
@@ -404,7 +414,8 @@ impl Exporter {
         }
     }
 
-    /// Returns `true` if the peer holds a synthetic proxy that no longer exists.
+    /// Returns `true` if `key` is a synthetic proxy that was sent to the peer but no longer exists
+    /// locally.
     fn is_withdrawn(&self, key: &ResourceKey, source: &dyn ExportSource) -> bool {
         let ResourceKey::Proxy(name) = key else { return false };
         self.sent.contains(key) && !self.has_proxy(name, source)
@@ -498,8 +509,9 @@ impl ResourcePayload {
     }
 }
 
-/// Rewrites service names to the case used on the list. Consul compares names case-sensitively and
-/// would remove instances that the next list does not name.
+/// Rewrites the service names in `message` to the letter case used on the exported service list.
+/// Consul compares names case-sensitively, and would remove instances whose service name is not on
+/// the next list.
 fn use_listed_spelling(message: &mut ExportedService, exported: &str) {
     let listed = |name: &str| {
         let end = exported.get(exported.len().checked_sub(name.len())?..)?;

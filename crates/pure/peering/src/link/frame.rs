@@ -12,8 +12,9 @@ use super::Role;
 use crate::Resource;
 use crate::identity::wire_tenancy_name;
 
-/// Returns a dialer's Open, followed by the subscriptions in Consul's order. An acceptor must not
-/// subscribe to server addresses, because storing them would make it a dialer (`peering/T-33`).
+/// Returns the first frames of a stream: an `Open` message (dialer only), then the subscriptions in
+/// the order that Consul uses. An acceptor must not subscribe to server addresses, because storing
+/// addresses would turn it into a dialer (`peering/T-33`).
 pub(super) fn initial_frames(role: &Role, partition: &str) -> VecDeque<ReplicationMessage> {
     let mut resources =
         vec![Resource::ExportedService, Resource::ExportedServiceList, Resource::TrustBundle];
@@ -50,7 +51,7 @@ pub(super) const fn heartbeat(
     frame(Payload::Heartbeat(Heartbeat { proof, ask: 0, oversized }))
 }
 
-/// Builds a heartbeat that requests an immediate proof.
+/// Builds a heartbeat that asks the peer for an immediate freshness proof.
 pub(super) const fn proof_request(number: u64) -> ReplicationMessage {
     frame(Payload::Heartbeat(Heartbeat { proof: None, ask: number, oversized: Vec::new() }))
 }

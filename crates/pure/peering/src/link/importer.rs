@@ -24,13 +24,13 @@ const PAUSE_THRESHOLD_IMPORTS: usize = 256;
 /// Size of pending imports and acknowledgements at which the caller should stop reading, in bytes.
 const PAUSE_THRESHOLD_BYTES: usize = 8 * 1024 * 1024;
 
-/// Number of unsent acknowledgements at which the caller should stop reading. Far above the peer's
-/// send window, so that the two ends cannot deadlock.
+/// Number of unsent acknowledgements at which the caller should stop reading. The value is far
+/// larger than the peer's send window, so that the two ends cannot deadlock.
 const PAUSE_THRESHOLD_ACKS: usize = 16 * 1024;
 
-/// Size of pending imports and acknowledgements at which the stream is failed, in bytes. Allows for
-/// the pause threshold, one frame of any size and some slack, so it is reached only if the caller
-/// keeps reading.
+/// Total size of pending imports and acknowledgements at which the stream is failed, in bytes. The
+/// limit exceeds the pause threshold by more than the largest frame, so it is reached only if the
+/// caller ignores backpressure.
 const MAX_BACKLOG_BYTES: usize = 256 * 1024 * 1024;
 /// Number of pending imports and acknowledgements at which the stream is failed.
 const MAX_PENDING: usize = 64 * 1024;
@@ -38,17 +38,19 @@ const MAX_PENDING: usize = 64 * 1024;
 /// Fixed overhead charged per pending response or acknowledgement, in bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
 
-/// Maximum number of proxies tracked until the first list. Beyond this, proxies left by an earlier
-/// stream are not detected.
+/// Maximum number of synthetic proxies tracked before the first service list arrives. Above this
+/// limit, stale proxies from an earlier stream are not detected.
 const MAX_TRACKED_PROXIES: usize = 65_536;
 
-/// Maximum number of rejected resources tracked. A well-behaved peer has only a few.
+/// Maximum number of rejected resources that are tracked. With a well-behaved peer, only a few
+/// resources are ever rejected.
 const MAX_TRACKED_REJECTED: usize = 1_024;
-/// Maximum number of tracked services that arrived without being listed.
+/// Maximum number of entries in the set of services that were received although they were not on
+/// the peer's service list.
 const MAX_TRACKED_UNLISTED: usize = 1_024;
 
-/// Maximum length of a response nonce, in bytes. It is bounded because it is echoed back; Consul's
-/// nonces are 8 bytes long.
+/// Maximum length of a response nonce, in bytes. The length is limited because the nonce is echoed
+/// in the ACK. Consul's nonces are 8 bytes long.
 const MAX_NONCE_LEN: usize = 256;
 
 #[derive(Debug)]
@@ -65,7 +67,8 @@ pub(super) struct Importer {
     /// `true` if the peer sends its synthetic proxies before its first service list. Consul sends
     /// the list first.
     proxies_come_first: bool,
-    /// The peer's latest list, set on receipt rather than on commit.
+    /// The peer's latest service list. It is updated when the list is received, before the list is
+    /// committed.
     listed: Option<PeerList>,
     /// Resources that were rejected and have not been imported since.
     rejected: BTreeSet<ProofKey>,
@@ -95,7 +98,7 @@ struct PendingResponse {
     bytes: usize,
     /// The decoded names, if the response is a service list.
     list: Option<PeerList>,
-    /// The resource's key and digest for proof verification.
+    /// The resource's key and digest, used to verify the peer's freshness proofs.
     proof_entry: Option<(ProofKey, Digest)>,
     result: Option<Result<(), Rejection>>,
 }
@@ -140,8 +143,8 @@ impl Importer {
         self.proxies_come_first = true;
     }
 
-    /// Accepts a response and returns the imports to perform, if it is valid. An error ends the
-    /// stream.
+    /// Decodes a response and returns the imports to perform. An invalid response yields no imports
+    /// and is NACKed. If this method returns an error, the stream must end.
     pub(super) fn on_response(&mut self, response: Response) -> Result<Vec<Effect>, Rejection> {
         let entries = self.pending.len().saturating_add(self.acks.len());
         let length = response.encoded_len();
@@ -195,15 +198,15 @@ impl Importer {
         ticket
     }
 
-    /// Drops the instances of a service that is not on the peer's latest list.
+    /// Drops the instances of a service that is not on the peer's latest service list.
     ///
-    /// Consul sends its list before its services, but may send a final update for a service after a
-    /// list without it, which would then linger until the next list. Proconsul sends the list after
-    /// its services and is exempt.
+    /// Consul sends its list before its services, but it may send a final update for a service
+    /// after a list that omits the service. Those instances would remain until the next list.
+    /// Proconsul peers send the list after the services, so their updates are left unchanged.
     ///
     /// # Errors
-    /// Fails if such a service is listed again, because the peer assumes that it was imported and
-    /// will not resend it. A new stream resends everything.
+    /// Fails if a later list names a service whose instances were dropped. The peer assumes that
+    /// the service was imported, and resends it only on a new stream.
     fn clear_instances_if_unlisted(
         &mut self,
         request: &mut ImportRequest,
@@ -239,12 +242,13 @@ impl Importer {
             || self.listed.as_ref().is_none_or(|listed| listed.contains(&name))
     }
 
-    /// Returns a request to remove proxies left by an earlier stream, if `request` is the first
-    /// list.
+    /// Returns a request to remove stale proxies from an earlier stream, if `request` is the first
+    /// service list of a Proconsul peer. Until that list arrives, records each proxy received.
     ///
-    /// A peer withdraws only the proxies that it sent on this stream, and lists never name proxies.
-    /// A withdrawal missed while disconnected is inferred from the first list: a listed service
-    /// whose proxy has not arrived has none.
+    /// A peer withdraws only proxies that it sent on the current stream, and service lists never
+    /// name proxies. A proxy may therefore have been withdrawn unnoticed while the peer was
+    /// disconnected. If a listed service's proxy has not arrived before the first list, the service
+    /// no longer has a proxy.
     fn stale_proxy_removal(&mut self, request: &ImportRequest) -> Option<ImportRequest> {
         match request {
             ImportRequest::Service(service) if service.name.ends_with(SIDECAR_SUFFIX) => {
@@ -316,8 +320,8 @@ impl Importer {
         self.ack_completed(now, status);
     }
 
-    /// Queues an ACK or NACK for each completed import, stopping at the first pending one to
-    /// preserve the peer's order.
+    /// Queues an ACK or NACK for each completed import. Stops at the first unfinished import, so
+    /// that acknowledgements keep the order of the peer's responses.
     pub(super) fn ack_completed(&mut self, now: u64, status: &mut LinkStatus) {
         while self.pending.front().is_some_and(|first| first.result.is_some()) {
             let Some(PendingResponse {
@@ -369,7 +373,8 @@ impl Importer {
         status.received_all = self.imported.is_complete();
     }
 
-    /// Applies an imported list, clearing the rejections of services that are no longer on it.
+    /// Records a committed service list, and clears the rejections of services that are no longer
+    /// listed.
     fn on_list_imported(&mut self, list: PeerList, status: &mut LinkStatus) {
         let had_rejections = !self.rejected.is_empty();
         self.rejected.retain(|key| match key {
@@ -383,7 +388,8 @@ impl Importer {
         status.imported = list;
     }
 
-    /// Returns `true` if the proof matches the digest of the imported resources.
+    /// Returns `true` if the digest in the peer's freshness proof matches the digest of the
+    /// imported resources.
     pub(super) fn matches_proof(&self, proof: &Proof) -> bool {
         self.imported.matches_proof(proof)
     }
@@ -395,7 +401,8 @@ impl Importer {
     }
 }
 
-/// Returns the proof key and digest of a response's resource, or `None` for an unknown type.
+/// Returns the key and digest under which a response's resource counts towards freshness proofs, or
+/// `None` for an unknown resource type.
 fn proof_entry(response: &Response) -> Option<(ProofKey, Digest)> {
     let resource = Resource::from_url(&response.resource_url)?;
     let key = match resource {
@@ -408,8 +415,8 @@ fn proof_entry(response: &Response) -> Option<(ProofKey, Digest)> {
     Some((key, proof::digest(resource, &response.resource_id, payload)))
 }
 
-/// Estimates the memory used by decoded rows, which can be a hundred times the wire size for a tiny
-/// instance.
+/// Estimates the memory used by a request's decoded rows, in bytes. For a very small instance, this
+/// can be a hundred times the wire size.
 fn rows_cost(request: &ImportRequest) -> usize {
     let ImportRequest::Service(service) = request else { return 0 };
     service.instances.iter().map(instance_cost).sum()
@@ -463,7 +470,7 @@ mod tests {
         assert!(import_response(list(), Ok(())));
         assert!(!import_response(web(), Err("full".into())));
         assert!(import_response(web(), Ok(())));
-        // An undecodable payload has the same effect.
+        // An undecodable payload also marks the import as incomplete.
         let mut undecodable = web();
         undecodable.resource.as_mut().unwrap().value = vec![0xff];
         assert!(!import_response(undecodable, Ok(())));
@@ -476,7 +483,7 @@ mod tests {
         Importer::new(local, true)
     }
 
-    /// Consul may send a final update for a service after a list without it.
+    /// Consul may send a final update for a service after a service list that omits the service.
     #[test]
     fn unlisted_service_from_consul_imports_no_instances() {
         let instance = CheckServiceNode {

@@ -1,4 +1,5 @@
-//! Heartbeat field that tells the importer which resources exceed the maximum message size.
+//! Encoding of the heartbeat field that lists the resources that are too large to send to the
+//! importer.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use crate::truncate::truncate_untrusted;
 /// Maximum number of resources written to or read from one heartbeat.
 const MAX_REPORTED: usize = 16;
 
-/// Builds the list for an outgoing heartbeat.
+/// Converts the oversized resources and their sizes to the list sent in a heartbeat.
 pub(super) fn to_wire(too_large: &BTreeMap<Str, usize>) -> Vec<Oversized> {
     let entries = too_large.iter().take(MAX_REPORTED);
     entries

@@ -17,8 +17,8 @@ pub(super) enum RequestKind {
     Nack(String),
 }
 
-/// Validates and classifies a Request. An error ends the stream with InvalidArgument. `remote_id`
-/// is set only on a dialer.
+/// Validates a `Request` frame and classifies it as a subscription, ACK or NACK. On error, the
+/// caller ends the stream with `InvalidArgument`. `remote_id` is set only on a dialer.
 pub(super) fn classify(
     request: &Request,
     remote_id: Option<&str>,

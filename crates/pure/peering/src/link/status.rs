@@ -15,19 +15,21 @@ pub struct NackRecord {
     pub message: String,
 }
 
-/// A successful proof that the imported data exactly matches the peer's exports.
+/// A verified freshness proof: confirmation that the imported data exactly matched the peer's
+/// exports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerifiedProof {
     /// Time on the link's clock, in milliseconds.
     pub at: u64,
-    /// Index of the peer's store that the proof covers.
+    /// Index of the peer's state store up to which the imported data is known to be current.
     pub index: u64,
-    /// Highest proof request number that the peer had received; 0 if none.
+    /// Highest sequence number among the freshness proof requests that the peer had received, or 0
+    /// if there were none.
     pub request_number: u64,
 }
 
-/// Status of a stream. Cloned on every event, so long lists use structural sharing. Times are in
-/// milliseconds on the link's clock.
+/// Status of a replication stream. Times are in milliseconds on the link's clock. The status is
+/// cloned on every event, so its lists are persistent collections that are cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LinkStatus {
     /// Time at which the stream started.
@@ -42,12 +44,13 @@ pub struct LinkStatus {
     pub last_send: Option<u64>,
     /// Time of the peer's last ACK or subscription.
     pub last_ack: Option<u64>,
-    /// `true` if the peer sends proofs, which only Proconsul does.
+    /// `true` if the peer sends freshness proofs. Proconsul does; Consul does not.
     pub supports_proofs: bool,
-    /// The last verified proof on this stream. Consul sends none.
+    /// The last freshness proof that was verified on this stream. Always `None` if the peer runs
+    /// Consul.
     pub verified: Option<VerifiedProof>,
-    /// `true` if the last heartbeat had no proof. From a peer that supports proofs, this means that
-    /// it has unsent data.
+    /// `true` if the peer's last heartbeat carried no freshness proof. If the peer supports proofs,
+    /// this means that it still has data to deliver.
     pub proof_withheld: bool,
     /// `true` if received resources are waiting to be committed.
     pub importing: bool,
@@ -57,7 +60,7 @@ pub struct LinkStatus {
     pub sent_all: bool,
     /// Local store index up to which changes were reported to this stream.
     pub notified_index: u64,
-    /// The last NACK from the peer; cleared once it has acknowledged all exports.
+    /// The last NACK from the peer. It is cleared when the peer has acknowledged all exports.
     pub last_nack: Option<NackRecord>,
     /// The last NACK sent to the peer; cleared once no rejected resource is outstanding.
     pub last_rejection: Option<NackRecord>,
@@ -70,7 +73,8 @@ pub struct LinkStatus {
     /// Number of resources that are queued for sending, or deferred until their previous version is
     /// acknowledged.
     pub unsent: usize,
-    /// Resources too large to send, with their sizes in bytes. The peer keeps its previous version.
+    /// Resources that are too large to send, with their sizes in bytes. The peer keeps the last
+    /// version that it received of each.
     pub too_large: BTreeMap<Str, usize>,
     /// Resources that the peer reports as too large to send, with their sizes in bytes.
     pub too_large_at_peer: BTreeMap<Str, u64>,

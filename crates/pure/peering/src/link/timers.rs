@@ -4,7 +4,8 @@
 /// Interval between outgoing heartbeats, and delay before the first, in milliseconds.
 pub(super) const HEARTBEAT_INTERVAL_MS: u64 = 15_000;
 
-/// Maximum time without a heartbeat from the peer, in milliseconds. Other frames do not reset it.
+/// Maximum time without a heartbeat from the peer, in milliseconds. Frames other than heartbeats do
+/// not reset this timeout.
 pub(super) const RECEIVE_TIMEOUT_MS: u64 = 120_000;
 
 #[derive(Debug)]
@@ -31,8 +32,8 @@ impl Timers {
         self.receive_deadline = now.saturating_add(RECEIVE_TIMEOUT_MS);
     }
 
-    /// Pauses or resumes the receive timeout. Resuming allows a full timeout for the peer's
-    /// buffered heartbeats to arrive.
+    /// Pauses or resumes the receive timeout. On resuming, the timeout restarts in full, so that
+    /// heartbeats buffered during the pause have time to arrive.
     pub(super) fn set_reading(&mut self, reading: bool, now: u64) {
         if reading && !self.reading {
             self.receive_deadline =
@@ -68,7 +69,7 @@ impl Timers {
         }
         self.heartbeat_pending = true;
         let next_scheduled = self.next_heartbeat.saturating_add(HEARTBEAT_INTERVAL_MS);
-        // After a long suspension, skip the missed heartbeats.
+        // If the process was suspended for longer than one interval, skip the missed heartbeats.
         self.next_heartbeat = if next_scheduled > now {
             next_scheduled
         } else {

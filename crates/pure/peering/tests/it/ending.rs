@@ -43,8 +43,8 @@ fn deletion_at_acceptor_ends_both_sides_cleanly() {
     assert!(sim.dialer.terminated && !sim.acceptor.terminated);
 }
 
-/// A peering that is being deleted stays in that state; the peer's Terminated is discarded.
-/// peering/I-24
+/// A peering that is being deleted locally stays in the deleting state and ignores the peer's
+/// `Terminated` frame (`peering/I-24`).
 #[test]
 fn simultaneous_deletion_terminates_neither_side() {
     let mut sim = synced_simulation();
@@ -89,7 +89,7 @@ fn dialer_deleted_before_open_still_sends_open() {
     assert_eq!(link.poll_effect(), Some(Effect::HalfClose));
 }
 
-/// peering/T-18
+/// Covers trap `peering/T-18`.
 #[test]
 fn discards_frames_while_draining() {
     let catalog = FakeCatalog::new("west");
@@ -118,7 +118,7 @@ fn draining_times_out() {
     assert_eq!(link.poll_effect(), Some(Effect::Ended));
 }
 
-/// peering/I-9
+/// Covers trap `peering/I-9`.
 #[test]
 fn dead_connection_times_out_on_both_sides() {
     let mut sim = synced_simulation();

@@ -124,8 +124,8 @@ fn blocked_payload_is_not_rebuilt() {
     assert_eq!(catalog.instance_reads.get(), built);
 }
 
-/// A frame over the peer's limit would end the stream on every attempt, and must not block other
-/// services. peering/I-13
+/// A frame over the peer's size limit would end the stream on every attempt. The oversized service
+/// must be skipped without blocking other services (`peering/I-13`).
 #[test]
 fn oversized_service_is_reported_not_sent() {
     let mut catalog = FakeCatalog::new("west");
@@ -160,8 +160,9 @@ fn oversized_proxy_report_clears_when_service_leaves_mesh() {
     assert!(link.status().too_large.is_empty());
 }
 
-/// The peer identifies an instance by node and ID, so moving it to another service removes it from
-/// the original one there.
+/// The peer identifies an instance by node and ID. When an instance moves to another service, the
+/// peer removes it from the original service, so that service must be resent if the instance moves
+/// back.
 #[test]
 fn resends_instance_that_returns_from_another_service() {
     let mut catalog = FakeCatalog::new("west");
@@ -191,7 +192,8 @@ fn resends_instance_that_returns_from_another_service() {
     assert!(resent.iter().any(|response| response.resource_id == "a"), "{resent:?}");
 }
 
-/// One change per millisecond for a second, with a round trip of 100 ms.
+/// The service changes once per millisecond for one second, over a connection with a round-trip
+/// time of 100 ms.
 #[test]
 fn a_flapping_service_costs_one_frame_per_round_trip() {
     let mut acceptor = FakeCatalog::new("west");
@@ -241,7 +243,8 @@ fn stalled_store_applies_backpressure() {
     let mut sim = Simulation::new(FakeCatalog::new("east"), acceptor, 10);
     sim.dialer.store_stalled = true;
     sim.run_until(1_000);
-    // The exporter's window provides the backpressure here; nothing is lost or acknowledged.
+    // The exporter's send window fills up, because the importer acknowledges nothing while its
+    // store is stalled.
     assert_eq!(sim.dialer.link.status().last_receive, None);
     assert!(sim.dialer.link.backlog_bytes() > 0);
     sim.run_until(200_000);

@@ -36,7 +36,8 @@ fn new_export_does_not_reread_other_services() {
     assert_eq!(proxy_lookups(3), proxy_lookups(100));
 }
 
-/// The list that removes the service equals the last one sent, but must be sent anyway.
+/// The service list that removes `brief` is identical to the last list sent, but the exporter must
+/// still send it.
 #[test]
 fn removes_service_added_and_dropped_between_lists() {
     let mut sim = synced_simulation(1);
@@ -101,8 +102,8 @@ fn respelled_proxy_is_sent_before_new_services() {
     assert!(sim.acceptor.link.status().sent_all);
 }
 
-/// The list takes the last slot of the second send window, and the proxy's withdrawal is queued
-/// behind it.
+/// The service list takes the last slot of the second send window. The proxy's withdrawal therefore
+/// stays queued while the list removes the proxy at the peer.
 #[test]
 fn resends_proxy_removed_by_list_when_service_returns() {
     let mut sim = synced_simulation(1);
@@ -111,7 +112,8 @@ fn resends_proxy_removed_by_list_when_service_returns() {
     }
     sim.run_until(1_001);
     sim.change_acceptor_exports(|catalog| catalog.unexport("old-0"));
-    // The second window arrives at 1,060 ms, and its ACKs at 1,080 ms.
+    // The second batch of frames arrives at 1,060 ms, and the ACKs for that batch arrive at 1,080
+    // ms.
     sim.run_until(1_070);
     assert!(!sim.dialer.services.contains_key("old-0-sidecar-proxy"));
     assert_eq!(sim.acceptor.link.status().unsent, 1);

@@ -14,8 +14,8 @@ use crate::simulation::Simulation;
 
 const TEAM_WEB: &str = "default/team/web";
 
-/// Exports `web` from the default namespace and from `team`, with the same instance ID. Only the
-/// latter has a proxy.
+/// Builds a catalog that exports `web` from the namespaces `default` and `team`, with the same
+/// instance ID in both. Only the service in `team` has a proxy.
 fn catalog() -> FakeCatalog {
     let mut catalog = FakeCatalog::new("west");
     catalog.export("web", 1);
@@ -78,7 +78,8 @@ fn flattens_names_for_peer_without_namespaces() {
         let payload = response.resource.expect("a payload");
         for node in ExportedService::decode(&*payload.value).expect("sound").nodes {
             let service = node.service.expect("a service");
-            // Such an importer looks up a service's rows by the full resource ID.
+            // An importer without namespace support looks up a service's rows by the full resource
+            // ID.
             assert_eq!(service.service, response.resource_id);
             assert!(node.checks.iter().all(|check| check.service_id == service.id));
             rows.push((service.service, service.id));

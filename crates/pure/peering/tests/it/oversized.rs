@@ -1,5 +1,5 @@
-//! An exporter that cannot prove completeness still responds to proof requests and reports
-//! oversized resources.
+//! Tests that an exporter that cannot build a freshness proof still responds to requests for one,
+//! and that it reports oversized resources.
 
 use model::NodeService;
 use peering::Event;
@@ -16,8 +16,8 @@ fn new_simulation() -> Simulation {
     Simulation::new(FakeCatalog::new("east"), acceptor, 20)
 }
 
-/// Requests a proof between heartbeats, as `peering doctor` does, and returns `true` if the peer
-/// responds.
+/// Requests a freshness proof between heartbeats, as `consul peering doctor` does, and returns
+/// `true` if the peer responds.
 fn responds_to_proof_request(sim: &mut Simulation, now: u64) -> bool {
     sim.dialer.link.handle(Event::RequestProof { number: now }, now);
     sim.run_until(now + 500);

@@ -1,4 +1,4 @@
-//! Proofs that the imported data matches the exports.
+//! Tests of freshness proofs, which verify that the imported data matches the peer's exports.
 
 use peering::{Effect, Event, Link, LinkOptions, Role};
 use wire::peerstream::replication_message::{Heartbeat, Payload, Proof};
@@ -46,7 +46,8 @@ fn proof_carries_index_of_last_change() {
     let verified = sim.dialer.link.status().verified.expect("a proof");
     assert_eq!(verified.index, 77);
     assert!(verified.at >= 1_000);
-    // A change that does not affect this peer is covered by the next heartbeat's proof.
+    // A change that does not affect this peer still advances the index in the next heartbeat's
+    // freshness proof.
     sim.change_acceptor_exports(|_| {
         let mut change = services_change(false, &[]);
         change.index = 80;

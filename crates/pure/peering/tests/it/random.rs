@@ -67,7 +67,8 @@ fn frame() -> impl Strategy<Value = ReplicationMessage> {
     prop_oneof![
         4 => request.prop_map(|payload| ReplicationMessage { payload: Some(payload) }),
         4 => response.prop_map(|payload| ReplicationMessage { payload: Some(payload) }),
-        // Include valid frames, so that deeper states are reached.
+        // Include valid frames, so that the link gets past validation and exercises more of its
+        // states.
         3 => url().prop_map(|url| subscription(&url)),
         3 => (url(), nonce()).prop_map(|(url, nonce)| ack(&url, &nonce)),
         3 => (nonce(), "[a-d]").prop_map(|(nonce, id)| {
@@ -114,7 +115,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A link under a random walk, with its clock and export source.
+/// A link that is driven by random steps, together with its clock and export source.
 struct RandomWalk {
     link: Link,
     catalog: FakeCatalog,

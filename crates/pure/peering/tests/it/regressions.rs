@@ -23,8 +23,8 @@ fn catalog_with_gateway(services: &[&str]) -> FakeCatalog {
     catalog
 }
 
-/// A synthetic proxy's name has no instances as a service, so sending it as one would empty the
-/// proxy at the peer.
+/// The catalog has no regular instances under a synthetic proxy's name. Sending that name as a
+/// service would replace the peer's proxy with an empty instance list.
 #[test]
 fn proxy_name_is_not_sent_as_a_service() {
     let mut catalog = catalog_with_gateway(&["web"]);
@@ -48,8 +48,8 @@ fn case_variants_are_one_service() {
     assert!(services.iter().all(|id| sent.iter().any(|sent| sent == id)), "{sent:?}");
     assert!(!sent.iter().any(|id| id.starts_with("web")), "{sent:?}");
 
-    // The old spelling must be withdrawn first, or its withdrawal would remove the new one at the
-    // peer.
+    // The proxy with the old spelling must be withdrawn first. Otherwise the withdrawal would also
+    // remove the newly spelled proxy at the peer.
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| catalog.unexport("Web"));
     sim.run_until(2_000);
@@ -69,8 +69,8 @@ fn unexported_variant_withdraws_its_proxy() {
     assert!(sim.acceptor.sent_ids(before).contains(&"Web-sidecar-proxy".to_owned()));
 }
 
-/// The exporter tracks only what it sent on this stream, and a list keeps the proxies of listed
-/// services.
+/// The importer must remove the stale proxy itself. The exporter withdraws only proxies that it
+/// sent on the current stream, and applying a service list keeps the proxies of listed services.
 #[test]
 fn removes_proxy_withdrawn_while_disconnected() {
     let catalog = catalog_with_gateway(&["web", "api"]);
@@ -85,7 +85,8 @@ fn removes_proxy_withdrawn_while_disconnected() {
     assert_eq!(names, ["api", "api-sidecar-proxy", "web"]);
 }
 
-/// Consul sends the list before the proxies, so missing proxies cannot be inferred from it.
+/// Consul sends its service list before its proxies, so a proxy that has not arrived by the first
+/// list may still exist.
 #[test]
 fn first_list_from_consul_removes_no_proxies() {
     let mut link = acceptor_link(0);

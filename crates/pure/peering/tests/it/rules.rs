@@ -54,7 +54,7 @@ fn requests(frames: Vec<ReplicationMessage>) -> Vec<Request> {
     requests.collect()
 }
 
-/// peering/T-7
+/// Covers trap `peering/T-7`.
 #[test]
 fn dialer_opens_and_subscribes_to_four_resource_types() {
     let frames = drain_frames(&mut dialer_link(0));
@@ -68,7 +68,7 @@ fn dialer_opens_and_subscribes_to_four_resource_types() {
     assert!(requests.iter().all(|request| request.peer_id == REMOTE_ID));
 }
 
-/// peering/T-33
+/// Covers trap `peering/T-33`.
 #[test]
 fn acceptor_subscribes_to_three_resource_types() {
     let requests = requests(drain_frames(&mut acceptor_link(0)));
@@ -204,7 +204,7 @@ fn edited_response(
     frame(Payload::Response(inner))
 }
 
-/// peering/I-30
+/// Covers trap `peering/I-30`.
 #[test]
 fn nacks_invalid_responses() {
     let upsert_error =
@@ -322,7 +322,8 @@ fn acks_preserve_response_order() {
     }
     assert_eq!(tickets.len(), 2);
     assert!(requests(drain_frames(&mut link)).is_empty(), "nothing is committed yet");
-    // The list finishes first, but waits for the service before it.
+    // The list's import finishes first, but its ACK waits for the import of the service that was
+    // received earlier.
     link.handle(Event::Imported { ticket: tickets[1], result: Ok(()) }, 2);
     // Only the first result for a ticket counts.
     link.handle(Event::Imported { ticket: tickets[1], result: Err("late".into()) }, 2);

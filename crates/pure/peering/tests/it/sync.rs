@@ -5,8 +5,8 @@ use peering::ExportsChanged;
 use crate::catalog::{FakeCatalog, services_change};
 use crate::simulation::Simulation;
 
-/// Returns a simulation in which the acceptor exports `web` (two instances, in the mesh, one
-/// gateway) and the dialer exports `api`.
+/// Returns a simulation in which the acceptor exports `web` and the dialer exports `api`. `web` is
+/// a mesh service with two instances, and the acceptor has one mesh gateway.
 fn new_simulation() -> Simulation {
     let mut dialer = FakeCatalog::new("east");
     dialer.export("api", 1);
@@ -97,7 +97,7 @@ fn a_change_without_effect_sends_nothing() {
     assert_eq!(sim.acceptor.sent_ids(before), ["exported-service-list"; 0]);
 }
 
-/// peering/T-32
+/// Covers trap `peering/T-32`.
 #[test]
 fn removing_last_instance_sends_empty_service() {
     let mut sim = synced_simulation();
@@ -112,7 +112,7 @@ fn removing_last_instance_sends_empty_service() {
     assert_eq!(sim.dialer.list.as_deref(), Some(["web".into()].as_slice()));
 }
 
-/// The proxy is withdrawn before the shorter list is sent. peering/I-11
+/// The synthetic proxy is withdrawn before the service list without `web` is sent (`peering/I-11`).
 #[test]
 fn unexporting_empties_the_proxy_and_shortens_the_list() {
     let mut sim = synced_simulation();
@@ -130,7 +130,8 @@ fn unexporting_empties_the_proxy_and_shortens_the_list() {
 fn service_is_never_sent_after_list_that_omits_it() {
     let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
-    // The first change is in flight and the second awaits its ACK when the service is unexported.
+    // The service is unexported while the first change is still in flight and the second change is
+    // waiting for the ACK of the first.
     sim.change_acceptor_exports(|catalog| catalog.set_status("web", 1, "warning"));
     sim.run_until(1_001);
     sim.change_acceptor_exports(|catalog| catalog.set_status("web", 1, "critical"));
@@ -143,7 +144,7 @@ fn service_is_never_sent_after_list_that_omits_it() {
     assert!(sim.dialer.services.is_empty());
 }
 
-/// peering/I-10
+/// Covers trap `peering/I-10`.
 #[test]
 fn exporting_again_sends_everything_again() {
     let mut sim = synced_simulation();
@@ -227,7 +228,7 @@ fn a_service_that_leaves_the_mesh_loses_its_proxy() {
     assert!(sim.dialer.services.contains_key("web"));
 }
 
-/// peering/I-8
+/// Covers trap `peering/I-8`.
 #[test]
 fn replicates_new_roots_and_server_addresses() {
     let mut sim = synced_simulation();
@@ -252,7 +253,7 @@ fn replicates_new_roots_and_server_addresses() {
     assert!(sim.acceptor.sent_ids(before).is_empty());
 }
 
-/// peering/T-35
+/// Covers trap `peering/T-35`.
 #[test]
 fn rejected_import_is_reported_and_resent_on_change() {
     let mut sim = new_simulation();

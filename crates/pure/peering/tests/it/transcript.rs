@@ -1,8 +1,8 @@
-//! Replays recorded Consul sessions with a link in place of one server. Given the other server's
-//! frames, the link must send what Consul sent, phase by phase.
+//! Replays recorded sessions between two Consul servers, with a link in place of one server. Given
+//! the other server's frames, the link must send what Consul sent in each phase of the recording.
 //!
-//! Frame order within a phase, map order and the link's own nonces are ignored. [`DIFFERENCES`]
-//! lists all other deviations.
+//! The comparison ignores frame order within a phase, the order of map entries, and the link's own
+//! nonces. [`DIFFERENCES`] lists all other deviations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use wire::transcript::{
 
 use crate::catalog::{FakeCatalog, services_change};
 
-/// A known deviation: recording, role, phase, the extra output, and the reason.
+/// A known deviation from a recording, as (recording name, role, phase title, extra output,
+/// reason).
 type Difference = (&'static str, ReplayRole, &'static str, ExtraOutput, &'static str);
 
 const DIFFERENCES: [Difference; 1] = [(
@@ -46,14 +47,14 @@ enum ExtraOutput {
 const HALF_CLOSE: &str = "half-close";
 const END_OF_STREAM: &str = "end of the stream, status OK";
 
-/// peering/I-40
+/// Covers trap `peering/I-40`.
 #[test]
 fn dialer_matches_recorded_consul_dialer() {
     replay("dialer deletes", DIALER_DELETES, ReplayRole::Dialer);
     replay("generator deletes", GENERATOR_DELETES, ReplayRole::Dialer);
 }
 
-/// peering/I-40
+/// Covers trap `peering/I-40`.
 #[test]
 fn acceptor_matches_recorded_consul_acceptor() {
     replay("dialer deletes", DIALER_DELETES, ReplayRole::Acceptor);
@@ -89,7 +90,7 @@ enum Output {
     Signal(&'static str),
 }
 
-/// Asserts that both sides sent the same output, in any order.
+/// Asserts that the link's output equals Consul's recorded output, ignoring order.
 fn assert_same(actual: &[Output], expected: &[Output], context: &str) {
     let mut missing = expected.to_vec();
     let mut extra = Vec::new();
@@ -126,7 +127,7 @@ fn normalize_frame(mut frame: ReplicationMessage) -> Output {
         M::decode(bytes).expect("a payload").encode_to_vec()
     }
     if let Some(Payload::Request(request)) = &mut frame.payload {
-        // Proconsul extension, which Consul ignores.
+        // `abilities` is a Proconsul extension that Consul neither sends nor reads.
         request.abilities = None;
     }
     if let Some(Payload::Response(response)) = &mut frame.payload {
@@ -185,7 +186,8 @@ impl Replayer {
         Self { link: Link::new(options, start), catalog, side, now: start }
     }
 
-    /// Returns `true` for the Open, which the server handles before an acceptor's link starts.
+    /// Returns `true` if `frame` is an `Open` message and the link is the acceptor. The server
+    /// handles that message before it starts the link.
     fn is_handled_by_server(&self, frame: &ReplicationMessage) -> bool {
         self.side == ReplayRole::Acceptor && matches!(frame.payload, Some(Payload::Open(_)))
     }
@@ -311,8 +313,8 @@ fn first_payloads(transcript: &Transcript, side: ReplayRole) -> BTreeMap<String,
 }
 
 /// Reconstructs the replayed side's initial catalog. Nodes and addresses come from the recorded
-/// payloads, checks are the scenario's unflattened ones, and synthetic proxies are turned back into
-/// gateways.
+/// payloads. The aggregate check of each instance is replaced with the individual checks of the
+/// recorded scenario, and synthetic proxies are converted back to mesh gateways.
 fn recorded_catalog(transcript: &Transcript, side: ReplayRole) -> FakeCatalog {
     let payloads = first_payloads(transcript, side);
     let decoded = |id: &str| payloads.get(id).map(Vec::as_slice).unwrap_or_default();
@@ -353,8 +355,8 @@ fn local_rows(service: &str, payload: &[u8]) -> Vec<CheckServiceNode> {
     import::decode_service(service, payload, &local).expect("sound").instances
 }
 
-/// Reconstructs the gateway behind a synthetic proxy: same node and addresses, but its own name,
-/// tags and metadata.
+/// Reconstructs the mesh gateway behind a synthetic proxy. The gateway has the proxy's node and
+/// addresses, but a different name, tags and metadata.
 fn gateway_from_proxy(catalog: &FakeCatalog, proxy: &CheckServiceNode) -> CheckServiceNode {
     let mut gateway = NodeService::new("mesh-gateway".into(), "mesh-gateway".into());
     gateway.kind = "mesh-gateway".into();

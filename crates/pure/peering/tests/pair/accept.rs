@@ -1,5 +1,5 @@
-//! Model of the server's `peer_stream` handler: takes an incoming call from its Open to a running
-//! stream or a rejection.
+//! Model of the server's `peer_stream` handler. It processes an incoming call from the `Open`
+//! message until the stream is running or the call is rejected.
 
 use model::Str;
 use model::peering::RemoteInfo;
@@ -117,7 +117,7 @@ impl Simulation {
         }
     }
 
-    /// Sends a rejection whose delay has elapsed. Returns `true` if there was one.
+    /// Sends one delayed rejection whose delay has elapsed. Returns `true` if a rejection was sent.
     pub(crate) fn flush_tarpit(&mut self, side: usize) -> bool {
         let now = self.now;
         let Some(process) = self.process(side) else { return false };

@@ -6,8 +6,8 @@ use crate::simulation::{Defect, Simulation};
 
 const SEEDS: u64 = 200;
 
-/// Runs one scenario. Returns `true` if the invariants hold at the end, and the number of failed
-/// proofs.
+/// Runs one scenario. Returns `true` if the invariants hold at the end, together with the number of
+/// freshness proofs that failed verification.
 fn run_seed(seed: u64, defect: Option<Defect>, with_proofs: bool) -> (bool, usize) {
     let mut sim = Simulation::new(seed);
     sim.with_proofs = with_proofs;
@@ -15,8 +15,8 @@ fn run_seed(seed: u64, defect: Option<Defect>, with_proofs: bool) -> (bool, usiz
     (outcome.is_ok(), sim.failed_proofs())
 }
 
-/// Returns the first seed that violates an invariant with the defect but not without it. Proofs are
-/// disabled, so only the invariant checks can detect it.
+/// Returns the first seed that violates an invariant with the defect but not without it. Freshness
+/// proofs are disabled, so that only the invariant checks can detect the defect.
 fn first_violating_seed(defect: Defect) -> Option<u64> {
     (0..SEEDS)
         .find(|seed| !run_seed(*seed, Some(defect), false).0 && run_seed(*seed, None, false).0)
@@ -37,7 +37,8 @@ fn detects_skipped_unexport() {
     assert!(first_violating_seed(Defect::SkipUnexport).is_some());
 }
 
-/// With proofs enabled, the clusters detect the loss themselves, resynchronize and converge.
+/// With freshness proofs enabled, the clusters detect the dropped update themselves, resynchronize
+/// and converge.
 #[test]
 fn proof_repairs_dropped_update() {
     let mut failed = 0;

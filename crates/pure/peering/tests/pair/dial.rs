@@ -149,7 +149,7 @@ impl Simulation {
         self.close(wire, side);
     }
 
-    /// Opens a stream using the peering's current row.
+    /// Opens a stream for dial loop `number`, using the peering's currently stored parameters.
     fn open_stream(&mut self, side: usize, number: u32) -> bool {
         let (now, store) = (self.now, self.sides[side].store.clone());
         let (peer_name, partition) = self.peer_name_and_partition(side);
@@ -177,8 +177,8 @@ impl Simulation {
         true
     }
 
-    /// Polls for the acceptor's first response, failing the dial if `timed_out` is set and none has
-    /// arrived.
+    /// Polls for the acceptor's first response. The dial fails if no response has arrived and
+    /// `timed_out` is set.
     fn poll_first_response(
         &mut self,
         side: usize,

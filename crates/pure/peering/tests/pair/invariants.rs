@@ -179,7 +179,8 @@ fn imported_rows(side: &Side) -> Rows {
     rows.iter().map(row).collect()
 }
 
-/// Computes the rows that the importer must hold, independently of the export code.
+/// Computes the instance rows that the peer of `side` must have imported, without using the
+/// exporter code under test.
 fn exported_rows(side: &Side) -> Rows {
     let reader = Reader::new(&side.store);
     let mut rows = Rows::new();
@@ -215,8 +216,8 @@ fn exported_rows(side: &Side) -> Rows {
     rows
 }
 
-/// Returns one entry per synthetic proxy instance: the service name, the instance number, and the
-/// gateway or, without gateways, the sidecar.
+/// Returns the service name, instance number and endpoint of each synthetic proxy instance. The
+/// endpoints are the mesh gateways, or the service's sidecars if there are no gateways.
 fn proxy_instances(
     side: &Side,
     names: &[QualifiedName],
@@ -289,7 +290,9 @@ fn format_service(service: &NodeService) -> String {
     )
 }
 
-/// Returns the expected aggregate check: maintenance, or else the worst status.
+/// Returns the ID and status of the expected aggregate check, or `None` if the instance has no
+/// checks. The status is `maintenance` if there is a maintenance check, and otherwise the worst
+/// check status.
 fn overall_check(instance: &CheckServiceNode, id: &str) -> Option<(String, String)> {
     let worst = [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical];
     let has = |status: &CheckStatus| {

@@ -1,5 +1,5 @@
-//! Timing limits on a virtual clock: FAILING after 45 s, timeout after 120 s, and the backlog that
-//! can delay a heartbeat.
+//! Tests of timing limits on a virtual clock. A silent peering is reported as FAILING after 45 s
+//! and times out after 120 s. The backlog that can delay a heartbeat is bounded.
 
 use std::sync::Arc;
 
@@ -65,7 +65,8 @@ fn silent_peering_fails_after_45_s_and_redials_after_120_s() {
     assert_eq!(sim.check_invariants(), Ok(()));
 }
 
-/// The side that still receives frames stays active until the other one times out.
+/// In a one-way partition, the side that still receives frames stays active until the other side
+/// times out.
 #[test]
 fn one_way_partition_fails_on_receiving_side() {
     for receiver in [0, 1] {
@@ -89,7 +90,8 @@ fn one_way_partition_fails_on_receiving_side() {
     }
 }
 
-/// Delayed frames restore the active state on arrival, without a redial.
+/// After a stall, the peering becomes active again as soon as the delayed frames arrive, without a
+/// new dial.
 #[test]
 fn recovers_from_one_minute_stall_without_redial() {
     let mut sim = peered_simulation();

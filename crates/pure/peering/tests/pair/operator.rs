@@ -64,7 +64,8 @@ fn row(sim: &Simulation, side: usize) -> Option<Arc<StoredPeering>> {
 }
 
 impl Simulation {
-    /// Runs the operator's check and repair, if due.
+    /// Lets the simulated operator check the peering and repair it if necessary. Returns `false` if
+    /// the next check is not due yet.
     pub(crate) fn run_operator(&mut self) -> bool {
         if self.operator.next_check > self.now {
             return false;

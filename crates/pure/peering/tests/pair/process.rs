@@ -30,8 +30,8 @@ pub(crate) struct Process {
 pub(crate) enum IncomingCall {
     Promoting(Str),
     Beginning(Str),
-    /// A delayed rejection. If `send_terminated` is set, headers are sent first, followed by a Terminated
-    /// frame if it is `true`.
+    /// A rejection that is delayed until `until`. If `send_terminated` is `Some`, response headers
+    /// are sent before the error. If it is `Some(true)`, a `Terminated` frame follows the headers.
     Tarpit {
         until: u64,
         code: i32,
@@ -88,7 +88,8 @@ impl DialParams {
 pub(crate) struct DialLoop {
     pub(crate) params: DialParams,
     pub(crate) backoff: Backoff,
-    /// `true` if the loop must exit at its next step. A replacement may already be running.
+    /// `true` if the dial loop must exit at its next step. A new dial loop for the same peering may
+    /// already be running.
     pub(crate) stopped: bool,
     pub(crate) stage: DialStage,
 }
@@ -106,8 +107,8 @@ impl Process {
         self.proposals.push_back(Proposal { due, command, waiter });
     }
 
-    /// Registers a new stream. If the peering already has one, the stream with the older epoch is
-    /// replaced. Changes after `index` are delivered incrementally.
+    /// Registers a new stream. If the peering already has a stream, the stream with the older epoch
+    /// is told to stop. The new stream is notified of store changes after `index`.
     pub(crate) fn begin_stream(&mut self, wire: u32, mut pump: Pump, index: u64, now: u64) {
         let baseline = ExportsChanged { index, ..ExportsChanged::default() };
         pump.link.handle(Event::ExportsChanged(baseline), now);

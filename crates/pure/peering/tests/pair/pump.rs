@@ -32,10 +32,10 @@ pub(crate) struct Pump {
     pub(crate) link: Link,
     pub(crate) id: Str,
     pub(crate) epoch: u64,
-    /// Number of the owning dial loop; `None` on an acceptor.
+    /// Number of the dial loop that opened this stream, or `None` on an acceptor.
     pub(crate) dialed_by: Option<u32>,
     pub(crate) writer: ImportWriter,
-    /// `true` while blocked on committing a termination.
+    /// `true` while the pump waits for the peering's termination to be committed.
     pub(crate) terminating: bool,
     pub(crate) peer_open: bool,
     pub(crate) may_send: bool,
@@ -87,8 +87,8 @@ impl Pump {
         self.changes.push_back((now + 2, change));
     }
 
-    /// Drains the writer's steps. Returns the next command to commit, if any, and `true` if there
-    /// was any step.
+    /// Processes all available steps of the import writer. Returns the next command to commit, if
+    /// any, and a flag that is `true` if any step was processed.
     pub(crate) fn drain_import_steps(
         &mut self,
         store: &Store,

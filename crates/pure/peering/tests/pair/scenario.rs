@@ -181,8 +181,8 @@ fn random_node(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Node 
     serde_json::from_value(node).expect("a node")
 }
 
-/// Picks an instance ID. Some differ only in case, and one is shared so that instances move between
-/// services.
+/// Picks a random instance ID. Some IDs differ only in case. The ID `shared` is used for every
+/// service, so that instances move between services.
 fn random_instance_id(rng: &mut SplitMix64, service: &str) -> Str {
     match rng.below(8) {
         0 => "shared".into(),

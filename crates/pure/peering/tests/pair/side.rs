@@ -18,7 +18,7 @@ pub(crate) struct Side {
     pub(crate) peer_name: Str,
     pub(crate) connect: bool,
     pub(crate) store: Arc<Store>,
-    /// `None` between a crash and the next start.
+    /// The running server process, or `None` between a crash and the next start.
     pub(crate) process: Option<Process>,
     pub(crate) starts_at: u64,
     /// Commands from local clients, replayed to check that imports leave local rows untouched.
@@ -82,7 +82,8 @@ impl Side {
         }
         let is_peering_table = |table| matches!(table, TableId::Peerings | TableId::Secrets);
         if is_import {
-            // Per-peer accounting tables are keyed by peering ID rather than peer name.
+            // Skip the accounting tables in this check, because they are keyed by peering ID and
+            // not by peer name.
             let is_accounting = |table| matches!(table, TableId::Imports | TableId::ImportBytes);
             for row in touched.iter().filter(|row| !is_accounting(row.table)) {
                 let peer = row.key.parts().get(1).cloned().unwrap_or_default();

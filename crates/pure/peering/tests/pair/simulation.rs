@@ -22,7 +22,7 @@ const WINDOW_BYTES: usize = 1024 * 1024;
 pub(crate) enum Defect {
     /// One service update is dropped but acknowledged.
     DropUpdate,
-    /// The list is reordered before services that are in flight.
+    /// The service list overtakes service updates that are still in flight.
     ListFirst,
     /// An unexported service stays exported.
     SkipUnexport,
@@ -44,11 +44,12 @@ pub(crate) struct Simulation {
     /// Time of the last event other than a heartbeat.
     pub(crate) last_activity: u64,
     pub(crate) defect: Option<Defect>,
-    /// If `false`, heartbeats are stripped to the empty ones that Consul sends.
+    /// If `false`, freshness proofs are stripped from heartbeats, so that heartbeats are empty as
+    /// in Consul.
     pub(crate) with_proofs: bool,
     /// If set to `n`, one import in `n` fails for lack of a quorum.
     pub(crate) import_failure_odds: Option<u64>,
-    /// Peak backlog of resources ahead of a heartbeat, in frames and bytes.
+    /// Largest backlog of resources that a heartbeat was queued behind, as (frames, bytes).
     pub(crate) peak_heartbeat_backlog: (usize, usize),
     pub(crate) trace: Option<Vec<String>>,
 }
@@ -175,7 +176,8 @@ impl Simulation {
         Some(reported_state(row.peering.state, &record, had_stream, self.now))
     }
 
-    /// Returns the number of streams that ended with a proof mismatch.
+    /// Returns the number of streams that ended because a freshness proof did not match the
+    /// imported data.
     pub(crate) fn failed_proofs(&self) -> usize {
         let failed = |text: &str| text.contains("does not match the peer's exports");
         self.ended_streams.iter().filter(|(_, _, text)| failed(text)).count()
@@ -230,7 +232,7 @@ impl Simulation {
         number
     }
 
-    /// Closes one end of a connection, and removes it once both are closed.
+    /// Closes one end of a connection. The connection is removed when both ends are closed.
     pub(crate) fn close(&mut self, number: u32, side: usize) {
         if let Some(wire) = self.connections.get_mut(&number) {
             wire.closed[side] = true;
@@ -277,8 +279,9 @@ impl Simulation {
         }
     }
 
-    /// Kills the process and restarts it at `starts_at`. A random prefix of its proposals is
-    /// committed and the rest is lost. If `silently` is set, the other side receives no reset.
+    /// Kills the side's process and schedules its restart at `starts_at`. A random prefix of the
+    /// pending proposals is committed, and the remaining proposals are lost. If `silently` is set,
+    /// the other side receives no connection reset.
     pub(crate) fn crash(&mut self, side: usize, starts_at: u64, silently: bool) {
         let Some(process) = self.sides[side].process.take() else { return };
         self.sides[side].starts_at = starts_at;
@@ -303,8 +306,8 @@ impl Simulation {
     }
 }
 
-/// Applies `defect` to a frame. Returns `None` if the frame is unaffected, `Some(None)` if it was
-/// reordered, or a forged ACK if it was dropped.
+/// Applies `defect` to a frame. Returns `None` if the frame is unaffected, and `Some(None)` if the
+/// frame was reordered. If the frame was dropped, returns a forged ACK for it.
 fn apply_defect(
     defect: Defect,
     to: &mut Direction,

@@ -1,5 +1,5 @@
-//! One simulation round at the current time: commits, incoming calls, dial loops, and one event per
-//! stream.
+//! Runs one round of the simulation at the current virtual time. A round commits proposals,
+//! advances incoming calls and dial loops, and handles one event per stream.
 
 use peering::{Effect, Event, ExportsChanged};
 use state::Command;
@@ -222,7 +222,7 @@ impl Simulation {
         }
     }
 
-    /// Ends a stream on one side and notifies the other, if the network allows.
+    /// Ends a stream on one side. The other side is notified unless the network drops the packet.
     pub(crate) fn end_stream(&mut self, side: usize, wire: u32, end: &StreamEnd) {
         let now = self.now;
         let Some(process) = self.process(side) else { return };

@@ -43,8 +43,8 @@ pub(crate) struct Direction {
     /// `true` if all traffic is dropped for the rest of the stream, as when a firewall loses the
     /// connection's state.
     pub(crate) blackholed: bool,
-    /// Number of dropped frames. They are never acknowledged, so they keep occupying the send
-    /// buffer.
+    /// Number of dropped frames. Dropped frames are never acknowledged, so they keep occupying the
+    /// send buffer.
     pub(crate) dropped: usize,
 }
 

@@ -108,7 +108,8 @@ pub(super) fn delete_role(tx: &mut Transaction<'_>, key: &Key) -> Result<(), App
     Ok(())
 }
 
-/// Assigns `name` to the row `id` and releases its previous name.
+/// Assigns `name` to the policy or role `id`, and releases its previous name. Fails if another
+/// policy or role already has the name.
 fn claim_name(
     tx: &mut Transaction<'_>,
     names: &NameIndex,
@@ -138,6 +139,6 @@ fn claim_name(
 struct NameIndex {
     table: fn(&mut Store) -> &mut Table<Str>,
     type_name: &'static str,
-    /// Current name of the row, if it exists.
+    /// Current name of the policy or role being written, or `None` if it is new.
     current_name: Option<Str>,
 }

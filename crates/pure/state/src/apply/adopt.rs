@@ -28,16 +28,16 @@ use crate::{
 #[derive(Default)]
 struct SnapshotImport<'b> {
     store: Store,
-    /// Index of the newest row.
+    /// Raft index of the most recently modified row in the snapshot.
     last_index: u64,
     ca: ca::CaRecords<'b>,
-    /// Number of skipped records, by description.
+    /// Number of skipped records, keyed by a description of the record type.
     skipped: BTreeMap<&'static str, usize>,
     warnings: Vec<String>,
 }
 
-/// Imports the `state.bin` of an archive taken at `index`. Uses two passes, so that the catalog, KV
-/// entries and tokens are never buffered in encoded form.
+/// Imports the `state.bin` of a Consul archive taken at Raft index `index`. The file is read twice,
+/// so that the catalog, KV entries and tokens never have to be buffered in encoded form.
 pub(crate) fn import_consul_snapshot(
     index: u64,
     state: &dyn ArchiveSource,
@@ -84,8 +84,9 @@ pub(crate) fn import_consul_snapshot(
 /// Import rank of the records that no other record depends on. They are imported last.
 const LAST_RANK: u8 = 4;
 
-/// Returns the import order of a record type. Referenced records come first; in the file, tokens
-/// precede their policies.
+/// Returns the rank of a record type in the import order; lower ranks are imported first. A record
+/// must be imported after the records it references, and the file order does not ensure that:
+/// tokens precede their policies.
 const fn import_rank(kind: u8) -> u8 {
     match kind {
         kinds::REGISTER => 0,
@@ -131,8 +132,8 @@ impl SnapshotImport<'_> {
                 self.import_bootstrap_index(value);
                 return Ok(());
             }
-            // Internal to Consul servers: tombstones, chunked writes, federation states, system
-            // metadata and free virtual IPs.
+            // Ignore records that are internal to Consul servers: tombstones, chunked writes,
+            // federation states, system metadata and free virtual IPs.
             5 | 29 | 30 | 31 | 33 => return Ok(()),
             12 => "legacy (pre-1.9) intentions",
             42 => "v2 API resources",
@@ -153,7 +154,8 @@ impl SnapshotImport<'_> {
         self.warnings.push(escaped.collect());
     }
 
-    /// Runs `write` in a transaction at index `modify`.
+    /// Runs `write` in a transaction at Raft index `modify`, so that the written rows get that
+    /// `ModifyIndex`.
     fn write_at<T>(&mut self, modify: u64, write: impl FnOnce(&mut Transaction<'_>) -> T) -> T {
         self.store.index = modify.max(1);
         write(&mut Transaction::new(&mut self.store))
@@ -175,7 +177,8 @@ fn to_json(value: &Value<'_>) -> serde_json::Value {
     value.json().unwrap_or_default()
 }
 
-/// Returns the record as a JSON object. The archive is untrusted, so it may hold any other type.
+/// Returns the record as a JSON object. Fails if the record is not a map, which is possible because
+/// the archive is untrusted input.
 fn object_fields(value: &Value<'_>) -> Result<serde_json::Value, String> {
     let object = to_json(value);
     if object.is_object() { Ok(object) } else { Err("it is not a map".into()) }

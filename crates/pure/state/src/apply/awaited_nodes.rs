@@ -1,5 +1,6 @@
-//! Restored nodes whose agents have not yet joined this cluster. They are kept for a grace period
-//! with their services, checks, sessions and locks.
+//! Tracks awaited nodes: nodes restored from a snapshot whose agents have not yet joined this
+//! cluster. An awaited node is kept for a grace period, together with its services, checks,
+//! sessions and locks.
 
 use model::{
     Scope, Str,

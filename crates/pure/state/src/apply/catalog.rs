@@ -35,8 +35,8 @@ pub(super) fn register(
     let name = node.node.clone();
     let stored = tx.store.nodes.get(&node_key(&scope, &name));
     let is_node_written = !(skip_node_update && stored.is_some());
-    // A registration that leaves the node unchanged needs no permission on it, so it must not alter
-    // the stored row.
+    // A registration that leaves the node unchanged is allowed without `node:write`. Reuse the
+    // stored node in that case, so that such a registration cannot alter the row.
     let node = match stored {
         Some(stored) if stored.is_unchanged_by(&node) => Node::clone(stored),
         _ => node,
@@ -99,14 +99,15 @@ pub(super) fn reject_taken_name(
     let Some(stored) = store.nodes.get(&node_key(scope, &node.node)) else {
         return Ok(());
     };
-    // A live node without an ID may be given one, but not that of another node.
+    // A live node that has no ID may be assigned one, unless that ID belongs to another node.
     let gains_id =
         stored.id.is_empty() && node_ids::nodes_removed_by_rename(store, scope, node).is_empty();
     if gains_id || node.id.is_empty() || stored.id == node.id {
         return Ok(());
     }
     let serf_health = check_key(scope, &node.node, model::tenancy::DEFAULT, SERF_HEALTH);
-    // The restored node's agent never joined, so its name is free.
+    // The name belongs to a node restored from a snapshot whose agent has not joined, so a new node
+    // may take the name.
     if store.awaited_nodes.get(&node_key(scope, &node.node)).is_some() {
         return Ok(());
     }
@@ -131,8 +132,8 @@ pub(super) fn put_node(tx: &mut Transaction<'_>, scope: &Scope, node: Node) {
     }
 }
 
-/// Writes a local node. Its row under a former name is removed, with its services, checks and
-/// sessions.
+/// Writes a local node. If the node's ID is stored under another name, that old node is removed
+/// together with its services, checks and sessions.
 pub(super) fn put_or_rename_node(tx: &mut Transaction<'_>, scope: &Scope, node: Node) {
     for former in node_ids::nodes_removed_by_rename(tx.store, scope, &node) {
         remove_node(tx, scope, &former.node);
@@ -157,14 +158,15 @@ pub(super) fn put_service(
         before.service != service.service || mesh_destination(before) != mesh_destination(&service)
     });
     if let Some(before) = before {
-        // Remove only obsolete index rows, so that the others keep their Raft index.
+        // Remove only the secondary index entries that no longer apply. Entries that still apply
+        // must keep their Raft index.
         remove_service_indexes(tx, &index_keys(scope, node, &before), Some(&keys));
         if before.service != service.service || before.tags != service.tags {
             update_check_service_fields(tx, scope, node, &service);
         }
         if differs_only_in_case(&before.service, &service.service) {
-            // The key is case-insensitive, but listings and exports show the original casing, so
-            // their watchers must wake.
+            // Rewrite the entry to wake blocking queries. Its key is case-insensitive and has not
+            // changed, but listings and exports show the name's original casing.
             tx.put(|store| &mut store.services_by_name, keys.by_name.clone(), ());
         }
     }

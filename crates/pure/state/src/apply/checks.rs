@@ -1,5 +1,8 @@
-//! Writes health check rows and their indexes. Callers invalidate the sessions that depend on a
-//! check, because invalidating a session can in turn write checks.
+//! Writes health check rows and their secondary indexes.
+//!
+//! This module does not invalidate the sessions that depend on a check; its callers do.
+//! Invalidating a session can itself write checks, so doing it here would create a dependency
+//! cycle.
 
 use std::sync::Arc;
 

@@ -45,7 +45,7 @@ pub(super) fn write(
     Ok(Reply::Bool(true))
 }
 
-/// Writes a row of `config`, and keeps its index current.
+/// Writes a row of the `config` table and updates `config_index` to match.
 fn put_row(
     tx: &mut Transaction<'_>,
     key: &Key,
@@ -57,7 +57,7 @@ fn put_row(
     written
 }
 
-/// Removes a row of `config`, and keeps its index current.
+/// Removes a row from the `config` table and updates `config_index` to match.
 pub(super) fn remove_row(tx: &mut Transaction<'_>, key: &Key) -> Option<Arc<ConfigEntry>> {
     tx.store.config_index.refresh(&tx.store.config);
     let removed = tx.remove(|store| &mut store.config, key);
@@ -71,8 +71,8 @@ fn reconcile_gateways_if_affected(tx: &mut Transaction<'_>, changed: &ConfigEntr
     }
 }
 
-/// Updates the status of API gateways and their routes after a change to an entry that
-/// [affects](ConfigEntry::concerns_gateways) them.
+/// Recomputes the status of API gateways and their routes. Called after a change to a config entry
+/// that [affects gateways](ConfigEntry::concerns_gateways).
 pub(super) fn reconcile_gateways(tx: &mut Transaction<'_>) {
     if tx.store.apply_version < GATEWAY_STATUS_VERSION {
         return;

@@ -18,7 +18,8 @@ use crate::{
     table::Table,
 };
 
-/// Validates the change of one entry, given the table `before` the change.
+/// Validates the write or deletion of one config entry against all other entries. `store` already
+/// contains the change, and `before` is the config table without it.
 pub(super) fn check_config_change(
     store: &Store,
     before: &Table<ConfigEntry>,
@@ -34,14 +35,16 @@ pub(super) fn check_config_change(
     if store.apply_version >= GATEWAY_STATUS_VERSION {
         result = result.and_then(|()| check_ingress(before, after, tenancy, kind, name));
     }
-    // Check the budget first: validation treats a chain it could not compile as already broken.
+    // Report an exhausted budget first. When the budget runs out, validation cannot compile a
+    // discovery chain and mistakes it for one that was already broken.
     spent.check().and(result).map_err(|InvalidEntry(problem)| ApplyError::ConfigEntry(problem))
 }
 
 /// Read-only view of the config entries, for validation.
 pub(super) struct ConfigView<'s> {
     table: &'s Table<ConfigEntry>,
-    /// `None` if the index is stale, in which case the table is scanned.
+    /// Lookup index for `table`. `None` if the index is stale, in which case lookups scan the
+    /// table.
     index: Option<&'s ConfigIndex>,
     apply_version: u32,
     budget: Option<&'s ChainBudget>,

@@ -8,8 +8,9 @@ use crate::{
     keys::{coordinate_key, node_key},
 };
 
-/// Writes coordinates, silently skipping unknown nodes, whose rows would never be deleted. An agent
-/// may report before it is registered, and reports again soon.
+/// Writes network coordinates. Coordinates of unknown nodes are silently skipped, because nothing
+/// would ever delete their rows. An agent that reports before it is registered will report again
+/// soon.
 pub(super) fn put(tx: &mut Transaction<'_>, rows: &[NodeCoordinate]) -> Reply {
     for row in rows {
         let scope = Scope::local(&row.partition);

@@ -1,5 +1,6 @@
-//! Maintains the indexes of checks by status and of service names, which keep query cost
-//! proportional to result size. Snapshots of early releases lack them.
+//! Maintains two secondary indexes: checks by status, and service names. They keep the cost of a
+//! query proportional to the size of its result. Snapshots from early releases do not contain these
+//! indexes.
 
 use model::{HealthCheck, NodeService, Scope};
 
@@ -21,7 +22,8 @@ pub(super) fn index_check_status(
     if let Some(old) = old.filter(|old| Some(old) != new.as_ref()) {
         tx.remove(|store| &mut store.checks_by_status, &old);
     }
-    // Written even if the status is unchanged, so that the row's Raft index tracks the check's.
+    // Write the entry even if the status is unchanged, so that its Raft index stays equal to the
+    // check's `ModifyIndex`.
     if let Some(new) = new {
         tx.put(|store| &mut store.checks_by_status, new, ());
     }
@@ -35,7 +37,8 @@ pub(super) fn index_service_name(tx: &mut Transaction<'_>, scope: &Scope, change
     }
     let key = name_prefix(scope, &changed.namespace, &changed.service);
     let indexed = tx.store.service_names.get(&key);
-    // A proxy or gateway cannot add a name, so skip scanning the other instances.
+    // Proxies and gateways are not listed in `service_names`. A change to one cannot add a name, so
+    // skip scanning the service's other instances.
     if indexed.is_none() && !changed.kind.is_empty() {
         return;
     }

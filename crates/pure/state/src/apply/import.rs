@@ -96,8 +96,8 @@ fn replace_service(
     Ok(())
 }
 
-/// Removes node-level checks that the peer no longer sends. They accompany every instance on the
-/// node, so absence means deletion.
+/// Removes node-level checks that the peer no longer sends. The peer sends all of a node's checks
+/// with every instance on that node, so a missing check has been deleted.
 fn remove_stale_node_checks(tx: &mut Transaction<'_>, scope: &Scope, service: &ImportedService) {
     let mut sent: BTreeMap<&Str, BTreeSet<String>> = BTreeMap::new();
     for instance in &service.instances {
@@ -155,7 +155,8 @@ fn put_imported_instance(
     checks.into_values().try_for_each(|check| catalog::put_check(tx, scope, &name, check))
 }
 
-/// Removes an instance, and its node when nothing else is left on it.
+/// Removes an imported instance. Also removes its node if no other service instance remains on the
+/// node.
 fn remove_instance(tx: &mut Transaction<'_>, scope: &Scope, instance: &StoredInstance) {
     let StoredInstance { namespace, node, id, .. } = instance;
     catalog::remove_service(tx, scope, node, namespace, id);
@@ -164,8 +165,9 @@ fn remove_instance(tx: &mut Transaction<'_>, scope: &Scope, instance: &StoredIns
     }
 }
 
-/// Returns the stored instances in the range that `service` covers. Scans only that range, which
-/// may be a small part of a large service.
+/// Returns the stored instances of the service between the bounds `service.from` and
+/// `service.until`. Only that key range is scanned, because it may be a small part of a large
+/// service.
 fn instances_in_range(
     store: &Store,
     scope: &Scope,

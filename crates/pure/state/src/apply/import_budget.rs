@@ -8,12 +8,14 @@ use crate::{ApplyError, ImportedService, Key, Store, import_state::ImportState};
 /// Maximum approximate size of the rows imported from one peer, in bytes.
 pub const MAX_PEER_BYTES: u64 = 512 * 1024 * 1024;
 
-/// Returns the total bytes charged to a peering. Used when a stream starts.
+/// Returns the total size of the data imported through peering `id`, in bytes. Used to initialize
+/// the running total when a stream starts.
 pub(super) fn imported_bytes(store: &Store, id: &str) -> u64 {
     store.import_bytes.range(&Key::of(&[id])).map(|(_, row)| *row.value).sum()
 }
 
-/// Charges a service, or one part of it, to the peer's budget, replacing its previous charge.
+/// Records the size of an imported service, or of one part of a split service, replacing the size
+/// recorded earlier. Fails if the peer's total would exceed `MAX_PEER_BYTES`.
 pub(super) fn charge_service(
     tx: &mut Transaction<'_>,
     id: &str,
@@ -22,7 +24,8 @@ pub(super) fn charge_service(
     let part = service.from.as_ref().map_or(("", ""), |(node, id)| (&**node, &**id));
     let name = service.name.to_lowercase();
     let key = Key::of(&[id, &service.namespace, &name, part.0, part.1]);
-    // The first part, or a whole service, replaces the charges of all parts.
+    // A whole service, or the first part of a split service, replaces the recorded sizes of all its
+    // parts. A later part replaces only its own.
     let replaced = match service.from {
         None => Key::of(&[id, &service.namespace, &name]),
         Some(_) => key.clone(),
@@ -44,14 +47,14 @@ pub(super) fn charge_service(
     Ok(())
 }
 
-/// Releases the charges of a removed service.
+/// Subtracts the recorded size of a removed service from the peering's total.
 pub(super) fn release_service(tx: &mut Transaction<'_>, id: &str, namespace: &str, name: &str) {
     let charges = charges(tx.store, &Key::of(&[id, namespace, name]));
     let freed = remove_charges(tx, charges);
     adjust_total(tx, id, freed, 0);
 }
 
-/// Releases all charges of a peering.
+/// Removes the recorded sizes of all services imported through a peering.
 pub(super) fn release_peering(tx: &mut Transaction<'_>, id: &str) {
     let charges = charges(tx.store, &Key::of(&[id]));
     remove_charges(tx, charges);
@@ -62,7 +65,7 @@ fn charges(store: &Store, prefix: &Key) -> Vec<(Key, u64)> {
     rows.map(|(key, row)| (key.clone(), *row.value)).collect()
 }
 
-/// Removes charge rows and returns the bytes freed.
+/// Removes `rows` from the `import_bytes` table and returns the sum of their sizes, in bytes.
 fn remove_charges(tx: &mut Transaction<'_>, rows: Vec<(Key, u64)>) -> u64 {
     for (key, _) in &rows {
         tx.remove(|store| &mut store.import_bytes, key);

@@ -1,7 +1,8 @@
-//! Maintains the index of nodes by ID and handles renames. A node is identified by its ID.
+//! Maintains the index of nodes by ID, and handles node renames. A node is identified by its ID
+//! rather than its name.
 //!
-//! Earlier releases could store one ID under several names. Those rows stay until the ID moves to
-//! another name, so the index allows several nodes for an ID.
+//! Earlier releases could store the same ID under several node names. Such duplicates remain until
+//! the ID is registered under a new name, so the index allows several nodes per ID.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -14,7 +15,8 @@ use crate::{
     keys::{fold_case, node_id_key, node_id_prefix, node_key, node_key_from_id_index},
 };
 
-/// Updates `nodes_by_id` when a node changes from `before` to `now`; `None` is absent.
+/// Updates `nodes_by_id` when a node changes from `before` to `now`. `None` means that the node
+/// does not exist.
 pub(super) fn index_node_id(
     tx: &mut Transaction<'_>,
     scope: &Scope,
@@ -34,7 +36,8 @@ pub(super) fn index_node_id(
     }
 }
 
-/// Returns the nodes that writing `node` removes under the current apply version.
+/// Returns the nodes that must be removed because `node` takes over their ID. Returns no nodes if
+/// the cluster's apply version predates node renames.
 pub(super) fn nodes_removed_by_rename(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
     if store.apply_version < NODE_RENAMES_VERSION {
         return Vec::new();
@@ -52,7 +55,8 @@ pub fn other_nodes_with_id(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc
     keys.filter(|key| *key != this_key).filter_map(|key| store.nodes.get(&key).cloned()).collect()
 }
 
-/// Returns the nodes that `node` replaces: those with its ID, unless its name already has that ID.
+/// Returns the nodes that have the ID of `node` under another name, and that `node` therefore
+/// replaces. Returns no nodes if `node` is already stored with this name and ID.
 pub(crate) fn nodes_replaced_by(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc<Node>> {
     let stored = store.nodes.get(&node_key(scope, &node.node));
     if stored.is_some_and(|stored| fold_case(&stored.id) == fold_case(&node.id)) {

@@ -43,8 +43,8 @@ fn secrets(store: &Store, id: &str) -> PeeringSecrets {
     stored.map(|secrets| PeeringSecrets::clone(secrets)).unwrap_or_default()
 }
 
-/// Writes a peering. Always raises its index, because its secret may have changed even if the row
-/// did not.
+/// Writes a peering. Its `ModifyIndex` is raised even if the row is unchanged, because the
+/// peering's secrets, which are stored separately, may have changed.
 pub(super) fn put_peering(tx: &mut Transaction<'_>, mut row: StoredPeering) {
     let key = peering_key(&row.peering.partition, &row.peering.name);
     let index = tx.index();
@@ -133,7 +133,8 @@ pub(super) fn establish(
     } else if let Some(stored) = stored {
         next.peering.id = stored.peering.id.clone();
         if stored.peering.peer_id != next.peering.peer_id {
-            // Invalidate the import epoch of any stream to the previous cluster.
+            // The token is for a different peer than before. Invalidate the import epoch, so that a
+            // stream to the previous peer can no longer import.
             let import = Key::of(&[&next.peering.id]);
             tx.remove(|store| &mut store.imports, &import);
         }
@@ -190,8 +191,11 @@ pub(super) fn delete(tx: &mut Transaction<'_>, partition: &str, name: &str) -> R
     Reply::Bool(true)
 }
 
-/// Handles the peer's deletion of the peering. If it was already deleted locally, drops the
-/// tombstone. A `DELETING` row keeps its state; as `TERMINATED` it would have to be deleted again.
+/// Handles a notice that the peer has deleted the peering.
+///
+/// If the peering was already deleted locally, its tombstone is removed. A peering in state
+/// `DELETING` keeps that state, because an operator would have to delete a `TERMINATED` peering
+/// again.
 pub(super) fn terminate(tx: &mut Transaction<'_>, id: &Str, epoch: Option<u64>) -> Reply {
     if epoch.is_none() && peering_tombstones::remove(tx, id) {
         return Reply::Bool(true);
@@ -219,8 +223,8 @@ pub(super) fn cleanup(tx: &mut Transaction<'_>, id: &Str) -> Reply {
     if peering.state.is_live() {
         return Reply::Bool(false);
     }
-    // Release the budget first: a dialer may reconnect before the last step, and must be charged
-    // only for its new stream.
+    // Release the peer's import size budget first. A dialer may reconnect before cleanup finishes,
+    // and only the data of its new stream must count against the limit.
     import_budget::release_peering(tx, id);
     let scope = Scope::peer(&peering.partition, &peering.name);
     let prefix = scope_prefix(&scope);
@@ -262,8 +266,9 @@ pub(super) fn put_trust_bundle(
     next.peer_name = row.peering.name.clone();
     next.partition = row.peering.partition.clone();
     tx.put_row(|store| &mut store.trust_bundles, key, next);
-    // Both roles keep the roots in the row. A dialer verifies the acceptor against them, so they
-    // must follow rotation.
+    // Both dialer and acceptor store the peer's CA roots in the peering row. A dialer verifies the
+    // acceptor's certificate against these roots, so they must be updated when the peer rotates its
+    // CA.
     let pems: Vec<String> =
         bundle.root_pems.iter().map(|pem| format!("{}\n", pem.trim_end())).collect();
     if row.peering.peer_ca_pems != pems {
@@ -322,12 +327,13 @@ fn has_leftover_roots(store: &Store, row: &StoredPeering) -> bool {
     store.apply_version >= PEERING_TOMBSTONES_VERSION && !row.peering.peer_ca_pems.is_empty()
 }
 
-/// Returns `true` if this peer ever connected. A missing stream then counts as a failure, even on a
-/// server that has just started.
+/// Returns `true` if the peer has ever connected. For such a peering, a missing stream counts as a
+/// failure, even on a server that has just started.
 pub fn has_ever_connected(store: &Store, peering: &Peering) -> bool {
     let key = peering_key(&peering.partition, &peering.name);
-    // A dialer's trust bundle may come from a cluster it dialed earlier. For an acceptor the bundle
-    // suffices: a Consul archive has no other trace of a stream.
+    // A dialer also needs an import record, because its trust bundle may come from a cluster that
+    // it dialed earlier. For an acceptor the trust bundle is sufficient, because an imported Consul
+    // archive holds no other evidence of a past stream.
     let is_acceptor = peering.state == PeeringState::Pending;
     (is_acceptor || store.imports.get(&Key::of(&[&peering.id])).is_some())
         && store.trust_bundles.get(&key).is_some()

@@ -13,9 +13,10 @@ const RETENTION_NANOS: i64 = 30 * 24 * 60 * 60 * 1_000_000_000;
 /// Maximum number of tombstones. The oldest is evicted first.
 const MAX_TOMBSTONES: usize = 1_024;
 
-/// Records a tombstone for a peering that is about to be removed. An acceptor records one even if
-/// the peer terminated the peering: an earlier dialer, since replaced by another cluster with a
-/// newer token, may still connect.
+/// Records a tombstone for a peering that is about to be removed.
+///
+/// An acceptor records a tombstone even if the peer terminated the peering. The reason is that an
+/// earlier dialer, since replaced by another cluster with a newer token, may still try to connect.
 pub(super) fn create(tx: &mut Transaction<'_>, row: &StoredPeering) {
     if tx.store.apply_version < PEERING_TOMBSTONES_VERSION {
         return;
@@ -31,7 +32,8 @@ pub(super) fn create(tx: &mut Transaction<'_>, row: &StoredPeering) {
     };
     let mut row = StoredPeering {
         peering: Peering {
-            // Uses log time, because the retention period is measured from this timestamp.
+            // Use the log's clock instead of the wall clock, because the retention period is
+            // measured on the log's clock.
             deleted_at: Some(Timestamp::from_millis(tx.store.now)),
             meta: Default::default(),
             ..row.peering.clone()
@@ -64,8 +66,8 @@ pub(super) fn remove(tx: &mut Transaction<'_>, id: &str) -> bool {
     tx.remove(|store| &mut store.farewells, &Key::of(&[id])).is_some()
 }
 
-/// Removes the dialer tombstones for `peer_id` when that peering is re-established. Their
-/// termination notice would end the new peering.
+/// Removes the dialer-side tombstones for `peer_id` when a peering with that peer is
+/// re-established. Otherwise the termination notice sent for a tombstone would end the new peering.
 pub(super) fn remove_for_peer(tx: &mut Transaction<'_>, peer_id: &str) {
     let rows = tx.store.farewells.rows.iter();
     let ids: Vec<Key> = rows

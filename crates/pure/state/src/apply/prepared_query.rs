@@ -53,7 +53,7 @@ fn reject_taken_query_name(
     Ok(())
 }
 
-/// Writes a query and its index rows without checking for conflicts.
+/// Writes a prepared query and its secondary index entries, without checking for name conflicts.
 pub(super) fn put_prepared_query(tx: &mut Transaction<'_>, query: &PreparedQuery) {
     let keys = QueryKeys::of(query);
     let primary = keys.primary.clone();
@@ -84,7 +84,7 @@ pub(super) fn delete(
     }
 }
 
-/// Removes a query and its index rows. Returns `true` if it existed.
+/// Removes a prepared query and its secondary index entries. Returns `true` if the query existed.
 pub(super) fn remove_prepared_query(tx: &mut Transaction<'_>, key: &Key) -> bool {
     let removed = tx.remove(|store| &mut store.prepared_queries, key);
     if let Some(query) = &removed {

@@ -19,8 +19,8 @@ use crate::{
     table::Table,
 };
 
-/// Exclusive upper bound on an archive's index. JSON numbers lose precision above it, and no real
-/// cluster reaches it.
+/// Exclusive upper bound on the Raft index of an archive. Larger indexes would lose precision as
+/// JSON numbers, and no real cluster reaches them.
 const INDEX_LIMIT: u64 = 1 << 53;
 
 pub(super) fn put_part(
@@ -59,13 +59,15 @@ pub(super) fn restore(
     Ok(Reply::Index(tx.index()))
 }
 
-/// Drops the staged parts. Only [`restore`] reads them, so no watcher is woken.
+/// Discards the staged archive parts. No blocking query needs to be woken, because only [`restore`]
+/// reads the parts.
 fn discard_parts(tx: &mut Transaction<'_>) {
     tx.store.restores = Table::new(TableId::Restores);
 }
 
-/// Replaces all rows, keeping the clock, the reply cache and the apply version. The index rises
-/// above any that either cluster has returned, so that every blocking query wakes.
+/// Replaces all rows with those of `restored`, keeping the log time, the reply cache and the apply
+/// version. The store's index is raised above every index that this cluster or the archive's
+/// cluster has returned, so that all blocking queries wake.
 fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyError> {
     if restored.index >= INDEX_LIMIT {
         return Err(ApplyError::Restore(format!("its index {} is out of range", restored.index)));
@@ -98,7 +100,8 @@ pub fn has_staged_restore(store: &Store) -> bool {
     !store.restores.rows.is_empty()
 }
 
-/// Removes the CA from a store that is about to be restored, so that the leader creates one.
+/// Removes the CA from a store that is about to be restored, so that the leader creates a new CA
+/// after the restore.
 pub fn discard_ca(store: &mut Store) {
     store.ca = Table::new(TableId::Ca);
 }
@@ -111,8 +114,11 @@ pub fn servers_other_than(store: &Store, local_node: &str) -> Vec<String> {
         .collect()
 }
 
-/// Replaces the source cluster's servers with this one. Their nodes are removed unless otherwise in
-/// use. Returns the number of nodes with absent agents, which get a grace period after the restore.
+/// Replaces the servers registered in a store that is about to be restored with the local server,
+/// given by `registration`. An old server's node is removed unless it still has other services,
+/// checks or sessions.
+///
+/// Returns the number of client agent nodes. These nodes get a grace period after the restore.
 pub fn replace_servers(store: &mut Store, mut registration: Registration) -> usize {
     store.index = store.index.saturating_add(1);
     let scope = Scope::default();
@@ -123,7 +129,7 @@ pub fn replace_servers(store: &mut Store, mut registration: Registration) -> usi
             catalog::remove_node(tx, &scope, &node);
         }
     }
-    // Only fills in derived fields; the registration is already valid.
+    // The registration is already valid, so this call cannot fail. It only fills in derived fields.
     drop(registration.normalize());
     let name = registration.node.node.clone();
     catalog::put_node(tx, &scope, registration.node);

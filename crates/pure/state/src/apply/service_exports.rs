@@ -57,8 +57,8 @@ pub(super) fn delete(
     Ok(Reply::Bool(true))
 }
 
-/// Derives the partition's `exported-services` entry from its v2 exports, unless the entry is
-/// user-managed.
+/// Regenerates the partition's `exported-services` config entry from its v2 API exports. An entry
+/// that a user manages is left unchanged.
 fn reconcile_exports(tx: &mut Transaction<'_>, partition: &Str) -> Result<(), ApplyError> {
     let tenancy = Tenancy::of_partition(partition);
     let kind = ExportedServices::KIND;
@@ -82,8 +82,9 @@ fn reconcile_exports(tx: &mut Transaction<'_>, partition: &Str) -> Result<(), Ap
     Ok(())
 }
 
-/// Removes a deleted namespace's services from a derived entry, so that a new namespace of that
-/// name is not exported by accident. Skips validation, which must not block a deletion.
+/// Removes a deleted namespace's services from the generated `exported-services` entry, so that a
+/// new namespace with the same name is not exported by accident. The change is not validated,
+/// because validation must not block the deletion.
 pub(super) fn remove_namespace_exports(tx: &mut Transaction<'_>, partition: &str, namespace: &str) {
     let tenancy = Tenancy::of_partition(partition);
     let key = config_key(&tenancy, ExportedServices::KIND, partition);
@@ -102,7 +103,8 @@ pub(super) fn remove_namespace_exports(tx: &mut Transaction<'_>, partition: &str
     }
 }
 
-/// Re-derives the entry after a user deletes it or marks it as controller-managed.
+/// Regenerates the `exported-services` entry from the v2 API exports, after a user has deleted the
+/// entry or marked it as controller-managed.
 pub(super) fn reconcile_after_config_change(
     tx: &mut Transaction<'_>,
     tenancy: &Tenancy,

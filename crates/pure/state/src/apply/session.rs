@@ -31,7 +31,8 @@ pub(super) fn create(tx: &mut Transaction<'_>, session: &Session) -> Result<Repl
     for (namespace, id) in session.all_checks() {
         let check = tx.store.checks.get(&check_key(&scope, &session.node, &namespace, id));
         let check = check.ok_or_else(|| ApplyError::MissingCheck(id.clone()))?;
-        // A critical session check must not block the session that would make it pass.
+        // A check of type `session` is critical until its session exists, so it must not prevent
+        // the session from being created.
         if is_critical(check) && &*check.kind != SESSION_CHECK_KIND {
             return Err(ApplyError::CriticalCheck(id.clone()));
         }
@@ -83,7 +84,8 @@ pub(super) fn invalidate_check_sessions(
     detach_from_check(tx, scope, node, check, invalidate_session);
 }
 
-/// Unlinks each session that depends on `check`, and passes its key to `end`.
+/// Removes the link between `check` and each session that depends on it, and calls `end` with the
+/// key of each such session.
 fn detach_from_check(
     tx: &mut Transaction<'_>,
     scope: &Scope,
@@ -96,8 +98,8 @@ fn detach_from_check(
         let rows = tx.store.sessions_by_check.range(&prefix);
         let rows: Vec<Key> = rows.map(|(key, _)| key.clone()).collect();
         for row in rows {
-            // Removing the index row ensures that the session is queued only once, however often
-            // the check fails meanwhile.
+            // Remove the `sessions_by_check` entry first, so that the session is queued for
+            // invalidation only once even if the check fails again.
             tx.store.sessions_by_check.remove_untracked(&row);
             if let Some(session) = session_key_from_check_index(&row) {
                 end(tx, &session);
@@ -106,8 +108,8 @@ fn detach_from_check(
     }
 }
 
-/// Invalidates a session and its dependents. Invalidation can fail a check that other sessions
-/// depend on, so a queue is used to keep long chains from overflowing the stack.
+/// Invalidates a session, and then every session that depends on a check that fails as a result.
+/// Uses a queue instead of recursion, so that a long chain of sessions cannot overflow the stack.
 pub(super) fn invalidate_session(tx: &mut Transaction<'_>, key: &Key) {
     let mut queue = VecDeque::from([key.clone()]);
     while let Some(next) = queue.pop_front() {

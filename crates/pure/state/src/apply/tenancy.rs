@@ -1,5 +1,5 @@
-//! Creates and updates partitions and namespaces, and marks them for deletion. Every write requires
-//! its tenancy to exist.
+//! Creates and updates partitions and namespaces, and marks them for deletion. Also provides the
+//! checks that reject a write to a partition or namespace that does not exist.
 
 use std::sync::Arc;
 

@@ -15,7 +15,8 @@ use crate::{
 /// Maximum number of rows that one cleanup command removes from each table.
 const CLEANUP_BATCH_SIZE: usize = 256;
 
-/// Runs one cleanup step. Unmarked tenancies are ignored, so a late command is harmless.
+/// Removes one batch of rows from a partition or namespace that is marked for deletion. Does
+/// nothing if it is not marked, so a delayed command is harmless.
 pub(super) fn run_step(
     tx: &mut Transaction<'_>,
     partition: &str,
@@ -58,14 +59,16 @@ fn clean_up_partition(tx: &mut Transaction<'_>, partition: &str) -> bool {
         catalog::remove_node(tx, &scope, node);
     }
     let has_more = remove_rows(tx, &key) | remove_prepared_queries(tx, &key);
-    // Delete peerings as an operator would; each row is removed once its imported data is gone.
+    // Mark the partition's peerings for deletion, as an operator would. Peering cleanup removes
+    // each peering after its imported data.
     let peerings: Vec<Str> =
         tx.store.peerings.range(&key).map(|(_, row)| row.value.peering.name.clone()).collect();
     for name in &peerings {
         peering::delete(tx, partition, name);
     }
     if has_more || !nodes.is_empty() || !peerings.is_empty() {
-        // Peerings are cleaned up separately; removing one triggers the next step.
+        // Do not report more work if only peerings remain. They are cleaned up by separate
+        // commands, and the removal of a peering triggers the next step of this cleanup.
         return has_more || !nodes.is_empty();
     }
     let namespaces: Vec<Key> =
@@ -161,7 +164,7 @@ fn remove_instances(tx: &mut Transaction<'_>, partition: &str, namespace: &str) 
     !services.is_empty()
 }
 
-/// Returns the keys that one step removes from `table`.
+/// Returns the next batch of keys under `prefix` to remove from `table`.
 fn next_batch<V>(table: &Table<V>, prefix: &Key) -> Vec<Key> {
     table.range(prefix).take(CLEANUP_BATCH_SIZE).map(|(key, _)| key.clone()).collect()
 }

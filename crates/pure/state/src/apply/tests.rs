@@ -152,7 +152,7 @@ fn rejected_command_changes_nothing() {
     assert_eq!(store.query_tracked(&query::NodeList { scope: Scope::default() }), before);
 }
 
-/// Covers peering/T-36.
+/// Regression test for known issue peering/T-36.
 #[test]
 fn secrets_are_used_once_and_superseded() {
     let mut store = Store::default();
@@ -187,7 +187,7 @@ fn secrets_are_used_once_and_superseded() {
     assert_eq!(&*store.peering_by_id("id-1").unwrap().peering.remote.datacenter, "dc2");
 }
 
-/// Covers peering/T-11.
+/// Regression test for known issue peering/T-11.
 #[test]
 fn rejects_role_change_and_token_for_terminated_acceptor() {
     let mut store = Store::default();
@@ -210,7 +210,7 @@ fn rejects_role_change_and_token_for_terminated_acceptor() {
     assert_eq!(rejected, Reply::Rejected(ApplyError::Terminated("gamma".into())));
 }
 
-/// Covers peering/T-38.
+/// Regression test for known issue peering/T-38.
 #[test]
 fn import_is_diffed_and_isolated_from_local_rows() {
     let mut store = Store::default();
@@ -239,8 +239,8 @@ fn import_is_diffed_and_isolated_from_local_rows() {
     assert_eq!(instances(&store, Scope::default(), "web").len(), 1);
 }
 
-/// Older Consul releases do not flatten an instance's checks; they send node checks with each
-/// instance.
+/// Older Consul releases send a node's checks along with each instance, instead of merging all
+/// checks into one.
 #[test]
 fn removes_imported_node_check_no_longer_sent() {
     let mut store = Store::default();
@@ -389,7 +389,7 @@ fn enforces_per_peer_import_budget() {
         row.service = Arc::new(service);
         import("id-1", epoch, name, vec![row])
     };
-    // Each of these imports is charged about 40 MiB.
+    // Each of these imports counts as about 40 MiB against the per-peer size limit.
     let bytes = 20 * 1024 * 1024;
     let rejected =
         |reply: &Reply| matches!(reply, Reply::Rejected(ApplyError::PeerTooLarge { .. }));
@@ -402,14 +402,15 @@ fn enforces_per_peer_import_budget() {
     let count =
         |store: &Store| instances(store, Scope::peer("default", "beta"), &accepted[0]).len();
     assert_eq!(count(&store), 1);
-    // Re-importing costs nothing extra, and removal frees budget.
+    // Importing a service again does not add to the peer's total size, and removing a service
+    // reduces the total.
     assert!(!rejected(&apply(&mut store, large_import(&accepted[0], bytes)).reply));
     let services =
         accepted[1..].iter().map(|name| model::QualifiedName::in_default_namespace(name)).collect();
     apply(&mut store, Command::RetainImported { id: "id-1".into(), epoch, services });
     assert_eq!(count(&store), 0);
     assert!(!rejected(&apply(&mut store, large_import("late", bytes)).reply));
-    // A new stream inherits the peering's existing charges.
+    // Data imported by an earlier stream still counts against the size limit of a new stream.
     let epoch = match apply(&mut store, Command::ImportBegin { id: "id-1".into(), peer_id: None }) {
         Applied { reply: Reply::Index(epoch), .. } => epoch,
         other => panic!("{other:?}"),
@@ -452,7 +453,7 @@ fn interrupted_cleanup_releases_import_budget() {
     assert_eq!(store.nodes.rows.len(), 0);
     assert_eq!(store.import_bytes.rows.len(), 0);
 
-    // The re-established peering is cleaned up the same way.
+    // After a second termination, the re-established peering is cleaned up as well.
     apply(&mut store, import("id-1", epoch, "web", vec![instance("n", "web", "id", "passing")]));
     assert!(!needs_cleanup(&store));
     apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });

@@ -27,7 +27,7 @@ mod tests {
     #[test]
     fn tombstones_are_found_and_reaped_up_to_an_index() {
         let mut store = Store::default();
-        // Covers the first table, the last table and an index table.
+        // Create tombstones in the store's first table, its last table and a secondary index.
         let node: model::Node = serde_json::from_str(r#"{"Node": "a"}"#).unwrap();
         store.nodes.put(1, Key::of(&["a"]), node);
         store.services_by_kind.put(1, Key::of(&["b"]), ());

@@ -9,8 +9,9 @@ use model::{Indexed, Timestamp};
 
 use crate::{Key, Store, Touched, table::Table};
 
-/// Write access to the store while one command is applied. Records the rows it changes, so that
-/// blocking queries can be woken. It has no rollback of its own; see [`Store::apply`].
+/// Write access to the store while one command is applied. A transaction records the rows it
+/// changes, so that blocking queries can be woken. It cannot roll back; [`Store::apply`] does that
+/// by restoring a copy of the store.
 pub(super) struct Transaction<'s> {
     pub(super) store: &'s mut Store,
     pub(super) touched: Vec<Touched>,
@@ -28,8 +29,8 @@ impl<'s> Transaction<'s> {
         self.store.index
     }
 
-    /// Returns the leader's wall clock. It can step backwards, so measure durations with
-    /// `store.now`.
+    /// Returns the leader's wall-clock time. This clock can step backwards, so use `store.now` to
+    /// measure durations.
     pub(super) fn now(&self) -> Timestamp {
         Timestamp::from_millis(self.wall_clock.unwrap_or(self.store.now))
     }
@@ -58,8 +59,8 @@ impl<'s> Transaction<'s> {
         Some(removed)
     }
 
-    /// Writes a row, ignoring the indexes it carries. Returns `None` if an identical row is already
-    /// stored.
+    /// Writes a row and assigns its `CreateIndex` and `ModifyIndex`, overwriting any values in
+    /// `row`. Returns `None` if an identical row is already stored.
     pub(super) fn put_row<V: Indexed>(
         &mut self,
         table: fn(&mut Store) -> &mut Table<V>,

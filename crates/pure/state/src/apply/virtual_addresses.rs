@@ -1,5 +1,6 @@
-//! Virtual IP allocation. A service gets an address when it joins the mesh or a config entry
-//! references it, and releases it when neither applies.
+//! Allocates and frees virtual IPs. A service gets a virtual IP when it joins the mesh or when a
+//! config entry references it. The address is freed when the service has no instances or proxies
+//! left and no config entry references it.
 
 use std::net::Ipv4Addr;
 
@@ -62,7 +63,8 @@ fn get_or_allocate(
     Some(address)
 }
 
-/// Allocates an unused address number, preferring freed ones.
+/// Allocates an unused offset into the virtual IP range, reusing freed offsets first. Returns
+/// `None` if the range is exhausted.
 fn allocate_number(tx: &mut Transaction<'_>) -> Option<u32> {
     let all = Key::of(&[]);
     let free = tx.store.free_virtual_addresses.range(&all).next();
@@ -76,8 +78,9 @@ fn allocate_number(tx: &mut Transaction<'_>) -> Option<u32> {
     Some(next)
 }
 
-/// Tags a mesh instance with its destination's virtual IP, and a terminating gateway with those of
-/// its linked services.
+/// Adds virtual IPs to an instance's tagged addresses. A proxy or Connect-native instance gets the
+/// virtual IP of its destination service. A terminating gateway gets the virtual IP of each linked
+/// service.
 pub(super) fn tag_virtual_addresses(
     tx: &mut Transaction<'_>,
     scope: &Scope,
@@ -118,8 +121,8 @@ pub(super) fn get_or_allocate_local(
     get_or_allocate(tx, &Scope::local(&tenancy.partition), &tenancy.namespace, name)
 }
 
-/// Imports a virtual IP from another cluster's archive. An out-of-range address is skipped, and the
-/// service gets a new one.
+/// Imports a virtual IP from another cluster's archive. An address outside the virtual IP range is
+/// skipped, and the service is later allocated a new address.
 pub(super) fn import_virtual_address(tx: &mut Transaction<'_>, row: VirtualAddress) {
     let PeeredName { service_name: ServiceName { name, namespace, partition }, peer } =
         &row.service;

@@ -9,7 +9,8 @@ pub enum AclApplyError {
     /// The object to delete does not exist.
     #[error("ACL not found")]
     NotFound,
-    /// The object conflicts with existing ones.
+    /// The ACL object conflicts with stored objects, for example through a duplicate name or a link
+    /// to a missing policy.
     #[error("{0}")]
     Conflict(String),
     /// The ACL system is already bootstrapped. Holds the reset index.

@@ -28,7 +28,8 @@ impl Record {
     fn from_row<V: Serialize>(kind: &'static str, key: &Key, row: &Row<V>) -> Self {
         let stored = crate::msgpack::write(Vec::new(), &(key, row.index, &row.value));
         let parts = key.parts();
-        // Secrets fail to serialize to human-readable formats.
+        // A `Secret` refuses to serialize to a human-readable format such as JSON, so an error here
+        // means that the row holds a secret.
         let redacted = serde_json::to_value(&row.value).unwrap_or_else(|_| json!("has a secret"));
         Self {
             kind,

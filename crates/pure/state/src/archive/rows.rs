@@ -75,8 +75,9 @@ fn each_table_record(
     Ok(())
 }
 
-/// Decodes `count` rows as a snapshot that has only this table. That reuses the snapshot's
-/// decoder: a second instantiation for all row types would add minutes of compile time.
+/// Decodes `count` encoded rows by wrapping them in a snapshot that contains only `table`. This
+/// reuses the snapshot decoder; instantiating a second decoder for all row types would add minutes
+/// of compile time.
 fn decode_batch(table: &str, count: u32, rows: &[u8]) -> Result<Store, ArchiveError> {
     let snapshot: [&[u8]; 6] = [
         b"\x81\xdb",

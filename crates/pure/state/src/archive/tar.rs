@@ -1,9 +1,10 @@
 //! Minimal reader and writer for the `tar` format (POSIX.1-1988, `ustar`), limited to a flat
 //! sequence of files.
 //!
-//! The `tar` crate encodes and decodes headers. Its `Archive` is not used, because an entry borrows
-//! it and so cannot be returned as an owned reader, and because it accepts a stream that lacks the
-//! end marker. Its `Builder` pulls content from a reader, but the store needs a writer.
+//! Only headers are encoded and decoded with the `tar` crate. `tar::Archive` is unsuitable because
+//! its entries borrow it and cannot be returned as owned readers, and because it accepts a stream
+//! without the end marker. `tar::Builder` is unsuitable because it pulls content from a reader,
+//! whereas the store serializes into a writer.
 
 use std::io::{self, Read, Write};
 
@@ -71,7 +72,7 @@ pub(super) fn begin_member(to: &mut impl Write, name: &str, size: u64) -> io::Re
     header.set_mode(0o600);
     header.set_uid(0);
     header.set_gid(0);
-    // From 8 GiB on, this uses GNU tar's binary encoding.
+    // For sizes of 8 GiB and more, `set_size` uses GNU tar's binary encoding.
     header.set_size(size);
     header.set_cksum();
     to.write_all(header.as_bytes())

@@ -86,7 +86,8 @@ fn restore_replaces_state_and_never_lowers_index() {
         assert_eq!(reply, Reply::Index(index));
         assert!(index > before.max(new), "{index}");
         assert_eq!(target.restored_at(), index);
-        // Log indexes continue from their pre-restore value.
+        // After a restore, Raft log indexes continue from their earlier value. The store's index
+        // must still rise.
         apply(&mut target, old + 99, put("next", ""));
         assert_eq!(keys(&target).0, ["new", "next"]);
         assert!(keys(&target).1 > index);

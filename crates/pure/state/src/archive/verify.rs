@@ -38,8 +38,8 @@ pub(super) fn verify(packed: &mut dyn Read, limits: Limits) -> Result<ArchiveMet
     }
     let mut plain = GzDecoder::new(magic.as_slice().chain(packed)).take(limits.unpacked);
     let members = Members::read(&mut plain, limits.state);
-    // Drain the stream to reach gzip's trailing checksum: corruption takes precedence over errors
-    // about the content.
+    // Read to the end of the stream, so that gzip verifies its trailing checksum. A corrupt archive
+    // should be reported as corrupt, not as having unexpected content.
     let drained = match members {
         Ok(_) | Err(ArchiveError::NotAnArchive(_)) => io::copy(&mut plain, &mut io::sink()),
         Err(_) => Ok(0),
@@ -72,7 +72,8 @@ impl Members {
             };
             let mut checksum = Checksum::default();
             if name == STATE_FILE {
-                // Consul writes a size of 8 GiB or more to an extended header, which is skipped.
+                // Also check the size declared in `meta.json`. Consul writes a size of 8 GiB or
+                // more to an extended tar header, and this reader skips extended headers.
                 let announced = serde_json::from_slice::<ArchiveMeta>(&members.meta);
                 if head.size.max(announced.map_or(0, |meta| meta.size)) > max_state {
                     return Err(ArchiveError::TooLarge(max_state));

@@ -19,26 +19,27 @@ use serde::{Deserialize, Serialize};
 pub enum AclCommand {
     /// Writes a policy.
     PolicyPut {
-        /// The row; indexes in it are ignored.
+        /// The policy to write. Its `CreateIndex` and `ModifyIndex` are ignored.
         policy: Policy,
         /// If `false`, the policy must already exist.
         create: bool,
     },
-    /// Deletes a policy. Links to it are left dangling.
+    /// Deletes a policy. Tokens and roles that reference the policy are not updated.
     PolicyDelete { tenancy: Tenancy, id: Str },
-    /// Writes a role. Its links may have IDs or names.
+    /// Writes a role. The role may reference its policies by ID or by name.
     RolePut {
-        /// The row; indexes in it are ignored.
+        /// The role to write. Its `CreateIndex` and `ModifyIndex` are ignored.
         role: Role,
         /// If `false`, the role must already exist.
         create: bool,
     },
-    /// Deletes a role. Links to it are left dangling.
+    /// Deletes a role. Tokens that reference the role are not updated.
     RoleDelete { tenancy: Tenancy, id: Str },
-    /// Writes a token. Links may use IDs or names. For a login, dangling links are dropped and a
-    /// token without permissions is rejected.
+    /// Writes a token. The token may reference its policies and roles by ID or by name. If the
+    /// token is created by a login, references to missing policies and roles are dropped, and the
+    /// token is rejected if it then grants nothing.
     TokenPut {
-        /// The row; indexes in it are ignored.
+        /// The token to write. Its `CreateIndex` and `ModifyIndex` are ignored.
         token: Token,
         /// If `false`, the token must already exist.
         create: bool,
@@ -52,16 +53,17 @@ pub enum AclCommand {
         #[serde(rename = "asked_with")]
         caller_fingerprint: Option<Str>,
     },
-    /// Deletes the token of a login.
+    /// Deletes a token that was created by a login.
     Logout {
-        /// The fingerprint of its secret.
+        /// Fingerprint of the token's secret ID.
         secret: Str,
     },
     /// Creates the initial management token.
     Bootstrap {
-        /// The row; indexes in it are ignored.
+        /// The management token to create. Its `CreateIndex` and `ModifyIndex` are ignored.
         token: Token,
-        /// Index of the previous bootstrap, supplied by an operator to reset it.
+        /// Raft index of the previous bootstrap. An operator supplies this reset index to bootstrap
+        /// again.
         #[serde(default)]
         reset: Option<u64>,
     },
@@ -73,7 +75,7 @@ pub enum AclCommand {
     AuthMethodDelete { tenancy: Tenancy, name: Str },
     /// Writes a binding rule.
     BindingRulePut {
-        /// The row; indexes in it are ignored.
+        /// The binding rule to write. Its `CreateIndex` and `ModifyIndex` are ignored.
         rule: BindingRule,
         /// If `false`, the rule must already exist.
         create: bool,
@@ -83,8 +85,9 @@ pub enum AclCommand {
 }
 
 impl AclCommand {
-    /// Returns the required permission. Deletes need `acl:write`; writes are internal, proposed
-    /// only by operations that validate them.
+    /// Returns the permissions required to propose this command. Deletions need `acl:write`, and a
+    /// logout needs none. All other commands may be proposed only by servers, after they have
+    /// validated the request.
     pub(crate) fn required_permissions(&self) -> Required {
         match self {
             Self::PolicyDelete { tenancy, .. }
@@ -94,7 +97,8 @@ impl AclCommand {
             | Self::BindingRuleDelete { tenancy, .. } => {
                 Permission::unnamed(Resource::Acl, Write, tenancy)
             }
-            // Knowing the secret is sufficient.
+            // A logout needs no permission, because the caller proves ownership by presenting the
+            // token's secret.
             Self::Logout { .. } => Required::Nothing,
             Self::PolicyPut { .. }
             | Self::RolePut { .. }

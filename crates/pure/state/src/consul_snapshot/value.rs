@@ -24,7 +24,8 @@ pub(crate) enum Value<'b> {
     Float(f64),
     Bytes(&'b [u8]),
     List(Vec<Self>),
-    /// Map entries. Keys are strings, except in one kind of config entry that is not imported.
+    /// Map entries. A key that is not a string is decoded as empty; such keys occur only in a
+    /// config entry kind that is not imported.
     Map(Vec<(&'b [u8], Self)>),
 }
 
@@ -180,7 +181,8 @@ impl<'b> Value<'b> {
                 Ok(number) => json!(number),
                 Err(_) => json!(i64::try_from(*number).ok()?),
             },
-            // Numbers that came from JSON are all stored as floats.
+            // Consul stores every number that it parsed from JSON as a float. Convert whole numbers
+            // back to integers.
             Self::Float(float) if float.fract() == 0.0 && float.abs() < 1e15 => {
                 json!(*float as i64)
             }
@@ -213,7 +215,8 @@ impl<'b> Value<'b> {
 /// Parses a time in Go's binary encoding. Returns `None` if the bytes are not a time, and
 /// `Some(None)` for the zero time, which means "never".
 fn parse_go_time(bytes: &[u8]) -> Option<Option<model::Timestamp>> {
-    // Version 2 has one more byte, for the seconds of a zone's offset.
+    // Version 2 of Go's time encoding has one extra byte, which holds the seconds of the time zone
+    // offset.
     if !matches!((bytes, bytes.len()), ([1, 0, ..], 15) | ([2, 0, ..], 16)) {
         return None;
     }

@@ -53,7 +53,7 @@ fn node_names(found: &Executed) -> Vec<&str> {
     found.nodes.iter().map(|instance| &*instance.node.node).collect()
 }
 
-/// Returns the resulting node names, sorted.
+/// Executes the query and returns the sorted node names of the resulting instances.
 fn found(store: &Store, execution: &ExecuteRequest) -> Vec<String> {
     let executed = Reader::new(store).execute(execution, &|_| true).unwrap();
     let mut names: Vec<String> = node_names(&executed).into_iter().map(str::to_owned).collect();
@@ -115,7 +115,7 @@ fn the_nearest_instances_come_first() {
         );
         let address = Some([10, 0, 0, 3].into());
         assert_eq!(order(&ExecuteRequest { address, ..execution("client") }), "ccc a bb dddd");
-        // The node has no coordinate, but its own instances still come first.
+        // Node `dddd` has no coordinate, but the instances on that node still come first.
         let near = ExecuteRequest { near: "dddd".into(), ..execution("own") };
         assert!(order(&near).starts_with("dddd"));
     }

@@ -12,15 +12,16 @@ use crate::{
     keys::{scope_prefix, service_key},
 };
 
-/// Exported resources of one partition that a batch may have changed. This is an
-/// over-approximation: names are not yet matched against any peer's exports, and payloads may be
-/// unchanged.
+/// Exported resources of one partition that a batch of commands may have changed. This is an
+/// over-approximation: a listed service may not be exported to any peer, and its exported data may
+/// be unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Affected {
     /// `true` if the `exported-services` entry changed, which may change any peer's export list.
     pub export_list: bool,
-    /// Lowercase names of services that appeared, disappeared, changed case, gained their first
-    /// proxy or lost their last.
+    /// Lowercase names of the services whose entry in an export list may have changed. This happens
+    /// when a service appears, disappears, changes case, gains its first proxy or loses its last
+    /// proxy.
     pub listing_changed: BTreeSet<QualifiedName>,
     /// Lowercase names of services whose instances, nodes or checks changed.
     pub services: BTreeSet<QualifiedName>,
@@ -109,7 +110,8 @@ impl Affected {
         self.add_name(&service.namespace, &service.service);
         let destination = &service.proxy.destination_service_name;
         if !destination.is_empty() {
-            // The proxy itself may be exported.
+            // A change to a proxy also affects its destination service, because the proxy may be
+            // exported along with that service.
             self.add_name(&service.namespace, destination);
         }
         self.gateways |= &*service.kind == MESH_GATEWAY;
@@ -147,8 +149,8 @@ impl Affected {
     }
 }
 
-/// Returns the services that may have gained their first proxy or lost their last: those whose
-/// remaining proxies are all in `touched`.
+/// Returns the services that may have gained their first proxy or lost their last proxy. A service
+/// qualifies if one of its proxies was touched and it has no untouched proxy.
 fn gained_or_lost_proxies(
     store: &Store,
     partition: &str,

@@ -9,7 +9,8 @@ pub(crate) fn session_key(tenancy: &Tenancy, id: &str) -> Key {
     Key::of(&[&tenancy.partition, &tenancy.namespace, &fold_case(id)])
 }
 
-/// Returns the prefix of a namespace's sessions, or with [`ALL_NAMESPACES`] of the partition's.
+/// Returns the key prefix of the sessions in a namespace. For [`ALL_NAMESPACES`], returns the
+/// prefix of the whole partition.
 pub(crate) fn session_prefix(tenancy: &Tenancy) -> Key {
     match &*tenancy.namespace {
         ALL_NAMESPACES => Key::of(&[&tenancy.partition]),
@@ -37,8 +38,8 @@ pub(crate) fn session_keys(session: &Session) -> SessionKeys {
     }
 }
 
-/// Returns the index prefix of a node's sessions in one namespace, or with [`ALL_NAMESPACES`] in
-/// all.
+/// Returns the `sessions_by_node` prefix of a node's sessions in one namespace. For
+/// [`ALL_NAMESPACES`], the prefix covers all namespaces.
 pub(crate) fn node_sessions_prefix(tenancy: &Tenancy, node: &str) -> Key {
     match &*tenancy.namespace {
         ALL_NAMESPACES => Key::of(&[&tenancy.partition, &fold_case(node)]),
@@ -72,7 +73,7 @@ pub(crate) fn session_locks_prefix(session: &Session) -> Key {
     Key::of(&[&session.partition, &session.namespace, &fold_case(&session.id)])
 }
 
-/// Returns the KV row key that a lock index row points to.
+/// Converts a key of the `locks` table to the key of the locked KV entry.
 pub(crate) fn kv_key_from_lock_index(index: &Key) -> Option<Key> {
     index.pick::<4>(&[0, 1, 3])
 }

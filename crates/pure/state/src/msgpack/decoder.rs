@@ -1,9 +1,9 @@
-//! A serde deserializer for what `rmp_serde::encode::write_named` writes.
+//! A serde deserializer for the output of `rmp_serde::encode::write_named`.
 //!
-//! `rmp_serde`'s own deserializer is generic over its reader and offers every msgpack type to every
-//! visitor, which for the store's types is about 40 % of this crate's machine code. This one has a
-//! single reader type, and offers a struct only a map, a sequence only an array and a field name
-//! only a string.
+//! The deserializer in `rmp_serde` is generic over its reader, and generates code for every msgpack
+//! type in every visitor. For the store's types, that code made up about 40 % of this crate's
+//! machine code. This deserializer has a single reader type. It accepts only a map for a struct,
+//! only an array for a sequence, and only a string for a field name.
 
 use rmp::Marker;
 use rmp_serde::decode::Error;
@@ -172,7 +172,7 @@ struct Items<'d, 'a> {
 }
 
 impl<'a> Items<'_, 'a> {
-    /// Lets `visit` read the contents, all of which it must consume.
+    /// Calls `visit` to read the container's contents. Fails if `visit` leaves any items unread.
     fn read<T>(mut self, visit: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         let value = visit(&mut self);
         self.decoder.depth -= 1;

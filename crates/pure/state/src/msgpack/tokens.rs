@@ -20,9 +20,9 @@ pub(super) enum Token<'a> {
     F64(f64),
     Str(&'a str),
     Bytes(&'a [u8]),
-    /// Number of elements.
+    /// Array header, with the number of elements.
     Array(u32),
-    /// Number of pairs.
+    /// Map header, with the number of key-value pairs.
     Map(u32),
 }
 
@@ -80,7 +80,7 @@ impl<'a> Tokens<'a> {
             Marker::FixMap(length) => Token::Map(length.into()),
             Marker::Map16 => Token::Map(self.u16()?),
             Marker::Map32 => Token::Map(self.u32()?),
-            // No release writes extension types.
+            // Reject msgpack extension types, because no Proconsul release writes them.
             other => return Err(Error::TypeMismatch(other)),
         })
     }
@@ -125,8 +125,8 @@ impl<'a> Tokens<'a> {
         self.window.get(start..self.position).ok_or_else(truncated_error)
     }
 
-    /// Reads more of the stream. The window grows with the bytes received, not with an untrusted
-    /// declared length.
+    /// Reads from the stream until the buffer holds at least `length` bytes. The buffer grows only
+    /// as bytes arrive, so an untrusted length cannot force a large allocation.
     #[cold]
     fn refill(&mut self, length: usize) -> Result<(), Error> {
         let stream = self.stream.as_mut().ok_or_else(truncated_error)?;

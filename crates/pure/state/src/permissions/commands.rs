@@ -63,8 +63,9 @@ impl Command {
             Self::NamespacePut { namespace, .. }
                 if !namespace.acls.is_empty() || has_acl_defaults(namespace, store) =>
             {
-                // ACL defaults grant permissions to every token in the namespace, and removing them
-                // can lift a deny rule.
+                // Changing a namespace's default policies or roles also requires `acl:write`. The
+                // defaults apply to every token in the namespace, and even removing one can grant
+                // access by lifting a deny rule.
                 let tenancy = Tenancy::of_partition(&namespace.partition);
                 let acl_write = Permission::unnamed(Resource::Acl, Write, &tenancy);
                 Required::All(vec![operator_write(&namespace.partition), acl_write])
@@ -87,7 +88,7 @@ impl Command {
                 stored_export_permissions(tenancy, name, store)
             }
             Self::Acl(command) => command.required_permissions(),
-            // Only servers propose these, from RPC operations and leader tasks.
+            // Only servers propose these commands, from RPC handlers and leader tasks.
             Self::SessionsExpire { .. }
             | Self::PreparedQueryPut { .. }
             | Self::TenancyCleanup { .. }
@@ -152,7 +153,8 @@ pub(super) fn session_destroy_permission(tenancy: &Tenancy, id: &str, store: &St
     })
 }
 
-/// Requires `query:write` on the name. For an unnamed query, knowing the ID is sufficient.
+/// Requires `query:write` on the query's name. An unnamed query requires no permission, because
+/// knowing its ID is sufficient.
 pub(super) fn query_write_permission(query: &PreparedQuery) -> Required {
     match query.is_named() {
         true => Permission::named(
@@ -172,16 +174,17 @@ fn stored_query_permission(partition: &str, id: &str, store: &Store) -> Required
 }
 
 impl Store {
-    /// Returns the permissions required to write a prepared query: on its new name and on its
-    /// stored one.
+    /// Returns the permissions required to write a prepared query: `query:write` on the new name,
+    /// and on the stored name if the query already exists.
     pub fn prepared_query_permissions(&self, query: &PreparedQuery) -> Required {
         let stored = stored_query_permission(&query.partition, &query.id, self);
         Required::All(vec![query_write_permission(query), stored])
     }
 }
 
-/// Returns the permissions for a registration. An unchanged node needs none. A rename deletes the
-/// old node, so it requires `node:write` on both names.
+/// Returns the permissions required for a catalog registration. `node:write` is not required if the
+/// node is unchanged. Renaming a node deletes the old node, so it requires `node:write` on both
+/// names.
 fn register_permissions(registration: &Registration, store: &Store) -> Required {
     let Registration { scope, node, skip_node_update, service, checks } = registration;
     let mut required = Vec::new();
@@ -214,8 +217,11 @@ fn register_permissions(registration: &Registration, store: &Store) -> Required 
     Required::All(required)
 }
 
-/// Requires write access to the check's service, or to the node for a node check. Replacing a check
-/// with the same ID also requires access to that one. `service` is registered along with the check.
+/// Returns the permissions required to write a check: `service:write` for a service check, or
+/// `node:write` for a node check. If a check with the same ID is already stored, write access to
+/// the stored check is required as well.
+///
+/// `service` is the instance that is registered in the same request, if any.
 pub(super) fn check_write_permissions(
     store: &Store,
     scope: &Scope,
@@ -244,7 +250,8 @@ pub(super) fn check_write_permissions(
         let is_target = namespace == &*check.namespace || check.service_id.is_empty();
         let stored = store.checks.get(&check_key(scope, node, namespace, check.effective_id()));
         if let Some(stored) = stored.filter(|_| is_target) {
-            // `node:write` covers everything on the node.
+            // Either permission suffices to replace the stored check, because `node:write` covers
+            // all checks on the node.
             required.push(Required::Any(vec![
                 node_write_permission(scope, node),
                 subject_permission(stored),

@@ -60,7 +60,8 @@ fn overwriting_instance_requires_write_on_old_name() {
 
 #[test]
 fn overwriting_check_requires_write_on_existing_check() {
-    // The id "alive" belongs to a check of "web", and the instance "2" is "mine".
+    // The check ID `alive` belongs to a check of the service `web`. The instance `2` belongs to the
+    // service `mine`.
     let mut store = store_with_service("web");
     let mut other = registration("mine");
     other.service = Some(NodeService::new("2".into(), "mine".into()));
@@ -131,7 +132,7 @@ fn is_allowed_by_rules(rules: &str, command: &Command, store: &Store) -> bool {
         .is_met(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission))
 }
 
-/// Covers acl/A-5 and acl/A-6.
+/// Regression test for known issues acl/A-5 and acl/A-6.
 #[test]
 fn deleting_key_tree_requires_write_on_all_keys() {
     let (tenancy, key) = (Tenancy::default(), Str::from("a/"));
@@ -153,7 +154,7 @@ fn deleting_key_tree_requires_write_on_all_keys() {
     }
 }
 
-/// Covers acl/A-58.
+/// Regression test for known issue acl/A-58.
 #[test]
 fn changing_namespace_acl_defaults_requires_acl_write() {
     let put = |acls: serde_json::Value| {

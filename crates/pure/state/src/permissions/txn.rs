@@ -20,15 +20,16 @@ use crate::{
     keys::{check_key, service_key},
 };
 
-/// Returns the permissions without which the whole transaction is rejected. Reads need none,
-/// because their results are filtered.
+/// Returns the permissions that an operation requires. If they are missing, the whole transaction
+/// is rejected. `get` operations require none, because their results are filtered instead.
 pub(super) fn operation_permissions(operation: &TxnOperation, store: &Store) -> Required {
     match operation {
         TxnOperation::Kv(verb, entry) => {
             let tenancy = entry.tenancy();
             match verb {
                 KvVerb::Get | KvVerb::GetOrEmpty | KvVerb::GetTree => Required::Nothing,
-                // The outcome of these checks reveals information about the key.
+                // These verbs require `key:read`, because their success or failure reveals
+                // information about the key.
                 KvVerb::CheckIndex | KvVerb::CheckSession => {
                     Permission::named(Resource::Key, Read, &tenancy, &entry.key)
                 }
@@ -50,8 +51,8 @@ pub(super) fn operation_permissions(operation: &TxnOperation, store: &Store) -> 
         | TxnOperation::Service(CatalogVerb::Get, ..)
         | TxnOperation::Check(CatalogVerb::Get, _) => Required::Nothing,
         TxnOperation::Node(CatalogVerb::Set | CatalogVerb::Cas, node) => {
-            // Requires write access to every node that has this ID, because an earlier operation
-            // can turn this one into a rename.
+            // Also require write access to every other node that has this ID. An earlier operation
+            // in the transaction can turn this write into a rename, which deletes those nodes.
             let scope = Scope::local(&node.partition);
             let others = crate::node_ids::other_nodes_with_id(store, &scope, node);
             let names = std::iter::once(&node.node).chain(others.iter().map(|other| &other.node));
@@ -87,17 +88,17 @@ pub(super) fn operation_permissions(operation: &TxnOperation, store: &Store) -> 
 /// The effect of ACLs on a transaction operation that reads one row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TxnVisibility {
-    /// The operation runs normally, or is not such a read.
+    /// The operation runs normally. Also used for operations that do not read a single row.
     Visible,
     /// The row is reported as not found.
     Absent,
-    /// The row is hidden, including whether it exists.
+    /// The operation is denied, without revealing whether the row exists.
     Denied,
 }
 
 impl Store {
-    /// Returns the visibility of the row that the operation reads. For a hidden row, the result
-    /// depends on the request alone.
+    /// Returns whether `authorizer` may see the row that the operation reads. If the row is hidden,
+    /// the result depends only on the request, so that it does not reveal whether the row exists.
     pub fn txn_visibility(
         &self,
         operation: &TxnOperation,
@@ -135,7 +136,8 @@ impl Store {
             requested.is_visible_to(authorizer),
         ) {
             (true, _) => TxnVisibility::Visible,
-            // The operation itself reports the missing row.
+            // The row does not exist. Let the operation run, so that it reports the usual "doesn't
+            // exist" error.
             (false, true) if !is_stored => TxnVisibility::Visible,
             (false, true) => TxnVisibility::Absent,
             (false, false) => TxnVisibility::Denied,

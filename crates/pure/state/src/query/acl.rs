@@ -98,7 +98,7 @@ impl StoreQuery for PolicyGetByName {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RoleList {
     pub tenancy: Tenancy,
-    /// Only roles linked to this policy ID; empty for all.
+    /// ID of a policy to which the roles must be linked. If empty, all roles are listed.
     pub policy: Str,
 }
 
@@ -234,7 +234,8 @@ impl StoreQuery for TokenGetSelf {
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
         let key = reader.get(&reader.store.acl_token_ids, &Key::of(&[&self.fingerprint]))?;
-        // The index also holds accessor IDs, which must not authenticate.
+        // `acl_token_ids` also contains accessor IDs. An accessor ID must not be accepted as a
+        // secret.
         read::token(reader, key)
             .filter(|token| fingerprint(token.secret_id.expose()) == self.fingerprint)
     }
@@ -325,11 +326,11 @@ impl StoreQuery for AuthMethodGet {
     }
 }
 
-/// Binding rules.
+/// Query for the binding rules of a tenancy, optionally limited to one auth method.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BindingRuleList {
     pub tenancy: Tenancy,
-    /// Only the rules of this auth method; empty for all.
+    /// Name of the auth method whose rules are listed. If empty, all rules are listed.
     pub method: Str,
 }
 
@@ -397,8 +398,8 @@ pub struct TokenFilter {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpandedToken {
     pub token: Arc<Token>,
-    /// Effective policies, including those of its roles and those rendered from identities and
-    /// templates.
+    /// The token's effective policies, including the policies of its roles and those rendered from
+    /// identities and templated policies.
     pub policies: Vec<Arc<Policy>>,
     pub roles: Vec<Arc<Role>>,
 }

@@ -1,5 +1,6 @@
-//! Tuples, vectors and options of queries. All parts read the same version of the store. The caller
-//! needs the permissions of every part, and each part is filtered by its own rule.
+//! Implements `Query` for tuples, vectors and options of queries. All parts read the same version
+//! of the store. The caller needs the permissions of every part, and each part applies its own ACL
+//! filter.
 
 use model::acl::Required;
 

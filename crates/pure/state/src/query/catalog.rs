@@ -189,7 +189,8 @@ impl StoreQuery for ServiceQuery {
         if !self.connect || !self.scope.peer.is_empty() {
             return Required::Nothing;
         }
-        // The proxies have other names, so filtering them would not protect the service.
+        // Require `service:read` on the destination service. Its proxies have different names, so
+        // filtering them by name would not protect it.
         let (partition, namespace) = (self.scope.partition.clone(), self.namespace.clone());
         Permission::named(Resource::Service, Read, &Tenancy { partition, namespace }, &self.name)
             .concealed()

@@ -232,7 +232,9 @@ impl AclFilter<'_> {
             .all(|name| self.authorizer.can_read_service(&scope, &row.namespace, name))
     }
 
-    /// Keeps the entire entry if its destination is readable, else only the readable local sources.
+    /// Filters a `service-intentions` entry by ACLs. The entire entry is kept if the caller may
+    /// read its destination. Otherwise only the local sources that the caller may read are kept,
+    /// and `None` is returned if there are none.
     fn filter_intentions(&self, row: Arc<ConfigEntry>) -> Option<Arc<ConfigEntry>> {
         let entry = ServiceIntentions::of(&row)?;
         let may_read = |partition: &Str, namespace: &Str, name: &Str| {

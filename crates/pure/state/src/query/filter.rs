@@ -40,7 +40,7 @@ impl<Q: StoreQuery> Filter<Q> {
         }
     }
 
-    /// Adapts the filter to a query that wraps `Q`. `apply` must delegate to this filter.
+    /// Adapts this filter for a query `W` that wraps `Q`. `apply` must delegate to this filter.
     pub(super) fn for_wrapper<W: StoreQuery<Rows = Q::Rows>>(
         self,
         apply: FilterFn<W>,
@@ -65,7 +65,8 @@ impl<Q: StoreQuery> Filter<Q> {
     }
 }
 
-/// Applies a token's rules to rows, and records in the reader if any was removed.
+/// Applies a token's ACL rules to rows. When it removes a row, it marks the reader's result as
+/// filtered.
 #[derive(Debug)]
 pub struct AclFilter<'r> {
     pub(super) reader: &'r Reader<'r>,

@@ -1,4 +1,5 @@
-//! Queries for gateways and their linked services, which a gateway lists by name or with `*`.
+//! Queries for gateways and their linked services. A gateway's config entry links services by name
+//! or with the wildcard `*`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -161,8 +162,8 @@ impl Reader<'_> {
         if is_external(self, service) { DESTINATION_KIND } else { "" }
     }
 
-    /// Returns the instances of a service. A mesh lookup includes the terminating gateways in front
-    /// of it.
+    /// Returns the instances of a service. For a mesh lookup in the local catalog, also returns the
+    /// terminating gateways that link to the service.
     pub(super) fn instances_with_gateways(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
         let mut found = self.service_instances(query);
         if query.connect && query.scope.is_local() {
@@ -241,8 +242,9 @@ fn expand_wildcard(reader: &Reader<'_>, wildcard: &GatewayService) -> Vec<Gatewa
     .collect()
 }
 
-/// Returns `true` if a gateway's wildcard matches the service. An ingress wildcard matches services
-/// in the mesh; a terminating one matches services with an instance outside it.
+/// Returns `true` if a gateway's `*` wildcard matches the service. For an ingress gateway, the
+/// service must have a proxy or a Connect-native instance. For a terminating gateway, it must have
+/// an instance that is not a proxy, a gateway or Connect-native.
 fn matches_wildcard(reader: &Reader<'_>, gateway_kind: &str, service: &ServiceId) -> bool {
     let ServiceId { tenancy, name } = service;
     if &**name == CONSUL_SERVICE_NAME {

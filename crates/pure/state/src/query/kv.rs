@@ -90,7 +90,7 @@ impl StoreQuery for KvListKeys {
     }
 
     fn filter(&self) -> Filter<Self> {
-        // A folder is visible if any key in it is.
+        // A folder is visible if the caller may read any key in it.
         Filter::<Self>::with(|query, _, acl| {
             let keys = acl.retain_visible(keys(acl.reader, &query.tenancy, &query.prefix));
             group_by_folder(keys, &query.prefix, &query.separator)
@@ -105,16 +105,16 @@ fn list_permission(key_list: KeyListPolicy, tenancy: &Tenancy, prefix: &Str) -> 
     }
 }
 
-/// Maximum number of keys in one folder that are skipped one by one before seeking past the folder.
-/// A seek costs about this many steps.
+/// Maximum number of keys in a folder that are skipped one at a time. After that, the listing seeks
+/// past the folder; a seek costs about as much as this many steps.
 const MAX_STEPS_BEFORE_SEEK: usize = 20;
 
 /// A key or a folder in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KvListItem {
-    /// A folder's name ends with the separator.
+    /// Name of the key or folder. A folder's name ends with the separator.
     pub name: Str,
-    /// `None` for a folder.
+    /// The KV entry, or `None` for a folder.
     pub entry: Option<Arc<KvEntry>>,
 }
 

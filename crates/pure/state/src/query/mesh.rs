@@ -126,7 +126,8 @@ impl ServiceRows for Option<NodeWithServices> {
     }
 }
 
-/// Chain compilation reads entries through the reader, so the result depends on each of them.
+/// Lets discovery chain compilation read config entries through the reader, so that a blocking
+/// query wakes when any entry that was read changes.
 impl Entries for Reader<'_> {
     fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {
         self.get(&self.store.config, &config_key(tenancy, kind, name)).map(|entry| &**entry)

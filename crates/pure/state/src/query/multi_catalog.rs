@@ -13,12 +13,12 @@ use super::{
 };
 use crate::Reader;
 
-/// The rows of one or several catalogs, local ones first.
+/// Query for the rows of one or several catalogs. Local rows come before imported rows.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CatalogDump {
     pub partition: Str,
-    /// Name of the peer whose catalog is read. If empty, the local catalog and those of all peers
-    /// are read.
+    /// Name of the peer whose catalog is read. If empty, the local catalog and the catalogs of all
+    /// peers are read.
     pub peer: Str,
     pub namespace: Str,
     pub tables: CatalogTables,
@@ -60,7 +60,8 @@ impl Query for CatalogDump {
     }
 }
 
-/// All rows of one catalog, unfiltered. Clients must receive only counts derived from them.
+/// Query for all rows of one catalog, without ACL filtering. The rows must not be returned to
+/// clients; only counts derived from them may be.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CatalogOverview {
     pub scope: Scope,

@@ -53,7 +53,8 @@ impl StoreQuery for PeeringGet {
 /// The peerings of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PeeringList {
-    /// May be [`ALL_PARTITIONS`]; the list is then filtered instead of denied.
+    /// Partition to list. If it is [`ALL_PARTITIONS`], peerings that the caller may not read are
+    /// filtered out instead of the request being denied.
     pub partition: Str,
 }
 
@@ -94,8 +95,8 @@ impl StoreQuery for PeeringList {
     }
 }
 
-/// The live state of the peering through which a scope is imported. It omits the `StreamStatus`, so
-/// its cost does not grow with the number of services.
+/// Query for the live state of the peering through which `scope` is imported. The result omits
+/// `StreamStatus`, so the query's cost does not grow with the number of services.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PeerState {
     pub scope: Scope,
@@ -190,7 +191,8 @@ impl StoreQuery for CaConfigurationGet {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        // Write access, because the configuration may contain provider credentials.
+        // Reading requires `operator:write`, because the configuration may contain CA provider
+        // credentials.
         Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
     }
 
@@ -227,7 +229,8 @@ impl Reader<'_> {
     }
 }
 
-/// Untracked reads for leader tasks. They include secrets that no API returns.
+/// Reads for leader tasks. They record no dependencies for blocking queries, and return secrets
+/// that no API exposes.
 impl Store {
     /// Returns the CA, including its private key.
     pub fn ca_state(&self) -> Option<Arc<CaState>> {

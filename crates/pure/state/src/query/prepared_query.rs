@@ -39,7 +39,7 @@ impl StoreQuery for PreparedQueryGet {
     }
 
     fn filter(&self) -> Filter<Self> {
-        // The ID of an unnamed query is its credential.
+        // An unnamed query is visible to anyone who knows its ID.
         Filter::<Self>::with(|_, rows, acl| {
             let row = rows?;
             let is_visible = !row.is_named() || acl.is_query_visible(&row);
@@ -99,7 +99,8 @@ impl StoreQuery for PreparedQueryList {
 
     fn filter(&self) -> Filter<Self> {
         Filter::<Self>::with(|_, mut rows, acl| {
-            // Hidden unnamed queries are not reported as filtered, which would reveal them.
+            // Drop hidden unnamed queries without marking the result as filtered, because that mark
+            // would reveal their existence.
             rows.retain(|row| row.is_named() || acl.is_query_visible(row));
             let visible = acl.retain(rows, |row| acl.is_query_visible(row));
             visible.into_iter().map(|row| acl.redact_query(row)).collect()
@@ -138,7 +139,7 @@ impl AclFilter<'_> {
     }
 }
 
-/// A failed prepared query lookup. The messages are Consul's.
+/// Error from looking up a prepared query. The messages are identical to Consul's.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum QueryLookupError {
     /// No query has this name or ID.
@@ -185,7 +186,8 @@ impl Reader<'_> {
         if name.is_empty() {
             return Err(QueryLookupError::Unknown);
         }
-        // IDs take precedence, so a query cannot be hijacked by one named like its ID.
+        // Look up by ID first, so that a query cannot be hijacked by another query whose name
+        // equals that ID.
         if is_uuid(name)
             && let Ok(query) = self.prepared_query(partition, name)
         {
@@ -213,11 +215,13 @@ impl Reader<'_> {
 /// Returns the ID of the template whose name is the longest prefix of `name`.
 fn longest_matching_template(reader: &Reader<'_>, partition: &str, name: &str) -> Option<Arc<Str>> {
     let templates = &reader.store.prepared_query_templates;
-    // Any new template could become the longest match.
+    // Watch all templates of the partition, because any new template could become the longest
+    // match.
     reader.watch(templates, &Key::of(&[partition]));
     let mut candidate = name.to_lowercase();
     loop {
-        // Any matching prefix sorts at or before this row, so it is also a prefix of the row.
+        // Find the last template name that sorts at or before the candidate. If it does not match,
+        // any shorter match must be a prefix of both, so retry with their common prefix.
         let (key, id) = templates.last_at_or_before(&Key::of(&[partition, &candidate]))?;
         let [row_partition, prefix] = key.parts_exact::<2>()?;
         if row_partition != partition {

@@ -78,7 +78,8 @@ impl StoreQuery for NodeSessions {
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
         let prefix = node_sessions_prefix(&self.tenancy, &self.node);
         let rows = reader.range(&reader.store.sessions_by_node, &prefix);
-        // Sessions are immutable, so depending on the index rows is enough.
+        // Sessions are immutable, so the dependency on `sessions_by_node` is sufficient and the
+        // sessions can be read untracked.
         let sessions = rows.into_iter().filter_map(|(key, _)| session_key_from_node_index(key));
         sessions.filter_map(|key| reader.store.sessions.get(&key).cloned()).collect()
     }

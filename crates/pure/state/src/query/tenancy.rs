@@ -114,7 +114,8 @@ impl StoreQuery for NamespaceList {
     }
 }
 
-/// A partition or namespace is visible to operators, and to tokens with any rule for it.
+/// A partition or namespace is visible to tokens with `operator:read` and to tokens with any rule
+/// for it. The default partition and namespace are always visible.
 impl AclFilter<'_> {
     fn is_partition_visible(&self, row: &Partition) -> bool {
         &*row.name == DEFAULT

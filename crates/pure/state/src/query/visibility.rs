@@ -78,7 +78,8 @@ impl AclVisible for HealthCheck {
 }
 
 impl AclVisible for TxnResult {
-    /// The caller supplied the node name, so a service check requires only `service:read`.
+    /// In a transaction result, a service check requires only `service:read`. `node:read` is not
+    /// needed, because the caller supplied the node name.
     fn is_visible_to(&self, authorizer: &Authorizer) -> bool {
         match self {
             Self::Kv(row) => row.is_visible_to(authorizer),

@@ -1,8 +1,9 @@
-//! Finds the latest change in a key range without scanning it. Keys are grouped into blocks, each
-//! with the highest index at which one of its keys was written or deleted.
+//! Finds the latest change in a key range without scanning the range. Keys are grouped into blocks.
+//! Each block stores the highest Raft index at which one of its keys was written or deleted.
 //!
-//! A block keeps its index when its rows are deleted. The deletion has a higher index, which a
-//! tombstone or the floor records, so results never depend on block boundaries.
+//! A block's index is not lowered when its rows are deleted. That is harmless, because the deletion
+//! has an even higher index, recorded in a tombstone or in the table's floor. Results therefore
+//! never depend on block boundaries.
 
 use std::ops::Bound;
 
@@ -10,14 +11,14 @@ use imbl::OrdMap;
 
 use crate::Key;
 
-/// Number of changes after which a block is recounted, and number of keys at which it is split.
-/// Small in tests, so that they all exercise multiple blocks.
+/// Number of keys at which a block is split. A block's keys are also recounted after this many
+/// changes. The value is small in tests, so that every test exercises multiple blocks.
 pub(super) const BLOCK_SIZE: usize = if cfg!(test) { 8 } else { 512 };
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Block {
     max_index: u64,
-    /// Number of changes since the block was counted.
+    /// Number of changes since the block's keys were last counted.
     changes: usize,
 }
 
@@ -83,8 +84,8 @@ impl Blocks {
         }
     }
 
-    /// Yields the first key and highest index of each block that starts under `prefix`. Only the
-    /// last may extend beyond the prefix.
+    /// Yields the first key and the highest Raft index of each block that starts under `prefix`.
+    /// Only the last of these blocks can contain keys outside the prefix.
     pub(super) fn below<'b>(&'b self, prefix: &'b Key) -> impl Iterator<Item = (&'b Key, u64)> {
         let blocks = self.0.range(prefix.clone()..).map(|(first, block)| (first, block.max_index));
         blocks.take_while(move |(first, _)| first.starts_with(prefix))

@@ -1,4 +1,4 @@
-//! The callers that may send each log command under a default-deny policy.
+//! Tests which callers may propose each command under a default-deny ACL policy.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use super::samples;
 enum Senders {
     /// No token is needed.
     Anonymous,
-    /// These rules are enough for the samples.
+    /// A token with these ACL rules may send the sample commands.
     WithRules(&'static str),
     /// Only servers; no token is sufficient.
     Servers,

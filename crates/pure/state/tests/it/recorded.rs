@@ -99,8 +99,8 @@ fn this_release_has_recorded_every_command() {
     }
 }
 
-/// Returns the store's serialized fields, except secondary indexes that the first release lacked:
-/// their tombstones cannot be reconstructed.
+/// Returns the store's serialized fields for comparison. Secondary indexes that the first release
+/// lacked are omitted, because their tombstones cannot be reconstructed from an old snapshot.
 fn snapshot_fields(store: &Store) -> Vec<(rmpv::Value, rmpv::Value)> {
     let bytes = store.write_snapshot().unwrap();
     let rmpv::Value::Map(mut fields) = rmpv::decode::read_value(&mut &bytes[..]).unwrap() else {
@@ -114,7 +114,8 @@ fn snapshot_fields(store: &Store) -> Vec<(rmpv::Value, rmpv::Value)> {
     fields
 }
 
-/// Compares rows, indexes, tombstones and replies.
+/// Checks that each release's snapshot decodes to the same rows, Raft indexes, tombstones and
+/// cached replies.
 #[test]
 fn decodes_snapshot_of_every_release() {
     let expected = snapshot_fields(&samples::store());

@@ -1,4 +1,4 @@
-//! No secret of a command is ever printed.
+//! Tests that debug output, JSON and error messages never reveal the secrets in a command.
 
 use state::{Command, Envelope};
 

@@ -1,4 +1,5 @@
-//! Decoding errors. Messages quote no string values except durations, because they may be secrets.
+//! Decoding errors. String values may be secrets, so the messages never quote them, except for
+//! invalid durations.
 
 use std::{borrow::Cow, str::FromStr};
 
@@ -29,17 +30,17 @@ pub enum Problem {
     #[error("\"{}\": {cause}", escaped(.path))]
     Duration {
         path: String,
-        /// Uses Go's wording, which clients match on.
+        /// The parse error. Its message has Go's wording, because clients match on that text.
         cause: DurationError,
     },
-    /// The same field in two spellings with different values.
+    /// One field is given under two spellings, with different values.
     #[error(
         "\"{}\" and \"{}\" are the same setting, and are set to different values",
         escaped(.first),
         escaped(.second)
     )]
     Conflict { first: String, second: String },
-    /// A field of a newer Consul release is set.
+    /// The input sets a field that newer Consul releases define but Proconsul does not support.
     #[error("\"{}\" is not supported; remove it", escaped(.path))]
     Unsupported { path: String },
 }
@@ -80,7 +81,8 @@ impl Problem {
     }
 }
 
-/// Describes the values that `N` accepts. Probes its parser, because `N` may be a newtype.
+/// Describes the range of numbers that `N` accepts, for an error message. The range is found by
+/// parsing sample values, because `N` may be a newtype.
 fn describe_number<N: FromStr>() -> &'static str {
     let accepts = |text: &str| text.parse::<N>().is_ok();
     match () {

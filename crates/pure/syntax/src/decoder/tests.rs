@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// Reads the key `X` as one type.
+/// A function that reads the key `X` as a particular type and formats the result.
 type Probe = fn(&mut Fields<'_, '_>) -> String;
 
 const PROBES: [(&str, Probe); 8] = [
@@ -18,7 +18,8 @@ const PROBES: [(&str, Probe); 8] = [
     ("objects", |fields| format!("{:?}", fields.objects("X", |x| x.text("A")))),
 ];
 
-/// Returns the result of each reader that accepts `value`.
+/// Runs every probe on `value`, and returns the names and results of the successful probes as a
+/// comma-separated list.
 fn accepting_readers(value: &Value, read: impl Fn(&Value, Probe) -> Option<String>) -> String {
     let body = json!({"X": value});
     let results =

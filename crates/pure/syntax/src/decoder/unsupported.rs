@@ -17,7 +17,8 @@ pub fn is_zero_value(value: &Value) -> bool {
 }
 
 impl Fields<'_, '_> {
-    /// Skips the field `name` if it is unset, and reports it as not supported otherwise.
+    /// Consumes the field `name`, and reports it as unsupported unless it is absent or has a zero
+    /// value.
     pub fn reject_if_set(&mut self, name: &'static str) {
         if let Some((path, _)) = self.take(name).filter(|(_, value)| !is_zero_value(value)) {
             self.problems.push(Problem::Unsupported { path });

@@ -3,7 +3,7 @@
 use super::{DurationError, GoDuration, HOUR, MICROSECOND, MILLISECOND, MINUTE, SECOND};
 use crate::strconv::apply_sign;
 
-/// Magnitude of the most negative duration, one more than the largest positive one.
+/// Absolute value of the most negative duration, in nanoseconds. It is one more than `i64::MAX`.
 const MAX_MAGNITUDE: u64 = 1 << 63;
 
 /// Parses an optional sign followed by one or more numbers with units, or a bare `0`.
@@ -47,7 +47,8 @@ struct Number {
 }
 
 impl Number {
-    /// Consumes `12`, `12.`, `12.34` or `.34`. Returns `None` if there is no digit or on overflow.
+    /// Consumes a number of the form `12`, `12.`, `12.34` or `.34`. Returns `None` if there is no
+    /// digit or if the integer part overflows.
     fn take(rest: &mut &str) -> Option<Self> {
         let digits = take_digits(rest);
         let mut whole = 0u64;
@@ -71,8 +72,8 @@ impl Number {
         Some(number)
     }
 
-    /// Appends fractional digits, dropping those beyond 63 bits, which are below the precision of
-    /// any unit.
+    /// Appends fractional digits to the number. Digits that would overflow 63 bits are dropped,
+    /// because they amount to less than a nanosecond in any unit.
     fn add_decimals(&mut self, decimals: &str) {
         for digit in decimals.bytes() {
             let next = self.fraction.checked_mul(10);
@@ -113,7 +114,7 @@ fn take_while<'a>(rest: &mut &'a str, predicate: impl Fn(char) -> bool) -> &'a s
 fn unit_nanos(name: &str) -> Option<u64> {
     Some(match name {
         "ns" => 1,
-        // Both the micro sign and the Greek letter mu are in use.
+        // Accept both the micro sign (U+00B5) and the Greek letter mu (U+03BC), as Go does.
         "us" | "\u{b5}s" | "\u{3bc}s" => MICROSECOND,
         "ms" => MILLISECOND,
         "s" => SECOND,

@@ -141,7 +141,8 @@ fn supports_verb(kind: Kind, verb: OperatorKind) -> bool {
     }
 }
 
-/// Parses a value as the field's type, or as the element type for a list.
+/// Parses the right-hand side of a comparison as the field's type, or as the element type if the
+/// field is a list.
 fn operand(kind: Kind, value: String, selector: &[String]) -> Result<Operand, Problem> {
     let scalar = if let Kind::List(element) = kind { *element } else { kind };
     let (operand, expected) = match scalar {

@@ -30,7 +30,8 @@ pub enum Problem {
     Selector {
         /// The selector, up to and including the unknown name.
         selector: String,
-        /// Valid names at that position; empty if the parent has no fields.
+        /// Field names that are valid in place of the unknown name. Empty if the parent is a
+        /// scalar.
         fields: Vec<&'static str>,
     },
     /// The field's type does not support the operator.

@@ -47,7 +47,8 @@ fn try_any<T>(
 }
 
 impl Comparison {
-    /// Follows the remaining selector to its field and applies the comparison.
+    /// Descends from `value` along the remaining `selector` path, and applies the comparison to the
+    /// selected field.
     fn evaluate_at(
         &self,
         kind: Kind,
@@ -84,7 +85,8 @@ impl Comparison {
         }
     }
 
-    /// Returns the result for a missing map key. `matches` yields `true`, as in go-bexpr 0.1.2.
+    /// Returns the result of the comparison when the selected map key is missing. Both `matches`
+    /// and `not matches` yield `true`, as in go-bexpr 0.1.2.
     fn missing_key_result(&self) -> bool {
         match self.operator.kind {
             OperatorKind::Equal | OperatorKind::In => self.operator.negated,

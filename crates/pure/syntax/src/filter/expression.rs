@@ -3,9 +3,9 @@
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Expression {
     Not(Box<Self>),
-    /// Joined with `and`; never empty.
+    /// Operands joined with `and`. The list is never empty.
     All(Vec<Self>),
-    /// Joined with `or`; never empty.
+    /// Operands joined with `or`. The list is never empty.
     Any(Vec<Self>),
     Match(Match),
 }

@@ -13,9 +13,11 @@ use super::{
 use crate::pattern::Budget;
 
 impl Filter {
-    /// Returns a stricter filter in which a key missing from a top-level map of strings satisfies a
-    /// comparison only if the empty string would too. The result never accepts a row that `self`
-    /// rejects.
+    /// Returns a stricter version of this filter.
+    ///
+    /// If a key is missing from a top-level map of strings, a comparison on that key can contribute
+    /// to a match only if the comparison would also do so for an empty string. The returned filter
+    /// never accepts a row that `self` rejects.
     #[must_use]
     pub fn with_strict_missing_keys(mut self) -> Self {
         self.predicate = self.predicate.map(|predicate| add_presence_guards(predicate, true));
@@ -23,11 +25,11 @@ impl Filter {
     }
 }
 
-/// Adds key presence guards to a predicate.
+/// Adds checks for the presence of map keys to the comparisons in `predicate`.
 ///
-/// `positive` is `true` if the predicate is under an even number of `not`s. A guard must only make
-/// the whole expression stricter, so it forces a positive predicate to false and a negated one to
-/// true.
+/// `positive` is `true` if the predicate is nested in an even number of `not` operators. The checks
+/// must only make the whole expression stricter. A missing key therefore forces a positive
+/// comparison to false and a negated comparison to true.
 fn add_presence_guards(predicate: Predicate, positive: bool) -> Predicate {
     let restrict_all = |predicates: Vec<Predicate>| -> Vec<Predicate> {
         predicates.into_iter().map(|predicate| add_presence_guards(predicate, positive)).collect()
@@ -52,8 +54,10 @@ fn add_presence_guards(predicate: Predicate, positive: bool) -> Predicate {
     }
 }
 
-/// Returns the guard `"key" in field` (`not in` unless `positive`) if a missing key would match
-/// where the empty string would not.
+/// Returns a key presence check for `comparison`, if a missing map key would contribute to a match
+/// while an empty string would not.
+///
+/// The check is `"key" in field` if `positive` is `true`, and `"key" not in field` otherwise.
 fn presence_guard(comparison: &Comparison, positive: bool) -> Option<Comparison> {
     let [map, key] = &comparison.selector[..] else { return None };
     let field = comparison.row.iter().find(|field| field.name == map)?;

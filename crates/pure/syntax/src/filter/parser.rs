@@ -46,7 +46,7 @@ impl Parser<'_> {
         self.parse_joined("and", Self::parse_not, Expression::All)
     }
 
-    /// Parses one or more operands separated by the keyword `word`.
+    /// Parses one or more operands separated by `keyword`.
     fn parse_joined(
         &mut self,
         word: &str,
@@ -156,7 +156,8 @@ impl Parser<'_> {
         string.ok_or_else(|| self.scanner.error("expected a field name or a value"))
     }
 
-    /// Parses `Name.name["any key"]`. Returns `None` if no identifier follows.
+    /// Parses a selector such as `Name.name["any key"]` into its path segments. Returns `None` if
+    /// the input does not continue with an identifier.
     fn selector(&mut self) -> Result<Option<Vec<String>>, Problem> {
         let Some(first) = self.scanner.identifier() else {
             return Ok(None);

@@ -2,7 +2,8 @@
 
 use super::{Problem, literal};
 
-/// A cursor into an expression. Copy it to backtrack.
+/// A cursor into the text of an expression. The parser backtracks by restoring an earlier copy of
+/// the cursor.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scanner<'a> {
     text: &'a str,
@@ -33,7 +34,7 @@ impl<'a> Scanner<'a> {
         found
     }
 
-    /// Consumes `text` if it is next.
+    /// Consumes `text` and returns `true` if the remaining input starts with it.
     pub(super) fn eat(&mut self, text: &str) -> bool {
         match self.rest.strip_prefix(text) {
             Some(after) => {
@@ -44,7 +45,8 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Consumes the keywords, each preceded by whitespace, or nothing if any is missing.
+    /// Consumes a sequence of keywords, each preceded by whitespace. Returns `false` and consumes
+    /// nothing if any keyword is missing.
     pub(super) fn eat_keywords(&mut self, words: &[&str]) -> bool {
         let mut lookahead = *self;
         let found = words.iter().all(|word| lookahead.skip_whitespace() && lookahead.eat(word));

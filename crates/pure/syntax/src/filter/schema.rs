@@ -17,18 +17,18 @@ impl Field {
 /// The type of a field, which determines the supported operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Supports `==`, `!=`, `matches`, and substring tests with `in` and `contains`.
+    /// A string. Supports `==`, `!=`, `matches`, and substring tests with `in` and `contains`.
     String,
-    /// Supports `==` and `!=`.
+    /// A boolean. Supports `==` and `!=`.
     Bool,
-    /// Supports `==` and `!=`.
+    /// An integer. Supports `==` and `!=`.
     Int,
-    /// Supports `==` and `!=`.
+    /// A floating-point number. Supports `==` and `!=`.
     Float,
-    /// Supports `is empty`, and `in` and `contains` for scalar elements.
+    /// A list. Supports `is empty`, and also `in` and `contains` if the elements are scalars.
     ///
-    /// A selector passes through a list of objects or maps without an index; the comparison then
-    /// matches if any element does.
+    /// A selector can name a field of the list's elements without an index, as in `Checks.Status`.
+    /// The comparison then matches if it matches for any element.
     List(&'static Self),
     /// A map with arbitrary keys, selected as `Meta.key` or `Meta["any key"]`. Supports `is empty`,
     /// and key tests with `in` and `contains`.

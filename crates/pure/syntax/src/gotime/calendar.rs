@@ -2,7 +2,7 @@
 
 use time::{Date, Month, UtcDateTime};
 
-/// Unix time has no leap seconds, so every day has this length.
+/// Length of a day, in seconds. Unix time has no leap seconds, so all days are equally long.
 pub(super) const SECONDS_PER_DAY: i64 = 86_400;
 /// `0000-01-01T00:00:00Z`, as seconds since the Unix epoch.
 pub(super) const FIRST_SECOND: i64 = -62_167_219_200;
@@ -11,7 +11,8 @@ pub(super) const LAST_SECOND: i64 = 253_402_300_799;
 
 const EPOCH_JULIAN_DAY: i64 = UtcDateTime::UNIX_EPOCH.to_julian_day() as i64;
 
-/// Returns the date that is `days` after 1970-01-01. It must lie within the years 0 to 9999.
+/// Returns the date that is `days` days after 1970-01-01. The date must lie within the years 0 to
+/// 9999.
 pub(super) fn from_days(days: i64) -> Date {
     Date::from_julian_day((days + EPOCH_JULIAN_DAY) as i32).unwrap_or(Date::MAX)
 }

@@ -89,7 +89,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Consumes `byte` if it is next; otherwise returns `None` without advancing.
+    /// Consumes `byte` if it is the next byte of the input. Otherwise returns `None` without
+    /// advancing.
     fn skip(&mut self, byte: u8) -> Option<&mut Self> {
         self.rest = self.rest.strip_prefix(&[byte])?;
         Some(self)

@@ -16,7 +16,7 @@ impl Position {
     }
 }
 
-/// The remaining input and its starting position.
+/// A cursor that holds the remaining input and the line and column at which that input starts.
 #[derive(Clone, Debug)]
 pub(super) struct Cursor<'a> {
     rest: &'a str,

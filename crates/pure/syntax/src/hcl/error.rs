@@ -16,12 +16,13 @@ pub struct HclError {
 /// The kinds of syntax error that callers need to distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HclErrorKind {
-    /// A token where a value was expected, which may be a string without quotes.
+    /// The parser expected a value but found another token, possibly a string that lacks its
+    /// quotes.
     NotAValue,
     /// A character that resembles valid syntax, such as a typographic quote. The message suggests
     /// the replacement.
     LookalikeCharacter,
-    /// A second assignment to one key. The message includes its position.
+    /// A key is assigned twice. The message includes the position of the second assignment.
     DuplicateArgument,
     /// Any other error.
     Other,

@@ -5,7 +5,8 @@ use serde_json::{Map, Value, map::Entry};
 
 use super::{HclError, Position};
 
-/// `key = value`, or `key label … { … }` with an object as the value.
+/// A parsed assignment (`key = value`) or block (`key label … { … }`). The value of a block is an
+/// object.
 pub(super) struct Item {
     pub(super) key: String,
     pub(super) labels: Vec<String>,
@@ -38,7 +39,8 @@ pub(super) fn insert_item(object: &mut Map<String, Value>, item: Item) -> Result
     }
 }
 
-/// Merges a later value for the same key: lists are concatenated, and anything else is replaced.
+/// Merges the `later` value of a repeated key into the `earlier` value. Two lists are concatenated.
+/// In any other case, the later value replaces the earlier value.
 pub(super) fn merge_repeated_value(earlier: &mut Value, later: Value) {
     match (earlier, later) {
         (Value::Array(list), Value::Array(more)) => list.extend(more),

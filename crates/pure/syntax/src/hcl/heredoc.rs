@@ -2,10 +2,12 @@
 
 use super::{HclError, cursor::Cursor};
 
-/// Parses from the first `<` through the closing anchor, leaving the following newline unconsumed.
+/// Parses a heredoc from its first `<` through its closing marker. The newline after the marker is
+/// not consumed.
 ///
-/// The body is returned verbatim, including the closing anchor's indentation. With `<<-`, that
-/// indentation is instead stripped from every line, provided that all lines start with it.
+/// For `<<`, the body is returned verbatim, followed by the indentation of the closing marker. For
+/// `<<-`, that indentation is instead stripped from every line, provided that all lines start with
+/// it.
 pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
     cursor.bump();
     if !cursor.eat('<') {
@@ -41,7 +43,8 @@ pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
     }
 }
 
-/// Returns the indentation before the anchor if `line` is the closing line.
+/// Returns the indentation before the marker `name` if `line` closes the heredoc, and `None`
+/// otherwise.
 fn closing_indent<'a>(line: &'a str, name: &str) -> Option<&'a str> {
     let margin = line.trim_end_matches('\r').strip_suffix(name)?;
     let blank = |c: char| c.is_ascii_whitespace() || c == '\u{b}';

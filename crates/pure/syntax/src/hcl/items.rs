@@ -1,8 +1,9 @@
-//! HCL or JSON as an ordered list of items, for documents whose exact structure is significant.
+//! Parses HCL or JSON into an ordered list of items, for documents whose exact structure is
+//! significant.
 //!
-//! [`super::parse`] folds labels and repeated keys into one JSON value. That loses what Consul's
-//! ACL policy parser depends on: the order of keys, and whether a name was a label or a nested
-//! block.
+//! [`super::parse`] folds labels and repeated keys into one JSON value. Folding loses the order of
+//! keys and the distinction between labels and nested blocks. Consul's ACL policy parser depends on
+//! both.
 
 mod lenient_json;
 mod native;
@@ -11,11 +12,12 @@ use std::sync::Arc;
 
 use super::{HclError, Position};
 
-/// Maximum number of keys of one item. JSON objects that are nested deeper are not flattened, which
-/// bounds the memory used by repeating their keys.
+/// Maximum number of keys (including labels) of one item. JSON objects that are nested deeper are
+/// not flattened into labels. Flattening copies the outer keys into every inner item, so the limit
+/// bounds memory use.
 const MAX_KEYS: usize = 8;
 
-/// `key = value`, or `key "label" … { … }`.
+/// An assignment (`key = value`) or a block (`key "label" … { … }`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Item {
     /// The key and its labels; never empty.
@@ -28,7 +30,8 @@ pub struct Item {
 /// The value of an item.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Node {
-    /// A string, or an integer as written. JSON's `null` is the empty string.
+    /// A string, or the source text of an integer. JSON's `null` is represented as the empty
+    /// string.
     Text(String),
     /// A boolean or a float.
     Other,
@@ -43,13 +46,14 @@ pub enum Node {
 pub struct Document {
     /// The items at the top level, in order.
     pub items: Vec<Item>,
-    /// The first error that leaves the document's meaning clear. A new document with such an error
-    /// is rejected, while a stored one still loads.
+    /// The first recoverable error, such as a duplicate assignment. Callers reject a newly
+    /// submitted document that has such an error, but still load a document that is already stored.
     pub defect: Option<HclError>,
-    /// The first construct that has a clear meaning and is accepted here, but that HashiCorp's HCL
-    /// parser rejects.
+    /// The first construct that this parser accepts although HashiCorp's HCL parser rejects it,
+    /// such as the JSON escape `\/`.
     pub extension: Option<HclError>,
-    /// The first syntax error that HCL's JSON parser tolerates by skipping part of the text.
+    /// The first JSON syntax error that caused part of the text to be ignored. HashiCorp's parser
+    /// tolerates these errors in the same way.
     pub skipped: Option<HclError>,
 }
 

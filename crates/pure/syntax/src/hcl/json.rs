@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 
 use super::{HclError, HclErrorKind, KeyPositions, Position, cursor::Cursor};
 
-/// Parses JSON without HCL's block wrapping. Errors carry the JSON parser's line and column.
+/// Parses plain JSON and records the position of each key. Unlike in HCL, nested objects are not
+/// wrapped in lists. Errors carry the line and column that `serde_json` reports.
 pub fn parse(text: &str) -> Result<(Value, KeyPositions), HclError> {
     let text = &*crate::json_escapes::without_lone_surrogates(text);
     let mut positions = KeyPositions::default();
@@ -43,12 +44,14 @@ fn wrap_members(object: Map<String, Value>) -> Map<String, Value> {
 
 /// Deserializes one value while recording the positions of its keys.
 struct PositionSeed<'t, 'p> {
-    /// Advanced to each key as the parser reaches it.
+    /// Cursor over the source text. It is advanced to each key in turn to compute the key's line
+    /// and column.
     cursor: &'p mut Cursor<'t>,
     positions: &'p mut KeyPositions,
 }
 
-/// An object key. It is owned if it contains escapes, in which case its position is unknown.
+/// An object key. A key without escapes borrows from the source text, which reveals its position. A
+/// key with escapes is an owned copy, so its position is unknown.
 #[derive(serde::Deserialize)]
 struct Key<'t>(#[serde(borrow)] Cow<'t, str>);
 

@@ -5,7 +5,8 @@ use serde_json::Number;
 use super::{HclError, HclErrorKind, Position, cursor::Cursor, token::Kind};
 use crate::strconv::apply_sign;
 
-/// Integral floats below this magnitude are stored as integers, because they print identically.
+/// Magnitude below which a float without a fractional part is stored as an integer. Both
+/// representations print identically in this range.
 const MAX_INTEGRAL_FLOAT: f64 = 1e15;
 
 /// Returns `true` if `text` starts with a digit, optionally after `-` or `.`.

@@ -100,8 +100,8 @@ impl Parser<'_> {
         Ok(Value::Object(object))
     }
 
-    /// Parses a list, after its opening bracket. Extra commas are allowed, as is a missing one
-    /// after a nested list.
+    /// Parses a list, after its opening bracket. Extra commas are allowed, and the comma after a
+    /// nested list may be omitted.
     fn parse_list(&mut self, positions: &mut KeyPositions) -> Result<Value, HclError> {
         let mut list = Vec::new();
         let mut needs_comma = false;

@@ -18,10 +18,10 @@ impl fmt::Display for Position {
     }
 }
 
-/// A tree of key positions that mirrors a parsed object.
+/// A tree of key positions with the same structure as the parsed object.
 ///
-/// A repeated key keeps its first position. The objects of a list share one node, and block labels
-/// are treated as keys.
+/// For a repeated key, only the first position is recorded. All objects in a list share one tree
+/// node. Block labels are treated as keys.
 #[derive(Clone, Debug, Default)]
 pub struct KeyPositions {
     keys: BTreeMap<String, (Option<Position>, Self)>,
@@ -33,13 +33,15 @@ impl KeyPositions {
         self.keys.get(key)?.0
     }
 
-    /// Returns the positions within a key's value; empty if the value has no keys.
+    /// Returns the positions of the keys nested under `key`. The result is empty if `key` is absent
+    /// or its value has no keys.
     pub fn child(&self, key: &str) -> &Self {
         static EMPTY: KeyPositions = KeyPositions { keys: BTreeMap::new() };
         self.keys.get(key).map_or(&EMPTY, |(_, inside)| inside)
     }
 
-    /// Records a key's position unless already known, and returns the node for its value.
+    /// Records the position of `key`, unless the key has been recorded before. Returns the tree
+    /// node for the keys nested under `key`.
     pub(super) fn record(&mut self, key: &str, position: Option<Position>) -> &mut Self {
         &mut self.keys.entry(key.to_owned()).or_insert_with(|| (position, Self::default())).1
     }

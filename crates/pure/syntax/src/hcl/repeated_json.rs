@@ -1,4 +1,5 @@
-//! JSON in which a repeated key accumulates objects and lists, as repeated blocks do in HCL.
+//! Parses JSON so that the objects and lists under a repeated key are collected into one list, like
+//! repeated blocks in HCL.
 
 use std::fmt;
 

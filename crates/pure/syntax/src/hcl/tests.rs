@@ -270,7 +270,8 @@ fn parses_large_documents() {
     assert_eq!(value(&text).as_object().map(serde_json::Map::len), Some(50_000));
 }
 
-/// Generates any value that the HCL parser can produce.
+/// Returns a strategy that generates nested booleans, integers, strings, lists and blocks, in the
+/// shape that the HCL parser produces.
 fn any_value() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         any::<bool>().prop_map(Value::from),

@@ -1,14 +1,17 @@
 //! A bound on the work that untrusted input can cause.
 
-/// A work budget, in steps. A step is one pattern state at one input byte, or comparable work: at
-/// most tens of nanoseconds. Counting steps instead of time gives the same result on every machine.
+/// A work budget, counted in steps.
+///
+/// A step is the work of processing one input byte in one automaton state, or an equivalent amount,
+/// and takes at most tens of nanoseconds. Counting steps instead of time gives the same result on
+/// every machine.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     limit: u64,
     remaining: u64,
 }
 
-/// The work would exceed a [`Budget`] of this many steps.
+/// Error returned when work would exceed a [`Budget`]. Holds the budget's limit, in steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("matching takes more than {0} steps; use fewer or simpler patterns, or shorter values")]
 pub struct BudgetExceeded(pub u64);
@@ -23,10 +26,10 @@ impl Budget {
         self.remaining
     }
 
-    /// Charges work that is about to be done.
+    /// Deducts `steps` from the budget. Call this method before doing the work.
     ///
     /// # Errors
-    /// Fails if the budget is insufficient, in which case the work must be skipped.
+    /// Fails if fewer steps remain. The caller must then skip the work.
     pub fn spend(&mut self, steps: u64) -> Result<(), BudgetExceeded> {
         self.remaining = self.remaining.checked_sub(steps).ok_or(BudgetExceeded(self.limit))?;
         Ok(())

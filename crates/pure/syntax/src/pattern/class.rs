@@ -32,13 +32,14 @@ const POSIX_CLASSES: [(&str, &[(char, char)]); 14] = [
     ("xdigit", &[('0', '9'), ('A', 'F'), ('a', 'f')]),
 ];
 
-/// A superset of the few thousand characters that have case variants. Case-folding only these is
-/// about a hundred times cheaper than folding a wide class.
+/// A superset of the few thousand characters that have case variants. A class is intersected with
+/// this set before case folding, which makes folding a wide class about a hundred times cheaper.
 static CASED_CHARS: LazyLock<ClassUnicode> = LazyLock::new(|| {
     from_tables(r"[\p{Cased}\p{Changes_When_Casemapped}]").unwrap_or_else(ClassUnicode::empty)
 });
 
-/// Parses classes from the start of `rest`, charging their size to `memory`.
+/// A parser for character classes. It consumes input from `rest` and deducts the size of each class
+/// from the `memory` budget.
 pub(super) struct ClassParser<'t, 'p> {
     pub(super) rest: &'p mut &'t str,
     pub(super) memory: &'p mut Budget,
@@ -46,7 +47,7 @@ pub(super) struct ClassParser<'t, 'p> {
 }
 
 impl ClassParser<'_, '_> {
-    /// Parses what follows `[`, up to and including `]`.
+    /// Parses a bracketed class, from just after the `[` up to and including the `]`.
     pub(super) fn parse_bracketed(&mut self) -> Result<ClassUnicode, PatternError> {
         let is_negated = self.eat("^");
         let (mut explicit, mut named) = (Vec::new(), Vec::new());
@@ -59,7 +60,8 @@ impl ClassParser<'_, '_> {
                         named.extend_from_slice(class.ranges());
                         continue;
                     }
-                    // Searching for `:]` again at each `[:` would be quadratic.
+                    // The remaining input has no `:]`. Stop looking for POSIX classes, because
+                    // repeating the search at each `[:` would take quadratic time.
                     None => may_have_posix = false,
                 }
             }
@@ -99,7 +101,8 @@ impl ClassParser<'_, '_> {
         self.finish(class, is_negated).map(Some)
     }
 
-    /// Returns the class for one code point; empty for a surrogate, which cannot occur in a string.
+    /// Returns a class that matches `code_point`, and its case variants if case is ignored. The
+    /// class is empty for a surrogate, because surrogates cannot occur in a string.
     pub(super) fn single_code_point(
         &mut self,
         code_point: u32,
@@ -199,7 +202,8 @@ fn unicode_class(name: &str) -> Option<ClassUnicode> {
     ["gc", "sc"].iter().find_map(|property| from_tables(&format!(r"\p{{{property}={name}}}")))
 }
 
-/// Looks a class up in the Unicode tables of `regex_syntax`, which only its parser exposes.
+/// Looks up a class such as `\p{Greek}` in the Unicode tables of `regex_syntax`. That crate exposes
+/// its tables only through its parser.
 fn from_tables(class: &str) -> Option<ClassUnicode> {
     match regex_syntax::parse(class).ok()?.into_kind() {
         HirKind::Class(Class::Unicode(class)) => Some(class),

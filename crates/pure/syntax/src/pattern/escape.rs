@@ -40,7 +40,7 @@ fn parse_hex(text: &str) -> Option<(u32, &str)> {
         Some(braced) => braced.split_once('}')?,
         None => text.split_at_checked(2)?,
     };
-    // `from_str_radix` alone would accept a sign.
+    // Check the digits explicitly, because `from_str_radix` also accepts a leading sign.
     let is_number = digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     let value = u32::from_str_radix(digits, 16).ok()?;
     (is_number && value <= char::MAX.into()).then_some((value, rest))

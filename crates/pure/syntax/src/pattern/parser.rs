@@ -19,7 +19,7 @@ const INVALID_GROUP_FLAGS: PatternError = PatternError::Syntax(
     "invalid flags after `(?`: use i, m, s or U; lookahead and lookbehind are not supported",
 );
 
-/// Parses a whole pattern, and charges the work to `memory`.
+/// Parses a whole pattern, and deducts the size of its syntax tree from the `memory` budget.
 pub(super) fn parse(text: &str, memory: &mut Budget) -> Result<Parsed, PatternError> {
     let mut parser = Parser {
         rest: text,
@@ -33,8 +33,9 @@ pub(super) fn parse(text: &str, memory: &mut Budget) -> Result<Parsed, PatternEr
         return Err(PatternError::Syntax("unmatched closing parenthesis"));
     }
     let mut hir = capture(FIRST_GROUP, whole.hir);
-    // A search may start at any byte, and `\B` holds between the bytes of one character. Skipping
-    // whole characters explicitly keeps it from matching there.
+    // A search may start at any byte, and `\B` would match between the bytes of a multi-byte
+    // character. To prevent that, anchor the pattern and prefix it with a loop that skips whole
+    // characters.
     if hir.properties().look_set().contains(Look::WordAsciiNegate) {
         let sub = Box::new(Hir::dot(Dot::AnyChar));
         let skip = Hir::repetition(Repetition { min: 0, max: None, greedy: false, sub });
@@ -53,7 +54,7 @@ struct Flags {
 
 struct Node {
     hir: Hir,
-    /// Height of the tree.
+    /// Height of the syntax tree rooted at this node.
     depth: u32,
     /// Largest product of nested repeat counts.
     repeats: u32,
@@ -95,7 +96,8 @@ impl<'t> Parser<'t, '_> {
             self.charge(NODE_BYTES)?;
             branches.push(self.sequence()?);
         }
-        // The library merges alternatives that are classes one by one, which is quadratic.
+        // `Hir::alternation` merges character class branches one at a time, which takes quadratic
+        // time. Deduct that cost from the budget first.
         let ranges = branches.iter().map(|branch| match branch.hir.kind() {
             HirKind::Class(Class::Unicode(class)) => class.ranges().len() as u64,
             _ => 0,
@@ -156,7 +158,8 @@ impl<'t> Parser<'t, '_> {
         Node { repeats, ..item }.wrapped(repeat)
     }
 
-    /// Parses anything but an operator. Flags add no item; `\Q…\E` adds one per character.
+    /// Parses a group, a `\Q…\E` quotation or an atom, and appends the resulting nodes to `items`.
+    /// A flag group such as `(?i)` appends no node, and a quotation appends one node per character.
     fn item(&mut self, items: &mut Vec<Node>) -> Result<(), PatternError> {
         if self.eat("(") {
             items.extend(self.group()?);
@@ -212,8 +215,8 @@ impl<'t> Parser<'t, '_> {
         Ok(Hir::class(Class::Unicode(self.class_parser().single_code_point(code_point)?)))
     }
 
-    /// Parses what follows `(`. Returns `None` for `(?flags)`, which applies until the enclosing
-    /// group ends.
+    /// Parses a group, after its opening parenthesis. Returns `None` for `(?flags)`, which only
+    /// changes the flags until the end of the enclosing group.
     fn group(&mut self) -> Result<Option<Node>, PatternError> {
         let outer = self.flags;
         let is_named = self.eat("?P<") || self.eat("?<");
@@ -238,7 +241,8 @@ impl<'t> Parser<'t, '_> {
         if captures { inner.wrapped(|sub| capture(index, sub)).map(Some) } else { Ok(Some(inner)) }
     }
 
-    /// Skips `name>`. Groups are only referenced by number, and Go allows duplicate names.
+    /// Validates and skips the `name>` part of a named group. The name is not needed, because
+    /// groups are referenced only by number. Duplicate names are allowed, as in Go.
     fn skip_group_name(&mut self) -> Result<(), PatternError> {
         let is_word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
         let split = self.rest.split_once('>');
@@ -248,7 +252,7 @@ impl<'t> Parser<'t, '_> {
         Ok(())
     }
 
-    /// Applies flags such as `i-s`. Returns the `:` or `)` that ends them.
+    /// Parses and applies group flags such as `i-s`. Returns the `:` or `)` that ends the flags.
     fn read_flags(&mut self) -> Result<char, PatternError> {
         let (mut enable, mut previous, mut chars) = (true, '?', self.rest.chars());
         loop {
@@ -290,7 +294,8 @@ fn capture(index: u32, sub: Hir) -> Hir {
     Hir::capture(Capture { index, name: None, sub: Box::new(sub) })
 }
 
-/// Parses `{2}`, `{2,}` or `{2,5}` and returns the remaining input too. Any other `{` is a literal.
+/// Parses `{2}`, `{2,}` or `{2,5}` into the minimum count, the maximum count and the remaining
+/// input. Returns `None` for any other text, in which case a `{` is a literal character.
 fn parse_braced_counts(text: &str) -> Option<(u32, Option<u32>, &str)> {
     let (min, rest) = parse_count(text.strip_prefix('{')?)?;
     let (max, rest) = match rest.strip_prefix(',') {

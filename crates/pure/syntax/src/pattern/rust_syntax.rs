@@ -1,19 +1,24 @@
-//! Patterns that only Rust's `regex` accepts, such as `(?x)a b` or `\u{e9}`. Earlier releases read
-//! all patterns that way, so stored templates and clients may still use them.
+//! Fallback for patterns that only Rust's `regex` crate accepts, such as `(?x)a b` or `\u{e9}`.
+//! Earlier Proconsul releases parsed all patterns with that crate, so stored prepared query
+//! templates and clients may still use its syntax.
 
 use regex_syntax::ParserBuilder;
 
 use super::{Budget, MAX_DEPTH, Parsed};
 
-/// Maximum length of such a pattern, in bytes.
+/// Maximum length of a pattern in Rust's syntax, in bytes.
 const MAX_LENGTH: usize = 4096;
-/// Memory charged per class, in bytes: the size of the largest Unicode table.
+/// Memory charged per character class, in bytes. This is the size of the largest Unicode table.
 const CLASS_COST: usize = 8 * 1024;
-/// Memory charged per class that may be case-insensitive, because folding visits each of its code
-/// points.
+/// Memory charged per character class that may be case-insensitive, in bytes. The charge is higher
+/// because case folding visits every code point of the class.
 const FOLDED_CLASS_COST: usize = 128 * 1024;
 
-/// Parses a pattern. The library's parser has no budget, so its worst case is charged first.
+/// Parses a pattern in Rust's syntax. Returns `None` if the pattern is invalid, is too long or
+/// exceeds the `memory` budget.
+///
+/// The `regex_syntax` parser cannot enforce a budget, so the worst-case cost is deducted before
+/// parsing.
 pub(super) fn parse(text: &str, memory: &mut Budget) -> Option<Parsed> {
     let count = |marks: &[&str]| marks.iter().map(|mark| text.matches(mark).count()).sum::<usize>();
     let may_fold = text.contains("(?") && text.contains('i');

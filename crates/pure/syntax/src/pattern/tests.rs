@@ -47,9 +47,11 @@ fn syntax_and_semantics_match_go() {
     }
 }
 
-/// The sample is recorded from Consul by `tests/tests/it/regexps.rs`. Each line holds a pattern and
-/// either `null`, if Consul rejects it, or a list of subjects with their capture groups. The groups
-/// are `null` if the subject does not match, and trailing empty groups are omitted.
+/// Compares matching against results that `tests/tests/it/regexps.rs` recorded from Consul.
+///
+/// Each line of the data file holds a pattern and its results. The results are `null` if Consul
+/// rejects the pattern. Otherwise they are a list of input strings, each with its capture groups,
+/// or with `null` if the input does not match. Trailing empty groups are omitted.
 #[test]
 fn generated_patterns_match_recorded_consul_results() {
     let (mut valid, mut matches, mut mismatches) = (0, 0, Vec::new());

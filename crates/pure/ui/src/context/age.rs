@@ -8,8 +8,8 @@ use model::Timestamp;
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// An age such as `4 s`, `3 min 12 s`, `26 min` or `2 h`, or the date after one day. The tooltip
-/// has the exact time.
+/// A relative time such as `4 s`, `3 min 12 s`, `26 min` or `2 h`. A time more than a day ago is
+/// shown as a date. The tooltip shows the exact time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Age {
     pub(super) at: Timestamp,
@@ -17,8 +17,8 @@ pub(crate) struct Age {
     pub(super) with_ago_suffix: bool,
 }
 
-/// A time of day such as `10:41:07`, in UTC until the script converts it to the browser's time
-/// zone.
+/// A time of day such as `10:41:07`. It is rendered in UTC, and the client-side script converts it
+/// to the browser's time zone.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimeOfDay(pub(crate) Timestamp);
 
@@ -61,7 +61,7 @@ fn format_age(at: Timestamp, now: Timestamp, ago: bool) -> String {
     if ago { age + " ago" } else { age }
 }
 
-/// Formats a date as `9 Dec`, adding the year unless it is the current one.
+/// Formats a date as `9 Dec`. The year is appended unless it is the current year.
 fn format_date(at: Timestamp, now: Timestamp) -> String {
     let (text, today) = (at.to_string(), now.to_string());
     let number = |range| text.get(range).and_then(|digits: &str| digits.parse::<usize>().ok());
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     fn format_elapsed(seconds: u64, ago: bool) -> String {
-        // 2026-12-18T10:41:07Z
+        // The current time in these tests is 2026-12-18T10:41:07Z.
         let now = 1_797_590_467_000;
         format_age(Timestamp::from_millis(now - seconds * 1_000), Timestamp::from_millis(now), ago)
     }

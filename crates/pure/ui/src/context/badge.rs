@@ -1,4 +1,5 @@
-//! Status badges. Each has an icon, a label and a color, so none relies on color alone.
+//! Status badges. Every badge has an icon, a label and a color, so no status is conveyed by color
+//! alone.
 
 use askama::{Template, filters::HtmlSafe};
 use model::PeeringState;
@@ -13,7 +14,8 @@ pub(crate) enum Tone {
     Ok,
     Warn,
     Bad,
-    /// An intention's action, which is configuration and not a health status.
+    /// The tone for an intention's action (allow or deny), which is configuration and not a health
+    /// status.
     Rule,
 }
 

@@ -1,5 +1,5 @@
-//! Data for the ACL pages. It never includes a token's secret, which the browser fetches from the
-//! API on demand.
+//! Data for the ACL pages. The data never includes a token's secret; the browser fetches the secret
+//! from the API on demand.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ use state::{
 
 use crate::page::{AclKind, AclPage, AclView};
 
-/// Data of an ACL list or a single ACL object. Where the object is `None`, the page shows the form
-/// that creates one.
+/// Data for an ACL list page or for the page of one ACL object. If a variant's object is `None`,
+/// the page shows the creation form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AclData {
     Tokens(Vec<TokenRow>),
@@ -59,7 +59,7 @@ pub struct LinkChoices {
 /// The tokens and roles that link to a policy or role.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct UsedBy {
-    /// Tokens that link to it directly, not through a role.
+    /// Tokens that link to the policy or role directly, not through another role.
     pub tokens: Vec<TokenRow>,
     pub roles: Vec<Link>,
 }
@@ -67,7 +67,7 @@ pub struct UsedBy {
 /// An OIDC provider offered on the login page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OidcProvider {
-    /// The name of its auth method.
+    /// Name of the provider's auth method.
     pub method: Str,
     /// Display name.
     pub name: Str,
@@ -197,7 +197,7 @@ fn policies(reader: &Reader<'_>, tenancy: &Tenancy) -> Vec<Arc<Policy>> {
     reader.query(&query::PolicyList { tenancy: tenancy.clone() })
 }
 
-/// Lists all roles, or those that link to `policy` if it is not empty.
+/// Lists the roles that link to `policy`, or all roles if `policy` is empty.
 fn roles(reader: &Reader<'_>, tenancy: &Tenancy, policy: &Str) -> Vec<Arc<Role>> {
     reader.query(&query::RoleList { tenancy: tenancy.clone(), policy: policy.clone() })
 }

@@ -24,7 +24,8 @@ pub struct Callers {
     /// `true` if the token may see decisions, which requires `service:read` as in the check
     /// endpoint. If not, the remaining fields are `false`.
     pub is_decided: bool,
-    /// `true` if ACLs hide matching intentions.
+    /// `true` if the token may see the effective decisions, which requires `service:read`, as the
+    /// intention check endpoint does. If it may not, the other boolean fields are `false`.
     pub has_hidden: bool,
     /// `true` if an intention matches every local caller in the destination's namespace.
     pub has_wildcard: bool,
@@ -46,8 +47,8 @@ pub struct CallerRow {
 pub enum Decision {
     /// The intention takes effect.
     Applies,
-    /// The intention is overridden by this one, which has a higher precedence and matches all of
-    /// the same callers.
+    /// Another intention, held in this variant, takes precedence and matches all of the same
+    /// callers.
     OverriddenBy(Box<Rule>),
     /// The callers are denied because the service is not exported to their peer.
     NotExported,
@@ -92,10 +93,11 @@ impl Callers {
     }
 }
 
-/// The intentions of one peer that take effect on an exported service.
+/// The intentions that take effect when services of one peer call an exported service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerCallers {
-    /// Caller and effect, highest precedence first. Overridden intentions are left out.
+    /// Source name and effect of each intention, highest precedence first. Overridden intentions
+    /// are omitted.
     pub rules: Vec<(Str, Effect)>,
     /// `true` if one of the peer's intentions has the source `*/*`. A plain `*` matches only the
     /// peer's default namespace.
@@ -103,7 +105,8 @@ pub struct PeerCallers {
 }
 
 impl PeerCallers {
-    /// Reads the peer's effective intentions, or returns `None` if ACLs may hide one.
+    /// Reads the effective intentions for callers from `peer`. Returns `None` if ACLs may hide any
+    /// of these intentions.
     pub(super) fn read(reader: &Reader<'_>, service: &Service, peer: &str) -> Option<Self> {
         let entries = intention_entries(reader, service);
         let is_from_peer =
@@ -120,7 +123,8 @@ impl PeerCallers {
         let mut rules: Vec<(Str, Effect)> = Vec::new();
         let mut has_wildcard = false;
         for rule in effective.map(|(intention, _)| Rule::new(intention)) {
-            // `*/*` stands for all callers, unless the default namespace has a wildcard of its own.
+            // Show the source `*/*` as plain `*`, unless an earlier intention already has the
+            // source `*` in the default namespace.
             let is_wildcard = &*rule.source_namespace == WILDCARD && !has_wildcard;
             let name = if is_wildcard { rule.source.clone() } else { rule.source_name().into() };
             has_wildcard |= &*name == WILDCARD;
@@ -169,8 +173,9 @@ fn importing_peers(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> 
         .collect()
 }
 
-/// Returns, for each intention, the first earlier one that matches all of its callers. `sorted`
-/// must be in precedence order and match a single destination.
+/// Returns, for each intention, the intention that overrides it, if any. That is the first earlier
+/// intention that matches all of the same callers. `sorted` must be in precedence order and apply
+/// to a single destination.
 fn find_overriders<'a, 'e>(sorted: &'a [Intention<'e>]) -> Vec<Option<&'a Intention<'e>>> {
     let mut first: BTreeMap<[String; 4], usize> = BTreeMap::new();
     let mut found = Vec::with_capacity(sorted.len());

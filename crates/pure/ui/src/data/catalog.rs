@@ -20,7 +20,7 @@ pub struct NodeRow {
     pub peer: Str,
     /// IP address or host name.
     pub address: Str,
-    /// The worst status among its node checks. Service checks do not count.
+    /// The worst status among the node-level checks. Service checks are not included.
     pub status: Health,
     /// Number of service instances.
     pub instances: usize,
@@ -37,8 +37,8 @@ impl NodeRow {
     }
 }
 
-/// Returns the scopes that a list covers: the local cluster and every peer, unless the URL selects
-/// one.
+/// Returns the catalog scopes that a list page covers. These are the local cluster and every peer,
+/// unless the URL selects a single cluster.
 fn selected_scopes(page: &Page, peers: &[PeerRow]) -> Vec<Scope> {
     let (partition, filter) = (&page.location.tenancy.partition, &page.list.peer);
     let selected = if page.location.peer.is_empty() { filter } else { &page.location.peer };

@@ -27,7 +27,7 @@ pub struct ExportChoice {
     /// Service name, or `*` for all current and future services.
     pub name: Str,
     pub namespace: Str,
-    /// `true` if it is currently exported to the peer.
+    /// `true` if the service is currently exported to the peer.
     pub is_chosen: bool,
     /// The service's other consumers.
     pub others: Vec<Consumer>,
@@ -43,8 +43,8 @@ impl ExportChoice {
 }
 
 impl Exports {
-    /// Reads the form's data. `peer` must be the stored spelling, because consumers are compared
-    /// case-sensitively.
+    /// Reads the form's data. `peer` must be spelled as in the stored peering, because consumer
+    /// names are compared case-sensitively.
     pub(super) fn read(reader: &Reader<'_>, location: &PageLocation, peer: &Str) -> Self {
         let Tenancy { partition, namespace } = &location.tenancy;
         let registered = service_names(reader, location, Scope::local(partition));

@@ -76,13 +76,15 @@ fn lock_holder(reader: &Reader<'_>, entry: &KvEntry) -> Option<Arc<Session>> {
     reader.query(&query::SessionGet { tenancy: entry.tenancy(), id })
 }
 
-/// Returns `key` up to and including its last slash, ignoring a trailing one.
+/// Returns the folder that contains `key`, including the folder's trailing slash. If `key` is
+/// itself a folder, its parent folder is returned.
 pub(crate) fn parent_folder(key: &str) -> &str {
     let end = key.strip_suffix('/').unwrap_or(key).rfind('/').map_or(0, |index| index + 1);
     key.get(..end).unwrap_or_default()
 }
 
-/// Converts a listing to rows, folders first. The listed folder may itself be a key.
+/// Converts a KV listing to rows, with folders before keys. If the listed folder also exists as a
+/// key, it gets a key row.
 fn rows(listed: Vec<KvListItem>) -> Vec<KeyRow> {
     let row =
         |KvListItem { name, entry }| KeyRow { key: name, size: entry.map(|key| key.value.len()) };

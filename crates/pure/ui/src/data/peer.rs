@@ -9,7 +9,7 @@ use state::{Reader, exports::ResolvedExport, query};
 use super::{PeerCallers, service_row::ServiceRow, sidecars::mesh_endpoints_query};
 use crate::{live::LivePeerings, location::PageLocation, url::element_id};
 
-/// The details of a peer beyond those in its list row.
+/// Data for the peer page, in addition to the summary in the peer's [`PeerRow`](super::PeerRow).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
     /// The peering's name, in its stored spelling.
@@ -32,10 +32,11 @@ pub struct Peer {
 pub struct ExportRow {
     pub name: Str,
     pub namespace: Str,
-    /// `true` if any instance accepts mesh connections for the service. If none does, intentions do
-    /// not apply.
+    /// `true` if any instance accepts mesh connections for the service. Otherwise intentions do not
+    /// apply to the service.
     pub is_in_mesh: bool,
-    /// The intentions for the peer's services; `None` if ACLs may hide some.
+    /// The intentions that apply to calls from the peer's services, or `None` if ACLs may hide some
+    /// of them.
     pub callers: Option<PeerCallers>,
 }
 

@@ -23,13 +23,13 @@ pub struct PeerRow {
     pub last_contact: Option<Timestamp>,
     /// The latest confirmation that imported data is current.
     pub freshness: Option<Freshness>,
-    /// `true` if each side has everything that the other exports.
+    /// `true` if both clusters have imported everything that the other one exports.
     pub synced: bool,
     /// The error that ended the stream, or the reason a resource was rejected.
     pub trouble: Option<String>,
-    /// Number of imported services; `None` until a stream has reported it.
+    /// Number of imported services, or `None` until the peering stream has reported the count.
     pub imported: Option<usize>,
-    /// Number of exported services; `None` until a stream has reported it.
+    /// Number of exported services, or `None` until the peering stream has reported the count.
     pub exported: Option<usize>,
 }
 

@@ -28,11 +28,13 @@ pub enum UiAction {
 /// The permissions that the caller lacks on a page.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PagePermissions {
-    /// Missing permissions without which the page is empty, such as `service:read`.
+    /// Read permissions that the page needs and the caller lacks, such as `service:read`. Without
+    /// them, the page is empty.
     pub missing_reads: Vec<Str>,
     /// `true` if ACLs may have filtered the page's results.
     pub is_partial: bool,
-    /// The missing permission of each denied action, such as `peering:write`.
+    /// For each action that the caller may not perform, the permission that is missing, such as
+    /// `peering:write`.
     pub missing_permission: BTreeMap<UiAction, Str>,
 }
 
@@ -108,7 +110,8 @@ impl PageKind {
         }
     }
 
-    /// Returns the page's actions. The first is the one that its dialogs perform.
+    /// Returns the write actions that the page offers. The page's dialogs perform the first action
+    /// in the list.
     pub(crate) const fn actions(&self) -> &'static [UiAction] {
         match self {
             Self::Peers => &[UiAction::ManagePeerings],

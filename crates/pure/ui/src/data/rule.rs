@@ -22,7 +22,8 @@ pub struct Rule {
     /// Source service name, or `*`.
     pub source: Str,
     pub source_namespace: Str,
-    /// The source's partition; empty if it equals the destination's or the source is in a peer.
+    /// The source's partition. It is empty if the source is in the destination's partition or in a
+    /// peer.
     pub source_partition: Str,
     /// Destination service name, or `*`.
     pub destination: Str,
@@ -106,8 +107,9 @@ impl Rule {
         }
     }
 
-    /// Returns `true` if the form on a page of `namespace` can address this intention. The form has
-    /// no namespace or partition fields.
+    /// Returns `true` if the intention form on a page of `namespace` can edit this intention. The
+    /// form has no namespace or partition fields, so it cannot edit intentions that name another
+    /// namespace or partition.
     pub(crate) fn is_editable_in(&self, namespace: &str) -> bool {
         let callers = if self.peer.is_empty() { namespace } else { DEFAULT };
         *self.namespace == *namespace

@@ -30,7 +30,7 @@ pub struct ServiceRow {
     pub is_in_mesh: bool,
     /// The tags of all instances.
     pub tags: BTreeSet<Str>,
-    /// Name and node of the worst failing check.
+    /// Check name and node name of the worst failing check, if any check is failing.
     pub trouble: Option<(Str, Str)>,
     /// The peers that the service is exported to.
     pub exported_to: BTreeSet<Str>,
@@ -39,7 +39,7 @@ pub struct ServiceRow {
 /// Aggregate health status, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Health {
-    /// No checks are registered. This counts as healthy, as in DNS.
+    /// No checks are registered. An instance without checks counts as healthy, as it does in DNS.
     Unchecked,
     Passing,
     Warning,
@@ -82,8 +82,8 @@ impl Health {
 }
 
 impl ServiceRow {
-    /// Groups one cluster's instances by service, sorted by name. Sidecars get no row; their checks
-    /// count toward their destination service.
+    /// Groups one cluster's instances into one row per service, sorted by name. Sidecar proxies get
+    /// no row of their own; their checks count toward their destination service.
     pub(super) fn summarize(instances: &[CheckServiceNode]) -> Vec<Self> {
         let sidecars = Sidecars::from_instances(instances);
         let mut rows: BTreeMap<(&Str, &Str), Self> = BTreeMap::new();

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use model::{CheckServiceNode, Scope, Str, catalog::CONNECT_PROXY};
 use state::ServiceQuery;
 
-/// Sidecar proxies of one cluster, by namespace, destination service and node, all in lower case.
+/// Index of one cluster's sidecar proxies, keyed by the lowercased namespace, destination service
+/// and node name.
 #[derive(Debug)]
 pub(crate) struct Sidecars<'a>(BTreeMap<[String; 3], Vec<&'a CheckServiceNode>>);
 
@@ -20,8 +21,8 @@ impl<'a> Sidecars<'a> {
         Self(index)
     }
 
-    /// Returns the sidecars of an instance: those on its node whose destination ID is its ID or
-    /// empty.
+    /// Returns the sidecar proxies of an instance. These are the service's proxies on the same node
+    /// whose destination service ID is either empty or the instance's ID.
     pub(crate) fn for_instance(&self, instance: &CheckServiceNode) -> Vec<&'a CheckServiceNode> {
         let on_node = self.0.get(&index_key(instance, &instance.service.service));
         let matches_instance = |proxy: &&CheckServiceNode| {

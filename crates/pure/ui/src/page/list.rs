@@ -11,15 +11,15 @@ const DEFAULT_ROW_LIMIT: usize = 200;
 /// The search, filters and sort order of a list. Empty filters match every row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct ListOptions {
-    /// `filter`: a substring to search for, ignoring case.
+    /// Text to search for, ignoring case (query parameter `filter`).
     pub text: Str,
-    /// `status`: the status label, in lower case.
+    /// Status label to filter by, in lower case (query parameter `status`).
     pub status: Str,
-    /// `peer`: a peer name, or `.` for the local cluster.
+    /// Peer to filter by, or `.` for the local cluster (query parameter `peer`).
     pub peer: Str,
-    /// `sort`: the sort order.
+    /// Sort order (query parameter `sort`).
     pub sort: Sort,
-    /// `all`: lifts the limit of 200 rows.
+    /// `true` to show all rows instead of the first 200 (query parameter `all`).
     pub all: bool,
 }
 
@@ -92,7 +92,7 @@ impl ListOptions {
         self.status.is_empty() || self.status.eq_ignore_ascii_case(status)
     }
 
-    /// Returns the number of rows to show out of `rows`.
+    /// Returns the number of rows to display for a list that has `rows` rows in total.
     pub(crate) fn visible_rows(&self, rows: usize) -> usize {
         if self.all { rows } else { rows.min(DEFAULT_ROW_LIMIT) }
     }

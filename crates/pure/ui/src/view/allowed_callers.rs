@@ -14,9 +14,9 @@ pub(super) enum AllowedCallers {
     OutsideMesh,
     /// ACLs hide intentions.
     Unknown,
-    /// Every service except these.
+    /// Every service in the peer may call, except the named ones.
     AllExcept(Vec<String>),
-    /// These services only; possibly none.
+    /// Only the named services may call. The list may be empty.
     Only(Vec<String>),
 }
 

@@ -4,7 +4,8 @@ use askama::{Template, filters::HtmlSafe};
 
 use crate::url::element_id;
 
-/// A link or submit button. If a permission is missing, it is disabled and names that permission.
+/// A link or submit button. If the user lacks the required permission, the button is disabled and
+/// shows the missing permission.
 #[derive(Clone, Debug, Template)]
 #[template(path = "button.html")]
 pub(super) struct Button {

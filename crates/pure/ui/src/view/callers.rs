@@ -13,7 +13,7 @@ use crate::{
 
 const UNKNOWN_BADGE: Badge = Badge::small(Tone::None, "unknown", "Unknown");
 
-/// The table of decisions.
+/// A table that shows, for each caller of a service, whether it is allowed and why.
 #[derive(Clone, Debug, Template)]
 #[template(path = "callers.html")]
 pub(super) struct CallerTable {

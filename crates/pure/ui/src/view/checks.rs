@@ -39,7 +39,7 @@ impl<'a> CheckTable<'a> {
         };
         let mut rows: Vec<Row<'a>> = checks.into_iter().map(row).collect();
         rows.sort_by(|a, b| (a.mark.tone.sort_key(), &a.id).cmp(&(b.mark.tone.sort_key(), &b.id)));
-        // A node check is repeated for each instance on that node.
+        // Remove duplicates, because each instance on a node repeats that node's checks.
         rows.dedup_by(|a, b| a.id == b.id);
         Self { rows }
     }

@@ -5,8 +5,8 @@ use askama::{Template, filters::HtmlSafe};
 use super::form_error::FormError;
 use crate::command::Commands;
 
-/// A dialog that names the object and the consequences of deleting it. Cancel has the initial
-/// focus.
+/// A confirmation dialog that names the object and the consequences of deleting it. The Cancel
+/// button has the initial focus.
 #[derive(Clone, Debug, Template)]
 #[template(path = "dialog_delete.html")]
 pub(super) struct DeleteDialog {

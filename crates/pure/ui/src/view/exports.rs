@@ -1,7 +1,8 @@
 //! The form that exports services to a peer.
 //!
-//! One config entry covers all peers, so each checkbox carries two versions of its service's
-//! element: with and without this peer.
+//! A single `exported-services` config entry covers all peers. Each checkbox therefore carries two
+//! JSON versions of its service's item in that entry: one with this peer as a consumer, and one
+//! without.
 
 use askama::Template;
 use model::{config_entry::Consumer, tenancy::DEFAULT};
@@ -24,9 +25,9 @@ pub(super) struct View<'a> {
     peer_url: String,
     exported_url: String,
     api_path: String,
-    /// JSON of the entry without its services.
+    /// JSON of the `exported-services` config entry, without the `Services` list.
     entry: String,
-    /// JSON of the current entry, for the preview.
+    /// JSON of the current `exported-services` config entry, shown as the preview.
     file: String,
     rows: Vec<Row<'a>>,
     may_export: bool,

@@ -8,11 +8,12 @@ use crate::{
     data::PeerRow,
 };
 
-/// A label for the age of a peer's data:
+/// A label for the age of the data imported from a peer:
 ///
-/// - `verified 2 s ago`: a proof confirmed that all exported data had been imported.
-/// - `last contact 2 s ago`: the peer sent a message, but no proof.
+/// - `verified 2 s ago`: a freshness proof confirmed that all exported data had been imported.
+/// - `last contact 2 s ago`: the peer sent a message, but no freshness proof.
 /// - `last known state, last contact 3 min ago`: the stream is down.
+/// - `no contact yet`: the peer has never sent a message.
 #[derive(Clone, Copy, Debug, Template)]
 #[template(source = "{{ label }}{% if let Some(age) = age %} {{ age }}{% endif %}", ext = "html")]
 pub(super) struct FreshnessLabel {

@@ -30,8 +30,9 @@ pub(super) struct View<'a> {
     icons: &'static str,
     data: &'a Intentions,
     draft: &'a IntentionDraft,
-    /// The choices for the source peer. The draft's peer is included even if the token cannot list
-    /// it; otherwise the form would write an intention for the local service of that name.
+    /// The choices for the source peer. The preselected peer is included even if the ACL token
+    /// cannot list it. Otherwise the form would write an intention for a local source service of
+    /// the same name.
     peers: Vec<&'a str>,
     /// `true` if Deny is selected.
     is_deny: bool,
@@ -126,8 +127,8 @@ fn row<'a>(context: &RenderContext<'_>, rule: &'a Rule) -> Row<'a> {
     let id = rule.element_id();
     let menu = Menu::new(format!("{id}.name"))
         .with_missing_permission(rule.missing_permission.as_deref().map(str::to_owned));
-    // Offer editing only for L4 intentions in the page's namespace: the form would drop L7
-    // permissions, and cannot write to another namespace.
+    // Offer editing only for L4 intentions in the page's namespace. The form would drop L7
+    // permissions, and it cannot write to another namespace.
     let is_editable = rule.is_editable_in(&context.data.page.location.tenancy.namespace);
     let menu = match rule.effect {
         Effect::Allow | Effect::Deny if is_editable => {
@@ -187,7 +188,8 @@ fn delete_dialog(context: &RenderContext<'_>, rule: &Rule) -> DeleteDialog {
     }
 }
 
-/// Builds the form's equivalents: a config entry and a `curl` command.
+/// Builds the config entry, CLI command and `curl` command that are equivalent to submitting the
+/// intention form.
 fn commands(context: &RenderContext<'_>, draft: &IntentionDraft, action: &str) -> Commands {
     let or_example = |name: &str, example: &str| {
         if name.is_empty() { example.to_owned() } else { name.to_owned() }

@@ -20,9 +20,10 @@ pub(super) struct KeyEditor<'a> {
     context: &'a RenderContext<'a>,
     key: &'a str,
     name: &'a str,
-    /// `false` if a browser would normalize the key's path and request a different one.
+    /// `false` if the key contains `.` or `..` segments. A browser would resolve those segments and
+    /// request a different path.
     is_addressable: bool,
-    /// The value as text; `None` if it would not round-trip through a text area.
+    /// The value as text, or `None` if editing it in a text area would change its bytes.
     text: Option<String>,
     is_crlf: bool,
     size: String,
@@ -150,8 +151,11 @@ fn path_as_is_flag(key: &str) -> &'static str {
     if url::is_normalized(key) { "" } else { "--path-as-is " }
 }
 
-/// Returns the value as text if it round-trips through a text area byte for byte, and `true` if it
-/// uses CRLF line endings, which browsers convert to LF.
+/// Converts a value for editing in a text area.
+///
+/// The first result is the text, or `None` if a text area would not preserve the value byte for
+/// byte. The second result is `true` if the value uses CRLF line endings, which browsers convert to
+/// LF.
 fn editable_text(value: &[u8]) -> (Option<String>, bool) {
     let Ok(text) = std::str::from_utf8(value) else { return (None, false) };
     let (line_feeds, carriage_returns) = (text.matches('\n').count(), text.matches('\r').count());

@@ -38,7 +38,8 @@ pub(super) struct View<'a> {
 struct Row<'a> {
     id: String,
     name: &'a str,
-    /// URL of the row's page; empty if a browser would normalize it to another path.
+    /// URL of the row's page. It is empty if the key contains `.` or `..` segments, which a browser
+    /// would resolve to another path.
     href: String,
     is_open: bool,
     /// Formatted size of the value; empty for a folder.

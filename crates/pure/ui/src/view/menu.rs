@@ -19,7 +19,7 @@ struct MenuItem {
     text: &'static str,
     href: String,
     opens_dialog: bool,
-    /// `true` for a delete action, which is set apart from the others.
+    /// `true` for a delete action, which is displayed apart from the other menu items.
     is_destructive: bool,
     /// The required permission, if the user lacks it.
     missing_permission: Option<String>,
@@ -30,7 +30,8 @@ impl Menu {
         Self { label_id, items: Vec::new(), missing_permission: None }
     }
 
-    /// Disables the write actions added afterwards if a permission is missing.
+    /// Sets the permission that the user lacks, if any. Write actions that are added after this
+    /// call are then disabled.
     pub(super) fn with_missing_permission(self, missing_permission: Option<String>) -> Self {
         Self { missing_permission, ..self }
     }

@@ -22,7 +22,8 @@ pub(super) struct View<'a> {
     node: &'a Node,
     /// The status of the node checks.
     mark: Badge,
-    /// Each instance with the worst of its own checks and the node's.
+    /// Each service instance, with a badge for the worst status among the instance's checks and the
+    /// node's checks.
     instances: Vec<(&'a NodeService, Badge)>,
     cluster: ClusterLabel,
     /// Age of the imported data; `None` for a local node.

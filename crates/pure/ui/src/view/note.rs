@@ -2,7 +2,8 @@
 
 use askama::{Template, filters::HtmlSafe};
 
-/// A sentence with an optional link; empty if there is no problem.
+/// A one-sentence description of a row's problem, with an optional link. Renders nothing if there
+/// is no problem.
 #[derive(Clone, Debug, Default, Template)]
 #[template(
     source = r#"{{ text }}{% if let Some((to, word)) = step %} <a href="{{ to }}"{% if opens_dialog %} data-dialog{% endif %}>{{ word }}</a>{% endif %}"#,

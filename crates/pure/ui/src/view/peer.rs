@@ -123,7 +123,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// Builds the commands equivalent to the open tab.
+/// Builds the CLI and `curl` commands that show the same data as the open tab.
 fn commands(context: &RenderContext<'_>, name: &str, tab: Tab) -> Commands {
     let (flags, word) = (context.partition_flag(), quoted(name));
     let escaped = url::encode_segment(name);

@@ -17,7 +17,7 @@ pub(super) struct AddPeerDialog<'a> {
     context: &'a RenderContext<'a>,
     is_establish: bool,
     name: &'a str,
-    /// `true` if a token was already generated for this peer.
+    /// `true` if a peering token was already generated for this peer.
     is_regeneration: bool,
     generate: String,
     establish: String,
@@ -72,8 +72,8 @@ fn generate(context: &RenderContext<'_>, name: &str) -> Commands {
         ))
 }
 
-/// Builds the `establish` command. It reads the token from a file to keep it out of the shell
-/// history.
+/// Builds the `consul peering establish` command. The command reads the peering token from a file,
+/// to keep the token out of the shell history.
 fn establish(context: &RenderContext<'_>, name: &str) -> Commands {
     Commands::new("consul peering establish -name ")
         .append_bound("PeerName", quoted(name))

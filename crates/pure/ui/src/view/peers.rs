@@ -105,7 +105,7 @@ fn row<'a>(context: &RenderContext<'_>, peer: &'a PeerRow) -> Row<'a> {
     }
 }
 
-/// Builds a peer's action menu. A peering that is being deleted can only be viewed.
+/// Builds a peer's action menu. If the peering is being deleted, the menu offers only "View".
 pub(super) fn menu(context: &RenderContext<'_>, peer: &PeerRow, label_id: String) -> Menu {
     let dialog_url = |dialog: Dialog| context.href("peers") + &dialog.query();
     let name = &peer.name;

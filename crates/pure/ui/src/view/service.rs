@@ -36,7 +36,8 @@ pub(super) struct View<'a> {
     footer: ListFooter,
     checks: CheckTable<'a>,
     callers: CallerTable,
-    /// `true` if the service has instances but none is in the mesh, so clients connect directly.
+    /// `true` if the service has instances but none of them is in the mesh, so clients connect to
+    /// the service directly.
     is_outside_mesh: bool,
     allow: Button,
     commands: Commands,

@@ -5,10 +5,12 @@ use askama::{Template, filters::HtmlSafe};
 use super::{cluster::ClusterLabel, freshness::FreshnessLabel};
 use crate::context::RenderContext;
 
-/// Maximum number of peers listed by name. The rest have more recent data.
+/// Maximum number of peers that are listed by name. Further peers, whose data is more recent, are
+/// only counted.
 const MAX_LISTED_PEERS: usize = 8;
 
-/// A list of peers with the age of their data. Renders nothing if there are none.
+/// A list of peers with the age of the data imported from each. Renders nothing if there are no
+/// peers.
 #[derive(Clone, Debug, Template)]
 #[template(
     source = r#"{% if !peers.is_empty() %}<p class="foot soft">Imported from: {% for (peer, fresh) in peers %}{% if !loop.first %}; {% endif %}{{ peer }} {{ fresh }}{% endfor %}{% if others > 0 %}; {{ others }} more with newer data{% endif %}.</p>{% endif %}"#,

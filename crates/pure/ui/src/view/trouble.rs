@@ -4,7 +4,8 @@ use model::PeeringState;
 
 use crate::data::PeerRow;
 
-/// A summary of the problem, advice, and the server's error message.
+/// A peering's problem, as shown on the peer page: a headline, advice, and the server's error
+/// message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Trouble {
     pub(super) headline: String,

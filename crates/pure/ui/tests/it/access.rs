@@ -78,7 +78,8 @@ fn notice_reports_filtered_results_and_offers_login() {
     );
     let html = sample.data_with_rules("fra1/services/orders", "").html(&shell());
     assert!(html.contains("that your token can read"), "{html}");
-    // Anonymous updates would immediately remove the invalid-token notice.
+    // Live updates are disabled, because an update rendered for an anonymous user would immediately
+    // remove the invalid-token notice.
     let invalid_token = Shell { visitor: UserIdentity::InvalidToken, ..shell() };
     let html = sample.data_with_rules("fra1/services", "").html(&invalid_token);
     assert!(html.contains("data-updates=\"\""), "{html}");

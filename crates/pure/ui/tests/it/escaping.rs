@@ -13,8 +13,8 @@ use super::{
 const XSS_PAYLOAD: &str =
     r#"'"`></textarea></script></pre>--><evil evil=1 onclick=evil><!--[--><a href='javascript:"#;
 
-/// Tokenizes a page, supporting only the HTML that our templates produce, and returns everything
-/// suspicious.
+/// Scans a page and returns every tag, attribute or comment that looks injected. The scanner
+/// supports only the HTML that the UI's templates produce.
 fn find_injections(html: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut rest = html;
@@ -82,7 +82,7 @@ fn visit_strings(value: &mut Value, change: &mut dyn FnMut(&mut String)) {
 }
 
 /// Replaces the selected strings in the page data with `text`. Returns `None` if the result does
-/// not deserialize, as with an enum field.
+/// not deserialize, for example because an enum variant name was replaced.
 fn replace_strings(
     data: &Value,
     text: &str,

@@ -117,7 +117,8 @@ fn headers(lines: &mut Lines<'_>) -> Parsed<Vec<(String, String)>> {
     let mut fields = Vec::new();
     while let Some(line) = lines.next_of_block() {
         let line = line.trim();
-        // Skip the leading colon of a pseudo-header.
+        // A pseudo-header such as `:path` starts with a colon, so search for the separator after
+        // that colon.
         let start = usize::from(line.starts_with(':'));
         let colon = line.get(start..).and_then(|rest| rest.find(':')).map(|at| at + start);
         let field = colon.and_then(|at| line.split_at_checked(at));

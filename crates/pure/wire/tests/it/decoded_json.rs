@@ -1,5 +1,5 @@
-//! Renders decoded messages as JSON in the recordings' format: original field names, with unset
-//! fields omitted.
+//! Renders decoded messages as JSON in the format of the recordings, which uses the protobuf field
+//! names and omits unset fields.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,8 @@ use wire::service::{
 };
 use wire::{Any, Message, type_url};
 
-/// JSON object builder that omits empty values but keeps present, empty messages.
+/// A JSON object builder that omits empty strings, lists and maps, and zero numbers. A nested
+/// message is included whenever it is set, even if it has no fields.
 #[derive(Default)]
 struct Object(Map<String, Value>);
 

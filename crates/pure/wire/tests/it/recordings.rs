@@ -9,7 +9,8 @@ use wire::transcript::{
 
 use crate::decoded_json;
 
-/// Checks one message against `json` and returns its kind, for counting.
+/// Asserts that a recorded message decodes to its recorded `json` and survives re-encoding. Returns
+/// a label for the message type, so that the caller can count messages by type.
 fn check(event: &Event, method: &str, json: &str, bytes: &[u8]) -> &'static str {
     let printed: Value = serde_json::from_str(json).expect("the recorded JSON is valid");
     match (method, event.direction) {
@@ -32,8 +33,8 @@ fn check(event: &Event, method: &str, json: &str, bytes: &[u8]) -> &'static str 
     }
 }
 
-/// Decodes `bytes` and asserts that re-encoding preserves the value and the length. The bytes may
-/// differ from Consul's, because map order is unspecified.
+/// Decodes `bytes` and asserts that re-encoding preserves the value and the length. The bytes
+/// themselves are not compared, because Consul encodes map entries in an unspecified order.
 fn round_trip<M: Message + Default + PartialEq + std::fmt::Debug>(bytes: &[u8]) -> M {
     let message = M::decode(bytes).expect("the recorded message decodes");
     let again = message.encode_to_vec();
@@ -90,7 +91,7 @@ fn fixed_frames_have_the_documented_bytes() {
 
 #[test]
 fn unknown_fields_are_ignored() {
-    // Field 29,999, length-delimited, inside a heartbeat.
+    // Build a heartbeat that contains an unknown length-delimited field with number 29,999.
     let mut inner = Vec::new();
     prost::encoding::string::encode(29_999, &"later".to_owned(), &mut inner);
     let mut frame = vec![0x2a, u8::try_from(inner.len()).expect("short")];

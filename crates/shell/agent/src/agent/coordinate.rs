@@ -1,5 +1,5 @@
-//! Publishes this node's network coordinate. A single agent has no round trips to measure, so it
-//! stays at the initial coordinate.
+//! Publishes this node's network coordinate. A single agent has no round-trip times to measure, so
+//! its coordinate keeps the initial value.
 
 use std::time::Duration;
 
@@ -7,8 +7,9 @@ use model::{Caller, Node, NodeCoordinate, coordinate::Coordinate};
 use server::ClusterClient;
 use state::{Command, query};
 
-/// Delay before the first update, as in Consul, and interval between checks that the coordinate
-/// still exists. Deregistering the node deletes it.
+/// Interval between checks that the node's coordinate is still stored, and the delay before the
+/// first update, as in Consul. The check is needed because deregistering a node deletes its
+/// coordinate.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Republishes the coordinate of `node` whenever it is missing. Never returns.

@@ -10,7 +10,7 @@ use crate::Agent;
 /// The ALPN name of HTTP/2.
 const H2: &[u8] = b"h2";
 
-/// Time that a client gets to read the alert after a failed handshake.
+/// Time allowed for a client to read the TLS alert after a failed handshake.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of bytes drained after a failed handshake.
 const MAX_DRAIN_BYTES: u64 = 64 * 1024;

@@ -1,5 +1,6 @@
-//! `acl-tokens.json`: Consul's object of token names and secrets, plus a `checksum` member that
-//! Consul and earlier releases ignore. Without it a flipped bit in a secret could not be noticed.
+//! Reads and writes `acl-tokens.json`. The file is Consul's JSON object of token names and secrets,
+//! plus a `checksum` member that Consul and earlier releases ignore. The checksum detects corrupted
+//! secrets.
 
 use std::{collections::BTreeMap, fs, io::ErrorKind, path::Path};
 

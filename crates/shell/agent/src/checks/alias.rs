@@ -4,12 +4,12 @@ use model::{CheckStatus, HealthCheck, agent::ScopedId};
 
 use super::{Outcome, truncate_output};
 
-/// Maximum output size, in bytes. Matches the default of other checks.
+/// Maximum size of an alias check's output, in bytes. Equal to the default limit of other checks.
 const MAX_OUTPUT_BYTES: usize = 4096;
 
-/// Computes the health of the instance `target` from `checks`, which may be all checks of the node.
-/// Considers the target's checks and node-level checks, except `alias` itself. An empty `target` ID
-/// selects only the node.
+/// Computes the outcome of the alias check `alias` for the service instance `target`. `checks` may
+/// contain all checks of the node; only the target's checks and node-level checks count, excluding
+/// the alias check itself. If the ID of `target` is empty, only node-level checks count.
 pub fn alias_outcome<'a>(
     alias: &ScopedId,
     target: &ScopedId,

@@ -82,7 +82,8 @@ pub(super) fn describe_connect_error(error: &io::Error) -> String {
     }
 }
 
-/// Formats an error. OS errors are lowercased and lose their code: `connection refused`.
+/// Formats an I/O error. An OS error is lowercased and its error code is omitted, as in `connection
+/// refused`.
 pub(super) fn describe_io_error(error: &io::Error) -> String {
     let text = error.to_string();
     match text.find(" (os error ") {

@@ -42,7 +42,7 @@ pub struct DockerProbe {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Engine {
     Socket(PathBuf),
-    /// `host:port`.
+    /// A TCP address, as `host:port`.
     Tcp(String),
 }
 
@@ -196,7 +196,8 @@ async fn send_request(
         client.request(request).await.map_err(|error| super::http::describe_root_cause(&error))?;
     let status = response.status();
     let mut body = response.into_body();
-    // The engine may reset the connection once the command has exited.
+    // Ignore read errors, because the Docker engine may reset the connection once the command has
+    // exited.
     while let Some(Ok(frame)) = body.frame().await {
         if let Some(data) = frame.data_ref() {
             body_sink.push(data);

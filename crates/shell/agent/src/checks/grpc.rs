@@ -20,7 +20,8 @@ use super::{
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GrpcProbe {
-    /// `host:port[/service]`. Without a service, the server's overall health is checked.
+    /// Target of the check, as `host:port[/service]`. Without a service name, the server's overall
+    /// health is checked.
     pub(super) target: Str,
     pub(super) tls: Option<TlsOptions>,
 }

@@ -14,7 +14,7 @@ use super::{
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct H2PingProbe {
-    /// `host:port`.
+    /// Target address, as `host:port`.
     pub(super) address: Str,
     /// TLS settings; `None` for cleartext HTTP/2.
     pub(super) tls: Option<TlsOptions>,

@@ -30,8 +30,8 @@ use super::{
 
 /// Maximum number of response body bytes to read.
 const MAX_BODY_BYTES: u64 = 1024 * 1024;
-/// Maximum number of response headers. It is generous because Go's client limits only their total
-/// size.
+/// Maximum number of response headers. The limit is high because Consul's Go HTTP client limits
+/// only the total size of the headers, not their number.
 const MAX_HEADERS: usize = 1_000;
 const USER_AGENT: &str = "Consul Health Check";
 const ACCEPT: &str = "text/plain, text/*, */*";
@@ -179,7 +179,8 @@ impl Attempt {
             request.headers_mut().insert(header::PROXY_AUTHORIZATION, credentials.clone());
         }
         let connector = tower::service_fn(move |_: Uri| Box::pin(route.clone().open()));
-        // Be as lenient as Go's client, so that servers that pass Consul's checks pass here too.
+        // Be as lenient as Go's HTTP client, so that any server that passes Consul's checks also
+        // passes Proconsul's.
         let client = Client::builder(TokioExecutor::new())
             .pool_max_idle_per_host(0)
             .http1_allow_obsolete_multiline_headers_in_responses(true)
@@ -191,8 +192,8 @@ impl Attempt {
     }
 }
 
-/// Returns the request URI with the `Host` header as its authority, because HTTP/2 carries the host
-/// there.
+/// Returns the request URI, with its authority replaced by the `Host` header if one is set. HTTP/2
+/// sends the host in the URI's authority rather than in a header.
 fn request_uri(uri: &Uri, host: Option<&HeaderValue>) -> Uri {
     let host = host.and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());
     let uri_authority = || uri.authority()?.as_str().rsplit('@').next()?.parse().ok();

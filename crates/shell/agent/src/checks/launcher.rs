@@ -1,8 +1,10 @@
-//! Starts check commands with the original open-file limit instead of the raised one. Some programs
-//! close every descriptor below the limit, which takes minutes if the limit is a billion.
+//! Starts check commands with the original open-file limit instead of the limit that the agent
+//! raised. Some programs close every descriptor below the limit, which takes minutes if the limit
+//! is a billion.
 //!
-//! The child must lower its own limit before `exec`, so this binary is re-executed under [another
-//! name](LAUNCHER) to do both.
+//! The child must lower its own limit before `exec`. To do so, the agent re-executes its own binary
+//! with [`LAUNCHER_ARGV0`] as `argv[0]`; that process lowers the limit and then executes the
+//! command.
 
 use std::{
     convert::Infallible, ffi::OsString, io::Write, os::unix::process::CommandExt, path::Path,

@@ -11,7 +11,7 @@ pub(crate) struct TailBuffer {
 }
 
 impl TailBuffer {
-    /// Keeps the last `limit` bytes.
+    /// Creates a buffer that keeps the last `limit` bytes.
     pub(crate) fn new(limit: usize) -> Self {
         Self { limit, buffer: VecDeque::new(), total: 0 }
     }

@@ -43,8 +43,8 @@ pub struct Plan {
     pub thresholds: Thresholds,
 }
 
-/// Retry interval while a sidecar is not yet listening. Short, because the probe is local and the
-/// service is unreachable until it passes.
+/// Interval between runs of a sidecar's listening check while it fails. The interval is short
+/// because the probe is local, and because the service is unreachable until the check passes.
 const SIDECAR_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Plan {

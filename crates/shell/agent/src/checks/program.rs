@@ -49,7 +49,8 @@ impl Program {
         })
     }
 
-    /// Like [`Self::start`], but calls `configure` first to set stdin and extra environment variables.
+    /// Spawns a program like [`Self::start`], but first calls `configure` to set stdin and extra
+    /// environment variables.
     pub(crate) fn start_with(
         args: &[Str],
         configure: impl FnOnce(&mut Command),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::agent::CheckDefinition;
 use tokio::time::Instant;
 
-/// Minimum deregistration delay. Shorter values are raised to it.
+/// Minimum value of `DeregisterCriticalServiceAfter`. Shorter values are raised to this minimum.
 pub const MIN_DEREGISTRATION_DELAY: Duration = Duration::from_secs(60);
 
 /// Returns how long a check may stay critical before its service is deregistered; `None` if

@@ -33,7 +33,7 @@ const ALPN: &[&[u8]] = &[b"h2", b"http/1.1"];
 #[derive(Clone, Debug)]
 pub(super) struct Route {
     target: Uri,
-    /// `host:port` of the server.
+    /// Address of the server, as `host:port`.
     address: String,
     tls: Option<TlsOptions>,
     proxy: Option<Intercept>,

@@ -9,11 +9,12 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{Outcome, Plan, Streak};
 
-/// Maximum delay before a check's first run. Staggers checks without delaying a new service for
-/// minutes.
+/// Maximum random delay before a check's first run. The delay staggers checks, and is capped so
+/// that a new service does not wait minutes for its first result.
 const MAX_INITIAL_DELAY: Duration = Duration::from_secs(10);
 
-/// Distinguishes a runner from earlier ones with the same check ID, whose results may arrive late.
+/// A number that distinguishes a check's runner from earlier runners of the same check, so that
+/// their late results can be ignored.
 pub type Generation = u64;
 
 /// Receives the results of checks.
@@ -22,7 +23,7 @@ pub trait Sink: Send + Sync + 'static {
     fn report(&self, id: &ScopedId, generation: Generation, outcome: Outcome);
 }
 
-/// All runners of an agent.
+/// The tasks that run an agent's periodic checks, one task per check.
 #[derive(Debug, Default)]
 pub struct Runners {
     tasks: TaskTracker,

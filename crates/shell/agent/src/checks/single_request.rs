@@ -15,7 +15,7 @@ use super::{
 #[derive(Debug)]
 pub struct OutboundRequest {
     pub method: Method,
-    /// See [`Self::parse_url`].
+    /// Target of the request, as returned by [`Self::parse_url`].
     pub uri: Uri,
     pub headers: HeaderMap,
     pub body: Bytes,

@@ -13,7 +13,7 @@ use super::{
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TcpProbe {
-    /// `host:port`.
+    /// Target address, as `host:port`.
     pub(super) address: Str,
     /// The TLS settings, if the check includes a handshake.
     pub(super) tls: Option<TlsOptions>,

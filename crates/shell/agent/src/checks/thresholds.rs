@@ -2,7 +2,8 @@
 
 use model::{CheckStatus, agent::CheckDefinition};
 
-/// The configured thresholds. Zero and one both mean that the first result counts.
+/// Numbers of consecutive results required to change a check's status. With a threshold of zero or
+/// one, a single result changes the status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Thresholds {
     /// Consecutive successes required for `passing`.

@@ -8,7 +8,7 @@ use rustls::{ClientConfig, client::Resumption, crypto::aws_lc_rs};
 /// The TLS settings of a check's definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TlsOptions {
-    /// Accept any certificate.
+    /// Disables verification of the server's certificate.
     pub(super) skip_verify: bool,
     /// Overrides the host name for SNI and verification.
     pub(super) server_name: Option<Str>,
@@ -19,7 +19,7 @@ pub(super) struct TlsOptions {
 /// # Errors
 /// Fails if the system CAs cannot be loaded.
 pub(super) fn client_config(skip_verify: bool) -> Result<ClientConfig, String> {
-    // Cached, because loading the system CAs takes milliseconds.
+    // The verifying configuration is cached, because loading the system CAs takes milliseconds.
     static VERIFYING_CONFIG: OnceLock<ClientConfig> = OnceLock::new();
     if let Some(config) = VERIFYING_CONFIG.get().filter(|_| !skip_verify) {
         return Ok(config.clone());
@@ -31,12 +31,12 @@ pub(super) fn client_config(skip_verify: bool) -> Result<ClientConfig, String> {
     if skip_verify {
         return Ok(pki::insecure::accept_any_server(builder).with_no_client_auth());
     }
-    // Also accepts a server certificate that is itself in the trust store.
+    // This verifier also accepts a server certificate that is itself in the trust store.
     let native = rustls_native_certs::load_native_certs();
     let builder = pki::trust_certificates(builder, native.certs)
         .map_err(|error| format!("cannot load the system certificate authorities: {error}"))?;
     let mut config = builder.with_no_client_auth();
-    // Resuming a session would skip the certificate, so a check would go on passing after the
+    // A resumed TLS session skips certificate verification, so a check would keep passing after the
     // certificate has expired.
     config.resumption = Resumption::disabled();
     Ok(VERIFYING_CONFIG.get_or_init(|| config).clone())

@@ -1,4 +1,5 @@
-//! TTL checks: clients report their status, and they turn critical when no report comes in time.
+//! TTL checks. A client reports the status of such a check, and the check becomes critical if no
+//! report arrives within the TTL.
 
 use std::time::Duration;
 
@@ -36,7 +37,8 @@ impl TtlClock {
         self.deadline
     }
 
-    /// Returns the critical outcome if the check has expired at `now`, at most once per update.
+    /// Returns a critical outcome if the TTL has expired at `now`. Later calls return `None` until
+    /// the TTL is renewed and expires again.
     pub fn expire(&mut self, now: Instant) -> Option<Outcome> {
         self.deadline.filter(|deadline| *deadline <= now)?;
         self.deadline = None;

@@ -1,5 +1,5 @@
-//! UDP checks, which fail if a datagram is rejected. Most servers ignore an empty datagram, so no
-//! response counts as passing.
+//! UDP checks, which fail if the target rejects a datagram. Most servers ignore an empty datagram,
+//! so the absence of a response counts as passing.
 
 use std::{
     io,
@@ -20,7 +20,7 @@ const ICMP_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UdpProbe {
-    /// `host:port`.
+    /// Target address, as `host:port`.
     pub(super) address: Str,
 }
 

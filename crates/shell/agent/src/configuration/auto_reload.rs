@@ -90,7 +90,7 @@ fn list_directory(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 
 fn collect_tree(path: PathBuf, depth: usize, paths: &mut Vec<PathBuf>) {
     if let Some(depth) = depth.checked_sub(1) {
-        // A reload does not follow links to directories either; they may form a cycle.
+        // Skip symbolic links to directories, as a reload does, because they may form a cycle.
         let is_read = |entry: &PathBuf| !(entry.is_symlink() && entry.is_dir());
         list_directory(&path).filter(is_read).for_each(|entry| collect_tree(entry, depth, paths));
     }

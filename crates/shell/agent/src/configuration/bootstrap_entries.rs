@@ -1,5 +1,5 @@
-//! `config_entries.bootstrap`: configuration entries from files. Each is written once, unless the
-//! store has one of that kind and name.
+//! Writes the config entries defined in `config_entries.bootstrap`. An entry is written only if the
+//! store has no entry of the same kind and name.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ struct PendingEntry {
     kind: String,
     name: Str,
     command: Command,
-    /// `true` once the missing partition has been logged.
+    /// `true` once a warning has been logged that the entry's partition does not exist.
     has_warned: bool,
 }
 
@@ -58,7 +58,8 @@ impl PendingEntry {
         match cluster.command(&Caller::Agent, command.clone()).await {
             Ok(Accepted::Bool(false)) => {}
             Ok(_) => tracing::info!(%kind, %name, "wrote a bootstrap config entry"),
-            // This may be the agent's own partition, in which case the node is waiting for it too.
+            // Retry until the partition exists. It may be the agent's own partition, whose creation
+            // the node registration is also waiting for.
             Err(RpcError::Rejected(ApplyError::UnknownPartition(partition))) => {
                 if !std::mem::replace(has_warned, true) {
                     tracing::warn!(%kind, %name, %partition, "an entry of config_entries.bootstrap is waiting for its partition to be created");
@@ -66,7 +67,7 @@ impl PendingEntry {
                 return false;
             }
             Err(error) if error.is_retry_safe() => return false,
-            // The write is a check-and-set, so repeating it does no harm.
+            // The write is a check-and-set, so it is safe to retry even if it was committed.
             Err(RpcError::OutcomeUnknown(_) | RpcError::Internal(_)) => return false,
             Err(reason) => {
                 tracing::error!(%kind, %name, %reason, "an entry of config_entries.bootstrap was rejected");

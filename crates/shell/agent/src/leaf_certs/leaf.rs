@@ -3,14 +3,14 @@
 use model::{Secret, Timestamp};
 use server::SignedLeaf;
 
-/// Window over which renewals are spread after a root rotation, in nanoseconds. Short, because the
-/// old root is eventually pruned.
+/// Time window over which renewals are spread after a root rotation, in nanoseconds. The window is
+/// short because the old root is eventually pruned.
 const ROTATION_SPREAD_NANOS: i64 = 30_000_000_000;
 
 /// A service's certificate.
 #[derive(Debug)]
 pub struct Leaf {
-    /// The leaf and any intermediates, PEM.
+    /// The leaf certificate and any intermediates, PEM-encoded.
     pub chain_pem: String,
     /// Private key, as SEC 1 PEM.
     pub private_key: Secret<String>,
@@ -31,7 +31,8 @@ pub struct Leaf {
 }
 
 impl Leaf {
-    /// Wraps a signed certificate. `previous_index` is the index of the one it replaces.
+    /// Wraps a signed certificate. `previous_index` is the index of the certificate that it
+    /// replaces.
     pub(super) fn new(
         signed: SignedLeaf,
         private_key: Secret<String>,
@@ -51,9 +52,10 @@ impl Leaf {
         }
     }
 
-    /// Returns the renewal time: at 60 to 90 % of the lifetime, or soon after the active `root` was
-    /// first seen if it is not the issuer. Returns `now` if the certificate is not yet valid, which
-    /// means that the clock was set back.
+    /// Returns the time at which to renew the certificate, normally at 60 to 90 % of its lifetime.
+    /// If `root`, the ID of the active root, is not the issuer, the renewal is due at most 30
+    /// seconds after `root_seen_at`. Returns `now` if the certificate is not yet valid, which
+    /// happens when the clock is set back.
     pub(super) fn renew_at(
         &self,
         root: &str,

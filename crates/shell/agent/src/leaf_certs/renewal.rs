@@ -9,9 +9,11 @@ use state::query;
 use super::{LeafCertCache, Slot};
 use crate::system::wall_clock::now;
 
-/// Maximum interval between renewal scans. Renewal times use the wall clock, which may jump.
+/// Maximum interval between renewal scans. The interval is bounded because renewal times are
+/// wall-clock times, and the wall clock may jump.
 const MAX_SCAN_INTERVAL: Duration = Duration::from_secs(60);
-/// Delay after a failure. After a failed renewal, jitter extends it to at most twice this value.
+/// Delay before retrying after a failure. After a failed renewal, random jitter makes the delay up
+/// to twice as long.
 const RETRY_DELAY: Duration = Duration::from_secs(15);
 /// Idle time after which a certificate is evicted.
 const IDLE_TTL: Duration = Duration::from_secs(72 * 3_600);
@@ -41,8 +43,8 @@ pub(crate) async fn run_renewals(cache: &LeafCertCache) {
     }
 }
 
-/// Renews the certificates that are due and returns the time until the next one. `root` holds the
-/// active root's ID and when it was first seen.
+/// Renews the certificates that are due, and returns the time until the next renewal is due. `root`
+/// holds the active root's ID and the time at which that root was first seen.
 async fn renew_due(
     cache: &LeafCertCache,
     root: &mut (String, Timestamp),
@@ -64,7 +66,7 @@ async fn renew_due(
         let due = |slot: &Slot| slot.current().map(|leaf| leaf.renew_at(&root.0, root.1, now()));
         if due(&slot).is_some_and(|due| due <= now()) {
             let _guard = slot.signing_lock.lock().await;
-            // A caller may have renewed it while we waited for the lock.
+            // A request may have renewed the certificate while this task waited for the lock.
             if due(&slot).is_some_and(|due| due <= now()) {
                 cache.renew(&slot, &roots).await?;
             }

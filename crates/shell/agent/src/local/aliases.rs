@@ -7,8 +7,8 @@ use super::registry::{ChangeTime, CheckEntry, Registry, alias_target};
 use crate::checks::{Outcome, alias_outcome};
 
 impl Registry {
-    /// Updates the aliases that target `service`. An empty ID means the node, whose health affects
-    /// every service.
+    /// Updates the alias checks that target `service`. An empty ID stands for the node. In that
+    /// case all alias checks are updated, because the node's health affects every service.
     pub(super) fn refresh_aliases(&mut self, service: &ScopedId, change_time: ChangeTime) {
         let total: usize = self.aliases.values().map(|ids| ids.len()).sum();
         // Changes propagate along chains of aliases. A cycle might never converge, so the number of
@@ -39,7 +39,8 @@ impl Registry {
         }
     }
 
-    /// Updates an alias. Returns the service that it belongs to, if that service's health changed.
+    /// Updates an alias check. If the check's status or output changed, returns the service that
+    /// the check belongs to.
     fn update_alias(&mut self, id: &ScopedId, change_time: ChangeTime) -> Option<ScopedId> {
         let outcome = self.alias_outcome(id, self.checks.get(id)?)?;
         self.set_status_without_aliases(id, outcome, change_time)

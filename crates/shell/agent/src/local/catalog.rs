@@ -9,8 +9,8 @@ use super::CatalogRows;
 
 /// Catalog operations needed to sync local state. The caller retries after any `Err`.
 pub trait Catalog: Send + Sync + 'static {
-    /// Returns the rows of `node`, reflecting at least the last command confirmed by
-    /// [`Self::apply`].
+    /// Returns the catalog rows of `node`. The result includes the effect of every command for
+    /// which [`Self::apply`] has succeeded.
     fn node_rows(&self, node: &str) -> impl Future<Output = Result<CatalogRows, String>> + Send;
 
     /// Returns the proxy-related config entries of `partitions` and their index. Blocks for a

@@ -65,7 +65,8 @@ impl Catalog for ClusterCatalog {
         match self.cluster.command(&Caller::Agent, command).await {
             Ok(_) => Ok(Ok(())),
             Err(RpcError::Rejected(rejection)) => Ok(Err(rejection)),
-            // Retrying cannot make the command smaller.
+            // Report this as a rejection rather than a retryable error, because a retry would be
+            // just as large.
             Err(RpcError::TooLarge(text)) => Ok(Err(ApplyError::Registration(text))),
             Err(error) => Err(error.to_string()),
         }

@@ -13,7 +13,8 @@ pub struct DesiredState {
     pub services: Vec<Arc<NodeService>>,
     /// The checks of the node and of its instances.
     pub checks: Vec<DesiredCheck>,
-    /// Instances with `EnableTagOverride` whose registered tags are not in the catalog yet.
+    /// Instances with `EnableTagOverride` whose newly registered tags have not been written to the
+    /// catalog yet.
     pub pending_tags: BTreeSet<ScopedId>,
 }
 
@@ -21,7 +22,8 @@ pub struct DesiredState {
 #[derive(Clone, Debug)]
 pub struct DesiredCheck {
     pub row: Arc<HealthCheck>,
-    /// `true` if the catalog may keep stale output for now.
+    /// `true` if syncing the check's output is deferred, so that a difference in output alone
+    /// causes no catalog write.
     pub output_deferred: bool,
 }
 

@@ -34,7 +34,7 @@ pub struct CatalogRows {
 pub struct Plan {
     /// Node update, if needed. Must be applied first.
     pub node: Option<Command>,
-    /// The other commands, in any order.
+    /// The remaining commands. They can be applied in any order after the node update.
     pub commands: Vec<Command>,
     /// Tags that were changed in the catalog on instances with `EnableTagOverride`.
     pub adopted_tags: Vec<(ScopedId, Vec<Str>)>,
@@ -58,8 +58,9 @@ pub fn diff(desired: &DesiredState, rows: &CatalogRows) -> Plan {
     .run(rows.node.as_deref())
 }
 
-/// Returns the commands that remove `node` from its previous `partition`, or none if another node
-/// now has its name. The server's own rows stay in the default partition.
+/// Returns the commands that remove `node` from its previous `partition`. Returns no commands if
+/// the node is absent, or if a node with a different ID now has its name. The server's own rows
+/// stay in the default partition.
 pub fn leave_partition_commands(node: &Node, partition: &str, rows: &CatalogRows) -> Vec<Command> {
     if rows.node.as_ref().is_none_or(|stored| stored.id != node.id) {
         return Vec::new();
@@ -77,8 +78,8 @@ pub fn leave_partition_commands(node: &Node, partition: &str, rows: &CatalogRows
     })]
 }
 
-/// Keeps only the first of IDs that differ only in case. The catalog ignores case, so they would
-/// overwrite each other on every sync.
+/// Removes services and checks whose ID differs only in case from an earlier one. The catalog
+/// ignores case, so such rows would overwrite each other on every sync.
 fn dedup_ids(desired: &DesiredState) -> DesiredState {
     let mut desired = desired.clone();
     let mut seen_ids = BTreeSet::new();
@@ -131,8 +132,8 @@ impl<'a> Diff<'a> {
             self.put_service(service, &mut stale);
         }
         let remaining: Vec<HealthCheck> = stale.into_values().flatten().collect();
-        // Use one namespace per command: a namespace that is being deleted rejects writes and must
-        // not block the others.
+        // Keep each command within one namespace. A namespace that is being deleted rejects writes,
+        // and must not block the checks of other namespaces.
         for checks in remaining.chunk_by(|left, right| left.namespace == right.namespace) {
             for checks in checks.chunks(MAX_CHECKS_PER_COMMAND) {
                 let registration = self.registration(None, checks.to_vec());
@@ -197,7 +198,8 @@ impl<'a> Diff<'a> {
         tags
     }
 
-    /// Writes an instance if the catalog's row differs, together with its changed checks.
+    /// Plans a registration of the instance if its catalog row differs. The instance's changed
+    /// checks are moved from `stale` into the same command.
     fn put_service(
         &mut self,
         service: &'a NodeService,
@@ -206,8 +208,8 @@ impl<'a> Diff<'a> {
         let stored = self.services.get(&service_id(service)).copied();
         let is_server = self.is_server(service);
         if is_server && stored.is_none() {
-            // The server registers its own instance, with its port. A later sync adds the tags and
-            // checks.
+            // Wait for the server to register the `consul` instance with the correct port. A later
+            // sync adds the tags and checks.
             stale.remove(&service_id(service));
             return;
         }

@@ -9,7 +9,7 @@ use super::{Local, LocalError, RegisterOptions, Source};
 /// Error registering a service or check from a configuration file.
 #[derive(Debug)]
 pub struct FileRegistrationError {
-    /// `service` or `check`, and the name in the definition.
+    /// Kind and name of the definition that failed, such as `service 'web'`.
     pub subject: String,
     pub error: LocalError,
 }
@@ -23,9 +23,9 @@ impl fmt::Display for FileRegistrationError {
 impl std::error::Error for FileRegistrationError {}
 
 impl Local {
-    /// Registers the definitions from configuration files and removes those no longer defined.
-    /// Returns the failures, which do not affect other definitions. Services go first, because
-    /// checks may refer to them.
+    /// Registers the definitions from configuration files, and deregisters file-defined services
+    /// and checks that are no longer defined. Services are registered first, because checks may
+    /// refer to them. Returns the errors; one failing definition does not affect the others.
     pub async fn register_file_definitions(
         &self,
         services: Vec<ServiceDefinition>,

@@ -70,8 +70,8 @@ impl Shared {
         match (existing == Some(true), enable) {
             (false, true) => {
                 if existing.is_some() {
-                    // An earlier release let a client register a check with this ID. Its status
-                    // must not carry over.
+                    // Earlier releases let a client register an ordinary check with this ID. Remove
+                    // that check first, so that the maintenance check does not inherit its status.
                     self.deregister_check(disk, id)?;
                 }
                 let row = self.maintenance_row(id, service, reason);

@@ -43,7 +43,8 @@ impl Local {
 }
 
 impl Shared {
-    /// Restores services and checks. Checks are held back until their service is registered.
+    /// Restores persisted services and checks. A check whose service is not registered is set aside
+    /// until the service is registered.
     fn restore(
         self: &Arc<Self>,
         disk: &mut Disk,
@@ -79,7 +80,8 @@ impl Shared {
         self.with_registry(|state| state.warn_of_reserved_ids());
     }
 
-    /// Converts a stored check, which starts as critical because its target's state is unknown.
+    /// Converts a persisted check into a check to register. Its status is reset to critical,
+    /// because the current state of its target is unknown.
     pub(super) fn restore_check(&self, check: StoredCheck) -> NewCheck {
         let StoredCheck { mut row, definition, source } = check;
         row.node = self.node.node.clone();

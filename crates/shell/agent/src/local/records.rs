@@ -7,14 +7,14 @@ use super::{
     stored::{DecodeError, StoredCheck, StoredService, StoredState},
 };
 
-/// The kind of a file, by its directory.
+/// The kind of a registry file, as determined by its directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordKind {
-    /// In `services/`.
+    /// A service, stored in `services/`.
     Service,
-    /// In `checks/`.
+    /// A check, stored in `checks/`.
     Check,
-    /// In `checks/state/`.
+    /// The state of a TTL check, stored in `checks/state/`.
     State,
 }
 

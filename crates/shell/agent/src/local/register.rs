@@ -30,7 +30,7 @@ pub(super) struct PlannedService {
     pub(super) checks: Vec<PlannedCheck>,
     sidecar: bool,
     has_empty_tags: bool,
-    /// Checks to remove.
+    /// IDs of existing checks that `replace-existing-checks` removes.
     replaced: Vec<ScopedId>,
 }
 
@@ -47,7 +47,8 @@ impl Local {
         options: RegisterOptions,
     ) -> Result<(), LocalError> {
         self.shared.validate_partitions(&definition)?;
-        // Proxy validation compares this partition with those of the upstreams.
+        // Set the partition before validating, because proxy validation compares it with the
+        // partitions of the upstreams.
         definition.partition = self.node().partition.clone();
         definition.validate()?;
         if misuses_server_id(&definition.instance()) {
@@ -193,7 +194,8 @@ impl Shared {
         // Update under one lock, so that the instance is never visible without its checks.
         let started = self.with_registry(|state| {
             let row = Arc::clone(&entry.row);
-            // Tag override was disabled until now, so the catalog's tags are not an override.
+            // If the previous registration had tag override disabled, the tags in the catalog are
+            // not an external override, so the new tags must replace them.
             let override_was_disabled =
                 state.services.get(&id).is_some_and(|old| !old.row.enable_tag_override);
             state.put_service(entry, change_time);
@@ -244,9 +246,9 @@ fn removal_changes(removal: &Removal) -> Vec<Change> {
 }
 
 impl PlannedService {
-    /// Returns the file changes. Definitions from configuration files are not persisted, and an
-    /// earlier registration with the same ID is removed so that it cannot reappear once the file is
-    /// gone.
+    /// Returns the file changes that persist this registration. A definition from a configuration
+    /// file is not persisted. Instead, any persisted registration with the same ID is removed, so
+    /// that it cannot reappear when the configuration file is deleted.
     fn file_changes(&self, source: Source) -> Vec<Change> {
         let mut file_changes: Vec<Change> =
             self.replaced.iter().cloned().map(Change::RemoveCheck).collect();

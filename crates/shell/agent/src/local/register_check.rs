@@ -41,7 +41,8 @@ impl Local {
         self.run_change(move |shared, disk| shared.register_check(disk, definition, source)).await
     }
 
-    /// Deregisters a check of `namespace` or of the node.
+    /// Deregisters a check. The ID is looked up in `namespace` first, and then among the node-level
+    /// checks.
     ///
     /// # Errors
     /// Fails if the check is not registered or the change cannot be persisted.
@@ -83,8 +84,9 @@ impl Shared {
     ) -> Result<(), LocalError> {
         if let Some(store) = &disk.store {
             store.commit(&[match check.source {
-                // Checks from configuration files are not persisted. Maintenance checks have no
-                // definition and must survive a restart.
+                // Checks defined in configuration files are not persisted. Maintenance checks also
+                // have `Source::File`, but they have no definition and must be persisted to survive
+                // a restart.
                 Source::File if check.definition.is_some() => {
                     Change::RemoveCheckKeepState(ScopedId::from_check(&check.row))
                 }
@@ -148,8 +150,8 @@ impl Shared {
                 continue;
             };
             if let Err(error) = self.require_script_allowed(&definition, source) {
-                // Scripts have been disabled since the check was registered. It cannot run, so it
-                // must not stay passing.
+                // Script checks have been disabled since this check was registered. The check
+                // cannot run, so mark it critical instead of leaving it passing.
                 self.runners.stop(&id);
                 let change_time = self.change_time();
                 let outcome = Outcome::critical(error.to_string());
@@ -172,8 +174,9 @@ impl Shared {
         })
     }
 
-    /// Rejects a script check unless it is enabled. Scripts registered through the API need
-    /// `enable_script_checks`; for files, `enable_local_script_checks` suffices.
+    /// Rejects a script check unless script checks are enabled for its source. Checks registered
+    /// through the API need `enable_script_checks`. For checks from configuration files,
+    /// `enable_local_script_checks` is also sufficient.
     pub(super) fn require_script_allowed(
         &self,
         definition: &CheckDefinition,

@@ -23,9 +23,11 @@ use crate::checks::{Generation, Outcome, TtlClock, deregistration_delay, is_over
 pub(super) struct ServiceEntry {
     pub(super) row: Arc<NodeService>,
     pub(super) source: Source,
-    /// `true` if registered as another instance's sidecar, and thus removed with it.
+    /// `true` if the instance was registered as another instance's sidecar, and is therefore
+    /// deregistered with that instance.
     pub(super) sidecar: bool,
-    /// `true` if `Tags` was `[]`, which the row cannot distinguish from absent.
+    /// `true` if the definition's `Tags` was `[]`. The row cannot distinguish an empty list from an
+    /// absent field.
     pub(super) has_empty_tags: bool,
 }
 
@@ -33,14 +35,14 @@ pub(super) struct ServiceEntry {
 #[derive(Clone, Debug)]
 pub(super) struct CheckEntry {
     pub(super) row: Arc<HealthCheck>,
-    /// `None` for maintenance checks.
+    /// The check's definition; `None` for maintenance checks.
     pub(super) definition: Option<Arc<CheckDefinition>>,
     pub(super) source: Source,
     /// Generation of the current runner. Results from other generations are ignored.
     pub(super) generation: Generation,
     pub(super) ttl: Option<TtlClock>,
-    /// Start of the current run of critical results. `None` if the last result was not critical or
-    /// there is none.
+    /// Time since which all of the check's results have been critical. `None` if the last result
+    /// was not critical or the check has no result yet.
     pub(super) critical_since: Option<Instant>,
     /// Time until which syncing the new output is deferred.
     pub(super) output_deferred_until: Option<Instant>,
@@ -61,7 +63,7 @@ pub(super) struct ChangeTime {
     pub(super) defer_output: Duration,
 }
 
-/// All rows of this node.
+/// The services and checks of this node, with their indexes.
 #[derive(Debug)]
 pub(super) struct Registry {
     pub(super) node_name: Str,
@@ -76,7 +78,8 @@ pub(super) struct Registry {
     pub(super) tag_overrides: TagOverrides,
     /// Incremented on every change that must be synced to the catalog.
     version: u64,
-    /// `true` if a deadline may have moved earlier since [`Self::take_deadlines_moved`].
+    /// `true` if a TTL or output deadline may have moved earlier since the last call of
+    /// [`Self::take_deadlines_moved`].
     deadlines_moved: bool,
     last_generation: Generation,
 }
@@ -101,7 +104,8 @@ impl Registry {
         self.version
     }
 
-    /// Returns and clears the flag that a deadline may have moved earlier.
+    /// Returns `true` if a TTL or output deadline may have moved earlier since the last call, and
+    /// resets the flag.
     pub(super) fn take_deadlines_moved(&mut self) -> bool {
         std::mem::take(&mut self.deadlines_moved)
     }
@@ -282,8 +286,8 @@ impl Registry {
         true
     }
 
-    /// Returns the checks that `replace-existing-checks` removes: all of the instance's except
-    /// `retained` and maintenance checks.
+    /// Returns the checks that `replace-existing-checks` removes from an instance: all of its
+    /// checks except maintenance checks and those in `retained`.
     pub(super) fn replaced_checks(
         &self,
         service: &ScopedId,
@@ -296,16 +300,16 @@ impl Registry {
         checks.filter(is_replaced).cloned().collect()
     }
 
-    /// Records a check's result. Output-only changes are synced later, except for the first output
-    /// of a failing check.
+    /// Records a check's result. If only the output changed, syncing it to the catalog is deferred,
+    /// unless it is the first output of a failing check.
     pub(super) fn set_status(&mut self, id: &ScopedId, outcome: Outcome, change_time: ChangeTime) {
         if let Some(service) = self.set_status_without_aliases(id, outcome, change_time) {
             self.refresh_aliases(&service, change_time);
         }
     }
 
-    /// Like [`Self::set_status`], but does not update aliases. Returns the service whose health may
-    /// have changed.
+    /// Records a check's result like [`Self::set_status`], but does not update alias checks.
+    /// Returns the check's service if the status or output changed.
     pub(super) fn set_status_without_aliases(
         &mut self,
         id: &ScopedId,
@@ -391,7 +395,8 @@ impl Registry {
         self.checks.values().filter_map(deadlines).min()
     }
 
-    /// Returns the services to reap, each with the check that has been critical for too long.
+    /// Returns the services to deregister because of `DeregisterCriticalServiceAfter`, each mapped
+    /// to a check that has been critical for too long.
     pub(super) fn overdue_services(&self, now: Instant) -> BTreeMap<ScopedId, ScopedId> {
         let is_reapable = |entry: &CheckEntry| {
             let after = deregistration_delay(entry.definition.as_deref()?)?;
@@ -413,8 +418,8 @@ pub(super) struct Removal {
     pub(super) checks: Vec<ScopedId>,
 }
 
-/// Returns an alias check's target service. It is in the alias's namespace, unless a node-level
-/// alias names another.
+/// Returns the target service of an alias check, or `None` for other checks. The target is in the
+/// check's namespace, unless a node-level check's definition names a different namespace.
 pub(super) fn alias_target(entry: &CheckEntry) -> Option<ScopedId> {
     let definition = entry.definition.as_deref()?;
     let names_namespace = entry.row.service_id.is_empty() && !definition.namespace.is_empty();

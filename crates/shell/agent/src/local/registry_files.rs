@@ -79,7 +79,8 @@ impl RegistryFiles {
         Ok(store)
     }
 
-    /// Applies `changes` durably: all or none, unless the disk fails partway through.
+    /// Applies `changes` durably. Either all changes are applied or none, unless the disk fails
+    /// partway through the renames and removals.
     pub(super) fn commit(&self, changes: &[Change]) -> Result<(), StoreError> {
         let file_ops = self.plan_file_ops(changes)?;
         let mut directories = BTreeSet::new();

@@ -12,7 +12,8 @@ use crate::checks::{
     Generation, Outcome, Sink, output_limit, truncate_output, truncate_ttl_output,
 };
 
-/// Allowance beyond the output limit for a runner's truncation and timeout notices, in bytes.
+/// Number of bytes by which a check's output may exceed its limit, to leave space for the
+/// truncation and timeout notices that a runner adds.
 const NOTICE_BYTES: usize = 128;
 
 /// Sink for runner results. Holds only a weak reference to the registry.
@@ -41,11 +42,12 @@ impl Local {
         }
     }
 
-    /// Records a TTL update for a check of `namespace` or of the node, and restarts its TTL.
+    /// Records a TTL update and restarts the TTL. The check is looked up in `namespace` first, and
+    /// then among the node-level checks.
     ///
     /// # Errors
-    /// Fails if the check is unknown or not a TTL check, or if the update cannot be persisted (it
-    /// then applies until a restart).
+    /// Fails if the check is unknown or not a TTL check, or if the update cannot be persisted. An
+    /// update that was not persisted stays in effect until the agent restarts.
     pub async fn update_ttl(
         &self,
         namespace: &str,
@@ -106,8 +108,8 @@ impl Shared {
         })
     }
 
-    /// Returns the TTL state to persist. It is read from memory, so that the file matches memory
-    /// after concurrent updates.
+    /// Returns the TTL state to persist. The state is read from the registry rather than taken from
+    /// the request, so that the file matches the registry after concurrent updates.
     fn ttl_state_to_persist(&self, id: &ScopedId, ttl: Duration) -> Option<StoredState> {
         let row = self.with_registry(|state| Some(Arc::clone(&state.checks.get(id)?.row)))?;
         let expires = unix_now().saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));

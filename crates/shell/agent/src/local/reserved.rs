@@ -1,7 +1,8 @@
-//! IDs that the agent and the server use themselves.
+//! Service and check IDs that are reserved for the agent and the server.
 //!
-//! New registrations cannot take them. Rows that an earlier release stored under such an ID are
-//! loaded, so that their owners can see and deregister them, but they stay out of the catalog.
+//! New registrations cannot use these IDs. Rows that an earlier release persisted under a reserved
+//! ID are still loaded, so that users can list and deregister them, but they are not synced to the
+//! catalog.
 
 use model::{
     NodeService,

@@ -5,10 +5,10 @@ use std::{fmt, ops::RangeInclusive, path::PathBuf};
 use config::CheckSettings;
 use model::Node;
 
-/// The settings, given once when the registry is opened.
+/// Settings of the local registry, fixed when the registry is opened.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The node's complete row: services and checks are registered under its name, in its
+    /// This node's catalog row. Services and checks are registered under the node's name and in its
     /// partition.
     pub node: Node,
     /// Directory for persisted registrations. `None` keeps them in memory only.
@@ -39,7 +39,8 @@ impl Source {
         }
     }
 
-    /// Parses the persisted name, which is empty in files from old releases.
+    /// Parses the source name of a persisted file. Files from old releases have an empty name,
+    /// which means the API.
     pub(super) fn parse(name: &str) -> Option<Self> {
         match name {
             "remote" | "" => Some(Self::Api),

@@ -25,7 +25,8 @@ use crate::checks::Runners;
 #[derive(Clone, Debug)]
 pub struct Local {
     pub(super) shared: Arc<Shared>,
-    /// Held for the duration of a change, which serializes changes.
+    /// Lock on the registry's files. It is held for the duration of a change, so changes are
+    /// serialized.
     disk: Arc<AsyncMutex<Disk>>,
 }
 
@@ -45,10 +46,11 @@ pub(super) struct Shared {
     pub(super) deadlines_moved: Notify,
 }
 
-/// The registry's files, and loaded data that has yet to be claimed.
+/// The registry's files, and the persisted data whose service or check has not been registered
+/// again yet.
 #[derive(Debug, Default)]
 pub(super) struct Disk {
-    /// `None` if everything is kept in memory.
+    /// The files in the data directory; `None` if everything is kept in memory.
     pub(super) store: Option<RegistryFiles>,
     /// Persisted states of TTL checks that have not been re-registered yet.
     pub(super) ttl_states: BTreeMap<ScopedId, StoredState>,
@@ -75,7 +77,7 @@ impl Shared {
         let mut state = self.state.lock();
         let result = work(&mut state);
         let version = state.version();
-        // Sent under the lock, so that versions arrive in order.
+        // Publish the version while holding the lock, so that subscribers see versions in order.
         self.changes.send_if_modified(|published| {
             let changed = *published != version;
             *published = version;
@@ -87,8 +89,9 @@ impl Shared {
         result
     }
 
-    /// Returns the current time with an output deferral of 0.5 to 1.5 times the configured
-    /// interval. The jitter keeps nodes that started together from writing together.
+    /// Returns the current time, along with a random delay for syncing output-only changes. The
+    /// delay is 0.5 to 1.5 times the configured interval, so that nodes that started together do
+    /// not write at the same time.
     pub(super) fn change_time(&self) -> ChangeTime {
         let interval = self.settings.checks.update_interval;
         let defer_output = interval.mul_f64(0.5 + rand::random::<f64>());
@@ -101,8 +104,8 @@ impl Local {
         Self { shared, disk: Arc::new(AsyncMutex::new(disk)) }
     }
 
-    /// Runs a change that writes files on a blocking thread. Once started, it completes even if the
-    /// caller is cancelled.
+    /// Runs `work`, a change that writes registry files, on a blocking thread. Once started, the
+    /// change completes even if the caller is cancelled.
     pub(super) async fn run_change<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Arc<Shared>, &mut Disk) -> Result<T, LocalError> + Send + 'static,
@@ -169,7 +172,7 @@ impl Local {
         })
     }
 
-    /// Like [`Self::services_ignoring_case`], for checks.
+    /// Returns the checks whose ID equals `id` ignoring case. Such checks share one catalog row.
     pub fn checks_ignoring_case(&self, id: &ScopedId) -> Vec<Arc<HealthCheck>> {
         self.shared.with_registry(|state| {
             let matching = state.checks.iter().filter(|(other, _)| other.eq_ignore_case(id));

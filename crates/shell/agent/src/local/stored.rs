@@ -17,9 +17,11 @@ use super::Source;
 pub(super) struct StoredService {
     pub(super) row: NodeService,
     pub(super) source: Source,
-    /// `true` if registered as another instance's sidecar, and thus removed with it.
+    /// `true` if the instance was registered as another instance's sidecar, and is therefore
+    /// deregistered with that instance.
     pub(super) sidecar: bool,
-    /// `true` if `Tags` was `[]`, which the row cannot distinguish from absent.
+    /// `true` if the definition's `Tags` was `[]`. The row cannot distinguish an empty list from an
+    /// absent field.
     pub(super) has_empty_tags: bool,
 }
 

@@ -14,9 +14,11 @@ use super::{
 
 /// Maximum interval between full syncs.
 const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
-/// Randomized fraction of [`FULL_SYNC_INTERVAL`], so that nodes that started together do not sync together.
+/// Fraction of [`FULL_SYNC_INTERVAL`] that is randomized, so that nodes that started together do
+/// not sync at the same time.
 const STAGGER_FRACTION: f64 = 0.25;
-/// Minimum delay after a failure. A local change cuts the backoff short, but not below this.
+/// Minimum delay before retrying a failed sync. A local change ends the backoff early, but never
+/// before this delay.
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
 /// Polling interval while the agent's partition is missing.
@@ -27,8 +29,8 @@ const MAX_IN_FLIGHT: usize = 8;
 /// Keeps the catalog in sync with the local registry. Never returns.
 pub(super) async fn keep_in_sync(local: &Local, catalog: &impl Catalog) {
     let mut changes = local.shared.changes.subscribe();
-    // Rejected commands are not retried until the next full sync, because the catalog has to change
-    // first.
+    // A rejected command would be rejected again until the catalog changes, so it is not retried
+    // before the next full sync.
     let mut rejected_commands = Vec::new();
     let mut node_registered = false;
     let mut failures = 0;
@@ -97,15 +99,18 @@ impl From<String> for SyncError {
     }
 }
 
-/// Returns the backoff after `failures` earlier consecutive failures. `jitter` is between 0 and 1.
+/// Returns the delay before the next retry, given the number of earlier consecutive `failures`.
+/// `jitter` is between 0 and 1.
 fn backoff_delay(failures: u32, jitter: f64) -> Duration {
     let doubled = MIN_BACKOFF.saturating_mul(2u32.saturating_pow(failures.min(16)));
     doubled.min(MAX_BACKOFF).mul_f64(0.75 + 0.25 * jitter).max(MIN_BACKOFF)
 }
 
-/// Runs one sync. The first one writes the node row unconditionally, as a barrier: a newly started
-/// server shows a stale catalog until its log is replayed, and a difference missed then would
-/// persist until the next full sync.
+/// Runs one sync and returns the registry version that is now synced.
+///
+/// The first sync writes the node row unconditionally, as a barrier. A newly started server shows a
+/// stale catalog until its log is replayed, and a difference missed because of that would persist
+/// until the next full sync.
 async fn sync_once(
     local: &Local,
     catalog: &impl Catalog,
@@ -174,7 +179,8 @@ async fn apply_diff(
     Ok(version)
 }
 
-/// Marks registrations up to `version` as synced, after which the catalog's tags take precedence.
+/// Marks the registrations up to `version` as synced and persists their tags. From then on, the
+/// catalog's tags take precedence for instances with `EnableTagOverride`.
 async fn confirm_tags(local: &Local, version: u64, rejected_commands: &[Command]) {
     let service = |command: &Command| match command {
         Command::Register(registration) => {
@@ -187,7 +193,8 @@ async fn confirm_tags(local: &Local, version: u64, rejected_commands: &[Command]
         state.tag_overrides.confirm(version, &rejected, |id| state.services.contains_key(id))
     });
     let Some((text, data_dir)) = record.zip(local.shared.settings.data_dir.clone()) else { return };
-    // Fails only during shutdown; the next start then writes the same tags again.
+    // The blocking task fails only during shutdown. In that case the next start writes the same
+    // tags again.
     drop(tokio::task::spawn_blocking(move || TagOverrides::save(&data_dir, &text)).await);
 }
 

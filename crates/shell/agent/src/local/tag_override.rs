@@ -25,7 +25,8 @@ type Record = (Str, Str, Vec<Str>);
 pub(super) struct TagOverrides {
     /// The tags of the last registration that reached the catalog.
     written: BTreeMap<ScopedId, Vec<Str>>,
-    /// Unsynced registrations, each with its registry version and tags.
+    /// Registrations that have not reached the catalog yet, each with its registry version and
+    /// tags.
     pending: BTreeMap<ScopedId, (u64, Vec<Str>)>,
     /// `true` if `written` differs from the file.
     is_dirty: bool,
@@ -56,8 +57,8 @@ impl TagOverrides {
         }
     }
 
-    /// Notes that `row` entered the registry at `version`. `is_request` is false when an existing
-    /// definition is only loaded again.
+    /// Records that `row` was added to the registry at `version`. `is_request` is `false` if an
+    /// existing definition was merely loaded again by a restart or reload.
     pub(super) fn register(&mut self, row: &NodeService, version: u64, is_request: bool) {
         let id = ScopedId::from_service(row);
         if !row.enable_tag_override {
@@ -77,7 +78,8 @@ impl TagOverrides {
         self.is_dirty |= self.written.remove(id).is_some();
     }
 
-    /// Returns `true` if the agent's tags have yet to be synced.
+    /// Returns `true` if the tags of the instance's last registration have not been synced to the
+    /// catalog yet.
     pub(super) fn is_pending(&self, id: &ScopedId) -> bool {
         self.pending.contains_key(id)
     }

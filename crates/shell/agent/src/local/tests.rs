@@ -426,7 +426,7 @@ async fn cancelled_registration_still_completes() {
     let mut changes = local.subscribe();
     let body = json!({"Name": "web", "Check": {"TTL": "1m"}});
     {
-        // Polled once and then dropped: the change has begun.
+        // Poll the future once to start the registration, then drop it.
         let registering = register(&local, body);
         let mut registering = std::pin::pin!(registering);
         assert!(futures_util::poll!(registering.as_mut()).is_pending());

@@ -32,7 +32,7 @@ struct Shared {
     worker: Worker<String>,
     /// Total size of queued lines, in bytes.
     queued_bytes: Arc<AtomicUsize>,
-    /// Number of lines dropped since the last one was queued.
+    /// Number of lines dropped since a line was last queued successfully.
     dropped: AtomicUsize,
 }
 
@@ -83,7 +83,8 @@ impl AuditLog {
         if dropped > 0 {
             tracing::warn!(lost = dropped, "the audit log queue has recovered");
         }
-        // The worker closes only after the agent has stopped serving requests.
+        // Sending fails only if the worker is closed, and it closes only after the agent has
+        // stopped serving requests.
         let _ = shared.worker.send(line);
     }
 

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tracing::{Level, level_filters::LevelFilter};
 
-/// Number of lines that a slow reader may lag behind before it misses some.
+/// Number of lines by which a slow reader may lag before it starts to miss lines.
 const CAPACITY: usize = 512;
 /// Log levels, from least to most verbose.
 const LEVELS: [Level; 5] = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE];
@@ -30,7 +30,7 @@ struct Shared {
     sender: broadcast::Sender<Arc<Line>>,
     /// Number of readers of each level, in the order of [`LEVELS`].
     readers: Mutex<[usize; LEVELS.len()]>,
-    /// Number of leading [`LEVELS`] that are enabled.
+    /// Number of enabled log levels, counted from the start of [`LEVELS`].
     enabled_levels: AtomicUsize,
 }
 

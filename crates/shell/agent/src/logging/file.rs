@@ -15,13 +15,14 @@ use std::{
 pub struct LogFile {
     config: config::LogFile,
     file: File,
-    /// Device and inode number.
+    /// Device and inode numbers of the open file, used to detect that it was moved.
     identity: [u64; 2],
     created_at: SystemTime,
     size_bytes: u64,
     /// `true` for a regular file. Pipes and terminals cannot be rotated.
     is_regular_file: bool,
-    /// `true` after a short write, whose remainder must go to the same file.
+    /// `true` after a short write. The rest of the data must go to the same file, so rotation is
+    /// postponed.
     is_mid_write: bool,
 }
 
@@ -116,7 +117,7 @@ impl LogFile {
                 .collect();
         rotated.sort();
         let surplus = rotated.len().saturating_sub(max_files);
-        // A failed removal does not stop the others.
+        // Attempt every removal before reporting the first error.
         let oldest = rotated.into_iter().take(surplus);
         let removed: Vec<_> = oldest.map(|(_, path)| fs::remove_file(path)).collect();
         removed.into_iter().collect()
@@ -176,7 +177,7 @@ mod tests {
             log.write_all(line.as_bytes()).unwrap();
         }
         assert_eq!(fs::read_to_string(&config.path).unwrap(), "five\n");
-        // The unrelated file, the active log and two rotated logs.
+        // The directory holds the unrelated file, the active log and two rotated logs.
         assert_eq!(count_files(folder.path()), 4);
         let mode = fs::metadata(&config.path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
@@ -195,7 +196,7 @@ mod tests {
     fn reopens_after_external_move() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name);
-        // Named like a rotated log, but cannot be removed.
+        // This directory is named like a rotated log, but removing it as a file fails.
         fs::create_dir(path("consul-1.log")).unwrap();
         let config = config::LogFile {
             path: path("consul.log"),

@@ -17,7 +17,7 @@ const BACKLOG: i32 = 1_024;
 /// Binds a non-blocking TCP listener with keepalive enabled.
 pub(crate) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = bind(address, Type::STREAM, Protocol::TCP, |socket| {
-        // A previous agent's connections may still be in `TIME_WAIT`.
+        // Allow binding while connections of a previous agent process are still in `TIME_WAIT`.
         socket.set_reuse_address(true)
     })?;
     // Accepted sockets inherit the keepalive settings.
@@ -48,7 +48,8 @@ pub(crate) fn bind(
     };
     if address.ip().is_unspecified() && address.is_ipv4() {
         match bind_to((Ipv6Addr::UNSPECIFIED, address.port()).into()) {
-            // IPv6 is unavailable, or another process holds the port for IPv6 only.
+            // Fall back to IPv4 if IPv6 is unavailable, or if another process holds the port for
+            // IPv6 only.
             Err(error) if is_ipv6_unavailable(&error) => {}
             bound => return bound,
         }
@@ -72,7 +73,7 @@ mod tests {
     fn falls_back_to_ipv4_when_ipv6_port_is_taken() {
         let other = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP)).unwrap();
         other.set_only_v6(true).unwrap();
-        // Skipped on hosts without IPv6.
+        // The test is skipped on hosts without IPv6.
         if other.bind(&SocketAddr::from((Ipv6Addr::LOCALHOST, 0)).into()).is_ok() {
             other.listen(1).unwrap();
             let port = other.local_addr().unwrap().as_socket().unwrap().port();
@@ -91,7 +92,7 @@ mod tests {
         let accepted = SockRef::from(&accepted);
         assert!(accepted.keepalive().unwrap());
         assert_eq!(accepted.tcp_keepalive_time().unwrap(), KEEPALIVE_INTERVAL);
-        // Hosts without IPv6 fall back to IPv4.
+        // Test IPv6 only if the host supports it; otherwise the listener has fallen back to IPv4.
         if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
             TcpStream::connect((Ipv6Addr::LOCALHOST, port)).unwrap();
             assert_eq!(listener.accept().unwrap().1.ip(), Ipv6Addr::LOCALHOST);

@@ -32,7 +32,7 @@ pub struct ConnectionPermit {
     last_request: Arc<Mutex<LastRequest>>,
 }
 
-/// The last request on a connection. All fields are empty before the first one.
+/// The last request on a connection. All fields are empty until the first request arrives.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LastRequest {
     pub method: String,

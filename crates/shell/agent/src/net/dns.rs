@@ -37,7 +37,8 @@ use crate::{AgentTokens, RateLimiter, Rpc};
 
 pub(crate) use sockets::DnsSockets;
 
-/// Maximum number of concurrent recursive queries. Further ones fail immediately with SERVFAIL.
+/// Maximum number of concurrent recursive queries. Queries beyond the limit fail immediately with
+/// SERVFAIL.
 const MAX_RECURSIONS: usize = 1_024;
 
 /// The settings of the listener, apart from its sockets.
@@ -49,13 +50,14 @@ pub(crate) struct Settings {
     pub(crate) datacenter: String,
     /// This node's name.
     pub(crate) node: Str,
-    /// The agent's partition in lower case; the default for names without one.
+    /// The agent's partition, in lower case. It applies to DNS names that do not specify a
+    /// partition.
     pub(crate) partition: String,
     /// Value of the `translate_wan_addrs` setting.
     pub(crate) translate_wan: bool,
 }
 
-/// A running listener.
+/// Handle to the running DNS server.
 #[derive(Clone, Debug)]
 pub(crate) struct DnsServer {
     shared: Arc<Shared>,
@@ -134,7 +136,8 @@ pub(crate) fn serve(
     serve_from_source(sockets, Box::new(context), settings, tasks, stopping)
 }
 
-/// Runs queries of one type for a [`DnsSource`]; `None` if the agent's token is unknown.
+/// Runs store queries of one type for a [`DnsSource`]. A lookup returns `None` if the agent's DNS
+/// token is unknown.
 trait TryLookup<Q: StoreQuery> {
     fn try_lookup(&self, query: &Q) -> Option<Q::Rows>;
 }
@@ -192,7 +195,7 @@ fn serve_from_source(
 
 /// A query that DNS resolution runs.
 trait DnsQuery: StoreQuery {
-    /// The RPC that Consul makes for this lookup.
+    /// Name of the RPC that Consul makes for this lookup, used to label rate limit metrics.
     const RPC: &'static str = "Health.ServiceNodes";
 }
 
@@ -210,11 +213,12 @@ impl DnsQuery for query::NodeServicesByNameOrId {}
 impl DnsQuery for query::VirtualAddressGet {}
 impl DnsQuery for query::NamespaceGet {}
 
-/// Store access for one DNS request. All its reads count as one against the rate limit.
+/// Store access for one DNS request. All reads of the request together count as a single read
+/// against the rate limit.
 struct RequestReads<'s> {
     source: &'s (dyn DnsSource + 'static),
     admitted: OnceCell<bool>,
-    /// Cleared when a read fails, so that the response is an error rather than NXDOMAIN.
+    /// `false` once a read has failed, so that the response is an error rather than NXDOMAIN.
     reads_succeeded: Cell<bool>,
 }
 

@@ -21,12 +21,13 @@ use crate::{ConnectionPermit, Connections, PrefaceTimeout};
 
 /// First byte of a TLS handshake record.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// Timeout for each of the first byte, the TLS handshake and the HTTP/2 preface.
+/// Timeout that applies separately to a connection's first byte, its TLS handshake and its HTTP/2
+/// preface.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Grace period for in-flight calls on shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of connections per client address that have not yet sent the HTTP/2 preface.
-/// Generous, because peers behind a gateway share an address.
+/// Maximum number of connections per client address that have not yet sent the HTTP/2 preface. The
+/// limit is high because peers behind a gateway share one address.
 const MAX_HANDSHAKES_PER_CLIENT: usize = 100;
 /// Maximum number of concurrent streams per connection, as in Consul.
 const MAX_STREAMS: u32 = 2_048;

@@ -39,9 +39,10 @@ pub(crate) struct Listeners {
     pub(crate) api: ApiListeners,
     /// The DNS sockets, for UDP and TCP.
     pub(crate) dns: DnsSockets,
-    /// gRPC with or without TLS, detected from the first byte. Peers may dial either port with TLS.
+    /// Listeners for `ports.grpc`. They accept both plaintext and TLS, detected from the first
+    /// byte, so that peers can dial either gRPC port with TLS.
     pub(crate) grpc: Vec<TcpListener>,
-    /// gRPC over TLS.
+    /// Listeners for `ports.grpc_tls`, which accept only TLS.
     pub(crate) grpc_tls: Vec<TcpListener>,
 }
 
@@ -93,8 +94,8 @@ fn addresses(config: &AgentConfig) -> Vec<(&'static str, IpAddr)> {
     all
 }
 
-/// Rejects an address that is not local. Tries to bind instead of listing interfaces, because the
-/// OS may allow non-local binds.
+/// Rejects an address that this host cannot bind. The check binds a socket instead of listing the
+/// interfaces, because the OS may be configured to allow non-local binds.
 fn require_local_address(setting: &'static str, ip: IpAddr) -> Result<(), StartError> {
     match UdpSocket::bind((ip, 0)) {
         Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
@@ -154,7 +155,7 @@ mod tests {
 
     #[test]
     fn rejects_nonlocal_address_and_lists_alternatives() {
-        // Reserved for documentation, so no host has it.
+        // This address is reserved for documentation, so no host has it.
         let error =
             require_local_address("bind_addr", [198, 51, 100, 7].into()).unwrap_err().to_string();
         let rest = error.strip_prefix(

@@ -17,8 +17,8 @@ use crate::ConnectionPermit;
 /// Length of a client's connection preface, in bytes (RFC 9113 section 3.4).
 const PREFACE_LEN: usize = 24;
 
-/// A byte stream whose reads fail as timed out when the client has not sent its HTTP/2 connection
-/// preface in time.
+/// A stream wrapper whose reads fail with a timeout error if the client does not send the HTTP/2
+/// connection preface in time.
 #[derive(Debug)]
 pub struct PrefaceTimeout<S> {
     stream: S,

@@ -1,5 +1,5 @@
-//! `limits.request_limits`: one token bucket for the reads of all clients, and one for their
-//! writes. The agent's own work, such as anti-entropy, is never limited.
+//! Enforces `limits.request_limits` with one token bucket for the reads of all clients and one for
+//! their writes. The agent's own work, such as anti-entropy, is never limited.
 
 use std::sync::{
     Arc,
@@ -23,15 +23,16 @@ pub enum Rpc {
     Write(&'static str),
 }
 
-/// A request over an enforced limit. Clients match on the text before the semicolon.
+/// Error for a request that exceeds an enforced rate limit. Clients match on the part of the
+/// message before the semicolon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RateLimited {
-    /// A read, which another server could serve.
+    /// The read limit was exceeded. The client may retry against another server.
     #[error(
         "rate limit exceeded, try again later or against a different server; the limit is limits.request_limits.read_rate"
     )]
     Read,
-    /// A write, which only the leader can serve.
+    /// The write limit was exceeded. Only the leader serves writes, so the client must retry later.
     #[error(
         "rate limit exceeded for operation that can only be performed by the leader, try again later; the limit is limits.request_limits.write_rate"
     )]
@@ -47,7 +48,7 @@ pub struct RateLimiter {
 #[derive(Debug)]
 struct Shared {
     metrics: Arc<Metrics>,
-    /// Lets requests skip the lock while the mode is `disabled`.
+    /// `false` while the mode is `disabled`, so that requests can skip taking the lock.
     is_enabled: AtomicBool,
     state: Mutex<State>,
 }
@@ -55,7 +56,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     is_enforced: bool,
-    /// `None` for no limit.
+    /// Token bucket for reads; `None` if reads are unlimited.
     reads: Option<Bucket>,
     writes: Option<Bucket>,
 }
@@ -77,7 +78,7 @@ impl RateLimiter {
         limiter
     }
 
-    /// Applies new settings. A bucket whose rate is unchanged keeps its level.
+    /// Applies new settings. A bucket whose rate is unchanged keeps its remaining tokens.
     pub(crate) fn reload(&self, limits: RequestLimits) {
         let next = |old: Option<Bucket>, rate: Option<f64>| {
             let rate = rate?;
@@ -143,8 +144,8 @@ impl Bucket {
         Self { rate, tokens: Self::capacity(rate), refilled_at: now }
     }
 
-    /// Returns the bucket size: at least one token for any positive rate, or a low rate would admit
-    /// nothing.
+    /// Returns the bucket size for `rate`, in tokens. Any positive rate gets at least one token,
+    /// because otherwise a rate below 1 would admit no requests.
     fn capacity(rate: f64) -> f64 {
         if rate > 0.0 { (rate.floor() * BURST_SECONDS).max(1.0) } else { 0.0 }
     }

@@ -55,7 +55,8 @@ mod tests {
         let (mut program, output) = tokio::io::duplex(MAX_CHUNK_BYTES);
         let mut chunks = OutputChunks::new(output, Duration::from_secs(2));
         let print = async {
-            // Each byte arrives before the idle timeout would flush the previous one.
+            // Each byte arrives before the idle timeout elapses, so the idle timeout never flushes
+            // a chunk.
             for _ in 0..20 {
                 program.write_all(b".").await.unwrap();
                 sleep(Duration::from_millis(400)).await;

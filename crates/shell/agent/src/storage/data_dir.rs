@@ -54,8 +54,8 @@ impl DataDir {
     }
 }
 
-/// Replaces a bind error with "already running" if another agent holds this data directory, since
-/// choosing other ports would not help.
+/// Converts a bind error into [`StartError::AlreadyRunning`] if another agent holds the lock on
+/// this data directory. In that case the bind error's advice to choose other ports would not help.
 pub(crate) fn explain_bind_error(error: StartError, directory: Option<&Path>) -> StartError {
     let lock = match (&error, directory) {
         (StartError::Bind { .. } | StartError::BindDns { .. }, Some(directory)) => {

@@ -17,9 +17,9 @@ use crate::{StartError, storage::small_file};
 /// A gossip pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pool {
-    /// The servers of all datacenters.
+    /// The WAN pool, which contains the servers of all datacenters.
     Wan,
-    /// The agents of this datacenter.
+    /// The LAN pool, which contains the agents of this datacenter.
     Lan,
 }
 
@@ -53,7 +53,7 @@ pub struct Keyrings {
 #[derive(Debug)]
 struct PoolKeyring {
     pool: Pool,
-    /// `None` if the keyring is not persisted.
+    /// Path of the keyring file; `None` if the keyring is not persisted.
     file: Option<PathBuf>,
     keyring: Mutex<Keyring>,
 }
@@ -163,7 +163,7 @@ impl PoolKeyring {
 
 /// Parses a keyring file: a JSON array of strings, primary key first.
 fn parse_keyring(text: &str) -> Result<Keyring, String> {
-    // The serde error could leak a key.
+    // Discard the serde error, because its message could contain a key.
     let keys: Vec<String> = serde_json::from_str(text).map_err(|_| "not a JSON array of keys")?;
     let keys: Result<Vec<GossipKey>, KeyError> =
         keys.iter().map(|key| GossipKey::parse(key)).collect();

@@ -21,12 +21,12 @@ enum Origin {
     Generated,
 }
 
-/// Resolves and persists the node ID: the configured one, else the stored one, else the proposed
-/// one.
+/// Determines the node ID and persists it. A configured ID takes precedence, then the ID stored in
+/// the data directory, and finally the newly generated ID.
 ///
 /// # Errors
-/// Fails if the file is corrupt and no ID is configured. The catalog reserves the node name for the
-/// old ID, so registrations with a new one would be rejected.
+/// Fails if the file is corrupt and no ID is configured. A new ID cannot be used in that case,
+/// because the catalog reserves the node name for the old ID and would reject registrations.
 pub(crate) fn resolve(id: &NodeId, data_dir: Option<&Path>) -> Result<ResolvedNodeId, StartError> {
     let is_configured = matches!(id, NodeId::Configured(_));
     let origin = if is_configured { Origin::Configured } else { Origin::Generated };
@@ -42,7 +42,8 @@ pub(crate) fn resolve(id: &NodeId, data_dir: Option<&Path>) -> Result<ResolvedNo
         Some(id) if id == new.id || (!is_configured && uuid::Uuid::parse_str(&id).is_ok()) => {
             return Ok(ResolvedNodeId { id, origin: Origin::Stored });
         }
-        // Provisioning tools create empty files; before the first start no ID can have been lost.
+        // Accept an empty file, as created by some provisioning tools, if there is no Raft log yet.
+        // Before the first start, no ID can have been lost.
         Some(text) if text.is_empty() && !directory.join("raft/raft.db").exists() => {}
         Some(_) if !is_configured => return Err(StartError::NodeId { path }),
         _ => {}

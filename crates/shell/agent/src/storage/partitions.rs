@@ -1,6 +1,6 @@
 //! Tracks the partitions in which this node is registered, one per line in
-//! `<data_dir>/node-partitions`. An agent moved to another partition deregisters from the former
-//! one, since nothing else would.
+//! `<data_dir>/node-partitions`. An agent that is moved to another partition deregisters itself
+//! from its former partition, because nothing else would remove it.
 
 use std::{
     path::{Path, PathBuf},
@@ -27,8 +27,9 @@ pub(crate) struct FormerPartitions {
 }
 
 impl FormerPartitions {
-    /// Reads the file and adds `current` before anything is registered there, so an agent that is moved
-    /// twice in quick succession leaves both former partitions.
+    /// Loads the former partitions, and records `current` in the file before anything is registered
+    /// in that partition. This way an agent that is moved twice in quick succession still
+    /// deregisters from both former partitions.
     pub(crate) fn load(current: &str, data_dir: Option<&Path>) -> Result<Self, StartError> {
         let Some(directory) = data_dir else { return Ok(Self::default()) };
         let path = directory.join("node-partitions");

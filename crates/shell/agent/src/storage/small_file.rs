@@ -33,7 +33,7 @@ pub(crate) fn replace_secret(path: &Path, text: &str) -> Result<(), StartError> 
 
 fn replace_with(path: &Path, text: &str, options: &OpenOptions) -> Result<(), StartError> {
     let failed = |cause| StartError::Data { path: path.to_owned(), cause };
-    // Write to a temporary file first, so that a full disk cannot leave an empty one.
+    // Write to a temporary file first, so that a full disk cannot leave the target file empty.
     let mut name = path.as_os_str().to_owned();
     name.push(".new");
     let new = Path::new(&name);

@@ -15,9 +15,11 @@ pub(crate) fn list_interfaces() -> Vec<Interface> {
     let mut names = Vec::new();
     let mut found = Vec::new();
     for row in rows {
-        // An additional address may be called `eth0:1`.
+        // Strip the alias suffix: an interface's additional address may be listed under a name such
+        // as `eth0:1`.
         let name = row.interface_name.split(':').next().unwrap_or_default().to_owned();
-        // Link-layer entries come first, ordered by interface index.
+        // The OS lists link-layer entries first, ordered by interface index, so the order of first
+        // appearance is the interface order.
         let order = names.iter().position(|seen| *seen == name).unwrap_or_else(|| {
             names.push(name.clone());
             names.len() - 1
@@ -83,14 +85,16 @@ fn default_route_interfaces(ipv4: &str, ipv6: &str) -> BTreeSet<String> {
     let number = |text: &str| u32::from_str_radix(text, 16).ok();
     let is_used = |flags: &str| number(flags).is_some_and(|flags| flags & (UP | REJECT) == UP);
     let all_zero = |text: &str| text.bytes().all(|byte| byte == b'0');
-    // Interface, destination, gateway, flags, counters, metric, mask, …
+    // The columns are: interface, destination, gateway, flags, two counters, metric, mask, and
+    // others.
     let ipv4_routes = ipv4.lines().filter_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
         let [name, to, _, flags, _, _, metric, mask, ..] = columns.as_slice() else { return None };
         let is_default = all_zero(to) && all_zero(mask) && is_used(flags);
         is_default.then_some((metric.parse::<u32>().ok()?, *name))
     });
-    // Destination, its prefix, source, its prefix, next hop, metric, counters, flags, interface.
+    // The columns are: destination, destination prefix length, source, source prefix length, next
+    // hop, metric, two counters, flags, interface.
     let ipv6_routes = ipv6.lines().filter_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
         let [to, prefix, .., metric, _, _, flags, name] = columns.as_slice() else { return None };

@@ -4,11 +4,11 @@ use std::sync::OnceLock;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The limit before it was raised.
+/// The soft open-file limit that the process had before it was raised.
 static ORIGINAL_LIMIT: OnceLock<u64> = OnceLock::new();
 
-/// Raises the soft limit to the hard limit. With the low default, a thousand idle clients would
-/// leave no descriptor for writing a snapshot.
+/// Raises the soft open-file limit to the hard limit. With a typical default of 1024, a thousand
+/// idle clients would leave no descriptor for writing a snapshot.
 pub fn raise_open_file_limit() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     // On failure, keep the current limit.

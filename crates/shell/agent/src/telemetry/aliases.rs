@@ -18,8 +18,8 @@ const WITHOUT_HOST: [&str; 9] = [
 /// Gauges whose legacy name always included the host name.
 const WITH_HOST: [&str; 2] = ["runtime.alloc_bytes", "runtime.num_goroutines"];
 
-/// Returns gauges for the legacy names that differ from the current ones, unlabelled and summed
-/// over their series.
+/// Returns an additional gauge for each legacy name that differs from the current name. Each such
+/// gauge has no labels, and its value is the sum of all series of that metric.
 pub(super) fn legacy_gauges(gauges: &[Gauge], names: &MetricNames, host: &str) -> Vec<Gauge> {
     let (old, host) =
         if names.host.is_empty() { (&WITH_HOST[..], host) } else { (&WITHOUT_HOST[..], "") };

@@ -4,11 +4,12 @@ use std::{io, net::SocketAddr};
 
 use tokio::net::UdpSocket;
 
-/// Sends `packet` to the first address that does not immediately reject it, and returns that
-/// socket.
+/// Sends `packet` to the first address that does not immediately reject it, and returns the socket
+/// used.
 ///
-/// The search starts at `next` and advances it past the address used. A remote host's rejection
-/// only surfaces on a later send; the next search then starts with another address.
+/// The search starts at index `next`, and advances `next` past the address used. A rejection by a
+/// remote host is reported only on a later send; because `next` has advanced, the following search
+/// then starts with a different address.
 pub(super) async fn send_to_first_reachable(
     addresses: &[SocketAddr],
     next: &mut usize,

@@ -9,7 +9,8 @@ use tokio::runtime::Handle;
 use super::process::memory_bytes;
 use crate::{Agent, system::wall_clock::now};
 
-/// Label names and values, in Consul's order, which determines statsd names.
+/// Label names and values. They are in Consul's order, because statsd metric names include the
+/// label values in that order.
 pub type Labels = Vec<(&'static str, String)>;
 
 /// A gauge reading.

@@ -7,9 +7,10 @@ use metrics::Kind;
 /// A sink's wire protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
-    /// Values of labels become parts of the name.
+    /// Plain statsd, in which label values are appended to the metric name.
     Statsd,
-    /// Labels become tags, in addition to these global tags.
+    /// DogStatsD, in which labels become tags. The field holds global tags that are added to every
+    /// metric.
     DogStatsd(Vec<String>),
 }
 
@@ -46,7 +47,8 @@ impl Dialect {
         };
         let (mut name, mut tags) = (sanitize(name), Vec::new());
         match self {
-            // Some consumers reject names with an empty component.
+            // Skip empty label values, because some statsd servers reject names with an empty
+            // component.
             Self::Statsd => labels.filter(|(_, value)| !value.is_empty()).for_each(|(_, value)| {
                 name.push('.');
                 name.push_str(&sanitize(value));

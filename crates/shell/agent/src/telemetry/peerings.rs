@@ -1,5 +1,5 @@
-//! Per-peering gauges. `healthy` and `exported_services` match Consul's names and labels; the
-//! others are extensions.
+//! Per-peering gauges. `healthy` and `exported_services` have Consul's names and labels; the other
+//! gauges are Proconsul extensions.
 
 use model::{
     Caller, PeeringState, Timestamp,
@@ -14,8 +14,8 @@ use super::gauges::{Gauge, Labels};
 /// Collects the gauges of all peerings, or none if the query fails, as when peering is disabled.
 pub(super) async fn collect_peering_gauges(cluster: &ClusterClient) -> Vec<Gauge> {
     let query = query::PeeringList { partition: ALL_PARTITIONS.into() };
-    // Query as the agent: access to metrics, including peer names, is governed by a separate
-    // permission.
+    // Query as the agent rather than as the caller. Reading metrics, including the peer names in
+    // them, is authorized separately and needs no peering permission.
     let options = server::ReadOptions::STALE;
     let Ok(response) = cluster.query(&Caller::Agent, &query, options).await else {
         return Vec::new();

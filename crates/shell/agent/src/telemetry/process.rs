@@ -25,7 +25,7 @@ pub struct ProcessMetric {
 /// Reads the metrics of this process.
 pub fn process_metrics() -> Vec<ProcessMetric> {
     let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).ok();
-    // The listing includes its own descriptor.
+    // Subtract the descriptor that is opened to list the directory.
     let open = fs::read_dir("/proc/self/fd").ok().map(|all| all.count().saturating_sub(1) as u64);
     let gauge = |name, value: Option<u64>| (name, "gauge", value.map(|value| value as f64));
     let all = [

@@ -125,8 +125,8 @@ impl Sink {
         }
     }
 
-    /// Removes the host name for DogStatsD: Datadog adds a host tag, and its dashboards expect
-    /// names without it.
+    /// Returns the naming rules for this sink. DogStatsD names omit the host name, because Datadog
+    /// adds a host tag and its dashboards expect names without it.
     fn sink_names(&self, names: MetricNames) -> MetricNames {
         match self.dialect {
             Dialect::Statsd => names,

@@ -12,8 +12,8 @@ use crate::system::wall_clock::now;
 
 /// Interval between warnings, as in Consul.
 pub(crate) const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
-/// Remaining validity below which a warning is logged (28 days, in nanoseconds). Capped at 40% of
-/// the certificate's lifetime.
+/// Remaining validity below which an expiry warning is logged: 28 days, in nanoseconds. For a
+/// short-lived certificate, 40% of its lifetime is used instead if that is less.
 const WARNING_THRESHOLD_NANOS: i64 = 28 * 86_400 * 1_000_000_000;
 
 /// A certificate file, and the period in which it is valid.
@@ -33,8 +33,8 @@ impl CertificateValidity {
         Self { file: file.clone(), not_before: chain.not_before, not_after: chain.not_after }
     }
 
-    /// Returns a warning if the certificate is invalid or about to expire. It is served regardless,
-    /// because clients validate it with their own clocks.
+    /// Returns a warning if the certificate has expired, is not yet valid or expires soon. The
+    /// certificate is served regardless, because clients validate it against their own clocks.
     fn warning(&self, now: Timestamp) -> Option<String> {
         let (not_before, not_after) = (self.not_before.0, self.not_after.0);
         let remaining = not_after.saturating_sub(now.0);

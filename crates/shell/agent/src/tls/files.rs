@@ -41,12 +41,12 @@ enum Cause {
     TooDeep,
 }
 
-/// The contents of the files.
+/// The certificates, keys and CAs loaded from the files named in the `tls` sections.
 #[derive(Debug)]
 pub(crate) struct TlsFiles {
     https: ListenerSettings,
     grpc: ListenerSettings,
-    /// Every certificate file, once each.
+    /// Validity period of each certificate file, without duplicates.
     pub(crate) certificates: Vec<CertificateValidity>,
     /// One-line warnings about likely mistakes.
     pub(crate) warnings: Vec<String>,
@@ -60,8 +60,8 @@ struct LoadReport {
 }
 
 impl TlsFiles {
-    /// Reads all files, including those of the still unused `tls.internal_rpc`, so that mistakes
-    /// surface early.
+    /// Reads all configured TLS files. The files of `tls.internal_rpc` are not used yet, but are
+    /// also read so that mistakes surface early.
     ///
     /// # Errors
     /// Fails on the first missing or unreadable file, or mismatched certificate and key.
@@ -192,7 +192,8 @@ fn file_error(file: &TlsFile, cause: Cause) -> TlsFileError {
 }
 
 impl LoadReport {
-    /// Warns about a file, once even if several sections name it.
+    /// Records a warning about a file. Duplicates are omitted, because several sections may name
+    /// the same file.
     fn warn(&mut self, file: &TlsFile, problem: &str) {
         let warning = format!("{}: {}: {problem}", file.key, file.path.display());
         if !self.warnings.contains(&warning) {

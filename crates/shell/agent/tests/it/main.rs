@@ -1,4 +1,4 @@
-//! Whole agents in one process.
+//! Integration tests that run complete agents in one process.
 
 mod acl;
 mod metrics;

@@ -1,4 +1,4 @@
-//! Metrics reach the sinks that are configured.
+//! Tests that metrics reach the configured sinks.
 
 use std::{
     io::Read,
@@ -9,7 +9,7 @@ use std::{
 use agent::Agent;
 use product_tests::{poll::WAIT_TIMEOUT, ports};
 
-/// Starts an agent that sends its metrics to these addresses.
+/// Starts an agent with `telemetry` as the body of its `telemetry` configuration block.
 async fn start(telemetry: &str) -> Agent {
     let (grpc, grpc_tls) = (ports::free_port(), ports::free_port());
     let hcl = format!(

@@ -135,7 +135,8 @@ async fn same_peer_name_is_isolated_per_partition() {
             wait_for_imports(hub.server(), partition, PEER_NAME, 1).await,
             [format!("default/of-{partition}")]
         );
-        // The service keeps its namespace from the hub. Its partition is the importer's.
+        // An imported service keeps the namespace that it has in the hub, but is stored in the
+        // importing cluster's partition.
         assert_eq!(
             wait_for_imports(other.server(), "default", "hub", 1).await,
             [format!("dev/hub-{partition}")]

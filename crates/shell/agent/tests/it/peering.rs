@@ -1,5 +1,5 @@
-//! Two clusters in one process, over real sockets: token, establish, export, change, un-export,
-//! delete.
+//! Tests of two peered clusters in one process, connected over real sockets. They cover token
+//! generation, establishment, exporting and unexporting services, and deletion.
 
 use agent::Agent;
 use model::{
@@ -151,7 +151,7 @@ pub(super) async fn peer_clusters(alpha: &Server, beta: &Server) {
     wait_for_state(beta, "alpha", Some(PeeringState::Active)).await;
 }
 
-/// peering/T-15
+/// Covers trap peering/T-15.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn services_replicate_both_ways_until_removed() {
     let (one, two) = (start("dc1").await, start("dc2").await);
@@ -186,7 +186,7 @@ async fn services_replicate_both_ways_until_removed() {
     two.shutdown().await;
 }
 
-/// peering/I-23
+/// Covers trap peering/I-23.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn names_can_peer_again_after_acceptor_deletes() {
     let (one, two) = (start("dc1").await, start("dc2").await);
@@ -224,7 +224,7 @@ async fn reestablishing_with_other_cluster_ends_old_stream() {
     }
 }
 
-/// peering/T-40
+/// Covers trap peering/T-40.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_secrets_never_reach_the_raft_log() {
     let grpc = free_port();
@@ -234,7 +234,8 @@ async fn invalid_secrets_never_reach_the_raft_log() {
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://127.0.0.1:{grpc}"));
     let channel = endpoint.unwrap().connect().await.unwrap();
     let mut client = wire_grpc::PeerStreamServiceClient::new(channel);
-    // A new server makes its own initial writes, so a round may need repeating.
+    // A new server's startup writes also advance the index, so repeat the attempts until a round
+    // completes without any write.
     for round in 1.. {
         let before = agent.server().store().index();
         for (peer_id, secret, code) in [
@@ -259,7 +260,7 @@ async fn invalid_secrets_never_reach_the_raft_log() {
     agent.shutdown().await;
 }
 
-/// peering/T-30, peering/T-31
+/// Covers traps peering/T-30 and peering/T-31.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn active_state_is_reported_but_not_stored() {
     let (one, two) = (start("dc1").await, start("dc2").await);

@@ -59,12 +59,13 @@ async fn next_read_includes_acknowledged_write() {
     agent.shutdown().await;
 }
 
-/// Each new instance adds rows that the previous result did not watch.
+/// Each new instance adds rows that the previous result did not watch. A result computed
+/// concurrently with such a write must still notice later changes to those rows.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn racing_result_is_not_cached_with_stale_dependencies() {
     let agent = start("dc1").await;
     let server = agent.server();
-    // Also dropped on panic, which stops the other reader.
+    // The background reader runs while this `Arc` is alive, so it also stops if the test panics.
     let running = Arc::new(());
     let reader = {
         let (server, running) = (server.clone(), Arc::downgrade(&running));
@@ -77,7 +78,8 @@ async fn racing_result_is_not_cached_with_stale_dependencies() {
     let mut missed = Vec::new();
     for number in 0..100 {
         let id = format!("web-{number:03}");
-        // The first write makes the other reader recompute, so that the second can race with it.
+        // The first write makes the background reader recompute its result, so that the following
+        // writes can race with that computation.
         for (id, port) in [("web-000", number), (&*id, 1), (&*id, 2)] {
             register(server, id, port).await;
         }

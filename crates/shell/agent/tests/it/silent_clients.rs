@@ -27,8 +27,8 @@ async fn limits_silent_connections_per_address() {
     let closed = timeout(WAIT_TIMEOUT, one_more.read_to_end(&mut Vec::new())).await;
     assert!(closed.is_ok(), "a connection over the limit was accepted");
     let (first, last) = (0, MAX_SILENT_CONNECTIONS - 1);
-    // An accepted connection would only close on its timeout, after the earlier ones. Those are
-    // still open, so it was rejected immediately.
+    // An accepted connection would be closed only by its timeout, after the earlier connections.
+    // The earlier connections are still open, so the extra connection was rejected immediately.
     assert!(silent[last].try_read(&mut [0; 16]).is_err(), "an earlier connection was closed");
 
     for number in [first, last] {

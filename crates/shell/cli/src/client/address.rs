@@ -8,8 +8,8 @@ use super::error::ClientError;
 pub(super) struct Address {
     pub(super) endpoint: Endpoint,
     pub(super) tls: bool,
-    /// Host for the `Host` header and for messages, such as `127.0.0.1:8500`; `localhost` for a
-    /// Unix socket.
+    /// Host used in the `Host` header and in error messages, such as `127.0.0.1:8500`. For a Unix
+    /// socket, the host is `localhost`.
     pub(super) host: String,
     /// Path prefix before `/v1/…`: empty or `/prefix`.
     pub(super) prefix: String,
@@ -24,8 +24,8 @@ pub(super) enum Endpoint {
 }
 
 impl Address {
-    /// Parses `host:port`, `http://…`, `https://…` or `unix://…`. If `tls` is set (by
-    /// `CONSUL_HTTP_SSL`), the first two forms also use HTTPS.
+    /// Parses `host:port`, `http://…`, `https://…` or `unix://…`. If `tls` is `true` (from
+    /// `CONSUL_HTTP_SSL`), HTTPS is used whatever the scheme.
     pub(super) fn parse(text: &str, tls: bool) -> Result<Self, ClientError> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
         let tls = match scheme {
@@ -38,7 +38,8 @@ impl Address {
             }
             scheme => return Err(ClientError::UnknownScheme(scheme.to_owned())),
         };
-        // Checked before splitting off the path, because a password may contain a slash.
+        // Look for credentials before splitting off the path, because a password may contain a
+        // slash.
         if rest.contains('@') {
             return Err(ClientError::CredentialsInAddress);
         }

@@ -25,7 +25,8 @@ pub(super) trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Connection for S {}
 
-/// Opens a connection. Errors use the wording of Go's network stack where one exists.
+/// Opens a connection to the configured endpoint. Error messages match those of Go's `net` package
+/// where possible.
 pub(super) async fn dial(
     options: &ClientOptions,
     tls: Option<&Arc<ClientConfig>>,
@@ -54,8 +55,8 @@ pub(super) async fn dial(
 const NO_AGENT_HINT: &str =
     "; no agent is listening at this address: start one (`consul agent -dev`), or set -http-addr";
 
-/// Tries each address of `host` in turn. Reports the first failure, with `hint` appended if the
-/// connection was refused.
+/// Connects to the first reachable address of `host`. If all addresses fail, returns the first
+/// error, with `hint` appended if the connection was refused.
 async fn connect(host: &str, port: u16, hint: &str) -> Result<TcpStream, String> {
     let lookup_error = |cause: &str| format!("dial tcp: lookup {host}: {cause}");
     let addresses =

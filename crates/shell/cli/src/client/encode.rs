@@ -2,7 +2,8 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// Escapes all but the unreserved characters (RFC 3986, 2.3).
+/// Characters to percent-encode in a URL component: all except the unreserved characters (RFC 3986,
+/// section 2.3).
 const COMPONENT_ESCAPES: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const PATH_ESCAPES: &AsciiSet = &COMPONENT_ESCAPES
@@ -17,8 +18,9 @@ const PATH_ESCAPES: &AsciiSet = &COMPONENT_ESCAPES
     .remove(b'@');
 const QUERY_ESCAPES: &AsciiSet = &COMPONENT_ESCAPES.remove(b' ');
 
-/// Encodes a path, keeping `/` and the other characters that are legal in one. Empty, `.` and `..`
-/// segments are escaped so that servers do not normalize them out of a name.
+/// Percent-encodes a URL path, keeping `/` and the other characters that paths allow. Empty, `.`
+/// and `..` segments are escaped, because servers would otherwise normalize them away and change
+/// the key or name in the path.
 pub(super) fn path(text: &str) -> String {
     let encoded = utf8_percent_encode(text, PATH_ESCAPES).to_string();
     let (root, rest) = encoded.split_at(usize::from(encoded.starts_with('/')));

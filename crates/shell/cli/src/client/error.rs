@@ -44,7 +44,7 @@ pub(crate) enum ClientError {
         method: String,
         /// Full URL, including the query string.
         url: String,
-        /// Cause, in the wording of Go's network stack where one exists.
+        /// Cause of the failure, worded as in Go's `net` package where possible.
         reason: String,
     },
     /// The response status is not 200.
@@ -71,7 +71,8 @@ pub(crate) enum ApiErrorKind<'a> {
 }
 
 impl ClientError {
-    /// Classifies an error response. Commands match on the result, never on the body.
+    /// Classifies an error response by its body text, so that commands do not have to match on
+    /// message strings.
     pub(crate) fn api_error_kind(&self) -> Option<ApiErrorKind<'_>> {
         let Self::Status { body, .. } = self else { return None };
         if body.contains("lacks permission") {

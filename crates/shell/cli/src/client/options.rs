@@ -22,7 +22,7 @@ pub(crate) struct ClientOptions {
     pub(super) tls: TlsOptions,
     /// Query parameters added to every request: datacenter, namespace and partition.
     pub(super) default_params: Vec<(&'static str, String)>,
-    /// Allows stale reads from any server.
+    /// Allows any server to serve reads, so results may be stale.
     pub(super) stale: bool,
     /// `false` if the target is a third-party server rather than an agent.
     pub(super) is_agent: bool,
@@ -38,7 +38,7 @@ pub(super) struct TlsOptions {
     pub(super) client_cert: Option<std::path::PathBuf>,
     pub(super) client_key: Option<std::path::PathBuf>,
     pub(super) server_name: Option<String>,
-    /// Set by `CONSUL_HTTP_SSL_VERIFY=false`.
+    /// Disables verification of the server's certificate. Set by `CONSUL_HTTP_SSL_VERIFY=false`.
     pub(super) skip_verify: bool,
 }
 

@@ -56,7 +56,7 @@ impl<'a> Request<'a> {
         request
     }
 
-    /// Appends a query parameter, keeping any others of the same name.
+    /// Appends a query parameter, keeping existing parameters of the same name.
     pub(crate) fn query(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.query.entry(name).or_default().push(value.into());
         self
@@ -205,13 +205,14 @@ impl Client {
         let stream = TokioIo::new(WriteFirstStream::new(stream));
         let (sender, connection) =
             http1::handshake(stream).await.map_err(|error| transport_reason(&error))?;
-        // The task ends when the sender is dropped; errors surface through the pending request.
+        // The connection task ends when the sender is dropped. Connection errors are reported by
+        // the pending request.
         drop(tokio::spawn(async move { drop(connection.await) }));
         Ok(sender)
     }
 }
 
-/// Converts `GET` to `Get`, as Go names the operation in its errors.
+/// Converts a method name such as `GET` to `Get`, the spelling used in Go's HTTP error messages.
 fn go_method_name(method: &Method) -> String {
     let name = method.as_str();
     name.get(..1).map_or_else(String::new, |first| {

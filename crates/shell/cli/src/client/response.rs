@@ -75,7 +75,7 @@ impl Response {
 pub(crate) struct LineStream {
     body: Incoming,
     buffer: Vec<u8>,
-    /// Holds the connection open.
+    /// Request sender, retained to keep the connection open while the body is read.
     _sender: SendRequest<RequestBody>,
 }
 

@@ -74,7 +74,8 @@ fn load_certificates(
         .map_err(|error| pem_error(what, path, &error))
 }
 
-/// Loads the certificates from every file in a directory, skipping files without any.
+/// Loads the certificates from every file in a directory. Files that are unreadable or contain no
+/// valid certificates are skipped.
 fn load_ca_directory(directory: &Path) -> Result<Vec<CertificateDer<'static>>, ClientError> {
     let entries = std::fs::read_dir(directory).map_err(|error| ClientError::TlsFile {
         what: "CA directory",

@@ -15,7 +15,8 @@ use crate::environment::Environment;
 const MAX_RESPONSE_HEAD_BYTES: usize = 8 * 1024;
 
 impl ClientOptions {
-    /// Honours `HTTPS_PROXY` and `NO_PROXY`. Loopback addresses are never proxied.
+    /// Selects a forward proxy for an HTTPS target from `HTTPS_PROXY` and `NO_PROXY`. Loopback
+    /// addresses are never proxied.
     #[must_use]
     pub(crate) fn with_proxy_from_env(mut self, environment: &Environment) -> Self {
         let proxies = proxy::matcher(|name| environment.variable(name).map(str::to_owned));
@@ -81,7 +82,7 @@ mod tests {
         ClientOptions::external(url).unwrap().with_proxy_from_env(&environment).proxy
     }
 
-    /// The proxy is an in-memory pipe; nothing is dialed.
+    /// An in-memory pipe stands in for the proxy, so the test opens no network connection.
     #[tokio::test]
     async fn tunnels_to_remote_https_servers_with_connect() {
         for direct in ["http://sts.example", "https://sts.internal", "https://127.0.0.1:1"] {

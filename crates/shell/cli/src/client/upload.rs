@@ -18,8 +18,8 @@ const CHUNK_BYTES: u64 = 256 << 10;
 
 pub(super) type RequestBody = Either<Full<Bytes>, Upload>;
 
-/// A file streamed as a request body. Reads block, which is harmless because a command runs nothing
-/// else concurrently.
+/// A file streamed as a request body. The file is read with blocking I/O; this is harmless because
+/// the CLI runs no other work during an upload.
 pub(crate) struct Upload {
     pub(crate) file: File,
     /// Bytes left to send; `None` for a pipe.

@@ -54,7 +54,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WriteFirstStream<S> {
     ) -> Poll<io::Result<usize>> {
         let written = match Pin::new(&mut self.stream).poll_write(context, bytes) {
             Poll::Pending => return Poll::Pending,
-            // The agent closed the connection, but its response can still be read.
+            // The agent has closed the connection. Report the write as successful so that the
+            // agent's response can still be read.
             Poll::Ready(Err(error)) if is_disconnect(&error) => Ok(bytes.len()),
             Poll::Ready(written) => written,
         };

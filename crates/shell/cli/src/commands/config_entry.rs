@@ -29,7 +29,7 @@ pub(crate) const GROUP: HelpPage = HelpPage {
     ],
 };
 
-/// Fails if the required `-kind` or `-name` flag is empty.
+/// Returns the value of a required flag, or fails if the value is empty.
 fn require_flag<'a>(value: &'a str, flag: &str) -> Result<&'a str, Failure> {
     if value.is_empty() {
         return Err(Failure::new(format!("Must specify the -{flag} parameter")));

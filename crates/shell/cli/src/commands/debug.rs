@@ -33,7 +33,8 @@ const STATIC_TARGETS: [(&str, &str); 4] = [
 ];
 /// Minimum time allowed for the first metrics request, even if `-duration` is shorter.
 const FIRST_METRICS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Targets that are captured for the whole duration.
+/// Name of the metrics target. Like logs and profiles, metrics are captured for the whole
+/// `-duration`.
 const METRICS_TARGET: &str = "metrics";
 const LOGS_TARGET: &str = "logs";
 const PROFILES_TARGET: &str = "pprof";
@@ -202,7 +203,7 @@ impl Debug {
         for (target, path) in
             STATIC_TARGETS.into_iter().filter(|(target, _)| self.is_selected(target))
         {
-            // Continue after a failure: it may be the very fault under investigation.
+            // Continue if a target fails, because that failure may be the problem being debugged.
             match client.get(path).fetch::<Value>().await {
                 Ok(response) => {
                     dir.write_json(target, &response).context("Static capture failed")?
@@ -310,8 +311,8 @@ impl OutputDir {
         writeln!(self.create_file(&format!("{name}.json"))?, "{value:#}")
     }
 
-    /// Creates the archive file next to the directory. This happens before the capture, so that an
-    /// existing file is detected early. On failure, the still empty directory is removed.
+    /// Creates the archive file next to the output directory. Call this before capturing, so that a
+    /// name conflict is detected early. On failure, the empty output directory is removed.
     fn create_archive_file(&self) -> io::Result<File> {
         let mut name = self.0.clone().into_os_string();
         name.push(".tar.gz");

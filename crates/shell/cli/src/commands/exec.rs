@@ -100,7 +100,8 @@ impl Subcommand for Exec {
         };
         // Destroy the session first, so that no agent can write after the keys are deleted.
         session.destroy(&client).await;
-        // The session's locked keys are already gone; this removes the rest.
+        // Destroying the session deleted the keys that it locked. Delete the job's remaining keys
+        // too.
         drop(client.delete(&format!("/v1/kv/{job_prefix}")).query("recurse", "").send().await);
         outcome
     }

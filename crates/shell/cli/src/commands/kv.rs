@@ -41,7 +41,8 @@ fn key_argument(call: &Invocation<'_>) -> Result<String, Failure> {
     }
 }
 
-/// Strips one leading `/`. A key that really starts with a slash is written with two.
+/// Strips one leading `/` from a key argument. To name a key that starts with a slash, the user
+/// types two slashes.
 fn strip_leading_slash(arg: &str) -> &str {
     arg.strip_prefix('/').unwrap_or(arg)
 }

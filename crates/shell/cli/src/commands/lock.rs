@@ -35,7 +35,7 @@ use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 use crate::system::interrupt::Interrupt;
 
-/// Exit code with `-child-exit-code` if the child fails.
+/// Exit code used when the child fails and `-child-exit-code` is set.
 const EXIT_CHILD_FAILED: u8 = 2;
 /// Timeout for releasing the lock. If it expires, the lock is freed when the session ends.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -231,7 +231,8 @@ impl Lock {
         }
         let mut outcome = self.run_child(call, interrupt, lock, (session, session_lost)).await;
         let release = async {
-            // The child may have exited before the loss was noticed.
+            // The lock may have been lost without notice before the child exited, so check that it
+            // was still held.
             if !lock.release(client, &session.id).await.context("Lock release failed")? {
                 outcome = Outcome::LockLost;
             }

@@ -163,8 +163,8 @@ impl Member {
         }
     }
 
-    /// Returns the sort key: servers first, then the default partition, then segment, partition and
-    /// name.
+    /// Returns a key that sorts servers before clients and the default partition before other
+    /// partitions. Ties are ordered by segment, partition and name.
     fn sort_key(&self) -> impl Ord + '_ {
         (
             Reverse(self.is_server()),

@@ -97,9 +97,11 @@ impl Rtt {
     }
 }
 
-/// Returns the agent's coordinate, unless `coordinates` already contains it: an agent publishes its
-/// coordinate to the catalog only some seconds after starting. Also returns `None` if the agent's
-/// coordinate cannot be read, for example for lack of permission.
+/// Fetches the agent's own coordinate, which reaches the catalog only some seconds after the agent
+/// starts.
+///
+/// Returns `None` if `coordinates` already contains the agent's node, or if the coordinate cannot
+/// be read (for example, for lack of permission).
 async fn agent_coordinate(
     client: &Client,
     coordinates: &[Arc<NodeCoordinate>],
@@ -129,8 +131,8 @@ async fn wan_coordinates(client: &Client) -> Result<Vec<Arc<NodeCoordinate>>, Fa
             coordinates.into_iter().map(move |server| {
                 Arc::new(NodeCoordinate {
                     node: format!("{}.{datacenter}", server.node).into(),
-                    // Coordinates from different areas are not comparable, just like those from
-                    // different segments.
+                    // Store the area as the segment, so that coordinates from different areas are
+                    // never compared.
                     segment: area_id.as_str().into(),
                     ..server
                 })

@@ -61,7 +61,8 @@ impl Subcommand for Validate {
         warnings.extend(FileDefinitions::read(&agent).context(context)?.warnings);
         check_data_dir(&agent, call.environment).context(context)?;
         let report = if self.quiet { Report::silent() } else { valid_report(&warnings) };
-        // Not an error: the setting may be in a file that was not passed.
+        // A missing `server = true` is only a notice, because the setting may be in a file that was
+        // not passed to this command.
         Ok(match agent.server || self.quiet {
             true => report,
             false => report.notice(NOT_SERVER_NOTICE),

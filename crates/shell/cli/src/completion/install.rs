@@ -18,7 +18,8 @@ struct ShellFile {
     is_dedicated: bool,
 }
 
-/// Installs completion through `binary` for every shell that the user has configured. Idempotent.
+/// Installs completion for every shell that the user has configured, with `binary` as the
+/// completion program. Installing twice has no further effect.
 pub(crate) fn install(environment: &Environment, binary: &Path) -> Result<Report, Failure> {
     let shell_files = shell_files(environment, binary)?;
     for shell_file in &shell_files {
@@ -34,7 +35,7 @@ pub(crate) fn install(environment: &Environment, binary: &Path) -> Result<Report
                 contents
             }
         };
-        // An existing line is left in place.
+        // Leave a startup file unchanged if it already contains the completion line.
         let has_line = old
             .split_inclusive(|byte| *byte == b'\n')
             .any(|line| line.trim_ascii_end() == shell_file.text.as_bytes().trim_ascii_end());
@@ -85,7 +86,7 @@ fn shell_files(environment: &Environment, binary: &Path) -> Result<Vec<ShellFile
         });
     };
     let is_file = |name: &&&str| home.join(name).is_file();
-    // Use the first startup file that exists.
+    // For bash, use the first startup file that exists.
     if let Some(name) = [".bashrc", ".bash_profile", ".bash_login", ".profile"].iter().find(is_file)
     {
         add(name, format!("complete -o default -C {binary} consul\n"));

@@ -8,7 +8,7 @@ use syntax::flags::FlagError;
 
 use super::FlagSet;
 
-/// One flag of each type.
+/// Target variables for the test flags, one for each flag type.
 #[derive(Debug, Default, PartialEq)]
 struct Values {
     name: String,

@@ -2,8 +2,8 @@
 
 use crate::output::terminal;
 
-/// Formats rows with two spaces between columns and no padding after the last. A header is just the
-/// first row.
+/// Formats rows as a table with two spaces between columns and no padding after the last column. A
+/// header, if any, is passed as the first row.
 pub(crate) fn table<R, C>(rows: impl IntoIterator<Item = R>) -> String
 where
     R: IntoIterator<Item = C>,
@@ -31,7 +31,8 @@ where
     lines.join("\n")
 }
 
-/// Formats rows with six spaces between columns, each column at least eight wide.
+/// Formats rows as a table with six spaces between columns. Each column is at least eight
+/// characters wide, including that gap.
 pub(crate) fn wide_table(rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let rows: Vec<Vec<String>> = rows.into_iter().map(|row| escape_row(&row)).collect();
     let widths: Vec<usize> = column_widths(&rows).into_iter().map(|width| width.max(2)).collect();

@@ -7,7 +7,8 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Destination of progress output: stderr if it is a terminal, otherwise none.
+/// Destination of progress output. Output goes to stderr if stderr is a terminal, and is discarded
+/// otherwise.
 #[derive(Clone, Default)]
 pub(crate) struct Terminal(Option<Arc<Mutex<Screen>>>);
 
@@ -21,7 +22,7 @@ impl Terminal {
         Self(Some(Arc::new(Mutex::new(Screen { writer, line: String::new() }))))
     }
 
-    /// Starts tracking a transfer of `total` bytes, if known.
+    /// Starts tracking a transfer. `total` is its size in bytes, if known.
     pub(crate) fn start(&self, label: &'static str, total: Option<u64>) -> Progress {
         let mut progress = Progress { terminal: self.clone(), label, transferred: 0, total };
         progress.advance(0);
@@ -42,8 +43,8 @@ impl Terminal {
         line.clone_into(&mut screen.line);
     }
 
-    /// Clears the line and disables further output, including from transfers still held by other
-    /// tasks.
+    /// Clears the progress line and disables all further progress output, including output from
+    /// transfers that are still running.
     pub(crate) fn close(&self) {
         self.show("");
         if let Some(screen) = &self.0 {

@@ -1,7 +1,8 @@
 //! Escapes characters that a terminal would interpret. Names and check output come from other
-//! clients and from peers, and must not be able to move the cursor, set the title or forge a line.
+//! clients and from peers, so they must not be able to move the cursor, set the window title or
+//! forge a line of output.
 //!
-//! The escapes are JSON's, so escaping a JSON document does not change its value.
+//! JSON escape sequences are used, so escaping a JSON document does not change its value.
 
 use std::fmt::Write;
 
@@ -17,7 +18,7 @@ pub(crate) fn escape_line(text: &str) -> String {
     escape(text, |c| c == '\t')
 }
 
-/// Escapes a table cell or single value, preserving no control characters.
+/// Escapes a table cell or single value, including its newlines and tabs.
 pub(crate) fn escape_cell(text: &str) -> String {
     escape(text, |_| false)
 }

@@ -30,7 +30,7 @@ impl Interrupt {
         }
     }
 
-    /// Waits for either signal. Cancel safe.
+    /// Waits for SIGINT or SIGTERM. This method is cancel safe.
     pub(crate) async fn wait(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}

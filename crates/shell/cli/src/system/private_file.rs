@@ -14,7 +14,8 @@ use std::{
 /// Pipes and devices are written in place instead.
 pub(crate) struct PrivateFile {
     file: File,
-    /// Temporary and final paths; `Some` until the file has been renamed.
+    /// Temporary path and final path of the pending rename. `None` if the file is written in place
+    /// or has been committed.
     rename: Option<(PathBuf, PathBuf)>,
     is_stdout: bool,
 }
@@ -119,7 +120,8 @@ fn create_new(path: &Path) -> io::Result<File> {
 }
 
 /// Returns `true` if the target is in a world-writable directory, such as `/tmp`, and is owned by
-/// neither the current user nor root. Its owner could have created it to capture the secret.
+/// neither the current user nor root. Another user could have created such a target to capture the
+/// secret.
 const fn is_untrusted_target(directory_mode: u32, owner: u32, user: u32) -> bool {
     directory_mode & 0o002 != 0 && owner != user && owner != 0
 }

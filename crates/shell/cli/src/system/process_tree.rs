@@ -15,8 +15,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Returns the current process, or `None` if `/proc` is missing or belongs to another PID
-    /// namespace, whose PIDs would refer to other processes.
+    /// Returns the current process. Returns `None` if `/proc` is missing or belongs to another PID
+    /// namespace, because its PIDs would then refer to other processes.
     pub(crate) fn current() -> Option<Self> {
         Self::parse(&fs::read("/proc/self/stat").ok()?).filter(|current| current.id == getpid())
     }

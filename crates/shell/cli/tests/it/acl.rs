@@ -109,7 +109,7 @@ fn token_create_sends_flag_values() {
     );
 }
 
-/// acl/A-38
+/// Covers trap acl/A-38: an update must keep the token fields that no flag changes.
 #[test]
 fn token_update_appends_and_keeps_other_fields() {
     let path = format!("/v1/acl/token/{ACCESSOR_ID}");

@@ -95,7 +95,7 @@ fn profiles_use_consul_names_and_require_pprof_access() {
         assert_eq!((outcome.exit, server.request_lines().len()), (0, 2));
     }
 
-    // A failed profile does not affect the others.
+    // If one profile fails, the other profiles are still captured.
     let mut responses = ["trace", "heap", "goroutine"].map(profile).to_vec();
     responses.extend([
         agent_self(),

@@ -17,22 +17,23 @@ use crate::server::MockServer;
 fn intentional_difference(command: &Command) -> Option<Outcome> {
     let line = command.line();
     if line.contains("-name x extra") {
-        // We warn about a stray argument.
+        // Unlike Consul, Proconsul warns about a stray argument.
         let stderr = "Warning: ignoring the positional arguments: extra\n".to_owned();
         return Some(Outcome { stderr, ..command.expected() });
     }
     if line == "peering delete -name absent" {
-        // We point out that the peering did not exist.
+        // Unlike Consul, Proconsul reports that the peering did not exist.
         let stderr = "No peering with name absent exists; nothing changed.\n".to_owned();
         return Some(Outcome { stderr, ..command.expected() });
     }
     if line == "config write seed-verbatim.hcl" {
-        // We accept `PeerName`, the spelling of older versions.
+        // Unlike Consul, Proconsul accepts `PeerName`, the field name used by older Consul
+        // versions.
         let stdout = "Config entry written: exported-services/default\n".to_owned();
         return Some(Outcome { exit: 0, stdout, stderr: String::new() });
     }
     if line == "intention list" {
-        // We show the source's peer.
+        // Unlike Consul, Proconsul shows the peer of the intention's source.
         let expected = command.expected();
         let is_renamed = expected.stdout.contains("web-shop");
         let peer = if is_renamed { " (peer west-2)" } else { " (peer cluster-02)" };

@@ -166,7 +166,8 @@ fn reports_invalid_addresses_and_responses() {
 fn reuses_one_connection_for_many_requests() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    // Only one connection is accepted, so a second one would hang.
+    // The server accepts only one connection, so the test would hang if the client opened a second
+    // connection.
     let server = std::thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
         let mut requests = 0;
@@ -246,7 +247,8 @@ fn https_rejects_untrusted_certificates_by_default() {
     let line = ["peering", "list", "-http-addr", &address];
     let scratch = ScratchDir::new("https-distrust");
     scratch.write("ca.pem", &pem);
-    // First an untrusted CA, then a server name that the certificate lacks.
+    // The first command does not trust the CA. The second trusts the CA but expects a server name
+    // that the certificate lacks.
     let start = format!("Error listing peerings: Get \"{address}/v1/peerings?details=\": tls: ");
     let run = CliRunner::default().directory(scratch.path());
     for line in [line.to_vec(), [&line[..], &["-ca-file=ca.pem"]].concat()] {

@@ -171,7 +171,7 @@ fn imports_api_response_without_normalizing_keys() {
     let server = MockServer::start(puts.map(|path| MockResponse::put(path, true)).into());
     let mut rows = [kv_pair("a//b", "MQ=\r\n=\n"), kv_pair("/v9/", ""), kv_pair("../x", "Mg==")];
     rows[1]["Value"] = json!(null);
-    // UTF-16 with a BOM, as PowerShell writes it.
+    // Encode the file as UTF-16 with a byte order mark, as PowerShell does.
     let text = json!(rows).to_string();
     let scratch = ScratchDir::new("kv-utf16");
     let bytes: Vec<u8> =

@@ -1,5 +1,5 @@
-//! `consul login -aws-auto-bearer-token` against a mock STS: the signed requests, and whether an
-//! auth method can parse them.
+//! Tests `consul login -aws-auto-bearer-token` against a mock STS, and checks that an auth method
+//! can parse the signed requests.
 
 use std::collections::BTreeSet;
 

@@ -175,7 +175,7 @@ fn generate_token_sends_all_flags() {
     assert_eq!(run.consul(&line), failure(1, text));
 }
 
-/// Scripts read the token from stdout, so the warning must not go there.
+/// Scripts read the token from stdout, so the warning must go to stderr.
 #[test]
 fn generate_token_warning_goes_to_stderr() {
     let response = json!({ "PeeringToken": "abc=" });

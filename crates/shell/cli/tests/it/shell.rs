@@ -27,7 +27,8 @@ fn install_adds_one_line_and_preserves_startup_files() {
         "{no_shell_files:?}"
     );
 
-    // No trailing newline, and a completion line for another binary.
+    // The startup file lacks a trailing newline and already has a completion line for another
+    // binary.
     fs::write(path("real"), "complete -C /old/consul consul\nalias a=b").unwrap();
     std::os::unix::fs::symlink("real", path(".bashrc")).unwrap();
     fs::write(path(".zshrc"), "setopt x\n").unwrap();

@@ -39,7 +39,8 @@ fn save_writes_to_named_pipe_without_replacing_it() {
     assert_eq!(reader.join().unwrap(), sample_archive());
 }
 
-/// Uses a symlink, so that a regression would replace the link rather than the device.
+/// The test writes through a symlink, so that a regression would replace the link rather than
+/// `/dev/full` itself.
 #[cfg(target_os = "linux")]
 #[test]
 fn save_fails_on_full_device_or_directory() {

@@ -9,8 +9,9 @@ const CLIENT_FLAGS: &str =
 const SERVER_FLAGS: &str = "datacenter stale";
 const TENANCY_FLAGS: &str = "namespace partition";
 
-/// Command path, shared flag groups (`C` client, `S` server, `M` namespace and partition, `P`
-/// partition only), and command-specific flags.
+/// Expected flags of each command, as `(command path, shared flag groups, command-specific flags)`.
+/// The group letters are `C` (client), `S` (server), `M` (namespace and partition) and `P`
+/// (partition only).
 const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "acl auth-method create",
@@ -89,7 +90,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "CSM",
         "listen log-json log-level pprof-addr proxy-id register register-id service service-addr sidecar-for upstream",
     ),
-    // Omits `-since`, for which Consul runs an external program.
+    // Proconsul omits Consul's `-since` flag, which runs an external program.
     ("debug", "C", "archive capture duration interval output"),
     ("event", "C", "name node service tag"),
     ("exec", "CS", "node service tag prefix shell wait wait-repl verbose"),
@@ -121,7 +122,8 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("maint", "C", "enable disable reason service"),
     ("members", "CP", "detailed wan status segment filter"),
     ("monitor", "C", "log-level log-json"),
-    // From the Consul 1.22 documentation, without the ACL flags.
+    // The namespace flags follow the Consul 1.22 documentation, except that the ACL flags are
+    // omitted.
     ("namespace create", "CSP", "name description meta format show-meta"),
     ("namespace delete", "CSP", ""),
     ("namespace list", "CSP", "format meta"),
@@ -146,21 +148,21 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("partition update", "CS", "name description format show-meta"),
     ("partition write", "CS", "format show-meta"),
     ("peering delete", "CP", "name"),
-    // Proconsul only.
+    // `peering doctor` exists only in Proconsul.
     ("peering doctor", "CP", "name format"),
     ("peering establish", "CP", "name peering-token meta"),
     ("peering exported-services", "CP", "name format"),
     ("peering generate-token", "CP", "name meta server-external-addresses format"),
     ("peering list", "CP", "format"),
     ("peering read", "CP", "name format wait timeout"),
-    // Proconsul only.
+    // `peering retry` exists only in Proconsul.
     ("peering retry", "CP", "name"),
     ("reload", "C", ""),
     ("rtt", "C", "wan"),
     ("services deregister", "CSM", "id"),
     ("services export", "CM", "name consumer-peers consumer-partitions"),
     ("services exported-services", "CSP", "filter format"),
-    // Added to Consul after 1.22.
+    // Consul added `services imported-services` after 1.22.
     ("services imported-services", "CSP", "format"),
     ("services register", "CSM", "id name address port socket meta tag tagged-address kind"),
     ("snapshot decode", "", ""),
@@ -182,7 +184,8 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("watch", "CS", "type key prefix service tag passingonly shell state name filter"),
 ];
 
-/// Command groups, which have no flags, and `agent`, whose flags are defined by the configuration.
+/// Commands exempt from the flag check. Command groups have no flags, and the flags of `agent` are
+/// defined by the `config` crate.
 const WITHOUT_FLAGS: &[&str] = &[
     "acl",
     "acl auth-method",

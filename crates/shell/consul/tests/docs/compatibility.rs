@@ -132,8 +132,8 @@ fn write_settings(page: &mut String) {
     }
 }
 
-/// Returns the status cell of an endpoint or command: `absent_reasons` with the reason, or `same` or
-/// `differs` followed by any extra methods.
+/// Returns the status cell of an endpoint or command. The cell is `absent` followed by the reason,
+/// or `same` or `differs` followed by any extra methods.
 fn status_cell(name: &str, implemented: Option<(bool, Vec<String>)>) -> String {
     let Some((differs, extra)) = implemented else {
         let reason = absent_reasons().get(name).copied();

@@ -20,7 +20,8 @@ impl DistanceSorter<'_> {
     /// row's node name.
     pub(crate) fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
         let nodes: BTreeSet<&str> = rows.iter().map(&node).chain([&*self.node]).collect();
-        // Read with agent privileges: the order reveals only relative distances.
+        // Read the coordinates with the agent's privileges instead of the caller's. This is safe
+        // because the sort order reveals only relative distances.
         let coordinates = |node: &str| {
             let (partition, node) = (self.partition.clone(), node.into());
             let query = query::NodeCoordinates { partition, node };
@@ -34,8 +35,8 @@ impl DistanceSorter<'_> {
 }
 
 impl Call {
-    /// Returns a sorter for the node in `?near`. Returns `None` without `?near`, and for imported
-    /// rows, which have no coordinates.
+    /// Returns a sorter for the node named in `?near`. Returns `None` if `?near` is absent, or if
+    /// the request reads a peer's nodes, because imported nodes have no coordinates.
     pub(crate) fn distance_sorter(&self) -> Result<Option<DistanceSorter<'_>>, HttpError> {
         let node = match self.params.get("near") {
             "" => return Ok(None),

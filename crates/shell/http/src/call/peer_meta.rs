@@ -95,8 +95,10 @@ impl Call {
     }
 }
 
-/// Returns the freshness of rows read at `read_at`. A proof that arrived later may cover newer
-/// rows, so the previous proof is used instead.
+/// Returns the freshness of imported rows that were read at `read_at`.
+///
+/// Only a verification (a round trip to the peer) from before the read applies, because a later one
+/// may cover newer rows. If there is no such verification, the rows are reported as unverified.
 fn freshness_at(live: &LiveStatus, read_at: Timestamp) -> Option<Freshness> {
     let is_older = |proof: &Freshness| match proof {
         Freshness::Verified { at, .. } => at.0 < read_at.0,
@@ -125,8 +127,8 @@ pub(crate) fn with_peering_headers(reply: Reply, stored: &StoredPeering, now: Ti
     }
 }
 
-/// Adds the headers for a response about the peering itself, which also include the sync status and
-/// the last error.
+/// Adds the peering state and freshness headers, plus headers for the sync status and the last
+/// error. Used for responses that describe the peering itself.
 pub(crate) fn with_full_peering_headers(
     reply: Reply,
     stored: &StoredPeering,

@@ -24,7 +24,7 @@ impl Call {
     }
 }
 
-/// Formats the peering's state and its cause as one line.
+/// Formats the peering's state, and the reason for that state, as one line.
 fn status_line(stored: &StoredPeering) -> String {
     let state = stored.peering.state;
     let trouble = stored.live.as_ref().and_then(|live| live.trouble.as_deref());

@@ -158,9 +158,10 @@ impl Call {
 }
 
 impl Call {
-    /// Returns a 200 response with the JSON that `serialize` produces. The body is cached with the
-    /// result, keyed by `shape` (which identifies the serializer) and the request's filter and
-    /// format parameters.
+    /// Returns a 200 response with the JSON that `serialize` produces.
+    ///
+    /// The body is cached with the query result. The cache key consists of `shape`, a name that
+    /// identifies the serializer, and the request's filter and format parameters.
     pub(crate) fn cached_json<T>(
         &self,
         result: &CachedResult<T>,
@@ -172,8 +173,8 @@ impl Call {
         Ok(Reply::cached(body, result.encodings().clone(), cache_key))
     }
 
-    /// Like [`Self::cached_json`], for serialization that may wait for a filter. The future is awaited
-    /// only on a cache miss.
+    /// Like [`Self::cached_json`], but `serialize` is a future, because evaluating `?filter=` may
+    /// have to wait. The future is awaited only on a cache miss.
     pub(crate) async fn cached_json_filtered(
         &self,
         encodings: &Encodings,

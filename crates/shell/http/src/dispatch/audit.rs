@@ -31,7 +31,8 @@ impl HttpApi {
             let page = web::requested_page(self, path, &params)?;
             // UI pages ignore a token in the URL.
             params = Params::default();
-            // A live stream names its page in the query string.
+            // A request for a live update stream names its page in the query string, so the page
+            // path must be redacted too.
             Cow::Owned(self.redacted_ui_path(&page))
         };
         let secret = token::find(&params, request.headers()).map(|token| token.secret);

@@ -14,7 +14,8 @@ use crate::error::HttpError;
 /// and loopback addresses.
 const SEC_FETCH_SITE: &str = "sec-fetch-site";
 /// The header that carries the original host if a reverse proxy replaces `Host`. A cross-origin
-/// page cannot set it, because that requires a preflight request, which fails.
+/// page cannot forge this header: setting it triggers a CORS preflight request, and the preflight
+/// fails.
 const FORWARDED_HOST: &str = "x-forwarded-host";
 
 /// Rejects state-changing requests that originate from another site.

@@ -6,8 +6,8 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::{call::Call, endpoint::BodyType, error::HttpError};
 
-/// Checks `key:write` for a KV write, whose permission depends only on the path, and reserves
-/// `size` bytes of the client's body budget.
+/// Admits a large request body by reserving `size` bytes of the client's body budget. For a KV
+/// write, first checks `key:write`, because that permission depends only on the path.
 pub(super) async fn admit(
     call: &Call,
     body_type: BodyType,
@@ -17,7 +17,8 @@ pub(super) async fn admit(
     let writes_key =
         body_type == BodyType::Value && call.method == Method::PUT && call.redirect_to.is_none();
     if writes_key && call.cluster().acls_enabled() {
-        // Until the cluster is ready, the store may lack the token's policies.
+        // Wait until the cluster is ready, because until then the store may lack the token's
+        // policies.
         Box::pin(call.cluster().wait_ready()).await?;
         let key = call.path_suffix.as_str().into();
         let required = Permission::named(Resource::Key, Access::Write, &call.tenancy()?, &key);

@@ -57,8 +57,9 @@ impl HttpApi {
         self.has_token(tenancy, id)
     }
 
-    /// Returns a UI path with everything after `acls/tokens/` replaced by `…`, unless it is an
-    /// accessor ID. The page need not exist: the UI may be disabled or mounted elsewhere.
+    /// Returns a UI path with everything after `acls/tokens/` replaced by `…`, because that part
+    /// may be a token secret. Accessor IDs, the `create` page and KV keys are not redacted. The
+    /// page need not exist, as the UI may be disabled or mounted elsewhere.
     pub(crate) fn redacted_ui_path(&self, raw: &str) -> String {
         let segments: Vec<&str> = raw.split('/').filter(|segment| !segment.is_empty()).collect();
         let segment_is = |segment: &str, name: &str| {

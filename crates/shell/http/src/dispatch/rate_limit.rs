@@ -5,8 +5,9 @@ use http::{Method, StatusCode};
 
 use crate::{api::HttpApi, endpoint::Endpoint, error::HttpError};
 
-/// Path prefixes that are never rate limited: agent-local endpoints, and those an operator needs
-/// during an overload. A transaction is counted later, once its body shows whether it writes.
+/// Path prefixes that bypass the up-front rate limit: agent-local endpoints, and endpoints that an
+/// operator needs during an overload. Transactions are counted later, once the body shows whether
+/// the transaction writes.
 const EXEMPT_PREFIXES: [&str; 8] = [
     "/debug/",
     "/v1/agent/",
@@ -18,8 +19,9 @@ const EXEMPT_PREFIXES: [&str; 8] = [
     "/v1/txn",
 ];
 
-/// Path prefixes after `/v1/`, each with its RPCs for `GET`, for `PUT` and `POST`, and for
-/// `DELETE`. The first matching row applies; a missing column repeats the previous one.
+/// Maps path prefixes (relative to `/v1/`) to Consul RPC names. Each row lists up to three RPCs:
+/// for `GET`, for `PUT` and `POST`, and for `DELETE`. If a row lists fewer, its last RPC applies to
+/// the remaining methods. The first matching row is used.
 #[rustfmt::skip]
 const RPCS_BY_PREFIX: &[(&str, &[Rpc])] = {
     use Rpc::{Read as R, Write as W};

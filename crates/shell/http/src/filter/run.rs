@@ -1,8 +1,9 @@
 //! Evaluates a filter without stalling other requests.
 //!
-//! A cheap filter runs inline. Any other continues on blocking threads in short time slices, taking
-//! turns with other costly filters. A client disconnect drops the request, so no further slice
-//! starts. Simple filters over many rows have a separate queue and do not wait for costly ones.
+//! A filter that finishes quickly runs inline, on the request's task. Slower filters continue on
+//! blocking threads, where they take turns in short time slices. If the client disconnects, the
+//! request is dropped and no further time slice starts. Simple filters over many rows have their
+//! own queue, so that they do not wait behind costly filters.
 
 use std::{
     collections::VecDeque,
@@ -20,30 +21,34 @@ use tokio::sync::Semaphore;
 
 use crate::error::HttpError;
 
-/// Budget for evaluation on the request's own task.
+/// The time and step budget for evaluating a filter inline, on the request's task.
 const INLINE_SLICE: TimeSlice =
     TimeSlice { time: Duration::from_millis(1), steps_per_row: 100_000 };
-/// Limits for inline compilation, in bytes: expression length and pattern memory.
+/// Maximum expression length and maximum memory of compiled regular expressions, in bytes, for a
+/// filter that is compiled inline.
 const MAX_INLINE_EXPRESSION_LEN: usize = 2048;
 const MAX_INLINE_PATTERN_BYTES: usize = 32 * 1024;
-/// Budget for one turn on a blocking thread.
+/// The time and step budget for one time slice on a blocking thread.
 const BACKGROUND_SLICE: TimeSlice =
     TimeSlice { time: Duration::from_millis(5), steps_per_row: 50_000_000 };
-/// Time after which a simple filter counts as a costly one.
+/// Processing time after which a simple filter is moved to the queue for costly filters.
 const MAX_SIMPLE_TIME: Duration = Duration::from_millis(500);
 /// Maximum processing time per request, excluding time spent queued.
 const MAX_PROCESSING_TIME: Duration = Duration::from_secs(10);
 
-/// The queue for filters whose pattern memory and per-row cost are within the inline limits.
+/// The queue for filters whose regular expression memory and per-row cost are within the limits for
+/// inline evaluation.
 static SIMPLE_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
 /// The queue for filters that exceed the inline limits or [`MAX_SIMPLE_TIME`].
 static COSTLY_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
 
 /// A FIFO queue of filters that take turns on blocking threads.
 struct Queue {
-    /// Bounds the memory of compiled patterns: further filters wait before they are compiled.
+    /// Limits the number of filters in progress, and thereby the memory of their compiled regular
+    /// expressions. A filter acquires a permit before it is compiled.
     admission: Semaphore,
-    /// Bounds the use of blocking threads, which disk I/O also needs.
+    /// Limits the number of blocking threads that filters occupy, because disk I/O uses the same
+    /// thread pool.
     threads: Semaphore,
 }
 
@@ -56,7 +61,7 @@ impl Queue {
 
 #[derive(Clone, Copy)]
 struct TimeSlice {
-    /// No new row is started after this time.
+    /// Length of the time slice. No further row is evaluated once this time has elapsed.
     time: Duration,
     steps_per_row: u64,
 }
@@ -78,7 +83,8 @@ pub(super) async fn filter_rows<T: Serialize + Send + 'static>(
     rows: Vec<T>,
 ) -> Result<Vec<T>, HttpError> {
     let mut rows = Rows { pending: rows.into(), matched: Vec::new() };
-    // Errors are ignored here; the background attempt has the full limits and reports them.
+    // Errors of the inline attempt are ignored. `run_costly` retries with the full limits and
+    // reports any error.
     let is_simple = expression.len() <= MAX_INLINE_EXPRESSION_LEN
         && Filter::for_listing(expression, fields, MAX_INLINE_PATTERN_BYTES)
             .is_ok_and(|filter| rows.advance(&filter, INLINE_SLICE).is_ok());
@@ -91,7 +97,8 @@ pub(super) async fn filter_rows<T: Serialize + Send + 'static>(
     run_costly(expression, fields, rows, MAX_PROCESSING_TIME).await
 }
 
-/// Evaluates rows until one is too costly or [`MAX_SIMPLE_TIME`] is spent.
+/// Evaluates rows on blocking threads until all are done, a row exceeds the inline step limit, or
+/// [`MAX_SIMPLE_TIME`] has been spent.
 async fn run_simple<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
@@ -143,7 +150,7 @@ async fn run_costly<T: Serialize + Send + 'static>(
     Ok(rows.matched)
 }
 
-/// Runs `work` on a blocking thread when one is free, and adds its time to `spent`.
+/// Waits for a free blocking thread, runs `work` on it, and adds the running time to `spent`.
 async fn run_on_blocking_thread<R: Send + 'static>(
     queue: &'static Queue,
     spent: &mut Duration,
@@ -151,7 +158,8 @@ async fn run_on_blocking_thread<R: Send + 'static>(
 ) -> Result<R, HttpError> {
     let permit = queue.threads.acquire().await.map_err(|_| HttpError::shutting_down())?;
     let turn = tokio::task::spawn_blocking(move || {
-        // Held by the thread, which finishes its slice even if the request is dropped.
+        // The thread holds the permit, because it finishes its time slice even if the request is
+        // dropped.
         let _permit = permit;
         let started = Instant::now();
         (work(), started.elapsed())
@@ -254,7 +262,8 @@ mod tests {
             () = started => {}
             _ = filter_rows(COSTLY_EXPRESSION, &FIELDS, traced_rows(20_000, &threads)) => panic!("the filter finished before it was cancelled"),
         }
-        // The last slice drops the rows.
+        // Wait until the time slice that is still running on a blocking thread ends and drops the
+        // rows.
         while Arc::strong_count(&threads) > 1 {
             ticker.tick().await;
         }

@@ -8,13 +8,13 @@ use parking_lot::Mutex;
 
 use crate::error::HttpError;
 
-/// Maximum number of streams of one listener.
+/// Maximum number of open live update streams per listener.
 const MAX_STREAMS: usize = 1000;
-/// Maximum number of streams of one token, or of one address without a token. Equal to the default
-/// of `limits.http_max_conns_per_client`.
+/// Maximum number of open streams per token, or per IP address for clients without a token. Equal
+/// to the default of `limits.http_max_conns_per_client`.
 const MAX_PER_CLIENT: usize = 200;
-/// Maximum number of streams without a token while ACLs are enabled. The rest is reserved for
-/// tokens, however many addresses anonymous clients have.
+/// Maximum total number of streams without a token while ACLs are enabled. The remaining capacity
+/// is reserved for clients with a token, even if anonymous clients use many addresses.
 const MAX_ANONYMOUS: usize = MAX_STREAMS / 2;
 
 /// A limit that a stream counts against.
@@ -22,7 +22,7 @@ const MAX_ANONYMOUS: usize = MAX_STREAMS / 2;
 pub(crate) enum QuotaScope {
     /// The streams of the token with this accessor ID.
     Token(Str),
-    /// The streams without a token from this address; `None` is a Unix socket.
+    /// The streams without a token from this IP address. The address is `None` for a Unix socket.
     Address(Option<IpAddr>),
     /// All streams without a token, while ACLs are enabled.
     Anonymous,

@@ -23,9 +23,11 @@ pub(crate) const MAX_JSON_BYTES: usize = 1 << 20;
 const MAX_DISCARD_BYTES: u64 = 16 << 20;
 /// Maximum time spent draining the body of a rejected request.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum size of a body that is read without further checks, in bytes.
+/// Maximum size of a body that is buffered without an admission check (permission and memory
+/// budget), in bytes.
 const MAX_SMALL_BODY_BYTES: u64 = 64 << 10;
-/// Base timeout for receiving a body. It is extended for each MiB of the size limit.
+/// Base timeout for receiving a body. [`TIMEOUT_PER_MIB`] is added for each MiB of the body's size
+/// limit.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
 const TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
 /// Keys of free-text fields, in which invalid UTF-8 is tolerated.
@@ -182,8 +184,9 @@ fn parse_lenient(bytes: &[u8], error: serde_json::Error) -> Result<Value, BodyEr
     }
 }
 
-/// Returns `true` if replacement characters occur only in free-text fields. Consul accepts them
-/// anywhere; damaged check output is still useful, but a damaged name would be a different name.
+/// Returns `true` if Unicode replacement characters occur only in free-text fields. Consul accepts
+/// them anywhere. Proconsul tolerates them in text such as check output, but not in names, where
+/// they would silently change the name.
 fn has_intact_names(value: &Value) -> bool {
     let is_free_text = |key: &str| FREE_TEXT_KEYS.iter().any(|name| is_spelling_of(key, name));
     match value {

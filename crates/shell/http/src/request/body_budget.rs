@@ -14,8 +14,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::HttpError;
 
-/// Maximum total size of the large bodies that one client is sending, in bytes. It is more than
-/// 250 bodies of the default maximum size, which is what one HTTP/2 connection can carry at once.
+/// Maximum total size of the large bodies that one client is sending, in bytes. One HTTP/2
+/// connection carries at most 250 requests at once, and 250 bodies of the default maximum size fit
+/// within this limit.
 const MAX_BYTES_PER_CLIENT: usize = 256 << 20;
 
 /// A client's IP address and its token's accessor ID. Either may be absent.
@@ -26,8 +27,11 @@ pub(crate) type ClientKey = (Option<IpAddr>, Option<Str>);
 pub(crate) struct BodyBudgets(Mutex<HashMap<ClientKey, Weak<Semaphore>>>);
 
 impl BodyBudgets {
-    /// Reserves `size` bytes until the permit is dropped. It does not wait: an unread HTTP/2 body
-    /// would fill the connection's window and stall the bodies that hold the budget.
+    /// Reserves `size` bytes of the client's budget until the permit is dropped.
+    ///
+    /// Fails instead of waiting if the budget is exhausted. While a request waited, its unread
+    /// HTTP/2 body would fill the connection's flow control window and stall the requests that hold
+    /// the budget.
     pub(crate) fn reserve(
         &self,
         client: ClientKey,

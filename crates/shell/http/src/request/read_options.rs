@@ -25,12 +25,12 @@ pub(crate) struct WaitLimits {
 pub(crate) struct ReadRequest {
     /// The read blocks until the result's index exceeds this; 0 returns immediately.
     pub(crate) min_index: u64,
-    /// Maximum time to block, before jitter.
+    /// Maximum time to block, before jitter is added.
     pub(crate) wait: Duration,
     pub(crate) consistency: Consistency,
     /// With [`Consistency::Stale`], the staleness beyond which the read goes to the leader instead.
     pub(crate) max_stale: Option<Duration>,
-    /// `?cached` was given.
+    /// `true` if the request has `?cached` and the cache is enabled.
     pub(crate) cached: bool,
     /// `Cache-Control: max-age`: the maximum age of a result that counts as a cache hit.
     pub(crate) max_age: Option<Duration>,
@@ -94,7 +94,8 @@ impl ReadRequest {
         Self { consistency: Consistency::Default, max_stale: None, ..self }
     }
 
-    /// Returns the wait time, or the endpoint's `default` if the request has no `?wait`.
+    /// Returns `default` if `is_wait_absent` is set (the request has no `?wait`), and the parsed
+    /// wait time otherwise.
     pub(crate) const fn wait_or(&self, default: Duration, is_wait_absent: bool) -> Duration {
         if is_wait_absent { default } else { self.wait }
     }
@@ -109,8 +110,9 @@ impl ReadRequest {
         Self { min_index: 0, ..self }
     }
 
-    /// Converts to options for the cluster client. `jitter`, between 0 and 1, extends the wait by
-    /// up to 1/16, so that clients woken together do not all return together.
+    /// Converts the request to options for the cluster client. `jitter` is between 0 and 1 and
+    /// extends the wait time by up to 1/16, so that blocking queries that started together do not
+    /// all time out together.
     pub(crate) fn to_read_options(&self, jitter: f64) -> ReadOptions {
         ReadOptions {
             min_index: self.min_index,

@@ -20,7 +20,8 @@ enum NamespaceRange {
     Any,
 }
 
-/// Resolves the partition, namespace and peer of a request, and checks that the first two exist.
+/// Resolves the partition, namespace and peer of a request, and checks that the partition and
+/// namespace exist.
 #[derive(Clone, Copy)]
 pub(crate) struct ScopeResolver<'a> {
     pub(crate) agent: &'a Agent,
@@ -45,7 +46,7 @@ impl ScopeResolver<'_> {
         self.resolve_partition(self.requested)
     }
 
-    /// Like [`Self::partition`], for lists: `*` stands for all partitions.
+    /// Like [`Self::partition`], but for list endpoints, where `*` selects all partitions.
     pub(crate) fn partition_for_list(&self) -> Result<Str, HttpError> {
         match &self.requested.partition {
             Some(named) if &*named.name == ALL_PARTITIONS => Ok(named.name.clone()),
@@ -61,7 +62,7 @@ impl ScopeResolver<'_> {
         self.resolve_tenancy(self.requested, NamespaceRange::Single)
     }
 
-    /// Like [`Self::tenancy`], for lists: the namespace may be `*`.
+    /// Like [`Self::tenancy`], but for list endpoints, where the namespace may be `*`.
     pub(crate) fn tenancy_for_list(&self) -> Result<Tenancy, HttpError> {
         self.resolve_tenancy(self.requested, NamespaceRange::Any)
     }
@@ -79,7 +80,8 @@ impl ScopeResolver<'_> {
         self.resolve_partition(&self.requested.merge_body(BodyTenancy::new(name, ""))?)
     }
 
-    /// Returns the catalog scope: local, or with `?peer=` the data imported from that peer.
+    /// Returns the catalog scope of the request: the data imported from the peer named in `?peer=`,
+    /// or else the local data.
     pub(crate) fn catalog_scope(&self) -> Result<Scope, HttpError> {
         Ok(self.scope_in(&self.partition()?))
     }

@@ -6,7 +6,7 @@ use model::Str;
 
 use crate::{error::HttpError, uri::query::Params};
 
-/// The names by which a request refers to one tenancy level (partition or namespace).
+/// The query parameter and header that specify one tenancy level (partition or namespace).
 struct TenancyLevel {
     /// The name used in error messages.
     label: &'static str,
@@ -76,7 +76,7 @@ impl RequestedTenancy {
     /// Parses the tenancy from the query string and headers.
     ///
     /// # Errors
-    /// Fails if they conflict.
+    /// Fails if the query string and headers name different partitions or namespaces.
     pub(crate) fn parse(params: &Params, headers: &HeaderMap) -> Result<Self, HttpError> {
         let named = |level: TenancyLevel| {
             let in_query =
@@ -131,7 +131,8 @@ impl RequestedTenancy {
     }
 }
 
-/// Merges a name into the one seen so far, and fails if they differ. An empty name is ignored.
+/// Merges `name` with the name from earlier sources (`previous`), and fails if the two differ. An
+/// empty `name` is ignored.
 fn merge_name(
     level: &TenancyLevel,
     previous: Option<SourcedName>,

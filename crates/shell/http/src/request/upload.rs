@@ -13,7 +13,7 @@ use crate::{error::HttpError, request::body};
 /// Maximum time between two chunks.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// An unread body. The mutex is never locked: it only makes a request `Sync`.
+/// An unread request body. The mutex is never locked; it exists only to make the type `Sync`.
 pub(crate) struct Upload(Mutex<UnsyncBoxBody<Bytes, String>>);
 
 impl Upload {
@@ -46,7 +46,7 @@ impl Upload {
         let frame = frame.transpose().map_err(|error| {
             HttpError::bad_request(format!("failed to read the request body: {error}"))
         })?;
-        // Trailers have no data.
+        // A trailers frame carries no data, so it yields an empty chunk.
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 

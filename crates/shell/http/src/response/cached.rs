@@ -1,6 +1,8 @@
-//! Support for `?cached`. The agent is a server with a replicated store, so the store itself acts
-//! as the cache. A repeated query is served locally, even without a leader, and reported as a hit.
-//! Its age is the time since the last contact with the leader.
+//! Support for `?cached`.
+//!
+//! The agent is a server with a replicated store, so the store itself acts as the cache. A repeated
+//! query is served locally, even without a leader, and is reported as a cache hit. The reported age
+//! is the time since the last contact with the leader.
 
 use std::{
     collections::BTreeMap,

@@ -49,7 +49,7 @@ pub(crate) fn compress(reply: &mut Reply) {
         }
         None => gzip(&reply.body, SINGLE_USE_LEVEL).map(Bytes::from),
     };
-    // Writing to memory cannot fail; if it does, send the body uncompressed.
+    // Compressing into memory is not expected to fail. On an error, the body is sent uncompressed.
     if let Ok(compressed) = compressed {
         reply.body = compressed;
         reply.headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));

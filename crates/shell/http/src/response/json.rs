@@ -13,9 +13,9 @@ const INITIAL_CAPACITY: usize = 512;
 pub(crate) enum Layout {
     /// One line, no final newline.
     Compact,
-    /// Indented, no final newline: dev mode.
+    /// Indented, without a final newline. Used in dev mode.
     Indented,
-    /// Indented with a final newline: `?pretty`.
+    /// Indented, with a final newline. Used for `?pretty`.
     Pretty,
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct Meta {
     pub(crate) last_contact: u128,
     /// The result includes everything committed before this time, by the responding server's clock.
     pub(crate) at: Timestamp,
-    /// The time of the response, by the same clock.
+    /// The time of the response, by the responding server's clock.
     pub(crate) now: Timestamp,
     /// `leader`, `stale` or `consistent`; set only by endpoints that support consistency modes.
     pub(crate) consistency: Option<&'static str>,

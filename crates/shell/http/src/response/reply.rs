@@ -49,9 +49,9 @@ pub(crate) struct Reply {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
-    /// If set, streamed instead of `body`.
+    /// A body that is streamed instead of `body`, if set.
     pub(crate) stream: Option<Stream>,
-    /// Like `stream`, but fallible.
+    /// A body that is streamed instead of `body` and may fail partway through.
     pub(crate) download: Option<Download>,
     /// The cache entry that holds `body`, if any.
     pub(crate) cached: Option<CachedBody>,
@@ -60,7 +60,7 @@ pub(crate) struct Reply {
 /// The cache location of a body shared between identical requests.
 #[derive(Debug)]
 pub(crate) struct CachedBody {
-    /// The encodings of the result that the body was serialized from.
+    /// The cache of serialized forms of the query result that produced the body.
     pub(crate) encodings: Encodings,
     /// The body's key in `encodings`.
     pub(crate) key: String,
@@ -195,8 +195,8 @@ impl Reply {
         self
     }
 
-    /// Adds `X-Consul-Results-Filtered-By-ACLs` if rows were filtered. Callers without a token
-    /// never get it.
+    /// Adds `X-Consul-Results-Filtered-By-ACLs` if rows were filtered. The header is never sent to
+    /// callers without a token.
     pub(crate) fn with_acl_filter_header(
         mut self,
         identity: &Identity,

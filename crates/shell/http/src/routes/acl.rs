@@ -38,7 +38,7 @@ use crate::{
 
 /// Rejects the request if ACLs are disabled or it addresses another datacenter.
 pub(super) fn require_acls_enabled(call: &Call) -> Result<(), HttpError> {
-    // This setting is not reloadable.
+    // Use the startup configuration, because `acl.enabled` cannot be reloaded.
     match call.api.agent().startup_config().acl.enabled {
         true => call.require_datacenter(),
         false => Err(HttpError::new(StatusCode::UNAUTHORIZED, "ACL support disabled")),

@@ -34,8 +34,8 @@ pub(super) async fn version(call: Call) -> Result<Reply, HttpError> {
     call.json(&Version::new(COMPATIBLE_VERSION))
 }
 
-/// `GET /v1/agent/members`. The cluster has a single server in both the LAN and WAN pools. After a
-/// restore, agents that have not rejoined are listed as failed.
+/// `GET /v1/agent/members`. The cluster has a single server, which is a member of both the LAN and
+/// WAN pools. After a snapshot restore, agents that have not rejoined are listed as failed.
 pub(super) async fn members(call: Call) -> Result<Reply, HttpError> {
     // Consul's CLI sends `_all` to mean any segment.
     let segment = call.params.value("segment").filter(|segment| *segment != "_all");
@@ -103,7 +103,7 @@ pub(super) async fn set_token(call: Call) -> Result<Reply, HttpError> {
     let token = AgentTokenKind::from_name(&call.path_suffix)
         .ok_or_else(|| HttpError::not_found(format!("Token {:?} is unknown", call.path_suffix)))?;
     let agent = call.api.agent().clone();
-    // Runs on a blocking thread, because the token may be persisted to disk.
+    // Run on a blocking thread, because setting the token may write it to disk.
     let set = tokio::task::spawn_blocking(move || {
         agent.agent_tokens().set(token, Secret::new(secret.to_string()))
     });

@@ -17,7 +17,8 @@ use crate::{
     shape::metrics::{Metrics, render_prometheus},
 };
 
-/// The reason given when Prometheus output is disabled. Consul exporters match on its first words.
+/// The reason sent in `X-Consul-Reason` when Prometheus output is disabled. Metrics exporters for
+/// Consul match on the start of this text.
 const PROMETHEUS_DISABLED: &str = "Prometheus is not enabled since its retention time is not positive: set telemetry.prometheus_retention_time";
 /// Interval between documents in a metrics stream.
 const STREAM_INTERVAL: Duration = Duration::from_secs(10);
@@ -44,12 +45,13 @@ pub(super) async fn metrics(call: Call) -> Result<Reply, HttpError> {
 /// The state of one metrics stream.
 struct MetricsStream {
     agent: Agent,
-    /// The stream ends when this caller loses permission.
+    /// The caller that opened the stream. The stream ends if this caller loses `agent:read`.
     caller: Caller,
     ticks: Interval,
 }
 
-/// `GET /v1/agent/metrics/stream`: a JSON document every ten seconds, each on a line.
+/// `GET /v1/agent/metrics/stream`: streams the metrics every ten seconds, as one JSON document per
+/// line.
 pub(super) async fn stream(call: Call) -> Result<Reply, HttpError> {
     call.authorize(AgentAction::ReadAgent)?;
     let mut ticks = interval(STREAM_INTERVAL);

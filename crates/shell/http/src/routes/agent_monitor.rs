@@ -19,7 +19,7 @@ struct LogStream {
     as_json: bool,
     stopping: CancellationToken,
     agent: Agent,
-    /// The stream ends when this caller loses permission.
+    /// The caller that opened the stream. The stream ends if this caller loses `agent:read`.
     caller: Caller,
 }
 

@@ -43,8 +43,9 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     Ok(call.json(&by_id)?.with_acl_filter_header(&identity, filtered_by_acls))
 }
 
-/// Returns the map key of a service or check. IDs may repeat across namespaces, so a wildcard
-/// listing uses `NAMESPACE/ID` outside `default`.
+/// Returns the key of a service or check in a listing response. The key is normally the ID. IDs may
+/// repeat across namespaces, so a listing of all namespaces uses `NAMESPACE/ID` for entries outside
+/// `default`.
 pub(super) fn listing_key(requested_namespace: &str, namespace: &str, id: &str) -> String {
     match requested_namespace {
         ALL_NAMESPACES => ScopedId::new(namespace, id).to_string(),
@@ -97,7 +98,8 @@ pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
     Ok(Reply::empty_ok())
 }
 
-/// Fills in the definition's token, partition and namespace from the request, where absent.
+/// Sets the partition and namespace of the service, its sidecar and its checks. Also uses the
+/// request's token if the definition has none.
 fn fill_defaults(call: &Call, definition: &mut ServiceDefinition) -> Result<(), HttpError> {
     let mut tenancies = vec![BodyTenancy::new(&definition.partition, &definition.namespace)];
     if let Some(sidecar) = &definition.connect.sidecar_service {

@@ -73,7 +73,7 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, HttpError> {
     with_meta_headers(&call, call.json(&nodes)?, &meta).await
 }
 
-/// `/v1/catalog/services`: names with the tags of their instances.
+/// `/v1/catalog/services`: returns each service name with the tags of its instances.
 pub(super) async fn services(call: Call) -> Result<Reply, HttpError> {
     let (scope, namespace) = call.scope().catalog_namespace_for_list()?;
     let query = query::ServiceList { scope: scope.clone(), namespace };
@@ -82,8 +82,8 @@ pub(super) async fn services(call: Call) -> Result<Reply, HttpError> {
         let reply = call.cached_json(&result, "names", |names| call.serialize_json(names))?;
         return with_meta_headers(&call, reply, &meta).await;
     }
-    // The result depends on the nodes, so query them too: a blocking query must wake when one
-    // changes.
+    // The filtered result depends on node data, so query the nodes too. A blocking query then wakes
+    // up when a node changes.
     let query = (query, query::NodeList { scope });
     let request = call.read_options()?;
     let ((_, nodes), meta) = call.query(&query, request).await?.into_parts();
@@ -142,7 +142,8 @@ async fn list_instances(call: &Call, connect: bool) -> Result<Reply, HttpError> 
         tags: call.params.all("tag").map(Str::from).collect(),
     };
     let read = match call.read_merged(query).await {
-        // As in Consul, the catalog returns an empty list where the health endpoint returns 403.
+        // As in Consul, `/v1/catalog/connect` returns an empty list if permission is denied,
+        // whereas `/v1/health/connect` returns 403.
         Err(failure) if connect && failure.status == StatusCode::FORBIDDEN => {
             return call.json::<[ServiceNode]>(&[]);
         }
@@ -183,7 +184,7 @@ pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
     with_meta_headers(&call, call.json(&body)?, &meta).await
 }
 
-/// `/v1/catalog/node-services/NAME`: both fields are `null` for an unknown node.
+/// `/v1/catalog/node-services/NAME`: for an unknown node, `Node` and `Services` are both `null`.
 pub(super) async fn node_services(call: Call) -> Result<Reply, HttpError> {
     let (found, meta) = read_node(&call, call.merges_central_config()).await?;
     with_meta_headers(&call, call.json(&NodeServiceList::new(found))?, &meta).await

@@ -66,7 +66,8 @@ fn unwritable_kind_error(kind: UnwritableKind) -> HttpError {
     HttpError::new(status, kind.to_string())
 }
 
-/// Returns the tenancy of a partition-wide entry, whose namespace is always `default`.
+/// Returns the tenancy of a config entry that applies to a whole partition. Such an entry is always
+/// in the `default` namespace.
 fn partition_wide_tenancy(call: &Call, entry: &ConfigEntry) -> Result<Tenancy, HttpError> {
     Ok(Tenancy::of_partition(&call.scope().partition_with(entry.tenancy().partition())?))
 }

@@ -45,8 +45,8 @@ const INDEX_HTML: &str = r#"<!DOCTYPE html>
 </dl></body></html>
 "#;
 
-/// `GET /debug/pprof/…`. Requires `enable_debug` if ACLs are disabled. Rejections have no body, as
-/// in Consul.
+/// `GET /debug/pprof/…`. Requires `operator:read`, or `enable_debug` if ACLs are disabled. As in
+/// Consul, a rejected request gets an empty body.
 pub(super) async fn profile(call: Call) -> Result<Reply, HttpError> {
     let agent = call.api.agent();
     if !agent.config().enable_debug && !agent.cluster().acls_enabled() {
@@ -139,8 +139,8 @@ impl From<ProfileError> for HttpError {
     }
 }
 
-/// Summarizes the Tokio tasks as folded stacks. Only HTTP connections, which have one task each,
-/// can be attributed.
+/// Summarizes the Tokio tasks in the folded stack format. Each HTTP connection has one task, so
+/// these tasks are grouped by their last request. All other tasks are counted together.
 fn task_stacks(agent: &Agent) -> String {
     let usages = agent.connections().all_last_requests();
     let all = Handle::current().metrics().num_alive_tasks();
@@ -153,7 +153,8 @@ fn task_stacks(agent: &Agent) -> String {
         };
         if !connection.user_agent.is_empty() {
             request.push(';');
-            // Replace the separators of the folded stack format.
+            // Semicolons and newlines are separators in the folded stack format, so replace them in
+            // the user agent.
             request.push_str(&connection.user_agent.replace([';', '\n'], ","));
         }
         *counts.entry(request).or_default() += 1;
@@ -202,7 +203,8 @@ fn heap_profile(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, HttpE
     Ok(attachment(name, profile.encode().map_err(encode_error)?))
 }
 
-/// Resolves posted addresses to symbols. A `GET` only probes for symbol support.
+/// Resolves the addresses in a `POST` body to symbol names. pprof sends a `GET` only to check that
+/// symbol lookup is supported.
 async fn resolve_symbols(call: &Call) -> Result<Reply, HttpError> {
     let mut body = b"num_symbols: 1\n".to_vec();
     if call.method == Method::POST {

@@ -16,7 +16,7 @@ pub(super) async fn chain(call: Call) -> Result<Reply, HttpError> {
     let overrides = match call.method {
         Method::POST => call.decode_body(DECODE_FAILED, |fields| {
             let overrides = Overrides::read(fields);
-            // Consul ignores unknown fields here.
+            // Consul ignores unknown fields in this request body.
             fields.ignore_remaining();
             overrides
         })?,

@@ -13,7 +13,8 @@ use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// Default wait time of a blocking query.
 const DEFAULT_WAIT: Duration = Duration::from_secs(600);
-/// The index of an empty list. With 0, clients would poll without blocking.
+/// The index reported for an empty event list. An index of 0 would make clients poll without
+/// blocking.
 const EMPTY_INDEX: u64 = 1;
 
 /// `PUT /v1/event/fire/NAME`. The body is the payload.
@@ -30,8 +31,8 @@ pub(super) async fn fire(call: Call) -> Result<Reply, HttpError> {
     call.json(&call.api.agent().fire_event(&call.caller, event)?)
 }
 
-/// `GET /v1/event/list?name=…`: recent events received by this agent. With `?index=`, blocks until
-/// the index differs.
+/// `GET /v1/event/list?name=…`: returns the events that this agent received recently. With
+/// `?index=`, blocks until the list's index differs from the given index.
 pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     let request = call.read_options()?;
     let deadline =

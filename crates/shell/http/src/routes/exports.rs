@@ -40,8 +40,8 @@ pub(super) async fn list_exported_to_peer(call: Call) -> Result<Reply, HttpError
     Ok(call.json(&rows)?.with_meta(&meta))
 }
 
-/// Returns warnings for the exports of a newly written entry that have no effect yet. Read errors
-/// are ignored, since the write has succeeded.
+/// Returns a warning for each export in a newly written `exported-services` entry that has no
+/// effect yet. Read errors are ignored, because the write has already succeeded.
 pub(super) async fn no_effect_warnings(call: &Call, entry: &ExportedServices) -> Vec<String> {
     let partition = entry.tenancy.partition().clone();
     let queries = (
@@ -60,7 +60,7 @@ pub(super) async fn no_effect_warnings(call: &Call, entry: &ExportedServices) ->
     entry.ineffective_exports(&services, &peers)
 }
 
-/// Reads the exports of the partition, or with `?ns=` of one namespace.
+/// Reads the exports of the request's partition, limited to one namespace if `?ns=` is given.
 async fn read_exports<Q: RpcQuery<Output = Vec<ResolvedExport>>>(
     call: &Call,
     query: impl FnOnce(Str) -> Q,
@@ -78,7 +78,8 @@ pub(super) async fn list_imported(call: Call) -> Result<Reply, HttpError> {
     let Tenancy { partition, namespace } = call.scope().tenancy_or_all_namespaces()?;
     let query = query::AllImportedInstances { partition: partition.clone(), namespace };
     let (instances, meta) = call.read(&query).await?.into_parts();
-    // Read as the agent: access to an imported service includes knowing its peer.
+    // List the peerings with the agent's privileges. A caller that may read an imported service may
+    // also learn which peer it comes from.
     let query = query::PeeringList { partition: partition.clone() };
     let read = call.query_as(&Caller::Agent, &query, call.read_options()?.non_blocking()).await?;
     let (peers, _) = read.into_parts();

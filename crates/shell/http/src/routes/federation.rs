@@ -1,5 +1,6 @@
-//! `/v1/internal/federation-state…`: the mesh gateways of each datacenter, which federated Consul
-//! datacenters replicate. With a single datacenter, the state is computed from the current catalog.
+//! `/v1/internal/federation-state…`: the mesh gateways of each datacenter. Consul replicates this
+//! state between federated datacenters. Proconsul has a single datacenter, so it computes the state
+//! from the current catalog.
 
 use std::collections::BTreeMap;
 

@@ -14,8 +14,8 @@ use crate::{
 
 const MISSING_SERVICE: &str = "Missing service name";
 
-/// `/v1/health/service/NAME`. With `?peer=` and no name, it checks the peering: it returns all
-/// instances imported from the peer, or 503 if the peering is not active.
+/// `/v1/health/service/NAME`. A request with `?peer=` and no name is a health check of the peering:
+/// it returns all instances imported from the peer, or 503 if the peering is not active.
 pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
     reject_sameness_groups(&call)?;
     if call.path_suffix.is_empty() && !call.peer().is_empty() {
@@ -36,7 +36,8 @@ async fn list_imported_instances(call: &Call) -> Result<Reply, HttpError> {
     let peer: Str = call.peer().into();
     let Tenancy { partition, namespace } = call.scope().tenancy_or_all_namespaces()?;
     let query = query::ImportedInstances { partition, namespace, peer: peer.clone() };
-    // Checked both before and after the read, which may block for minutes.
+    // Check that the peering is active both before and after the read, because the read may block
+    // for minutes.
     call.require_active_peer().await?;
     let (instances, meta) = call.read_with_consistency(&query).await?.into_parts();
     let Some(mut instances) = instances else {
@@ -179,7 +180,8 @@ fn sort_key(check: &Arc<HealthCheck>) -> (&str, &str) {
     (&check.node, &check.check_id)
 }
 
-/// Rejects `?sameness-group=`. Ignoring it would look like a service without instances.
+/// Rejects `?sameness-group=`, which is not supported. If the parameter were ignored, the result
+/// could be mistaken for a service without instances.
 fn reject_sameness_groups(call: &Call) -> Result<(), HttpError> {
     let group = call.params.value("sg").or_else(|| call.params.value("sameness-group"));
     match (group, call.peer()) {

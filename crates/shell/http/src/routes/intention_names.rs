@@ -64,7 +64,7 @@ pub(super) fn parse_source(
     allow_wildcard: bool,
 ) -> Result<Caller, HttpError> {
     match source.strip_prefix("peer:").and_then(|rest| rest.split_once('/')) {
-        // An empty peer would otherwise select the local service.
+        // Reject an empty peer name, because it would select the local service.
         Some(("", _)) => Err(HttpError::bad_request(
             "the peer name in \"source\" is empty; expected peer:NAME/service",
         )),

@@ -42,11 +42,13 @@ pub(super) async fn exact(call: Call) -> Result<Reply, HttpError> {
             let IntentionPair { caller, destination } = &pair;
             let Service { name, tenancy } = destination.clone();
             let query = query::ConfigEntryGet { tenancy, kind: INTENTIONS_KIND.into(), name };
-            // Read as the agent: a missing intention is 404 for any caller, and permissions are
-            // checked against the one found.
+            // Read with the agent's privileges, so that a missing intention is a 404 for any
+            // caller. `intention_reply` checks the caller's permissions against the intention that
+            // is found.
             let read = call.query_as(&Asking::Agent, &query, call.read_options()?).await?;
             let (entry, meta) = read.into_parts();
-            // The entry lookup ignores case, as a write does.
+            // Match against the stored destination name, because the config entry lookup ignores
+            // case, as writes do.
             let mut all = iter_intentions(entry.as_deref());
             let intention =
                 all.find(|intention| intention.is_between(caller, &intention.destination()));
@@ -160,8 +162,8 @@ async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
     Ok(with_jwt_warning(call.json(&true)?, body.has_jwt))
 }
 
-/// Adds a warning if the body has a JWT requirement. Such a body is not rejected, because responses
-/// include the field and clients send it back.
+/// Adds a warning that the body's JWT requirement is ignored, if it has one. The body is not
+/// rejected, because responses include the `JWT` field and clients send it back.
 fn with_jwt_warning(reply: Reply, has_jwt: bool) -> Reply {
     const WARNING: &str = "JWT is ignored here; set it in the service-intentions config entry";
     if has_jwt { reply.with_warning(WARNING) } else { reply }

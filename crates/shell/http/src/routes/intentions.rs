@@ -1,5 +1,5 @@
-//! `/v1/connect/intentions…`: listing, matching and checking. Intentions are the sources of
-//! `service-intentions` entries.
+//! `/v1/connect/intentions…`: lists, matches and checks intentions. Each intention is stored as an
+//! element of `Sources` in a `service-intentions` config entry.
 
 use std::{collections::BTreeMap, hash::Hash, sync::Arc};
 

@@ -37,7 +37,8 @@ async fn has_non_canonical_key(call: &Call) -> Result<bool, HttpError> {
         let read = call.read_non_blocking(&query::KvGet { tenancy, key: raw_key }).await;
         read.map(|read| read.result.value().is_some())
     };
-    // Skip the redirect, so that the handler reports the permission error.
+    // If permission is denied, return `true` to skip the redirect, so that the handler reports the
+    // permission error.
     match is_stored {
         Err(failure) if failure.status == StatusCode::FORBIDDEN => Ok(true),
         is_stored => is_stored,
@@ -67,7 +68,8 @@ async fn get(call: &Call) -> Result<Reply, HttpError> {
 
 async fn list_keys(call: &Call) -> Result<Reply, HttpError> {
     let prefix = call.path_suffix.as_str();
-    // Early Consul releases misspelled the parameter, and some scripts still do.
+    // Early Consul releases misspelled the parameter as `seperator`, and some scripts still use
+    // that spelling.
     let separator = call.params.value("separator").or_else(|| call.params.value("seperator"));
     let query = query::KvListKeys {
         tenancy: call.tenancy()?,
@@ -76,7 +78,7 @@ async fn list_keys(call: &Call) -> Result<Reply, HttpError> {
     };
     let (listed, meta) = call.read(&query).await?.into_parts();
     let names: Vec<&str> = listed.iter().map(|row| &*row.name).collect();
-    // The root always exists, even if it is empty. Any other prefix without keys is a 404.
+    // Listing the root succeeds even if the store is empty. Any other prefix without keys is a 404.
     let reply = if names.is_empty() && !prefix.is_empty() {
         Reply::from_status(StatusCode::NOT_FOUND)
     } else {

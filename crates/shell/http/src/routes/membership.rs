@@ -1,5 +1,7 @@
-//! `/v1/agent/join/…` and `/v1/agent/force-leave/…`. A cluster has a single server, for which both
-//! are no-ops; the only other members are failed nodes left by a restore.
+//! `/v1/agent/join/…` and `/v1/agent/force-leave/…`.
+//!
+//! A cluster has a single server, and joining or force-leaving that server is a no-op. The only
+//! other members are the failed nodes that remain after a snapshot restore.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -39,11 +41,12 @@ pub(super) async fn join(call: Call) -> Result<Reply, HttpError> {
     Err(failed(format!("join {target}: this version cannot form a cluster with other agents")))
 }
 
-/// Returns `true` if `address` reaches a socket bound to `local`, on a machine with these IP
-/// addresses.
+/// Returns `true` if connecting to `address` reaches a socket bound to `local`. `machine` lists the
+/// IP addresses of this machine.
 fn reaches_listener(address: SocketAddr, local: SocketAddr, machine: &[IpAddr]) -> bool {
     let (ip, bound) = (address.ip().to_canonical(), local.ip().to_canonical());
-    // `::` accepts both families, `0.0.0.0` only IPv4.
+    // A socket bound to `::` accepts IPv4 and IPv6 connections. A socket bound to `0.0.0.0` accepts
+    // only IPv4.
     let covers = bound.is_unspecified() && (bound.is_ipv6() || ip.is_ipv4());
     let is_local = ip.is_loopback() || machine.contains(&ip);
     address.port() == local.port() && (ip == bound || (covers && is_local))
@@ -59,8 +62,8 @@ async fn resolve(text: &str, port: u16) -> std::io::Result<Vec<SocketAddr>> {
     Ok(lookup_host(text).await?.collect())
 }
 
-/// `PUT /v1/agent/force-leave/NODE`: removes a failed member, that is, a restored node that has not
-/// rejoined. Has no effect on this agent, which is alive.
+/// `PUT /v1/agent/force-leave/NODE`: removes a failed member, that is, a node restored from a
+/// snapshot whose agent has not rejoined. Naming this agent has no effect, because it is alive.
 pub(super) async fn force_leave(call: Call) -> Result<Reply, HttpError> {
     call.authorize(AgentAction::ForceLeave)?;
     let node = call.api.agent().local().node();

@@ -17,7 +17,8 @@ pub(super) async fn raft_configuration(call: Call) -> Result<Reply, HttpError> {
     call.json(&RaftConfiguration::from(call.cluster().raft_configuration(&call.caller)?))
 }
 
-/// `GET /v1/operator/usage`: node and service counts. Imported ones are counted only with `?peer=`.
+/// `GET /v1/operator/usage`: returns node and service counts. Imported nodes and services are
+/// counted only with `?peer=`.
 pub(super) async fn usage(call: Call) -> Result<Reply, HttpError> {
     let scope = call.scope().catalog_scope()?;
     let query = CatalogOverview { scope, namespace: ALL_NAMESPACES.into() };

@@ -130,7 +130,8 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
     Ok(call.json(&peerings)?.with_meta(&meta))
 }
 
-/// Reads from the leader, which alone has the stream state. `?stale` and `?consistent` are ignored.
+/// Reads from the leader, because only the leader has the state of the peering streams. `?stale`
+/// and `?consistent` are ignored.
 async fn read_from_leader<Q: RpcQuery>(
     call: &Call,
     query: &Q,

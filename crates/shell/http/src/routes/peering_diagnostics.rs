@@ -8,8 +8,8 @@ use server::{ExaminePeerings, RetryPeering};
 use super::intentions::default_policy;
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
-/// `GET /v1/peering/doctor/NAME`: returns a [`model::peering::Diagnosis`], or without a name those
-/// of all peerings in the partition.
+/// `GET /v1/peering/doctor/NAME`: returns the peering's [`model::peering::Diagnosis`]. Without a
+/// name, returns the diagnoses of all peerings in the partition.
 pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
     let config = call.api.agent().config();
     let name: Str = call.path_suffix.as_str().into();

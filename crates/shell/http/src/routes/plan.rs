@@ -1,5 +1,5 @@
-//! `/v1/agent/connect/plan`: the configuration of a local proxy. The built-in proxy watches it with
-//! blocking queries; the format is internal and may change.
+//! `/v1/agent/connect/plan`: the plan (computed configuration) of a local proxy. The built-in proxy
+//! watches its plan with blocking queries. The format is internal and may change.
 
 use mesh::{PlanError, ProxyRef, Sidecar};
 use model::Tenancy;
@@ -12,7 +12,8 @@ use crate::{
     response::reply::Reply,
 };
 
-/// `GET /v1/agent/connect/plan/ID`: returns the plan of a proxy registered with this agent.
+/// `GET /v1/agent/connect/plan/ID`: returns the computed configuration (plan) of a proxy registered
+/// with this agent.
 pub(super) async fn get_registered(call: Call) -> Result<Reply, HttpError> {
     let id = call.required_suffix("Missing proxy ID")?;
     let tenancy = Tenancy {
@@ -23,7 +24,8 @@ pub(super) async fn get_registered(call: Call) -> Result<Reply, HttpError> {
     plan_reply(&call, ProxyRef::Registered { tenancy, node, id }).await
 }
 
-/// `POST /v1/agent/connect/plan`: returns the plan of the unregistered proxy described in the body.
+/// `POST /v1/agent/connect/plan`: returns the computed configuration (plan) of the unregistered
+/// proxy described in the body.
 pub(super) async fn get_unregistered(call: Call) -> Result<Reply, HttpError> {
     let sidecar: Sidecar = serde_json::from_slice(call.body_bytes()?)
         .map_err(|error| HttpError::decode_failed(DECODE_FAILED, &error))?;
@@ -36,7 +38,7 @@ async fn plan_reply(call: &Call, proxy: ProxyRef) -> Result<Reply, HttpError> {
     let ReadResult { result, meta } = call.read(&query).await?;
     let plan = result.value();
     if let Err(PlanError::Denied(sidecar)) = plan {
-        // Yields the 403 that names the missing permission.
+        // Repeat the permission check to get a 403 error that names the missing permission.
         call.cluster().require(&call.caller, &sidecar.required_permissions())?;
         return Err(HttpError::new(http::StatusCode::FORBIDDEN, "Permission denied".to_owned()));
     }

@@ -78,8 +78,8 @@ pub(super) async fn by_id_or_name(call: Call) -> Result<Reply, HttpError> {
 }
 
 async fn read(call: &Call, query: query::PreparedQueryGet) -> Result<Reply, HttpError> {
-    // Check existence first, as the agent: a missing query is 404 for any caller, and must not
-    // block.
+    // Check that the prepared query exists first, with the agent's privileges. A missing query must
+    // return 404 to any caller, without blocking.
     let request = call.read_options()?.non_blocking();
     let existing = call.query_as(&Caller::Agent, &query, request).await?;
     existing.into_parts().0.map_err(lookup_error)?;

@@ -1,5 +1,5 @@
-//! Consul's service lookup counters. They have no `service` label here, because any caller could
-//! create unlimited series by querying arbitrary names.
+//! Consul's service lookup counters. Unlike in Consul, the counters have no `service` label,
+//! because any caller could create unlimited time series by querying arbitrary names.
 
 use model::CheckServiceNode;
 

@@ -69,7 +69,8 @@ async fn put(call: &Call, name: Str) -> Result<Reply, HttpError> {
     get(call, name).await
 }
 
-/// Returns `true` if `name` is a valid v2 resource name, which is stricter than other names.
+/// Returns `true` if `name` is a valid v2 resource name. The rules are stricter than those for
+/// other Consul names.
 fn is_resource_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     name.len() < 64
@@ -93,7 +94,8 @@ async fn apply(call: &Call, command: Command) -> Result<(), HttpError> {
     Err(HttpError::new(StatusCode::CONFLICT, text))
 }
 
-/// Converts an export to Consul's resource JSON. The version is its modify index.
+/// Converts an export to Consul's v2 resource JSON. The resource's `version` is the export's modify
+/// index.
 fn to_resource(export: &ServiceExport) -> Value {
     let consumer = |Consumer { peer, partition }: &Consumer| match partition.is_empty() {
         true => json!({"peer": peer}),

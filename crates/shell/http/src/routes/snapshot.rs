@@ -61,7 +61,8 @@ async fn restore(mut call: Call) -> Result<Reply, HttpError> {
     Ok(restore_reply(&call.cluster().finish_restore(&call.caller, upload, request).await?))
 }
 
-/// Checks the request and its permission, and only then reads the archive.
+/// Validates the request and checks the caller's permission before reading the archive from the
+/// body.
 async fn receive_archive(
     call: &Call,
     body: &mut Upload,

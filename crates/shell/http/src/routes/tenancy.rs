@@ -128,7 +128,7 @@ fn name_from_path(call: &Call, missing: &str) -> Result<Str, HttpError> {
     Ok(call.required_suffix(missing)?.to_lowercase().into())
 }
 
-/// Returns the name from the path, which the body may repeat but not contradict.
+/// Returns the name from the URL path. Fails if the body has a different, non-empty name.
 fn require_matching_name(path: &Str, body: &Str) -> Result<Str, HttpError> {
     if body.is_empty() || body == path {
         return Ok(path.clone());

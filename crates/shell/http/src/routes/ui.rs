@@ -1,5 +1,5 @@
-//! `/v1/internal/ui/…`: catalog summaries for UIs. Lists include local and imported data, or with
-//! `?peer=` only that peer's.
+//! `/v1/internal/ui/…`: catalog summaries for UIs. Lists include both local and imported data. With
+//! `?peer=`, they include only the data imported from that peer.
 
 use http::StatusCode;
 use model::{Scope, Tenancy};
@@ -64,7 +64,8 @@ pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
         query::NodeChecks { scope, namespace, node },
     );
     let ((found, checks), mut meta) = call.read(&query).await?.into_parts();
-    // The header would reveal that a hidden node exists.
+    // If the node is hidden, omit the `X-Consul-Results-Filtered-By-ACLs` header, because it would
+    // reveal that the node exists.
     meta.filtered_by_acls &= found.is_some();
     let reply = match found {
         Some((node, services)) => call.json(&NodeRow::new(node, services, checks))?,
@@ -73,8 +74,8 @@ pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
     with_meta_headers(&call, reply, &meta).await
 }
 
-/// `/v1/internal/ui/catalog-overview`: counts local objects, or with `?peer=` that peer's. Never
-/// blocks.
+/// `/v1/internal/ui/catalog-overview`: counts local nodes, services and checks, or with `?peer=`
+/// those imported from that peer. Never blocks.
 pub(super) async fn catalog_overview(call: Call) -> Result<Reply, HttpError> {
     let Tenancy { partition, namespace } = call.scope().tenancy_or_all_namespaces()?;
     let scope = Scope { partition, peer: call.peer().into() };

@@ -50,8 +50,9 @@ pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
     with_meta_headers(&call, call.json(&topology)?, &meta).await
 }
 
-/// Builds the query for intentions, the entries that set the service's protocol, and instances.
-/// Downstreams are always local, so local instances are read even with `?peer=`.
+/// Builds a combined query for the intentions, the config entries that set the service's protocol,
+/// and the service instances. Downstreams are always local, so local instances are read even with
+/// `?peer=`.
 fn topology_query(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
     let entry = |tenancy: &Tenancy, kind: &str, name: &str| query::ConfigEntryGet {
         tenancy: tenancy.clone(),
@@ -64,8 +65,8 @@ fn topology_query(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
     let global = entry(&Tenancy::of_partition(partition), "proxy-defaults", "global");
     let service = match call.peer() {
         "" => entry(tenancy, "service-defaults", name),
-        // An imported service carries its own protocol. A local entry of that name, and its ACL
-        // check, would concern a different service.
+        // An imported service carries its own protocol, so skip `service-defaults`. A local entry
+        // with the same name, and its ACL check, would apply to a different service.
         _ => global.clone(),
     };
     let is_local = call.peer().is_empty();

@@ -1,5 +1,5 @@
-//! `/v1/internal/service-virtual-ip`: manually assigned virtual IPs, in addition to a service's
-//! automatic one.
+//! `/v1/internal/service-virtual-ip`: assigns manual virtual IPs to a service, in addition to its
+//! automatically allocated virtual IP.
 
 use model::{Str, catalog::PeeredName};
 use serde::Serialize;
@@ -27,7 +27,7 @@ struct Body {
 #[serde(rename_all = "PascalCase")]
 struct AssignResponse {
     found: bool,
-    /// The services that had one of these addresses before.
+    /// The services from which one of the requested addresses was taken.
     unassigned_from: Option<Vec<PeeredName>>,
 }
 

@@ -63,7 +63,7 @@ impl<'t> From<&'t Token> for TokenResponse<'t> {
             secret_id: token.secret_id.expose(),
             name: &token.name,
             description: &token.description,
-            // Policies precede roles, as in Consul.
+            // Policies are a separate field so that they are serialized before roles, as in Consul.
             policies: &token.grants.policies,
             roles: &token.roles,
             identities: Grants { policies: Vec::new(), ..token.grants.clone() },
@@ -142,7 +142,7 @@ pub(crate) struct ListedPolicy<'p> {
     id: &'p str,
     name: &'p str,
     description: &'p str,
-    /// `null` if the policy is valid in all datacenters.
+    /// The datacenters in which the policy is valid, or `null` for all datacenters.
     datacenters: Option<&'p [Str]>,
     hash: &'p ContentHash,
     #[serde(skip_serializing_if = "is_default")]

@@ -44,7 +44,7 @@ struct SelfConfig {
     server: bool,
     version: &'static str,
     build_date: &'static str,
-    /// Omitted for `default`.
+    /// The agent's partition; omitted if it is `default`.
     #[serde(skip_serializing_if = "Option::is_none")]
     partition: Option<String>,
 }

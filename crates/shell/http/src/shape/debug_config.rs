@@ -189,7 +189,8 @@ fn derived_settings(agent: &Agent) -> Vec<(&'static str, Value)> {
         ("RequestLimitsReadRate", json!(config.limits.requests.read_rate.unwrap_or(f64::MAX))),
         ("RequestLimitsWriteRate", json!(config.limits.requests.write_rate.unwrap_or(f64::MAX))),
         ("ServerMode", json!(config.server)),
-        // Watch definitions may contain secrets; Consul omits their content too.
+        // Report each watch as an empty object, as Consul does, because watch definitions may
+        // contain secrets.
         ("Watches", config.watches.iter().map(|_| json!({})).collect()),
         (
             "Services",
@@ -213,8 +214,8 @@ fn derived_settings(agent: &Agent) -> Vec<(&'static str, Value)> {
     ]
 }
 
-/// Summarizes a configured service or check by ID and name. Other fields, including headers, may
-/// contain tokens.
+/// Summarizes a configured service or check by ID and name. The other fields are omitted, because
+/// they may contain tokens (in HTTP headers, for example).
 fn definition_summary(definition: &Map<String, Value>) -> Value {
     let text = |name: &str| {
         let input = definition.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
@@ -223,7 +224,8 @@ fn definition_summary(definition: &Map<String, Value>) -> Value {
     json!({"ID": text("id"), "Name": text("name"), "Token": HIDDEN})
 }
 
-/// Returns the settings of one `tls_settings` section, falling back to `tls.defaults`.
+/// Returns the settings of one section of the `tls` configuration block, falling back to
+/// `tls.defaults`.
 fn tls_settings(agent: &Agent, section: &str) -> Value {
     let config = agent.config();
     let setting = |name: &str| {

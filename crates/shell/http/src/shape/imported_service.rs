@@ -14,7 +14,7 @@ pub(crate) struct ImportedService {
     #[serde(skip_serializing_if = "super::is_default")]
     pub(crate) namespace: Str,
     pub(crate) source_peer: Str,
-    /// The peer's partition; empty for the default one.
+    /// The peer's partition; omitted if it is `default`.
     #[serde(skip_serializing_if = "super::is_default")]
     pub(crate) source_partition: Str,
 }

@@ -45,7 +45,8 @@ pub(crate) struct Intention {
     created_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "Option::is_none")]
     updated_at: Option<Timestamp>,
-    /// A digest of the content, in base64; only intentions with an ID have one.
+    /// A base64 digest of the intention's content. Only legacy intentions, which have an ID, have a
+    /// hash.
     #[serde(skip_serializing_if = "Option::is_none")]
     hash: Option<String>,
     create_index: u64,
@@ -56,7 +57,8 @@ impl From<&intention::Intention<'_>> for Intention {
     fn from(intention: &intention::Intention<'_>) -> Self {
         let intention::Intention { entry, source } = *intention;
         let (caller, destination) = (intention.caller().service, intention.destination());
-        // A legacy intention has its own metadata; others share that of their entry.
+        // A legacy intention has its own metadata. Any other intention uses the metadata of its
+        // config entry.
         let meta = if source.legacy_id.is_empty() { &entry.meta } else { &source.legacy_meta };
         let hash = (!source.legacy_id.is_empty()).then(|| {
             let (peer, description) = (&source.peer, &source.description);

@@ -9,11 +9,11 @@ use serde::Serialize;
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct IntentionCheckResponse {
     allowed: bool,
-    /// The reason for the decision. Present only with `?explain`, like `intentions`.
+    /// The reason for the decision. Present only if the request has `?explain`.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
-    /// The intentions that match the source. The first one decides, provided the source is known to
-    /// this cluster.
+    /// The intentions that match the source, in precedence order. The first intention determines
+    /// the result, provided that the source is known to this cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     intentions: Option<Vec<String>>,
 }

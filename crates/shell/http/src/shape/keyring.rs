@@ -22,7 +22,8 @@ pub(crate) struct PoolKeys {
 }
 
 impl PoolKeys {
-    /// Describes a single-member pool. The first of `keys` is the primary key.
+    /// Describes a gossip pool whose only member is this agent. The first element of `keys` is the
+    /// primary key.
     pub(crate) fn new(pool: Pool, datacenter: &Str, keys: &[GossipKey]) -> Self {
         let with_counts = |keys: &[GossipKey]| keys.iter().map(|key| (key.expose(), 1)).collect();
         Self {

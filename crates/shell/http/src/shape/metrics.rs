@@ -44,7 +44,7 @@ struct GaugeRow {
 struct Sample {
     name: String,
     count: u64,
-    /// Sum per second.
+    /// `sum` divided by the length of the interval, in seconds.
     rate: f64,
     sum: f64,
     min: f64,

@@ -1,5 +1,5 @@
-//! Serializes an empty tag list as `null`, which Consul does on its UI endpoints. Avoids an
-//! intermediate `Value`, because a response can have 100,000 rows.
+//! Serializes an empty tag list as `null`, as Consul does on its UI endpoints. The serializer
+//! avoids building an intermediate `Value`, because a response can have 100,000 rows.
 
 use serde::{
     Serialize, Serializer,

@@ -6,7 +6,7 @@ use model::{
 };
 use serde::Serialize;
 
-/// Consul's peering fields plus our extensions.
+/// Consul's peering fields plus Proconsul's extensions.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct PeeringDetails<'a> {
@@ -24,11 +24,11 @@ pub(crate) struct PeeringDetails<'a> {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Freshness {
-    /// `verified` if the age comes from a proof, or `heard` if it is only the time since the peer's
-    /// last message.
+    /// `verified` if the age is measured from the last verification (a round trip confirming that
+    /// imported data is current), or `heard` if it is only the time since the peer's last message.
     kind: &'static str,
     age_ms: i64,
-    /// The peer's index at the last proof.
+    /// The peer's Raft index at the last verification that the imported data was current.
     #[serde(skip_serializing_if = "Option::is_none")]
     index: Option<u64>,
 }

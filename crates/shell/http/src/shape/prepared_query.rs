@@ -48,7 +48,8 @@ impl<'q> From<&'q PreparedQuery> for PreparedQueryView<'q> {
     }
 }
 
-/// Serializes `Service`, preserving `[]` or `{}` instead of `null` where the client sent them.
+/// Serializes the query's `Service` field. An empty collection is written as `[]` or `{}` if the
+/// client sent it that way, and as `null` otherwise.
 fn service_json(query: &PreparedQuery) -> Value {
     let mut service = json!(query.service);
     for name in &query.empty_fields {
@@ -99,7 +100,7 @@ pub(crate) struct ExecuteResponse<'e> {
     nodes: &'e [CheckServiceNode],
     #[serde(rename = "DNS")]
     dns: QueryDns,
-    /// Empty if the instances were imported from a peer.
+    /// The local datacenter, or empty if the instances were imported from a peer.
     datacenter: &'e str,
     peer_name: &'e str,
     failovers: usize,

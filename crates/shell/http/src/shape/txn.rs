@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 pub(crate) struct TxnResponseBody<'a> {
     results: Option<Vec<Row<'a>>>,
     errors: Option<&'a [TxnError]>,
-    /// Present only for read-only transactions.
+    /// The query metadata; present only for read-only transactions.
     #[serde(flatten)]
     with_read_meta: Option<ReadMeta>,
 }

@@ -76,7 +76,8 @@ pub(crate) fn group_by_node(
     nodes.into_iter().map(row).collect()
 }
 
-/// Serialized form of a row, in output order. Omits the same keys as [`Node`].
+/// Serialized form of a [`NodeRow`], with the fields in output order. Like [`Node`], it omits a
+/// default partition and an empty peer name.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct NodeRowJson<'r> {

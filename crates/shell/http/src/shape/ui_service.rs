@@ -26,7 +26,8 @@ pub(crate) struct ServiceRow {
     connect_native: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub(crate) peer_name: Str,
-    /// This field and the next are present only in the full service list.
+    /// `connected_with_proxy` and `connected_with_gateway` are present only in the full service
+    /// list.
     #[serde(skip_serializing_if = "Option::is_none")]
     connected_with_proxy: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,7 +83,8 @@ impl ServiceRow {
     }
 }
 
-/// Counts the services linked to each gateway, and marks services whose gateway is in `rows`.
+/// Counts the services linked to each gateway in `rows`, and sets `connected_with_gateway` on each
+/// linked service that has instances.
 pub(crate) fn link_gateways(rows: &mut [ServiceRow], links: &[GatewayService]) {
     let position: BTreeMap<ServiceName, usize> =
         rows.iter().enumerate().filter_map(|(at, row)| Some((row.local_name()?, at))).collect();
@@ -188,7 +190,8 @@ impl ServiceGroup<'_> {
             checks_warning: count(CheckStatus::Warning),
             checks_critical: count(CheckStatus::Critical),
             gateway_config: GatewayConfig::default(),
-            // Set only if all proxies are transparent; otherwise the UI shows a warning.
+            // `true` only if all of the service's proxies are transparent. Otherwise the UI shows a
+            // warning.
             transparent_proxy: !self.proxies.is_empty()
                 && self.proxies.iter().all(|proxy| &*proxy.service.proxy.mode == "transparent"),
             connect_native: last.is_some_and(|service| service.connect.native),
@@ -202,8 +205,9 @@ impl ServiceGroup<'_> {
         }
     }
 
-    /// Returns check statuses keyed by node and check ID. This deduplicates checks: instances on a
-    /// node share its checks, and a proxy shares those of its service instance.
+    /// Returns check statuses keyed by node and check ID, so that each check is counted once.
+    /// Duplicates arise because all instances on a node share the node's checks, and a proxy shares
+    /// the checks of its service instance.
     fn statuses(&self) -> BTreeMap<(&str, &str), CheckStatus> {
         self.instances
             .iter()

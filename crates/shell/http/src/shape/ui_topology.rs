@@ -32,7 +32,8 @@ struct Link {
     #[serde(flatten)]
     service: ServiceRow,
     source: &'static str,
-    /// Absent if the destination is imported, because the peer's intentions apply.
+    /// The intention decision for the connection. Absent if the destination is imported, because
+    /// the peer's intentions apply in that case.
     #[serde(skip_serializing_if = "Option::is_none")]
     intention: Option<Decision>,
 }

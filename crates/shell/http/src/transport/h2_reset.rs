@@ -1,9 +1,9 @@
-//! Makes HTTP/2 clients retry a request with an unescaped target over HTTP/1.1.
+//! Makes HTTP/2 clients retry over HTTP/1.1 if their request target has unescaped characters.
 //!
-//! [`super::lenient_uri`] cannot repair an HTTP/2 target, because headers are HPACK-compressed. h2
-//! resets such a stream with `PROTOCOL_ERROR` before the service is called, and has no option for
-//! lenient parsing or for another error code. This adapter rewrites the code in outgoing
-//! `RST_STREAM` frames to `HTTP_1_1_REQUIRED`, on which clients retry by themselves.
+//! [`super::lenient_uri`] cannot repair an HTTP/2 target, because headers are HPACK-compressed. The
+//! h2 crate resets such a stream with `PROTOCOL_ERROR` before the service is called, and has no
+//! option for lenient parsing or for another error code. This adapter rewrites the code in outgoing
+//! `RST_STREAM` frames to `HTTP_1_1_REQUIRED`. Clients that receive that code retry automatically.
 
 use std::{
     io::Result,
@@ -34,7 +34,7 @@ struct FrameCursor {
     header: [u8; HEADER_LEN],
     /// Offset within the current frame, including its header, in bytes.
     offset: usize,
-    /// `true` if all payload bytes so far were zero.
+    /// `true` if all payload bytes of the current `RST_STREAM` frame have been zero so far.
     leading_zeros: bool,
 }
 
@@ -70,7 +70,8 @@ impl FrameCursor {
         consumed
     }
 
-    /// Advances by one byte, or by up to `limit` payload bytes of a frame other than `RST_STREAM`.
+    /// Advances the cursor and returns the number of bytes consumed. Headers and `RST_STREAM`
+    /// payloads are consumed one byte at a time; other payloads are skipped by up to `limit` bytes.
     fn step(&mut self, byte: u8, limit: usize) -> usize {
         let mut step = 1;
         if let Some(slot) = self.header.get_mut(self.offset) {

@@ -23,8 +23,8 @@ use tokio::{
 
 use self::scanner::RequestScanner;
 
-/// HTTP/1 connection adapter that percent-encodes request targets on read. Copies only if there is
-/// something to escape.
+/// HTTP/1 connection adapter that percent-encodes request targets as they are read. Input is copied
+/// only if it contains a byte that needs escaping.
 #[derive(Debug)]
 pub(crate) struct LenientUriStream<S> {
     stream: S,

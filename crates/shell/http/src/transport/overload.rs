@@ -1,5 +1,6 @@
-//! Handles a client address that reaches its connection limit: logs the main consumer, and keeps
-//! serving the local CLI so that operators can diagnose the cause.
+//! Handles a client address that reaches its connection limit. A warning names the endpoint and
+//! user agent that hold the most connections, and the local CLI is still served so that operators
+//! can diagnose the cause.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -19,7 +20,8 @@ const MAX_PEEK_BYTES: usize = 4096;
 /// Lowercase `User-Agent` header prefix of our CLI.
 const CLI_USER_AGENT: &str = "user-agent: proconsul/";
 
-/// Logs a rate-limited warning that names the main consumer of the connections from `address`.
+/// Logs a rate-limited warning that names the endpoint and user agent that hold the most
+/// connections from `address`.
 pub(crate) fn warn_limit_reached(connections: &Connections, address: IpAddr, limit: usize) {
     if connections.should_warn(address, Instant::now(), LOG_INTERVAL) {
         let address = address.to_canonical();

@@ -1,8 +1,8 @@
 //! Immediately re-polls a connection that woke itself.
 //!
 //! hyper passes a request body to its handler through a channel, although both run in one task, so
-//! the task wakes itself for each body. tokio treats that as a sign of load and unparks another
-//! worker, which costs more than a small request.
+//! the task wakes itself for each body. tokio treats a self-wakeup as a sign of load and unparks
+//! another worker thread. Unparking costs more than handling a small request.
 
 use std::{
     future::poll_fn,
@@ -21,10 +21,11 @@ const MAX_POLLS: usize = 4;
 
 /// Bit of [`SelfWakeTracker::state`]: the future is being polled.
 const POLLING: u8 = 1;
-/// Bit of [`SelfWakeTracker::state`]: the future was woken since that poll began.
+/// Bit of [`SelfWakeTracker::state`]: the future has been woken since the current poll began.
 const WOKEN: u8 = 2;
 
-/// Waker that records wakeups during a poll and forwards all others to the task.
+/// Waker that records wakeups that occur during a poll, and forwards wakeups between polls to the
+/// task.
 #[derive(Default)]
 struct SelfWakeTracker {
     state: AtomicU8,

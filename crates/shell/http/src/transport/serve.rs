@@ -47,10 +47,12 @@ use crate::{
 
 /// Maximum total size of a request's headers, in bytes. A filter expression alone can be 64 KiB.
 const MAX_HEADER_BYTES: usize = 128 * 1024;
-/// Maximum number of request headers (hyper's default is 100). hyper initializes a 32-byte slot per
-/// header for every request. That allocation must stay below the 8 KiB of a connection buffer, or
-/// the allocator reuses it as the next connection's buffer and each blocking query holds 16 kB of
-/// needlessly resident memory.
+/// Maximum number of request headers (hyper's default is 100).
+///
+/// For every request, hyper initializes one 32-byte slot per allowed header. This allocation must
+/// stay smaller than a connection buffer (8 KiB). Otherwise the allocator reuses the already
+/// resident memory as the next connection's buffer, and each blocking query keeps 16 kB more
+/// resident.
 const MAX_HEADER_COUNT: usize = 200;
 /// Timeout for the first request to start, and for reading each request head.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(120);
@@ -125,8 +127,8 @@ async fn accept_loop(listener: Listener, agent: Agent, transport: Transport) {
                         drop(client);
                     });
                 }
-                // Sending a 429 would need a TLS handshake, the cost that the limit is meant to
-                // avoid, so just close the connection.
+                // Close the connection without a 429. Sending one would require a TLS handshake,
+                // and the limit exists to avoid that cost.
                 Ok(Accepted::OverLimit(..)) if transport == Transport::Tls => {}
                 Ok(Accepted::OverLimit(stream, client)) => {
                     let (api, shutdown) = (api.clone(), shutdown.clone());
@@ -162,14 +164,16 @@ async fn accept_loop(listener: Listener, agent: Agent, transport: Transport) {
 
 /// The remote end of a connection.
 struct Client {
-    /// Counts against the per-address limit until the connection ends. `None` on Unix sockets.
+    /// The connection's slot in the per-address connection limit. `None` on Unix sockets, and if no
+    /// slot was available.
     permit: Option<ConnectionPermit>,
     address: Option<SocketAddr>,
 }
 
 enum Accepted {
     Connection(Box<dyn ClientStream>, Client),
-    /// A connection over the limit, holding a reserved permit if one was available.
+    /// A connection over the per-address limit. The client holds one of the reserved permits, if
+    /// any was available.
     OverLimit(TcpStream, Client),
 }
 
@@ -182,7 +186,8 @@ async fn accept(listener: &Listener, agent: &Agent) -> io::Result<Accepted> {
             return Ok(Accepted::Connection(Box::new(listener.accept().await?.0), client));
         }
     };
-    // Fails if the client has already disconnected, which the connection task will detect.
+    // Ignore errors: `set_nodelay` fails if the client has already disconnected, and the connection
+    // task detects that itself.
     let _ = stream.set_nodelay(true);
     let client = |permit| Client { permit, address: Some(address) };
     let (address, connections) = (address.ip(), agent.connections());
@@ -222,7 +227,7 @@ async fn serve_tls_connection(
             )
             .await;
         }
-        // Debug level only: any client can connect and send garbage.
+        // Log only at debug level, because any client can connect and send garbage.
         Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
     }
 }
@@ -268,7 +273,8 @@ async fn serve_http1(
         .title_case_headers(true)
         .keep_alive(requests == RequestsPerConnection::Many)
         .timer(TokioTimer::new())
-        // hyper's timeout would also count idle time between requests; `LenientUriStream` does not.
+        // Disable hyper's header timeout, because it also counts idle time between requests.
+        // `LenientUriStream` enforces the timeout instead.
         .header_read_timeout(None)
         .max_buf_size(MAX_HEADER_BYTES)
         .max_headers(MAX_HEADER_COUNT);
@@ -326,7 +332,7 @@ where
         }
     };
     if let Err(error) = result {
-        // Debug level only: clients may disconnect at any time.
+        // Log only at debug level, because clients may disconnect at any time.
         tracing::debug!(%error, "HTTP connection closed with an error");
     }
 }

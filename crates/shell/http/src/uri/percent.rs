@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-/// Escapes all but the unreserved characters (RFC 3986, 2.3) and the space, which becomes `+`.
+/// The characters to percent-encode in a query string: all except the unreserved characters (RFC
+/// 3986, 2.3) and the space. A space is encoded as `+` instead.
 const QUERY_ENCODE_SET: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b' ');
 
@@ -39,7 +40,7 @@ fn decode(text: &str, plus_is_space: bool) -> Result<String, EscapeError> {
 }
 
 fn decode_bytes(text: &str, plus_is_space: bool) -> Result<Vec<u8>, EscapeError> {
-    // The library passes malformed escapes through; Consul rejects them.
+    // The `percent_encoding` crate passes malformed escapes through, but Consul rejects them.
     let has_digits = |rest: &str| {
         rest.as_bytes().get(..2).is_some_and(|two| two.iter().all(u8::is_ascii_hexdigit))
     };
@@ -54,7 +55,8 @@ fn decode_bytes(text: &str, plus_is_space: bool) -> Result<Vec<u8>, EscapeError>
     Ok(Cow::from(percent_decode_str(&text)).into_owned())
 }
 
-/// Decodes escaped letters, digits, `-`, `_` and `~` (RFC 3986, 6.2.2.2). Routing uses the result.
+/// Decodes the percent-escapes of letters, digits, `-`, `_` and `~` (RFC 3986, 6.2.2.2), so that
+/// equivalent paths route to the same endpoint.
 pub(crate) fn decode_unreserved(path: &str) -> Cow<'_, str> {
     if !path.contains('%') {
         return path.into();

@@ -27,7 +27,7 @@ impl Params {
             }
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = decode_query(name)?;
-            // Check output may be in any encoding.
+            // `?note=` carries check output, which may be in any encoding, so decode it lossily.
             let value =
                 if name == "note" { decode_query_lossy(value) } else { decode_query(value) }?;
             pairs.push((name, value));

@@ -1,7 +1,8 @@
-//! Server-sent events that update an open page: `live?page=PATH&mark=MARK`.
+//! Server-sent events that update an open page: `live?page=PATH&mark=MARK`. `MARK` is the
+//! fingerprint of the content that the client already has.
 //!
-//! Updates are not queued. Each is rendered from the current state when the client is ready for it,
-//! so a slow client skips intermediate states and costs no more than a fast one.
+//! Updates are not queued. Each update is rendered from the current state when the client is ready
+//! for it, so a slow client skips intermediate states and costs no more than a fast client.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -64,7 +65,8 @@ impl UiRequest {
         }
         let UiCaller { caller, visitor } = self.ui_caller();
         if visitor == UserIdentity::InvalidToken {
-            // The page itself reports the invalid token and shows the anonymous view.
+            // Reject the stream. The HTML page already reports the invalid token and shows the
+            // anonymous view.
             return Err(HttpError::new(StatusCode::FORBIDDEN, "ACL not found"));
         }
         let permit = self.api.views().streams().acquire(match &visitor {
@@ -99,8 +101,8 @@ impl UiRequest {
     }
 }
 
-/// Returns the cache key of a page's live parts. Only ACL pages depend on the specific token,
-/// because they highlight the caller's own.
+/// Returns the cache key of a page's live-updated parts. The key includes the specific token only
+/// for ACL pages, because those pages highlight the caller's own token.
 fn view_key(shell: &Shell, page: &Page) -> String {
     let mut shell = shell.clone();
     if matches!(shell.visitor, UserIdentity::Authenticated { .. })

@@ -64,7 +64,8 @@ pub(super) async fn query_page(
     }
 }
 
-/// Returns the cache key for the inputs of a page's HTML other than its data.
+/// Returns a cache key for the rendering context (`shell`): everything other than the page's data
+/// that affects its HTML.
 pub(super) fn cache_key(shell: &Shell) -> String {
     format!("html {} {} {:?}", shell.address, shell.peering == ui::FeatureState::On, shell.visitor)
 }

@@ -33,7 +33,8 @@ impl UiRequest {
                 (identity.accessor().clone(), name.unwrap_or_default())
             }
             Err(RpcError::TokenNotFound { .. }) => return anonymous(UserIdentity::InvalidToken),
-            // The page query reports the error.
+            // Ignore other errors, because the page's query fails with the same error and reports
+            // it.
             Err(_) => Default::default(),
         };
         UiCaller { caller, visitor: UserIdentity::Authenticated { name, accessor } }

@@ -62,7 +62,7 @@ async fn bootstrap_succeeds_only_once() {
     let text = "Permission denied: ACL bootstrap no longer allowed (reset index: ";
     assert!(again.body.starts_with(text), "{again:?}");
     let mut tokens = acl.get("/v1/acl/tokens").await;
-    // The leader creates the anonymous token after its election, so it may not exist yet.
+    // The leader creates the anonymous token after its election, so wait until the token exists.
     for _ in 0..10 {
         if !tokens.body.contains("Anonymous Token") {
             let path = format!("/v1/acl/tokens?index={}&wait=1m", tokens.index());

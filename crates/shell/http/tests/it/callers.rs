@@ -1,4 +1,4 @@
-//! Runs the proxies' table of authorization cases against the HTTP API.
+//! Runs the authorization test cases of the `mesh` crate (`calls.json`) against the HTTP API.
 
 use model::Caller;
 use serde_json::{Value, json};
@@ -37,7 +37,8 @@ async fn apply_command(cluster: &Cluster, command: &Value) -> Accepted {
     cluster.agent.cluster().command(&Caller::Server, command).await.unwrap()
 }
 
-/// Converts a SPIFFE ID to a `?source=` value, or returns `None` if it has no such form.
+/// Converts a SPIFFE ID to a `?source=` value. Returns `None` if the ID cannot be expressed that
+/// way, for example because it names a partition.
 fn source_param(uri: &str) -> Option<String> {
     let (host, path) = uri.strip_prefix("spiffe://")?.split_once('/')?;
     let name = path.rsplit('/').next()?;

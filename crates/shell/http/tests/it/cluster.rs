@@ -30,13 +30,13 @@ impl TestResponse {
         self.headers["x-consul-index"].parse().unwrap()
     }
 
-    /// Returns the status and body.
     pub(crate) fn status_and_body(&self) -> (u16, &str) {
         (self.status, &self.body)
     }
 }
 
-/// One agent, with a mapping from its real ports to those in the recordings.
+/// A single-agent cluster. In responses, the agent's real ports are replaced by the ports used in
+/// the Consul recordings.
 pub(crate) struct Cluster {
     pub(crate) agent: Agent,
     pub(crate) api: HttpApi,
@@ -44,7 +44,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the `alpha` or `beta` cluster of the recordings.
+    /// Starts an agent configured like the cluster `alpha` or `beta` in the responses recorded from
+    /// Consul.
     pub(crate) async fn start_recorded(name: &str) -> Self {
         let (datacenter, digit) = if name == "alpha" { ("dc1", 1) } else { ("dc2", 2) };
         let id = "8-4-4-4-12"
@@ -81,7 +82,8 @@ impl Cluster {
         let mut acl = AclSettings { enabled: true, ..AclSettings::default() };
         acl.default_policy = DefaultPolicy::Deny;
         let cluster = Self::launch("dc1", 18_000, "", Some(acl)).await;
-        // The CA roots are readable without a token, whereas node lists would be filtered to empty.
+        // Poll the CA roots to detect readiness. They are readable without a token, whereas ACLs
+        // would filter node lists to empty.
         cluster
             .eventually("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
             .await;
@@ -143,7 +145,8 @@ impl Cluster {
         Self { agent, api, ports }
     }
 
-    /// Also maps the ports of `other` in responses.
+    /// Adds the port mappings of `other`, so that its ports are also replaced in this cluster's
+    /// responses.
     pub(crate) fn map_ports_of(&mut self, other: &Self) {
         self.ports.extend(other.ports.iter().copied());
     }

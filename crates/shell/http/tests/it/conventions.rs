@@ -20,7 +20,7 @@ async fn methods_paths_and_redirects() {
         ("/v1//catalog/nodes?x=1", "/v1/catalog/nodes?x=1"),
         ("/v1/kv", "/v1/kv/"),
         ("//evil.example/", "/evil.example/"),
-        // Browsers treat `/\\` as `//` and the rest as a host.
+        // Browsers treat a slash followed by a backslash as `//`, and the rest as a host name.
         ("//\\evil.example/", "/%5Cevil.example/"),
     ] {
         let response = cluster.get(path).await;

@@ -1,4 +1,5 @@
-//! Tests that `{}` and `[]` round-trip as in Consul 1.22, and the exceptions.
+//! Tests that empty maps and lists (`{}` and `[]`) round-trip as in Consul 1.22, and the cases in
+//! which Proconsul differs.
 
 use serde_json::{Value, json};
 
@@ -35,7 +36,8 @@ async fn catalog_preserves_empty_maps_and_index_on_rewrite() {
     let cluster = Cluster::with_config("").await;
     let mut last_index = 0;
     for map in [Value::Null, json!({}), Value::Null] {
-        // An existing node keeps the form in which it was first written.
+        // Deregister first, because an existing node keeps the form (`null` or `{}`) in which its
+        // maps were first written.
         put(&cluster, "/v1/catalog/deregister", &json!({"Node": "n"})).await;
         put(&cluster, "/v1/catalog/register", &registration_body(&map)).await;
         let health = cluster.get("/v1/health/service/web").await;
@@ -147,7 +149,7 @@ async fn sessions_and_config_entries_preserve_empty_lists() {
     cluster.agent.shutdown().await;
 }
 
-/// Differs from Consul, which returns `null` for each of these lists.
+/// Proconsul returns `[]` for each of these absent lists, whereas Consul returns `null`.
 #[tokio::test(flavor = "multi_thread")]
 async fn some_absent_lists_serialize_as_empty() {
     let (cluster, empty) = (Cluster::with_config("").await, json!([]));
@@ -166,7 +168,8 @@ async fn some_absent_lists_serialize_as_empty() {
     cluster.agent.shutdown().await;
 }
 
-/// Differs from Consul, which returns `null` for both lists.
+/// Proconsul returns `[]` for `ExpandedPolicies` and `ExpandedRoles`, whereas Consul returns
+/// `null`.
 #[tokio::test(flavor = "multi_thread")]
 async fn expanded_token_has_empty_policy_and_role_lists() {
     let cluster = Cluster::with_token("dc1", "root").await;
@@ -177,8 +180,8 @@ async fn expanded_token_has_empty_policy_and_role_lists() {
     cluster.agent.shutdown().await;
 }
 
-/// Differs from Consul, which returns `[]` here. The catalog stores absent tags as `[]` too, so it
-/// cannot tell them from empty ones.
+/// Proconsul returns `null` for empty tags in these responses, whereas Consul returns `[]`. The
+/// catalog stores both absent and empty tags as `[]`, so it cannot tell them apart.
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_tags_are_null_in_txn_checks_and_ui_nodes() {
     let cluster = Cluster::with_config("").await;

@@ -119,7 +119,7 @@ async fn gateways_and_routes_report_status_conditions() {
             "ResolvedRefs=True ResolvedRefs main"
         ]
     );
-    // Writing back a read entry leaves it unchanged.
+    // Reading an entry and writing it back leaves it unchanged.
     let read = cluster.get("/v1/config/api-gateway/edge").await.json();
     assert_eq!(cluster.put("/v1/config", &read.to_string()).await.status, 200);
     assert_eq!(cluster.get("/v1/config/api-gateway/edge").await.json(), read);

@@ -27,7 +27,7 @@ const CHAPTERS: [(&str, &str); 8] = [
 const IGNORED_HEADERS: [&str; 11] = [
     "content-length",
     "date",
-    // Not captured by the recorder.
+    // The Consul recordings do not include `Vary`.
     "vary",
     "x-consul-peer-state",
     "x-consul-peer-freshness",
@@ -78,7 +78,8 @@ async fn walkthrough_matches_consul_recording() {
     }
 }
 
-/// Sends a write once, or retries a read until it matches or the deadline passes.
+/// Sends the step's request. A write is sent once; a read is retried until its response matches the
+/// recording or the deadline passes.
 async fn run_step(cluster: &Cluster, step: &Step, deadline: Instant) -> TestResponse {
     let mut ticker = interval(Duration::from_millis(25));
     loop {

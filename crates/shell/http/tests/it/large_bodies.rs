@@ -19,7 +19,8 @@ use crate::{acl::AclCluster, cluster::Cluster};
 
 const TOKEN: &str = "5e11f00d-0000-4000-8000-00000000c0de";
 
-/// A body that declares a size, signals its first poll, and then waits for its content.
+/// A request body that declares its size, signals when it is first polled, and then waits for the
+/// test to supply its content.
 struct DeferredBody {
     size: u64,
     on_read: Option<oneshot::Sender<()>>,

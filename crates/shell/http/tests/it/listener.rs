@@ -33,7 +33,8 @@ async fn serve(cluster: &Cluster) -> SocketAddr {
 async fn exchange(stream: &mut TcpStream, request: &[u8]) -> String {
     stream.write_all(request).await.unwrap();
     let mut response = Vec::new();
-    // An error only means a connection reset; keep the bytes read before it.
+    // Ignore a read error, which only means that the connection was reset, and keep the bytes read
+    // before it.
     let _ = timeout(WAIT_TIMEOUT, stream.read_to_end(&mut response))
         .await
         .expect("the server should close the connection");
@@ -96,7 +97,8 @@ async fn accepts_unescaped_targets_and_validates_host() {
     cluster.agent.shutdown().await;
 }
 
-/// Runs single-threaded on paused time, which auto-advances to the next timer.
+/// This test uses the single-threaded runtime so that it can pause time. Paused time advances
+/// automatically to the next timer.
 #[tokio::test]
 async fn incomplete_head_times_out_after_two_minutes() {
     let (cluster, address) = start_listening("").await;

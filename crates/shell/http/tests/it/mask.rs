@@ -9,8 +9,8 @@ const INDEX_KEYS: [&str; 4] = ["CreateIndex", "ModifyIndex", "LastIndex", "Index
 /// Keys whose values are time-dependent or random.
 const VOLATILE_KEYS: [&str; 5] =
     ["LastHeartbeat", "LastReceive", "LastSend", "PeeringToken", "SerialNumber"];
-/// Keys dropped before comparison: Consul hashes its own Go structs, and virtual IPs are not
-/// compared.
+/// JSON keys that are dropped before comparison. `Hash` differs because Consul hashes its own Go
+/// structs, and virtual IPs are not compared.
 const IGNORED_KEYS: [&str; 2] = ["Hash", "consul-virtual"];
 
 /// Normalizes a body for comparison. JSON is fully masked; in plain text, only UUIDs are.
@@ -37,7 +37,7 @@ fn mask_value(json: Value, sort_lists: bool) -> Value {
     }
 }
 
-/// Masks an object; its keys are sorted.
+/// Masks the values of an object and sorts its keys.
 fn mask_object(map: Map<String, Value>, sort_lists: bool) -> Map<String, Value> {
     // A proxy's port check first runs at a random time, so its output varies.
     let is_proxy_check =

@@ -10,7 +10,8 @@ use crate::{cluster::Cluster, peers::start_peered_clusters};
 
 const TOKEN: &str = "7d1f3a52-9c0e-4b6a-8f21-5e4d3c2b1a09";
 
-/// Metrics that need a DNS or TLS listener, an identity provider, or a timer to expire.
+/// Metrics that this test does not trigger, because they need a DNS or TLS listener, an identity
+/// provider, or an expired timer.
 const NOT_EXERCISED: [&str; 11] = [
     "acl.authmethod.delete",
     "acl.authmethod.upsert",

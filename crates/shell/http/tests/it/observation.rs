@@ -137,7 +137,8 @@ async fn reads_and_updates_ca_configuration() {
     let read = response.json()["ModifyIndex"].as_u64().unwrap();
     // The configuration round-trips. Only a change of key settings rotates the root.
     assert_eq!(set(&response.body).await.status, 200);
-    // Spelling out a default is also a no-op that leaves the index unchanged.
+    // Setting a field explicitly to its default value is also a no-op that leaves the index
+    // unchanged.
     let mut named = response.json();
     named["Config"]["PrivateKeyBits"] = 256.into();
     assert_eq!(set(&named.to_string()).await.status, 200);
@@ -232,7 +233,7 @@ async fn usage_counts_instances_by_mesh_kind() {
     }
     let response = cluster.get("/v1/operator/usage").await;
     let usage = &response.json()["Usage"]["dc1"];
-    // The server counts as a service but is not billable.
+    // The server's own `consul` service is counted, but is not billable.
     assert_eq!((&usage["Services"], &usage["ServiceInstances"]), (&4.into(), &5.into()));
     assert_eq!((&usage["BillableServiceInstances"], &usage["Nodes"]), (&3.into(), &2.into()));
     let mesh_counts = &usage["ConnectServiceInstances"];

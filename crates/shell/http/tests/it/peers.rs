@@ -27,7 +27,8 @@ pub(crate) async fn start_peered_clusters() -> (Cluster, Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn all_reads_honor_peer_parameter() {
     let (alpha, beta) = start_peered_clusters().await;
-    // The freshness proof arrives shortly after the rows.
+    // The imported rows arrive shortly before the round trip that verifies that they are current,
+    // so wait for the verification.
     let peer_health_path = "/v1/health/service/?peer=east";
     beta.eventually(peer_health_path, |response| {
         response.headers.get("x-consul-peer-freshness").is_some_and(|kind| kind == "verified")
@@ -251,7 +252,8 @@ async fn warns_on_loopback_token_and_rejects_self_dial() {
     let response = acceptor.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
     let warning = &response.headers["x-consul-warning"];
     assert!(warning.contains("which no other machine can reach"), "{warning}");
-    // Simulates two hosts that use the same port.
+    // Point the token at the dialer's own port, as happens when two hosts use the same loopback
+    // address and port.
     let text = response.json()["PeeringToken"].as_str().unwrap().to_owned();
     let mut token = model::PeeringToken::decode(&text).unwrap();
     let port = dialer.agent.config().ports.grpc_tls.unwrap();

@@ -25,12 +25,12 @@ use tokio::time::timeout;
 
 const PERMISSION_TABLE: &str = include_str!("../data/rights.txt");
 
-/// Names from the table's fixtures that must never be visible to a token without permissions in
-/// their partition.
+/// Names from the permission table's test data. A token without permissions in the data's partition
+/// must never see any of these names.
 const HIDDEN_NAMES: [&str; 6] =
     ["\"n2\"", "\"db-1\"", "\"api-1\"", "app/a", "web-ttl", "web-sidecar-proxy"];
 
-/// Classifies a response using the table's outcome names.
+/// Maps a response to the outcome name that the permission table (`data/rights.txt`) uses for it.
 fn classify_response(response: &crate::cluster::TestResponse) -> String {
     let lacks = |text: &str| {
         let (_, permission) = text.split_once(" lacks permission ")?;
@@ -108,7 +108,8 @@ async fn blocking_query(
     let separator = if path.contains('?') { '&' } else { '?' };
     let path = format!("{path}{separator}index={}&wait=10m", first.index());
     let change = async {
-        // A round trip of another request ensures that the blocking query is registered.
+        // Complete another request first, so that the blocking query is already waiting when the
+        // change is made.
         fixture.call("GET", "/v1/status/leader", String::new(), None).await;
         fixture.call("PUT", "/v1/kv/elsewhere", "x".into(), Some(MANAGEMENT_TOKEN)).await;
     };
@@ -185,7 +186,8 @@ async fn permission_change_wakes_service_plan_and_leaf_queries() {
             .unwrap_or_else(|_| panic!("{path} is still blocking"))
     };
     let change = async {
-        // A round trip of another request ensures that the blocking queries are registered.
+        // Complete another request first, so that the blocking queries are already waiting when the
+        // change is made.
         fixture.call("GET", "/v1/status/leader", String::new(), None).await;
         fixture.call("PUT", &token_path, "{}".to_owned(), Some(MANAGEMENT_TOKEN)).await
     };
@@ -270,8 +272,8 @@ async fn namespace_role_defaults_apply_to_its_tokens() {
     put("/v1/namespace", json!({"Name": "team"})).await;
     let own_rules = "key \"own\" { policy = \"read\" }";
     let shared = "namespace \"team\" { key \"shared\" { policy = \"read\" } }";
-    // One role is in the namespace; the other is in `default`, whose policies can cover any
-    // namespace.
+    // Create one role in the namespace `team` and one in `default`. Policies in `default` can grant
+    // access to any namespace.
     for (ns_query, name, rules) in [("?ns=team", "own", own_rules), ("", "shared", shared)] {
         put(&format!("/v1/acl/policy{ns_query}"), json!({"Name": name, "Rules": rules})).await;
         let role = json!({"Name": name, "Policies": [{"Name": name}]});

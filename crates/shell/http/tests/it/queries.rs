@@ -40,7 +40,7 @@ async fn prepared_query_crud_and_execute() {
     assert_eq!(read.json(), expected);
     assert_eq!(cluster.get("/v1/query").await.json(), expected);
 
-    // A read result can be modified and written back.
+    // A prepared query that was read can be modified and written back.
     let mut changed = expected[0].clone();
     changed["DNS"]["TTL"] = "10s".into();
     let updated = cluster.put(&path, &changed.to_string()).await;

@@ -79,7 +79,8 @@ async fn redirects_unclean_kv_path_unless_key_exists() {
     cluster.agent.shutdown().await;
 }
 
-/// Compression dominates the cost of a read, and Go clients always request it.
+/// Compressed responses are cached because compression dominates the cost of a read, and Go clients
+/// always request it.
 #[tokio::test(flavor = "multi_thread")]
 async fn caches_compressed_response() {
     let cluster = Cluster::with_config("").await;
@@ -346,7 +347,8 @@ async fn config_entries_and_intentions() {
     let entry = json!({"Kind": "service-intentions", "Name": "db",
         "Sources": [{"Name": "web", "Action": "allow"}, {"Name": "*", "Action": "deny"}]});
     assert_eq!(cluster.put("/v1/config?cas=0", &entry.to_string()).await.json(), json!(true));
-    // With `cas=0`, rewriting an identical entry succeeds and a different one fails.
+    // With `cas=0`, rewriting an identical entry succeeds, but writing a different entry under the
+    // same name fails.
     assert_eq!(cluster.put("/v1/config?cas=0", &entry.to_string()).await.json(), json!(true));
     let other = json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "x", "Action": "deny"}]});
     assert_eq!(cluster.put("/v1/config?cas=0", &other.to_string()).await.json(), json!(false));
@@ -392,7 +394,8 @@ async fn bootstrap_config_entries_are_written_once() {
     let changed = r#"{"Kind": "service-defaults", "Name": "web", "Protocol": "grpc"}"#;
     assert_eq!(cluster.put("/v1/config", changed).await.json(), json!(true));
     cluster.agent.reload().await.unwrap();
-    // This write is ordered after the bootstrap entries, so it acts as a barrier.
+    // This KV write is applied after any bootstrap config entries that the reload wrote, so it acts
+    // as a barrier.
     cluster.put("/v1/kv/a", "").await;
     assert_eq!(cluster.get(path).await.json()["Protocol"], "grpc");
     cluster.agent.shutdown().await;

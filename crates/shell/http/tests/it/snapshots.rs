@@ -59,7 +59,8 @@ async fn restores_snapshot_into_another_cluster() {
     assert_eq!((servers.as_array().unwrap().len(), &servers[0]["Node"]), (1, &json!("new")));
 }
 
-/// Blocking endpoints, with both existing and absent resources.
+/// Paths that support blocking queries. Some name resources that exist before the restore, and some
+/// name absent resources.
 const BLOCKING_PATHS: [&str; 16] = [
     "/v1/kv/gone",
     "/v1/kv/absent",
@@ -243,7 +244,8 @@ async fn rejects_corrupt_snapshot_without_changes() {
 /// Secret of the management token in the recorded snapshots.
 const TOKEN: &str = "5e11f00d-0000-4000-8000-00000000c0de";
 
-/// Path prefixes that are not compared: unsupported or agent-specific data.
+/// Path prefixes that are excluded from the comparison with Consul's recorded responses, because
+/// their data is unsupported or specific to the agent.
 const SKIPPED_PATHS: [&str; 7] = [
     "/v1/operator/",
     "/v1/status/peers",
@@ -267,8 +269,8 @@ fn normalize(value: &Value) -> Value {
             json!(retained)
         }
         Value::Array(items) => {
-            // Skip the new server's node, and expiring tokens and inactive roots, which depend on
-            // the date.
+            // Exclude the new server's own node. Also exclude expiring tokens and inactive CA
+            // roots, because their presence depends on the current date.
             let expires =
                 |item: &Value| item.get("ExpirationTime").is_some() || item["Active"] == false;
             let is_compared = |item: &&Value| item["Node"] != "own" && !expires(item);
@@ -285,8 +287,8 @@ async fn consul_snapshot_reproduces_recorded_responses() {
     let archives = concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/state/tests/archives");
     let recordings = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/archives");
     let mut mismatches = Vec::new();
-    // Two snapshots dial their peers on these ports. Hold them so that no other process is
-    // contacted.
+    // Two of the snapshots contain peerings that dial these ports. Bind the ports, so that the
+    // restored cluster does not contact another process.
     let hold = |port: u16| poll::until(WAIT_TIMEOUT, || TcpListener::bind(("127.0.0.1", port)));
     let _peers = product_tests::ports::ARCHIVE_PORTS.map(|port| hold(port).unwrap());
     for name in ["1.16-accepts", "1.16-dials", "1.22-accepts", "1.22-dials"] {
@@ -309,7 +311,8 @@ async fn consul_snapshot_reproduces_recorded_responses() {
             }
             let now = send("GET", path, Vec::new()).await;
             let mut body = if now.status == 200 { now.json() } else { json!(now.body) };
-            // Pruning an old root bumps the CA configuration's index.
+            // The CA configuration's index may be higher than recorded, because pruning an old root
+            // increments it.
             if now.status == 200 && path == "/v1/connect/ca/configuration" {
                 assert!(body["ModifyIndex"].as_u64() >= before["body"]["ModifyIndex"].as_u64());
                 body["ModifyIndex"] = before["body"]["ModifyIndex"].clone();

@@ -1,5 +1,7 @@
-//! Parses transcripts: `# note`, `>>> cluster METHOD path`, request body, `<<< status`, headers, an
-//! empty line, response body.
+//! Parses transcripts of recorded HTTP exchanges.
+//!
+//! Each exchange consists of an optional `# note` line, a `>>> cluster METHOD path` line, the
+//! request body, a `<<< status` line, the response headers, an empty line and the response body.
 
 /// A request with its recorded response.
 #[derive(Clone, Debug, Default)]

@@ -39,7 +39,8 @@ fn contents_match_consul_leaf() {
     let usage = certificate.extended_key_usage().unwrap().unwrap();
     assert!(!usage.critical && usage.value.client_auth && usage.value.server_auth);
     let usage = certificate.key_usage().unwrap().unwrap();
-    // digitalSignature, keyEncipherment, dataEncipherment, keyAgreement
+    // The expected key usage flags are digitalSignature, keyEncipherment, dataEncipherment and
+    // keyAgreement.
     assert!(usage.critical);
     assert_eq!(usage.value.flags, 0b0001_1101);
 }

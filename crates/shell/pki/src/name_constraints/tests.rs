@@ -65,8 +65,11 @@ fn handshake_succeeds(client: Arc<ClientConfig>, server: Arc<ServerConfig>, name
     ends.iter().all(|end| !end.is_handshaking())
 }
 
-/// Tests whether a service of `cluster` certified by `signer` is accepted by a peer that trusts
-/// `trusted`. Returns `[as client, as server]`.
+/// Runs two mutual TLS handshakes between a service of `cluster` and a peer. The service's leaf is
+/// issued by `signer`, and the peer trusts the root `trusted`.
+///
+/// Returns the success of each handshake: first with the service as the client, then with the
+/// service as the server.
 fn try_mutual_handshakes(signer: &NewRoot, trusted: &NewRoot, cluster: &str) -> [bool; 2] {
     let service = |root: &NewRoot, cluster: &str| {
         let uri = format!("spiffe://{cluster}.consul/ns/default/dc/dc1/svc/web");
@@ -93,7 +96,8 @@ fn try_mutual_handshakes(signer: &NewRoot, trusted: &NewRoot, cluster: &str) -> 
     })
 }
 
-/// Returns `true` if a dialer that trusts `trusted` accepts a server of the cluster `home`.
+/// Returns `true` if a dialer that trusts the root `trusted` accepts a server certificate that
+/// `signer` issued for the cluster `home`.
 fn dialer_accepts(signer: &NewRoot, trusted: &NewRoot) -> bool {
     let leaf =
         issue_server_leaf(&signer.root, &signer.private_key, "dc1", "home.consul", now(), TTL);

@@ -22,7 +22,7 @@ use crate::{handshake::run_handshake, leaf, root};
 
 const SERVER_NAME: &str = "consul.example";
 
-/// An operator's CA.
+/// A test CA that stands in for an operator-provided CA.
 struct TestCa(CertifiedIssuer<'static, KeyPair>);
 
 impl TestCa {
@@ -38,7 +38,7 @@ impl TestCa {
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
-    /// Issues a PEM certificate and key.
+    /// Issues a leaf for `SERVER_NAME` and returns its certificate and key as PEM.
     fn issue(&self) -> (String, String) {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec![SERVER_NAME.to_owned()]).unwrap();
@@ -95,7 +95,8 @@ fn client(
     })
 }
 
-/// Returns a cluster's listeners, its peering server name and its root certificate.
+/// Creates a cluster root and server leaf. Returns the listeners' TLS configurations, the peering
+/// server name and the root certificate as PEM.
 fn cluster_listeners(
     https: &ListenerSettings,
     grpc: &ListenerSettings,

@@ -30,7 +30,8 @@ impl Drop for TempDir {
     }
 }
 
-/// Runs openssl and returns its stdout and stderr, or `None` with a notice if it is not installed.
+/// Runs `openssl` and returns its combined stdout and stderr. If `openssl` is not installed, prints
+/// a skip notice and returns `None`.
 #[allow(clippy::print_stderr, reason = "reports that the test is skipped")]
 fn run_openssl(arguments: &[&str]) -> Option<String> {
     let output = match Command::new("openssl").args(arguments).output() {
@@ -71,7 +72,8 @@ fn openssl_verifies_root_and_leaf() {
     }
 }
 
-/// Generates a key and root with `run_openssl`. Returns `None` if it is not installed.
+/// Generates a key and a root certificate with `openssl`, and returns CA settings that contain
+/// them. Returns `None` if `openssl` is not installed.
 fn openssl_root(dir: &TempDir, subject: &str, extra_args: &[&str]) -> Option<CaSettings> {
     let key_file = dir.write("key.pem", "");
     let root_file = dir.write("root.pem", "");
@@ -95,7 +97,8 @@ fn imported_root_with_sec1_key_signs_and_is_cross_signed() {
     let dir = TempDir::new("sec1");
     let subject = "/C=CH/O=Example Org/CN=Root of ours";
     let Some(settings) = openssl_root(&dir, subject, &[]) else { return };
-    // One minute ahead, so that the backdated leaf does not predate its root.
+    // Issue the leaf one minute in the future, so that its backdated validity does not start before
+    // the root's validity.
     let time = now() + 60;
     let (old, mut imported) = (root(), new_root(CLUSTER_ID, &settings, time).unwrap());
     attach_cross_signed(&old.root, &old.private_key, &mut imported.root, time).unwrap();
@@ -134,7 +137,8 @@ fn rejects_unusable_roots_with_reason() {
     assert!(error_message(&no_signer, time).starts_with("the root certificate is not a CA"));
 }
 
-/// Covers `cat root.pem key.pem`, and the parameters that `openssl ecparam` writes before a key.
+/// Checks that extra PEM blocks are ignored: a key appended to the root certificate, and the EC
+/// parameters that `openssl ecparam` writes before a key.
 #[test]
 fn ignores_extra_pem_blocks() {
     let dir = TempDir::new("around");

@@ -79,7 +79,7 @@ fn server_must_present_expected_identity() {
         (&local_bundle, "spiffe://home.consul/ns/default/dc/dc1/svc/DB", false),
         (&local_bundle, "spiffe://home.consul/ns/default/dc/dc2/svc/db", false),
         (&bundle(&east, "home.consul", "", ""), DB, false),
-        // Correct roots, but a different trust domain.
+        // This bundle has the correct roots but a different trust domain.
         (&bundle(&home, "east.consul", "east", ""), DB, false),
     ] {
         let client = web.client_config(bundle, &[id.into()]).unwrap();

@@ -12,8 +12,8 @@ use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject};
 
 use crate::{leaf, now, root};
 
-/// Verifies `leaf` under `root` as a dialer of `name` would at `at`, in seconds since the Unix
-/// epoch.
+/// Verifies `leaf` against `root` for the server name `name`, at the given `time` in seconds since
+/// the Unix epoch.
 fn verify(root: &NewRoot, leaf: &ServerLeaf, name: &str, at: u64) -> Result<(), Error> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(root.root.root_cert.as_bytes()).unwrap()).unwrap();

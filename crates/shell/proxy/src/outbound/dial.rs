@@ -1,4 +1,5 @@
-//! Connects to an upstream instance, trying recently unreachable ones last.
+//! Connection establishment to upstream instances. Instances that were recently unreachable are
+//! tried last.
 
 use std::{collections::HashMap, io, sync::Arc, time::Instant};
 
@@ -20,7 +21,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Dialer {
     pub(crate) connections: ConnectionContext,
-    /// Recently unreachable endpoints, each with the time at which its ejection ends.
+    /// Endpoints that were recently unreachable, each with the time until which it is avoided.
     ejected: Mutex<HashMap<Endpoint, Instant>>,
     failures: ThrottledLog,
     rejections: ThrottledLog,
@@ -100,9 +101,11 @@ impl Dialer {
         self.ejected.lock()
     }
 
-    /// Logs a connection that the upstream closed without responding. The upstream verifies and
-    /// authorizes us only after our side of the handshake completes, so the application cannot see
-    /// the cause.
+    /// Logs that the upstream closed a connection without sending any data.
+    ///
+    /// The upstream verifies and authorizes this proxy only after the client side of the TLS
+    /// handshake has completed. A denial therefore appears as an early close, and the application
+    /// cannot see its cause.
     pub(crate) fn log_early_close(&self, route: &Route, error: &io::Error) {
         self.rejections.warn(format_args!(
             "{} closed the connection without responding ({}): see `consul intention check`",

@@ -1,5 +1,5 @@
-//! Cache of upstream TLS client configurations, rebuilt only when our certificate or the upstream's
-//! roots change.
+//! Cache of TLS client configurations for upstreams. An entry is rebuilt only when the proxy's
+//! certificate or the upstream's trust bundle changes.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -38,8 +38,9 @@ impl TlsConfigCache {
         self.configs.values_mut().for_each(|entry| entry.is_used = false);
     }
 
-    /// Returns the configuration for a service of `peer` that must identify as one of `ids`, or
-    /// `None` if there are no roots to verify it.
+    /// Returns the client configuration for a service of `peer` that must present one of the SPIFFE
+    /// URIs in `ids`, building it if necessary. Returns `None` if there are no usable roots to
+    /// verify the service.
     pub(crate) fn config(&mut self, peer: &Str, ids: &[Str]) -> Option<Arc<ClientConfig>> {
         let bundle = self.trust.upstream_bundle(peer)?;
         let key = (peer.clone(), ids.to_vec());

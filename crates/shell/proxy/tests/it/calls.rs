@@ -1,4 +1,4 @@
-//! End-to-end connections through both proxies.
+//! End-to-end tests of connections that pass through a client's and a server's sidecar proxy.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -18,7 +18,8 @@ async fn bytes_pass_unchanged_in_both_directions() {
     web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
     let web = Sidecar::start(web_plan, home.identity("web"));
 
-    // Larger than all buffers on the path, so both directions must flow concurrently.
+    // The payload is larger than all buffers on the path, so both directions must flow
+    // concurrently.
     let sent: Vec<u8> =
         (0..20_000_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
     let (mut reader, mut writer) = connect(local).await.into_split();
@@ -73,7 +74,8 @@ async fn peer_upstream_is_verified_against_its_trust_domain() {
     web_plan.trust.peers.insert("east".into(), east.bundle("east"));
     web_plan.upstreams = vec![
         upstream("db", "east", local, &east.uri("db"), &[public]),
-        // The peer claims that its db has our db's identity.
+        // In this upstream, the peer claims that its `db` service has the identity of the local
+        // `db` service.
         upstream("db", "east", spoofed_local, &home.uri("db"), &[public]),
     ];
     let web = Sidecar::start(web_plan, home.identity("web"));

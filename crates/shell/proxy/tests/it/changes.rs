@@ -1,4 +1,4 @@
-//! Settings updates while connections are open.
+//! Tests of settings updates while connections are open.
 
 use std::sync::{
     Arc,
@@ -52,7 +52,7 @@ async fn falls_back_to_plan_when_authority_times_out() {
     authority.hangs.store(true, SeqCst);
     authority.allows.store(false, SeqCst);
     assert_eq!(send_hello(port, &web, &home).await.unwrap(), "hello");
-    // The settings sender is dropped as well.
+    // The proxy must keep using its last plan even after the settings sender is dropped.
     let Sidecar { settings, stop: _stop, .. } = db;
     drop(settings);
     assert_eq!(send_hello(port, &web, &home).await.unwrap(), "hello");
@@ -167,7 +167,8 @@ async fn root_rotation_on_both_sides_causes_no_failures() {
         });
     };
     await_more_calls().await;
-    // Each side gets new certificates before the other learns of the new root.
+    // Each cluster's sidecar gets a certificate from the new root before the other cluster learns
+    // of that root.
     east.rotate();
     renew(&db, &east, "db");
     await_more_calls().await;

@@ -12,7 +12,7 @@ use pki::{
 
 const LIFETIME: Duration = Duration::from_secs(3_600);
 
-/// A test cluster. Its name is its ID, so its trust domain is `NAME.consul`.
+/// A test cluster. Its name also serves as its cluster ID, so its trust domain is `<name>.consul`.
 pub(crate) struct Cluster {
     pub(crate) name: &'static str,
     pub(crate) roots: Vec<NewRoot>,
@@ -43,7 +43,8 @@ impl Cluster {
         self.roots.push(next);
     }
 
-    /// Returns the trust bundle under the peer name `peer`; an empty name gives the local bundle.
+    /// Returns this cluster's trust bundle, labelled with the peer name `peer`. An empty `peer`
+    /// yields the cluster's local bundle.
     pub(crate) fn bundle(&self, peer: &str) -> Arc<TrustBundle> {
         Arc::new(TrustBundle {
             trust_domain: format!("{}.consul", self.name).into(),

@@ -33,7 +33,8 @@ async fn read_all(stream: &mut TcpStream) -> (usize, Result<(), ErrorKind>) {
     (bytes.len(), end.map(drop).map_err(|error| error.kind()))
 }
 
-/// Sets up a client that has sent [`PAYLOAD_SIZE`] bytes to an application that has read none.
+/// Starts a proxy, and sends [`PAYLOAD_SIZE`] bytes through it to an application that does not read
+/// them yet. Returns the proxy, the client's TLS stream and the application's stream.
 async fn start_unread_upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
     let (home, port, application) =
         (Cluster::new("home"), free_port().await, small_buffer_socket());
@@ -44,8 +45,8 @@ async fn start_unread_upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
     let mut caller = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     let (mut stream, _) =
         with_timeout("the application accepts a connection", application.accept()).await.unwrap();
-    // Make the client read once to consume any session tickets. Unread data would turn its close
-    // into a reset.
+    // Make the client read once, to consume any TLS session tickets. If the client had unread data,
+    // closing its socket would send a reset instead of a FIN.
     stream.write_all(b"x").await.unwrap();
     caller.read_u8().await.unwrap();
     caller.write_all(&vec![7; PAYLOAD_SIZE]).await.unwrap();
@@ -96,7 +97,7 @@ async fn response_before_reset_passes_both_proxies() {
         (db.counters.read().open == 0).then_some(())
     })
     .await;
-    // The caller is still sending its request.
+    // Simulate a client that is still sending its request when the application fails.
     caller.write_all(b"more").await.unwrap();
     assert_eq!(read_all(&mut caller).await, (PAYLOAD_SIZE, Err(ErrorKind::ConnectionReset)));
 }

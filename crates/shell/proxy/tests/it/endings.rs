@@ -1,4 +1,4 @@
-//! Connection teardown and proxy shutdown.
+//! Tests of connection teardown and proxy shutdown.
 
 use std::time::Duration;
 

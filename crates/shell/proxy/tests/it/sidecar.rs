@@ -76,7 +76,8 @@ pub(crate) fn empty_plan(service: &str, cluster: &Cluster) -> Plan {
     }
 }
 
-/// Returns a plan that allows all services of the local cluster.
+/// Returns a plan whose inbound listener on `port` admits all services of the local cluster and
+/// forwards them to the port `application`.
 pub(crate) fn allow_all_plan(
     service: &str,
     cluster: &Cluster,
@@ -94,7 +95,8 @@ pub(crate) fn allow_all_plan(
     Plan { inbound: Some(inbound), ..empty_plan(service, cluster) }
 }
 
-/// Returns an upstream with identity `id` and an instance at each of `ports`.
+/// Returns an upstream that listens on the port `local`, expects the SPIFFE URI `id`, and has one
+/// instance at each of `ports`.
 pub(crate) fn upstream(name: &str, peer: &str, local: u16, id: &str, ports: &[u16]) -> Upstream {
     let endpoint = |port: &u16| Endpoint { address: "127.0.0.1".into(), port: *port, weight: 1 };
     let callee = EndpointGroup {
@@ -107,7 +109,8 @@ pub(crate) fn upstream(name: &str, peer: &str, local: u16, id: &str, ports: &[u1
     Upstream { spec, endpoint_groups: vec![callee], error: None }
 }
 
-/// Trusts a peer's services as inbound clients.
+/// Adds a peer's trust bundle to `plan`, and accepts that peer's certificates on inbound
+/// connections.
 pub(crate) fn trust_peer(plan: &mut Plan, bundle: Arc<TrustBundle>) {
     plan.trust.callers.insert(bundle.peer_name.clone());
     plan.trust.peers.insert(bundle.peer_name.clone(), bundle);
@@ -118,7 +121,8 @@ pub(crate) async fn connect(port: u16) -> TcpStream {
     poll_until("connecting", || async { TcpStream::connect(("127.0.0.1", port)).await.ok() }).await
 }
 
-/// Opens a mutual TLS connection as `identity`, expecting `service` of the cluster `callee`.
+/// Opens a mutual TLS connection to `port`, presenting `identity`. The server must identify as
+/// `service` in `server_cluster`.
 pub(crate) async fn connect_tls(
     port: u16,
     identity: &ServiceIdentity,

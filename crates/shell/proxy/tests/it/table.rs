@@ -1,4 +1,4 @@
-//! Runs the authorization test table of `mesh` against real connections.
+//! Runs the `mesh` crate's table of authorization test cases against real connections.
 
 use mesh::DefaultPolicy;
 use model::{ConfigEntry, Tenancy, intention::Service};

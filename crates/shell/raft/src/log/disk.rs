@@ -47,7 +47,8 @@ pub(crate) enum MetadataKey {
     ServerId,
     /// This server's latest vote.
     Vote,
-    /// Last entry known to be committed. A hint that may lag.
+    /// ID of the last entry known to be committed. It is only a hint, and may be behind the real
+    /// commit index.
     Committed,
     /// Last entry purged after a snapshot.
     Purged,
@@ -101,8 +102,8 @@ struct Log {
 }
 
 impl Log {
-    /// Returns the next entry's index, which follows the last entry or, in an empty log, the purged
-    /// index.
+    /// Returns the index of the next entry to append. In an empty log, that is the index after the
+    /// last purged entry.
     const fn next_index(&self) -> u64 {
         self.current.entries.end
     }
@@ -146,8 +147,8 @@ impl DiskLog {
         Ok(Self { name, segment_bytes: SEGMENT_BYTES, log, reclaimer, watermark, is_new })
     }
 
-    /// Recovers the log's state and rejects a log inconsistent with `snapshot`, the index of the
-    /// latest snapshot.
+    /// Recovers the log's state at startup. `snapshot` is the index of the latest snapshot. Fails
+    /// if the log is inconsistent with that snapshot.
     pub(crate) fn recover(&self, snapshot: Option<u64>) -> Result<RecoveredState, OpenError> {
         let log = self.log().map_err(|source| io_error("read", &self.name, source))?;
         if let Some((number, lost)) = missing_segment(&log) {
@@ -197,16 +198,16 @@ impl DiskLog {
         }
     }
 
-    /// Returns the next entry's index, which follows the last entry or, in an empty log, the purged
-    /// index.
+    /// Returns the index of the next entry to append. In an empty log, that is the index after the
+    /// last purged entry.
     pub(crate) fn next_index(&self) -> io::Result<u64> {
         Ok(self.log()?.next_index())
     }
 
-    /// Reloads the files after an error, which may have left a partial commit. All entries before
-    /// `on_disk` were acknowledged and must be present.
+    /// Reloads the log files after an I/O error, because the failed commit may have been partly
+    /// written. All entries before index `on_disk` were acknowledged and must still be present.
     ///
-    /// An `InvalidData` error is not retryable.
+    /// An `InvalidData` error from this function is permanent and must not be retried.
     pub(crate) fn reopen(&self, on_disk: u64) -> io::Result<()> {
         let log = self.log()?;
         log.current.file.drop_page_cache();
@@ -241,7 +242,8 @@ impl DiskLog {
         let mut log = self.log()?;
         let plan = CommitPlan::new(changes, log.next_index());
         if log.has_trailing_bytes {
-            // Truncate, or the remains of an old frame could follow a shorter new one.
+            // Remove the trailing bytes first. Otherwise the remains of an old frame could follow a
+            // shorter new frame.
             log.current.file.set_len(log.current.end)?;
         }
         // Update the metadata before rotating: a segment that starts after purged entries must
@@ -316,7 +318,7 @@ impl Log {
             if !oldest.entries.is_empty() && oldest.entries.end > purged_index.saturating_add(1) {
                 break;
             }
-            // This only wastes disk space; the next commit retries.
+            // A failed removal only wastes disk space, and the next commit tries again.
             if let Err(error) = self.folder.remove(LogFileName::Older(oldest.number)) {
                 tracing::debug!(%error, "failed to remove an obsolete raft log segment");
                 break;
@@ -328,7 +330,8 @@ impl Log {
 }
 
 impl Reclaimable for Arc<Segment> {
-    /// Frees the segment in one step. It is not truncated, since a [`View`] may still read it.
+    /// Frees the whole segment at once by dropping it. The file cannot be truncated gradually,
+    /// because a [`View`] may still be reading it.
     fn free_chunk(self) -> Option<Self> {
         None
     }
@@ -346,7 +349,8 @@ fn truncate_segments(older: &mut [Arc<Segment>], first: u64) {
 pub(super) struct View(Log);
 
 impl View {
-    /// Reads consecutive entries in `start..end`, up to `max_bytes` bytes but at least one.
+    /// Reads consecutive entries in `start..end_index`, up to a total of `max_bytes`. The first
+    /// entry is returned even if it exceeds the limit.
     pub(super) fn entries(
         &self,
         start: u64,
@@ -409,7 +413,8 @@ impl View {
         self.0.older.iter().map(|segment| &**segment).chain([&self.0.current])
     }
 
-    /// Visits unpurged entries from `start` until `each` returns `false`.
+    /// Calls `each` with the index and bytes of every unpurged entry from `start` on, until `each`
+    /// returns `false`.
     fn visit(
         &self,
         start: u64,

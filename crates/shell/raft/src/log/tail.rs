@@ -1,5 +1,6 @@
-//! In-memory cache of the newest entries: all unflushed ones and about a megabyte of flushed ones.
-//! New entries are read back soon, to be applied or replicated.
+//! In-memory cache of the newest log entries. It holds all entries that are not yet on disk, and
+//! about a megabyte of entries that are. Caching pays off because new entries are soon read back to
+//! be applied or replicated.
 
 use std::collections::VecDeque;
 
@@ -17,7 +18,8 @@ pub(super) struct Tail {
     bytes: usize,
     /// The index of the first entry that is not on disk.
     first_unflushed: u64,
-    /// Last entry purged since startup. It and earlier entries may still be on disk.
+    /// ID of the last entry purged since startup. Purged entries may still be on disk, but must no
+    /// longer be read.
     purged: Option<LogId>,
 }
 
@@ -51,7 +53,8 @@ impl Tail {
         self.entries.back()
     }
 
-    /// Returns entries in `start..end`, up to `limit` bytes but at least one.
+    /// Returns the cached entries in `start..end`, up to a total of `limit` bytes. The first entry
+    /// is returned even if it exceeds the limit.
     pub(super) fn entries(&self, start: u64, end: u64, limit: usize) -> Vec<Entry> {
         let before = self.entries.partition_point(|entry| entry.log_id.index < start);
         let mut bytes = 0;
@@ -100,7 +103,8 @@ impl Tail {
     }
 }
 
-/// Returns the size charged for an entry, in bytes.
+/// Returns the approximate size of an entry, in bytes, as counted against the cache and read
+/// limits.
 pub(super) fn entry_size(entry: &Entry) -> usize {
     const ENTRY_OVERHEAD: usize = 64;
     match &entry.payload {

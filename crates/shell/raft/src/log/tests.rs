@@ -244,7 +244,8 @@ async fn entries_truncated_in_same_batch_are_not_marked_flushed() {
     let appended = append(&mut log, (1..10).map(|index| entry(index, 10)).collect()).await;
     let mut other = log.clone();
     let truncated = tokio::spawn(async move { other.truncate_after(Some(log_id(1, 4))).await });
-    // Wait until the job is queued; the tail is truncated just before that.
+    // Wait until the truncation job is queued. `truncate_after` shortens the in-memory tail just
+    // before it queues the job.
     while log.shared.tail().last().is_some_and(|last| last.log_id.index > 4) {
         tokio::task::yield_now().await;
     }
@@ -298,7 +299,8 @@ async fn shutdown_on_full_disk_fails_pending_appends() {
     log.stop_retrying();
     let error = on_disk.await.unwrap().unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-    // The disk has space again, but the preceding entry is missing.
+    // The second append must fail even though the disk has space again, because the entry before it
+    // was never written.
     disk.free_space();
     assert!(later.await.unwrap().is_err());
     log.close().await;
@@ -338,8 +340,8 @@ async fn a_transaction_is_bounded_in_bytes() {
     for on_disk in waiting {
         on_disk.await.unwrap().unwrap();
     }
-    // Expects 20 MB in commits of 4 MiB, each of which may exceed that by one entry, plus the
-    // commit whose sync was blocked.
+    // 20 MB of entries need 4 or 5 commits of 4 MiB, since a commit may exceed that size by one
+    // entry. The commit whose sync was blocked adds one more.
     let commits = log.counters().commits.load(Ordering::Relaxed) - before;
     assert!((5..=6).contains(&commits), "{commits}");
 }
@@ -384,7 +386,8 @@ async fn acknowledged_entries_survive_any_crash() {
             disk.recover(Some(disk.next_index().unwrap()))
                 .map(|_| ())
                 .or_else(|error| {
-                    // A file without a vote may be incomplete, but then nothing was acknowledged.
+                    // Recovery may reject a log that has no vote yet, but only if nothing was
+                    // acknowledged.
                     if acknowledged_count == 0 { Ok(()) } else { Err(error) }
                 })
                 .unwrap();

@@ -1,9 +1,9 @@
 //! The log's writer thread. It drains the queued jobs, commits them with one fsync, and then
 //! notifies all waiters (group commit).
 //!
-//! A failed commit is retried until it succeeds: later entries must not be written without it, and
-//! Raft cannot withdraw it. Meanwhile nothing is acknowledged, and new writes are rejected
-//! upstream.
+//! A failed commit is retried until it succeeds, because later entries must not be written without
+//! it and Raft cannot withdraw it. While it is being retried, nothing is acknowledged and new
+//! proposals are rejected.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -35,8 +35,8 @@ pub(super) enum Job {
         vote: Vote,
         done: CompletionSender,
     },
-    /// Saves the committed log ID. It is only a hint, so it is written with the next commit and
-    /// does not wake the writer.
+    /// Saves the committed log ID. The ID is only a hint, so this job does not wake the writer; the
+    /// ID is written with the next commit.
     SaveCommitted(Option<LogId>),
     Truncate {
         from: u64,
@@ -120,7 +120,7 @@ impl Writer {
             let result = result.as_ref().copied().map_err(clone_error);
             match waiters {
                 Waiter::Raft(flushed) => flushed.complete(result),
-                // The caller may have been cancelled.
+                // Ignore a send error: the caller may have been cancelled.
                 Waiter::Caller(done) => drop(done.send(result)),
             }
         }
@@ -197,7 +197,8 @@ impl Batch {
             }
             Job::Truncate { from, done } => {
                 self.changes.push(Change::RemoveFrom(from));
-                // Entries that are appended and removed in one transaction do not count as on disk.
+                // Entries that are appended and then truncated in the same batch must not be marked
+                // as on disk.
                 self.last_appended = match (self.last_appended, from.checked_sub(1)) {
                     (Some(appended), Some(last)) => Some(appended.min(last)),
                     _ => None,
@@ -209,7 +210,7 @@ impl Batch {
                 self.changes.push(Change::Set(MetadataKey::Purged, stored::encode(&upto)));
                 self.changes.push(Change::RemoveThrough(id.index));
             }
-            // Held in [`Writer::committed`] until the next commit.
+            // `Writer::write` handles this job itself, by holding the ID until the next commit.
             Job::SaveCommitted(_) => {}
         }
     }

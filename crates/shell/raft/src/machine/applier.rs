@@ -69,7 +69,7 @@ impl Applier {
     pub(super) fn run_jobs(&mut self, jobs: Vec<Job>) {
         for job in jobs {
             match job {
-                // The caller may have been cancelled.
+                // Ignore a send error: the caller may have been cancelled.
                 Job::Apply { entries, done } => drop(done.send(self.apply(entries))),
                 Job::Install { version, done } => drop(done.send(self.install(version))),
             }

@@ -71,8 +71,8 @@ impl SnapshotWriter {
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
     type SnapshotData = SnapshotData;
 
-    /// Builds the snapshot. A disk error is not fatal, because the log is still complete: Raft gets
-    /// the previous snapshot, and compaction retries later.
+    /// Builds the snapshot. A disk error is not fatal, because the log is still complete. In that
+    /// case the previous snapshot is returned to Raft, and compaction retries later.
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
         let write_lock = self.write_lock.clone().lock_owned().await;
         let (version, snapshots) =

@@ -1,5 +1,5 @@
-//! State machine tests: entries apply in order, are published before the reply, and stop at an
-//! undecodable entry.
+//! Tests that the state machine applies entries in order, publishes them before replying, and stops
+//! at an entry that it cannot decode.
 
 use std::{fs, path::Path, time::Duration};
 

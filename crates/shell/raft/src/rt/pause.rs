@@ -12,7 +12,8 @@ pub struct CancellableSleep {
 }
 
 impl CancellableSleep {
-    /// Blocks for `duration` or until [`Self::cancel`] is called. Returns `true` if it was called.
+    /// Blocks for `duration` or until [`Self::cancel`] is called. Returns `true` if the sleep was
+    /// cancelled.
     pub fn wait(&self, duration: Duration) -> bool {
         let mut cancelled = self.cancelled.lock();
         self.changed.wait_while_for(&mut cancelled, |cancelled| !*cancelled, duration);

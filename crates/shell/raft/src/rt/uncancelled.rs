@@ -9,10 +9,11 @@ use std::{
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 
-/// Runs a future inline while awaited, and spawns it as a task if dropped. Spawning up front would
-/// often wake another thread, which costs more than short work.
+/// A future that runs inline while it is awaited, and is spawned as a task if it is dropped before
+/// completion. Spawning it from the start would often wake another thread, and that costs more than
+/// a short piece of work.
 ///
-/// It makes no progress until it is awaited or dropped.
+/// The inner future makes no progress until the wrapper is awaited or dropped.
 pub struct SpawnOnDrop<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 
 impl<T: Send + 'static> SpawnOnDrop<T> {

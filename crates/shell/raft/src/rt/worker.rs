@@ -48,8 +48,8 @@ impl<M: Send + 'static> Worker<M> {
         let (end, ended) = watch::channel(());
         let closing = CloseGuard { queue: queue.clone(), _end: end };
         thread::Builder::new().name(name.to_owned()).spawn(move || {
-            // Declared in this order so that the handler is dropped before completion is signalled,
-            // even on panic.
+            // Locals are dropped in reverse order. The handler is thus dropped before the guard
+            // signals completion, even after a panic.
             let closing = closing;
             let mut handle = handle;
             while let Some(batch) = closing.queue.next_batch() {

@@ -109,7 +109,7 @@ async fn disk_fault_rejects_writes_and_recovers_without_restart() {
             ));
             assert!(!text.contains('\n'));
         }
-        // Leader reads work too, not just stale reads.
+        // Reads that require a leader work too, not just stale reads.
         consensus.ready(rt::now() + TEST_TIMEOUT).await.unwrap();
         assert_eq!(keys(&consensus.store()).into_keys().collect::<Vec<_>>(), ["before"]);
 

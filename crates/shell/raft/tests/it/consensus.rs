@@ -86,7 +86,8 @@ fn file_names(directory: &Path) -> Vec<String> {
 /// Copies a data directory.
 fn copy_data_dir(from: &Path, to: &Path) {
     std::fs::create_dir_all(to.join("raft")).unwrap();
-    // Copy the watermark before the log, in case a commit happens in between.
+    // Copy in reverse name order, so that the watermark is copied before the log. The copied
+    // watermark is then never ahead of the copied log.
     for name in file_names(&from.join("raft")).into_iter().rev() {
         std::fs::copy(from.join("raft").join(&name), to.join("raft").join(&name)).unwrap();
     }

@@ -15,7 +15,8 @@ const MAX_IDENTITIES: usize = 16_384;
 
 #[derive(Debug)]
 pub(crate) struct IdentityCache {
-    /// Identity of callers that need no token.
+    /// Identity with all permissions, used for servers, agents, and all callers when ACLs are
+    /// disabled.
     pub(crate) unrestricted: Arc<Identity>,
     /// Identity of this agent's recovery token.
     pub(crate) recovery: Arc<Identity>,

@@ -22,9 +22,10 @@ const MAX_UNFILTERED_RESULTS: usize = 8;
 pub struct Identity {
     /// Accessor ID of the token, for errors and logs.
     accessor: Str,
-    /// `None` grants all permissions.
+    /// Authorizer compiled from the caller's policies. `None` grants all permissions.
     authorizer: Option<Arc<Authorizer>>,
-    /// The token, if one was sent and is stored.
+    /// The caller's stored token; `None` if the caller is anonymous or is not identified by a
+    /// stored token.
     token: Option<Arc<Token>>,
     /// Index of the last change to these permissions.
     index: u64,
@@ -57,8 +58,9 @@ impl Identity {
         Self { accessor, authorizer: Some(Arc::new(authorizer)), ..Self::unrestricted() }
     }
 
-    /// Creates the identity of a stored token, or the anonymous identity for `None`. `index` is the
-    /// last change to its permissions, and `registration` fires on the next.
+    /// Creates the identity of a stored token, or the anonymous identity if `token` is `None`.
+    /// `index` is the Raft index at which the permissions last changed. `registration` fires when
+    /// they change again.
     pub(crate) fn from_token(
         token: Option<Arc<Token>>,
         authorizer: Arc<Authorizer>,
@@ -161,7 +163,8 @@ impl Identity {
             }
         };
         match self.expires_at {
-            // A timeout means that the token has expired.
+            // The deadline is the token's expiry, so a timeout also counts as a change of
+            // permissions.
             Some(expires_at) => drop(rt::timeout_at(expires_at, changed).await),
             None => changed.await,
         }
@@ -172,6 +175,6 @@ impl Identity {
 pub(crate) fn token_deadline(token: &Token, now: Timestamp) -> Option<Instant> {
     let remaining = token.expiration_time?.0.saturating_sub(now.0);
     let remaining = std::time::Duration::from_nanos(u64::try_from(remaining).unwrap_or(0));
-    // An expiry centuries ahead overflows `Instant` and is treated as none.
+    // An expiry centuries ahead overflows `Instant`; such a token gets no deadline.
     rt::now().checked_add(remaining)
 }

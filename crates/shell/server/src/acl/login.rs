@@ -144,8 +144,8 @@ impl LoginManager {
         self.replica.store().query(&query)
     }
 
-    /// Validates an auth method, including that its provider is reachable, and builds the write
-    /// command.
+    /// Validates an auth method and builds the command that writes it. Fails if the method's JWKS
+    /// or OIDC discovery URL is unreachable.
     pub(super) async fn auth_method_command(
         &self,
         mut method: AuthMethod,

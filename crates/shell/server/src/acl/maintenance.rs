@@ -11,13 +11,13 @@ use state::{Accepted, AclCommand, Command, TableId, WALL_CLOCK_VERSION, query};
 use super::tokens::management_policy_link;
 use crate::{RpcError, replica::Replica, tasks::Term};
 
-/// Minimum interval between passes, so that tokens that expire close together are deleted in one
-/// batch.
+/// Minimum interval between sweeps for expired tokens, so that tokens that expire close together
+/// are deleted in one batch.
 const MIN_REAP_INTERVAL: Duration = Duration::from_secs(1);
 /// Polling interval while waiting for the cluster's apply version to support the ACL commands.
 const VERSION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Runs until this server loses leadership.
+/// Writes the built-in ACL objects and deletes expired tokens until this server loses leadership.
 pub(crate) async fn maintain_acls(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&[TableId::AclTokenEnds]);
     // Newly started servers agree on an apply version shortly after startup.

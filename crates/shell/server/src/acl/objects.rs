@@ -1,5 +1,5 @@
-//! Writes of policies, roles, auth methods and binding rules. IDs are generated here, and all
-//! validation that does not depend on other objects happens here.
+//! Writes policies, roles, auth methods and binding rules. This module generates IDs and performs
+//! all validation that does not depend on other objects.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use state::{AclCommand, Command, RequestId, Store, query};
 use super::{LoginManager, resolve_id};
 use crate::{RpcError, error::invalid_request, replica::Replica};
 
-/// A request to write an ACL object. An empty ID creates a new one.
+/// A request to write an ACL object. An object with an empty ID is created.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SetAclObject(pub AclObject);
 
@@ -124,7 +124,8 @@ fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, query::R
     Ok((AclCommand::RolePut { role, create }, query))
 }
 
-/// Rejects changes to a built-in policy other than to its name and description.
+/// Rejects changes to the rules or datacenters of a built-in policy. Its name and description may
+/// change.
 fn validate_builtin_update(policy: &Policy, store: &Store) -> Result<(), RpcError> {
     let query = query::PolicyGet { tenancy: policy.tenancy(), id: policy.id.clone() };
     let Some(stored) = store.query(&query) else { return Ok(()) };

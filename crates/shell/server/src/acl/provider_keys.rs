@@ -11,8 +11,8 @@ use raft::rt::{self, Instant};
 const KEY_SET_TTL: Duration = Duration::from_secs(300);
 /// Maximum age up to which a cached key set is still used when refreshing it fails.
 const MAX_STALE_AGE: Duration = Duration::from_secs(24 * 3_600);
-/// Interval between attempts to refresh a stale set. Logins in between do not wait for a provider
-/// that is down.
+/// Interval between attempts to refresh a stale key set. Between attempts, logins use the cached
+/// keys instead of waiting for an unreachable provider.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// Maximum number of cached key sets.
 const MAX_KEY_SETS: usize = 32;
@@ -24,21 +24,24 @@ pub(crate) struct ProviderKeyCache(Mutex<VecDeque<CachedKeySet>>);
 #[derive(Debug)]
 struct CachedKeySet {
     source: KeySource,
-    /// `None` after an invalidation.
+    /// The provider's keys; `None` after the entry has been invalidated.
     keys: Option<Arc<KeySet>>,
-    /// Start time of the fetch, or time of the invalidation.
+    /// Time at which the fetch of the keys started, or at which the entry was invalidated.
     updated_at: Instant,
     /// Time after which the next login refreshes the keys.
     refresh_at: Instant,
 }
 
 impl ProviderKeyCache {
-    /// Returns the key set of `source` if the predicate accepts it, or `None` if it rejects the
-    /// provider's current set. `published` is awaited if the cached set is due for a refresh or is
-    /// rejected: the provider may have a new key, even under an old ID.
+    /// Returns the key set of `source` if it satisfies `is_match`, or `None` if even the provider's
+    /// current set does not.
+    ///
+    /// `published` fetches the current set. It is awaited if the cached set is missing, is due for
+    /// a refresh or does not match, because the provider may have a new key, even under an old key
+    /// ID.
     ///
     /// # Errors
-    /// The error of `published`, unless a cached set no older than [`MAX_STALE_AGE`] matches.
+    /// Returns the fetch error, unless a cached set no older than [`MAX_STALE_AGE`] matches.
     pub(crate) async fn find_matching(
         &self,
         source: &KeySource,
@@ -68,7 +71,8 @@ impl ProviderKeyCache {
         self.sets().iter().find(is_fresh)?.keys.clone()
     }
 
-    /// Postpones the next refresh after one has failed, and returns the keys that remain usable.
+    /// Records a failed refresh and postpones the next attempt. Returns the cached keys if they are
+    /// younger than [`MAX_STALE_AGE`].
     fn record_refresh_failure(
         &self,
         source: &KeySource,
@@ -90,7 +94,8 @@ impl ProviderKeyCache {
         Some(keys)
     }
 
-    /// Caches keys, dated by the start of their fetch.
+    /// Caches the keys of a source. Their age is measured from `requested_at`, the time at which
+    /// the fetch started.
     fn put(&self, source: &KeySource, keys: Arc<KeySet>, requested_at: Instant) {
         let (source, refresh_at) = (source.clone(), requested_at + KEY_SET_TTL);
         self.insert(CachedKeySet {
@@ -113,7 +118,8 @@ impl ProviderKeyCache {
 
     fn insert(&self, new: CachedKeySet) {
         let mut sets = self.sets();
-        // A slow response must not restore a revoked key.
+        // Ignore an update older than the cached entry, so that a slow response cannot restore a
+        // revoked key.
         if sets.iter().any(|entry| entry.source == new.source && entry.updated_at > new.updated_at)
         {
             return;

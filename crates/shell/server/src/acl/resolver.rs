@@ -71,7 +71,8 @@ impl AclResolver {
         Ok(found)
     }
 
-    /// Reads a token with its roles and policies, and registers a watch on them.
+    /// Reads the token whose secret has the given fingerprint, along with its roles and policies,
+    /// and registers a watch on those rows.
     fn look_up(&self, secret: &Str) -> Result<Identity, RpcError> {
         // The anonymous secret is equivalent to no token.
         let is_anonymous = *secret == fingerprint(ANONYMOUS_SECRET);

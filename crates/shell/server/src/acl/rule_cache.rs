@@ -33,7 +33,7 @@ pub(crate) struct RuleCache {
 struct Entries {
     /// Parsed policies, keyed by [`Policy::cache_key`].
     parsed: HashMap<Str, Weak<Rules>>,
-    /// Merged sets, keyed by a digest of their policies' sorted keys.
+    /// Merged rule sets, keyed by a digest of the sorted cache keys of their policies.
     merged: HashMap<Str, MergedRules>,
     /// The number of merged sets at which unused entries are next removed.
     prune_at: usize,
@@ -42,7 +42,8 @@ struct Entries {
 #[derive(Debug)]
 struct MergedRules {
     authorizer: Weak<Authorizer>,
-    /// Keeps the parsed policies alive for other sets that include them.
+    /// Strong references that keep the parsed policies cached, so that other merged rule sets can
+    /// reuse them.
     _parts: Vec<Arc<Rules>>,
 }
 
@@ -109,7 +110,8 @@ impl RuleCache {
 }
 
 impl Entries {
-    /// Adds a set and returns it, or returns an equal one that another request added meanwhile.
+    /// Inserts a merged rule set and returns its authorizer. If a concurrent request has already
+    /// inserted the same set, returns the existing authorizer instead.
     fn get_or_insert(
         &mut self,
         key: Str,

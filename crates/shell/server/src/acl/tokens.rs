@@ -26,19 +26,20 @@ pub enum SetToken {
     /// Creates a token. A missing accessor ID or secret is generated.
     Create {
         token: Token,
-        /// TTL in nanoseconds. With zero, the token expires only if it has an expiration time.
+        /// TTL of the token, in nanoseconds. If zero, the token expires only if its expiration time
+        /// is set.
         ttl: i64,
     },
     /// Replaces all mutable fields of the token with this accessor ID.
     Update {
-        /// The new token. Immutable fields must be unchanged or empty.
+        /// The updated token. Immutable fields must be unchanged or empty.
         token: Token,
-        /// Must be zero, because the expiry is immutable.
+        /// TTL of the token. Must be zero, because an update cannot change a token's expiry.
         ttl: i64,
     },
     /// Creates a token with the permissions of an existing one.
     Clone {
-        /// Tenancy of both tokens.
+        /// Tenancy of the source token and of the clone.
         tenancy: Tenancy,
         /// Accessor ID of the source token.
         accessor: Str,
@@ -240,7 +241,8 @@ impl TokenWriter {
         self.stored_token(&Tenancy::default(), &accessor)
     }
 
-    /// Waits for the `global-management` policy, which a new leader writes first.
+    /// Waits until the `global-management` policy exists. The leader of a new cluster creates the
+    /// policy shortly after its election.
     async fn wait_for_management_policy(&self) -> Result<(), RpcError> {
         let mut changes = self.replica.consensus().subscribe();
         let deadline = rt::now() + self.replica.options().rpc_hold_timeout;
@@ -311,7 +313,7 @@ fn token_not_found() -> RpcError {
 mod tests {
     use super::*;
 
-    /// acl/A-44
+    /// Covers trap acl/A-44: the reset file permits only one additional bootstrap.
     #[test]
     fn bootstrap_reset_file_is_consumed_once() {
         let directory = tempfile::tempdir().unwrap();

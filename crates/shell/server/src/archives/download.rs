@@ -12,11 +12,12 @@ use futures_util::{
 };
 use raft::rt::{self, channel::mpsc};
 
-/// Maximum size of a chunk, in bytes. A few chunks are buffered.
+/// Maximum size of a chunk, in bytes. At most a few chunks are buffered at a time.
 const MAX_CHUNK_BYTES: usize = 128 << 10;
 
-/// Runs `write` on a blocking thread and yields what it writes. Its writes fail once the stream is
-/// dropped, or has not been read for `stall_timeout`. An incomplete stream ends with an error.
+/// Runs `write` on a blocking thread and returns its output as a stream of chunks. Writes fail once
+/// the stream has been dropped or has not been read for `stall_timeout`. If the output is
+/// incomplete, the last item of the stream is an error.
 pub(super) fn chunks(
     stall_timeout: Duration,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,

@@ -20,10 +20,10 @@ use crate::{
     membership::Membership, peers::PeeringManager, replica::Replica, tasks::Tasks,
 };
 
-/// Size of each part written to the log, in bytes. Equal to the maximum size of a KV value.
+/// Size of each part of a restore that is written to the Raft log, in bytes. Equal to the maximum
+/// size of a KV value.
 const PART_BYTES: usize = 512 << 10;
 
-/// The options of a restore.
 #[derive(Clone, Debug)]
 pub struct RestoreOptions {
     /// Grace period before nodes whose agents do not rejoin are removed.
@@ -79,7 +79,7 @@ impl SnapshotRestorer {
         Self { restore_lock: Arc::default(), replica, tasks, membership, initial_state, peerings }
     }
 
-    /// Restores an archive and returns one-line warnings.
+    /// Restores an uploaded archive and returns warnings for the operator, one line each.
     ///
     /// # Errors
     /// Fails without changing anything if the archive is invalid or cannot be committed in full.
@@ -151,7 +151,8 @@ impl SnapshotRestorer {
         self.replica.command(last).await.map(drop)
     }
 
-    /// Discards the parts left by a previous leader's interrupted restore.
+    /// Discards the archive parts that a previous leader staged for a restore that did not
+    /// complete.
     pub(crate) async fn clean_up_interrupted_restore(&self) {
         tokio::select! {
             // A new restore may already be running; let it finish first.
@@ -211,7 +212,8 @@ fn discard_unusable_ca(store: &mut Store, now: Timestamp) -> Option<String> {
     })
 }
 
-/// Returns the warning about the archive's servers, which this server replaces.
+/// Returns a warning that lists the archive's server nodes, which are replaced by this server.
+/// Returns `None` if there are none.
 fn former_servers_warning(nodes: &[String]) -> Option<String> {
     let names: Vec<String> = nodes.iter().map(|node| node.escape_default().to_string()).collect();
     (!names.is_empty()).then(|| {
@@ -222,8 +224,8 @@ fn former_servers_warning(nodes: &[String]) -> Option<String> {
     })
 }
 
-/// Returns the warning about restored services of this node that the local agent lacks and will
-/// therefore deregister.
+/// Returns a warning if the archive has services on this node that are not registered with the
+/// local agent. Anti-entropy will deregister those services.
 fn lost_services_warning(
     store: &Store,
     node: &Str,
@@ -250,8 +252,8 @@ fn lost_services_warning(
     })
 }
 
-/// Returns the warning about nodes of other agents. They are retained for `grace` milliseconds;
-/// `until` is the deadline in Unix milliseconds.
+/// Returns a warning if the archive contains nodes of other agents. Those nodes are retained for
+/// `grace` milliseconds; `until` is the end of that period, in Unix milliseconds.
 fn absent_agents_warning(nodes: usize, grace: u64, until: u64) -> Option<String> {
     let nodes = match nodes {
         0 => return None,

@@ -13,8 +13,8 @@ use crate::{RpcError, replica::Replica};
 /// Time without progress after which a download is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Maximum number of archives that are written at once; further requests wait. Each holds a thread
-/// and a version of the store.
+/// Maximum number of archives that are written concurrently; further requests wait. Each running
+/// save occupies a thread and keeps a version of the store in memory.
 const MAX_CONCURRENT_SAVES: usize = 8;
 
 /// A request for an archive.

@@ -1,5 +1,5 @@
-//! An archive that is being received. It goes to an unlinked file in the data directory, because a
-//! restore reads it several times.
+//! Receives an uploaded archive. The archive is spooled to an unlinked file in the data directory,
+//! because a restore reads it several times.
 
 use std::{
     fmt,
@@ -17,17 +17,18 @@ use crate::RpcError;
 /// Number of bytes that are collected before they are written to the file.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// The archive being uploaded for a restore. Other restores wait until it is restored or dropped,
-/// so a server holds at most one archive.
+/// An archive being uploaded for a restore. The upload holds the restore lock until it is restored
+/// or dropped, so a server holds at most one uploaded archive at a time.
 pub struct ArchiveUpload {
     pub(super) spool: Spool,
     pub(super) lock: OwnedMutexGuard<()>,
-    /// `None` for a server that keeps everything in memory.
+    /// Directory for the spool file; `None` if the server keeps everything in memory.
     data_dir: Option<PathBuf>,
     size: u64,
 }
 
-/// The bytes received: those in the file, then those in the buffer.
+/// The bytes of an upload received so far: the contents of `file` followed by the contents of
+/// `buffer`.
 #[derive(Default)]
 pub(super) struct Spool {
     file: Option<File>,

@@ -10,18 +10,18 @@ use serde::{Deserialize, Serialize};
 /// A certificate signing request. The private key stays on the requesting agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SignLeaf {
-    /// PKCS#10 PEM that names the service: see [`pki::generate_service_csr`].
+    /// PEM-encoded PKCS#10 request that identifies the service; see [`pki::generate_service_csr`].
     pub csr_pem: String,
 }
 
 /// A signed leaf certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedLeaf {
-    /// The leaf and any intermediates, PEM, newline-terminated.
+    /// The leaf certificate and any intermediates, PEM-encoded and newline-terminated.
     pub chain_pem: String,
     /// SPIFFE ID of the service.
     pub uri: String,
-    /// The id of the root that signed it.
+    /// ID of the CA root that signed the certificate.
     pub root_id: String,
     /// The serial number as hex pairs joined by colons.
     pub serial_hex: String,
@@ -32,8 +32,8 @@ pub struct SignedLeaf {
 }
 
 impl SignLeaf {
-    /// Requires `service:write`, except for agents, which renew certificates on behalf of already
-    /// authorized callers.
+    /// Returns the permissions needed to sign the CSR: `service:write` on its service. Agents are
+    /// exempt, because they renew certificates on behalf of callers that were already authorized.
     pub(crate) fn required_permissions(&self) -> Required {
         match ServiceCsr::from_pem(&self.csr_pem) {
             Ok(request) => {

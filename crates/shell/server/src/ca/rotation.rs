@@ -101,14 +101,15 @@ fn replace_root(
             RpcError::InvalidRequest(text)
         })?;
     }
-    // The new root may be one that was replaced earlier.
+    // The new root may be a previously retired root, so remove any existing entry for it.
     ca.roots.retain(|root| root.id != next.root.id);
     ca.retired.remove(&next.root.id);
     for root in ca.roots.iter_mut().filter(|root| root.active) {
         root.active = false;
         ca.retired.insert(root.id.clone(), model::Timestamp::from_millis(now));
     }
-    // Cross-signed certificates only accompany new leaves, and those come from the active root.
+    // Cross-signed certificates are only attached to new leaves, and only the active root signs new
+    // leaves, so retired roots no longer need theirs.
     ca.roots.iter_mut().for_each(|root| root.intermediate_certs.clear());
     ca.roots.push(next.root);
     ca.private_key = next.private_key;

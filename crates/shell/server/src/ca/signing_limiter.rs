@@ -12,7 +12,7 @@ use raft::rt::{
 
 use crate::RpcError;
 
-/// Maximum wait for a permit. Agents retry later.
+/// Maximum time to wait for a signing permit. An agent whose request times out retries later.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Limits leaf signing by rate or by concurrency.
@@ -61,10 +61,12 @@ impl SigningLimiter {
         }
     }
 
-    /// Reserves the next time slot, unless it is beyond the timeout.
+    /// Reserves the next signing time slot. Returns `None` if the slot is more than
+    /// [`ACQUIRE_TIMEOUT`] away.
     fn reserve(&self, now: Instant, rate: f64) -> Option<Instant> {
         let mut state = self.state.lock();
-        // Discard a reservation made at another rate: it could be a day away.
+        // Ignore the next slot if it was computed for a different rate, because it could be up to a
+        // day away.
         let next = state.next.filter(|(_, reserved_rate)| reserved_rate.total_cmp(&rate).is_eq());
         let at = next.map_or(now, |(next, _)| next.max(now));
         if at > now + ACQUIRE_TIMEOUT {
@@ -101,7 +103,8 @@ mod tests {
             limiter.acquire(limit).await.unwrap();
             assert_eq!(rt::now() - start, Duration::from_millis(250 * n));
         }
-        // Three more would wait a quarter, a half and three quarters of a second.
+        // Three more concurrent requests need to wait 250, 500 and 750 ms, so the third exceeds the
+        // timeout.
         let results =
             tokio::join!(limiter.acquire(limit), limiter.acquire(limit), limiter.acquire(limit));
         assert!(results.0.is_ok() && results.1.is_ok());

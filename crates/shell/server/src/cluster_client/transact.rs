@@ -14,7 +14,7 @@ use crate::{Consistency, Identity, RpcError, acl::AclResolver, replica::Replica}
 pub struct TxnOutcome {
     /// The rows that the caller may see.
     pub results: Vec<TxnResult>,
-    /// Set if ACLs removed rows. Never set for anonymous callers.
+    /// `true` if ACLs removed rows from the results. Always `false` for anonymous callers.
     pub filtered_by_acls: bool,
 }
 
@@ -29,8 +29,8 @@ impl TxnOutcome {
     }
 }
 
-/// The operations to execute for a caller that cannot read every row. The others are withheld,
-/// because their failure would reveal whether a hidden row exists.
+/// The operations of a transaction that are executed for a caller. Operations on rows that the
+/// caller cannot read are left out, because their failure would reveal whether a hidden row exists.
 struct VisibleOperations {
     operations: Vec<TxnOperation>,
     /// Index of each operation in the original request.
@@ -66,7 +66,8 @@ impl VisibleOperations {
     }
 }
 
-/// Authorizes each operation, then runs the transaction: through the log only if it writes.
+/// Authorizes each operation, then runs the transaction. A read-only transaction bypasses the Raft
+/// log.
 pub(super) async fn execute(
     replica: &Replica,
     acl: &AclResolver,
@@ -104,7 +105,8 @@ pub(super) async fn execute(
         errors
     };
     if !absent_errors.is_empty() {
-        // Nothing is executed, but the response lists every error.
+        // The transaction fails and is not committed. Evaluate the visible operations anyway, so
+        // that the response lists every error.
         let mut errors = store.read_txn(&operations).map_or_else(renumbered, |_| Vec::new());
         errors.extend(absent_errors);
         errors.sort_by_key(|error| error.op_index);

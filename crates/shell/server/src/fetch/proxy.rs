@@ -5,7 +5,7 @@ use http::Uri;
 use hyper_util::client::proxy::matcher::Intercept;
 use tokio::net::TcpStream;
 
-/// Chooses the proxy for a URL; `None` connects directly.
+/// A function that selects the proxy for a URL, or returns `None` to connect directly.
 pub(super) type ProxySelector<'p> = &'p (dyn Fn(&Uri) -> Option<Intercept> + Sync);
 
 /// Returns the proxy that the environment configures for `uri`.
@@ -13,7 +13,7 @@ pub(super) fn from_environment(uri: &Uri) -> Option<Intercept> {
     proxy::for_target(uri, proxy::from_env())
 }
 
-/// Connects to the proxy itself.
+/// Opens a TCP connection to the proxy.
 pub(super) async fn connect(proxy: &Intercept) -> Result<TcpStream, String> {
     let uri = proxy.uri();
     if uri.scheme_str() != Some("http") {

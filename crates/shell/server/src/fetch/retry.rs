@@ -11,7 +11,8 @@ const MAX_RETRIES: u32 = 10;
 /// Maximum time from the first attempt to the start of a retry. Bounded because a client is waiting
 /// for its login.
 const MAX_ELAPSED: Duration = Duration::from_secs(30);
-/// Delay before the first retry, unless the server names one. It doubles with each retry.
+/// Delay before the first retry, unless the response has a `Retry-After` header. The delay doubles
+/// with each retry.
 const INITIAL_DELAY: Duration = Duration::from_millis(500);
 
 /// A retry policy. Status 429 and 5xx other than 501 count as transient.

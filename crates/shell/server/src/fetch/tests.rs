@@ -17,7 +17,8 @@ struct MockServer {
 }
 
 impl MockServer {
-    /// Sends these response heads in turn, one for each connection, and repeats the last one.
+    /// Starts a server that responds to each connection with the next entry of `heads` (status line
+    /// and headers). The last entry is repeated indefinitely.
     async fn start(heads: &[&str]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());

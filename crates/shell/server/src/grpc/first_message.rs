@@ -10,8 +10,8 @@ use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame};
 use tonic::{Status, body::Body, codegen::http::Request};
 
-/// Maximum size of the first message, in bytes. An ID, a secret, and partition and datacenter names
-/// take a few hundred.
+/// Maximum size of the first message, in bytes. A legitimate first message holds only an ID, a
+/// secret, and partition and datacenter names, which take a few hundred bytes.
 const MAX_FIRST_MESSAGE_BYTES: u32 = 64 << 10;
 
 /// Size of the gRPC message prefix: a compression flag and a four-byte length.

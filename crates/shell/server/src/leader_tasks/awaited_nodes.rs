@@ -8,15 +8,17 @@ use state::{Accepted, Command, TableId};
 
 use crate::{RpcError, replica::Replica, tasks::Term};
 
-/// Minimum interval between checks. Prevents a busy loop if this clock lags the store's.
+/// Minimum interval between checks for overdue nodes. Prevents a busy loop if the local clock lags
+/// behind the store's time.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum interval between checks, in milliseconds, in case the machine is suspended.
+/// Maximum interval between checks for overdue nodes, in milliseconds. Bounds the delay if the
+/// machine is suspended during a sleep.
 const MAX_CHECK_INTERVAL_MS: u64 = 3_600_000;
 
 /// Maximum number of node names in one log line.
 const MAX_LOGGED_NODES: usize = 20;
 
-/// Runs until this server loses leadership.
+/// Removes restored nodes as their rejoin deadlines pass, until this server loses leadership.
 pub(super) async fn expire_awaited_nodes(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&[TableId::AwaitedNodes]);
     loop {

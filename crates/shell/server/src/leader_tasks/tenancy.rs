@@ -1,14 +1,16 @@
-//! Removes the content of deleted partitions and namespaces, step by step.
+//! Removes the contents of deleted partitions and namespaces in batches.
 
 use model::{Str, Tenancy};
 use state::{Accepted, Command, TableId};
 
 use crate::{RpcError, replica::Replica, tasks::Term};
 
-/// Tables whose changes wake this task. A partition can be removed only after its last peering.
+/// Tables whose changes wake the purge task. Peerings are included because a partition can be
+/// removed only after its last peering is gone.
 const WATCHED_TABLES: [TableId; 3] = [TableId::Partitions, TableId::Namespaces, TableId::Peerings];
 
-/// Runs until this server loses leadership.
+/// Purges partitions and namespaces that are marked for deletion, until this server loses
+/// leadership.
 pub(super) async fn purge_deleted_tenancies(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&WATCHED_TABLES);
     loop {

@@ -1,5 +1,4 @@
-//! Reaps the tombstones of deleted rows once no blocking query can still be waiting below their
-//! index.
+//! Reaps the tombstones of deleted rows once they are older than any running blocking query can be.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -11,14 +10,15 @@ use crate::{replica::Replica, tasks::Term};
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Number of checks between reaping passes (five minutes).
 const CHECKS_PER_PASS: usize = 10;
-/// Number of passes that a tombstone survives. That makes 15 minutes, longer than the longest
-/// blocking query (`max_query_time`, 10 minutes).
+/// Number of reaping passes that a tombstone survives. Three passes take 15 minutes, which exceeds
+/// the maximum duration of a blocking query (`max_query_time`, 10 minutes by default).
 const RETAINED_PASSES: usize = 3;
-/// Tombstone count above which all are reaped at once, because every range read scans its
-/// tombstones. This spuriously wakes readers blocked below the new floor.
+/// Number of tombstones above which all of them are reaped immediately, because range reads slow
+/// down as they scan more tombstones. Reaping early causes spurious wakeups of blocking queries
+/// that wait on an older index.
 const MAX_TOMBSTONES: usize = 50_000;
 
-/// Runs until this server loses leadership.
+/// Periodically reaps old tombstones until this server loses leadership.
 pub(super) async fn reap_tombstones(replica: &Replica, term: &Term) {
     let mut indexes = VecDeque::from([replica.store().index()]);
     let mut checks: usize = 0;

@@ -21,8 +21,8 @@ const MAX_ATTEMPTS: u32 = 16;
 pub struct ChangeIntention(pub IntentionChange);
 
 impl ChangeIntention {
-    /// Requires intention write access to the destination. An unknown UUID requires nothing,
-    /// because the change fails anyway.
+    /// Returns the required permission: intention write access to the destination service. An
+    /// unknown intention UUID requires no permission, because the change fails anyway.
     pub(super) fn required_permissions(&self, store: &Store) -> Required {
         match destination(&self.0, store) {
             Ok(Service { name, tenancy }) => {

@@ -1,5 +1,5 @@
-//! Writes of prepared queries. The ID is generated here, and all validation that does not depend on
-//! other rows happens here.
+//! Writes prepared queries. This module generates IDs and performs all validation that does not
+//! depend on other rows.
 
 use model::{PreparedQuery, Str, acl::Required};
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use crate::{
     replica::{Replica, uuid_from_request},
 };
 
-/// A request to write a prepared query. An empty ID creates a new one.
+/// A request to write a prepared query. A query with an empty ID is created.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SetPreparedQuery(pub PreparedQuery);
 
@@ -34,7 +34,7 @@ pub(super) async fn set_prepared_query(
     if create {
         query.id = uuid_from_request(request);
     } else if !replica.store().has_prepared_query(&query.partition, &query.id) {
-        // An unknown ID takes precedence over validation errors.
+        // Report an unknown ID before any validation error.
         return Err(state::ApplyError::UnknownPreparedQuery(query.id).into());
     }
     let invalid = |error| RpcError::InvalidRequest(format!("Invalid prepared query: {error}"));

@@ -144,8 +144,8 @@ impl PeerStreamHandler {
         }
         let row = self.find_peering(&open)?;
         if let Err(rejection) = self.authorize(&row, &open).await {
-            // Deletion also removes the secrets. The dialer must be notified of it, or it would
-            // retry forever.
+            // Deleting a peering also removes its secrets, so authorization can fail for that
+            // reason. Notify the dialer of the deletion, or it would retry forever.
             return self.terminate_if_deleted(&row.peering.id).ok_or(rejection);
         }
         if row.is_dialer() {
@@ -207,7 +207,8 @@ impl PeerStreamHandler {
         };
         match self.peerings.replica.command(command).await {
             Ok(_) => {
-                // The token may have been used by a different cluster than the previous peer.
+                // Discard the freshness state, because the token may have been used by a cluster
+                // other than the previous peer.
                 self.peerings.streams.reset_proof(id);
                 Ok(())
             }
@@ -230,8 +231,9 @@ impl PeerStreamHandler {
         active.is_some_and(|active| active.constant_time_eq(presented))
     }
 
-    /// Returns `true` if the peering was deleted, locally or by its dialer. Tombstones cover
-    /// dialers that were offline at the time.
+    /// Returns `true` if the peering was deleted, either locally or by its dialer. A removed
+    /// peering is recognized by its tombstone, so that a dialer that was offline during the
+    /// deletion is still notified.
     fn is_deleted(&self, id: &str) -> bool {
         let store = self.peerings.replica.store();
         match store.peering_by_id(id) {
@@ -304,9 +306,9 @@ async fn receive_open(inbound: &mut Streaming<ReplicationMessage>) -> Result<Ope
     }
 }
 
-/// Returns frames that notify a dialer that its peering is terminated. This is redundant if this
-/// dialer deleted the peering itself, but necessary if it was deleted by another cluster that
-/// replaced this dialer using a later token.
+/// Returns a stream that notifies a dialer that its peering is terminated. The notice is redundant
+/// if this dialer deleted the peering itself. It is needed if another cluster took over the peering
+/// with a newer token and then deleted it.
 fn terminated_stream(id: &str) -> FrameStream {
     let terminated = ReplicationMessage { payload: Some(Payload::Terminated(Terminated {})) };
     let aborted = Status::aborted(format!("peering is marked as deleted: {id}"));

@@ -11,8 +11,8 @@ use crate::ServerOptions;
 pub(crate) fn peering_address_lister(options: &ServerOptions) -> fn(&Store) -> Vec<String> {
     let plain = options.grpc_port.unwrap_or_default();
     let mut listeners = options.peering_listeners.iter();
-    // A firewall set up per the Consul guides may allow only the plaintext port, which also accepts
-    // TLS.
+    // Also advertise the plaintext port if it is reachable from other machines. A firewall
+    // configured from Consul's guides may allow only that port, and the port accepts TLS too.
     match listeners.any(|listener| listener.port() == plain && !listener.ip().is_loopback()) {
         true => all_port_addresses,
         false => preferred_port_addresses,
@@ -27,7 +27,8 @@ fn preferred_port_addresses(store: &Store) -> Vec<String> {
     })
 }
 
-/// Returns the preferred addresses, followed by those with the plaintext port.
+/// Returns the preferred address of each server, followed by each server's address with the
+/// plaintext gRPC port.
 fn all_port_addresses(store: &Store) -> Vec<String> {
     let mut all = preferred_port_addresses(store);
     let plain = addresses(store, |server| address(server, "grpc_port"));

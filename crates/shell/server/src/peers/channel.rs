@@ -33,9 +33,10 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct DialTarget {
     /// `host:port`; IPv6 with or without brackets (`peering/T-17`).
     pub(crate) address: String,
-    /// SNI and the name in the certificate.
+    /// Server name that is sent in SNI and expected in the peer's certificate.
     pub(crate) server_name: String,
-    /// The only trusted roots; empty means plaintext (tokens of Consul 1.13).
+    /// PEM-encoded CA roots to trust; system roots are not used. If empty, as in tokens from Consul
+    /// 1.13, the connection is plaintext.
     pub(crate) ca_pems: Vec<String>,
 }
 
@@ -273,7 +274,7 @@ mod transport {
 mod tests {
     use super::*;
 
-    /// peering/T-9
+    /// Covers trap peering/T-9: Consul closes connections that ping too often.
     #[test]
     fn keepalive_interval_is_accepted_by_consul() {
         assert!(

@@ -34,7 +34,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Stream lifetime after which the backoff is reset.
 const MIN_STABLE_DURATION: Duration = Duration::from_secs(10);
 
-/// Dial parameters of one peering. Any change restarts a dial loop that has no stream.
+/// Dial parameters of one peering. If they change while no stream is open, the dial loop is
+/// restarted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DialConfig {
     id: Str,
@@ -45,7 +46,7 @@ pub(super) struct DialConfig {
     server_name: Str,
     ca_pems: Vec<String>,
     secret: Secret<String>,
-    /// The peering was deleted locally, and the acceptor has yet to be notified.
+    /// `true` if the peering was deleted locally and the acceptor has not been notified yet.
     is_deleted: bool,
 }
 
@@ -148,12 +149,14 @@ pub(super) async fn dial_loop(
             }
             Wakeup::Stopped => return,
         }
-        // The last stream may have updated the row's roots and addresses (`peering/T-14`).
+        // Reload the dial parameters, because the previous stream may have updated the peer's CA
+        // roots and addresses (`peering/T-14`).
         let Some(newest) = DialConfig::load(&peerings.replica.store(), &dial.id) else { return };
         dial = newest;
         let address = dial.addresses[attempt % dial.addresses.len()].clone();
-        // Cancellable only until the epoch is proposed: a proposal can commit after its caller is
-        // dropped, and would make a newer stream's epoch stale.
+        // Only opening the stream is cancellable. Once the import epoch is proposed, the proposal
+        // can commit even if its caller is dropped, and it would then make a newer stream's epoch
+        // stale.
         let Some(open_result) = open_with_timeout(peerings, &dial, &address, stop).await else {
             return;
         };
@@ -253,8 +256,8 @@ async fn open_with_timeout(
     }))
 }
 
-/// Drops the peering's tombstone, if any, once the peer has been notified. If that write fails, the
-/// peer is dialed once more.
+/// Removes the peering's tombstone, if any, once the peer has been notified of the deletion. If the
+/// removal fails, the peer is dialed again.
 async fn on_stream_done(peerings: &PeeringManager, dial: &DialConfig, peer_notified: bool) {
     if peer_notified
         && state::peering_tombstones::get(&peerings.replica.store(), &dial.id).is_some()

@@ -49,16 +49,17 @@ impl StreamOverlay {
             row.peering.stream_status =
                 stream_status(link, is_live, self.replica.clock().wall_offset());
         }
-        // Fall back to the stored imports before the peer has sent its list, and during cleanup
-        // after termination.
+        // Fall back to the imported services in the store. The stream lists none before the peer
+        // has sent its export list, or while a terminated peering is being cleaned up.
         if row.peering.stream_status.imported_services.is_empty() {
             row.peering.stream_status.imported_services = self.stored_services(&row);
         }
         Arc::new(row)
     }
 
-    /// Returns the row with its live state and freshness, and the status of its last stream. Every
-    /// read of imported rows calls this, so its cost must not grow with the number of services.
+    /// Returns the peering row with its live state and freshness filled in, along with the status
+    /// of its last stream. Every read of imported data calls this function, so its cost must not
+    /// grow with the number of services.
     pub(crate) fn live_state(&self, row: &StoredPeering) -> (StoredPeering, Option<LinkStatus>) {
         let mut row = row.clone();
         let (store, streams) = (self.replica.store(), &self.streams);
@@ -120,7 +121,8 @@ fn live(
     };
     let freshness = proved(record.verified).or_else(|| record.link.as_ref().and_then(last_contact));
     let link = record.link.as_ref();
-    // The last proof does not cover updates received or rejected after it.
+    // Imports count as complete only if the last freshness proof is no older than the last update
+    // that was received or rejected.
     let received = |link: &LinkStatus| match link.supports_proofs {
         true => {
             !link.proof_withheld
@@ -174,8 +176,8 @@ fn live(
     }
 }
 
-/// Builds the reported stream status; an ended peering lists no services. `clock_offset` converts the
-/// stream's clock to wall time, in milliseconds.
+/// Builds the stream status reported by the API. A deleted or terminated peering lists no services.
+/// `clock_offset` converts the stream's clock to wall time, in milliseconds.
 fn stream_status(link: &LinkStatus, live: bool, clock_offset: i64) -> StreamStatus {
     let at = |millis: Option<u64>| {
         millis.map(|at| Timestamp::from_millis(at.saturating_add_signed(clock_offset)))

@@ -22,8 +22,9 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(25);
 /// Delay before redialing a server that is still starting.
 const STARTUP_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Probes a peer on its stream. Consul peers ignore probes and send a heartbeat every 15 seconds,
-/// so for them a recent message suffices.
+/// Probes a peer over its open stream and returns `true` if it responds. Consul peers ignore probes
+/// but send a heartbeat every 15 seconds, so any recent message from a Consul peer counts as a
+/// response.
 pub(super) async fn is_responsive(peerings: &PeeringManager, id: &Str) -> bool {
     let requested_at = peerings.replica.clock().millis();
     peerings.streams.request_proof(id);
@@ -71,15 +72,15 @@ pub(super) async fn dial_now(peerings: &PeeringManager, row: &StoredPeering) -> 
         if !is_starting || rt::now() + STARTUP_RETRY_DELAY >= deadline {
             return false;
         }
-        // A starting server will be ready shortly.
+        // The peer is still starting and should be ready shortly, so dial again.
         rt::sleep(STARTUP_RETRY_DELAY).await;
         failure_limit = peerings.streams.failed_dials(id).saturating_add(attempts);
         peerings.streams.redial_signal(id).notify_one();
     }
 }
 
-/// Opens and closes a test connection to each address of a peer. Returns the failures, or nothing
-/// if any address is reachable.
+/// Opens and closes a test connection to each address of a peer. Returns the failures, or an empty
+/// list if any address is reachable.
 pub(super) async fn probe_addresses(row: &StoredPeering) -> Vec<Finding> {
     let peering = &row.peering;
     let target = |address: &Str| DialTarget {

@@ -31,10 +31,10 @@ pub(crate) const OUTBOUND_QUEUE_CAPACITY: usize = 16;
 pub(crate) enum StreamEnd {
     /// One of the sides deleted the peering.
     Done {
-        /// Set if the peer closed its half too, which confirms the deletion.
+        /// `true` if the peer also closed its half of the stream, confirming the deletion.
         peer_notified: bool,
     },
-    /// A newer stream replaced it, or the server is stopping.
+    /// A newer stream replaced this stream, or the server is stopping.
     Replaced,
     /// The stream failed.
     Broken {
@@ -43,13 +43,14 @@ pub(crate) enum StreamEnd {
     },
 }
 
-/// Frames to the peer; an error ends an acceptor's stream with its status.
+/// Sender of frames to the peer. On the acceptor, sending an error ends the stream with that gRPC
+/// status.
 pub(crate) type Outbound = mpsc::Sender<Result<ReplicationMessage, Status>>;
 
 /// An in-flight commit.
 type PendingCommit = Pin<Box<dyn Future<Output = Result<(), WriteError>> + Send>>;
 
-/// One running stream.
+/// The I/O driver of one running peering stream.
 pub(crate) struct Pump {
     pub(crate) peerings: PeeringManager,
     pub(crate) link: Link,
@@ -86,7 +87,8 @@ impl Pump {
         let mut writer = self.writer();
         let mut commit: Option<PendingCommit> = None;
         let mut peer_open = true;
-        // Later changes are reported incrementally.
+        // Give the link the store's current index. Later changes arrive incrementally through the
+        // subscription.
         let index = self.peerings.replica.store().index();
         self.handle(Event::ExportsChanged(ExportsChanged { index, ..ExportsChanged::default() }));
         loop {
@@ -98,7 +100,8 @@ impl Pump {
                 Err(end) => return end,
             };
             match self.drive_imports(&mut writer, &mut commit) {
-                // The link may have responses to send.
+                // The link received an import result and may have responses to send, so flush
+                // again.
                 Ok(true) => continue,
                 Ok(false) => {}
                 Err(end) => return end,
@@ -109,8 +112,9 @@ impl Pump {
             let event = tokio::select! {
                 frame = self.inbound.message(), if read => match frame {
                     Ok(Some(frame)) => {
-                        // Drain store changes first: a proof must cover every change that preceded
-                        // its request.
+                        // Handle pending store changes before the frame. If the frame requests a
+                        // freshness proof, the response must cover every change that preceded the
+                        // request.
                         while let Some(change) = self.changes.next().now_or_never() {
                             let Some(change) = change else { return StreamEnd::Replaced };
                             let event = self.exports_changed(&change);
@@ -190,8 +194,8 @@ impl Pump {
         Ok(has_notified)
     }
 
-    /// Like [`Self::flush`], but keeps polling `commit`: an effect may need log capacity that the
-    /// commit holds.
+    /// Runs [`Self::flush`] while continuing to poll `commit`. Otherwise the two could deadlock,
+    /// because an effect may need Raft log capacity that the pending commit holds.
     async fn flush_during_commit(
         &mut self,
         writer: &mut ImportWriter,
@@ -317,7 +321,7 @@ impl Pump {
         })
     }
 
-    /// Ends the stream with a status for both sides.
+    /// Ends the stream with `status`, and sends the status to the peer if possible.
     fn fail(&self, status: Status) -> StreamEnd {
         if let Some(outbound) = &self.outbound {
             // The peer may not be reading; the stream ends regardless.
@@ -331,7 +335,7 @@ impl Pump {
     }
 }
 
-/// Commits a command after the attempt's delay.
+/// Waits for `attempt.wait`, then commits the attempt's command.
 async fn commit_after_delay(
     peerings: PeeringManager,
     attempt: WriteAttempt,

@@ -23,7 +23,7 @@ struct DialLoop {
     stop: CancellationToken,
 }
 
-/// Runs until this server loses leadership.
+/// Reconciles dial loops and streams with the stored peerings until this server loses leadership.
 pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
     let mut changes = peerings.replica.consensus().subscribe_to(&WATCHED_TABLES);
     let mut dialing: BTreeMap<Str, DialLoop> = BTreeMap::new();
@@ -56,8 +56,9 @@ fn dial_peers(
         if running.stop.is_cancelled() {
             return false;
         }
-        // A row change does not close a running stream, because a new one would resend the same
-        // data. A loop without a stream is restarted with the new row.
+        // Keep a dial loop whose stream is running even if the peering row changed, because a new
+        // stream would resend the same data. Restart a loop without a stream so that it uses the
+        // new row.
         let keep = match desired.get(id) {
             Some(dial) => *dial == running.dial || peerings.streams.is_running(id),
             None => peerings.streams.is_running(id),

@@ -22,12 +22,13 @@ use raft::rt::{
 pub(crate) enum Control {
     /// The peering was deleted locally.
     Delete,
-    /// Requests a proof that the imported data is current.
+    /// Asks the peer to verify that the data imported from it is current.
     RequestProof {
         /// Monotonically increasing sequence number.
         number: u64,
     },
-    /// A newer authorized stream of the same peering replaces this one.
+    /// A newer authorized stream of the same peering replaces the stream that receives this
+    /// message.
     Replaced,
 }
 
@@ -53,7 +54,8 @@ struct StreamEntry {
     redial_signal: Arc<Notify>,
     /// The epoch of the running stream, and its control queue.
     running: Option<(u64, mpsc::Sender<Control>)>,
-    /// Epoch of a stream to a cluster that is no longer the peer. Its status is ignored.
+    /// Epoch of a stream that is still connected to the peering's previous remote cluster. Status
+    /// updates from that stream are ignored.
     ignored_epoch: Option<u64>,
 }
 
@@ -69,16 +71,16 @@ pub(crate) struct StreamRegistry {
     changed: Notify,
     /// Incremented whenever stream status visible to readers changes.
     version: watch::Sender<u64>,
-    /// Sequence number of the last proof request, across all peers.
+    /// Sequence number of the last freshness proof request. The counter is shared by all peers.
     last_proof_request: AtomicU64,
 }
 
-/// Maximum age of cached stream status. A peer can become failing through silence alone, without
-/// any event.
+/// Maximum age of cached stream status. The status must expire, because a silent peer changes to
+/// `FAILING` without any event.
 const STATUS_TTL: Duration = Duration::from_secs(5);
 
-/// Delay before waking blocked readers, which coalesces the several status changes caused by one
-/// message. Imported rows wake their readers immediately.
+/// Delay before blocking queries are woken by a status change. The delay coalesces the several
+/// status changes that one message causes. Changes to imported rows are not delayed.
 const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Detects changes of stream status since a result was computed.
@@ -117,8 +119,8 @@ impl StreamRegistry {
         self.entries.lock()
     }
 
-    /// Registers a stream with this epoch. If another stream is running, the older of the two is
-    /// sent `Replaced`.
+    /// Registers a stream with the given epoch and returns its control queue. If the peering
+    /// already has a running stream, the stream with the lower epoch is sent `Replaced`.
     pub(crate) fn begin(&self, id: &Str, epoch: u64) -> mpsc::Receiver<Control> {
         let (sender, receiver) = mpsc::channel(CONTROL_QUEUE_CAPACITY);
         let mut entries = self.entries();
@@ -151,7 +153,8 @@ impl StreamRegistry {
         connect_event
     }
 
-    /// Records the end of a stream and its error, if any. `now` is on the streams' clock.
+    /// Records the end of a stream and its error, if any. `now` is the time on the replica's
+    /// monotonic clock, in milliseconds.
     pub(crate) fn end(&self, id: &Str, epoch: u64, error: Option<String>, now: u64) {
         if let Some(entry) = self.entries().get_mut(id)
             && entry.running.as_ref().is_some_and(|(running, _)| *running == epoch)
@@ -204,8 +207,8 @@ impl StreamRegistry {
         })
     }
 
-    /// Requests a proof if a stream is running. Returns a sequence number; a proof with this or a
-    /// higher number satisfies the request.
+    /// Requests a freshness proof from the peer if a stream is running. Returns the request's
+    /// sequence number; any response with this number or a higher number satisfies the request.
     pub(crate) fn request_proof(&self, id: &str) -> u64 {
         let number = self.last_proof_request.fetch_add(1, Ordering::Relaxed) + 1;
         self.send_control(id, Control::RequestProof { number });
@@ -226,8 +229,9 @@ impl StreamRegistry {
         is_known.then(|| entry.record.clone())
     }
 
-    /// Discards the peer's proofs and ignores further status from its stream, because the peering
-    /// may now point to another cluster.
+    /// Discards a peering's stream record, including its freshness proofs, and ignores further
+    /// status from its running stream. This is needed when the peering may now point to a different
+    /// cluster.
     pub(crate) fn reset_proof(&self, id: &str) {
         if let Some(entry) = self.entries().get_mut(id) {
             entry.record = StreamRecord::default();

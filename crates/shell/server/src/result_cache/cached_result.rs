@@ -24,7 +24,7 @@ const MAX_NAME_BYTES: usize = 1024;
 pub struct CachedResult<T> {
     value: T,
     index: u64,
-    /// `None` for a result that bypassed the cache.
+    /// Watch that detects changes to the result; `None` if the result bypassed the cache.
     watch: Option<Arc<ResultWatch>>,
     encodings: Encodings,
     filtered_results: FilteredResults<Self>,
@@ -42,8 +42,8 @@ impl<T> CachedResult<T> {
         Self::new(value, watch.index, Some(Arc::new(watch)), encodings)
     }
 
-    /// Creates an ACL-filtered version of this result. It shares the index and the watch, but never
-    /// the encodings, which contain the hidden rows.
+    /// Creates an ACL-filtered version of this result. The filtered version shares the index and
+    /// the watch. It does not share the cached encodings, because they contain the hidden rows.
     pub(crate) fn filtered(&self, value: T) -> Arc<Self> {
         Self::new(value, self.index, self.watch.clone(), Encodings(None))
     }
@@ -75,7 +75,8 @@ impl<T> CachedResult<T> {
         self.index
     }
 
-    /// Encodes the value, once for all readers that pass the same `name`.
+    /// Returns the value encoded by `encode`. The encoding is cached under `name` and shared by all
+    /// readers that pass the same name.
     ///
     /// # Errors
     /// Returns the error of `encode`.
@@ -92,7 +93,8 @@ impl<T> CachedResult<T> {
         &self.encodings
     }
 
-    /// Resolves when the result may be outdated; never for a result that bypassed the cache.
+    /// Waits until the result may be outdated. Never completes for a result that bypassed the
+    /// cache.
     pub async fn changed(&self) {
         match &self.watch {
             Some(watch) => watch.changed().await,
@@ -117,12 +119,13 @@ impl<T> CachedResult<T> {
     }
 }
 
-/// Detects that a cached result is outdated. Its address identifies that version of the result.
+/// A watch that detects when a cached result is outdated. The watch's memory address also serves to
+/// identify that version of the result.
 #[derive(Debug)]
 pub(crate) struct ResultWatch {
     index: u64,
     registration: Registration,
-    /// `None` unless the result includes the status of peering streams.
+    /// Watch on peering stream status; `None` unless the result includes that status.
     streams: Option<StreamWatch>,
 }
 
@@ -163,7 +166,7 @@ pub struct Encodings(Option<Arc<EncodingCache>>);
 
 #[derive(Debug)]
 struct EncodingCache {
-    /// One permit per byte, shared by all results.
+    /// Memory budget for encodings, with one permit per byte. It is shared by all cached results.
     budget: Arc<Semaphore>,
     entries: Mutex<Vec<Encoding>>,
 }

@@ -9,8 +9,8 @@ use parking_lot::{Mutex, MutexGuard};
 /// takes memory only while a reader holds it.
 type Slot<T> = Mutex<(Weak<T>, bool)>;
 
-/// One slot for each set of permissions in use. It belongs to one version of the unfiltered
-/// result.
+/// The ACL-filtered versions of one unfiltered result, with one slot for each distinct set of
+/// permissions in use.
 #[derive(Debug)]
 pub(crate) struct FilteredResults<T> {
     slots: Mutex<Vec<Entry<T>>>,
@@ -29,9 +29,9 @@ impl<T> Default for FilteredResults<T> {
 }
 
 impl<T> FilteredResults<T> {
-    /// Returns the result for `permissions`, calling `filter` unless a caller with equal rules
-    /// still holds one. `filter` runs under the slot's lock, so concurrent callers wait instead of
-    /// repeating the work.
+    /// Returns the filtered result for `permissions`. Calls `filter` to compute it, unless a caller
+    /// with equal rules still holds such a result. `filter` runs under the slot's lock, so
+    /// concurrent callers wait instead of repeating the work.
     pub(crate) fn get_or_compute(
         &self,
         permissions: &Arc<Authorizer>,
@@ -49,7 +49,8 @@ impl<T> FilteredResults<T> {
 
     fn slot(&self, permissions: &Arc<Authorizer>) -> Arc<Slot<T>> {
         let mut slots = lock_mutex(&self.slots);
-        // A slot without another owner is not locked, so this never waits for a filter.
+        // Drop unused slots. A slot is locked here only if no other thread references it, so this
+        // never waits for a running filter.
         slots.retain(|entry| {
             Arc::strong_count(&entry.slot) > 1 || lock_mutex(&entry.slot).0.strong_count() > 0
         });

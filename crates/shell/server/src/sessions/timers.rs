@@ -48,7 +48,8 @@ impl SessionTimers {
         }
     }
 
-    /// Like [`Self::rescan`], but only for the touched rows.
+    /// Starts or stops the timers of the sessions in `touched`. This is the incremental form of
+    /// [`Self::rescan`].
     pub(crate) fn apply_changes(&self, store: &Store, touched: &[Touched], now: Instant) {
         for Touched { key, .. } in touched.iter().filter(|row| row.table == TableId::Sessions) {
             match store.session_at(key) {
@@ -97,7 +98,8 @@ impl SessionTimers {
         expired
     }
 
-    /// Completes an expiry attempt. If it failed, `retry_at` is the time to retry.
+    /// Completes an attempt to expire `sessions`. If the attempt failed, `retry_at` is the time of
+    /// the next attempt.
     pub(crate) fn finish_expiry(&self, sessions: &[Key], retry_at: Option<Instant>) {
         let mut timers = self.lock();
         for key in sessions {

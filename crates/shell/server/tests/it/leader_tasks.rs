@@ -27,7 +27,8 @@ fn copy_raft_files(from: &Path, to: &Path) {
     let files = from.join("raft").read_dir().unwrap();
     let mut names: Vec<_> = files.map(|file| file.unwrap().file_name()).collect();
     names.sort();
-    // Copy the watermark before the log, in case a commit happens in between.
+    // Copy in reverse name order, so that the commit watermark is copied before the log and cannot
+    // be ahead of it.
     for name in names.into_iter().rev() {
         std::fs::copy(from.join("raft").join(&name), to.join("raft").join(&name)).unwrap();
     }
@@ -168,7 +169,8 @@ async fn authorizes_against_latest_write_after_crash() {
     let server = start_server_with_acl(first.path(), FIRST_NODE_ID, acl()).await;
     wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
     let mut id = "".into();
-    // A write is recorded as committed only by the next one.
+    // Raft persists that an entry is committed only with the next write, so the copy holds the last
+    // query as uncommitted.
     for number in 0..20 {
         let query = query("", &format!("theirs-{number}"));
         id = server.cluster().operate(&Caller::Server, query).await.unwrap();
@@ -177,8 +179,8 @@ async fn authorizes_against_latest_write_after_crash() {
     server.shutdown().await;
 
     let server = start_server_with_acl(crashed.path(), FIRST_NODE_ID, acl()).await;
-    // An unnamed query needs only its ID, but the stored query has a name and so requires a
-    // permission.
+    // Updating an unnamed query requires only knowing its ID. The stored query has a name, so
+    // overwriting it must require a permission.
     let taken = server.cluster().operate(&Caller::ANONYMOUS, query(&id, "")).await;
     assert!(matches!(taken, Err(RpcError::PermissionDenied(_))), "{taken:?}");
     server.shutdown().await;

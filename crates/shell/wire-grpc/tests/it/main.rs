@@ -15,7 +15,8 @@ use wire_grpc::{
     MAX_MESSAGE_BYTES, PeerStreamService, PeerStreamServiceClient, PeerStreamServiceServer,
 };
 
-/// Stub acceptor that replies to an Open with a heartbeat and exchanges one known secret.
+/// A stub acceptor that replies to an `Open` message with a heartbeat, and accepts one fixed
+/// establishment secret.
 struct Acceptor;
 
 #[tonic::async_trait]
@@ -28,7 +29,8 @@ impl PeerStreamService for Acceptor {
         request: Request<Streaming<ReplicationMessage>>,
     ) -> Result<Response<Self::StreamResourcesStream>, Status> {
         let mut frames = request.into_inner();
-        // Like Consul, send no response headers before the Open (peering/T-4).
+        // Like Consul, send no response headers until the `Open` message has arrived (trap
+        // `peering/T-4`).
         let first = frames.message().await?.and_then(|frame| frame.payload);
         let Some(Payload::Open(_)) = first else {
             return Err(Status::invalid_argument("first message must be Open"));
@@ -71,13 +73,15 @@ async fn connect() -> PeerStreamServiceClient<Channel> {
     PeerStreamServiceClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// peering/T-4
+/// Covers trap `peering/T-4`: the acceptor sends its response headers only after it receives the
+/// `Open` message.
 #[tokio::test]
 async fn stream_carries_frames_both_ways() {
     let mut client = connect().await;
     let (send, receive) = mpsc::channel(4);
     let open = ReplicationMessage { payload: Some(Payload::Open(Open::default())) };
-    // Queue the Open before awaiting the call, or both sides would deadlock.
+    // Queue the `Open` message before awaiting the call. The server waits for that message before
+    // it responds, so the reverse order would deadlock.
     send.send(open).await.expect("room");
     let response = client.stream_resources(ReceiverStream::new(receive)).await.expect("a stream");
     let frame = response.into_inner().next().await.expect("a frame").expect("no error");

@@ -8,7 +8,7 @@ use crate::source::Source;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// Returns a valid value that differs from the current one.
+/// Returns a valid value for the key at `path` that differs from `current`.
 fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
     match path {
         "log_level" => json!("trace"),

@@ -361,7 +361,7 @@ fn template_must_yield_required_number_of_addresses() {
         AgentConfig::build(settings, &Environment { is_example: true, ..test_environment() })
             .is_ok()
     );
-    // For other keys, a template that matches nothing is treated as unset.
+    // For keys other than `bind_addr`, a template that matches no address is treated as unset.
     let none = "bind_addr = \"10.1.0.9\" advertise_addr = \"{{ GetPublicIP }}\"";
     let (address, warnings) = advertise_on_host(HOST_INTERFACES, none).unwrap();
     assert_eq!((address.as_str(), warnings.len()), ("10.1.0.9", 1));

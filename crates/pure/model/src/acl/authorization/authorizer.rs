@@ -21,7 +21,8 @@ pub enum DefaultPolicy {
 pub struct Authorizer {
     /// Rule blocks, most specific first. The first block with a matching rule decides.
     blocks: Vec<(TenancyPattern, Block)>,
-    /// `blocks` merged with the restrict-only rules, if there are any. Only their denials apply.
+    /// The rule blocks merged with the restrict-only rules, or empty if there are no restrict-only
+    /// rules. These blocks are consulted only for denials.
     restrictions: Vec<(TenancyPattern, Block)>,
     default: DefaultPolicy,
 }
@@ -33,8 +34,9 @@ impl Authorizer {
         Self { blocks, restrictions, default }
     }
 
-    /// Returns the authorizer for an agent recovery token: enough to reconnect the agent of `node`
-    /// to its servers, regardless of the default policy.
+    /// Returns the authorizer for an agent recovery token. It grants `agent:write` on `node` and
+    /// `node:read` on all nodes, regardless of the default policy. That is enough to reconnect the
+    /// agent to its servers.
     pub fn recovery(node: &str) -> Self {
         let mut block = Block::default();
         block.add_rule(Resource::Agent, false, node, Level::Write);
@@ -49,12 +51,14 @@ impl Authorizer {
     /// Returns `true` if the permission is granted by a rule or the default policy.
     pub fn allows(&self, permission: &Permission) -> bool {
         self.decide(permission).unwrap_or_else(|| {
-            // Default-allow never grants access to ACLs, which would expose secrets.
+            // The default policy `allow` never grants access to ACLs, because ACL access exposes
+            // token secrets.
             self.default == DefaultPolicy::Allow && permission.resource != Resource::Acl
         })
     }
 
-    /// Returns the decision of the rules alone, or `None` if none matches.
+    /// Returns the decision of the rules without applying the default policy, or `None` if no rule
+    /// matches.
     pub fn decide(&self, permission: &Permission) -> Option<bool> {
         let denial = decide(&self.restrictions, permission).filter(|is_allowed| !is_allowed);
         denial.or_else(|| decide(&self.blocks, permission))
@@ -78,8 +82,9 @@ impl Authorizer {
         }
     }
 
-    /// Returns `true` if the node is readable in the context of `namespace`. That namespace's rules
-    /// take precedence, because its tokens cannot have rules for any other.
+    /// Returns `true` if the node is readable in a request for `namespace`. Node rules in that
+    /// namespace take precedence, because a token of that namespace cannot have rules for any other
+    /// namespace.
     pub fn can_read_node_in(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
         let decision = || self.decide_node(scope, namespace, Names::One(name.clone()));
         let decision = if scope.is_local() { decision() } else { None };
@@ -134,8 +139,9 @@ fn decide(blocks: &[(TenancyPattern, Block)], permission: &Permission) -> Option
     matching.map(|(_, block)| block).find_map(|block| block.decide(permission))
 }
 
-/// Decides across all namespaces of a partition. For [`Names::Any`], a grant in any block allows
-/// the request; otherwise, a denial in any block denies it.
+/// Decides a permission across all namespaces of a partition. For [`Names::Any`], a grant in any
+/// rule block allows the request. For all other [`Names`], a denial in any rule block denies the
+/// request.
 fn decide_across_namespaces(
     blocks: &[(TenancyPattern, Block)],
     permission: &Permission,

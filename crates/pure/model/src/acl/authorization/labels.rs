@@ -34,7 +34,7 @@ impl LabelRules {
         rules.entry(label.clone()).or_insert(level);
     }
 
-    /// Adds all rules of `others`.
+    /// Adds all rules of another rule set.
     pub(super) fn add_all(&mut self, others: &Self) {
         others.rules().for_each(|(is_prefix, label, level)| self.add(is_prefix, label, level));
     }
@@ -56,15 +56,15 @@ impl LabelRules {
         let mut lowercased = Self::default();
         for (is_prefix, label, level) in self.rules() {
             let lower = label.to_lowercase();
-            // Shares the label's allocation in the usual case.
+            // Reuse the label's allocation if the label is already lowercase.
             let lower = if *lower == **label { label.clone() } else { lower.into() };
             lowercased.add_restrictive(is_prefix, &lower, level);
         }
         lowercased
     }
 
-    /// Returns the level that decides for `name`: the exact match, or else the longest prefix
-    /// match, even if another rule would grant more.
+    /// Returns the access level for `name`. An exact rule wins over prefix rules, and the longest
+    /// matching prefix wins over shorter ones, even if a losing rule would grant more.
     pub(super) fn level_for(&self, name: &str) -> Option<Level> {
         self.exact.get(name).copied().or_else(|| self.longest_prefix_level(name))
     }
@@ -78,7 +78,8 @@ impl LabelRules {
             if name.starts_with(&**label) {
                 return Some(*level);
             }
-            // No label between the common prefix and this one can be a prefix of `name`.
+            // `label` is not a prefix of `name`. Any matching label must be a prefix of the part
+            // that both share, so continue the search from there.
             let common = name.bytes().zip(label.bytes()).take_while(|(a, b)| a == b).count();
             let common = (0..=common).rev().find(|end| name.is_char_boundary(*end))?;
             upper = name.get(..common)?;

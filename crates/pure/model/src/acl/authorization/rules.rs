@@ -26,7 +26,8 @@ use crate::{Tenancy, tenancy::ALL_NAMESPACES};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     blocks: BTreeMap<TenancyPattern, Block>,
-    /// Rules that grant nothing, but deny whatever they would deny if they were in `blocks`.
+    /// Restrict-only rules. They never grant access, but they deny every request that they would
+    /// deny as ordinary rules.
     restrictions: BTreeMap<TenancyPattern, Block>,
 }
 
@@ -35,11 +36,12 @@ pub struct Rules {
 pub(super) struct Block {
     /// Rules for unnamed resources.
     unnamed: BTreeMap<Resource, Level>,
-    /// Rules for named resources. Until the block is finalized, intention rules appear only if
-    /// explicit.
+    /// Rules for named resources. Intention rules implied by service rules are added only when the
+    /// block is finalized.
     named: BTreeMap<Resource, LabelRules>,
-    /// Rules that apply only if `named` has none with the same label; see [`Setting::is_weak`]. For
-    /// intentions, a denial here marks a service rule that does not set them.
+    /// Weak rules (see [`Setting::is_weak`]), which apply only if `named` has no rule with the same
+    /// label. For intentions, a `Deny` entry in this map marks a service rule without an
+    /// `intentions` setting.
     weak: BTreeMap<Resource, LabelRules>,
     /// Lowercased copy of `named`, for resources whose names the catalog compares
     /// case-insensitively. Built only after all policies are merged.
@@ -67,10 +69,11 @@ impl Rules {
         Self::parse_in(text, &Tenancy::default())
     }
 
-    /// Parses the text of a policy in `tenancy`, to which its top-level rules apply.
+    /// Parses the text of a policy that belongs to `tenancy`. Top-level rules apply to that
+    /// tenancy.
     ///
     /// # Errors
-    /// As [`Self::parse`]. Also rejects rules that are not valid in this tenancy.
+    /// Fails in the same cases as [`Self::parse`], and if a rule is not valid in `tenancy`.
     pub fn parse_in(text: &str, tenancy: &Tenancy) -> Result<Self, RulesError> {
         let parsed = text::read(text, tenancy, Dialect::Native)?;
         match parsed.defects.into_iter().next() {
@@ -79,11 +82,12 @@ impl Rules {
         }
     }
 
-    /// Parses the text of a stored policy. Tolerates defects that [`Self::parse_in`] rejects,
-    /// because Consul or an earlier release accepted them; [`Self::warnings`] reports those.
+    /// Parses the text of a stored policy. Tolerates mistakes that [`Self::parse_in`] rejects,
+    /// because Consul or an earlier release accepted them. [`Self::warnings`] reports these
+    /// mistakes.
     ///
     /// # Errors
-    /// Fails if the text has no clear meaning.
+    /// Fails if the text cannot be interpreted even leniently.
     pub fn load(text: &str, tenancy: &Tenancy) -> Result<Self, RulesError> {
         text::read(text, tenancy, Dialect::Native)
             .map(|parsed| Self::from_statements(&parsed.statements))
@@ -145,8 +149,9 @@ impl Rules {
 
     /// Returns the finalized rule blocks and restrict-only blocks, each sorted most specific first.
     pub(super) fn into_blocks(mut self) -> [Vec<(TenancyPattern, Block)>; 2] {
-        // A restrict-only rule may be superseded by other rules: `mesh = "READ"` overrides
-        // `operator = "write"`, but is overridden by `mesh = "write"`.
+        // Merge the ordinary rules into the restrictions, because an ordinary rule can override a
+        // restrict-only rule. For example, the restrict-only `mesh = "READ"` overrides `operator =
+        // "write"` but is overridden by `mesh = "write"`.
         if !self.restrictions.is_empty() {
             for (pattern, block) in &self.blocks {
                 self.restrictions.entry(pattern.clone()).or_default().add_all(block);
@@ -187,7 +192,8 @@ impl Block {
     fn add_setting(&mut self, resource: Resource, label: &Label, setting: Setting) {
         let Label { text, is_prefix } = label;
         match setting.is_weak() {
-            // Consul keeps the first of two weak rules, in an order that depends on policy IDs.
+            // If two weak rules have the same label, Consul keeps the first in an order that
+            // depends on policy IDs. Proconsul keeps the more restrictive rule.
             true => self.weak.entry(resource).or_default().add_restrictive(
                 *is_prefix,
                 text,
@@ -240,12 +246,14 @@ impl Block {
         }
     }
 
-    /// Adds implied rules. Must run after merging, or one policy's implied rule could override
-    /// another's explicit one.
+    /// Adds the implied and weak rules, and builds the lowercased copy. Call this only after
+    /// merging all policies. Otherwise an implied rule of one policy could override an explicit
+    /// rule of another.
     fn finalized(mut self) -> Self {
         self.imply_intentions();
         for (resource, weak) in std::mem::take(&mut self.weak) {
-            // This also denies the intentions of a weak service rule that does not set them.
+            // A weak service rule without an `intentions` setting has a weak `Deny` entry for
+            // intentions. That entry takes effect here too.
             let labels = self.labels_mut(resource);
             weak.rules().for_each(|(is_prefix, label, level)| {
                 labels.add_if_absent(is_prefix, label, level)
@@ -285,8 +293,9 @@ impl Block {
                     _ => labels()?.decide_any(access),
                 }
             }
-            // A rule for a different letter case refers to the same object. It may deny, or
-            // changing case would bypass it, but it never grants.
+            // Names that differ only in letter case refer to the same object. A rule for another
+            // casing can therefore deny access, so that changing case does not bypass the rule.
+            // Such a rule never grants access.
             Names::One(name) if self.denies_ignoring_case(permission.resource, name, access) => {
                 Some(false)
             }

@@ -34,7 +34,7 @@ impl Pattern {
 }
 
 impl TenancyPattern {
-    /// Matches all partitions and namespaces.
+    /// Returns a pattern that matches all partitions and namespaces.
     pub(super) fn wildcard() -> Self {
         let all = || Pattern::Prefix("".into());
         Self { partition: all(), namespace: all() }

@@ -89,7 +89,7 @@ fn exact_or_longest_prefix_match_decides() {
         let decide_access = |access: &str| decide(&[rules], &format!("service:{access} {name}"));
         assert_eq!((decide_access("read"), decide_access("write")), (read, write), "{name}");
     }
-    // No fallback to a more permissive rule.
+    // The exact rule decides, even though the prefix rule would grant more.
     let weaker = r#"key "a" { policy = "read" } key_prefix "" { policy = "write" }"#;
     assert_eq!(decide(&[weaker], "key:write a"), Some(false));
 }
@@ -155,7 +155,7 @@ fn policies_are_merged_before_names_are_looked_up() {
     }
 }
 
-/// The management policy merges like any other. acl/A-4
+/// The management policy is merged like any other policy (acl/A-4).
 #[test]
 fn specific_rule_overrides_management_policy() {
     let [management, _] = crate::acl::builtin_policies();
@@ -278,7 +278,7 @@ fn most_specific_tenancy_block_decides() {
     };
     assert!(!allows("default", "default", "service:write web"));
     assert!(allows("default", "team", "service:write web"));
-    // The exact block has no key rule, so the prefix block decides.
+    // The block for namespace `team` has no key rule, so the `namespace_prefix` block decides.
     assert!(allows("default", "team", "key:write k") && !allows("default", "team", "key:write l"));
     assert!(allows("p", "default", "mesh:write") && !allows("default", "default", "mesh:write"));
     assert!(allows("p", "n", "key:read k") && !allows("p", "default", "key:read k"));
@@ -346,7 +346,7 @@ proptest! {
         prop_assert_eq!(&merged, &Rules::merged([&b, &a]));
         prop_assert_eq!(Rules::merged([&merged, &c]), Rules::merged([&a, &Rules::merged([&b, &c])]));
         prop_assert_eq!(&Rules::merged([&merged, &a]), &merged);
-        // Parsed policies are shared between tokens.
+        // Merging must not modify its inputs, because parsed policies are shared between tokens.
         prop_assert_eq!(&a, &original);
     }
 

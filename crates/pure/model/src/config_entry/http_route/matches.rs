@@ -6,7 +6,7 @@ use crate::{
 };
 
 settings! {
-    /// Conditions that a request must all satisfy.
+    /// A set of conditions. A request matches only if it satisfies all of them.
     pub struct HttpMatch {
         /// Header conditions, all of which must match.
         headers: Nullable<Vec<HttpHeaderMatch>> as "Headers",
@@ -19,7 +19,7 @@ settings! {
 
     /// A condition on a request header.
     pub struct HttpHeaderMatch {
-        /// `exact`, `prefix`, `present`, `regex` or `suffix`.
+        /// Match type: `exact`, `prefix`, `present`, `regex` or `suffix`.
         kind: Str as "Match",
         name: Str as "Name",
         value: Str as "Value",
@@ -27,14 +27,14 @@ settings! {
 
     /// A condition on the request path.
     pub struct HttpPathMatch {
-        /// `exact`, `prefix` or `regex`.
+        /// Match type: `exact`, `prefix` or `regex`.
         kind: Str as "Match",
         value: Str as "Value",
     }
 
     /// A condition on a query parameter.
     pub struct HttpQueryMatch {
-        /// `exact`, `present` or `regex`.
+        /// Match type: `exact`, `present` or `regex`.
         kind: Str as "Match",
         name: Str as "Name",
         value: Str as "Value",

@@ -43,7 +43,7 @@ impl GatewayTls {
     }
 }
 
-/// Returns whether `ClusterName` and `CertResource` are set, in that order.
+/// Returns two flags: whether `ClusterName` is set and whether `CertResource` is set.
 fn sds_fields_set(sds: Option<&GatewayTlsSds>) -> (bool, bool) {
     sds.map_or((false, false), |sds| (!sds.cluster_name.is_empty(), !sds.cert_resource.is_empty()))
 }

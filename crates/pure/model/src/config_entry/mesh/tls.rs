@@ -10,9 +10,9 @@ use crate::{
 
 /// Accepted TLS versions in the order used in error messages: `TLS_AUTO`, then oldest to newest.
 const TLS_VERSIONS: [&str; 5] = ["TLS_AUTO", "TLSv1_0", "TLSv1_1", "TLSv1_2", "TLSv1_3"];
-/// Lets the proxy choose the version.
+/// Version name that lets the proxy choose the TLS version.
 const TLS_AUTO: &str = TLS_VERSIONS[0];
-/// Cipher suites are not configurable for this version.
+/// Version name of TLS 1.3, whose cipher suites are not configurable.
 const TLS_1_3: &str = TLS_VERSIONS[4];
 
 /// IANA names of the cipher suites that Envoy supports.
@@ -37,10 +37,10 @@ const CIPHER_SUITES: [&str; 14] = [
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshTls {
-    /// Applies to a proxy's public listener.
+    /// TLS settings of a proxy's public listener.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub incoming: Option<MeshDirectionalTls>,
-    /// Applies to connections to upstreams.
+    /// TLS settings for a proxy's connections to upstreams.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outgoing: Option<MeshDirectionalTls>,
 }
@@ -49,10 +49,10 @@ pub struct MeshTls {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct MeshDirectionalTls {
-    /// Empty, `TLS_AUTO`, or `TLSv1_0` to `TLSv1_3`.
+    /// Minimum TLS version: `TLS_AUTO`, `TLSv1_0` to `TLSv1_3`, or empty if unset.
     #[serde(rename = "TLSMinVersion", skip_serializing_if = "str::is_empty")]
     pub tls_min_version: Str,
-    /// Accepts the same values as `tls_min_version`.
+    /// Maximum TLS version. Accepts the same values as `tls_min_version`.
     #[serde(rename = "TLSMaxVersion", skip_serializing_if = "str::is_empty")]
     pub tls_max_version: Str,
     /// IANA cipher suite names. Applies only to TLS 1.2 and older.
@@ -102,7 +102,8 @@ pub(in crate::config_entry) fn tls_problem(min: &str, max: &str, suites: &[Str])
         ));
     }
     let is_concrete = |version: &str| !matches!(version, "" | TLS_AUTO);
-    // The names sort lexicographically in version order.
+    // Comparing strings works because the version names sort lexicographically from oldest to
+    // newest.
     if is_concrete(min) && is_concrete(max) && max < min {
         return Some(format!(
             "configuring max version {max} less than the configured min version {min} is invalid"

@@ -15,7 +15,7 @@ const MAX_HOSTNAME_LEN: usize = 254;
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Destination {
-    /// IP addresses or host names; at least one.
+    /// IP addresses or host names of the external service. At least one is required.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<Str>,
     /// TCP port, from 1 to 65535.

@@ -22,12 +22,13 @@ pub struct UpstreamConfiguration {
     /// Settings for individual upstreams, identified by name and peer.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub overrides: Vec<UpstreamSettings>,
-    /// Settings for all upstreams. Must not have a name.
+    /// Settings that apply to all upstreams. Their `name` must be empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub defaults: Option<UpstreamSettings>,
 }
 
-/// Settings for one upstream, or for all.
+/// Upstream settings, used either as an override for one upstream or as the defaults for all
+/// upstreams.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamSettings {
@@ -36,10 +37,10 @@ pub struct UpstreamSettings {
     pub name: Str,
     /// The peer from which the upstream service is imported.
     pub peer: Str,
-    /// Replaces the generated Envoy listener, as JSON.
+    /// Envoy listener configuration, as JSON, that replaces the generated listener.
     #[serde(rename = "EnvoyListenerJSON", skip_serializing_if = "str::is_empty")]
     pub envoy_listener_json: Str,
-    /// Replaces the generated Envoy cluster, as JSON.
+    /// Envoy cluster configuration, as JSON, that replaces the generated cluster.
     #[serde(rename = "EnvoyClusterJSON", skip_serializing_if = "str::is_empty")]
     pub envoy_cluster_json: Str,
     #[serde(skip_serializing_if = "str::is_empty")]

@@ -35,7 +35,7 @@ pub struct JwtClaim {
     /// Path of the claim in the token's payload.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub path: Vec<Str>,
-    /// Expected value. A list claim must contain it.
+    /// Expected value of the claim. If the claim is a list, the list must contain this value.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub value: Str,
 }

@@ -23,7 +23,7 @@ pub(in crate::config_entry) const HTTP_METHODS: [&str; 9] =
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IntentionPermission {
-    /// Always set in a valid entry.
+    /// Action for matching requests. Always `Some` in a valid entry.
     pub action: Option<Action>,
     /// Match conditions. Always set and non-empty in a valid entry.
     #[serde(rename = "HTTP", skip_serializing_if = "Option::is_none")]
@@ -33,11 +33,11 @@ pub struct IntentionPermission {
     pub jwt: Option<JwtRequirement>,
 }
 
-/// Conditions that an HTTP request must all satisfy.
+/// Conditions on an HTTP request. A request matches only if it satisfies all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HttpPermission {
-    /// At most one of the three path matchers may be set.
+    /// Exact path to match. At most one of `path_exact`, `path_prefix` and `path_regex` may be set.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub path_exact: Str,
     #[serde(skip_serializing_if = "str::is_empty")]

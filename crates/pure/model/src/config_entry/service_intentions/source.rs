@@ -40,15 +40,15 @@ pub struct Source {
     /// L7 permissions. The first match wins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub permissions: Vec<IntentionPermission>,
-    /// Precedence by source and destination name: 9 if both are exact, 8 for a wildcard source, 6
-    /// for a wildcard destination, and 5 if both are wildcards. A wildcard source namespace
-    /// subtracts one.
+    /// Precedence of the intention, derived from the source and destination names. It is 9 if both
+    /// names are exact, 8 for a wildcard source, 6 for a wildcard destination, and 5 if both are
+    /// wildcards. A wildcard source namespace lowers the value by one.
     #[serde(default)]
     pub precedence: u8,
     /// UUID assigned by the legacy intentions API. Config entries cannot set it.
     #[serde(rename = "LegacyID", default, skip_serializing_if = "str::is_empty")]
     pub legacy_id: Str,
-    /// Always `consul`.
+    /// Type of the source, always `consul`.
     #[serde(rename = "Type", default)]
     pub kind: Str,
     #[serde(default, skip_serializing_if = "str::is_empty")]
@@ -72,7 +72,7 @@ pub struct Source {
     /// Source peer. Empty means the local cluster.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub peer: Str,
-    /// Must be empty: sameness groups are not supported.
+    /// Sameness group of the source. Must be empty, because sameness groups are not supported.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub sameness_group: Str,
 }
@@ -93,8 +93,8 @@ impl Source {
         fields.ignore(&["Precedence"]);
         let permissions = fields.objects("Permissions", IntentionPermission::read);
         let text = fields.text("Action");
-        // Any action is invalid alongside permissions, so an unparsable one must not be treated as
-        // absent.
+        // Validation rejects a source that has both an action and permissions. Keep an unparsable
+        // action as `Deny`, so that validation still sees that an action was given.
         let invalid_action = (!text.is_empty() && !permissions.is_empty()).then_some(Action::Deny);
         Self {
             name: fields.text("Name"),
@@ -114,8 +114,8 @@ impl Source {
         }
     }
 
-    /// Applies defaults. As in Consul, legacy-only fields are silently cleared, except
-    /// `LegacyMeta`, which fails validation so that it is not lost.
+    /// Applies defaults. As in Consul, the legacy ID and timestamps are silently cleared.
+    /// `LegacyMeta` is kept so that validation rejects it and the metadata is not silently lost.
     pub(super) fn normalize(&mut self, destination: &str, tenancy: &EntryTenancy) {
         if self.kind.is_empty() {
             self.kind = SOURCE_TYPE.into();

@@ -13,7 +13,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Failover {
-    /// Defaults to the resolver's service.
+    /// Service to fail over to. Defaults to the resolver's service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -29,7 +29,7 @@ pub struct Failover {
     pub targets: Vec<FailoverTarget>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<FailoverPolicy>,
-    /// Must be empty: sameness groups are not supported.
+    /// Sameness group to fail over to. Must be empty, because sameness groups are not supported.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub sameness_group: Str,
 }
@@ -38,7 +38,7 @@ pub struct Failover {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FailoverTarget {
-    /// Defaults to the resolver's service.
+    /// Service to fail over to. Defaults to the resolver's service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service: Str,
     #[serde(skip_serializing_if = "str::is_empty")]

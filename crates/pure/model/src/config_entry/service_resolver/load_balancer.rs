@@ -22,7 +22,8 @@ const COOKIE: &str = "cookie";
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LoadBalancer {
-    /// `""`, `random`, `round_robin`, `least_request`, `ring_hash` or `maglev`.
+    /// Load balancing policy: `random`, `round_robin`, `least_request`, `ring_hash`, `maglev`, or
+    /// empty if unset.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub policy: Str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -59,7 +60,8 @@ pub struct LeastRequestConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct HashPolicy {
-    /// `header`, `cookie`, `query_parameter`; empty with [`Self::source_ip`].
+    /// Part of the request to hash: `header`, `cookie` or `query_parameter`. Must be empty if
+    /// [`Self::source_ip`] is set.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub field: Str,
     /// The name of the header, cookie or parameter.
@@ -75,7 +77,7 @@ pub struct HashPolicy {
     pub terminal: bool,
 }
 
-/// Settings of the cookie generated for requests that lack one.
+/// Settings of the cookie that the proxy generates if a request does not carry the cookie.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CookieConfig {

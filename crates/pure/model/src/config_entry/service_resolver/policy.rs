@@ -12,7 +12,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FailoverPolicy {
-    /// `""`, `sequential` or `order-by-locality`.
+    /// Ordering mode: `sequential`, `order-by-locality`, or empty if unset.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub mode: Str,
     /// Regions, nearest first.
@@ -24,7 +24,7 @@ pub struct FailoverPolicy {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PrioritizeByLocality {
-    /// Must be empty, as in Consul Community Edition.
+    /// Prioritization mode. As in Consul Community Edition, validation rejects any non-empty value.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub mode: Str,
 }

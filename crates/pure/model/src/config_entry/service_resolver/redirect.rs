@@ -13,7 +13,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Redirect {
-    /// Defaults to the resolver's service.
+    /// Service to redirect to. Defaults to the resolver's service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -30,7 +30,7 @@ pub struct Redirect {
     /// Peer that exports the service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub peer: Str,
-    /// Must be empty: sameness groups are not supported.
+    /// Sameness group to redirect to. Must be empty, because sameness groups are not supported.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub sameness_group: Str,
 }

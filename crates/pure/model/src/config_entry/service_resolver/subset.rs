@@ -25,7 +25,7 @@ pub struct Subset {
     /// Filter expression over instances. Empty selects all.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub filter: Str,
-    /// Also excludes instances with a check in the `warning` state.
+    /// Excludes instances with a `warning` check, in addition to instances with a `critical` check.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub only_passing: bool,
 }
@@ -55,7 +55,8 @@ impl Subset {
     }
 }
 
-/// Subset names must be DNS labels, because they appear in SNI names.
+/// Returns an error message unless `name` is a valid DNS label. Subset names must be DNS labels
+/// because they appear in SNI names.
 fn name_problem(name: &str) -> Option<&'static str> {
     if name.len() > MAX_NAME_LEN {
         return Some("must be non-empty and 63 characters or fewer");

@@ -8,7 +8,7 @@ use super::{ConfigEntry, KINDS, samples};
 const SAMPLE_STRINGS: [&str; 11] =
     ["", "*", "allow", "web", "5s", "-1s", "-1", "maglev", "file", "1.2.3.4", "TLSv1_3"];
 
-/// Returns every key in the samples, plus an unknown one.
+/// Returns every JSON key that occurs in the sample entries, plus a few keys that the samples lack.
 fn known_keys() -> Vec<String> {
     fn collect_keys(value: &Value, keys: &mut Vec<String>) {
         match value {
@@ -46,7 +46,7 @@ fn any_value() -> impl Strategy<Value = Value> {
     })
 }
 
-/// Generates a sample with one value replaced.
+/// Generates the JSON of a sample entry in which one value is replaced by an arbitrary value.
 fn any_mutated_sample() -> impl Strategy<Value = Value> {
     let samples: Vec<Value> =
         samples::all().iter().map(|entry| serde_json::to_value(entry).unwrap()).collect();

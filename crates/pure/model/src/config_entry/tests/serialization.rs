@@ -33,7 +33,8 @@ fn every_kind_round_trips_through_msgpack() {
     for entry in entries {
         let bytes = rmp_serde::to_vec_named(&entry).unwrap();
         assert_eq!(from_msgpack::<ConfigEntry>(&bytes), entry);
-        // Matches a four-byte MessagePack string, so `HashPolicies` does not count.
+        // The pattern includes the MessagePack prefix of a four-byte string, so the key
+        // `HashPolicies` does not match.
         assert!(!bytes.windows(5).any(|window| window == b"\xa4Hash"), "the hash is not stored");
         let outer = Outer::Put { entry: entry.clone(), cas: Some(7) };
         assert_eq!(from_msgpack::<Outer>(&rmp_serde::to_vec_named(&outer).unwrap()), outer);

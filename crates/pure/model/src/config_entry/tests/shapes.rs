@@ -7,7 +7,8 @@ use super::{
     valid_entry,
 };
 
-/// Returns the JSON of a sample up to its hash, which is tested separately.
+/// Returns the part of a sample's JSON that precedes the `Hash` field. The hash is tested
+/// separately.
 fn json_before_hash(text: &str) -> String {
     let json = serde_json::to_string(&parse_sample(text)).unwrap();
     let (content, tail) = json.rsplit_once(r#","Hash":"#).unwrap();

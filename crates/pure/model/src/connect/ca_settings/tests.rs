@@ -108,7 +108,7 @@ fn errors_name_the_setting_and_valid_range() {
 fn private_key_is_never_exposed() {
     const ROOT: &str = "-----BEGIN CERTIFICATE-----\nr\n-----END CERTIFICATE-----";
     const KEY: &str = "-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----";
-    // Either file may contain both the key and the certificate.
+    // Either setting may hold a PEM bundle that contains both the key and the certificate.
     let both = format!("{KEY}\n{ROOT}\n{KEY}\n");
     let input = json!({"private_key": both, "root_cert": both, "LeafCertTTL": "2h"});
     let settings = read_settings(input).unwrap();

@@ -8,7 +8,7 @@ use crate::{ConfigEntry, Str, Tenancy, config_entry::Entries};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CachedEntries(BTreeMap<EntryKey, Arc<ConfigEntry>>);
 
-/// Kind, partition, namespace and lowercased name.
+/// Cache key of an entry: its kind, partition, namespace and lowercased name.
 type EntryKey = (String, Str, Str, String);
 
 impl CachedEntries {

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::{CachedEntries, merge_central_config};
 use crate::{ConfigEntry, NodeService};
 
-/// Returns the merged `Proxy` of a sidecar for `web` registered with `settings`.
+/// Registers a sidecar for `web` with the proxy configuration `settings`, merges `entries` into it,
+/// and returns the resulting `Proxy` as JSON.
 fn merged_proxy_json(settings: Value, entries: &[Value]) -> Value {
     let mut service = json!({"Kind": "connect-proxy", "ID": "p", "Service": "web-sidecar-proxy"});
     service["Proxy"] = settings;
@@ -95,7 +96,8 @@ fn merges_upstream_defaults_and_overrides() {
         "limits are not merged field by field"
     );
 
-    // A transparent proxy also gets the upstreams that only the entries name.
+    // A transparent proxy also gets upstreams that appear only in config entries and not in its
+    // registration.
     let merged =
         merged_proxy_json(json!({"Mode": "transparent", "Upstreams": upstreams}), &entries);
     let central = &merged["Upstreams"].as_array().unwrap()[4..];

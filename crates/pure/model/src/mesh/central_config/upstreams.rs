@@ -11,11 +11,12 @@ use crate::{
     config_entry::{Entries, UpstreamSettings},
 };
 
-/// Name of the wildcard upstream, whose settings apply to every upstream that has none configured.
+/// Name of the wildcard upstream. Its settings apply to every upstream that has no settings of its
+/// own.
 const WILDCARD: &str = "*";
 
-/// Opaque config key that carries the mesh gateway mode during merging, although upstreams have a
-/// typed field for it.
+/// Key under which the mesh gateway mode is held in the opaque config during merging. The mode is
+/// later copied to the upstream's typed `mesh_gateway` field.
 const MESH_GATEWAY_KEY: &str = "mesh_gateway";
 
 const PROTOCOL_KEY: &str = "protocol";
@@ -31,8 +32,8 @@ struct UpstreamId {
     name: Str,
 }
 
-/// Merges central configuration into the upstreams of `proxy`. A transparent proxy also gets the
-/// upstreams that only the entries name.
+/// Merges central configuration into the upstreams of `proxy`. A transparent proxy also gets
+/// upstreams that appear only in config entries and not in its registration.
 pub(super) fn fill_upstreams(
     entries: &impl Entries,
     defaults: &Defaults<'_>,
@@ -111,9 +112,9 @@ fn fill_upstream(upstream: &mut Upstream, config: &Map<String, Value>) {
 
 /// Resolves the config of every upstream that is registered or named by an override.
 ///
-/// In increasing precedence: `proxy-defaults`, the upstream service's protocol, the local service's
-/// defaults, `UpstreamConfig.Defaults`, the registration's mesh gateway mode, and
-/// `UpstreamConfig.Overrides`.
+/// The sources, from lowest to highest precedence, are `proxy-defaults`, the upstream service's
+/// protocol, the local service's defaults, `UpstreamConfig.Defaults`, the registration's mesh
+/// gateway mode, and `UpstreamConfig.Overrides`.
 fn resolve_upstream_configs(
     entries: &impl Entries,
     defaults: &Defaults<'_>,

@@ -64,7 +64,8 @@ impl ConfigEntry {
     }
 }
 
-/// Builds a condition. An empty `resource` refers to the whole entry.
+/// Builds a status condition. An empty `resource` means that the condition applies to the whole
+/// entry.
 fn condition(
     kind: &str,
     is_true: bool,
@@ -175,7 +176,7 @@ impl<'e> Gateway<'e> {
 
 struct Route<'e> {
     id: ServiceId,
-    /// Protocol that its listeners and services must use.
+    /// Protocol that the route's listeners and backend services must use.
     protocol: &'static str,
     parents: &'e [ResourceReference],
     /// Hostnames to match. Empty matches any host.

@@ -16,8 +16,9 @@ use crate::{
     mesh::discovery_chain::{ServiceId, compile_for_validation, is_http_like, protocol},
 };
 
-/// Validates a change to the entry `kind`/`name`. `before` and `after` differ only in that entry,
-/// which is absent from `before` on creation and from `after` on deletion.
+/// Validates a change to the entry identified by `kind` and `name`. `before` and `after` must
+/// differ only in that entry. On creation the entry is absent from `before`, and on deletion it is
+/// absent from `after`.
 ///
 /// # Errors
 /// Returns the first invariant that the change violates.
@@ -67,7 +68,8 @@ pub fn check_change(
             let linked = linked
                 .filter(|entry| linked_services(entry).iter().any(is_changed))
                 .map(entry_service_id);
-            // Check the entry's own chain first, since its error is the most relevant.
+            // Check the chain of the changed service first, because an error in that chain is the
+            // most relevant to the user.
             chains.extend([changed.clone()].into_iter().chain(linked));
             affected_intentions(&changed, after)
         }
@@ -79,8 +81,9 @@ pub fn check_change(
     intentions.into_iter().try_for_each(|entry| check_l7_permissions(before, entry, &protocols))
 }
 
-/// Returns `true` if a change to a defaults entry cannot affect any chain's validity, protocol or
-/// targets, so that no chain needs checking.
+/// Returns `true` if the change is to a `proxy-defaults` or `service-defaults` entry and leaves the
+/// protocol and external status unchanged. Such a change cannot affect any discovery chain, so no
+/// chain needs to be checked.
 pub(super) fn keeps_chains_valid(
     before: &impl Entries,
     after: &impl Entries,
@@ -88,7 +91,7 @@ pub(super) fn keeps_chains_valid(
     kind: &str,
     name: &str,
 ) -> bool {
-    /// Returns the protocol, and whether the service is external.
+    /// Returns the effective protocol, and `true` if the service has an external SNI.
     fn chain_inputs(
         entries: &impl Entries,
         tenancy: &Tenancy,
@@ -107,8 +110,8 @@ pub(super) fn keeps_chains_valid(
     chain_inputs(before, tenancy, name) == chain_inputs(after, tenancy, name)
 }
 
-/// Returns each service with a resolver, splitter or router whose chain fails to compile, with the
-/// error.
+/// Returns the services whose discovery chain fails to compile, each with its error. Only services
+/// that have a resolver, splitter or router are checked.
 pub fn broken_chains(entries: &impl Entries) -> Vec<(ServiceId, InvalidEntry)> {
     let services: BTreeSet<ServiceId> =
         CHAIN_KINDS.iter().flat_map(|kind| entries.entries(kind)).map(entry_service_id).collect();
@@ -117,8 +120,9 @@ pub fn broken_chains(entries: &impl Entries) -> Vec<(ServiceId, InvalidEntry)> {
     services.into_iter().filter_map(broken).collect()
 }
 
-/// Returns the intentions for `service` and for the services in its partition whose chains can lead
-/// to it. These are the only intentions that a change to the service's entries can affect.
+/// Returns the `service-intentions` entries that a change to the config of `service` can affect.
+/// These are the entries for `service` and for the services in the same partition whose resolvers
+/// can lead to `service`.
 fn affected_intentions<'e>(
     service: &ServiceId,
     entries: &'e impl ReverseLookup,
@@ -128,12 +132,12 @@ fn affected_intentions<'e>(
     in_partition.filter_map(|ServiceId { tenancy, name }| entries.entry_as(tenancy, name)).collect()
 }
 
-/// Validates the chains of `services` and returns the protocol of each valid one.
+/// Validates the discovery chains of `services` and returns the protocol of each valid chain.
 ///
-/// A chain that was already broken does not block the change. Such chains exist because deleting a
-/// namespace removes its entries even if other entries refer to them. The exception is the chain of
-/// `changed`, the service whose entry is being written: it is rejected if it fails with a new
-/// error.
+/// A chain that was already broken does not block the change. Broken chains exist because deleting
+/// a namespace removes its entries even if other entries refer to them. The exception is `changed`,
+/// the service whose entry is being written. The write is rejected if that service's chain fails
+/// with a different error than before.
 fn check_chains(
     before: &impl Entries,
     after: &impl Entries,
@@ -167,7 +171,7 @@ fn check_chains(
     Ok(protocols)
 }
 
-/// Exports by partition.
+/// Exported services, keyed by partition name.
 type ExportsByPartition<'e> = BTreeMap<Str, Exports<'e>>;
 
 /// Validates one chain and returns its protocol. `exports` caches the exports of `after` by
@@ -189,8 +193,8 @@ fn check_chain<'e>(
     Ok(chain.protocol)
 }
 
-/// Rejects switching `MutualTLSMode` to permissive unless the mesh entry allows it. An entry that
-/// is already permissive may stay so.
+/// Rejects switching `MutualTLSMode` to `permissive` unless the `mesh` entry allows it. An entry
+/// that is already permissive may remain permissive.
 fn check_mutual_tls_mode(
     old: Option<&ConfigEntry>,
     new: Option<&ConfigEntry>,
@@ -239,8 +243,8 @@ fn check_provider_is_unused(
     ))
 }
 
-/// Checks that L7 permissions are used only with HTTP-like protocols. As with chains, an existing
-/// violation is tolerated.
+/// Checks that L7 permissions are used only with HTTP-like protocols. A violation that existed
+/// before the change is tolerated.
 fn check_l7_permissions(
     before: &impl Entries,
     entry: &ServiceIntentions,

@@ -24,11 +24,12 @@ const WILDCARD: &str = "*";
 pub(super) struct Exports<'e> {
     partition: &'e str,
     services: &'e [ExportedService],
-    /// Namespaces exported with `*`, possibly including the wildcard namespace. Only their services
-    /// with a resolver can violate a rule.
+    /// Namespaces whose services are all exported with the name `*`. The set may contain the
+    /// wildcard namespace. A service in these namespaces needs validation only if it has a
+    /// resolver.
     wildcard_namespaces: BTreeSet<&'e Str>,
-    /// Explicitly exported services as (namespace, name). Built only on the second lookup, because
-    /// most writes perform a single lookup, for which a linear scan is cheaper.
+    /// Explicitly exported services, as (namespace, name) pairs. The set is built lazily on the
+    /// second lookup. Most writes perform only one lookup, and a linear scan is cheaper for those.
     names: OnceCell<BTreeSet<(&'e str, &'e str)>>,
     was_queried: Cell<bool>,
 }
@@ -100,8 +101,9 @@ fn has_peer_consumer(service: &ExportedService) -> bool {
     service.consumers.iter().any(|consumer| !consumer.peer.is_empty())
 }
 
-/// Validates the chain of an exported service whose entries changed. Peers verify a TCP service
-/// against the identity it had when it was exported, so that identity must not change.
+/// Validates the discovery chain of an exported service after its entries changed. Peers verify a
+/// TCP service against the identity that it had when it was exported, so the chain must keep
+/// resolving to that identity.
 pub(super) fn check_exported_chain(
     before: &impl Entries,
     after: &impl Entries,
@@ -112,8 +114,8 @@ pub(super) fn check_exported_chain(
     if is_http_like(&chain.protocol) {
         return Ok(());
     }
-    // If the old chain was broken, for example by a namespace deletion, it had no target to
-    // preserve.
+    // The old chain may be broken, for example by a namespace deletion. In that case there is no
+    // previous identity to preserve.
     let Ok(old) = compile_for_validation(before, service) else { return Ok(()) };
     let Some(new) = chain.primary_target() else { return Ok(()) };
     if old.primary_target().is_some_and(|old| old.is_same_identity(new)) {
@@ -134,8 +136,10 @@ fn check_resolves_locally(entries: &impl Entries, service: &ServiceId) -> Result
     })
 }
 
-/// Describes a redirect or failover that leaves the partition or datacenter. Failover to peers and
-/// partitions is allowed, because gateways skip it.
+/// Returns a description of the resolver's redirect or failover if an exported service may not use
+/// it. Redirects to another datacenter, peer or partition are forbidden, as is failover to another
+/// datacenter. Failover to peers and partitions is allowed, because mesh gateways skip those
+/// targets.
 fn non_local_target(resolver: &ServiceResolver) -> Option<&'static str> {
     if let Some(redirect) = &resolver.redirect {
         if !redirect.datacenter.is_empty() {

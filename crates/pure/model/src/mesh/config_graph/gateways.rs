@@ -26,7 +26,7 @@ pub(super) fn check_name_conflict(
     ))
 }
 
-/// Checks that each service's protocol matches its listener's.
+/// Checks that the protocol of each service matches the protocol of its listener.
 pub(super) fn check_listeners(
     entries: &impl Entries,
     gateway: &IngressGateway,
@@ -40,8 +40,9 @@ pub(super) fn check_listeners(
     Ok(())
 }
 
-/// Checks the ingress gateways of services whose protocol may have changed with the entry
-/// `kind`/`name`. Mismatches that already exist in `before` are tolerated.
+/// Validates the ingress gateways that expose a service whose protocol may have been changed by the
+/// entry identified by `kind` and `name`. Protocol mismatches that already exist in `before` are
+/// tolerated.
 ///
 /// # Errors
 /// Returns the first new mismatch between a service and its listener.

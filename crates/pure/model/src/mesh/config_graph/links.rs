@@ -14,15 +14,16 @@ use crate::{
     },
 };
 
-/// Kinds through which one service's discovery chain can lead to another, in the order their chains
-/// are checked.
+/// Entry kinds through which one service's discovery chain can lead to another service. Chains are
+/// validated in the order of this list.
 pub(super) const CHAIN_KINDS: [&str; 3] =
     [ServiceResolver::KIND, ServiceRouter::KIND, ServiceSplitter::KIND];
 
 /// Reverse lookup of entries by the services they send traffic to.
 pub trait ReverseLookup: Entries {
-    /// Returns the entries of `kind` whose [`linked_services`] include `service`, ignoring case, in
-    /// the order of [`Entries::entries`]. The default implementation scans the whole kind.
+    /// Returns the entries of `kind` whose [`linked_services`] include `service`. Service names are
+    /// compared case-insensitively. The result has the same order as [`Entries::entries`]. The
+    /// default implementation scans all entries of the kind.
     fn entries_referencing(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
         let target = lowercased(service.clone());
         let mut entries = self.entries(kind);
@@ -57,8 +58,8 @@ pub fn reaches_gateway_route(changed: &ConfigEntry, entries: &impl ReverseLookup
     transitive_referrers(&entry_service_id(changed), &CHAIN_KINDS, entries).iter().any(has_route)
 }
 
-/// Returns `service` and all services that transitively lead to it through entries of `kinds`, with
-/// lowercased names.
+/// Returns `service` and every service that refers to it, directly or indirectly, through entries
+/// of the given `kinds`. The returned names are lowercased.
 pub(super) fn transitive_referrers(
     service: &ServiceId,
     kinds: &[&str],

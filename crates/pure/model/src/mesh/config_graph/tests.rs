@@ -202,7 +202,8 @@ fn chain_requires_a_consistent_protocol() {
     assert_eq!(store.delete("service-defaults", "b"), "fine");
     assert_eq!(store.put_global_protocol("grpc"), mismatch("grpc", "http"));
     assert_eq!(store.delete("proxy-defaults", "global"), mismatch("tcp", "http"));
-    // Service defaults without a protocol shadow the one in `proxy-defaults`.
+    // A `service-defaults` entry without a protocol means `tcp` and overrides the protocol in
+    // `proxy-defaults`.
     assert_eq!(store.put_service_defaults("b", &json!({})), mismatch("tcp", "http"));
 }
 
@@ -302,8 +303,8 @@ fn chains_distinguish_namespaces_and_partitions() {
     );
 }
 
-/// Builds a broken chain: the HTTP service `a` redirects to a subset of `team/b`, and then `team`
-/// is deleted.
+/// Builds a store with a broken chain. The HTTP service `a` redirects to a subset of service `b` in
+/// namespace `team`, and that namespace is then deleted.
 fn store_with_broken_chain() -> TestEntries {
     let mut store = TestEntries::default();
     let team = json!({"Namespace": "team", "Protocol": "http"});
@@ -337,7 +338,8 @@ fn chain_broken_by_namespace_deletion_does_not_block_writes() {
         "discovery chain \"d\" uses inconsistent protocols; service \"a\" has \"http\" which is not \"tcp\"",
         "a new chain must be valid"
     );
-    // The repair works in either order, although the chain is still broken after the first write.
+    // The two missing entries can be restored in either order, although the chain is still broken
+    // after the first write.
     let subset = json!({"Namespace": "team", "Subsets": {"v1": {}}});
     let protocol = json!({"Namespace": "team", "Protocol": "http"});
     let mut other = store.clone();
@@ -405,8 +407,8 @@ fn existing_l7_protocol_violation_does_not_block_writes() {
     assert_eq!(store.delete("proxy-defaults", "global"), error);
 }
 
-/// Returns the number of entries that `write` reads, given `count` unrelated intentions and
-/// exports.
+/// Returns the number of entries that `write` reads from a store that holds `count` unrelated
+/// intentions and exports.
 fn count_reads(count: usize, write: impl FnOnce(&mut TestEntries) -> String) -> usize {
     let mut store = TestEntries::default();
     let names: Vec<String> = (0..count).map(|number| format!("other-{number}")).collect();

@@ -1,5 +1,5 @@
-//! Compiles config entries into a discovery chain. The steps run in Consul's order, which
-//! determines the error reported.
+//! Compiles config entries into a discovery chain. The steps run in the same order as in Consul, so
+//! that an invalid chain produces the same error.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,13 @@ use crate::{
     },
 };
 
-/// Compiles the chain of a service. `trust_domain` is the cluster's.
+/// Compiles the discovery chain of a service. `trust_domain` is the trust domain of the local
+/// cluster.
 ///
 /// # Errors
 /// Fails on circular redirects or splits, a missing subset, inconsistent protocols, routing or
-/// splitting without an HTTP-like protocol, or resolver features on an external service.
+/// splitting without an HTTP-like protocol, or resolver features on an external service. Also fails
+/// if a size limit is exceeded.
 pub(super) fn compile(
     entries: &impl Entries,
     request: &ChainRequest,
@@ -60,10 +62,11 @@ pub(super) struct Compiler<'e, E> {
     pub(super) entries: &'e E,
     pub(super) request: &'e ChainRequest,
     pub(super) trust_domain: &'e Str,
-    /// Resolvers of the services that are reachable from the chain. Only these are consulted, so a
-    /// local resolver that merely shares the name of a peer's failover target is ignored.
+    /// Resolvers of the services that are reachable from the chain. The compiler consults no other
+    /// resolvers. It therefore ignores a local resolver that only shares its name with a failover
+    /// target in a peer.
     pub(super) resolvers: Resolvers<'e>,
-    /// Used for services without a resolver.
+    /// Empty resolver that stands in for services without a `service-resolver` entry.
     pub(super) default_resolver: &'e ServiceResolver,
     /// `false` if a non-HTTP protocol override disables routers and splitters.
     is_routing_enabled: bool,
@@ -108,8 +111,8 @@ impl<E: Entries> Compiler<'_, E> {
         Ok(key)
     }
 
-    /// Drops a router or splitter if the protocol override disables it, and records that the
-    /// override had an effect.
+    /// Returns `entry` (a router or splitter) if routing is enabled. Otherwise returns `None`, and
+    /// records that the protocol override had an effect if an entry was dropped.
     fn filter_if_routing_enabled<T>(&mut self, entry: Option<T>) -> Option<T> {
         if entry.is_some() && !self.is_routing_enabled {
             self.effective_overrides.protocol = self.request.overrides.protocol.clone();
@@ -158,7 +161,8 @@ impl<E: Entries> Compiler<'_, E> {
             definition: split.clone(),
         });
         let splits: Vec<ChainSplit> = splits.collect();
-        // A proxy hashes a request only once, before choosing a split.
+        // A proxy hashes a request only once, before it chooses a split. The splitter therefore
+        // uses the first hash-based load balancer among its destinations.
         let load_balancer =
             splits.iter().find_map(|split| match self.nodes.get(&split.next_node) {
                 Some(ChainNode::Resolver { load_balancer: Some(balancer), .. }) => {
@@ -211,8 +215,8 @@ impl<E: Entries> Compiler<'_, E> {
             targets: self.targets,
             ..Chain::default()
         };
-        // A redirect to another service is not a default chain, even if that service has no
-        // resolver.
+        // A chain that redirects to another service is not a default chain, even if the target
+        // service has no resolver.
         let is_requested = |target: &ChainTarget| {
             (&target.service, &target.namespace, &target.partition)
                 == (name, &tenancy.namespace, &tenancy.partition)

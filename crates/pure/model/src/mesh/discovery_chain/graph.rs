@@ -1,5 +1,5 @@
-//! A compiled discovery chain, in Consul's JSON format. Consumers walk from the start node until
-//! they reach a resolver, which names the targets.
+//! A compiled discovery chain, in Consul's JSON format. Consumers walk the graph from the start
+//! node until they reach a resolver node. The resolver node names the targets.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub struct Chain {
     pub partition: Str,
     /// Datacenter in which the chain is evaluated.
     pub datacenter: Str,
-    /// Hash of the overrides that affected the chain. Empty if none did.
+    /// Hash of the request overrides that affected the chain. Empty if no override had an effect.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub customization_hash: String,
     /// Set if no config entry affects routing.
@@ -64,16 +64,16 @@ pub struct Chain {
 pub enum ChainNode {
     /// Routes each request by the first matching route.
     Router {
-        /// Service, namespace and partition, joined by dots.
+        /// Name of the router, as `service.namespace.partition`.
         name: Str,
-        /// The last route is a catch-all.
+        /// Routes in evaluation order. The last route is a catch-all.
         routes: Vec<ChainRoute>,
     },
     /// Splits traffic by weight.
     Splitter {
-        /// As for a router.
+        /// Name of the splitter, as `service.namespace.partition`.
         name: Str,
-        /// Flattened: no split leads to another splitter.
+        /// The splits. Nested splitters are flattened, so no split leads to another splitter.
         splits: Vec<ChainSplit>,
         /// The first hash-based load balancer among the splits' resolvers, if any.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -104,7 +104,8 @@ pub struct ChainRoute {
 pub struct ChainSplit {
     /// The split as configured, merged with the header modifiers of enclosing splitters.
     pub definition: ServiceSplit,
-    /// Effective share of all traffic. The weight in `definition` is relative to its own splitter.
+    /// Effective share of the traffic after flattening. In contrast, the weight in `definition` is
+    /// relative to the splitter that defined the split.
     #[serde(skip_serializing_if = "is_zero")]
     pub weight: Weight,
     pub next_node: Str,
@@ -125,7 +126,7 @@ pub struct ChainResolver {
     pub request_timeout: GoDuration,
     /// ID of the primary target.
     pub target: Str,
-    /// Used while the primary target has no healthy instances.
+    /// Failover targets, used while the primary target has no healthy instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failover: Option<ChainFailover>,
 }
@@ -140,7 +141,8 @@ pub struct ChainFailover {
     pub policy: Option<FailoverPolicy>,
 }
 
-/// A set of instances: a service or subset, in a datacenter or peer.
+/// A set of instances that can receive traffic. It is a service or one of its subsets, located in a
+/// datacenter or a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ChainTarget {
@@ -151,16 +153,16 @@ pub struct ChainTarget {
     #[serde(rename = "ID")]
     pub id: Str,
     pub service: Str,
-    /// Empty selects all instances.
+    /// Name of the subset. An empty name selects all instances.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
     pub namespace: Str,
     /// The service's partition. For an imported service, the partition of the peering.
     pub partition: Str,
-    /// Empty for an imported service.
+    /// Datacenter of the service. Empty for an imported service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub datacenter: Str,
-    /// Empty for a local service.
+    /// Peer from which the service is imported. Empty for a local service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub peer: Str,
     pub mesh_gateway: MeshGatewayMode,
@@ -170,10 +172,11 @@ pub struct ChainTarget {
     /// Set if the service is outside the mesh.
     #[serde(skip_serializing_if = "is_zero")]
     pub external: bool,
-    /// Empty for an imported service, whose instances carry their own SNI.
+    /// SNI to send when connecting to the target. Empty for an imported service, because each
+    /// imported instance carries its own SNI.
     #[serde(rename = "SNI", skip_serializing_if = "str::is_empty")]
     pub sni: Str,
-    /// Unique name for use in proxy configuration: the mesh-internal SNI.
+    /// Unique name of the target in proxy configuration. It equals the target's mesh-internal SNI.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub name: Str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -189,7 +192,8 @@ impl Chain {
         }
     }
 
-    /// Returns the primary target of a resolver-only chain, unless it is also a failover target.
+    /// Returns the primary target. Returns `None` if the chain starts with a router or splitter, or
+    /// if the primary target is also listed as a failover target.
     pub(crate) fn primary_target(&self) -> Option<&ChainTarget> {
         let resolver = self.resolver()?;
         let failover_ids = resolver.failover.iter().flat_map(|failover| &failover.targets);

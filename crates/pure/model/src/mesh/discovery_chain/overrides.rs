@@ -40,8 +40,8 @@ impl Overrides {
         }
     }
 
-    /// Returns the first eight hex digits of Consul's hash of the overrides, or an empty string if
-    /// there are none.
+    /// Returns the first eight hex digits of the hash that Consul computes for the overrides, or an
+    /// empty string if no override is set.
     pub(super) fn hash(&self) -> String {
         if is_zero(self) {
             return String::new();

@@ -32,8 +32,8 @@ pub enum ChainError {
     #[error("failed to compile discovery chain: {0}")]
     #[serde(rename = "Broken")]
     CompileFailed(String),
-    /// The caller is not allowed to read the service. Stands in for a single chain in a response
-    /// that contains several.
+    /// The caller is not allowed to read the service. In a response that contains several chains,
+    /// this error takes the place of the chain that is denied.
     #[error("the token lacks read permission on the service")]
     #[serde(rename = "Hidden")]
     PermissionDenied,
@@ -50,7 +50,8 @@ impl ChainRequest {
     }
 }
 
-/// Compiles a service's chain for validating entries, independently of the actual datacenter.
+/// Compiles a service's chain in order to validate config entries. A fixed datacenter name is used,
+/// so the result is the same in every datacenter.
 pub(crate) fn compile_for_validation(
     entries: &impl Entries,
     service: &ServiceId,

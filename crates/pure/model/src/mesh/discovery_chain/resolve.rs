@@ -114,7 +114,8 @@ impl<'e, E: Entries> Compiler<'e, E> {
         }
     }
 
-    /// Records a service's protocol, which must be the same throughout the chain.
+    /// Records the protocol of `service`. Fails if it differs from the protocol of the services
+    /// already in the chain.
     pub(super) fn record_protocol(&mut self, service: &ServiceId) -> Result<(), InvalidEntry> {
         let service_defaults = self.entries.service_defaults(&service.tenancy, &service.name);
         let service_protocol =

@@ -25,7 +25,8 @@ impl ServiceId {
         Self { tenancy: Tenancy { partition, namespace }, name: name.clone() }
     }
 
-    /// Returns a copy with each part replaced by the corresponding non-empty argument.
+    /// Returns a copy in which the partition, namespace and name are replaced by the arguments. An
+    /// empty argument keeps the current value.
     pub(crate) fn with_overrides(&self, partition: &Str, namespace: &Str, name: &Str) -> Self {
         let value = |value: &Str, fallback: &Str| {
             if value.is_empty() { fallback.clone() } else { value.clone() }
@@ -46,7 +47,7 @@ impl From<&ServiceResolver> for ServiceId {
     }
 }
 
-/// Returns the destination service.
+/// Returns the ID of the intentions' destination service.
 impl From<&ServiceIntentions> for ServiceId {
     fn from(entry: &ServiceIntentions) -> Self {
         Self::in_tenancy(&entry.tenancy, &entry.name)

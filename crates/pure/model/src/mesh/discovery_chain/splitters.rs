@@ -8,8 +8,8 @@ use crate::{
     config_entry::{HeaderModifiers, InvalidEntry, ServiceSplit, reject},
 };
 
-/// Maximum number of flattened splits per chain, where each header modifier counts as an additional
-/// split. The limit is needed because nested splitters multiply the number of splits.
+/// Maximum number of splits in a chain after flattening. Each header modifier counts as an
+/// additional split. The limit is needed because nested splitters multiply the number of splits.
 const MAX_SPLITS: usize = 10_000;
 
 /// Returns the router and splitter nodes in reverse topological order, failing on a cycle.
@@ -19,7 +19,7 @@ pub(super) fn reverse_topological_order(
 ) -> Result<Vec<Str>, InvalidEntry> {
     let (mut path, mut on_path) = (Vec::new(), BTreeSet::new());
     let (mut ordered, mut done) = (Vec::new(), BTreeSet::new());
-    // `None` marks the end of a node's descendants.
+    // A `None` on the stack marks the point at which all descendants of a node have been visited.
     let mut pending = vec![Some(start)];
     while let Some(next) = pending.pop() {
         let Some(key) = next else {
@@ -46,8 +46,9 @@ pub(super) fn reverse_topological_order(
     Ok(ordered)
 }
 
-/// Replaces each split that leads to a splitter with that splitter's splits. `order` comes from
-/// [`reverse_topological_order`]. `count` accumulates the total checked against [`MAX_SPLITS`].
+/// Flattens nested splitters by replacing each split that leads to another splitter with that
+/// splitter's splits. `order` must come from [`reverse_topological_order`]. The number of splits
+/// created is added to `count`, and the function fails if `count` exceeds [`MAX_SPLITS`].
 pub(super) fn flatten(
     nodes: &mut BTreeMap<Str, ChainNode>,
     order: &[Str],
@@ -86,10 +87,11 @@ fn header_modifier_count(split: &ChainSplit) -> usize {
     [request_headers, response_headers].into_iter().flatten().map(HeaderModifiers::count).sum()
 }
 
-/// Combines a split with one nested inside it.
+/// Combines the split `outer` with `inner`, a split of the splitter that `outer` leads to.
 fn nested_split(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
     let (before, after) = (&outer.definition, &inner.definition);
-    // Response modifiers apply in reverse order.
+    // A response passes through the splitters in reverse order, so the outer split's response
+    // modifiers are applied last.
     let request = (before.request_headers.as_ref(), after.request_headers.as_ref());
     let response = (after.response_headers.as_ref(), before.response_headers.as_ref());
     ChainSplit {

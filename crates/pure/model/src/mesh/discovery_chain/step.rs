@@ -10,14 +10,15 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Step {
     pub(super) service: ServiceId,
-    /// Empty selects the default subset.
+    /// Name of the subset. An empty name selects the default subset.
     pub(super) subset: Str,
-    /// Set if the destination service's splitter, if any, applies.
+    /// `true` if traffic for this step goes through the destination service's splitter, if that
+    /// service has one.
     pub(super) applies_splitter: bool,
 }
 
 impl Step {
-    /// Creates a step to a service as a whole.
+    /// Creates a step to a service without selecting a subset.
     pub(super) fn for_service(service: ServiceId) -> Self {
         Self { service, subset: "".into(), applies_splitter: true }
     }
@@ -44,7 +45,7 @@ impl Step {
     }
 }
 
-/// Returns the services that a router sends traffic to, including its own.
+/// Returns the services that a router sends traffic to, including the router's own service.
 pub(crate) fn router_services(router: &ServiceRouter) -> Vec<ServiceId> {
     let source = ServiceId::in_tenancy(&router.tenancy, &router.name);
     let destinations = router.routes.iter().map(|route| Step::from_route(router, route).service);

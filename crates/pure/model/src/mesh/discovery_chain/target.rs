@@ -1,4 +1,5 @@
-//! Resolution targets: a service or subset, in a datacenter or peer.
+//! Targets during resolution. A target is a service or one of its subsets, located in a datacenter
+//! or a peer.
 
 use super::{ChainRequest, ServiceId, step::Step};
 use crate::{
@@ -11,11 +12,11 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Target {
     pub(super) service: ServiceId,
-    /// Empty selects all instances.
+    /// Name of the subset. An empty name selects all instances.
     pub(super) subset: Str,
-    /// Empty for an imported service.
+    /// Datacenter of the service. Empty for an imported service.
     pub(super) datacenter: Str,
-    /// Empty for a local service.
+    /// Peer from which the service is imported. Empty for a local service.
     pub(super) peer: Str,
 }
 
@@ -53,7 +54,7 @@ impl Target {
         let mut target = self.clone();
         if !rewrite.service.is_empty() && rewrite.service != target.service.name {
             target.service.name = rewrite.service.clone();
-            // Subsets are specific to a service.
+            // Clear the subset, because subset names apply only to the service that defines them.
             target.subset = "".into();
         }
         let is_set = |text: &Str| !text.is_empty();
@@ -71,7 +72,7 @@ impl Target {
         target.peer = rewrite.peer.clone();
         if is_set(&target.peer) {
             target.datacenter = "".into();
-            // Peerings belong to the chain's partition.
+            // A peer name refers to a peering in the partition of the chain's own service.
             tenancy.partition = chain.service.tenancy.partition.clone();
             if rewrite.namespace.is_empty() {
                 tenancy.namespace = default_name();

@@ -45,7 +45,8 @@ fn errors_explain_the_cause_without_leaking_content() {
     );
     let encoded = sample_token().encode();
     for end in 40..44 {
-        // Includes a cut at a multiple of four, which leaves valid base64.
+        // The range includes a length that is a multiple of four, at which the truncated text is
+        // still valid base64.
         let truncated = decode(&encoded[..end]);
         assert!(
             truncated.ends_with("unexpected end of input; copy the whole token again"),

@@ -15,8 +15,10 @@ pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -
 }
 
 /// Returns a flag such as ` -partition team`, or an empty string if only the default partition
-/// exists. If there are several, the default one is named too, because otherwise the environment or
-/// the token would select the partition.
+/// exists.
+///
+/// If there are several partitions, even the default partition is named explicitly. Without the
+/// flag, the environment or the ACL token would select the partition.
 pub(super) fn partition_flag(store: &Store, partition: &str) -> String {
     match store.query(&query::PartitionList).len() == 1 && partition == DEFAULT {
         true => String::new(),

@@ -7,15 +7,16 @@ use syntax::shell::quoted;
 
 use super::{Report, ReportContext, join_names, pluralize};
 
-/// Merges connection findings. The first provides the summary; the others, which may concern other
-/// addresses, become details.
+/// Merges the reports of several connection findings. The first non-empty summary becomes the
+/// summary of the result. Later summaries, which may concern other addresses, become detail lines.
 pub(super) fn merge_reports(reports: impl Iterator<Item = Report>) -> Report {
     let mut merged = Report::default();
     for report in reports {
         if merged.summary.is_empty() {
             merged = report;
         } else {
-            // Two addresses of one server may fail in the same way.
+            // Skip a duplicate summary, which occurs when two addresses of one server fail in the
+            // same way.
             if !report.summary.is_empty() && report.summary != merged.summary {
                 merged.details.push(format!("Also, {}.", report.summary));
             }

@@ -11,8 +11,7 @@ use super::{
     pluralize,
 };
 
-/// Renders a healthy peering. This is the most common output, so it lists the DNS names of the
-/// imported services.
+/// Renders the report for a healthy peering, including the DNS names of the imported services.
 pub(super) fn render_healthy(context: &ReportContext<'_>) -> Report {
     let (imported, exported) = (context.imported.len(), context.exported.len());
     let counts = match (imported, exported) {
@@ -135,14 +134,15 @@ fn render_unregistered_exports(
     with_export_steps(report, new, context.peer, context)
 }
 
-/// Returns the services exported to the peer. Findings hold only display names, which are
-/// ambiguous: `team/web` may itself be a service name.
+/// Returns the qualified names of the services exported to the peer. The display names in findings
+/// cannot be used instead, because they are ambiguous: `team/web` may be a namespace and a service,
+/// or just a service name.
 fn exported_names(context: &ReportContext<'_>) -> Vec<QualifiedName> {
     Reader::new(context.store).exports_to(context.partition, context.peer)
 }
 
-/// Appends steps that export `services` and remove the wrong export. Removal needs a config edit,
-/// because `services export` only adds.
+/// Appends steps that export `services` and remove the misspelled export. The removal requires
+/// editing the config entry, because `consul services export` can only add exports.
 fn with_export_steps(
     report: Report,
     services: impl Iterator<Item = QualifiedName>,
@@ -184,7 +184,7 @@ fn failure_lines(service: &UnhealthyService) -> Vec<String> {
     service.instances.iter().map(reason).collect()
 }
 
-/// Appends up to [`MAX_NAMES`] lines as details, followed by a count of the rest.
+/// Appends up to [`MAX_NAMES`] lines as details, followed by the number of omitted lines.
 fn with_capped_details(mut lines: Vec<String>, report: Report) -> Report {
     let omitted = lines.len().saturating_sub(MAX_NAMES);
     lines.truncate(MAX_NAMES);

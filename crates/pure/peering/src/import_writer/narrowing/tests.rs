@@ -280,7 +280,8 @@ fn removal_writes_only_the_affected_node() {
 fn multi_service_command_is_not_narrowed() {
     let (mut full, mut narrow) = (Cluster::new(), Cluster::new());
     let mut narrowing = Narrowing::new("default", "east");
-    // A change and its reversal: compared with the store, the second update looks like a no-op.
+    // The second batch holds a change followed by its reversal. Compared with the store alone, the
+    // reversal would look like a no-op.
     for messages in [vec![web_instances(0)], vec![web_instances(1), web_instances(0)]] {
         let services = messages.into_iter().map(|instances| ImportedService {
             namespace: "default".into(),

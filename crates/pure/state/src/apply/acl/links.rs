@@ -6,7 +6,8 @@ use model::{Str, Tenancy, acl::Link};
 
 use crate::{ApplyError, Store, apply_error::acl_conflict, keys::acl_key};
 
-/// Resolves `links` to deduplicated, ID-only links.
+/// Looks up the target of each link by ID or name, and returns links that hold only IDs, without
+/// duplicates. Fails if a target does not exist.
 pub(super) fn resolve(
     store: &Store,
     target: LinkTarget,

@@ -25,7 +25,8 @@ pub(super) fn put_auth_method(
         if stored.kind != method.kind {
             return acl_conflict("the Type field of an Auth Method is immutable");
         }
-        // Keep the stored casing, which rules and tokens refer to.
+        // Keep the stored spelling of the name, because binding rules and tokens refer to the
+        // method by that spelling.
         method.name = stored.name.clone();
     }
     tx.put_row(|store| &mut store.acl_auth_methods, key, method);

@@ -82,7 +82,7 @@ pub(super) fn delete(
 pub(super) fn log_out(tx: &mut Transaction<'_>, secret: &str) -> Result<Reply, ApplyError> {
     let key = tx.store.acl_token_ids.get(&Key::of(&[secret])).cloned();
     let token = key.as_deref().and_then(|key| tx.store.acl_tokens.get(key));
-    // The index also maps accessor IDs, which must not be accepted as secrets.
+    // `acl_token_ids` also contains accessor IDs. An accessor ID must not be accepted as a secret.
     let token = token.filter(|token| *fingerprint(token.secret_id.expose()) == *secret);
     match (key.as_deref(), token) {
         (Some(key), Some(token)) if !token.is_expired(tx.now()) => {

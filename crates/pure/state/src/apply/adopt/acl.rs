@@ -1,5 +1,5 @@
-//! Imports ACL objects. No token gains permissions that it did not have in Consul; anything dropped
-//! or changed to ensure that is reported.
+//! Imports ACL objects from a Consul snapshot. No token may gain permissions that it did not have
+//! in Consul. Every object that is dropped or changed for that reason produces a warning.
 
 mod scoped_grants;
 #[cfg(test)]
@@ -26,7 +26,8 @@ use crate::{
 /// Key of Consul's index record for the ACL bootstrap.
 const BOOTSTRAP_INDEX_KEY: &str = "acl-token-bootstrap";
 
-/// Returns the record's fields without `Hash`, which is recomputed.
+/// Returns the record's fields as JSON, with template variables in their API form. `Hash` is
+/// removed because it is recomputed on write.
 fn fields_without_hash(record: &Value<'_>) -> Result<Json, String> {
     let mut fields = object_fields(record)?;
     if let Some(fields) = fields.as_object_mut() {
@@ -53,8 +54,8 @@ fn normalize_variables(variables: Option<&mut Json>) {
 impl SnapshotImport<'_> {
     pub(super) fn import_policy(&mut self, record: &Value<'_>) -> Result<(), String> {
         let mut policy: Policy = decode_row(fields_without_hash(record)?)?;
-        // Only Consul Enterprise stores a namespace. It honors namespace blocks as Proconsul does,
-        // so its policies need no rewriting.
+        // A policy with a namespace comes from Consul Enterprise. Enterprise interprets namespace
+        // blocks as Proconsul does, so such a policy needs no rewriting.
         if record.text("Namespace").is_empty()
             && let Some(rewritten) = Rules::rewrite_from_consul(&policy.rules)
         {
@@ -136,8 +137,8 @@ impl SnapshotImport<'_> {
             .iter()
             .any(|field| !["", DEFAULT].contains(&record.text(field)))
         {
-            // Imported into the default namespace, the token's identities would refer to different
-            // services.
+            // Skip the token: if it were imported into the default namespace, its service
+            // identities would refer to different services.
             *self.skipped.entry("tokens of other namespaces or partitions").or_default() += 1;
             return Ok(());
         }
@@ -182,7 +183,8 @@ impl SnapshotImport<'_> {
         Ok(())
     }
 
-    /// Imports the ACL bootstrap index. All other index records can be derived from rows.
+    /// Imports the Raft index of the ACL bootstrap. Consul's other index records are ignored,
+    /// because they can be derived from the rows.
     pub(super) fn import_bootstrap_index(&mut self, record: &Value<'_>) {
         if record.text("Key") == BOOTSTRAP_INDEX_KEY
             && let Some(index) = record.get("Value").and_then(Value::number)

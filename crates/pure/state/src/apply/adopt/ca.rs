@@ -1,5 +1,5 @@
-//! Imports the CA. Keeping the root and its key keeps the old cluster's certificates and peerings
-//! valid.
+//! Imports the CA from a Consul snapshot. The root certificate and its private key are preserved,
+//! so that the old cluster's certificates and peerings stay valid.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,8 @@ impl SnapshotImport<'_> {
             active.is_some_and(|root| key.text("RootCert").trim() == root.root_cert.trim())
                 && !key.text("PrivateKey").is_empty()
         };
-        // In a secondary datacenter the root is the primary's, and the key is the intermediate's.
+        // A secondary datacenter stores the primary's root certificate together with the private
+        // key of its own intermediate CA. That key cannot sign for the root.
         let is_secondary = |key: &&Value<'_>| !key.text("IntermediateCert").is_empty();
         let (secondary, primary): (Vec<_>, Vec<_>) =
             keys.iter().filter(matches_active_root).partition(is_secondary);

@@ -55,7 +55,8 @@ impl SnapshotImport<'_> {
 
     pub(super) fn import_kv_entry(&mut self, record: &Value<'_>) -> Result<(), String> {
         let mut fields = object_fields(record)?;
-        // The value is arbitrary bytes, so it bypasses JSON.
+        // A KV value can hold arbitrary bytes, so copy it directly instead of decoding it from
+        // JSON.
         fields["Value"] = Json::Null;
         let mut entry: KvEntry = decode_row(fields)?;
         entry.value = record.get("Value").and_then(Value::bytes).unwrap_or_default().to_vec();

@@ -9,7 +9,7 @@ use crate::{
     keys::config_key,
 };
 
-/// Kinds that servers derive from other entries, and that are therefore not imported.
+/// Config entry kinds that are not imported, because servers derive them from other entries.
 const DERIVED_KINDS: [&str; 1] = ["bound-api-gateway"];
 
 /// Fields with user-defined keys and values: metadata, opaque config and HTTP headers. Empty
@@ -17,8 +17,9 @@ const DERIVED_KINDS: [&str; 1] = ["bound-api-gateway"];
 const USER_MAP_FIELDS: [&str; 6] = ["Meta", "LegacyMeta", "Config", "Arguments", "Add", "Set"];
 
 impl SnapshotImport<'_> {
-    /// Imports a config entry. The record is a byte string of two values: the kind, and a request
-    /// whose entry may itself be a nested byte string.
+    /// Imports a config entry. The record is a byte string that holds two msgpack values: the
+    /// entry's kind, then a request. The request's `Entry` field is either the entry or a byte
+    /// string that encodes the entry.
     pub(super) fn import_config_entry(&mut self, record: &Value<'_>) -> Result<(), String> {
         let unreadable = |_| "it is corrupt".to_owned();
         let mut bytes = record.bytes().ok_or("it is corrupt")?;
@@ -44,7 +45,7 @@ impl SnapshotImport<'_> {
         if kind == "proxy-defaults"
             && let Some(fields) = fields.as_object_mut()
         {
-            // This field duplicates the protocol in `Config`.
+            // Consul's top-level `Protocol` field only duplicates the protocol in `Config`.
             fields.remove("Protocol");
         }
         let mut decoded = match ConfigEntry::decode(&fields) {
@@ -55,7 +56,8 @@ impl SnapshotImport<'_> {
                 return Ok(());
             }
         };
-        // Only servers may write a gateway's status, so it is decoded separately.
+        // `ConfigEntry::decode` handles user input and does not accept a gateway's status.
+        // Deserialize the fields a second time to recover the status.
         if let Ok(stored) = serde_json::from_value::<ConfigEntry>(fields) {
             decoded.copy_status_from(&stored);
         }
@@ -82,7 +84,8 @@ fn normalize(entry: &mut ConfigEntry) -> Result<(), String> {
     entry.normalize().map_err(|error| error.to_string())
 }
 
-/// Removes empty strings: Consul stores every field, including some that may not be written.
+/// Recursively removes fields whose value is an empty string, except inside `USER_MAP_FIELDS`.
+/// Consul stores every field, including fields that clients are not allowed to set.
 fn drop_empty_strings(value: &mut Json) {
     match value {
         Json::Object(fields) => {

@@ -40,7 +40,8 @@ impl SnapshotImport<'_> {
                 Timestamp(seconds.saturating_mul(1_000_000_000))
             }),
             meta: row.string_map(5).map_err(damaged)?,
-            // Only these states are stored; the others derive from the stream status.
+            // Only these peering states are stored. `ACTIVE` and `FAILING` are derived from the
+            // stream status at read time.
             state: match row.number(6) {
                 2 => PeeringState::Establishing,
                 5 => PeeringState::Deleting,

@@ -14,7 +14,8 @@ impl SnapshotImport<'_> {
     pub(super) fn import_prepared_query(&mut self, record: &Value<'_>) -> Result<(), String> {
         let query: PreparedQuery = decode_row(object_fields(record)?)?;
         if let Err(error) = query.validate() {
-            // An unnamed query is protected only by its ID, so the ID is not shown.
+            // Omit the query ID from the warning: anyone who knows the ID of an unnamed query can
+            // execute it.
             let name = sanitize_name(&query.name);
             self.warn(&format!("the prepared query \"{name}\" is invalid in this release and may fail until it is updated: {error}"));
         }
@@ -25,7 +26,8 @@ impl SnapshotImport<'_> {
         Ok(())
     }
 
-    /// Imports a batch of coordinates. They carry no index, so the archive's last index is used.
+    /// Imports a batch of network coordinates. Coordinate records have no Raft index, so they are
+    /// written at the archive's last index.
     pub(super) fn import_coordinates(&mut self, record: &Value<'_>) -> Result<(), String> {
         let rows: Vec<NodeCoordinate> = decode_row(to_json(record))?;
         let usable = rows.into_iter().filter(|row| row.coord.validate().is_ok());

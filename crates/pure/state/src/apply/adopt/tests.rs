@@ -35,8 +35,8 @@ fn imports_archives_of_several_consul_releases() {
     }
 }
 
-/// The rotation time is tested only here, because a running server prunes a retired root based on
-/// the current date.
+/// Checks that the import keeps the time at which a root was rotated out. An end-to-end test cannot
+/// check this, because a running server prunes retired roots based on the current date.
 #[test]
 fn imports_retired_root_with_rotation_time() {
     for packed in [ARCHIVES[0], ARCHIVES[2]] {
@@ -61,7 +61,7 @@ fn state(kind: u8, row: &[u8]) -> Vec<u8> {
     [b"\x81\xa9LastIndex\x01", &[kind][..], row].concat()
 }
 
-/// Covers acl/A-42.
+/// Regression test for known issue acl/A-42.
 #[test]
 fn skips_token_without_accessor() {
     let token = serde_json::json!({"SecretID": "anonymous", "Type": "client"});
@@ -78,7 +78,7 @@ fn skips_token_without_accessor() {
 
 #[test]
 fn rejects_non_map_records() {
-    // A string, a number, an array and nil.
+    // The msgpack encodings of a string, a number, an array and nil.
     for row in [&b"\xa1x"[..], b"\x07", b"\x90", b"\xc0"] {
         for kind in 0..=u8::MAX {
             let adopted = import_consul_snapshot(1, &state(kind, row));

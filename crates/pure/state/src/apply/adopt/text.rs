@@ -9,8 +9,9 @@ use crate::consul_snapshot::{Value, kinds};
 /// Maximum length of a name in a warning, in bytes before escaping.
 const MAX_NAME_BYTES: usize = 256;
 
-/// Returns the fields that identify a row of this kind, as label and path, or `None` if the kind
-/// has no restored text. Never includes secrets or session IDs.
+/// Returns the fields that identify a record of type `kind` in a warning, as pairs of a label and a
+/// field path. Secrets and session IDs are never included. Returns `None` for record types that are
+/// not checked for invalid UTF-8.
 const fn identifying_fields(
     kind: u8,
 ) -> Option<&'static [(&'static str, &'static [&'static str])]> {
@@ -38,9 +39,11 @@ const fn identifying_fields(
 }
 
 impl SnapshotImport<'_> {
-    /// Returns `true` if the row can be restored. A row whose name is not UTF-8 is skipped, because
-    /// repairing the name would change its identity. Elsewhere invalid bytes become U+FFFD, as in
-    /// Consul's JSON API. Both cases are reported.
+    /// Checks a record for invalid UTF-8, and returns `true` if the record can be restored.
+    ///
+    /// A record whose name is not UTF-8 is skipped, because repairing the name would change its
+    /// identity. In all other fields, invalid bytes become U+FFFD, as in Consul's JSON API. Both
+    /// cases produce a warning.
     pub(super) fn check_utf8(&mut self, kind: u8, row: &Value<'_>) -> bool {
         let Some(name_fields) = identifying_fields(kind) else { return true };
         let Some(field) = row.field_with_invalid_text() else { return true };

@@ -13,7 +13,8 @@ impl SnapshotImport<'_> {
     pub(super) fn import_virtual_ip(&mut self, record: &Value<'_>) -> Result<(), String> {
         let service = record.get("Service").ok_or("the service is missing")?;
         let name = service.get("ServiceName").map_or("", |name| name.text("Name"));
-        // Consul stores the offset from the start of the range, in IPv6 form.
+        // Consul stores a virtual IP as its offset from the start of the address range, encoded as
+        // an IPv6 address.
         let bytes = record.get("IP").and_then(Value::bytes).unwrap_or_default();
         let number = bytes.last_chunk().map_or(0, |last| u32::from_be_bytes(*last));
         let manual = to_json(record).get("ManualIPs").cloned().unwrap_or_default();

@@ -130,7 +130,7 @@ fn permissions_combine_policies_roles_and_identities_by_datacenter() {
     assert_eq!(effective_rules(&store, "a", "dc1").len(), 1);
 }
 
-/// Covers acl/A-39.
+/// Regression test for known issue acl/A-39.
 #[test]
 fn accessor_and_secret_ids_are_distinct_and_jointly_unique() {
     let mut store = Store::default();
@@ -167,7 +167,7 @@ fn bootstrap_succeeds_once_or_with_reset_index() {
     assert_eq!(tokens(&store).len(), 2);
 }
 
-/// Covers acl/A-34.
+/// Regression test for known issue acl/A-34.
 #[test]
 fn expired_tokens_are_removed_in_order() {
     let mut store = Store::default();
@@ -193,7 +193,7 @@ fn expired_tokens_are_removed_in_order() {
     put_token(&mut store, token("soon", &[])).unwrap();
 }
 
-/// Covers acl/A-35.
+/// Regression test for known issue acl/A-35.
 #[test]
 fn expired_tokens_are_removed_in_batches() {
     let mut store = Store::default();
@@ -209,7 +209,7 @@ fn expired_tokens_are_removed_in_batches() {
     }
 }
 
-/// Covers acl/A-36.
+/// Regression test for known issue acl/A-36.
 #[test]
 fn rejects_login_without_permissions() {
     let mut store = Store::default();
@@ -225,7 +225,7 @@ fn rejects_login_without_permissions() {
     assert_eq!(tokens(&store)[0].roles, [link("r", "r")]);
 }
 
-/// Covers acl/A-40.
+/// Regression test for known issue acl/A-40.
 #[test]
 fn rejects_deleting_anonymous_or_own_token() {
     let mut store = Store::default();
@@ -245,7 +245,7 @@ fn rejects_deleting_anonymous_or_own_token() {
     assert_eq!(apply_acl(&mut store, delete("a", "sb")).unwrap_err(), "ACL not found");
 }
 
-/// Covers acl/A-37.
+/// Regression test for known issue acl/A-37.
 #[test]
 fn deleting_auth_method_deletes_its_rules_and_tokens() {
     use model::acl::{AuthMethod, BindingRule};
@@ -263,7 +263,8 @@ fn deleting_auth_method_deletes_its_rules_and_tokens() {
             vec![NodeIdentity { node_name: "n".into(), datacenter: "dc1".into() }];
         put_token(&mut store, token).unwrap();
     }
-    // A different casing updates the same method, which keeps its rules and tokens.
+    // Writing the method with a differently cased name updates the existing method. Its binding
+    // rules and tokens are kept.
     apply_acl(&mut store, AclCommand::AuthMethodPut(method("M"))).unwrap();
     let rule =
         BindingRule { id: "m2".into(), auth_method: "M".into(), ..BindingRule::new(&tenancy) };

@@ -1,4 +1,4 @@
-//! Grace period for restored nodes whose agents have not joined.
+//! Tests the grace period for restored nodes whose agents have not joined.
 
 use model::{Session, Str};
 
@@ -30,8 +30,9 @@ fn apply_at(store: &mut Store, now: u64, command: Command) -> Reply {
     store.apply(index, &Envelope { format: crate::FORMAT, now, request_id, command }).reply
 }
 
-/// Builds a store restored at hour 100. It has a server, the nodes `One` and `two` with absent
-/// agents, and the agentless node `outside`. A session on `One` holds the key `lock`.
+/// Builds a store that was restored at a log time of 100 hours. It contains a server, the nodes
+/// `One` and `two` whose agents have not joined, and the external node `outside`. A session on
+/// `One` holds the lock on the key `lock`.
 fn restored_store(node_grace: u64) -> Store {
     let mut old = Store::default();
     for command in [

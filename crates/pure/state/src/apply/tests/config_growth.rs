@@ -1,5 +1,5 @@
-//! A config entry write visits only entries that can reference it, and discovery chains are
-//! bounded.
+//! Tests that writing a config entry visits only the entries that can reference it, and that
+//! discovery chains are limited in size.
 
 use model::{
     Timestamp,
@@ -41,8 +41,8 @@ fn http_store(version: u32) -> Store {
     store
 }
 
-/// Builds one entry of each kind that references `to` from `name`, followed by the service defaults
-/// of `name`.
+/// Builds config entries for the service `name`: one of each kind that references the service `to`,
+/// and finally a `service-defaults` entry.
 fn referencing_entries(name: &str, to: &str, protocol: &str) -> [Value; 7] {
     [
         json!({"Kind": "service-resolver", "Name": name, "Failover": {"*": {"Service": to}}}),
@@ -129,8 +129,8 @@ fn oversized_stored_chain_loads_with_warning() {
     assert_eq!(crate::chain_warnings(&store), [""; 0]);
 }
 
-/// Writes `count` splitters that all reference the service `shared`. Each of their chains has 9,000
-/// nested splits.
+/// Writes `count` splitters that all reference the service `shared`. The discovery chain of each
+/// splitter counts as 9,000 nested splits.
 fn put_splitters_to_shared(store: &mut Store, count: usize) {
     let inner = (0..10).map(|at| json!({"Weight": 10, "Service": format!("v{at}")}));
     let shared =

@@ -1,5 +1,5 @@
-//! Query and write cost is independent of unrelated data. Cost is measured in rows visited, not
-//! time.
+//! Tests that the cost of queries and writes does not depend on unrelated data. Cost is measured in
+//! rows visited, not in time.
 
 use model::{QualifiedName, catalog::Deregistration};
 
@@ -173,7 +173,8 @@ fn retain_imported_scales_with_names_and_removals() {
     assert_eq!(visited(10), visited(300));
 }
 
-/// Simulates a snapshot from a release without these indexes.
+/// Simulates a snapshot from a release that lacked the `checks_by_status` and `service_names`
+/// indexes.
 #[test]
 fn backfills_indexes_missing_from_snapshot() {
     let mut store = store_with_instances(5);
@@ -212,7 +213,8 @@ fn key_listing_scales_with_folder_count() {
             assert_eq!(listed.len(), 2);
         })
     };
-    // Blocks of keys are visited instead of individual keys.
+    // The cost may grow slightly, because computing the query's index visits blocks of keys. It
+    // must not visit every key.
     assert!(visited(2_000) < visited(100) + 1_000);
 }
 
@@ -310,8 +312,8 @@ fn intention_query_skips_other_services() {
     assert_eq!(visited(3), visited(60));
 }
 
-/// The old behavior must be kept for older versions, because log replay must reproduce the original
-/// state.
+/// Before apply version 4, a recursive delete leaves one tombstone per key. That behavior must be
+/// kept, because replaying an old log must reproduce the original state.
 #[test]
 fn single_tombstone_for_recursive_delete_requires_version_4() {
     let tombstones = |version: u32| {

@@ -1,5 +1,8 @@
-//! Store invariants: indexes never decrease; a changed result fires its watch and raises its index;
-//! the same commands produce the same bytes.
+//! Property tests of the store's invariants:
+//!
+//! - A query's index never decreases.
+//! - When a query's result changes, its watch fires and its index rises.
+//! - The same commands produce the same snapshot bytes.
 
 use model::{Scope, Str, Tenancy, catalog::Deregistration};
 use proptest::prelude::*;
@@ -11,7 +14,7 @@ use super::{
 };
 use crate::{Dependency, ServiceQuery, query};
 
-/// Generates commands over few names, so that they collide.
+/// Generates commands that use only a few names, so that they often affect the same rows.
 fn any_command() -> impl Strategy<Value = Command> {
     let name = prop::sample::select(vec!["a", "B", "ab"]);
     let status = prop::sample::select(vec!["passing", "critical"]);
@@ -113,7 +116,8 @@ fn queries() -> Vec<Box<dyn Probe>> {
     queries
 }
 
-/// Applies the commands in order, checking the invariants of every query after each.
+/// Applies the commands in order. After each command, checks the index and watch invariants for
+/// every query.
 pub(super) fn check_invariants(
     mut store: Store,
     commands: Vec<Command>,

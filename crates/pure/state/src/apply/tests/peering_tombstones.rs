@@ -38,7 +38,8 @@ fn tombstone_is_kept_until_peer_is_notified() {
         clean_up(&mut store, id);
         assert!(store.peering_by_id(id).is_none());
     }
-    // An acceptor's tombstone needs no secret; a dialer's keeps everything required to dial.
+    // An acceptor's tombstone needs no secret. A dialer's tombstone keeps everything that is
+    // required to dial the peer.
     assert_eq!(peering_tombstones::get(&store, "id-1").unwrap().secret, None);
     let tombstone = peering_tombstones::get(&store, "id-2").unwrap();
     assert!(tombstone.secret.as_ref().unwrap().constant_time_eq(&secret("stream")));
@@ -86,7 +87,7 @@ fn tombstones_are_bounded_by_age_and_count() {
     );
 }
 
-/// The old termination notice would end the new peering.
+/// The tombstone must be dropped, because its termination notice would end the new peering.
 #[test]
 fn reestablishing_peering_drops_its_tombstone() {
     let mut store = current_store();
@@ -136,7 +137,8 @@ fn a_terminated_peering_keeps_no_certificates() {
     );
 }
 
-/// Servers on the previous release must reach the same state.
+/// At an old apply version the behavior must not change, so that servers running the previous
+/// release reach the same state.
 #[test]
 fn old_apply_version_rejects_reuse_of_terminated_name() {
     let mut store = Store::default();

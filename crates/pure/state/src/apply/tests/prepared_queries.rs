@@ -75,7 +75,7 @@ fn unknown_name_resolves_to_longest_matching_template() {
         ("ge", ID),
         ("geo-web", third),
         ("geo-É1", fourth),
-        // Shares its first UTF-8 byte with `é`.
+        // `ê` has the same first UTF-8 byte as `é`, but must not match the template `geo-é`.
         ("geo-ê", OTHER_ID),
         ("zzz", ID),
     ] {

@@ -264,7 +264,7 @@ fn session_check_tracks_named_session() {
     assert_eq!(status(&store), format!("critical: Session '{ID}' is invalid"));
 }
 
-/// Each invalidated session fails the check that all the others depend on.
+/// All sessions depend on one session check, and invalidating any of them makes that check fail.
 #[test]
 fn cascading_invalidation_does_not_overflow_stack() {
     const SESSION_COUNT: usize = 1_000;

@@ -72,7 +72,7 @@ fn a_service_has_an_address_while_it_is_in_the_mesh() {
     assert_eq!((last_octet(&store, "web"), last_octet(&store, "db")), (Some(1), Some(2)));
     let expected = [("consul-virtual".to_owned(), "240.0.0.1:21000".to_owned())];
     assert_eq!(virtual_tagged_addresses(&store, "web-proxy"), expected);
-    // Either the instance or its proxy keeps the address allocated.
+    // The virtual IP stays allocated as long as either the instance or its proxy is registered.
     apply(&mut store, deregister("n1", "web"));
     assert_eq!(last_octet(&store, "web"), Some(1));
     apply(&mut store, deregister("n1", "web-proxy"));

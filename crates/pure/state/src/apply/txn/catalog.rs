@@ -161,7 +161,8 @@ fn register_on_node(
     catalog::register(tx, registration).map(drop).map_err(|error| error.to_string())
 }
 
-/// Returns `true` if `index` matches the stored row, where 0 means that the row must not exist.
+/// Returns `true` if a check-and-set write may proceed: `index` equals the stored row's
+/// `ModifyIndex`, or `index` is 0 and the row does not exist.
 fn cas_allows_write<R: Indexed>(index: u64, stored: Option<&R>) -> bool {
     cas_matches(Some(index), stored.map(|row| row.indexes().1))
 }
@@ -179,7 +180,8 @@ pub(crate) fn find_node<'s>(
 ) -> Option<&'s Arc<Node>> {
     let by_name = store.nodes.get(&node_key(scope, &target.node));
     if store.apply_version < NODE_RENAMES_VERSION && !target.id.is_empty() {
-        // Older log entries compared IDs exactly, and must replay as they were applied.
+        // Before `NODE_RENAMES_VERSION`, node IDs were compared case-sensitively. Log entries from
+        // that time must replay with the same result.
         let all = scope_prefix(scope);
         let rows = store.nodes.range(&all).map(|(_, row)| &row.value);
         return by_name.into_iter().chain(rows).find(|node| node.id == target.id);

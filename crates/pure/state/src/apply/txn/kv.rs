@@ -46,7 +46,7 @@ pub(super) fn apply(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> 
         | KvVerb::DeleteTree
         | KvVerb::DeleteCas => write(tx, verb, entry)?,
     }
-    // Results of writes and checks omit the value.
+    // Write verbs and `check-*` verbs return the KV entry without its value.
     let row_after = tx.store.kv.get(&key);
     let without_value = row_after.map(|row| KvEntry { value: Vec::new(), ..KvEntry::clone(row) });
     Ok(without_value.map(|row| TxnResult::Kv(Arc::new(row))).into_iter().collect())

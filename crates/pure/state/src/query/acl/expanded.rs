@@ -1,5 +1,5 @@
-//! Expands a token into its effective policies: its own, those of its roles, and the defaults of
-//! its namespace.
+//! Expands a token into its effective policies: the token's own policies, the policies of its
+//! roles, and the default policies of its namespace.
 
 use std::{collections::BTreeSet, sync::Arc};
 

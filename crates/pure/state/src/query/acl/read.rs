@@ -1,5 +1,5 @@
-//! Table access for ACL queries. Links get the current names of their targets; dangling links are
-//! dropped.
+//! Table access for ACL queries. In returned tokens and roles, each link to a policy or role
+//! carries the target's current name. Links to deleted targets are dropped.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -113,13 +113,14 @@ pub(super) fn tokens(
     tokens.into_iter().map(with_names).collect()
 }
 
-/// Untracked token lookups.
+/// Token lookups that record no dependencies for blocking queries.
 impl Store {
     /// Returns the unexpired token with this secret.
     pub fn acl_token(&self, secret: &str, now: Timestamp) -> Option<Arc<Token>> {
         let key = self.acl_token_ids.get(&Key::of(&[&fingerprint(secret)]))?;
         let token = self.acl_tokens.get(key)?;
-        // The index also holds accessor IDs, which must not authenticate.
+        // `acl_token_ids` also contains accessor IDs. An accessor ID must not be accepted as a
+        // secret.
         let is_secret = token.secret_id.constant_time_eq(&Secret::new(secret.to_owned()));
         (is_secret && !token.is_expired(now)).then(|| token.clone())
     }

@@ -1,5 +1,5 @@
-//! Table access for catalog queries. Instances are found through the index rows of their service,
-//! so a blocking query wakes only for its own rows.
+//! Table access for catalog queries. Instances are found through the secondary index entries of
+//! their service, so a blocking query wakes only for changes to that service.
 
 use std::{
     borrow::Cow,
@@ -83,7 +83,8 @@ impl Reader<'_> {
         self.node_with_services(scope, namespace, &found.node)
     }
 
-    /// Returns one instance with its node, not filtered by ACLs. Depends on these two rows only.
+    /// Returns one instance with its node, without ACL filtering. Records dependencies on only
+    /// those two rows.
     pub fn node_with_service(
         &self,
         scope: &Scope,
@@ -96,8 +97,8 @@ impl Reader<'_> {
         Some((self.get(&self.store.nodes, &node_key(scope, node))?.clone(), service))
     }
 
-    /// Returns all instances of a scope, ordered by node name, namespace and service ID. Depends on
-    /// entire ranges rather than on single rows.
+    /// Returns all instances of a scope, ordered by node name, namespace and service ID. Records
+    /// dependencies on whole key ranges rather than on individual rows.
     pub(crate) fn all_instances(&self, scope: &Scope, namespace: &str) -> Vec<CheckServiceNode> {
         let prefix = scope_prefix(scope);
         let nodes = self.range(&self.store.nodes, &prefix);
@@ -133,7 +134,7 @@ impl Reader<'_> {
         } else {
             &self.store.services_by_name
         };
-        // Proxies need not have the tags of their services.
+        // Tags are ignored for mesh lookups, because a proxy need not have the tags of its service.
         let is_tagged = |service: &NodeService| {
             let has = |tag: &Str| {
                 service.tags.iter().any(|service_tag| service_tag.eq_ignore_ascii_case(tag))
@@ -229,7 +230,7 @@ fn instance(reader: &Reader<'_>, scope: &Scope, key: &Key) -> Option<CheckServic
     let service = reader.get(&reader.store.services, key)?;
     let row = reader.get(&reader.store.nodes, &node_key_from_instance(key)?)?;
     let mut checks = instance_checks(reader, scope, &row.node, DEFAULT, "");
-    // An instance's checks are indexed below its own key.
+    // In `checks_by_instance`, the keys of an instance's checks start with the instance's key.
     checks.extend(checks_with_prefix(reader, key));
     let (node, service) = (row.clone(), service.clone());
     Some(CheckServiceNode { node, service, checks: sort_checks(checks) })

@@ -68,7 +68,7 @@ fn store() -> Store {
     store
 }
 
-/// Like [`run`], and checks the result against the unfiltered one.
+/// Like [`run`], but also checks that the result is consistent with the unfiltered result.
 fn run_checked<Q: StoreQuery>(rules: &str, query: &Q) -> (Q::Rows, bool) {
     let (authorizer, store) = (authorizer(rules), store());
     let reader = Reader::with_authorizer(&store, &authorizer);
@@ -213,7 +213,7 @@ fn acl_objects_require_read_and_secrets_require_write() {
     assert_eq!(run_checked(&both), [json!(["default", "hunter2"]), json!(["team", REDACTED])]);
 }
 
-/// Covers acl/A-27.
+/// Regression test for known issue acl/A-27.
 #[test]
 fn token_secret_is_redacted_without_acl_write() {
     use model::{

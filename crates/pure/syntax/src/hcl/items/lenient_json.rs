@@ -1,7 +1,8 @@
-//! Parses JSON with the tolerance of HCL version 1.
+//! Parses JSON as leniently as HashiCorp's HCL version 1 parser does.
 //!
-//! Trailing commas and missing closing braces are accepted. Any token other than a comma ends an
-//! object, and what follows the outermost object is never read. Strings have Go's escapes.
+//! Trailing commas and missing closing braces are accepted. After a member, any token other than a
+//! comma ends the object. Text after the outermost object is ignored. Strings use Go's escape
+//! sequences.
 
 use super::{Document, Item, MAX_KEYS, Node, too_deep_error, too_many_keys_error};
 use crate::{
@@ -59,7 +60,8 @@ impl Parser<'_> {
         Ok(items)
     }
 
-    /// Parses one member. Returns `None` if the object ends first.
+    /// Parses one `"key": value` member. Returns `None` if the object or the input ends before the
+    /// member is complete.
     fn parse_member(&mut self, depth: usize) -> Result<Option<Item>, HclError> {
         const INCOMPLETE_MEMBER: &str =
             "unexpected end of object; the incomplete member is ignored";
@@ -110,7 +112,8 @@ impl Parser<'_> {
                 Token::String(text) => list.push(Node::Text(text)),
                 Token::Number(number) => list.push(number),
                 Token::Punctuation('{') => list.push(Node::Block(self.parse_object(depth + 1)?)),
-                // HCL drops booleans, and does not nest lists: the first `]` ends the outermost.
+                // HashiCorp's parser drops booleans in lists and ignores a nested `[`, so the first
+                // `]` ends the outermost list.
                 Token::Bool | Token::Punctuation(',' | '[') => {}
                 Token::Null => {
                     self.document.note_defect(self.position, "null in a list: remove it")
@@ -188,8 +191,8 @@ impl Parser<'_> {
             .map_err(|_| self.position.error("the escapes in this string do not form valid UTF-8"))
     }
 
-    /// Decodes the escape after a backslash. `\/` and surrogate pairs are valid in JSON but not in
-    /// Go.
+    /// Decodes the escape after a backslash and appends it to `bytes`. `\/` and surrogate pairs are
+    /// valid in JSON but not in Go, so they are accepted and recorded as extensions.
     fn unescape(&mut self, position: Position, bytes: &mut Vec<u8>) -> Result<(), HclError> {
         const UNSUPPORTED_ESCAPE: &str = "use the literal character instead of this escape";
         if self.cursor.eat('/') {
@@ -225,7 +228,8 @@ impl Parser<'_> {
     }
 }
 
-/// Turns objects of objects into labels, and lists of objects into repeated items.
+/// Flattens JSON into HCL's block structure. The keys of an object that contains only objects
+/// become labels, and a list of objects becomes one item per object.
 fn flattened(items: Vec<Item>) -> Vec<Item> {
     let mut flat = Vec::with_capacity(items.len());
     items.into_iter().for_each(|item| flatten(item, &mut flat));

@@ -58,7 +58,8 @@ impl Parser<'_> {
             // Keys are compared as written: `a`, `A` and `"a"` are distinct.
             if opening.kind == Kind::Assign && !assigned.insert(key) {
                 if matches!(first.kind, Kind::LeftBrace | Kind::LeftBracket) {
-                    // Repeated objects accumulate, whereas a second scalar would shadow the first.
+                    // A repeated object or list is merged with the earlier value, so it is
+                    // accepted. A repeated scalar would hide the earlier value, so it is an error.
                     self.document.note_extension(position, format!("assign {key:?} only once"));
                 } else {
                     let Position { line, column } = position;
@@ -108,8 +109,9 @@ impl Parser<'_> {
         }
     }
 
-    /// Checks that HCL would end the heredoc where our lexer did. HCL reads past an unindented
-    /// terminator of `<<-NAME`, and would treat the following items as text.
+    /// Checks that HashiCorp's parser would end the heredoc at the same line as our lexer. For
+    /// `<<-NAME`, that parser overlooks a closing marker without indentation, and treats the
+    /// following items as heredoc text.
     fn check_heredoc_end(&mut self, text: &str, position: Position) -> Result<(), HclError> {
         let name = text.strip_prefix("<<-").and_then(|rest| rest.split('\n').next());
         if name.is_some() && name == text.rsplit('\n').next() {

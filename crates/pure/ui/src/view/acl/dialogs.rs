@@ -20,14 +20,16 @@ struct CloneTokenDialog<'a> {
     token: &'a TokenRow,
     back_url: String,
     api_path: String,
-    /// URL pattern of the new token's page.
+    /// URL template of the new token's page. The client-side script substitutes the `{AccessorID}`
+    /// placeholder.
     then: String,
     commands: Commands,
 }
 
 impl HtmlSafe for CloneTokenDialog<'_> {}
 
-/// Renders the dialog over a list, if the URL opens one.
+/// Renders the delete or clone dialog for an ACL list page. Returns `None` if the URL opens no such
+/// dialog.
 pub(super) fn render_for_list(context: &RenderContext<'_>, acls: &AclData) -> Option<String> {
     let (Dialog::Delete(id) | Dialog::Clone(id)) = context.dialog()? else { return None };
     match acls {
@@ -50,7 +52,8 @@ pub(super) fn render_for_list(context: &RenderContext<'_>, acls: &AclData) -> Op
     }
 }
 
-/// Renders the dialog for a token over the page at `back_url`.
+/// Renders the delete or clone dialog for `token`, if the URL opens one. `back_url` is the page
+/// behind the dialog.
 pub(super) fn render_for_token(
     context: &RenderContext<'_>,
     token: &TokenRow,

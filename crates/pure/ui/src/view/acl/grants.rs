@@ -10,7 +10,7 @@ use syntax::shell::quoted;
 
 use crate::{context::RenderContext, data::LinkChoices, url::element_id, view::joined};
 
-/// Number of choices above which a group gets a search box.
+/// Maximum number of checkboxes in a group that is shown without a search box.
 const SEARCH_THRESHOLD: usize = 12;
 
 /// The form fields shared by tokens and roles.
@@ -26,9 +26,9 @@ impl HtmlSafe for GrantFields {}
 #[derive(Clone, Debug)]
 struct CheckboxGroup {
     title: &'static str,
-    /// The API field that holds the list.
+    /// Name of the API request field that receives the list of checked items.
     field: &'static str,
-    /// A text input for additional names, if the group accepts any.
+    /// Text input for entering additional names, or `None` if the group offers only checkboxes.
     word: Option<FreeTextInput>,
     choices: Vec<Choice>,
 }
@@ -45,18 +45,20 @@ struct Choice {
     is_chosen: bool,
 }
 
-/// Patterns for a free-text input, in which `$` stands for each name that the user enters.
+/// Templates for the values generated from a free-text input. In each template, `$` is replaced
+/// with a name that the user entered.
 #[derive(Clone, Debug)]
 struct FreeTextInput {
     json_element: String,
     flag: &'static str,
-    /// Pattern of the flag's value.
+    /// Template for the value of the CLI flag.
     value: String,
 }
 
 impl GrantFields {
-    /// Builds the fields. `roles` holds the linked roles, or `None` in a role's form.
-    /// `template_flag` is the CLI flag for a templated policy in this form's command.
+    /// Builds the form fields. `roles` holds a token's linked roles, and is `None` in the form for
+    /// a role. `template_flag` is the CLI flag that selects a templated policy in the equivalent
+    /// command.
     pub(super) fn new(
         context: &RenderContext<'_>,
         grants: &Grants,
@@ -121,7 +123,8 @@ impl CheckboxGroup {
     }
 }
 
-/// Builds a group of all linkable objects, with the linked ones first.
+/// Builds a checkbox group of all policies or roles in `all`. Those in `linked` are checked and
+/// listed first.
 fn link_group(title: &'static str, flag: &str, all: &[Link], linked: &[Link]) -> CheckboxGroup {
     let choice = |link: &Link| Choice {
         id: element_id(title, &[&link.id]),

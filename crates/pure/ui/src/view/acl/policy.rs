@@ -103,7 +103,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Returns `true` in the default namespace. The form offers the datacenters field only there.
+    /// Returns `true` if the page is in the default namespace. The form offers the datacenters
+    /// field only in that namespace.
     fn is_in_default_namespace(&self) -> bool {
         &*self.context.data.page.location.tenancy.namespace == DEFAULT
     }

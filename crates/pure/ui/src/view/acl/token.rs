@@ -32,7 +32,7 @@ pub(super) struct View<'a> {
     secret: String,
     clone: Option<Button>,
     delete: Option<Button>,
-    /// JSON of the fields that the form must send unchanged.
+    /// JSON object with the token fields that the form cannot edit but must include in its request.
     entry: String,
     api_path: String,
     then: String,

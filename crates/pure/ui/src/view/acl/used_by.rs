@@ -5,10 +5,10 @@ use askama::{Template, filters::HtmlSafe};
 use super::object_url;
 use crate::{context::RenderContext, data::UsedBy, page::AclKind};
 
-/// Maximum number of tokens listed by name; the rest are counted.
+/// Maximum number of tokens that are listed by name. Further tokens are only counted.
 const MAX_LISTED_TOKENS: usize = 50;
 
-/// A list of links that renders nothing if the object is unused.
+/// Links to the tokens and roles that use an ACL object. Renders nothing if the object is unused.
 #[derive(Clone, Debug, Template)]
 #[template(path = "acl_holders.html")]
 pub(super) struct UsedByList {

@@ -1,5 +1,5 @@
-//! Table tests, and the property that applying the commands brings a real store to the desired
-//! state.
+//! Tests of the catalog diff, including the property that applying its commands brings a real store
+//! to the desired state.
 
 use model::{
     CheckStatus,

@@ -115,7 +115,7 @@ fn version_increases_only_when_sync_is_needed() {
     assert!(!version_increased(&fixture), "an output-only change must be deferred");
     assert_eq!(fixture.status_and_output("service:web").1, "chatty");
     fixture.state.tick(time_at(fixture.start, 3 + 299));
-    // The TTL check has expired in between, so this is a new status.
+    // The TTL has expired in the meantime, so the status has changed and must be synced.
     assert!(version_increased(&fixture));
 }
 

@@ -11,7 +11,7 @@ use model::agent::ScopedId;
 use super::{RegistryFiles, StoreError, TEMP_EXTENSION, error, file_name, remove};
 use crate::local::stored::{DecodeError, StoredCheck, StoredService, StoredState};
 
-/// The contents of the files.
+/// The services, checks and TTL states loaded from the data directory.
 #[derive(Debug, Default)]
 pub(in crate::local) struct LoadedRegistry {
     pub(in crate::local) services: Vec<StoredService>,
@@ -73,8 +73,8 @@ impl RegistryFiles {
         Ok(loaded)
     }
 
-    /// Renames a file to its canonical name. If a file of that name exists, it is newer: removes
-    /// `path` and returns `false`.
+    /// Renames the file at `path` to `canonical` and returns `true`. If `canonical` already exists,
+    /// that file is newer, so this removes `path` instead and returns `false`.
     fn normalize_name(&self, path: &Path, canonical: &Path) -> Result<bool, StoreError> {
         if path == canonical {
             return Ok(true);

@@ -269,7 +269,7 @@ async fn converges_despite_stale_catalog_at_startup() {
     local.register_service(ServiceDefinition::decode(&body).unwrap(), options).await.unwrap();
     let second = Fixture::start_with(local, catalog);
     assert!(second.flush(5).await);
-    // The server has now replayed its log, whether or not there was a write.
+    // Simulate the end of log replay by dropping the stale rows, even if the agent made no write.
     *second.catalog.stale_rows.lock().unwrap() = None;
     assert_eq!(second.catalog.check_statuses()[0].1, CheckStatus::Critical);
     second.shutdown().await;
@@ -298,7 +298,7 @@ fn backoff_grows_and_is_bounded() {
     assert!(backoff_delay(5, 0.0) >= MIN_BACKOFF);
 }
 
-/// Starts an agent in partition `ops`, which the catalog lacks.
+/// Starts an agent in partition `ops`, which does not exist in the catalog yet.
 fn start_in_missing_partition() -> Fixture {
     let mut settings = settings();
     settings.node.partition = "ops".into();

@@ -12,7 +12,8 @@ fn pg_definition(tag: &str) -> Value {
     json!({"Name": "pg", "Tags": [tag], "EnableTagOverride": true, "Check": {"TTL": "1h"}})
 }
 
-/// Syncs once, and returns the tag on which the agent, the catalog and the check then agree.
+/// Syncs once, asserts that the agent, the catalog's service and the catalog's check have the same
+/// tags, and returns those tags.
 async fn sync_and_get_tag(local: &Local, catalog: &Arc<TestCatalog>) -> String {
     let stop = CancellationToken::new();
     local.shared.with_registry(registry::Registry::bump_version);

@@ -168,7 +168,7 @@ async fn rejects_definitions_for_other_partitions() {
     register(&local, json!({"Name": "web", "Check": {"TTL": "1h"}})).await.unwrap();
     assert_eq!(&*local.service(DEFAULT, "web").unwrap().partition, "ops");
     drop(local);
-    // The agent is moved to another partition, and its registrations with it.
+    // Moving the agent to another partition moves its registrations too.
     let local = open_in_partition("dev", &dir);
     assert_eq!(&*local.service(DEFAULT, "web").unwrap().partition, "dev");
     assert_eq!(

@@ -50,9 +50,11 @@ impl SinkWriter {
             return Ok(Self { name, output: Box::new(io::stdout()), dropped: 0, is_torn: false });
         }
         let mut file = LogFile::open(sink.file.clone())?;
-        // The agent may be allowed to write the file but not to read it.
+        // Ignore read errors, because the agent may have permission to write the file but not to
+        // read it.
         let tail = unterminated_line(&sink.file.path).unwrap_or_default();
-        // Remove only a partial JSON object; anything else just gets a newline.
+        // Remove the unterminated last line only if it is an incomplete JSON object. Any other
+        // content is kept and terminated with a newline.
         let is_partial = serde_json::from_slice::<serde::de::IgnoredAny>(&tail).is_err();
         let is_removed =
             tail.starts_with(b"{") && is_partial && file.truncate_tail(tail.len() as u64).is_ok();
@@ -67,7 +69,8 @@ impl SinkWriter {
         })
     }
 
-    /// Writes `count` lines. Lines that fail are dropped, and later writes are still attempted.
+    /// Writes `lines`, a text of `count` complete lines. Lines that cannot be written are dropped
+    /// and counted; later calls still try to write.
     pub(super) fn write(&mut self, lines: &str, count: usize) {
         let mut written = 0;
         let Err(error) = self.append(lines.as_bytes(), &mut written) else {
@@ -94,7 +97,8 @@ impl SinkWriter {
         self.dropped += count.saturating_sub(written.iter().filter(|byte| **byte == b'\n').count());
     }
 
-    /// Like `write_all`, but counts the bytes that were `written` before an error.
+    /// Writes all of `bytes`, keeping count in `written` so that the caller can tell how much was
+    /// written before an error.
     fn append(&mut self, bytes: &[u8], written: &mut usize) -> io::Result<()> {
         if self.is_torn {
             self.output.write_all(b"\n")?;

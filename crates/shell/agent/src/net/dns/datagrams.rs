@@ -45,7 +45,7 @@ impl DatagramSocket {
         if is_wildcard && address.is_ipv4() {
             setsockopt(&socket, sockopt::Ipv4PacketInfo, &true)?;
         } else if is_wildcard {
-            // Also covers IPv4, as IPv4-mapped addresses.
+            // This option also covers IPv4 packets, which arrive with IPv4-mapped addresses.
             setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?;
         }
         Ok(Self { socket, is_wildcard })
@@ -84,7 +84,8 @@ impl DatagramSocket {
             client.local_addr.map(|local_addr| self.send_from(local_addr, reply, client.address));
         match sent {
             Some(Ok(_)) => Ok(()),
-            // Broadcast and multicast addresses cannot be used as a source.
+            // Without a usable source address, let the kernel choose one. For example, a broadcast
+            // or multicast destination cannot be used as a source.
             Some(Err(_)) | None => self.socket.send_to(reply, client.address).map(|_| ()),
         }
     }

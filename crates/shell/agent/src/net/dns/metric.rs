@@ -7,8 +7,8 @@ const HEADER_LEN: usize = 12;
 /// The response code for a name outside our domains when there are no recursors.
 const REFUSED: u8 = 5;
 
-/// Returns `dns.ptr_query` for names under `arpa.`, `dns.domain_query` for our domains and `None`
-/// otherwise, as in Consul.
+/// Returns the metric name for a query, as in Consul: `dns.ptr_query` for names under `arpa.`,
+/// `dns.domain_query` for the agent's domains, and `None` for anything else.
 pub(super) fn query_metric(packet: &[u8], step: &Step) -> Option<&'static str> {
     let is_authoritative = match step {
         Step::Ignore => return None,

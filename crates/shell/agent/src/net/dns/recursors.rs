@@ -26,8 +26,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of a UDP datagram, in bytes.
 const MAX_PACKET_BYTES: usize = 65_535;
 
-/// Returns SERVFAIL for use when the recursion limit is reached, so that the client tries another
-/// server.
+/// Builds the SERVFAIL reply that is sent when the recursion limit is reached, so that the client
+/// tries another server.
 pub(super) fn overloaded_reply(step: &Step) -> Option<Vec<u8>> {
     match step {
         Step::Forward(request) => recurse::servfail(request),
@@ -36,8 +36,8 @@ pub(super) fn overloaded_reply(step: &Step) -> Option<Vec<u8>> {
     }
 }
 
-/// Completes a step through the recursors and returns the reply. `packet` is the client's query.
-/// The caller holds a permit from [`Shared::try_acquire_recursion`].
+/// Queries the recursors as `step` requires, and returns the reply for the client. `packet` is the
+/// client's query. The caller must hold a permit from [`Shared::try_acquire_recursion`].
 pub(super) async fn complete_step(
     shared: &Shared,
     step: Step,

@@ -13,7 +13,8 @@ use socket2::{Protocol, Type};
 use super::datagrams::DatagramSocket;
 use crate::net::bind;
 
-/// Read timeout after which a thread checks for shutdown, in case it was not woken.
+/// Read timeout of the UDP sockets. After each timeout the receiving thread checks for shutdown, in
+/// case the shutdown did not wake it.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of attempts to find an ephemeral port that is free for both UDP and TCP.
 const BIND_ATTEMPTS: u32 = 16;
@@ -47,8 +48,8 @@ impl DnsSockets {
     }
 }
 
-/// Binds TCP first: UDP sockets with SO_REUSEPORT would share another agent's port without an
-/// error.
+/// Binds the TCP listener and the UDP sockets for one address. TCP is bound first to detect port
+/// conflicts, because UDP sockets with `SO_REUSEPORT` would silently share another agent's port.
 fn bind(address: SocketAddr) -> io::Result<(Vec<DatagramSocket>, TcpListener)> {
     let with_context = |transport: &'static str| {
         move |error: io::Error| {

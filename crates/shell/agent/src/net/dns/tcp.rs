@@ -19,7 +19,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::{QueryOrigin, Shared, framing::frame_message, recursors};
 use crate::Connections;
 
-/// Maximum number of connections per listener. Further ones wait in the backlog.
+/// Maximum number of connections per listener. Further connections wait in the accept backlog.
 const MAX_CONNECTIONS: usize = 1_024;
 /// Maximum number of connections per client address.
 const MAX_CONNECTIONS_PER_CLIENT: usize = 256;
@@ -30,7 +30,7 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay after an accept error.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Accepts connections until `stopping`.
+/// Spawns a task that accepts connections until `stopping` is cancelled.
 pub(super) fn serve(
     shared: &Arc<Shared>,
     listener: BoundListener,

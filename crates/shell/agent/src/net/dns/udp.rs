@@ -23,7 +23,7 @@ use super::{
 
 /// Maximum size of a UDP datagram, in bytes.
 const MAX_PACKET_BYTES: usize = 65_535;
-/// Delay after a receive error, which may be persistent.
+/// Delay after a receive error, so that a persistent error does not cause a busy loop.
 const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 
 struct Worker {
@@ -34,7 +34,8 @@ struct Worker {
     stopping: CancellationToken,
 }
 
-/// Starts a thread for each socket. They end after `stopping`, and `tasks` waits for them.
+/// Starts one thread for each socket. The threads exit when `stopping` is cancelled, and are
+/// tracked by `tasks`.
 pub(super) fn serve(
     shared: &Arc<Shared>,
     sockets: Vec<DatagramSocket>,
@@ -61,8 +62,8 @@ pub(super) fn serve(
     tasks.spawn(async move {
         stopping.cancelled().await;
         for socket in sockets {
-            // Wakes the receiving thread. This works although the call fails on an unconnected
-            // socket.
+            // Shutting down the socket wakes the receiving thread, even though the call returns an
+            // error for an unconnected socket.
             let _ = SockRef::from(socket.socket()).shutdown(Shutdown::Both);
         }
     });

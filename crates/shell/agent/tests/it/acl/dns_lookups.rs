@@ -31,8 +31,8 @@ const REFUSED: Reply = (5, 0, 0);
 type Case = (&'static str, RecordType, [Reply; 3]);
 const ACL_PROTECTED: [Reply; 3] = [ONE_ANSWER, NXDOMAIN, SERVFAIL];
 
-/// Generates a table and an exhaustive match from the same rows, so a kind without a row does not
-/// compile.
+/// Generates the test table and an exhaustive `match` from the same rows, so that compilation fails
+/// if a lookup kind has no test case.
 macro_rules! kinds {
     ($($kind:ident => $row:expr,)*) => {
         const KINDS: &[Case] = &[$($row),*];
@@ -143,7 +143,7 @@ async fn dns_answers_follow_agent_token_permissions() {
         }
     }
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
-    // In the other partition, the results are reversed.
+    // For a service in the other partition, the results of the two tokens are reversed.
     for (token, expected) in [("wrong-partition", ONE_ANSWER), ("right", NXDOMAIN)] {
         assert_eq!(
             resolve(&agent, token, "web.service.other.ap.consul", A).await,

@@ -1,4 +1,4 @@
-//! Every gRPC method with every token: only peering secrets grant access.
+//! Tests every gRPC method with every ACL token. Only peering secrets grant access.
 
 use std::fs;
 

@@ -17,7 +17,7 @@ pub(crate) struct Download {
     pub(crate) head: Response,
     body: Incoming,
     error_mapper: Box<dyn Fn(String) -> ClientError>,
-    /// Holds the connection open.
+    /// Request sender, retained to keep the connection open while the body is read.
     _sender: SendRequest<RequestBody>,
 }
 
@@ -46,7 +46,7 @@ impl Download {
     pub(crate) async fn next_chunk(&mut self) -> Result<Option<Bytes>, ClientError> {
         let frame = self.body.frame().await.transpose();
         let frame = frame.map_err(|error| (self.error_mapper)(transport_reason(&error)))?;
-        // Trailers have no data.
+        // A trailers frame carries no data and yields an empty chunk.
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn format_auth_method(method: &Value, meta: bool) -> String {
     lines.field("Description", text(method, "Description"));
     lines.field_if_set("MaxTokenTTL", text(method, "MaxTokenTTL"));
     lines.field_if_set("TokenLocality", text(method, "TokenLocality"));
-    // Written as a plain line, because this label is wider than the label column.
+    // `TokenNameFormat` is wider than the label column, so it is written as a plain line.
     match text(method, "TokenNameFormat") {
         "" => {}
         format => lines.line(&format!("TokenNameFormat: {format}")),

@@ -129,7 +129,7 @@ pub(super) fn datacenters_or_all(value: &Value) -> String {
     Some(datacenters(value)).filter(|names| !names.is_empty()).unwrap_or_else(|| "all".to_owned())
 }
 
-/// Formats a timestamp as Go does. Unparsable input is returned unchanged.
+/// Formats a timestamp like Go's `Time.String`. Unparsable input is returned unchanged.
 pub(super) fn format_time(text: &str) -> String {
     text.parse::<GoTime>().map_or_else(|_| text.to_owned(), |time| time.to_string())
 }

@@ -9,7 +9,7 @@ use crate::environment::Environment;
 use crate::goflag::FlagSet;
 use crate::report::{Failure, ResultExt};
 
-/// Unparsed policy link and identity flags.
+/// Raw values of the flags that attach policies, service identities and node identities.
 #[derive(Default)]
 pub(super) struct GrantFlags {
     pub(super) policy_ids: Vec<String>,
@@ -71,7 +71,8 @@ impl TemplateFlags {
         self.name.is_empty() && self.file.is_empty()
     }
 
-    /// Fails if both flags are set, which `create` does not allow.
+    /// Fails if both `-templated-policy` and `-templated-policy-file` are set, because the `create`
+    /// commands accept only one of them.
     pub(super) fn check_exclusive(&self) -> Result<(), Failure> {
         if self.name.is_empty() || self.file.is_empty() {
             return Ok(());
@@ -91,7 +92,7 @@ impl TemplateFlags {
     }
 }
 
-/// Builds links from names and from IDs or ID prefixes.
+/// Builds the JSON references to policies or roles from their names, IDs or ID prefixes.
 pub(super) async fn resolve_links(
     client: &Client,
     kind: ObjectKind,

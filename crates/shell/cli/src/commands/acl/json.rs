@@ -3,7 +3,7 @@
 
 use serde_json::{Map, Value};
 
-/// Serialization of a field that the response lacks.
+/// The way to serialize a field that is missing from the API response.
 #[derive(Clone, Copy)]
 pub(super) enum IfAbsent {
     Omitted,
@@ -100,8 +100,8 @@ pub(super) const BINDING_RULE: &Schema = &[
     ("Partition", Omitted),
 ];
 
-/// Reshapes a response as if Consul's Go client had decoded and re-encoded it. An empty schema
-/// leaves it unchanged.
+/// Reshapes a response as if Consul's Go client had decoded and re-encoded it. If `schema` is
+/// empty, the response is returned unchanged.
 pub(super) fn to_client_json(value: &Value, schema: &Schema) -> Value {
     match value {
         Value::Array(items) => items.iter().map(|item| to_client_json(item, schema)).collect(),
@@ -122,8 +122,9 @@ pub(super) fn to_client_json(value: &Value, schema: &Schema) -> Value {
     }
 }
 
-/// Adds the nested fields that Consul's Go client prints: a template's variable as `Name`, and
-/// `Datacenters` in every expanded policy. The API's lowercase `name` is kept for existing scripts.
+/// Adds the nested fields that Consul's Go client prints: `Name` in template variables, and
+/// `Datacenters` in every expanded policy. The lowercase `name` variable from the API is kept,
+/// because existing scripts may read it.
 fn add_nested_client_fields(object: &mut Value) {
     for field in ["TemplateVariables", "BindVars"] {
         if let Some(Value::Object(variables)) = object.get_mut(field) {

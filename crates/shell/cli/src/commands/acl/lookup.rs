@@ -5,17 +5,17 @@ use serde_json::Value;
 use super::fields::text;
 use crate::client::{Client, ClientError};
 
-/// Length of a formatted UUID.
+/// Length of a hyphenated UUID, in characters.
 const UUID_LEN: usize = 36;
 
 /// A kind of ACL object that is addressed by ID.
 #[derive(Clone, Copy)]
 pub(super) struct ObjectKind {
-    /// Name used in messages.
+    /// Name of the object kind in error messages, such as `policy`.
     pub(super) label: &'static str,
     /// API path for a single object.
     pub(super) item_path: &'static str,
-    /// API path for listing.
+    /// API path that lists all objects of this kind.
     pub(super) list_path: &'static str,
     /// JSON field that holds the ID.
     pub(super) id: &'static str,

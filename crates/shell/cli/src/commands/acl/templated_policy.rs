@@ -13,7 +13,8 @@ use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 
-/// Template name, variable description and example value, for templates that take a variable.
+/// Help data for each built-in templated policy that takes a variable, as `(template name, variable
+/// description, example value)`.
 const EXAMPLES: [(&str, &str, &str); 3] = [
     ("builtin/service", "The name of the service", "api"),
     ("builtin/node", "The node name", "node-1"),

@@ -42,7 +42,8 @@ fn parse_variables(variables: &[String]) -> Result<Map<String, Value>, Failure> 
     variables.iter().map(pair).collect()
 }
 
-/// Parses a file of templated policies. Each name may have several variable blocks.
+/// Parses a file of templated policies. A template name may have several variable blocks, each of
+/// which yields one policy.
 fn parse_file(text: &str) -> Result<Vec<Value>, Failure> {
     let file = syntax::hcl::parse(text).context("Error reading the templated policies")?;
     let blocks = file.as_object().into_iter().flatten();
@@ -59,7 +60,8 @@ fn parse_file(text: &str) -> Result<Vec<Value>, Failure> {
     Ok(policies)
 }
 
-/// Iterates over a list, or over a single value: HCL yields either for repeatable blocks.
+/// Iterates over the elements of a list, or yields a non-list value once. A repeatable HCL block
+/// can parse to either form.
 fn iter_one_or_many(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice).iter()
 }

@@ -9,7 +9,8 @@ use super::fields::{datacenters_or_all, template_name_variable, text};
 use super::token_text::token_header;
 use crate::output::terminal;
 
-/// Formats a token with all sources of its permissions.
+/// Formats a token together with the rules of its policies, roles and identities, and the agent's
+/// default policies.
 pub(super) fn format_expanded_token(token: &Value, meta: bool) -> String {
     let mut writer = ExpandedWriter { text: token_header(token, meta).finish(), token };
     writer.write_grants(token, "", false);
@@ -35,7 +36,7 @@ impl ExpandedWriter<'_> {
         let _ = writeln!(self.text, "{indent}{}", terminal::escape_line(text));
     }
 
-    /// Like [`Self::line`], but preserves line breaks in `text`.
+    /// Like [`Self::write_line`], but preserves line breaks in `text`.
     fn write_multiline(&mut self, indent: &str, text: &str) {
         let _ = writeln!(self.text, "{indent}{text}");
     }

@@ -67,8 +67,9 @@ fn conflicting_flags_error(added: &str, replaced: &str) -> Failure {
     ))
 }
 
-/// Replaces `list` with `new`, or appends `new` to it, skipping duplicates. Items are duplicates if
-/// they match on any field in `key_fields`, or, if that is empty, are equal.
+/// Appends `new` to `list`, first clearing the list if `replaces` is `true`. Duplicates are not
+/// added. Two items are duplicates if they match on any field in `key_fields`; if `key_fields` is
+/// empty, they must be equal.
 pub(super) fn replace_or_append(
     list: &mut Value,
     new: Vec<Value>,
@@ -87,7 +88,8 @@ pub(super) fn replace_or_append(
             }),
         };
         match items.iter_mut().find(|other| is_same(other)) {
-            // A service identity may have new datacenters; a duplicate link is left unchanged.
+            // A duplicate service identity replaces the existing entry, because its datacenters may
+            // differ. Other duplicates are ignored.
             Some(other) if key_fields == ["ServiceName"] => *other = item,
             Some(_) => {}
             None => items.push(item),
@@ -225,7 +227,8 @@ impl Subcommand for TokenUpdate {
         let path = format!("{}/{id}", TOKEN_KIND.item_path);
         let current = client.get(&path).fetch::<Value>().await;
         let mut body = current.context("Error when retrieving current token")?;
-        // A caller who may not read the secret can still update the other fields.
+        // If the secret ID was redacted for this caller, send it empty so that the other fields can
+        // still be updated.
         if body["SecretID"] == model::acl::REDACTED {
             body["SecretID"] = json!("");
         }

@@ -62,7 +62,7 @@ impl Subcommand for Services {
             tags.sort();
             (name, tags.join(","))
         });
-        // Consul trims the whole block, which removes the last line's padding.
+        // Consul trims the whole table, so the last line has no trailing padding.
         Ok(Report::text(columns::name_value_table(rows).trim()))
     }
 }

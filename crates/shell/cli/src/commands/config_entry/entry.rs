@@ -11,9 +11,10 @@ use syntax::{
 #[derive(Debug, PartialEq)]
 pub(super) struct ParsedEntry {
     pub(super) kind: String,
-    /// Empty if the input omits the name.
+    /// Name of the config entry; empty if the input omits it.
     pub(super) name: String,
-    /// The entry with its keys unchanged; the agent accepts every spelling that Consul does.
+    /// Request body, with keys spelled as in the input. The agent accepts every key spelling that
+    /// Consul accepts.
     pub(super) body: Value,
 }
 
@@ -28,8 +29,8 @@ pub(super) enum EntryError {
     Invalid(#[from] DecodeError),
 }
 
-/// Keys that Consul's client accepts but that the cluster may not support. They are sent for the
-/// agent to validate.
+/// Config entry keys that Consul's client accepts but the cluster may not support. The CLI does not
+/// reject these keys; the agent validates them.
 const AGENT_VALIDATED_KEYS: &[&str] = &[
     "JWT",
     "LegacyCreateTime",
@@ -42,11 +43,11 @@ const AGENT_VALIDATED_KEYS: &[&str] = &[
     "SamenessGroup",
 ];
 
-/// Parses an entry from `text`, read from `path` (`-` for standard input).
+/// Parses a config entry from `text`, which was read from `path` (`-` for standard input).
 ///
 /// # Errors
-/// Errors use Consul's wording, which omits the file name. The exception is the error for a
-/// lookalike character, which Consul does not have.
+/// Error messages match Consul's and omit the file name. Only the error for a lookalike Unicode
+/// character names the file, because Consul has no such error.
 pub(super) fn decode_file(path: &str, text: &str) -> Result<ParsedEntry, String> {
     decode_entry(text).map_err(|error| match error {
         EntryError::Syntax(HclError { line, column, message, kind })
@@ -65,7 +66,8 @@ pub(super) fn decode_file(path: &str, text: &str) -> Result<ParsedEntry, String>
 pub(super) fn decode_entry(text: &str) -> Result<ParsedEntry, EntryError> {
     let body = hcl::parse(text)?;
     match ConfigEntry::decode(&body) {
-        // Let the agent explain why a kind cannot be written.
+        // An entry of an unwritable kind is still sent, so that the agent reports why it cannot be
+        // written.
         Ok(_) | Err(DecodeError::Unwritable(_)) => {}
         Err(DecodeError::Problems(Problems(problems))) => {
             let unknown_locally: Vec<_> =

@@ -11,9 +11,11 @@ use serde_json::Value;
 
 use crate::client::Client;
 
-/// Returns one warning for each peer that is a source of the written intentions although the
-/// service is not exported to it. Read failures yield no warnings, since the write has already
-/// succeeded. `request_tenancy` is the request's tenancy, used where the entry specifies none.
+/// Returns a warning for each source peer in the `written` intentions to which the destination
+/// service is not exported.
+///
+/// `request_tenancy` supplies the partition and namespace if the entry omits them. If the exports
+/// cannot be read, no warnings are returned, because the write has already succeeded.
 pub(super) async fn export_warnings(
     client: &Client,
     written: &Value,

@@ -18,8 +18,8 @@ impl EffectiveCaConfig {
     pub(super) async fn read(client: &Client) -> Result<Self, ClientError> {
         let mut configuration =
             client.get("/v1/connect/ca/configuration").send_ok().await?.value()?;
-        // Only the built-in provider has these settings. Any other configuration is shown
-        // unchanged.
+        // Defaults are known only for the built-in CA provider. The configuration of any other
+        // provider is shown unchanged.
         let settings = match &configuration["Provider"] {
             Value::String(provider) if provider == "consul" => {
                 CaSettings::read("Config", &configuration["Config"]).ok()
@@ -36,7 +36,8 @@ impl EffectiveCaConfig {
         Ok(Self { configuration, root })
     }
 
-    /// Compares two snapshots, ignoring the Raft indexes, which change on every write.
+    /// Returns `true` if both configurations have the same provider, settings and active root. Raft
+    /// indexes are ignored, because they change on every write.
     pub(super) fn is_equivalent_to(&self, other: &Self) -> bool {
         let fields = ["Provider", "Config"];
         self.root == other.root

@@ -1,9 +1,9 @@
 //! `consul connect proxy`: the built-in sidecar proxy.
 //!
-//! The proxy holds no configuration of its own. It watches the agent for its plan (listeners,
-//! upstreams, intentions) and its leaf certificate, and asks the agent to authorize each inbound
-//! connection. If the agent is unreachable, connections are authorized against the cached plan. If
-//! the agent rejects the proxy's token, the proxy is suspended until the token is accepted again.
+//! The proxy watches the agent for its leaf certificate and its plan, the resolved configuration of
+//! listeners, upstreams and intentions. It asks the agent to authorize each inbound connection. If
+//! the agent is unreachable, connections are authorized against the cached plan. If the agent
+//! rejects the proxy's token, the proxy is suspended until the token is accepted again.
 
 mod access;
 mod agent_client;
@@ -175,7 +175,8 @@ impl Subcommand for Proxy {
                     result = session => result?,
                     () = registration.maintain(agent, token_status.subscribe()) => {}
                 }
-                // Use a new connection, because the other one may have a request in flight.
+                // Deregister over a new connection, because the registration's connection may still
+                // have a request in flight.
                 registration.deregister(&client()?).await;
             }
         }

@@ -18,7 +18,8 @@ pub(super) fn write(dir: &Path, writer: impl Write) -> io::Result<()> {
     archive.into_inner()?.finish()?.flush()
 }
 
-/// Unlike `Builder::append_dir_all`, sorts the entries and records neither owners nor directories.
+/// Appends the files under `dir` to the archive, recursively. Unlike `Builder::append_dir_all`,
+/// this sorts the entries and omits file owners and directory entries.
 fn write_dir(dir: &Path, prefix: &Path, archive: &mut Builder<impl Write>) -> io::Result<()> {
     let mut files: Vec<_> = fs::read_dir(dir)?.collect::<Result<_, _>>()?;
     files.sort_by_key(fs::DirEntry::file_name);

@@ -14,8 +14,8 @@ use crate::client::Client;
 /// Maximum profile duration that the agent accepts.
 const MAX_PROFILE_DURATION: Duration = Duration::from_secs(3600);
 
-/// Returns the reason why profiling is unavailable, if it is. With ACLs enabled, `enable_debug` is
-/// not required.
+/// Returns the reason why profiling is unavailable, or `None` if it is available. With ACLs
+/// enabled, profiling does not require `enable_debug`.
 pub(super) async fn unavailable_reason(client: &Client) -> Option<String> {
     match client.get("/debug/pprof/cmdline").find().await {
         Ok(Some(_)) => None,
@@ -27,8 +27,8 @@ pub(super) async fn unavailable_reason(client: &Client) -> Option<String> {
     }
 }
 
-/// Captures profiles for `span`. With a zero duration, only instantaneous profiles are captured. A
-/// failure does not stop the others.
+/// Captures profiles for `span`. If `span` is zero, only the heap and goroutine profiles are
+/// captured. If one kind of capture fails, the remaining captures continue.
 pub(super) async fn capture(
     client: &Client,
     dir: &OutputDir,
@@ -73,7 +73,8 @@ async fn capture_periodically(
                     save_profile(client, "goroutine", None, &sample_dir, "goroutine.prof").await;
                 join_errors([heap, threads])?;
             }
-            // Directories are named by the second, so skip a second sample within the same second.
+            // Sample directories are named with one-second precision. Skip this sample if one was
+            // already taken in the same second.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(error.to_string()),
         }

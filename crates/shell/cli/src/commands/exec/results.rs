@@ -52,7 +52,8 @@ pub(super) struct JobResults<'a> {
 }
 
 impl JobUpdate {
-    /// Formats the update. Job output is data and is not escaped.
+    /// Formats the update as lines to print. The job's own output is printed verbatim, without
+    /// terminal escaping.
     pub(super) fn to_lines(&self, verbose: bool) -> Vec<String> {
         let (Self::Acknowledged(node)
         | Self::Heartbeat(node)
@@ -125,7 +126,7 @@ impl<'a> JobResults<'a> {
         let new = keys.iter().filter_map(|key| key.strip_prefix(&start));
         let mut new: Vec<String> =
             new.filter(|name| !self.seen.contains(*name)).map(str::to_owned).collect();
-        // `exit` sorts before `out/`, but must be processed after it.
+        // Process each node's `exit` key after its `out/` keys, although `exit` sorts first.
         new.sort_by_key(|name| name.ends_with("/exit"));
         Ok(new)
     }
@@ -147,7 +148,7 @@ impl<'a> JobResults<'a> {
         let (node, is_exit) = match (name.strip_suffix("/exit"), name.rsplit_once("/out/")) {
             (Some(node), _) => (node.to_owned(), true),
             (None, Some((node, _))) => (node.to_owned(), false),
-            // The job specification itself.
+            // The only other key is the job specification, which is not an update.
             (None, None) => return Ok(Vec::new()),
         };
         let path = format!("/v1/kv/{}/{name}", self.job_prefix);

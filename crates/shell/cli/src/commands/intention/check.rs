@@ -46,7 +46,8 @@ impl Subcommand for Check {
     }
 }
 
-/// Checks the connection named by the arguments. With `explain`, the response includes the reason.
+/// Asks the agent if the source given in the arguments may connect to the destination. If `explain`
+/// is `true`, the response includes the reason.
 pub(super) async fn check_connection<T: DeserializeOwned>(
     call: &Invocation<'_>,
     http: &ClientFlags,

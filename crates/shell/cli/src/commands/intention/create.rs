@@ -157,7 +157,8 @@ enum CreateError {
 }
 
 impl Create {
-    /// Returns each request body with its parsed form, for use in messages.
+    /// Builds the request body of each intention to create, paired with the parsed intention for
+    /// use in messages.
     fn build_request_bodies(
         &self,
         call: &mut Invocation<'_>,
@@ -213,7 +214,7 @@ fn read_intention_file(
     Ok((body, row))
 }
 
-/// Splits `peer:NAME/SERVICE`.
+/// Splits `peer:NAME/SERVICE` into the peer name and the service name.
 fn split_peer(arg: &str) -> Option<(&str, &str)> {
     arg.strip_prefix("peer:")?.split_once('/')
 }
@@ -233,7 +234,8 @@ fn full_name(body: &Value, side: &str) -> String {
     }
 }
 
-/// Sets one side's fields from `set_name_fields`, `namespace/name` or `partition/namespace/name`.
+/// Sets the source or destination fields of `body` from `name`, `namespace/name` or
+/// `partition/namespace/name`. Returns `None` if `arg` has more than three parts.
 fn set_name_fields(body: &mut Value, side: &str, arg: &str) -> Option<()> {
     let mut parts = arg.rsplit('/');
     let mut set = |field: &str, value: Option<&str>| {

@@ -27,8 +27,9 @@ pub(super) struct IntentionRow {
 }
 
 impl IntentionRow {
-    /// Returns the source as `name`, or `namespace/name` outside the default namespace. The peer is
-    /// appended, since a local service may have the same name.
+    /// Returns the source as `name`, or as `namespace/name` outside the default namespace. A peer
+    /// source is followed by its peer name, to distinguish it from a local service of the same
+    /// name.
     pub(super) fn source(&self) -> String {
         self.with_peer(qualified_name(&self.source_namespace, &self.source_name))
     }

@@ -16,8 +16,8 @@ pub(crate) struct Import {
     prefix: String,
 }
 
-/// An entry from `consul kv export` or from `GET /v1/kv/?recurse`. The latter capitalizes field
-/// names and has a `null` value for folders.
+/// A KV entry from `consul kv export` or `GET /v1/kv/?recurse`. The API form capitalizes field
+/// names and uses a `null` value for folders.
 #[derive(Debug, Deserialize)]
 struct ExportedPair {
     key: String,

@@ -40,7 +40,8 @@ impl KvPair {
         })
     }
 
-    /// Formats the entry for `-detailed`, one field per line. The value is included only if given.
+    /// Formats the entry for `-detailed`, one field per line. The `Value` line is omitted if
+    /// `value` is `None`.
     pub(super) fn format_details(&self, value: Option<Vec<u8>>) -> Vec<u8> {
         let session = self.session.as_deref().filter(|id| !id.is_empty()).unwrap_or("-");
         let mut rows = vec![

@@ -1,4 +1,5 @@
-//! The command's handle to the child, which runs under a supervisor process.
+//! Handle through which `consul lock` controls its child process. The child runs under a supervisor
+//! process.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -22,7 +23,7 @@ pub(super) enum Outcome {
     Succeeded,
     /// The job failed; the reason has already been printed to stderr.
     Failed,
-    /// The job was terminated because the lock was lost or about to be.
+    /// The job was terminated because the lock was lost or its session was about to expire.
     LockLost,
 }
 
@@ -50,14 +51,16 @@ impl Child {
         command.spawn().map(Self).context("Error starting handler")
     }
 
-    /// Waits for the job to exit, sending heartbeats meanwhile. Cancel safe.
+    /// Waits for the job to exit, sending heartbeats to the supervisor meanwhile. This method is
+    /// cancel safe.
     pub(super) async fn join(&mut self) -> Result<Outcome, Failure> {
         let text =
             "Error running handler: the supervisor process was terminated and stopped the child";
         self.wait().await?.ok_or_else(|| Failure::new(text))
     }
 
-    /// Waits for the supervisor. Returns `None` if it terminated the job because of a signal.
+    /// Waits for the supervisor to exit. Returns `None` if the supervisor terminated the job after
+    /// receiving SIGTERM or SIGINT.
     async fn wait(&mut self) -> Result<Option<Outcome>, Failure> {
         let status = loop {
             match timeout(HEARTBEAT_INTERVAL, self.0.wait()).await {
@@ -72,7 +75,7 @@ impl Child {
             Some(_) => Ok(Some(Outcome::Failed)),
             None => {
                 // The supervisor was killed, so the job's processes have been reparented to this
-                // one.
+                // process and must be terminated here.
                 job::terminate(Scope::All).await?;
                 Err(Failure::new(format!(
                     "Error running handler: the supervisor process exited unexpectedly: {status}"

@@ -15,7 +15,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A lock in the KV store that sessions contend for.
 pub(super) trait DistributedLock {
-    /// Returns the session behavior for held keys on invalidation: `release` or `delete`.
+    /// Returns the session's `Behavior` (`release` or `delete`), which determines what happens to
+    /// held keys when the session is invalidated.
     fn session_behavior(&self) -> &'static str;
 
     /// Waits until the session holds the lock. Returns `false` if the deadline passes first.
@@ -39,8 +40,8 @@ pub(super) trait DistributedLock {
     async fn clean_up(&self, client: &Client) -> Result<bool, Failure>;
 }
 
-/// Returns once the session has lost the lock, or its state cannot be determined within `retries`
-/// retries.
+/// Waits until the session no longer holds the lock. Also returns on a permanent read error, or
+/// once transient errors have used up `retries` retries.
 pub(super) async fn wait_until_lost(
     lock: &impl DistributedLock,
     client: &Client,

@@ -23,7 +23,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// Returns the decoded value, or an empty one if it is not valid base64.
+    /// Returns the decoded value, or an empty vector if the value is not valid base64.
     pub(super) fn value(&self) -> Vec<u8> {
         STANDARD.decode(self.value.as_deref().unwrap_or_default()).unwrap_or_default()
     }

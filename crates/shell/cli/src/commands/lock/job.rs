@@ -18,11 +18,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
     All,
-    /// Only those in this Unix session, which excludes daemons that the job started.
+    /// Only descendants in the given Unix session. Daemons started by the job have their own
+    /// session and are excluded.
     Session(i32),
 }
 
-/// Makes this process a subreaper, so that no descendant escapes. Returns its Unix session ID.
+/// Makes this process a child subreaper, so that orphaned descendants are reparented to it. Returns
+/// the process's Unix session ID.
 pub(super) fn become_subreaper() -> Result<i32, Failure> {
     let text = "Error starting handler: cannot track child processes; mount /proc";
     let current = Process::current().ok_or_else(|| Failure::new(text))?;
@@ -30,12 +32,13 @@ pub(super) fn become_subreaper() -> Result<i32, Failure> {
     Ok(current.session)
 }
 
-/// Sends SIGTERM, then SIGKILL after [`KILL_GRACE_PERIOD`], and waits for the processes to exit.
+/// Sends SIGTERM to the processes in `scope`, then SIGKILL after [`KILL_GRACE_PERIOD`], and waits
+/// for them to exit.
 ///
 /// # Errors
-/// Fails if any survive, such as those of another user.
+/// Fails if a process survives, for example because it belongs to another user.
 pub(super) async fn terminate(scope: Scope) -> Result<(), Failure> {
-    // A stopped process acts on SIGTERM only once it continues.
+    // Send SIGCONT too, because a stopped process handles SIGTERM only after it is resumed.
     if wait_for_exit(scope, &[Signal::TERM, Signal::CONT], Duration::ZERO).await
         || wait_for_exit(scope, &[], KILL_GRACE_PERIOD).await
         || wait_for_exit(scope, &[Signal::KILL], KILL_GRACE_PERIOD).await
@@ -72,8 +75,8 @@ pub(super) async fn wait_for_exit(scope: Scope, signals: &[Signal], limit: Durat
 
 /// Reaps exited children and lists the remaining descendants; `None` if there are none.
 fn remaining_processes(scope: Scope) -> Option<Vec<Process>> {
-    // `wait` fails with ECHILD once no children remain. Unlike a scan of the process tree, this
-    // cannot miss a process that forks and exits.
+    // `wait` fails with ECHILD once no children remain. That test is more reliable than a scan of
+    // the process tree, which can miss a process that forks and exits during the scan.
     while wait(WaitOptions::NOHANG).ok()?.is_some() {}
     let mut all = descendants(getpid());
     let Scope::Session(session) = scope else { return Some(all) };

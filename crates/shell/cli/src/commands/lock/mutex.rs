@@ -79,8 +79,8 @@ impl DistributedLock for Mutex {
             if self.put(client, "acquire", session).await? {
                 return Ok(true);
             }
-            // Either another session won, and the next query blocks, or the lock-delay is in
-            // effect.
+            // The acquisition failed. If another session now holds the lock, the loop waits for its
+            // release. Otherwise the lock-delay is in effect, so sleep before retrying.
             index = 0;
             let (entry, _) = self.read(client, ReadOptions::default()).await?;
             if entry.is_none_or(|entry| entry.session.is_empty()) {

@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn prunes_holders_with_expired_sessions() {
         let semaphore = Semaphore::new("jobs", 2);
-        // {"Limit":2,"Holders":{"a":true,"b":true}}
+        // Base64 encoding of `{"Limit":2,"Holders":{"a":true,"b":true}}`.
         let value = "eyJMaW1pdCI6MiwiSG9sZGVycyI6eyJhIjp0cnVlLCJiIjp0cnVlfX0=";
         let rows = json!([
             {"Key": "jobs/.lock", "Flags": SEMAPHORE_FLAGS, "Value": value, "ModifyIndex": 7},

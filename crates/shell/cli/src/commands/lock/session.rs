@@ -37,9 +37,11 @@ impl Session {
         client.put("/v1/session/create").json(&body).fetch().await
     }
 
-    /// Renews the session until it is lost: the agent reports it missing, or no renewal succeeds
-    /// before it would expire. The latter covers a dead connection, which the lock watch would not
-    /// notice.
+    /// Renews the session periodically, and returns when the session is lost.
+    ///
+    /// The session is lost if the agent reports it missing, or if no renewal succeeds within
+    /// [`RENEWAL_DEADLINE`]. The deadline detects a dead connection, which the watch on the lock
+    /// would not notice.
     pub(crate) async fn renew_until_lost(&self, client: &Client) {
         let mut deadline = Instant::now() + RENEWAL_DEADLINE;
         let mut delay = RENEW_INTERVAL;
@@ -58,7 +60,8 @@ impl Session {
         }
     }
 
-    /// Destroys the session. If the agent is unreachable, it expires by TTL instead.
+    /// Destroys the session. If the agent is unreachable, the session is left to expire with its
+    /// TTL.
     pub(crate) async fn destroy(&self, client: &Client) {
         let destroy = client.put(&format!("/v1/session/destroy/{}", self.id)).send();
         drop(timeout(DESTROY_TIMEOUT, destroy).await);
@@ -103,7 +106,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn session_is_lost_when_renewal_returns_404() {
         let (agent, client, session) = setup();
-        // The paused clock does not auto-advance while a blocking task runs.
+        // Respond from a blocking task, because Tokio's paused clock does not auto-advance while
+        // such a task runs.
         let responder = tokio::task::spawn_blocking(move || {
             let (mut stream, _) = agent.accept().unwrap();
             assert!(stream.read(&mut [0; 1024]).unwrap() > 0);

@@ -1,10 +1,12 @@
-//! The supervisor process between `consul lock` and its job. It terminates the job if the command
-//! is killed or stopped, which the command cannot do itself.
+//! The supervisor process between `consul lock` and the job that it runs. The supervisor terminates
+//! the job if `consul lock` is killed or stopped and therefore cannot do so itself.
 //!
-//! The job stays in the command's process group and session, so that the terminal, pipelines and
-//! job control treat it like any child. The supervisor leaves both, so that signals to the group do
-//! not reach it. The command controls it by signals: SIGTERM, which the kernel also sends when the
-//! command dies, terminates the job, and SIGURG is a heartbeat.
+//! The job stays in the process group and Unix session of `consul lock`, so that the terminal,
+//! pipelines and job control treat it like any child process. The supervisor moves to a new
+//! session, so that signals sent to that process group do not reach it.
+//!
+//! `consul lock` controls the supervisor with two signals. SIGURG is a heartbeat. SIGTERM
+//! terminates the job; the kernel also sends it when `consul lock` dies.
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -23,15 +25,16 @@ use crate::system::interrupt::Interrupt;
 
 /// The `argv[0]` that runs this binary as a supervisor. Not a user-facing command.
 pub const SUPERVISOR_ARGV0: &str = "consul: job";
-/// Heartbeat signal. It is ignored by default, so an early one is harmless.
+/// Signal that `consul lock` sends to the supervisor as a heartbeat. SIGURG is ignored by default,
+/// so it is harmless if it arrives before the handler is installed.
 pub(super) const HEARTBEAT_SIGNAL: Signal = Signal::URG;
 /// Exit code if the job was terminated because heartbeats stopped. A failed job exits with 1.
 pub(super) const EXIT_HEARTBEAT_LOST: u8 = 3;
 /// Exit code if the job was terminated because this process received SIGTERM or SIGINT.
 pub(super) const EXIT_TERMINATED: u8 = 4;
 
-/// Maximum time between heartbeats. A session that is no longer renewed stays valid for at least 23
-/// seconds, which leaves time for [`job::KILL_GRACE_PERIOD`].
+/// Maximum time between heartbeats before the job is terminated. After renewals stop, the session
+/// stays valid for at least 23 seconds, enough for this timeout plus [`job::KILL_GRACE_PERIOD`].
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time allowed for background processes to exit or daemonize after the program exits.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -67,7 +70,8 @@ async fn run(
     let session = job::become_subreaper()?;
     let program = Command::new(arguments.next().unwrap_or_default()).args(arguments).spawn();
     let program = Pid::from_child(&program.context(context)?);
-    // Fails only for the leader of a process group, which a new child is not.
+    // `setsid` fails only for a process group leader, and the newly spawned supervisor is not a
+    // leader.
     let _ = setsid();
     let status = tokio::select! {
         biased;
@@ -107,7 +111,7 @@ async fn run(
     }
 }
 
-/// Waits for the program, and reaps adopted orphans meanwhile.
+/// Waits for the program to exit, reaping any orphaned descendants that exit in the meantime.
 async fn wait_for_program(program: Pid, exits: &mut unix::Signal) -> WaitStatus {
     loop {
         while let Ok(Some((id, status))) = wait(WaitOptions::NOHANG) {

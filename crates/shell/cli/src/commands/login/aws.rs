@@ -208,8 +208,9 @@ impl Signer<'_> {
         signed_headers(&form, &self.credentials, &self.time)
     }
 
-    /// Builds the signed `iam:GetRole` or `iam:GetUser` request, encoded as headers of the identity
-    /// request, for the server to send. Calls STS first to find the role or user name.
+    /// Builds a signed `iam:GetRole` or `iam:GetUser` request for the Consul server to send, and
+    /// encodes it as extra headers of the `sts:GetCallerIdentity` request. Calls STS first to look
+    /// up the role or user name.
     async fn entity_request_headers(
         &self,
         identity: &ServiceEndpoint<'_>,

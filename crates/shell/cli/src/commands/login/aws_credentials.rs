@@ -6,8 +6,9 @@ use super::aws_remote;
 use super::signature::Credentials;
 use crate::environment::Environment;
 
-/// Tries, in order: environment variables, web identity, the shared files, the container endpoint
-/// and instance metadata. `sts` is the URL at which a web identity is exchanged.
+/// Resolves AWS credentials from the first configured source: environment variables, web identity,
+/// the files in `~/.aws`, the container endpoint, then instance metadata. `sts` is the URL at which
+/// a web identity token is exchanged.
 pub(super) async fn resolve(environment: &Environment, sts: &str) -> Result<Credentials, String> {
     let variable = |name| environment.variable(name).map(str::to_owned);
     if let (Some(key_id), Some(secret)) =

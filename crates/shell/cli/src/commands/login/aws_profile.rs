@@ -18,8 +18,8 @@ pub(super) struct Profile {
 }
 
 impl Profile {
-    /// Reads both files, with the credentials file taking precedence. Missing files are treated as
-    /// empty.
+    /// Loads the profile from the AWS config and credentials files. The credentials file takes
+    /// precedence, and missing files are treated as empty.
     pub(super) fn load(environment: &Environment) -> Result<Self, String> {
         let name = environment.variable("AWS_PROFILE").unwrap_or("default").to_owned();
         let mut settings = BTreeMap::new();

@@ -1,7 +1,7 @@
 //! Fetches temporary AWS role credentials by web identity (EKS), from a container endpoint (ECS,
 //! EKS Pod Identity), or from the instance metadata service (EC2).
 //!
-//! Errors include neither responses nor paths, since both can contain credentials.
+//! Error messages omit response bodies and URL paths, because both can contain credentials.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -18,7 +18,8 @@ use crate::input;
 
 /// Timeout for requests to STS or a container endpoint.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Default timeout of a metadata request. It is short because outside EC2 nothing responds.
+/// Default timeout of an instance metadata request. The timeout is short, because the service never
+/// responds outside EC2.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 const ECS_CREDENTIALS_IP: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 2);
@@ -102,7 +103,8 @@ pub(super) async fn from_container(
         None => environment.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned),
     };
     let headers = token.map(|token| single_header("authorization", &token)).unwrap_or_default();
-    // The client keeps the URL's path as a prefix, without a trailing slash.
+    // The client already prefixes requests with the URL's path, minus any trailing slash. Request
+    // `/` only if the URL has no path or ends with a slash.
     let has_path = url.matches('/').count() > 2 && !url.ends_with('/');
     let client = client(url)?;
     let request = client.get(if has_path { "" } else { "/" }).headers(headers);
@@ -122,8 +124,8 @@ pub(super) async fn from_instance_metadata(
     let limit = seconds.map_or(METADATA_TIMEOUT, |seconds| Duration::from_secs(seconds.into()));
     let ttl = single_header("x-aws-ec2-metadata-token-ttl-seconds", "60");
     let session = send(client.put("/latest/api/token").headers(ttl), limit).await;
-    // With a hop limit of 1, a container gets no response to the token request, but IMDSv1 still
-    // works.
+    // If the instance's hop limit is 1, the IMDSv2 token response never reaches a container. Fall
+    // back to IMDSv1, which needs no token.
     let headers = match session.and_then(require_ok) {
         Ok(token) => {
             single_header("x-aws-ec2-metadata-token", String::from_utf8_lossy(&token.body).trim())
@@ -195,7 +197,7 @@ fn parse_credentials(response: &Response) -> Result<Credentials, String> {
 mod tests {
     use super::{container_url, metadata_url};
 
-    /// Only strings are compared; no test may send a request to these addresses.
+    /// This test only compares URL strings. Tests must never send requests to these addresses.
     #[test]
     fn endpoint_urls_match_aws_sdks() {
         let relative = container_url(Some("/v2/c"), Some("http://127.0.0.1/")).unwrap();

@@ -102,8 +102,8 @@ fn open_browser(url: &str, environment: &Environment) {
     }
 }
 
-/// Waits for the provider's redirect. Tolerates idle connections and unrelated requests, such as
-/// for a favicon.
+/// Waits for the OIDC provider's redirect. Idle connections and unrelated requests, such as a
+/// favicon request, are ignored.
 async fn wait_for_callback(listener: &TcpListener) -> std::io::Result<CallbackParams> {
     let mut connections = JoinSet::new();
     loop {

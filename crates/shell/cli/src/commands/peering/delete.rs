@@ -34,8 +34,9 @@ impl Subcommand for Delete {
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let name = require_flag(&self.name, "name")?;
         let client = call.client(&self.http)?;
-        // Deletion succeeds for any name, so look the peering up first to catch typos. Lookup
-        // errors are ignored: a token may be allowed to delete but not to read.
+        // The API reports success when deleting a nonexistent peering, so look the peering up first
+        // to catch typos. Lookup errors are ignored, because the ACL token may allow deleting but
+        // not reading.
         let may_exist = !matches!(find(&client, name).await, Ok(None));
         client
             .delete(&format!("/v1/peering/{name}"))

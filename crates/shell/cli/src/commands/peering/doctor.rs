@@ -75,8 +75,8 @@ impl Subcommand for Doctor {
     }
 }
 
-/// Formats one line per peering, followed by details and steps if it is unhealthy or `verbose` is
-/// set.
+/// Formats one summary line per peering. Details and remediation steps follow if the peering is
+/// unhealthy or `verbose` is set.
 fn format_diagnoses(diagnoses: &[Diagnosis], verbose: bool) -> String {
     let mut text = String::new();
     for diagnosis in diagnoses {

@@ -28,8 +28,8 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between polls of the peering's state.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Waits until the peering leaves `ESTABLISHING`, so that a subsequent `list` shows the stream.
-/// Errors are ignored here; reading the peering reports them.
+/// Waits briefly for the peering to leave the `ESTABLISHING` state, so that a subsequent `consul
+/// peering list` shows it as connected. Errors end the wait and are not reported.
 async fn wait_for_stream(client: &Client, name: &str, partition: &str) {
     let path = super::api_path(name);
     let poll = async {
@@ -45,7 +45,8 @@ async fn wait_for_stream(client: &Client, name: &str, partition: &str) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    // A slow stream is not a failure: the peering has been established.
+    // A timeout is not an error, because the peering has been established even if its stream is not
+    // up yet.
     let _ = tokio::time::timeout(STREAM_TIMEOUT, poll).await;
 }
 
@@ -81,7 +82,8 @@ impl Subcommand for Establish {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         if !call.args.is_empty() {
-            // Do not echo the arguments: one may be a token whose flag was omitted.
+            // Do not echo the arguments, because they may include a peering token that was passed
+            // without its flag.
             call.print_stderr("Warning: ignoring the positional arguments");
         }
         let is_indirect = self.token == "-" || self.token.starts_with('@');

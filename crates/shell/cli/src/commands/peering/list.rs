@@ -62,7 +62,8 @@ impl Subcommand for List {
         let rows = peerings.iter().map(row);
         let mut table: Vec<Vec<String>> =
             std::iter::once(heading.map(str::to_owned)).chain(rows).map(Vec::from).collect();
-        // Show the partition, since peering names are unique only within one.
+        // Add a partition column for `-partition=*`, because peering names are unique only within a
+        // partition.
         if self.http.partition.as_deref() == Some(ALL_PARTITIONS) {
             let names = peerings.iter().map(|peering| &*peering.partition);
             for (row, partition) in table.iter_mut().zip(std::iter::once("Partition").chain(names))
@@ -75,7 +76,8 @@ impl Subcommand for List {
     }
 }
 
-/// The `PeeringTrouble` field that Proconsul adds to a peering, with the fields that identify it.
+/// A peering's `Trouble` field (its last error, a Proconsul extension), together with the peering's
+/// name, partition and state.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct PeeringTrouble {
@@ -89,7 +91,8 @@ struct PeeringTrouble {
 }
 
 impl PeeringTrouble {
-    /// Returns a note to print below the table, whose columns must match Consul's.
+    /// Returns a notice about the peering's last error, if it has one. The error is not a table
+    /// column, because the columns must match Consul's.
     fn to_notice(&self) -> Option<String> {
         let Self { name, partition, state, trouble } = self;
         let trouble = trouble.as_ref()?.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -28,7 +28,7 @@ pub(crate) struct Read {
 
 /// Polling interval for `-wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Minimum timeout of each request, however little of `-timeout` remains.
+/// Minimum timeout of each request. It applies even if less time than this remains of `-timeout`.
 const MIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Default for Read {
@@ -89,7 +89,8 @@ impl Subcommand for Read {
             _ => self.wait_until_synced(&client, name).await?,
         };
         if format == Format::Json {
-            // Fetch again with `details`, which adds fields to Consul's response.
+            // Fetch the peering again with `?details`, so that the JSON includes Proconsul's
+            // additional fields.
             let request = client.get(&super::api_path(name)).query("details", "");
             let response = request
                 .find()
@@ -123,7 +124,8 @@ impl Read {
             })?;
             let response =
                 response.context(READ_ERROR_CONTEXT)?.ok_or_else(|| not_found_error(name))?;
-            // Take the minimum, because proof request numbers reset when the agent restarts.
+            // Wait for the earliest verification request that this command triggered. Take the
+            // minimum, because request numbers restart when the agent restarts.
             proof_request = proof_request
                 .min(numeric_header(&response, headers::VERIFY_REQUESTED).unwrap_or(u64::MAX));
             if is_synced(&response, proof_request) {
@@ -139,8 +141,8 @@ impl Read {
 
 const READ_ERROR_CONTEXT: &str = "Error reading peering";
 
-/// Returns `true` if both sides are in sync. A peer that supports proofs must have sent one for
-/// request number `proof_request` or later.
+/// Returns `true` if both clusters are in sync. If the peer supports freshness verification, it
+/// must also have completed verification request number `proof_request` or a later request.
 fn is_synced(response: &Response, proof_request: u64) -> bool {
     let is_proved = numeric_header(response, headers::VERIFY_COMPLETED)
         .is_none_or(|proved_request| proved_request >= proof_request);
@@ -151,8 +153,8 @@ fn numeric_header(response: &Response, header: &str) -> Option<u64> {
     response.header(header)?.parse().ok()
 }
 
-/// Formats the freshness and sync status from Proconsul's response headers; empty if the agent
-/// sends none.
+/// Formats the freshness and sync status from Proconsul's response headers. Returns an empty string
+/// if the agent sent no such headers.
 fn format_freshness(response: &Response) -> String {
     let mut lines = String::new();
     let age = response.header(headers::AGE).and_then(|age| age.parse().ok());

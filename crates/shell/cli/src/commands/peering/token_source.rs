@@ -9,7 +9,7 @@ use crate::input;
 use crate::report::Failure;
 use crate::subcommand::Invocation;
 
-/// The parsed input. All fields but the token are empty unless it was JSON.
+/// The parsed `-peering-token` input. Only `token` is set unless the input was JSON.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct TokenSource {

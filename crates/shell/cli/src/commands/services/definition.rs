@@ -27,8 +27,8 @@ impl Definition {
         }
     }
 
-    /// Merges in fields given by their API names. Lists and objects are extended; other values are
-    /// replaced.
+    /// Merges `fields`, keyed by their API names, into the definition. Existing lists and objects
+    /// are extended; other values are replaced.
     pub(super) fn merge(&mut self, fields: Map<String, Value>) {
         let Some(body) = self.body.as_object_mut() else { return };
         for (name, new) in fields {
@@ -79,11 +79,12 @@ pub(super) fn load_definitions(call: &mut Invocation<'_>) -> Result<Vec<Definiti
     Ok(services.into_iter().map(|service| Definition { body: to_api_casing(service) }).collect())
 }
 
-/// Objects with user-defined keys, which are passed through unchanged.
+/// Fields whose values are objects with user-defined keys. Their contents are not converted to the
+/// API's casing.
 const OPAQUE_FIELDS: &[&str] = &["arguments", "config", "header", "meta"];
 
-/// Converts the snake case keys of files to the API's casing: `enable_tag_override` becomes
-/// `EnableTagOverride`.
+/// Converts the snake_case keys of a service definition to the API's casing. For example,
+/// `enable_tag_override` becomes `EnableTagOverride`.
 fn to_api_casing(value: Value) -> Value {
     match value {
         Value::Array(items) => items.into_iter().map(to_api_casing).collect(),
@@ -103,7 +104,7 @@ fn to_api_casing(value: Value) -> Value {
     }
 }
 
-/// Converts the values of a map while keeping its user-defined keys.
+/// Converts the values of a map to the API's casing, leaving the map's user-defined keys unchanged.
 fn convert_map_values(value: Value) -> Value {
     match value {
         Value::Object(object) => object

@@ -116,8 +116,8 @@ impl Export {
         Ok(consumers)
     }
 
-    /// Adds the service and any consumers that it lacks. Returns `None` if the entry has an
-    /// unexpected structure.
+    /// Adds the service to the `exported-services` entry, along with any of `consumers` that are
+    /// not yet listed. Returns `None` if the entry has an unexpected structure.
     fn add_to_entry(
         &self,
         entry: &mut Map<String, Value>,
@@ -163,8 +163,9 @@ impl Export {
     }
 }
 
-/// Adds a `-partition` hint to a name mismatch: an agent in a non-default partition writes there by
-/// default, where the entry must be named after the partition.
+/// Formats the error, suggesting `-partition` if the entry's name does not match its partition. The
+/// mismatch occurs when the agent is in a non-default partition, because writes then default to
+/// that partition.
 fn with_partition_hint(error: &ClientError) -> String {
     match error.api_error_kind() {
         Some(ApiErrorKind::WrongExportsName { partition }) => {

@@ -76,7 +76,8 @@ fn table(rows: &[Value]) -> String {
         let names = row["Consumers"][key].as_array().into_iter().flatten();
         names.filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
     };
-    // Only clusters with tenancy support return these fields.
+    // Only clusters with tenancy support return `Partition` and `Namespace`, so show those columns
+    // only if present.
     let names = |row: &Value| ["Partition", "Namespace"].iter().any(|key| row[key].is_string());
     let show_tenancy = rows.iter().any(names);
     let tenancy_cell = |row: &Value, key: &str| row[key].as_str().unwrap_or("default").to_owned();

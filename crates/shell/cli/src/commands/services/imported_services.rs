@@ -66,7 +66,8 @@ impl Subcommand for ImportedServices {
 }
 
 fn format_table(rows: Vec<ImportedService>) -> String {
-    // Only clusters with tenancy support return these fields.
+    // Only clusters with tenancy support return partitions and namespaces, so show those columns
+    // only if present.
     let show_tenancy = rows.iter().any(|row| {
         [&row.partition, &row.namespace, &row.source_partition].iter().any(|name| !name.is_empty())
     });

@@ -121,8 +121,8 @@ impl Register {
         self.tagged_addresses.iter().map(parse).collect()
     }
 
-    /// Merges the flags into the single service defined by the files. If there are several, ignores
-    /// the flags and returns a warning.
+    /// Merges the flags into the service definition if the files define exactly one. Otherwise,
+    /// returns a warning if any flags were ignored.
     fn merge_flags(
         &self,
         definitions: &mut [Definition],

@@ -9,7 +9,7 @@ use crate::output::go_json::{self, Layout};
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
-/// Output is flushed in batches of this many bytes.
+/// Amount of output to buffer before printing, in bytes.
 const BATCH_BYTES: usize = 64 << 10;
 
 #[derive(Default)]

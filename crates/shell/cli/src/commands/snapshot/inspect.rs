@@ -79,7 +79,7 @@ struct RecordStats {
     size: u64,
 }
 
-/// Statistics by name, largest first.
+/// Record statistics paired with a record type or key prefix, sorted by descending size.
 type NamedStats = Vec<(String, RecordStats)>;
 
 impl Inspect {
@@ -98,7 +98,8 @@ impl Inspect {
         Ok((sorted_by_size(kinds), sorted_by_size(keys)))
     }
 
-    /// Returns the prefix that a record is grouped under, if it is a selected KV entry.
+    /// Returns the key prefix under which a KV record is counted. Returns `None` for other records,
+    /// for keys outside `-kvfilter`, and if `-kvdetails` is not set.
     fn kv_prefix(&self, record: &Record) -> Option<String> {
         let key =
             record.key.as_ref().filter(|key| self.kv_details && key.starts_with(&self.filter))?;

@@ -44,8 +44,8 @@ impl Subcommand for Restore {
         let request = request.upload(Upload { file, remaining: size, progress, done_message });
         let restored = request.send_ok().await.context("Error restoring snapshot")?;
         let report = Report::text("Restored snapshot");
-        // The body lists all warnings, the headers only the first few. Older releases send only the
-        // headers.
+        // Prefer the warnings in the response body, because the headers carry only the first few.
+        // Older agents send only the headers.
         if restored.body.is_empty() {
             return Ok(report.warnings(restored.warnings()));
         }

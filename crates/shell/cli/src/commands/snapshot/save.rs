@@ -54,8 +54,8 @@ impl Subcommand for Save {
         };
         let file =
             with_write_context(&name, PrivateFile::create(&call.environment.resolve_path(&name)))?;
-        // Handle signals only to remove the temporary file. Otherwise keep the default action,
-        // since a write to a pipe may block forever.
+        // Catch signals only if there is a temporary file to remove. Otherwise keep the default
+        // signal action, because a write to a pipe may block forever.
         let interrupt = file.is_temporary().then(Interrupt::listen).transpose();
         let interrupt = interrupt.context("Error saving snapshot")?;
         let saving = save(&client, &name, file, &call.environment.console.terminal);
@@ -88,7 +88,7 @@ async fn save(
     with_write_context(name, file.commit())?;
     let index = download.head.index().unwrap_or(meta.index);
     let text = format!("Saved and verified snapshot to index {index}");
-    // If the archive goes to stdout, the message must not.
+    // If the archive is written to stdout, print the success message to stderr instead.
     let report = if is_stdout { Report::silent().notice(text) } else { Report::text(text) };
     Ok(report.warnings(download.head.warnings()))
 }

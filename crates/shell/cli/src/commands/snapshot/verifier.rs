@@ -6,11 +6,11 @@ use bytes::Bytes;
 use state::{Archive, ArchiveError, ArchiveMeta};
 use tokio::{sync::mpsc, task::JoinHandle};
 
-/// Capacity of the verifier's queue, in chunks of at most a few hundred kB.
+/// Capacity of the verifier's queue, in chunks. Each chunk is at most a few hundred kilobytes.
 const QUEUE_CAPACITY: usize = 4;
 
-/// A background thread that verifies an archive chunk by chunk. It exits when this handle is
-/// dropped.
+/// Handle to a background thread that verifies an archive chunk by chunk. The thread exits when the
+/// handle is dropped.
 pub(super) struct Verifier {
     chunks: mpsc::Sender<Bytes>,
     thread: JoinHandle<Result<ArchiveMeta, ArchiveError>>,

@@ -16,7 +16,7 @@ pub(crate) trait TenancyLevel: Default + 'static {
     /// `true` if objects at this level have metadata.
     const HAS_META: bool;
 
-    /// Help page of the command group. The constants below are the help pages of its subcommands.
+    /// Help page of the command group.
     const GROUP: HelpPage;
     const CREATE: HelpPage;
     const DELETE: HelpPage;

@@ -24,7 +24,7 @@ impl<N: TenancyLevel> Subcommand for List<N> {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, N::FLAG_GROUPS);
         set.string(&mut self.format, "format", super::FORMAT_HELP);
-        // Partitions and namespaces use different names for this flag.
+        // The flag that shows indexes is `-meta` for namespaces but `-show-meta` for partitions.
         let name = if N::HAS_META { "meta" } else { "show-meta" };
         set.switch(&mut self.show_meta, name, super::SHOW_META_HELP);
     }

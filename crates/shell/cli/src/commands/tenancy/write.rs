@@ -14,7 +14,7 @@ use crate::input;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
-/// The API names of a definition's fields.
+/// Fields allowed in a partition or namespace definition, spelled as in the API.
 const FIELDS: &[&str] = &["Name", "Description", "ACLs", "Meta"];
 
 #[derive(Default)]
@@ -54,7 +54,7 @@ impl<N: TenancyLevel> Subcommand for Write<N> {
     }
 }
 
-/// An invalid definition.
+/// An error in a partition or namespace definition file.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum DefinitionError {
     #[error("invalid key \"{0}\"; use Name, Description, ACLs or Meta")]

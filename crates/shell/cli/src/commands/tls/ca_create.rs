@@ -91,7 +91,7 @@ impl Subcommand for CaCreate {
         }
         let params = AgentCaParams {
             common_name: self.common_name,
-            // As in Consul, 0 selects the default lifetime of leaf certificates.
+            // As in Consul, `-days=0` selects one year, the default lifetime of leaf certificates.
             lifetime: lifetime_from_days(if self.days == 0 { 365 } else { self.days })?,
             permitted_domains,
             uri,

@@ -19,7 +19,7 @@ pub(super) struct Handler {
 }
 
 impl Handler {
-    /// Returns `None` if no handler was given.
+    /// Creates a handler from the command's positional arguments. Returns `None` if there are none.
     pub(super) fn new(shell: bool, args: &[String], environment: &Environment) -> Option<Self> {
         let (program, arguments) = args.split_first()?;
         Some(if shell {
@@ -42,7 +42,7 @@ impl Handler {
         let mut text = go_json::to_text(data, Layout::Compact);
         text.push('\n');
         if let Some(mut stdin) = running.0.stdin.take() {
-            // A handler need not read its input.
+            // Ignore write errors, because a handler may exit without reading its input.
             drop(stdin.write_all(text.as_bytes()).await);
         }
         let status = running.0.wait().await.context("Error executing handler")?;
@@ -54,7 +54,8 @@ impl Handler {
     }
 }
 
-/// Guard that sends SIGTERM to the handler and its descendants if the watch stops first.
+/// Guard that sends SIGTERM to the handler and its descendants if it is dropped while the handler
+/// is still running.
 struct TerminateOnDrop(Child);
 
 impl Drop for TerminateOnDrop {

@@ -108,8 +108,9 @@ struct ReplayContext<'a> {
 }
 
 impl ReplayContext<'_> {
-    /// Returns the requests to the same agent, nearest first. Later requests count only within the
-    /// same chapter, and never for a deletion.
+    /// Returns the recorded requests to the command's agent, ordered by distance from the command.
+    /// Requests recorded after the command are included only if they are in the same chapter and
+    /// the command is not a deletion.
     fn requests_by_distance(&self) -> Vec<&Request> {
         let mut requests: Vec<(usize, &Request)> = Vec::new();
         for (step_index, step) in self.recording.steps.iter().enumerate() {
@@ -140,7 +141,8 @@ impl ReplayContext<'_> {
         MockResponse::new("GET", path, request.status, &request.body)
     }
 
-    /// Returns the peering as recorded nearest to the command, if it existed.
+    /// Returns the named peering from the recorded response nearest to the command, or `None` if
+    /// the peering did not exist.
     fn recorded_peering(&self, name: &str) -> Option<Value> {
         for request in self.requests_by_distance() {
             if request.path == format!("/v1/peering/{name}") {
@@ -168,7 +170,8 @@ impl ReplayContext<'_> {
         })
     }
 
-    /// Returns the peerings that the command printed, as recorded nearest to it, in reverse order.
+    /// Builds a list response from the peerings that the recorded command printed. The order is
+    /// reversed so that the CLI must sort them.
     fn peering_list_response(&self) -> MockResponse {
         let printed = self.command.expected().stdout;
         let names: Vec<String> = match serde_json::from_str::<Vec<Value>>(&printed) {

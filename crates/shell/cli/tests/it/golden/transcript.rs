@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::run::Outcome;
 
-/// The steps of all chapters of a recording.
+/// A recorded Consul session: the steps of all its transcript files (chapters), in order.
 pub(super) struct Recording {
     pub(super) steps: Vec<Step>,
 }

@@ -74,7 +74,7 @@ fn assert_covers_all_fields(row: &impl serde::Serialize, table: &[Field], exclud
 
 #[test]
 fn tables_cover_all_serialized_fields() {
-    // Consul cannot filter by these either.
+    // Consul does not support filtering by these fields either.
     const EXCLUDED: [&str; 3] = ["CreateIndex", "ModifyIndex", "Locality"];
     let (node, service) = (sample_node(), sample_service());
     assert_covers_all_fields(&node, NODE, &EXCLUDED);

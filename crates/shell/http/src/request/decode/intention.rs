@@ -19,9 +19,11 @@ pub(crate) struct Body {
     pub(crate) peer: Str,
     pub(crate) destination: Str,
     pub(crate) meta: BTreeMap<Str, Str>,
-    /// Set if the body has a JWT requirement, which only a config entry can change.
+    /// `true` if the body has a JWT requirement. JWT requirements can only be changed through a
+    /// config entry.
     pub(crate) has_jwt: bool,
-    /// The remaining fields, under their config entry names.
+    /// The intention's other fields, keyed by the names that they have in a `service-intentions`
+    /// config entry.
     entry_fields: Map<String, Value>,
     source_tenancy: (Str, Str),
     destination_tenancy: (Str, Str),

@@ -79,7 +79,8 @@ impl Body {
         }
         if let Some(service) = &mut self.service {
             (service.partition, service.namespace) = (partition.clone(), namespace);
-            // Metadata is not validated: earlier releases accepted any, and clients rely on that.
+            // Service metadata is not validated, because earlier releases accepted any metadata and
+            // clients rely on that.
             validate_instance(service).map_err(|error| HttpError::internal(error.to_string()))?;
         }
         let node = Node {

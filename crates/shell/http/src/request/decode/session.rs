@@ -1,4 +1,5 @@
-//! The body of `PUT /v1/session/create`. Unlike other bodies, it may contain unknown keys.
+//! The body of `PUT /v1/session/create`. Unlike other request bodies, this body may contain unknown
+//! keys.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ pub(crate) struct Body {
     ttl: Str,
     checks: Option<Vec<Str>>,
     node_checks: Option<Vec<Str>>,
-    /// Set if `Checks` or `NodeChecks` is `null`, which opts out of the default check.
+    /// `true` if `Checks` or `NodeChecks` is `null`. A `null` list disables the default
+    /// `serfHealth` check.
     has_null_checks: bool,
     service_checks: Nullable<Vec<ServiceCheck>>,
 }
@@ -68,8 +70,8 @@ impl Body {
             HttpError::internal(format!("Invalid Behavior setting '{}'", self.behavior))
         })?;
         let (checks, node_checks) = if self.has_null_checks {
-            // Consul drops the other list too. We keep it, so that a session is invalidated when a
-            // check that it names fails.
+            // If one list is `null`, Consul also discards the other list. Proconsul keeps the other
+            // list, so that the session is invalidated when a listed check fails.
             (self.checks.unwrap_or_default(), self.node_checks.unwrap_or_default())
         } else {
             reconcile_checks(self.checks, self.node_checks)
@@ -97,8 +99,9 @@ impl Body {
     }
 }
 
-/// Reconciles `Checks` and `NodeChecks`. Clients before Consul 1.7 send only the former and newer
-/// ones only the latter; an empty list in either means no checks.
+/// Reconciles the `Checks` and `NodeChecks` fields of a session. Clients before Consul 1.7 send
+/// only `Checks`, and newer clients send only `NodeChecks`. An empty list in either field means no
+/// checks.
 fn reconcile_checks(
     checks: Option<Vec<Str>>,
     node_checks: Option<Vec<Str>>,

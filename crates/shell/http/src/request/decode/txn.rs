@@ -27,8 +27,8 @@ pub(crate) type DecodedOperation = Result<TxnOperation, String>;
 
 /// Decodes all operations. Fails if the body is malformed.
 pub(crate) fn read(bytes: &[u8]) -> Result<Vec<DecodedOperation>, HttpError> {
-    // Count first without allocating: a body can hold millions of operations, each much larger once
-    // decoded.
+    // Count the operations before decoding them. A body can hold millions of operations, and each
+    // takes much more memory once decoded.
     check_operation_count(
         serde_json::from_slice::<Vec<IgnoredAny>>(bytes).map_or(0, |all| all.len()),
     )?;
@@ -41,7 +41,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<DecodedOperation>, HttpError> {
         Value::Array(operations) => operations.as_slice(),
         _ => return Err(undecodable(&"expected a list of operations")),
     };
-    // Count again, because the first pass only handles UTF-8.
+    // Count again, because the first count is 0 for a body that is not plain UTF-8.
     check_operation_count(operations.len())?;
     let read = |(index, operation): (usize, &Value)| {
         let mut malformed = None;
@@ -63,8 +63,9 @@ fn check_operation_count(count: usize) -> Result<(), HttpError> {
     Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, text))
 }
 
-/// Decodes one operation. Sets `malformed` if a value is not base64: that fails the whole request
-/// with 400, whereas an operation's error is a 409, which clients retry.
+/// Decodes one operation. Sets `malformed` if a KV value is not valid base64, so that the whole
+/// request fails with 400. An ordinary operation error would produce a 409, and clients retry on
+/// 409.
 fn decode_operation(
     fields: &mut Fields<'_, '_>,
     malformed: &mut Option<String>,
@@ -157,7 +158,7 @@ fn read_service_operation(fields: &mut Fields<'_, '_>) -> DecodedOperation {
     let (verb, node) = (read_verb(fields, "service"), fields.text("Node"));
     let row = fields.nested("Service", |row| {
         let index = read_cas_index(row);
-        // Fields that agent service responses have and the catalog does not.
+        // Ignore fields that appear in the agent's service responses but not in the catalog.
         row.ignore(&["ContentHash", "Datacenter"]);
         let mut service = node_service::read(row);
         service.modify_index = index?;

@@ -33,7 +33,7 @@ const RESOURCES: [Resource; 13] = [
     Resource::Session,
 ];
 
-/// A permission to test, and the outcome.
+/// A permission that the client asks about, and whether the caller has it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct PermissionCheck {

@@ -56,7 +56,8 @@ pub(crate) async fn oidc_auth_url(call: Call) -> Result<Reply, HttpError> {
     call.json(&AuthUrlResponse { url })
 }
 
-/// Decodes the tenancy and auth method name, and the remaining fields with `rest`.
+/// Decodes a login request body. Returns the tenancy, the auth method name, and the result of
+/// `rest`, a callback that decodes the remaining fields.
 fn read_body<T>(
     call: &Call,
     rest: impl FnOnce(&mut Fields<'_, '_>) -> T,
@@ -73,12 +74,13 @@ fn read_body<T>(
 }
 
 async fn issue_token(call: &Call, request: LogIn) -> Result<Reply, HttpError> {
-    // Any existing token is irrelevant to a login.
+    // Log in as the anonymous caller, because a token sent with the request is irrelevant to a
+    // login.
     let token = call.cluster().operate(&Caller::ANONYMOUS, request).await?;
     call.json(&TokenResponse::from(&*token))
 }
 
-/// `POST /v1/acl/logout`: deletes the request's token, which must come from a login.
+/// `POST /v1/acl/logout`: deletes the request's token. The token must have been created by a login.
 pub(crate) async fn log_out(call: Call) -> Result<Reply, HttpError> {
     require_acls_enabled(&call)?;
     let Some(secret) = caller_secret(&call.caller) else {

@@ -1,4 +1,5 @@
-//! `/v1/acl/templated-polic…`: lists and previews the built-in policy templates.
+//! `/v1/acl/templated-policies` and `/v1/acl/templated-policy/…`: lists and previews the built-in
+//! policy templates.
 
 use model::acl::{Template, TemplatedPolicy};
 use state::query::{self, KeyListPolicy, Query};

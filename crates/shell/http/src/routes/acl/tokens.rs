@@ -89,7 +89,7 @@ pub(crate) async fn create_token(call: Call) -> Result<Reply, HttpError> {
 /// `GET /v1/acl/token/self`
 pub(crate) async fn self_token(call: Call) -> Result<Reply, HttpError> {
     require_acls_enabled(&call)?;
-    // Distinguish an unknown token from one that lacks permissions.
+    // Resolve the token first, to distinguish an unknown token from a token that lacks permissions.
     let identity = call.cluster().identify(&call.caller);
     let is_known = identity.is_ok();
     let secret = caller_secret(&call.caller).filter(|_| is_known);
@@ -178,7 +178,8 @@ async fn read_expanded_token(call: &Call, accessor: Str) -> Result<Reply, HttpEr
     Ok(call.json(&ExpandedTokenResponse::new(&expanded, default, down, node))?.with_meta(&meta))
 }
 
-/// Returns Consul's error for a missing token: 403, with the text that clients match on.
+/// Returns Consul's error for a missing or expired token: status 403 with the text "ACL not found",
+/// which clients match on.
 fn token_not_found(reason: &str) -> HttpError {
     HttpError::new(StatusCode::FORBIDDEN, format!("token {reason}: ACL not found"))
 }

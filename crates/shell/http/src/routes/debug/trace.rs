@@ -46,7 +46,8 @@ struct TraceStream {
     start_time: SystemTime,
     duration: Duration,
     stage: Stage,
-    /// Number of requests emitted so far; also the ID of each request's events.
+    /// Number of requests traced so far. The current count serves as the ID of a request's begin
+    /// and end events.
     request_count: u64,
 }
 
@@ -102,8 +103,8 @@ impl TraceStream {
         }
     }
 
-    /// Returns the next events. Empty once the duration has elapsed, the agent stops or the caller
-    /// loses permission.
+    /// Returns the next trace events. Returns an empty list once the duration has elapsed, the
+    /// agent stops or the caller loses permission.
     async fn next_events(&mut self) -> Vec<Value> {
         let mut events = Vec::new();
         while events.is_empty() {
@@ -152,7 +153,8 @@ impl TraceStream {
         self.request_count += 1;
         let text = |name: &str| fields.get(name).and_then(Value::as_str).unwrap_or_default();
         let name = format!("{} {}", text("method"), text("endpoint"));
-        // A blocking query may have started long before the trace.
+        // A blocking query may have started long before the trace did, so its begin event is
+        // clamped to the start of the trace.
         let elapsed = fields.get("micros").and_then(Value::as_u64).unwrap_or_default();
         let event = |phase: &str, at: u64| {
             json!({

@@ -55,7 +55,7 @@ fn render_metrics(gauges: &[Gauge], readings: &[Reading], names: &MetricNames) -
 #[derive(Default)]
 struct Exposition {
     text: String,
-    /// Name of the current metric: original and sanitized.
+    /// The original and the sanitized name of the metric being written.
     current: (String, String),
 }
 

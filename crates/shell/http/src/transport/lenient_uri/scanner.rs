@@ -3,17 +3,18 @@
 
 use memchr::memchr;
 
-/// Maximum buffered length of an incomplete line, in bytes. Framing-related lines are shorter.
+/// Maximum buffered length of an incomplete line, in bytes. Lines that affect body framing
+/// (`Content-Length`, `Transfer-Encoding`, chunk sizes) are normally much shorter.
 const MAX_LINE_BYTES: usize = 256;
 
-/// Tracks HTTP/1 message framing to find the start of each request. Input that hyper rejects need
-/// not be parsed, because it ends the connection.
+/// Tracks HTTP/1 message framing to find the start of each request. The scanner need not handle
+/// malformed input precisely, because hyper closes the connection on such input.
 #[derive(Debug, Default)]
 pub(super) struct RequestScanner {
     state: ScanState,
     /// Buffered prefix of an incomplete line.
     line: Vec<u8>,
-    /// Body framing declared by the headers so far.
+    /// The body length declared by the headers read so far.
     body: BodyLength,
 }
 
@@ -119,7 +120,8 @@ impl RequestScanner {
             if end.is_some() {
                 let is_truncated = fragment.len() > capacity;
                 let line = std::mem::take(&mut self.line);
-                // A truncated line could yield the wrong body length.
+                // Stop scanning if a truncated line affects framing, because it could yield the
+                // wrong body length.
                 let is_ambiguous = is_truncated && self.affects_framing(&line);
                 self.state = if is_ambiguous { ScanState::Invalid } else { self.next_state(&line) };
             }
@@ -141,14 +143,15 @@ impl RequestScanner {
     fn next_state(&mut self, line: &[u8]) -> ScanState {
         let line = match (line.strip_suffix(b"\r"), self.state) {
             (Some(line), _) => line,
-            // hyper treats a bare LF as part of the trailer.
+            // In trailers, hyper does not treat a bare LF as a line ending, so the framing is
+            // ambiguous.
             (None, ScanState::Trailers) => return ScanState::Invalid,
             (None, _) => line,
         };
         match self.state {
             ScanState::ChunkSize => match parse_chunk_size(line) {
                 Some(0) => ScanState::Trailers,
-                // Includes the CRLF after the chunk.
+                // Add two bytes for the CRLF that follows the chunk data.
                 Some(size) => ScanState::Data { remaining: size.saturating_add(2), chunked: true },
                 None => ScanState::Invalid,
             },
@@ -199,8 +202,8 @@ fn parse_number(text: &[u8], radix: u32) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// Returns the number of bytes to escape in a second request, after one with these headers and
-    /// body.
+    /// Scans a request with the given headers and body, followed by `GET /<>`. Returns the number
+    /// of bytes that the scanner marks for escaping.
     fn escapes_in_next_request(headers: &str, body: &str) -> usize {
         let sent = format!("PUT /a HTTP/1.1\r\n{headers}\r\n\r\n{body}GET /<> HTTP/1.1\r\n\r\n");
         RequestScanner::default().scan(sent.as_bytes()).len()

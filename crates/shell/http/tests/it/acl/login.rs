@@ -279,7 +279,8 @@ async fn aws_iam_binding_rules_select_on_role_path_and_tags() {
     let identities = token.json()["ServiceIdentities"].clone();
     assert_eq!(identities.as_array().map(Vec::len), Some(1), "{identities}");
     assert_eq!(identities[0]["ServiceName"], "web");
-    // The signatures cover all headers including `Host`, so they must be forwarded unchanged.
+    // The AWS signatures cover all headers including `Host`, so the headers must be forwarded
+    // unchanged.
     let requests = aws.requests.lock().unwrap().clone();
     let has = |request: &str, line: &str| request.to_lowercase().contains(&line.to_lowercase());
     assert!(has(&requests[0], "\r\nhost: sts.amazonaws.com\r\n"), "{requests:?}");
@@ -378,7 +379,7 @@ async fn refetches_provider_keys_only_for_unknown_key() {
     acl.put("/v1/acl/auth-method", method.clone()).await;
     let rule = json!({"AuthMethod": "j", "BindType": "service", "BindName": "web"});
     acl.put("/v1/acl/binding-rule", rule).await;
-    // Returns the login status and the number of provider requests.
+    // Logs in, and returns the response status and the number of requests sent to the provider.
     let log_in = async |key: &KeyPair| {
         provider.requests.lock().unwrap().clear();
         let bearer = sign_jwt(

@@ -1,4 +1,5 @@
-//! Mistakes in policies and tokens cause an error or a warning, and never grant extra permissions.
+//! Tests that mistakes in policies and tokens cause an error or a warning, and never grant extra
+//! permissions.
 
 use http::Request;
 use http_body_util::{BodyExt, Full};

@@ -21,7 +21,7 @@ pub(super) const MANAGEMENT_TOKEN: &str = "root";
 pub(super) struct DenyCluster {
     pub(super) agent: Agent,
     api: HttpApi,
-    /// Token secrets, keyed by their names in the table.
+    /// Token secrets, keyed by the token names used in the permission table.
     secrets: BTreeMap<String, Option<String>>,
 }
 
@@ -63,7 +63,8 @@ impl DenyCluster {
         self.secrets[name].as_deref()
     }
 
-    /// Sends a table request, replacing `NEW` with a unique name derived from `number`.
+    /// Sends a request from the permission table, replacing the placeholder `NEW` with a unique
+    /// name derived from `number`.
     pub(super) async fn send_row(
         &self,
         request: &TableRequest,
@@ -93,7 +94,7 @@ impl DenyCluster {
         let text = |value: &http::HeaderValue| value.to_str().unwrap().to_owned();
         let headers =
             parts.headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect();
-        // The monitor endpoint streams forever.
+        // Limit the time spent reading the body, because the monitor endpoint streams forever.
         let bytes = timeout(Duration::from_millis(50), body.collect());
         let bytes = bytes.await.map_or_else(|_| Bytes::new(), |body| body.unwrap().to_bytes());
         let body = String::from_utf8_lossy(&bytes).into_owned();
@@ -125,7 +126,8 @@ impl DenyCluster {
         }
     }
 
-    /// Creates a token with these rules or links and returns its secret.
+    /// Creates a token and returns its secret. If `rules` is not empty, the token gets a new policy
+    /// with those rules; otherwise `links` is used as the token's request body.
     pub(super) async fn create_token(&self, name: &str, rules: &str, links: Value) -> String {
         let mut token = links;
         if !rules.is_empty() {
@@ -141,7 +143,8 @@ impl DenyCluster {
         created.json()["SecretID"].as_str().unwrap().to_owned()
     }
 
-    /// Creates a token for each permission, covering all resource names.
+    /// Creates one token for each ACL resource and access level. Each token's rule applies to all
+    /// names of that resource.
     pub(super) async fn create_tokens(&mut self) {
         let mut tokens: Vec<(String, String, Value)> = Vec::new();
         for level in ["read", "write"] {

@@ -21,8 +21,8 @@ async fn expect_status(
     response
 }
 
-/// Starts a cluster with checked services in two namespaces, a key and a peering. Also returns a
-/// token that can write the service `mine`.
+/// Starts a cluster that has services with health checks in two namespaces, a KV entry and a
+/// peering. Also returns a token that can write the service `mine`.
 async fn populated_cluster() -> (DenyCluster, String) {
     let fixture = DenyCluster::start().await;
     let all = Some(MANAGEMENT_TOKEN);
@@ -146,8 +146,8 @@ async fn hidden_rows_are_indistinguishable_from_absent() {
     fixture.agent.shutdown().await;
 }
 
-/// Cached results and certificates are shared between callers. Covers acl/A-14, acl/A-20, acl/A-23,
-/// acl/A-25 and acl/A-50.
+/// Query results and certificates are cached across callers, so each caller's ACLs must still be
+/// applied. Covers acl/A-14, acl/A-20, acl/A-23, acl/A-25 and acl/A-50.
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_results_are_filtered_per_caller() {
     let (fixture, service_token) = populated_cluster().await;
@@ -183,7 +183,8 @@ async fn cached_results_are_filtered_per_caller() {
     // Both queries block on the same change.
     let path = format!("{path}&index={}&wait=10m", index.max(other));
     let change = async {
-        // A round trip of another request ensures that the blocking queries are registered.
+        // Complete another request first, so that the blocking queries are already waiting when the
+        // change is made.
         fixture.call("GET", "/v1/status/leader", String::new(), None).await;
         put("k/3").await;
     };

@@ -1,4 +1,5 @@
-//! Parser for the permission table, whose header documents the format.
+//! Parser for the permission table, `data/rights.txt`. The format is documented at the top of that
+//! file.
 
 #[derive(Clone, Debug)]
 pub(super) struct TableRequest {

@@ -22,9 +22,10 @@ pub(crate) enum LogFileName {
     Current,
     /// A segment under construction: `raft.db.tmp`.
     Temporary,
-    /// The minimum expected end of the log: `raft.db.watermark`.
+    /// The file that records how far the log must at least extend: `raft.db.watermark`.
     Watermark,
-    /// The torn tail most recently dropped at startup: `raft.db.dropped`.
+    /// A copy of the incomplete record that was most recently dropped from the end of the log at
+    /// startup: `raft.db.dropped`.
     Dropped,
 }
 
@@ -93,8 +94,8 @@ pub(super) struct FsDirectory {
     locks: Mutex<Locks>,
 }
 
-/// The locked file handles. A lock belongs to one open file description, so the files can still be
-/// reopened.
+/// File handles that hold the inter-process locks. A lock belongs to one open file description, so
+/// this process can still open the same files again.
 #[derive(Debug, Default)]
 struct Locks {
     current: Option<Arc<File>>,
@@ -132,7 +133,8 @@ impl LogDirectory for FsDirectory {
         let mut locks = self.locks();
         if name == LogFileName::Current && locks.current.is_none() {
             lock(&file)?;
-            // The previous lock holder may have rotated to a new file.
+            // The process that held the lock before may have rotated the log since this file was
+            // opened. In that case the locked file is no longer `raft.db`.
             if fs::metadata(&path)?.ino() != file.metadata()?.ino() {
                 return Err(io::ErrorKind::ResourceBusy.into());
             }
@@ -154,8 +156,9 @@ impl LogDirectory for FsDirectory {
             abandoned.unlock()?;
         }
         let path = self.path(name);
-        // Earlier releases created the log under this name and then linked it, so a crash may have
-        // left both names.
+        // Earlier releases created the log under the temporary name and then hard-linked it to
+        // `raft.db`. After a crash both names may refer to the live log, which must not be
+        // truncated below.
         if let (Some(current), Ok(existing)) = (&locks.current, fs::metadata(&path))
             && current.metadata()?.ino() == existing.ino()
         {
@@ -198,8 +201,8 @@ impl LogDirectory for FsDirectory {
     fn unlock(&self) {
         let Locks { current, temporary } = std::mem::take(&mut *self.locks());
         for file in [current, temporary].into_iter().flatten() {
-            // Readers may still hold the file, so unlock explicitly. On failure, the lock is
-            // released with the last reader.
+            // Unlock explicitly, because readers may keep the file open. If unlocking fails, the
+            // lock is released when the last reader closes the file.
             let _ = file.unlock();
         }
     }
@@ -233,7 +236,8 @@ impl RandomAccessFile for LogFile {
 
     #[cfg(target_os = "linux")]
     fn preallocate(&self, Range { start, end }: Range<u64>) {
-        // Only an optimization. A full disk is reported by the writes themselves.
+        // Ignore errors, because preallocation is only an optimization. If the disk is full, the
+        // next write reports it.
         let _ = rustix::fs::fallocate(
             &*self.0,
             rustix::fs::FallocateFlags::empty(),
@@ -243,13 +247,14 @@ impl RandomAccessFile for LogFile {
     }
 
     fn drop_page_cache(&self) {
-        // Sync first, as only clean pages can be dropped. Errors will resurface in the next commit.
+        // Sync first, because only clean pages can be dropped. Errors are ignored here; the next
+        // commit reports them again.
         let _ = self.0.sync_data();
         let _ = rustix::fs::fadvise(&*self.0, 0, None, rustix::fs::Advice::DontNeed);
     }
 }
 
-/// An in-memory folder.
+/// An in-memory log directory.
 #[derive(Debug, Default)]
 pub(super) struct MemoryDirectory(Mutex<BTreeMap<LogFileName, Arc<MemoryFile>>>);
 

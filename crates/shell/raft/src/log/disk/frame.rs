@@ -33,8 +33,8 @@ const METADATA_KINDS: [(u8, MetadataKey); 4] = [
     (4, MetadataKey::Purged),
 ];
 
-/// Appends a frame to `bytes`. Clients cannot know the segment's `salt`, so entry data cannot be
-/// mistaken for a frame.
+/// Appends a frame to `bytes`. The checksum includes the segment's random `salt`. Clients cannot
+/// know the salt, so they cannot craft entry data that looks like a valid frame.
 pub(super) fn write<'a>(
     bytes: &mut Vec<u8>,
     salt: u64,
@@ -112,15 +112,16 @@ impl<'f> FrameReader<'f> {
         Ok(Some(Items(&body[HEADER_LEN..])))
     }
 
-    /// Returns `true` if a valid later frame exists further on. The missing frame was then once
-    /// durable, because each frame is synced before the next is written.
+    /// Returns `true` if a valid frame with a higher number exists later in the file. That
+    /// indicates corruption rather than a torn write: each frame is synced before the next is
+    /// written, so the missing frame was once durable.
     pub(super) fn has_later_frame(&mut self) -> io::Result<bool> {
         let (number, end) = (self.number, self.end);
         if self.has_only_zeros_left()? {
             return Ok(false);
         }
         for at in self.offset + 1..end.saturating_sub(HEADER_LEN as u64 - 1) {
-            // A segment cannot hold more frames than bytes.
+            // Skip implausible frame numbers: a segment cannot hold more frames than it has bytes.
             let later = |found: u64| found > number && found - number < end;
             if self.valid_frame_len(at, later)?.is_some() {
                 return Ok(true);
@@ -138,7 +139,8 @@ impl<'f> FrameReader<'f> {
         Ok(self.read_at(self.offset, left)?.is_some_and(|rest| rest == vec![0; rest.len()]))
     }
 
-    /// Returns the length of the frame at `at`, if it is valid and its number satisfies `expected`.
+    /// Returns the length of the frame at `offset`, if the frame is valid and its number satisfies
+    /// `expected`.
     fn valid_frame_len(
         &mut self,
         at: u64,
@@ -159,7 +161,7 @@ impl<'f> FrameReader<'f> {
         Ok(is_valid.then_some(frame_len))
     }
 
-    /// Reads `len` bytes at `at`, or returns `None` if out of bounds.
+    /// Reads `len` bytes at `offset`, or returns `None` if the range is out of bounds.
     fn read_at(&mut self, at: u64, len: u64) -> io::Result<Option<&[u8]>> {
         if at.checked_add(len).is_none_or(|end| end > self.end) {
             return Ok(None);

@@ -1,5 +1,5 @@
-//! Migration from the redb-based log of earlier releases. The new log replaces it atomically, so a
-//! crash leaves one or the other. Only this module uses redb.
+//! Migrates the redb-based log of earlier releases to the segment format. The new log replaces the
+//! old log atomically, so exactly one of them exists after a crash. Only this module uses redb.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -49,7 +49,8 @@ pub(super) fn migrate(
     };
     let mut builder = Database::builder();
     builder.set_cache_size(CACHE_BYTES);
-    // Checks the whole file. Otherwise damage may go unnoticed, or cause a panic later.
+    // Verify the whole file when opening it. Otherwise corruption could go unnoticed, or cause a
+    // panic later.
     builder.set_check_integrity_on_open(true);
     let database =
         builder.create_with_backend(Backend(file.clone())).map_err(|error| failed(error.into()))?;

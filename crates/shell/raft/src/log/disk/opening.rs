@@ -18,7 +18,7 @@ pub(super) const RESTORE_HINT: &str = "restore the data directory from a backup,
 /// Free disk space required to create a log, in bytes.
 const MIN_FREE_BYTES: usize = 256 << 10;
 
-/// Creates a log atomically with respect to crashes.
+/// Creates a new log. A crash during creation leaves either a complete log or none.
 pub(super) fn create_log(folder: Arc<dyn LogDirectory>) -> io::Result<Log> {
     let server = stored::encode(&rt::random());
     let metadata = MetadataRecords::from([(MetadataKey::ServerId, server.into())]);
@@ -36,7 +36,8 @@ pub(super) fn load(folder: &Arc<dyn LogDirectory>, name: &Path) -> Result<Option
     let failed = |source| io_error("open", name, source);
     let mut older = folder.older_segments().map_err(failed)?;
     let Some(file) = folder.open(LogFileName::Current).map_err(failed)? else {
-        // A crash may have preceded the rename of the newest segment.
+        // `raft.db` is missing. A crash during rotation may have left the newest segment under its
+        // temporary name.
         let unfinished = folder.open(LogFileName::Temporary).map_err(failed)?;
         let is_valid = unfinished
             .is_some_and(|file| Segment::read(file, None, &mut MetadataRecords::new()).is_ok());
@@ -51,8 +52,8 @@ pub(super) fn load(folder: &Arc<dyn LogDirectory>, name: &Path) -> Result<Option
             }
         };
     };
-    // After a kill or a failed sync, readable data may not be durable. Sync it before appending
-    // anything.
+    // After a process kill or a failed sync, the file may hold data that is readable but not yet
+    // durable. Sync it before appending anything.
     file.sync().map_err(|error| io_error("write", name, error))?;
     file.drop_page_cache();
     let length = file.len().map_err(|error| io_error("read", name, error))?;
@@ -83,8 +84,8 @@ pub(super) fn load(folder: &Arc<dyn LogDirectory>, name: &Path) -> Result<Option
     Ok(Some(log))
 }
 
-/// Returns the number of a missing segment that held unpurged entries, and the first index still
-/// present.
+/// Detects a missing segment that held unpurged entries. Returns that segment's number and the
+/// first entry index that is still present, or `None` if no such segment is missing.
 pub(super) fn missing_segment(log: &Log) -> Option<(u64, u64)> {
     let oldest = log.older.first().map_or(log.current.number, |oldest| oldest.number);
     let starts = log.older.iter().map(|segment| segment.entries.start);
@@ -93,8 +94,9 @@ pub(super) fn missing_segment(log: &Log) -> Option<(u64, u64)> {
     (oldest > 1 && first > needed).then(|| (oldest - 1, first))
 }
 
-/// Reads older segments, newest first, until one is missing. Segments before the gap were deleted,
-/// though a crash may resurrect them.
+/// Reads the older segments, newest first, and stops at the first gap in their numbers. Segments
+/// before a gap are ignored. They were already deleted, but a crash can undo a deletion that was
+/// not yet durable.
 fn read_older_segments(log: &mut Log, numbers: &[u64], name: &Path) -> Result<(), OpenError> {
     let mut segments: Vec<Arc<Segment>> = Vec::new();
     let (mut next, mut until) = (log.current.number, log.current.first_frame());

@@ -45,7 +45,9 @@ impl<'c> CommitPlan<'c> {
         plan
     }
 
-    /// Makes `index` the next entry's index. `first` is the index of the plan's first entry.
+    /// Adjusts the plan so that the next appended entry gets `index`. Drops planned entries from
+    /// `index` on, or starts a new segment if `index` is outside the planned range. `first` is the
+    /// index of the plan's first entry.
     fn continue_at(&mut self, index: u64, first: u64) {
         match index.checked_sub(first).and_then(|retained| usize::try_from(retained).ok()) {
             Some(retained) if retained <= self.entries.len() => self.entries.truncate(retained),

@@ -21,8 +21,9 @@ const HEADER_LEN: usize = 48;
 /// Minimum distance between seek points, in bytes.
 const SEEK_POINT_INTERVAL: u64 = 64 << 10;
 
-/// Preallocation step, in bytes. A sync is slower when the file length changes. Crash recovery
-/// scans these bytes.
+/// Amount of file space that is preallocated at a time, in bytes. Preallocation speeds up syncs,
+/// because a sync is slower when the file length changes. The value is small because crash recovery
+/// scans the unused space.
 const PREALLOCATION_BYTES: u64 = 64 << 10;
 
 /// The log's metadata records.
@@ -35,7 +36,8 @@ pub(super) struct Segment {
     /// Sequence number, consecutive across segments.
     pub(super) number: u64,
     salt: u64,
-    /// Indexes of the entries that are not superseded.
+    /// Index range of this segment's entries, excluding entries that a later segment has
+    /// superseded.
     pub(super) entries: Range<u64>,
     /// Offset of the end of the last frame.
     pub(super) end: u64,
@@ -101,8 +103,8 @@ impl Segment {
         })
     }
 
-    /// Reads a segment and collects its metadata in `rows`. If the frame number `until` is given,
-    /// all frames before it must be intact; otherwise the last frame may be torn.
+    /// Reads a segment and collects its metadata records in `rows`. If `until` is given, all frames
+    /// with a lower number must be intact. Otherwise the last frame may be incomplete.
     pub(super) fn read(
         file: Arc<dyn RandomAccessFile>,
         until: Option<u64>,
@@ -176,7 +178,8 @@ impl Segment {
     /// Writes a frame after the last one, and syncs it.
     pub(super) fn write(&mut self, frame: &[u8]) -> io::Result<()> {
         let length = frame.len() as u64;
-        // Large frames would exhaust the preallocated space immediately.
+        // Preallocate only for small frames. A large frame would use up the preallocated space at
+        // once.
         if self.end + length > self.allocated && length < PREALLOCATION_BYTES / 8 {
             self.allocated = self.end + PREALLOCATION_BYTES;
             self.file.preallocate(self.end..self.allocated);
@@ -185,7 +188,8 @@ impl Segment {
         self.file.sync()
     }
 
-    /// Releases unused preallocated space. Best effort, since zeros never parse as a frame.
+    /// Releases unused preallocated space. Errors are ignored, because leftover zeros are never
+    /// mistaken for a frame.
     pub(super) fn trim(&self) {
         if self.allocated > self.end {
             let _ = self.file.set_len(self.end);

@@ -106,7 +106,8 @@ proptest! {
             }
             end += step.appended;
             if let Some(retained) = step.purged {
-                // Sometimes past the last entry, as after installing a snapshot.
+                // The purge index is sometimes past the last entry, as it is after a snapshot is
+                // installed.
                 let upto = (end + 5).saturating_sub(retained).max(first);
                 changes.extend(purge(upto));
                 terms = terms.split_off(&(upto + 1));
@@ -168,7 +169,8 @@ fn missing_segment_error_names_the_file() {
     let missing =
         format!("{:?} cannot be used: the segment is missing", newest.to_path("raft.db".as_ref()));
     assert!(message.starts_with(&missing), "{message}");
-    // Rejected even if a snapshot covers the entries: Raft reads the log from its first entry.
+    // A missing segment is an error even if a snapshot covers its entries, because Raft reads the
+    // log from its first entry.
     let mut image = intact.clone();
     image.remove(&LogFileName::Older(1));
     let message =

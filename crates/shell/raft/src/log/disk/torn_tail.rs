@@ -1,6 +1,6 @@
-//! Handling of bytes after the last complete frame. They usually come from an unacknowledged write
-//! interrupted by a crash, but corruption looks the same, so they are logged and copied before the
-//! next commit overwrites them.
+//! Handles bytes that follow the last complete frame of the log. Such bytes usually come from an
+//! unacknowledged write that a crash interrupted, but corruption looks the same. They are therefore
+//! logged and copied to a file before the next commit overwrites them.
 
 use std::{io, ops::Range, path::Path};
 
@@ -9,8 +9,9 @@ use super::{Log, folder::LogFileName};
 /// Read size, in bytes.
 const READ_BLOCK_BYTES: usize = 256 << 10;
 
-/// Logs a warning and keeps a copy, unless only preallocated zeros follow the last frame. `name` is
-/// the path of `raft.db`.
+/// Logs a warning about any bytes after the last complete frame, and copies them to
+/// `raft.db.dropped`. Does nothing if they are only preallocated zeros. `name` is the path of
+/// `raft.db`.
 pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
     let start = log.current.end;
     let mut end = start;
@@ -23,7 +24,7 @@ pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
     if end == start {
         return Ok(());
     }
-    // A full disk must not prevent startup.
+    // Continue if the copy fails, because a full disk must not prevent startup.
     let copy_path = match save_dropped_bytes(log, start..end) {
         Ok(()) => LogFileName::Dropped.to_path(name).display().to_string(),
         Err(error) => format!("none ({error})"),

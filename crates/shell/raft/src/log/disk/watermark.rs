@@ -1,9 +1,9 @@
-//! `raft.db.watermark` records the end of the log at its last commit. The log alone cannot
-//! distinguish lost entries from a torn write, or a deleted file from a first start.
+//! `raft.db.watermark` records where the log ended at its last commit. Without it, lost entries
+//! would be indistinguishable from a torn write, and a deleted log from a first start.
 //!
-//! The watermark is written after the commit's sync and before its acknowledgement, and is never
-//! synced itself, so it is never ahead of the disk. It is exact after a process kill, and may lag
-//! or be torn after a power failure.
+//! The watermark is written after the commit is synced and before the commit is acknowledged, so it
+//! is never ahead of the durable log. The watermark file itself is never synced. It is exact after
+//! a process kill, but may be outdated or torn after a power failure.
 //!
 //! ```text
 //! checksum u32 │ next frame number u64 │ next entry index u64
@@ -38,7 +38,8 @@ pub(super) struct Watermark {
 }
 
 impl Watermark {
-    /// Records a durable commit. A failure leaves a lower watermark, which is still valid.
+    /// Records the end of the log after a durable commit. A failed write is only logged, because
+    /// the previous, lower watermark is still valid.
     pub(super) fn advance(&self, log: &Log) {
         let written = self.write(&*log.folder, &encode(log.current.next_frame, log.next_index()));
         let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);

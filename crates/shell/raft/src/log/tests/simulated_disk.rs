@@ -170,8 +170,9 @@ impl State {
         self.maybe_crash();
     }
 
-    /// Records a crash at random. A random subset of unsynced writes, some of them torn by sector,
-    /// reaches the disk.
+    /// With a probability of one half, records the disk image that a crash at this point could
+    /// leave. A random subset of the unsynced writes reaches that image, some of them only in part,
+    /// sector by sector.
     fn maybe_crash(&mut self) {
         const SECTOR: usize = 512;
         let Some(recorder) = &mut self.recorder else { return };

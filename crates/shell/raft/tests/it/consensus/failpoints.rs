@@ -18,7 +18,7 @@ async fn assert_recovered(directory: &Path, acknowledged: &[String]) {
 async fn failed_commit_is_not_acknowledged_and_reports_cause() {
     for point in ["raft-before-commit", "raft-after-commit"] {
         let directory = tempfile::tempdir().unwrap();
-        // The hundredth call and all after it fail.
+        // The first 100 calls of the failpoint succeed, and all later calls fail.
         let mut writer =
             WriterProcess::start(directory.path(), &format!("{point}=100*off->return"));
         let acknowledged = writer.wait_for_exit();

@@ -104,7 +104,8 @@ async fn writes_in_flight_are_bounded_in_bytes() {
     let options =
         Options { max_in_flight_bytes: 100_000, ..Options::new(Storage::Memory, ADDRESS) };
     let consensus = open_ready(options).await.unwrap();
-    // Ten times the in-flight limit, plus one write that exceeds it alone.
+    // The writes total ten times the in-flight limit, followed by one write that exceeds the limit
+    // on its own.
     let sizes = (0..40).map(|_| 25_000).chain([300_000]);
     let writers: Vec<_> = sizes
         .enumerate()

@@ -104,7 +104,7 @@ async fn missing_log_is_not_recreated_beside_snapshots() {
         ),
         "{error}"
     );
-    // Earlier releases left no watermark.
+    // Simulate the data directory of an earlier release, which had no watermark file.
     fs::remove_file(directory.path().join("raft/raft.db.watermark")).unwrap();
     let error =
         Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();

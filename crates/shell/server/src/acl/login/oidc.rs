@@ -33,7 +33,8 @@ pub struct BeginOidc {
     pub meta: BTreeMap<Str, Str>,
 }
 
-/// Builds the provider's authorization URL, with a signed `state` that carries the login.
+/// Builds the provider's authorization URL. The details of the pending login are encoded in the
+/// URL's signed `state` parameter.
 pub(super) async fn login_url(
     method: &AuthMethod,
     provider: &Method,
@@ -157,7 +158,8 @@ async fn exchange_code(
     Err(format!("{display_url} returned {}", reasons.join(", then ")))
 }
 
-/// Fetches the claims from the provider's userinfo endpoint; null if it has none.
+/// Fetches the claims from the provider's userinfo endpoint. Returns JSON null if the provider has
+/// no such endpoint or issued no access token.
 async fn fetch_userinfo(
     settings: &OidcSettings,
     key_cache: &ProviderKeyCache,

@@ -81,7 +81,8 @@ pub(super) async fn check_provider(
     }
 }
 
-/// Checks that the setting `name`, unless it is empty, holds a certificate.
+/// Checks that `pem` is empty or contains a valid certificate. `name` is the setting to report in
+/// the error.
 fn check_ca(name: &str, pem: &str) -> Result<(), String> {
     if pem.is_empty() || pki::https_client_config(pem, Vec::new).is_ok() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! A restored CA is kept only if it can sign.
+//! Tests that a restored CA is kept only if it can sign certificates.
 
 use model::connect::{CaSettings, CaState};
 use state::{Envelope, FORMAT, RequestId};

@@ -9,8 +9,8 @@ use state::{Command, RequestId, query};
 
 use crate::{RpcError, peers::PeeringManager};
 
-/// Maximum wait for the removal. Removing a large peering continues in the background, in state
-/// `DELETING`.
+/// Maximum time to wait for a deleted peering to be removed. After the timeout, the peering stays
+/// in state `DELETING` while removal continues in the background.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request to delete a peering.
@@ -21,7 +21,7 @@ pub struct DeletePeering {
     pub name: Str,
 }
 
-/// Deletes a peering. Succeeds if it does not exist.
+/// Deletes a peering. Deleting a peering that does not exist succeeds.
 ///
 /// # Errors
 /// Fails if peering is disabled or the commit fails.

@@ -29,11 +29,12 @@ const MAX_CONCURRENT_PROBES: usize = 32;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ExaminePeerings {
     pub partition: Str,
-    /// Local name of one peering; empty for all.
+    /// Local name of the peering to diagnose. If empty, all peerings in the partition are
+    /// diagnosed.
     pub name: Str,
     /// DNS domain of the requesting agent, without a trailing dot.
     pub domain: Str,
-    /// Set if that agent allows connections that match no intention.
+    /// `true` if the requesting agent allows connections that match no intention.
     pub default_allow: bool,
 }
 
@@ -52,8 +53,9 @@ impl ExaminePeerings {
     }
 }
 
-/// Diagnoses peerings, and export consumers that match no peering. A request for a specific name
-/// always gets a diagnosis.
+/// Diagnoses peerings, and also reports peer names that services are exported to but that have no
+/// peering. A request for a specific name always gets a diagnosis, even if the peering does not
+/// exist.
 ///
 /// # Errors
 /// Fails if peering is disabled or there is no leader.

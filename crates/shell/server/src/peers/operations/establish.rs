@@ -70,7 +70,8 @@ pub(crate) async fn establish(
     Ok(())
 }
 
-/// Makes a transient commit error final: the peer accepts a token once, so a retry would fail.
+/// Converts a retryable commit error into a non-retryable error. The peer accepts a peering token
+/// only once, so a retry after the secret exchange would fail.
 fn after_token_consumed(error: RpcError) -> RpcError {
     if !error.is_retry_safe() {
         return error;
@@ -139,7 +140,7 @@ pub(super) async fn clean_up_terminated(
     }
 }
 
-/// Reads a token and checks its content, including the CA certificates.
+/// Decodes and validates a peering token, including its CA certificates.
 fn parse_token(text: &str) -> Result<PeeringToken, RpcError> {
     let invalid = |text: String| RpcError::InvalidRequest(text);
     let token = PeeringToken::decode(text).map_err(|error| invalid(error.to_string()))?;

@@ -27,8 +27,8 @@ const SELF_DIAL_MESSAGE: &str = "this address belongs to this server, not the ot
 /// Hint appended when the connection is refused.
 const REFUSED_HINT: &str =
     "; check that the server is running, and check addresses.grpc_tls in its configuration";
-/// Hint appended when an address times out. Consul tutorials open only port 8502 in the firewall,
-/// and that port is disabled by default.
+/// Hint appended when a connection times out. Consul's tutorials open only port 8502 in the
+/// firewall, but Proconsul does not listen on that port by default.
 const FIREWALL_HINT: &str = ". Either open the other cluster's ports.grpc_tls (8503 by default) in the firewall, or, if only 8502 is open, set ports.grpc = 8502 and a reachable addresses.grpc there and generate a new token";
 /// Pause between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(150);
@@ -71,7 +71,8 @@ pub(super) async fn exchange_secret(
     token: &PeeringToken,
 ) -> Result<Secret<String>, RpcError> {
     let deadline = rt::now() + TOTAL_TIMEOUT;
-    // Split the time between addresses, so that an unresponsive one does not starve the others.
+    // Divide the total timeout among the addresses, so that an unresponsive address cannot use all
+    // of it.
     let per_address =
         TOTAL_TIMEOUT / u32::try_from(token.dial_addresses().len().max(1)).unwrap_or(u32::MAX);
     let mut failures: Vec<(&str, ExchangeError)> = Vec::new();
@@ -95,8 +96,8 @@ pub(super) async fn exchange_secret(
                 }
                 Err(error) => error,
             };
-            // Lists each address once, with its last error. An attempt that was cut short does
-            // not replace an earlier error.
+            // Keep only the latest error for each address. A timeout does not replace an earlier
+            // error, because the earlier error is more informative.
             let is_known = failures.iter().any(|(failed, _)| failed == address);
             if failure != ExchangeError::Timeout || !is_known {
                 failures.retain(|(failed, _)| failed != address);
@@ -110,8 +111,9 @@ pub(super) async fn exchange_secret(
     }
 }
 
-/// Exchanges the secret at one address, connecting by `until`. The request has its own timeout
-/// because it consumes the token: abandoning it would lose the stream secret.
+/// Exchanges the secret at one address. `until` limits only the connection attempt. The request
+/// itself has a separate timeout, because it consumes the token and abandoning it would lose the
+/// stream secret.
 async fn exchange_at_address(
     target: &DialTarget,
     token: &PeeringToken,

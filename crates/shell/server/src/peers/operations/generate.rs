@@ -57,7 +57,8 @@ pub(crate) async fn generate_token(
 ) -> Result<GeneratedToken, RpcError> {
     let GenerateToken { peer_name, partition, meta, server_external_addresses } = params;
     peerings.validate_peering_request(&partition, &peer_name, &meta)?;
-    // Validate here, where the operator can fix it, rather than in the dialing cluster.
+    // Validate the addresses in the generating cluster, where the operator can fix them, rather
+    // than failing later in the dialing cluster.
     if let Some(invalid) = server_external_addresses.iter().find(|a| !is_server_address(a)) {
         let text = format!(
             "{invalid:?} in ServerExternalAddresses is not a host:port; use the ports.grpc_tls port, such as 8503, or a port that forwards to it"
@@ -103,8 +104,8 @@ pub(crate) async fn generate_token(
     let Some(stored) = peerings.replica.store().query(&stored) else {
         return Err(RpcError::Conflict("the peering was deleted concurrently; try again".into()));
     };
-    // The stored secret is authoritative. It may come from an earlier attempt of this request or
-    // from a concurrent one.
+    // Put the stored secret in the token. It may differ from the secret generated above if it was
+    // written by an earlier attempt of this request or by a concurrent request.
     let secrets = peerings.replica.store().peering_secrets(&stored.peering.id);
     let secret = secrets.and_then(|secrets| secrets.establishment.clone());
     let secret = secret.ok_or_else(|| {

@@ -1,11 +1,13 @@
-//! Requests a proof from a peer that the data imported from it is current.
+//! Asks a peer to verify, with a round trip on the stream, that the data imported from it is
+//! current.
 
 use model::Str;
 use serde::{Deserialize, Serialize};
 
 use crate::peers::PeeringManager;
 
-/// A request for a freshness proof.
+/// A request for a freshness proof: a round trip that verifies that a peer's imported data is
+/// current.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AskForProof {
     pub partition: Str,
@@ -13,8 +15,9 @@ pub struct AskForProof {
     pub peering_id: Str,
 }
 
-/// Requests a proof if a stream is running. Returns a sequence number, which
-/// [`model::peering::LiveStatus::last_verified_request`] reaches when the proof arrives.
+/// Requests a freshness proof from the peer if a stream is running. Returns the request's sequence
+/// number. [`model::peering::LiveStatus::last_verified_request`] reaches that number when the
+/// peer's response arrives.
 pub(crate) fn request_proof(peerings: &PeeringManager, request: &AskForProof) -> u64 {
     peerings.streams.request_proof(&request.peering_id)
 }

@@ -10,7 +10,7 @@ use state::{Command, Reply, query};
 
 use super::{FIRST_NODE_ID, SECOND_NODE_ID, options, start_server, wait_until};
 
-/// The last apply version without renames.
+/// The last apply version that does not support renaming nodes.
 const VERSION_BEFORE_RENAMES: u32 = 4;
 
 fn node_names(server: &Server) -> Vec<String> {
@@ -62,7 +62,8 @@ async fn restart_under_new_name_removes_old_node() {
 #[tokio::test]
 async fn removes_former_server_names_and_logs_other_duplicates() {
     let directory = tempfile::tempdir().unwrap();
-    // The current name has the ID already, so registering it again is not a rename.
+    // The current name `n` is already stored with this ID, so registering it again does not count
+    // as a rename.
     let nodes = [
         ("former", FIRST_NODE_ID),
         ("n", FIRST_NODE_ID),
@@ -73,7 +74,8 @@ async fn removes_former_server_names_and_logs_other_duplicates() {
 
     let log = tempfile::NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap());
-    // The runtime has one thread, so this also covers the server's tasks.
+    // The runtime has one thread, so this thread-local subscriber also captures logs from the
+    // server's tasks.
     let _logging = tracing::subscriber::set_default(subscriber.finish());
     let warnings = || -> Vec<String> {
         let text = fs::read_to_string(log.path()).unwrap();

@@ -7,11 +7,11 @@ use syntax::hcl::{
     items::{Item, Node},
 };
 
-/// Upper bound on keyword length, in characters. JSON repeats a key for each object below it, so
-/// reading all of a long key each time would take quadratic time.
+/// Upper bound on keyword length, in characters. In JSON policies, a key is examined once for each
+/// object nested in it, so reading a very long key in full would take quadratic time.
 const MAX_KEYWORD_LEN: usize = 32;
 
-/// An item without the keys that have been consumed.
+/// An HCL item during parsing. `keys` holds only the keys that the parser has not consumed yet.
 #[derive(Clone, Copy)]
 pub(super) struct Entry<'d> {
     pub(super) keys: &'d [Arc<str>],
@@ -21,18 +21,21 @@ pub(super) struct Entry<'d> {
 
 /// The contents of one rule, or of one namespace or partition block.
 pub(super) struct Body<'d> {
-    /// `None` if settings appear where a label is expected.
+    /// Label of the block, or `None` if the text has settings where a label is expected.
     pub(super) label: Option<&'d Arc<str>>,
     pub(super) entries: Vec<Entry<'d>>,
-    /// Set for an element of a native HCL list, which Consul rejects.
+    /// `true` if the body was written as an element of an HCL list, as in `key = [{ … }]`. Consul
+    /// rejects policies that use this syntax.
     pub(super) is_list_element: bool,
-    /// Set if the only entry consists of further labels, as in `a "b" "c" { … }`.
+    /// `true` if more labels follow the first label, as in `a "b" "c" { … }`. The extra labels then
+    /// form the only entry of the body.
     is_chained: bool,
 }
 
 impl<'d> Body<'d> {
-    /// Returns the innermost entries if two or more labels follow the first. Consul ignores those
-    /// labels, but treats a single one as a nested block.
+    /// Returns the innermost entries if the rule has two or more extra labels, as in `key "a" "b"
+    /// "c" { … }`. Consul ignores the extra labels in that case, whereas it treats exactly one
+    /// extra label as a nested block.
     pub(super) fn entries_after_extra_labels(&self) -> Option<Vec<Entry<'d>>> {
         match self.entries[..] {
             [Entry { keys: [_, _, ..], value: Node::Block(items), .. }] if self.is_chained => {
@@ -50,7 +53,7 @@ impl<'d> Entry<'d> {
         items.iter().map(entry).collect()
     }
 
-    /// Returns the first key, or an empty string if all are consumed.
+    /// Returns the first remaining key, or an empty string if all keys have been consumed.
     pub(super) fn key(&self) -> &'d str {
         self.keys.first().map_or("", |key| key)
     }
@@ -60,7 +63,8 @@ impl<'d> Entry<'d> {
         Self { keys: self.keys.get(1..).unwrap_or_default(), ..self }
     }
 
-    /// Returns `true` if the first key case-folds to `word`, which must be lowercase ASCII.
+    /// Returns `true` if the first key equals the given keyword after case folding. The keyword
+    /// must be lowercase ASCII.
     pub(super) fn is_keyword(&self, word: &str) -> bool {
         self.key().chars().map(fold_case).eq(word.chars())
     }
@@ -70,7 +74,8 @@ impl<'d> Entry<'d> {
         self.key().chars().take(MAX_KEYWORD_LEN).map(fold_case).collect()
     }
 
-    /// Returns the bodies under a consumed keyword, or `None` if the value is not a block.
+    /// Returns the rule bodies of an entry whose keyword has already been consumed, or `None` if
+    /// the value is not a block or a list of blocks.
     pub(super) fn bodies(self) -> Option<Vec<Body<'d>>> {
         if !self.keys.is_empty() {
             return Some(self.labeled_bodies());
@@ -119,7 +124,8 @@ impl<'d> Entry<'d> {
     }
 }
 
-/// Returns the items of a block, or of each block in a list of only blocks.
+/// Returns the items of each block in `value`, or `None` if `value` is neither a block nor a list
+/// of blocks.
 fn blocks(value: &Node) -> Option<Vec<&[Item]>> {
     let nodes = match value {
         Node::List(nodes) => nodes.as_slice(),

@@ -1,4 +1,5 @@
-//! Warnings about a policy's text, and its rewriting when a Consul snapshot is restored.
+//! Reports warnings about policy text, and rewrites policies that are restored from a Consul
+//! snapshot.
 
 use std::fmt::Write;
 
@@ -8,7 +9,8 @@ use super::{
 };
 use crate::{Tenancy, acl::Level};
 
-/// A policy from a Consul snapshot, rewritten because its text would have a different meaning here.
+/// A policy from a Consul snapshot that was rewritten because Proconsul would interpret the
+/// original text differently.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RewrittenPolicy {
     /// Rules equivalent to Consul's interpretation, followed by the original as a comment.
@@ -18,8 +20,8 @@ pub struct RewrittenPolicy {
 }
 
 impl Rules {
-    /// Returns warnings for a stored or newly accepted policy text. Each is one line of ASCII, so
-    /// that it fits in a header; there are at most 21.
+    /// Returns at most 21 warnings for the text of a stored or newly accepted policy. Each warning
+    /// is one line of ASCII, so that it can be sent in an HTTP header.
     pub fn warnings(text: &str, tenancy: &Tenancy) -> Vec<String> {
         let parsed = match text::read(text, tenancy, Dialect::Native) {
             Ok(parsed) => parsed,
@@ -39,8 +41,9 @@ impl Rules {
         defects.chain(warnings).chain(more).map(|line| escaped_line(&line)).collect()
     }
 
-    /// Rewrites a policy from a Consul Community Edition snapshot. Returns `None` if the original
-    /// has the same meaning here, or cannot be parsed and therefore grants nothing.
+    /// Rewrites a policy from a Consul Community Edition snapshot so that it keeps its meaning in
+    /// Proconsul. Returns `None` if no rewrite is needed, or if the policy cannot be parsed and
+    /// therefore grants nothing.
     pub fn rewrite_from_consul(original: &str) -> Option<RewrittenPolicy> {
         let tenancy = Tenancy::default();
         let in_consul = text::read(original, &tenancy, Dialect::Consul).ok()?;

@@ -29,7 +29,7 @@ pub(super) struct Label {
 pub(super) struct Statement {
     pub(super) tenancy: TenancyPattern,
     pub(super) resource: Resource,
-    /// `None` for a resource without names, such as `operator`.
+    /// Name or prefix that the rule matches. `None` for an unnamed resource such as `operator`.
     pub(super) label: Option<Label>,
     pub(super) policy: Setting,
     pub(super) intentions: Option<Setting>,
@@ -38,8 +38,8 @@ pub(super) struct Statement {
 }
 
 impl Setting {
-    /// Returns `true` if any other rule with the same label overrides this setting, which is the
-    /// case for a non-lowercase level other than `deny`.
+    /// Returns `true` if the level is not lowercase and is not `deny`. Any other rule with the same
+    /// label overrides such a weak setting.
     pub(super) fn is_weak(self) -> bool {
         !self.is_lower_case && self.level != Level::Deny
     }

@@ -54,16 +54,19 @@ const NON_NAMESPACED_RESOURCES: [Resource; 7] = [
 const PREFIX_SUFFIX: &str = "_prefix";
 /// Keywords that open a nested rule block. Each also has a `_prefix` form.
 const BLOCK_KEYWORDS: [&str; 2] = ["namespace", "partition"];
-/// Maximum length of a namespace or partition label, in bytes; names have at most 64. JSON repeats
-/// the label for each rule below it, so an unbounded one would take quadratic memory.
+/// Maximum length of a namespace or partition label, in bytes. Valid names have at most 64 bytes.
+/// In JSON policies the label is copied for each nested rule, so an unbounded label would take
+/// quadratic memory.
 const MAX_TENANCY_LABEL_LEN: usize = 1_024;
-/// Maximum number of defects, and of warnings, that are kept for one text.
+/// Maximum number of defects kept for one policy text. The same limit applies separately to
+/// warnings.
 const MAX_FINDINGS: usize = 10;
 
 /// The semantics with which a policy is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
-    /// Consul's semantics plus namespace and partition blocks, and stricter on ambiguous text.
+    /// Proconsul's semantics. They extend Consul's with namespace and partition blocks and are
+    /// stricter about ambiguous text.
     Native,
     /// Consul Community Edition's semantics.
     Consul,
@@ -73,11 +76,12 @@ pub(super) enum Dialect {
 #[derive(Debug, Default)]
 pub(super) struct Parsed {
     pub(super) statements: Vec<Statement>,
-    /// Mistakes for which a new policy is rejected, while a stored one still loads.
+    /// Mistakes that cause a new policy to be rejected. A stored policy with these mistakes still
+    /// loads.
     pub(super) defects: Vec<HclError>,
-    /// Parts that are accepted but probably do not do what their author meant.
+    /// Warnings about text that is accepted but probably does not do what the author intended.
     pub(super) warnings: Vec<HclError>,
-    /// Set if defects or warnings were dropped because of the limit.
+    /// `true` if defects or warnings were dropped because there were more than [`MAX_FINDINGS`].
     pub(super) is_truncated: bool,
     /// Set if the text has namespace or partition blocks.
     pub(super) has_blocks: bool,
@@ -125,10 +129,10 @@ struct RuleKind<'k> {
 
 /// The value of a setting such as `policy`.
 struct Field<'d> {
-    /// The last value, or empty if there is none.
+    /// The last value assigned to the setting, or an empty string if the setting is absent.
     text: &'d str,
-    /// The most restrictive earlier value under another spelling of the key, which caps the last
-    /// one.
+    /// Upper limit on the access level in `text`. It is the most restrictive level that was
+    /// assigned earlier under another spelling of the key, such as `Policy` for `policy`.
     cap: Option<Level>,
     position: Position,
 }
@@ -187,7 +191,8 @@ impl Parser<'_> {
         let invalid = || RulesError::UnnamedLevel { rule: word, level: escaped(field.text) };
         let policy = field.to_setting(false).ok_or_else(invalid)?;
         check_tenancy(word, resource, policy.level, tenancy)?;
-        // Consul drops such a rule when it merges policies.
+        // Consul drops a rule for an unnamed resource if its level is not lowercase, so such a rule
+        // must not grant access.
         let only_restricts = !policy.is_lower_case;
         if only_restricts {
             let (text, lower) = (field.text, field.text.to_lowercase());
@@ -269,9 +274,10 @@ impl Parser<'_> {
 
     /// Parses an unlabeled block such as `key_prefix { policy = "write" }`.
     ///
-    /// Consul treats each key in it as a label, so this is a rule for the prefix `policy`; with any
-    /// other setting it rejects the text. The author may have meant all names, so the block also
-    /// restricts those, but grants nothing on them.
+    /// Consul treats each key in the block as a label, so the example is a rule for the prefix
+    /// `policy`. Consul rejects the text if the block has any other setting. The author may have
+    /// meant the rule to cover all names, so this function also adds a restrict-only rule for the
+    /// empty label.
     fn parse_unlabeled_rule(&mut self, kind: RuleKind<'_>, entries: &[Entry<'_>]) {
         let word = kind.keyword;
         self.parsed.has_unlabelled = true;
@@ -300,7 +306,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads namespace or partition blocks. One without a label grants nothing.
+    /// Parses `namespace` or `partition` blocks. The rules in a block without a label can deny
+    /// access but never grant it.
     fn parse_tenancy_blocks(
         &mut self,
         word: &str,
@@ -328,7 +335,8 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Validates the syntax of an `check_identity_rule` rule, which Consul still parses but no longer applies.
+    /// Validates the syntax of an `identity` rule. Consul still parses such rules but no longer
+    /// applies them.
     fn check_identity_rule(&mut self, word: &str, entry: Entry<'_>) {
         self.warn(entry.position, format!("{word} rules have no effect"));
         let is_valid = |entry: &Entry<'_>| {
@@ -345,7 +353,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Returns the setting `word` of a block. If it is repeated, the last one wins.
+    /// Returns the value of the named setting in a block. If the setting is repeated, the last
+    /// value wins.
     fn read_field<'d>(
         &mut self,
         word: &str,
@@ -421,8 +430,8 @@ impl Parser<'_> {
         self.parsed.is_truncated |= !add_finding(&mut self.parsed.defects, position, message);
     }
 
-    /// Returns the tenancy pattern of a nested block. Only policies in the default partition and
-    /// namespace may refer to others.
+    /// Returns the tenancy pattern of a nested `namespace` or `partition` block. Only a policy in
+    /// the default partition and namespace may have rules for another tenancy.
     fn nested_tenancy(
         &self,
         key: &str,
@@ -498,7 +507,8 @@ fn expect_bodies<'d>(word: &str, entry: Entry<'d>) -> Result<Vec<Body<'d>>, Rule
     })
 }
 
-/// Rejects rules that are valid only in the default namespace.
+/// Returns an error if the rule is valid only in the default namespace and `tenancy` refers to
+/// another namespace.
 fn check_tenancy(
     rule: &str,
     resource: Resource,

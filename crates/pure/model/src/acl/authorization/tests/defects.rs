@@ -58,7 +58,8 @@ fn restrict_only_rule_overrides_broader_rules() {
     assert!(allows(&[operator, mesh], "mesh:read") && !allows(&[operator, mesh], "mesh:write"));
     assert!(allows(&[mesh, r#"mesh = "write""#], "mesh:write"));
     assert!(allows(&[r#"operator = "READ" mesh = "write""#], "mesh:write"));
-    // Same as for a policy whose datacenter name is in uppercase.
+    // Rules from `without_grants` behave the same way. They are used for a policy that lists its
+    // datacenter in uppercase.
     let narrow = Rules::parse(r#"key_prefix "secret/" { policy = "read" }"#).unwrap();
     let broad = Rules::parse(r#"key_prefix "" { policy = "write" }"#).unwrap();
     let rules = Rules::merged([&narrow.without_grants(), &broad]);
@@ -126,7 +127,8 @@ fn duplicate_setting_is_rejected_but_loads_when_stored() {
     assert!(Rules::parse(text).is_err());
     assert!(allows(&[text], "acl:read"));
     assert!(warnings(text)[0].starts_with("no longer accepted"));
-    // Consul does not treat this as the end of the heredoc.
+    // Consul does not treat the `E` on the second line as the end of the heredoc, so the text is
+    // invalid.
     assert!(Rules::load("a = <<-E\nE\nacl = \"write\"\n", &Tenancy::default()).is_err());
 }
 

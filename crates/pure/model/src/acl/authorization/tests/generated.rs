@@ -12,7 +12,8 @@ const SAMPLE: &str = include_str!("../../../../tests/data/consul-policies.jsonl"
 struct Case {
     accepted: Vec<String>,
     rejected: Vec<String>,
-    /// Consul's decisions under each default policy: one digit per probe, `1` if allowed.
+    /// Consul's decisions under the default policy `deny`, as one digit per probed permission (`1`
+    /// if allowed). The field `allow` has the same format.
     deny: String,
     allow: String,
 }
@@ -29,8 +30,8 @@ fn has_tenancy_blocks(text: &str) -> bool {
     text.contains("namespace") || text.contains("partition")
 }
 
-/// Asserts that the rules allow nothing that Consul denied. Returns `true` if they also allow
-/// everything it allowed.
+/// Asserts that the rules allow nothing that Consul denied. Returns `true` if the rules also allow
+/// everything that Consul allowed.
 fn compare_with_consul(probes: &[String], case: &Case, rules: &[Rules]) -> bool {
     let mut is_exact = true;
     for (default, recorded) in
@@ -48,8 +49,8 @@ fn compare_with_consul(probes: &[String], case: &Case, rules: &[Rules]) -> bool 
     is_exact
 }
 
-/// Returns `true` if a policy has a non-lowercase name or level, where we are deliberately
-/// stricter.
+/// Returns `true` if a policy has a name or access level with uppercase letters. Proconsul is
+/// deliberately stricter than Consul for such policies.
 fn has_upper_case(case: &Case) -> bool {
     let words = ["\"A\"", " A ", "WRITE", "Read", "DENY"];
     case.accepted.iter().any(|text| words.iter().any(|word| text.contains(word)))

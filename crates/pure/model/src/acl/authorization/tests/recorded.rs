@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Policy text, granted permissions and denied permissions.
+/// Policies that Consul accepts, as (policy text, granted permissions, denied permissions).
 const ACCEPTED: [(&str, &str, &str); 21] = [
     ("", "", "acl:read,key:read a"),
     ("{}", "", "acl:read"),
@@ -59,7 +59,7 @@ const ACCEPTED: [(&str, &str, &str); 21] = [
     ),
 ];
 
-/// Policy text and the expected prefix of its error.
+/// Policies that Consul rejects, as (policy text, expected prefix of the error message).
 const REJECTED: [(&str, &str); 14] = [
     ("nonsense", "Failed to parse ACL rules: At 1:"),
     ("service \"a\" {", "Failed to parse ACL rules: At 1:"),

@@ -155,7 +155,8 @@ fn rejects_protocol_change_that_breaks_ingress() {
     };
     assert_eq!(store.put_service_defaults("web", &json!({})), failure("web", "tcp", "http"));
     assert_eq!(store.delete("service-defaults", "web"), failure("web", "tcp", "http"));
-    // A `tcp` listener accepts any service until it gets a router or splitter.
+    // A `tcp` listener accepts a service of any protocol, unless the service has a router or
+    // splitter.
     assert_eq!(store.put_service_defaults("db", &http), "fine");
     let splits = json!([{"Weight": 100}]);
     let splitter = json!({"Kind": "service-splitter", "Name": "db", "Splits": splits});

@@ -1,16 +1,16 @@
-//! Merges identities and templated policies that a token holds several times with different
+//! Merges service identities and templated policies that a token holds several times with different
 //! datacenters.
 //!
-//! Proconsul applies each of them. Consul merges them first, which can lose datacenters: it keeps
-//! the first of equal templates, and a service identity without a datacenter list takes the list of
-//! its duplicate.
+//! Proconsul applies every duplicate separately. Consul merges duplicates first, and the merge can
+//! narrow the set of datacenters in two ways. Of several equal templated policies, Consul keeps
+//! only the first. A service identity without a datacenter list takes the list of its duplicate.
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use model::acl::Grants;
 
 /// Merges the grants of a token and its roles as Consul does. Returns `None` if the token has no
-/// roles or merging loses nothing.
+/// roles, or if the merge does not narrow any grant's datacenters.
 pub(super) fn merge_like_consul(
     token_grants: &Grants,
     role_grants: Vec<&Grants>,

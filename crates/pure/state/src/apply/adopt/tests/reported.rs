@@ -1,4 +1,5 @@
-//! Restoring a Consul archive reports skipped and changed rows, and keeps the rest.
+//! Tests that restoring a Consul archive reports skipped and changed rows, and imports all other
+//! rows.
 
 use rmpv::Value as Packed;
 use serde_json::{Value as Json, json};

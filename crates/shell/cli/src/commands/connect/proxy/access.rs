@@ -1,12 +1,15 @@
-//! Tracks whether the agent accepts the proxy's token. Cached intentions apply only while the agent
-//! is unreachable: after a rejection, the proxy is suspended until the agent sends a plan again.
+//! Tracks whether the agent accepts the proxy's ACL token.
+//!
+//! Cached intentions apply only while the agent is unreachable. If the agent rejects the token, the
+//! proxy stops accepting connections until it can fetch its configuration again.
 
 use tokio::sync::{Notify, watch};
 
 #[derive(Debug, Default)]
 pub(super) struct TokenStatus {
     suspended: watch::Sender<bool>,
-    /// Triggers an immediate plan read instead of waiting for the blocking query.
+    /// Signals that the proxy's configuration should be fetched immediately, without waiting for
+    /// the current blocking query.
     pub(super) recheck: Notify,
 }
 
@@ -32,7 +35,7 @@ impl TokenStatus {
         }
     }
 
-    /// Sets the flag and returns `true` if it changed.
+    /// Sets the `suspended` flag and returns `true` if its value changed.
     fn set_suspended(&self, suspended: bool) -> bool {
         self.suspended
             .send_if_modified(|current| std::mem::replace(current, suspended) != suspended)

@@ -29,7 +29,8 @@ impl<'c> AgentClient<'c> {
         let Ok(client) = (self.connect)() else { return first };
         self.client = client;
         match request(&self.client).send_ok().await {
-            // Keep the original rejection if the retry fails for an unrelated reason.
+            // If the retry fails for a reason other than authentication, return the original
+            // authentication error.
             Err(error) if !is_auth_error(&error) => first,
             second => second,
         }

@@ -47,8 +47,8 @@ impl Authority for AgentAuthority {
     }
 }
 
-/// Serves authorization requests sequentially until the queue closes. Several workers share the
-/// queue, each with its own connection.
+/// Serves authorization requests one at a time until the queue closes. Several workers share the
+/// queue, and each worker has its own connection to the agent.
 pub(super) async fn serve_requests(
     mut client: AgentClient<'_>,
     requests: &Mutex<mpsc::Receiver<AuthorizeRequest>>,
@@ -78,7 +78,7 @@ pub(super) async fn serve_requests(
                 None
             }
         };
-        // The requester may have given up.
+        // Sending fails if the requester has stopped waiting; the decision is then discarded.
         let _ = reply.send(decision);
     }
 }

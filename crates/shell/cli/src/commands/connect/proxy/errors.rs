@@ -8,9 +8,11 @@ use crate::client::{ApiErrorKind, ClientError};
 pub(super) struct LastError(Option<String>);
 
 impl LastError {
-    /// Records an error and returns the line to log, unless it repeats the previous one.
+    /// Records an error and returns the line to log, or `None` if the error repeats the previous
+    /// error.
     pub(super) fn record(&mut self, error: &ClientError) -> Option<String> {
-        // Ignore the URL, which changes with a blocking query's index.
+        // Compare transport errors without the URL, because the URL contains the changing blocking
+        // query index.
         let cause = match error {
             ClientError::Transport { reason, .. } => reason.clone(),
             other => other.to_string(),

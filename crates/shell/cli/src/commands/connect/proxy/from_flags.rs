@@ -32,7 +32,8 @@ pub(super) enum AddressError {
 
 impl FlagConfig {
     pub(super) fn into_sidecar(self) -> Sidecar {
-        // Without a listener there are no inbound connections, so the address is unused.
+        // The application address may be unset only if there is no inbound listener, so this
+        // placeholder is never dialed.
         let application =
             self.application.unwrap_or_else(|| HostPort { address: "127.0.0.1".into(), port: 0 });
         Sidecar {

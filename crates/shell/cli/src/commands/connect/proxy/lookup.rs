@@ -25,7 +25,8 @@ struct Proxy {
     instance: String,
 }
 
-/// Returns the ID of the instance's sidecar. Fails unless there is exactly one.
+/// Returns the service ID of the sidecar proxy for `instance`. Fails unless exactly one such
+/// sidecar is registered.
 pub(super) async fn find_sidecar(client: &Client, instance: &str) -> Result<String, Failure> {
     let context = format!("Failed looking up sidecar proxy info for {instance}");
     let services: BTreeMap<String, Service> =

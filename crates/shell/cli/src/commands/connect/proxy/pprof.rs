@@ -16,12 +16,13 @@ use tokio::time::sleep;
 
 use crate::report::{Failure, ResultExt};
 
-/// Maximum number of concurrent connections; others wait in the backlog.
+/// Maximum number of concurrent connections. Further connections wait in the listen backlog.
 const MAX_CONNECTIONS: usize = 8;
 /// Default duration of a CPU profile, in seconds.
 const DEFAULT_PROFILE_SECONDS: u64 = 30;
 const MAX_PROFILE_SECONDS: u64 = 3_600;
-/// Pause after a failed `accept`, which usually means that file descriptors have run out.
+/// Delay after a failed `accept`. Such a failure usually means that the process has run out of file
+/// descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_secs(1);
 
 const TEXT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";
@@ -65,9 +66,9 @@ async fn serve_connection(stream: TcpStream) {
         }
     });
     let mut builder = http1::Builder::new();
-    // The timer enables the timeout for request headers.
+    // hyper enforces its header read timeout only if a timer is set.
     builder.timer(TokioTimer::new()).keep_alive(false);
-    // A client disconnect affects no other connection.
+    // Errors such as a client disconnect affect only this connection and are ignored.
     let _ = builder.serve_connection(TokioIo::new(stream), service).await;
 }
 

@@ -37,8 +37,9 @@ impl Registration {
         Self { id, body }
     }
 
-    /// Registers the proxy, re-registers it if the agent loses it, and updates its TTL check, which
-    /// is critical while `suspended` is true. Never returns.
+    /// Keeps the proxy registered with the agent and updates its TTL check. The check is critical
+    /// while `suspended` is `true`. After any failure, the proxy is registered again. Never
+    /// returns.
     pub(super) async fn maintain(
         &self,
         mut client: AgentClient<'_>,
@@ -60,7 +61,8 @@ impl Registration {
                 }
             }
             is_registered = result.is_ok();
-            // The sender outlives this loop.
+            // Wait for the next heartbeat or a change in suspension. The channel cannot close,
+            // because its sender outlives this loop.
             let _ = timeout(HEARTBEAT_INTERVAL, suspended.changed()).await;
         }
     }

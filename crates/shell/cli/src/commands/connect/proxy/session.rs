@@ -1,5 +1,5 @@
-//! The proxy's main loop: feeds it plans and certificates from the agent, and drains connections on
-//! shutdown.
+//! The proxy's main loop, which applies configuration and certificate updates from the agent and
+//! drains connections on shutdown.
 
 use std::sync::Arc;
 
@@ -48,7 +48,8 @@ pub(super) async fn run(
         plan = next_plan(&mut plan_watch, token_status) => plan,
         () = interrupt.wait() => return Ok(()),
     };
-    // One iteration per destination service: the registration may be changed to a different one.
+    // The proxy is restarted by this loop whenever its registration changes to a different
+    // destination service.
     loop {
         let service = (plan.service.clone(), plan.tenancy.clone());
         tracing::info!("running as the proxy for {}", plan.service);
@@ -107,8 +108,8 @@ fn leaf_watch<'c>(client: AgentClient<'c>, plan: &Plan) -> AgentWatch<'c> {
 
 async fn next_identity(leaf_watch: &mut AgentWatch<'_>) -> ServiceIdentity {
     loop {
-        // A rejected token is ignored here: the plan watch requires the same permission, and
-        // suspends the proxy when it is rejected.
+        // Token rejections are left to the plan watch, which needs the same permission and suspends
+        // the proxy.
         let Ok(Leaf { chain, key }) = leaf_watch.next().await else { continue };
         match ServiceIdentity::new(&chain, &key) {
             Ok(identity) => return identity,
@@ -128,7 +129,8 @@ async fn follow_leaf(leaf_watch: &mut AgentWatch<'_>, settings: &watch::Sender<S
     }
 }
 
-/// Publishes each new plan. Returns the first one that is for a different service.
+/// Publishes each new plan to the running proxy. Returns as soon as a plan is for a service other
+/// than `service`.
 async fn follow_plan(
     plan_watch: &mut AgentWatch<'_>,
     settings: &watch::Sender<Settings>,
@@ -140,7 +142,8 @@ async fn follow_plan(
         if (&plan.service, &plan.tenancy) != (&service.0, &service.1) {
             return plan;
         }
-        // A new response may carry an unchanged plan.
+        // A blocking query can return an unchanged plan, so notify the proxy only if the plan
+        // differs.
         settings.send_if_modified(|settings| {
             let is_new = *settings.plan != plan;
             if is_new {
@@ -159,8 +162,8 @@ async fn follow_plan(
 async fn next_plan(plan_watch: &mut AgentWatch<'_>, token_status: &TokenStatus) -> Plan {
     loop {
         tokio::select! {
-            // Poll `recheck` first: a plan requested before a rejection must not lift the
-            // suspension.
+            // Poll `recheck` first, so that a plan requested before the token was rejected cannot
+            // resume the proxy.
             biased;
             () = token_status.recheck.notified() => plan_watch.reset_index(),
             plan = plan_watch.next() => match plan {

@@ -17,7 +17,7 @@ use crate::client::{ClientError, Response};
 const BLOCKING_WAIT: Duration = Duration::from_secs(60);
 /// Time after which an unresponsive agent is considered unreachable.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
-/// Delay after the first failure; it doubles with each further one.
+/// Retry delay after the first failure. The delay doubles with each consecutive failure.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
@@ -30,7 +30,7 @@ pub(super) struct AgentWatch<'c> {
     client: AgentClient<'c>,
     resource: &'static str,
     path: String,
-    /// If set, each read is a `POST` with this body.
+    /// Request body. If set, the endpoint is read with `POST` instead of `GET`.
     body: Option<Value>,
     /// Namespace of the service; empty to use the client's default.
     namespace: Str,
@@ -87,7 +87,7 @@ impl<'c> AgentWatch<'c> {
             if let Some(line) = self.last_error.record(&error) {
                 tracing::warn!("failed to read {}; retrying: {line}", self.resource);
             }
-            // Indexes may reset if the agent restarted.
+            // Restart from index 0, because the agent may have restarted with lower indexes.
             self.reset_index();
             self.failures = self.failures.saturating_add(1);
             if is_auth_error(&error) {
@@ -98,7 +98,8 @@ impl<'c> AgentWatch<'c> {
 
     async fn read(&mut self) -> Result<Response, ClientError> {
         let Self { client, path, body, namespace, index, .. } = self;
-        // Only the first attempt blocks: a retry with a new token must return immediately.
+        // Only the first attempt is a blocking query. A retry with a reloaded token must return
+        // immediately.
         let index = Cell::new(*index);
         let response = client.send(|client| {
             let request = match &*body {
