@@ -86,8 +86,8 @@ async fn measure_load<J: Job>(
 }
 
 /// Returns the CPU time per response, in microseconds.
-fn cpu_per_response(used: Duration, responses: u64) -> f64 {
-    used.as_secs_f64() * 1e6 / (responses.max(1) as f64)
+fn cpu_per_response(cpu_used: Duration, responses: u64) -> f64 {
+    cpu_used.as_secs_f64() * 1e6 / (responses.max(1) as f64)
 }
 
 /// Returns the median, in microseconds.

@@ -55,8 +55,8 @@ fn spiffe_uri(service: &str) -> String {
 
 /// Returns a TLS context with a new certificate for `service` and the trusted root.
 fn tls_context(root: &NewRoot, service: &str, now: u64) -> Result<Value, String> {
-    let new = generate_service_csr(&spiffe_uri(service)).map_err(|e| e.to_string())?;
-    let request = ServiceCsr::from_pem(&new.csr_pem).map_err(|e| e.to_string())?;
+    let generated_csr = generate_service_csr(&spiffe_uri(service)).map_err(|e| e.to_string())?;
+    let request = ServiceCsr::from_pem(&generated_csr.csr_pem).map_err(|e| e.to_string())?;
     let leaf =
         issue_service_leaf(&root.root, &root.private_key, &request, "dc1", now, CERT_LIFETIME);
     let leaf = leaf.map_err(|e| e.to_string())?;
@@ -64,7 +64,7 @@ fn tls_context(root: &NewRoot, service: &str, now: u64) -> Result<Value, String>
         "tls_params": {"tls_minimum_protocol_version": "TLSv1_2", "tls_maximum_protocol_version": "TLSv1_3"},
         "tls_certificates": [{
             "certificate_chain": {"inline_string": leaf.chain_pem},
-            "private_key": {"inline_string": new.private_key.expose()},
+            "private_key": {"inline_string": generated_csr.private_key.expose()},
         }],
         "validation_context": {"trusted_ca": {"inline_string": root.root.root_cert}},
     }))

@@ -85,9 +85,9 @@ impl Harness {
         size: usize,
     ) -> Result<Self, String> {
         let data = dir.join(format!("run-{}", std::process::id()));
-        let failed = |e: std::io::Error| format!("{}: {e}", data.display());
-        std::fs::create_dir_all(&data).map_err(failed)?;
-        let data_reaper = Reaper::start(Some(&data)).map_err(failed)?;
+        let describe_error = |e: std::io::Error| format!("{}: {e}", data.display());
+        std::fs::create_dir_all(&data).map_err(describe_error)?;
+        let data_reaper = Reaper::start(Some(&data)).map_err(describe_error)?;
         let scratch = Scratch::new("bench")
             .map_err(|e| format!("cannot create a temporary directory: {e}"))?;
         raise_open_file_limit();
@@ -151,14 +151,14 @@ impl Harness {
                 (command, None)
             }
         };
-        let failed = |e| format!("cannot start {node}: {e}");
+        let describe_error = |e| format!("cannot start {node}: {e}");
         if !self.is_smoke_test() {
             // Flush dirty pages from a build or an earlier server, which would slow this server's
             // fsyncs.
             rustix::fs::sync();
         }
         let start = Instant::now();
-        let process = self.scratch.spawn(&node, command).map_err(failed)?;
+        let process = self.scratch.spawn(&node, command).map_err(describe_error)?;
         let mut server = Server::new(process, ports, data, spec);
         server.wait_for_first_write().await?;
         let elapsed = start.elapsed();
@@ -200,9 +200,9 @@ impl Harness {
     pub async fn start(&self, target: &Target) -> Result<Server, String> {
         let (server, _) = self.start_timed(target).await?;
         if !server.is_baseline() {
-            let others: Vec<String> =
+            let background_services: Vec<String> =
                 (SERVICES..self.size * SERVICES).map(|number| format!("other-{number}")).collect();
-            register_all(&server, &others, INSTANCES).await?;
+            register_all(&server, &background_services, INSTANCES).await?;
         }
         server.wait_until_idle().await?;
         Ok(server)

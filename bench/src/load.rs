@@ -80,8 +80,8 @@ pub async fn run_load<J: Job>(
     }
     let (mut load, mut jobs) = (LoadStats::default(), Vec::new());
     while let Some(finished) = tasks.join_next().await {
-        let (part, job) = finished.map_err(|e| format!("a client task failed: {e}"))??;
-        load.merge(&part);
+        let (client_stats, job) = finished.map_err(|e| format!("a client task failed: {e}"))??;
+        load.merge(&client_stats);
         jobs.push(job);
     }
     load.elapsed = start.elapsed();

@@ -37,12 +37,12 @@ pub fn run(plan: &BenchPlan, harness: &Harness, dir: &Path) -> Result<String, St
     }
     report.push('\n');
     for threads in files_with_extension(&dir, "threads")? {
-        report += &server_report(&threads)?;
+        report += &render_server_report(&threads)?;
     }
     Ok(report)
 }
 
-fn server_report(threads: &Path) -> Result<String, String> {
+fn render_server_report(threads: &Path) -> Result<String, String> {
     let text = std::fs::read_to_string(threads).map_err(|e| format!("{threads:?}: {e}"))?;
     let node = threads.file_stem().unwrap_or_default().to_string_lossy();
     let mut report = format!("\n{node}, CPU time by thread name:\n{text}");

@@ -68,7 +68,7 @@ impl Results {
             let summaries: Vec<_> =
                 self.columns.iter().map(|name| self.summary(metric, name)).collect();
             if summaries.iter().any(Option::is_some) {
-                text += &format_row(&metric_row(metric, &summaries, others.len()));
+                text += &format_row(&metric_row_cells(metric, &summaries, others.len()));
             }
         }
         for error in &self.failures {
@@ -79,7 +79,7 @@ impl Results {
     }
 }
 
-fn metric_row(metric: &Metric, summaries: &[Option<Summary>], others: usize) -> Vec<String> {
+fn metric_row_cells(metric: &Metric, summaries: &[Option<Summary>], others: usize) -> Vec<String> {
     let median =
         |index: usize| summaries.get(index).copied().flatten().map(|summary| summary.median);
     let (first, baseline) = (median(0), median(others + 1));

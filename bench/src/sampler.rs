@@ -56,8 +56,8 @@ impl Sampler {
     /// Stops profiling. The server must still be running.
     pub fn finish(mut self, pid: u32) -> Result<(), String> {
         let mut text = String::new();
-        for (name, used) in usage::cpu_time_by_thread(pid)? {
-            let _ = writeln!(text, "{:>8} ms  {name}", used.as_millis());
+        for (name, cpu_used) in usage::cpu_time_by_thread(pid)? {
+            let _ = writeln!(text, "{:>8} ms  {name}", cpu_used.as_millis());
         }
         std::fs::write(&self.threads_path, text)
             .map_err(|e| format!("{}: {e}", self.threads_path.display()))?;

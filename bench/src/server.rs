@@ -155,12 +155,12 @@ impl Server {
     /// Waits until the server's CPU usage shows that it is idle.
     pub async fn wait_until_idle(&self) -> Result<(), String> {
         let deadline = Instant::now() + WAIT_TIMEOUT;
-        let (duration, share) = IDLE_THRESHOLD;
+        let (duration, max_cpu_fraction) = IDLE_THRESHOLD;
         loop {
             let (before, start) = (usage::precise_cpu_time(self.pid())?, Instant::now());
             sleep(duration).await;
-            let used = usage::precise_cpu_time(self.pid())?.saturating_sub(before);
-            if used < start.elapsed().mul_f64(share) {
+            let cpu_used = usage::precise_cpu_time(self.pid())?.saturating_sub(before);
+            if cpu_used < start.elapsed().mul_f64(max_cpu_fraction) {
                 return Ok(());
             }
             if Instant::now() > deadline {
@@ -193,9 +193,9 @@ impl Server {
         let names = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten();
         let proconsul_snapshots = names(raft.clone())
             .filter(|file| file.file_name().to_string_lossy().starts_with("snapshot-"));
-        let all = proconsul_snapshots.chain(names(raft.join("snapshots")));
-        let all = all.map(|file| file.file_name().to_string_lossy().into_owned());
-        all.filter(|name| !name.ends_with(".tmp")).collect()
+        let snapshots = proconsul_snapshots.chain(names(raft.join("snapshots")));
+        let snapshots = snapshots.map(|file| file.file_name().to_string_lossy().into_owned());
+        snapshots.filter(|name| !name.ends_with(".tmp")).collect()
     }
 
     /// Formats an error with the server's name and the tail of its log.

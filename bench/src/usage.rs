@@ -18,7 +18,7 @@ pub fn cpu_time(pid: u32) -> Result<Duration, String> {
 pub fn precise_cpu_time(pid: u32) -> Result<Duration, String> {
     let mut nanoseconds = 0;
     for_each_thread(pid, "schedstat", |_, text| {
-        nanoseconds += first_number(text).unwrap_or(0);
+        nanoseconds += parse_first_number(text).unwrap_or(0);
     })?;
     Ok(Duration::from_nanos(nanoseconds))
 }
@@ -32,11 +32,11 @@ pub fn cpu_time_by_thread(pid: u32) -> Result<Vec<(String, Duration)>, String> {
     let mut sums: BTreeMap<String, u64> = BTreeMap::new();
     for_each_thread(pid, "schedstat", |thread, text| {
         let name = names.get(thread).map_or("?", String::as_str);
-        *sums.entry(name.to_owned()).or_default() += first_number(text).unwrap_or(0);
+        *sums.entry(name.to_owned()).or_default() += parse_first_number(text).unwrap_or(0);
     })?;
     let mut threads: Vec<(String, Duration)> =
         sums.into_iter().map(|(name, ns)| (name, Duration::from_nanos(ns))).collect();
-    threads.sort_by_key(|(_, used)| std::cmp::Reverse(*used));
+    threads.sort_by_key(|(_, cpu_used)| std::cmp::Reverse(*cpu_used));
     Ok(threads)
 }
 
@@ -70,7 +70,7 @@ fn for_each_thread(pid: u32, file: &str, mut visit: impl FnMut(&str, &str)) -> R
     Ok(())
 }
 
-fn first_number(text: &str) -> Option<u64> {
+fn parse_first_number(text: &str) -> Option<u64> {
     text.split_whitespace().next()?.parse().ok()
 }
 
@@ -86,11 +86,11 @@ fn parse_ticks(stat: &str) -> Option<u64> {
 
 fn parse_resident(status: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    first_number(line)?.checked_mul(1024)
+    parse_first_number(line)?.checked_mul(1024)
 }
 
 fn parse_write_bytes(io: &str) -> Option<u64> {
-    first_number(io.lines().find_map(|line| line.strip_prefix("write_bytes:"))?)
+    parse_first_number(io.lines().find_map(|line| line.strip_prefix("write_bytes:"))?)
 }
 
 #[cfg(test)]

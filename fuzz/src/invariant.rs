@@ -33,6 +33,6 @@ pub(crate) fn select_by_first_byte<'d, T: Copy>(
     choices: &[T],
 ) -> Option<(T, &'d [u8])> {
     let (first, rest) = data.split_first()?;
-    let chosen = choices.get(usize::from(*first) % choices.len())?;
-    Some((*chosen, rest))
+    let choice = choices.get(usize::from(*first) % choices.len())?;
+    Some((*choice, rest))
 }

@@ -50,9 +50,9 @@ fn install_panic_hook() {
 /// Runs the target on `bytes` and returns the panic message, if any.
 fn panic_message(target: &Target, bytes: &[u8]) -> Option<String> {
     IN_TARGET.set(true);
-    let caught = panic::catch_unwind(AssertUnwindSafe(|| (target.run)(bytes)));
+    let outcome = panic::catch_unwind(AssertUnwindSafe(|| (target.run)(bytes)));
     IN_TARGET.set(false);
-    let payload = caught.err()?;
+    let payload = outcome.err()?;
     let text = payload.downcast_ref::<String>().cloned();
     let text = text.or_else(|| payload.downcast_ref::<&str>().map(|text| (*text).to_owned()));
     Some(text.unwrap_or_else(|| "panic without a message".to_owned()))
@@ -95,11 +95,14 @@ fn save_failing_input(name: &str, bytes: &[u8]) -> PathBuf {
 fn corpus_and_mutations_uphold_invariants() {
     install_panic_hook();
     // To run a single target: FUZZ_TARGET=hcl cargo test -p fuzz --test replay
-    let only = std::env::var("FUZZ_TARGET").ok();
+    let selected_target = std::env::var("FUZZ_TARGET").ok();
     let (next, problems) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let work = || {
         while let Some(target) = TARGETS.get(next.fetch_add(1, Ordering::Relaxed)) {
-            if only.as_ref().is_some_and(|only| only != target.name) {
+            if selected_target
+                .as_ref()
+                .is_some_and(|selected_target| selected_target != target.name)
+            {
                 continue;
             }
             if let Err(problem) = replay(target) {

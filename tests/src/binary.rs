@@ -76,16 +76,16 @@ fn cargo_build(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
         return Err("failed to build the consul binary".to_owned());
     }
     let messages = String::from_utf8_lossy(&output.stdout);
-    let built = find_executable(&messages).ok_or("cargo's output lists no consul binary")?;
-    stash_binary(&built, name)
+    let built_binary = find_executable(&messages).ok_or("cargo's output lists no consul binary")?;
+    stash_binary(&built_binary, name)
 }
 
-/// Copies the binary `built` into the sibling directory `products/<name>`, so that the next build
+/// Copies the binary `built_binary` into the sibling directory `products/<name>`, so that the next build
 /// does not overwrite the binary under test.
-pub fn stash_binary(built: &Path, name: &str) -> Result<PathBuf, String> {
-    let dir = built.with_file_name("products").join(name);
+pub fn stash_binary(built_binary: &Path, name: &str) -> Result<PathBuf, String> {
+    let dir = built_binary.with_file_name("products").join(name);
     let target = dir.join("consul");
-    copy_if_stale(built, &dir, &target).map_err(|e| format!("{}: {e}", target.display()))?;
+    copy_if_stale(built_binary, &dir, &target).map_err(|e| format!("{}: {e}", target.display()))?;
     Ok(target)
 }
 
@@ -98,11 +98,11 @@ fn find_executable(messages: &str) -> Option<PathBuf> {
     paths.rfind(|path| path.file_stem().is_some_and(|stem| stem == "consul"))
 }
 
-/// Copies `built` to `target` unless `target` is already up to date. The copy is needed because
+/// Copies `built_binary` to `target` unless `target` is already up to date. The copy is needed because
 /// Cargo writes all feature variants to the same path.
-fn copy_if_stale(built: &Path, dir: &Path, target: &Path) -> io::Result<()> {
+fn copy_if_stale(built_binary: &Path, dir: &Path, target: &Path) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
-    let source = std::fs::metadata(built)?;
+    let source = std::fs::metadata(built_binary)?;
     if let Ok(copy) = std::fs::metadata(target)
         && copy.len() == source.len()
         && copy.modified()? > source.modified()?
@@ -112,7 +112,7 @@ fn copy_if_stale(built: &Path, dir: &Path, target: &Path) -> io::Result<()> {
     // Write a temporary file and rename it into place, because the previous copy of the binary may
     // still be running.
     let temp_path = dir.join(format!(".consul-{}", std::process::id()));
-    std::fs::copy(built, &temp_path)?;
+    std::fs::copy(built_binary, &temp_path)?;
     std::fs::rename(&temp_path, target)
 }
 

@@ -53,9 +53,9 @@ fn select_scripts<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(L
 
 fn detect_language(path: &str, text: &str) -> Option<Language> {
     let interpreter = text.lines().next().and_then(|line| line.strip_prefix("#!/"));
-    let words = interpreter.into_iter().flat_map(|line| line.split(['/', ' ']));
+    let shebang_parts = interpreter.into_iter().flat_map(|line| line.split(['/', ' ']));
     let extension = Path::new(path).extension().and_then(|extension| extension.to_str());
-    extension.into_iter().chain(words).find_map(|word| match word {
+    extension.into_iter().chain(shebang_parts).find_map(|token| match token {
         "js" | "mjs" | "cjs" | "node" => Some(Language::JavaScript),
         "py" | "python3" => Some(Language::Python),
         "go" => Some(Language::Go),
@@ -76,14 +76,14 @@ fn lint_javascript(root: &Path, paths: &[&str]) -> Result<(), String> {
 fn lint_python(root: &Path, paths: &[&str]) -> Result<(), String> {
     let lock = root.join("tests/lint/requirements.txt");
     let python = programs::prepare_virtualenv(&lock, &root.join("target/lint/python"))?;
-    let module = |arguments: &[&str], paths: &[&str]| {
+    let run_module = |arguments: &[&str], paths: &[&str]| {
         run(Command::new(&python).arg("-m").args(arguments).args(paths).current_dir(root))
     };
-    module(&["ruff", "check", "--no-cache"], paths)?;
+    run_module(&["ruff", "check", "--no-cache"], paths)?;
     let is_source = |path: &&str| !path.split('/').any(|part| part == "tests");
     match paths.iter().copied().filter(is_source).collect::<Vec<_>>().as_slice() {
         [] => Ok(()),
-        sources => module(&["mypy", "--strict", "--cache-dir=target/lint/mypy"], sources),
+        sources => run_module(&["mypy", "--strict", "--cache-dir=target/lint/mypy"], sources),
     }
 }
 

@@ -54,9 +54,14 @@ pub fn free_port() -> u16 {
 /// Returns the part of `CANDIDATE_PORTS` below the system's ephemeral port range. Returns all of
 /// `CANDIDATE_PORTS` if too few ports would remain.
 fn range_below_ephemeral(ephemeral: &str) -> Range<u16> {
-    let first = ephemeral.split_whitespace().next().and_then(|first| first.parse().ok());
+    let first_ephemeral = ephemeral
+        .split_whitespace()
+        .next()
+        .and_then(|first_ephemeral| first_ephemeral.parse().ok());
     CANDIDATE_PORTS.start
-        ..first.filter(|first| USABLE_RANGE_ENDS.contains(first)).unwrap_or(CANDIDATE_PORTS.end)
+        ..first_ephemeral
+            .filter(|first_ephemeral| USABLE_RANGE_ENDS.contains(first_ephemeral))
+            .unwrap_or(CANDIDATE_PORTS.end)
 }
 
 fn is_free(port: u16) -> bool {

@@ -24,7 +24,7 @@ pub(crate) fn run(command: &mut Command) -> Result<(), String> {
 }
 
 /// Returns `true` if both files exist and `file` is at least as new as `reference`.
-pub(crate) fn is_newer(file: &Path, reference: &Path) -> bool {
+pub(crate) fn is_at_least_as_new(file: &Path, reference: &Path) -> bool {
     let modified = |path: &Path| path.metadata().and_then(|metadata| metadata.modified()).ok();
     modified(file)
         .is_some_and(|file| modified(reference).is_some_and(|reference| file >= reference))
@@ -34,7 +34,7 @@ pub(crate) fn is_newer(file: &Path, reference: &Path) -> bool {
 pub(crate) fn install_node_modules(dir: &Path) -> Result<(), String> {
     // npm writes `node_modules/.package-lock.json` only after a complete install.
     let installed = dir.join("node_modules/.package-lock.json");
-    if is_newer(&installed, &dir.join("package-lock.json")) {
+    if is_at_least_as_new(&installed, &dir.join("package-lock.json")) {
         return Ok(());
     }
     run(Command::new("npm")
@@ -47,7 +47,7 @@ pub(crate) fn install_node_modules(dir: &Path) -> Result<(), String> {
 pub(crate) fn prepare_virtualenv(lock: &Path, dir: &Path) -> Result<PathBuf, String> {
     let python = dir.join("bin/python");
     let marker = dir.join("installed");
-    if !is_newer(&marker, lock) {
+    if !is_at_least_as_new(&marker, lock) {
         run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(dir))?;
         let pip = ["-m", "pip", "install", "--quiet", "--require-hashes", "--requirement"];
         run(Command::new(&python).args(pip).arg(lock))?;
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn missing_file_is_never_newer() {
         let manifest = crate::project::root().join("Cargo.toml");
-        assert!(is_newer(&manifest, &manifest));
-        assert!(!is_newer(&crate::project::root().join("no-such-file"), &manifest));
+        assert!(is_at_least_as_new(&manifest, &manifest));
+        assert!(!is_at_least_as_new(&crate::project::root().join("no-such-file"), &manifest));
     }
 }

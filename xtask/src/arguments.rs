@@ -8,20 +8,20 @@ pub(crate) fn parse<'a>(
     switches: &[&str],
     usage: &str,
 ) -> Result<Vec<(&'a str, Option<&'a str>)>, String> {
-    let mut read = Vec::new();
+    let mut parsed = Vec::new();
     let mut args = args.iter().map(String::as_str);
     while let Some(arg) = args.next() {
         if switches.contains(&arg) {
-            read.push((arg, None));
+            parsed.push((arg, None));
             continue;
         }
         let pair = arg.split_once('=').or_else(|| Some((arg, args.next()?)));
         let (name, value) = pair
             .filter(|(name, _)| name.starts_with("--"))
             .ok_or_else(|| unexpected_error(arg, usage))?;
-        read.push((name, Some(value)));
+        parsed.push((name, Some(value)));
     }
-    Ok(read)
+    Ok(parsed)
 }
 
 /// Formats the error for an unknown argument or an invalid value.
@@ -46,15 +46,15 @@ pub(crate) fn split_args(line: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn read_line(line: &str) -> Result<String, String> {
+    fn parse_line(line: &str) -> Result<String, String> {
         parse(&split_args(line), &["--keep"], "verb").map(|pairs| format!("{pairs:?}"))
     }
 
     #[test]
     fn accepts_both_value_forms_and_rejects_missing_value() {
         let pairs = r#"[("--a", Some("1=2")), ("--keep", None), ("--b", Some("x"))]"#;
-        assert_eq!(read_line("--a=1=2 --keep --b x").unwrap(), pairs);
-        assert_eq!(read_line("--a").unwrap_err(), "unexpected \"--a\"; usage: verb");
-        assert!(read_line("a b").is_err() && read_line("a=b").is_err());
+        assert_eq!(parse_line("--a=1=2 --keep --b x").unwrap(), pairs);
+        assert_eq!(parse_line("--a").unwrap_err(), "unexpected \"--a\"; usage: verb");
+        assert!(parse_line("a b").is_err() && parse_line("a=b").is_err());
     }
 }

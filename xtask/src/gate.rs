@@ -62,14 +62,14 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
 
 /// Installs the non-Rust tools that the tests need.
 fn prepare_tools() -> Result<Selection, String> {
-    is_available(dig::prepare())?;
-    let browser = is_available(browser::prepare())?;
-    Ok(Selection::Full { browser, clients: is_available(clients::prepare())? })
+    check_tool_available(dig::prepare())?;
+    let browser = check_tool_available(browser::prepare())?;
+    Ok(Selection::Full { browser, clients: check_tool_available(clients::prepare())? })
 }
 
 /// Returns `true` if a tool was prepared. A missing tool is an error in CI, and a printed notice
 /// elsewhere.
-fn is_available<T>(prepared: Result<T, String>) -> Result<bool, String> {
+fn check_tool_available<T>(prepared: Result<T, String>) -> Result<bool, String> {
     match prepared {
         Ok(_) => Ok(true),
         Err(missing) if std::env::var_os("CI").is_some_and(|value| value == "true") => Err(missing),
@@ -133,6 +133,6 @@ fn check_style() -> Result<(), String> {
 
 fn check_sources() -> Result<(), String> {
     check_style()?;
-    is_available(product_tests::lint::prepare())?.then(lint).transpose()?;
+    check_tool_available(product_tests::lint::prepare())?.then(lint).transpose()?;
     step::cargo("clippy", &CLIPPY_ARGS, &[])
 }

@@ -40,17 +40,17 @@ impl CommitLog {
 }
 
 fn commit_loop(mut file: File, queue: &Receiver<PendingWrite>) {
-    let (mut bytes, mut waiting) = (Vec::new(), Vec::new());
+    let (mut bytes, mut waiters) = (Vec::new(), Vec::new());
     while let Ok(first) = queue.recv() {
         for job in std::iter::once(first).chain(queue.try_iter()) {
             bytes.extend_from_slice(&job.bytes);
-            waiting.push(job.done);
+            waiters.push(job.done);
         }
-        let written = file.write_all(&bytes).and_then(|()| file.sync_data()).is_ok();
+        let is_synced = file.write_all(&bytes).and_then(|()| file.sync_data()).is_ok();
         bytes.clear();
-        for done in waiting.drain(..) {
+        for done in waiters.drain(..) {
             // The client may have disconnected.
-            let _ = done.send(written);
+            let _ = done.send(is_synced);
         }
     }
 }

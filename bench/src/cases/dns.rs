@@ -28,8 +28,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         let (port, echo) = (server.ports.dns, server.is_baseline());
         let load = run_dns_load(port, &query, CLIENTS, harness.window, echo).await;
         let load = load.map_err(|error| server.error_with_log(&error))?;
-        let used = server.cpu_time()?.saturating_sub(before);
-        results.extend([(rate, load.rate()), (cpu, cpu_per_response(used, load.responses))]);
+        let cpu_used = server.cpu_time()?.saturating_sub(before);
+        results.extend([(rate, load.rate()), (cpu, cpu_per_response(cpu_used, load.responses))]);
     }
     Ok(results)
 }

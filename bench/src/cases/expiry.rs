@@ -33,12 +33,13 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     if remaining < sessions {
         return Err(format!("{} of {sessions} sessions expired too early", sessions - remaining));
     }
-    let mut puts: Vec<KvWriter> =
+    let mut writers: Vec<KvWriter> =
         (0..CLIENTS).map(|client| KvWriter::new(client, VALUE_BYTES)).collect();
     let mut max_latency: f64 = 0.0;
     while remaining > 0 {
-        let (mut load, returned, _) = measure_load(&server, puts, harness.window).await?;
-        puts = returned;
+        let (mut load, finished_writers, _) =
+            measure_load(&server, writers, harness.window).await?;
+        writers = finished_writers;
         max_latency = max_latency.max(load.latency_percentile(100));
         remaining = count_sessions(&server).await?;
     }

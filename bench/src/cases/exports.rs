@@ -23,8 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Two peered clusters, one of which exports all its services.
 struct PeeredClusters {
-    exporting: Server,
-    importing: Server,
+    exporter: Server,
+    importer: Server,
 }
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
@@ -50,14 +50,14 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 
 impl PeeredClusters {
     async fn start_synced(harness: &Harness, target: &Target) -> Result<Self, String> {
-        let exporting = harness.start_empty(target, "").await?;
-        let importing = harness.start_empty(target, "").await?;
+        let exporter = harness.start_empty(target, "").await?;
+        let importer = harness.start_empty(target, "").await?;
         let names: Vec<String> =
             (0..harness.size() * SERVICES).map(|number| format!("service-{number}")).collect();
-        register_all(&exporting, &names, 1).await?;
-        establish_peering(&exporting, &importing).await?;
-        export_all_services(&exporting).await?;
-        let pair = Self { exporting, importing };
+        register_all(&exporter, &names, 1).await?;
+        establish_peering(&exporter, &importer).await?;
+        export_all_services(&exporter).await?;
+        let pair = Self { exporter, importer };
         for name in &names {
             pair.wait_for_instances(name, 1).await?;
         }
@@ -74,8 +74,8 @@ impl PeeredClusters {
         body: impl Fn(&str) -> String,
         instances: usize,
     ) -> Result<[f64; 2], String> {
-        let mut connection = Connection::open(self.exporting.ports.http).await?;
-        let (mut exporter, mut importer) = (Vec::new(), Vec::new());
+        let mut connection = Connection::open(self.exporter.ports.http).await?;
+        let (mut exporter_costs, mut importer_costs) = (Vec::new(), Vec::new());
         for name in (0..REPETITIONS).map(|number| format!("service-{number}-new")) {
             let before = self.cpu_times()?;
             connection
@@ -90,17 +90,17 @@ impl PeeredClusters {
                 self.wait_until_idle().await?;
                 after = self.cpu_times()?;
             }
-            exporter.push(after[0].saturating_sub(before[0]));
-            importer.push(after[1].saturating_sub(before[1]));
+            exporter_costs.push(after[0].saturating_sub(before[0]));
+            importer_costs.push(after[1].saturating_sub(before[1]));
         }
-        Ok([median_micros(&exporter), median_micros(&importer)])
+        Ok([median_micros(&exporter_costs), median_micros(&importer_costs)])
     }
 
     /// Waits until the importer has `instances` instances of the service `name`. Returns `true` if
     /// no waiting was needed.
     async fn wait_for_instances(&self, name: &str, instances: usize) -> Result<bool, String> {
         let mut was_already_synced = true;
-        while row_count(&self.importing.request_json("GET", &health_path(name), "").await?.json)
+        while row_count(&self.importer.request_json("GET", &health_path(name), "").await?.json)
             != instances
         {
             was_already_synced = false;
@@ -112,22 +112,21 @@ impl PeeredClusters {
     /// Returns the importer's CPU time per read of one service, in microseconds.
     async fn measure_read_cost(&self) -> Result<f64, String> {
         let path = health_path("service-0");
-        let mut connection = Connection::open(self.importing.ports.http).await?;
-        let before = precise_cpu_time(self.importing.pid())?;
+        let mut connection = Connection::open(self.importer.ports.http).await?;
+        let before = precise_cpu_time(self.importer.pid())?;
         for _ in 0..READS {
             let reply = connection.exchange_with_timeout(&encode_request("GET", &path, "")).await?;
             expect_rows(&path, &serde_json::from_slice(reply.body).unwrap_or_default(), 1)?;
         }
-        Ok(cpu_per_response(precise_cpu_time(self.importing.pid())?.saturating_sub(before), READS))
+        Ok(cpu_per_response(precise_cpu_time(self.importer.pid())?.saturating_sub(before), READS))
     }
 
     fn cpu_times(&self) -> Result<[Duration; 2], String> {
-        Ok([precise_cpu_time(self.exporting.pid())?, precise_cpu_time(self.importing.pid())?])
+        Ok([precise_cpu_time(self.exporter.pid())?, precise_cpu_time(self.importer.pid())?])
     }
 
     async fn wait_until_idle(&self) -> Result<(), String> {
-        tokio::try_join!(self.exporting.wait_until_idle(), self.importing.wait_until_idle())
-            .map(drop)
+        tokio::try_join!(self.exporter.wait_until_idle(), self.importer.wait_until_idle()).map(drop)
     }
 }
 

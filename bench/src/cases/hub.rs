@@ -37,19 +37,22 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 
     let mut writer = Connection::open(hub.ports.http).await?;
     let (mut costs, mut durations) = (Vec::new(), Vec::new());
-    for before in (INSTANCES..).take(REPETITIONS) {
+    for instance_count in (INSTANCES..).take(REPETITIONS) {
         let readers =
-            try_join_all(peers.iter().map(|peer| start_blocking_query(peer, before))).await?;
+            try_join_all(peers.iter().map(|peer| start_blocking_query(peer, instance_count)))
+                .await?;
         sleep(SETTLE_DELAY).await;
         let write = encode_request(
             "PUT",
             "/v1/catalog/register",
-            &registration_body("service-0", before, "none"),
+            &registration_body("service-0", instance_count, "none"),
         );
         let (cpu, start) = (precise_cpu_time(hub.pid())?, Instant::now());
         writer.exchange_with_timeout(&write).await?.ensure_success()?;
-        try_join_all(readers.into_iter().map(|reader| wait_for_instances(reader, before + 1)))
-            .await?;
+        try_join_all(
+            readers.into_iter().map(|reader| wait_for_instances(reader, instance_count + 1)),
+        )
+        .await?;
         durations.push(start.elapsed());
         sleep(SETTLE_DELAY).await;
         costs.push(precise_cpu_time(hub.pid())?.saturating_sub(cpu));
@@ -95,10 +98,10 @@ fn count_instances(reply: &HttpResponse<'_>) -> Result<usize, String> {
 /// Checks that the service has `instances` instances and starts a blocking query for the next
 /// change.
 async fn start_blocking_query(peer: &Server, instances: usize) -> Result<Connection, String> {
-    let now = peer.request_json("GET", HEALTH_PATH, "").await?;
-    expect_rows(HEALTH_PATH, &now.json, instances)?;
+    let current = peer.request_json("GET", HEALTH_PATH, "").await?;
+    expect_rows(HEALTH_PATH, &current.json, instances)?;
     let mut reader = Connection::open(peer.ports.http).await?;
-    reader.send(&blocking_request(now.index)).await?;
+    reader.send(&blocking_request(current.index)).await?;
     Ok(reader)
 }
 

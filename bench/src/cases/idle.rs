@@ -9,7 +9,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     tokio::time::sleep(harness.window).await;
     let before = usage::precise_cpu_time(server.pid())?;
     tokio::time::sleep(harness.window).await;
-    let used = usage::precise_cpu_time(server.pid())?.saturating_sub(before);
-    let share = used.as_secs_f64() / harness.window.as_secs_f64();
-    Ok(vec![("rss", server.resident_mb()?), ("cpu", share * 1e3)])
+    let cpu_used = usage::precise_cpu_time(server.pid())?.saturating_sub(before);
+    let cpu_fraction = cpu_used.as_secs_f64() / harness.window.as_secs_f64();
+    Ok(vec![("rss", server.resident_mb()?), ("cpu", cpu_fraction * 1e3)])
 }

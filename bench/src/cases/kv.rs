@@ -23,11 +23,11 @@ const COUNTER_PLACEHOLDER: &str = "############";
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let server = harness.start(target).await?;
     let before = current_index(&server).await?;
-    let puts: Vec<KvWriter> =
+    let writers: Vec<KvWriter> =
         (0..CLIENTS).map(|client| KvWriter::new(client, VALUE_BYTES)).collect();
-    let (mut load, puts, put_cpu) = measure_load(&server, puts, harness.window).await?;
+    let (mut load, writers, put_cpu) = measure_load(&server, writers, harness.window).await?;
     if !server.is_baseline() {
-        check_writes(&server, &puts, before, load.responses).await?;
+        check_writes(&server, &writers, before, load.responses).await?;
     }
     let mut results = vec![
         ("put_rate", load.rate()),
@@ -35,8 +35,9 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         ("put_cpu", put_cpu),
     ];
     server.wait_until_idle().await?;
-    let gets = puts.iter().map(|put| KvReader::new(put, server.is_baseline())).collect();
-    let (mut load, _, get_cpu) = measure_load(&server, gets, harness.window).await?;
+    let readers =
+        writers.iter().map(|writer| KvReader::new(writer, server.is_baseline())).collect();
+    let (mut load, _, get_cpu) = measure_load(&server, readers, harness.window).await?;
     results.extend([
         ("get_rate", load.rate()),
         ("get_p99", load.latency_percentile(99)),
@@ -54,11 +55,11 @@ async fn current_index(server: &Server) -> Result<u64, String> {
 
 async fn check_writes(
     server: &Server,
-    puts: &[KvWriter],
+    writers: &[KvWriter],
     before: u64,
     writes: u64,
 ) -> Result<(), String> {
-    let keys: u64 = puts.iter().map(|put| put.written.min(KEYS_PER_CLIENT)).sum();
+    let keys: u64 = writers.iter().map(|writer| writer.written.min(KEYS_PER_CLIENT)).sum();
     let response = server.request_json("GET", "/v1/kv/bench/?keys", "").await?;
     expect_rows("the list of keys", &response.json, keys as usize)?;
     if response.index < before + writes {
@@ -67,8 +68,8 @@ async fn check_writes(
             "index is only {index} after {writes} writes starting at index {before}"
         ));
     }
-    for put in puts {
-        let (path, value) = put.last_write();
+    for writer in writers {
+        let (path, value) = writer.last_write();
         let response = server.request_json("GET", &path, "").await?;
         if response.json[0]["Value"].as_str() != Some(&STANDARD.encode(value)) {
             return Err(format!("{path} does not hold the last acknowledged value"));
@@ -136,8 +137,8 @@ struct KvReader {
 }
 
 impl KvReader {
-    fn new(put: &KvWriter, is_baseline: bool) -> Self {
-        let (path, value) = put.last_write();
+    fn new(writer: &KvWriter, is_baseline: bool) -> Self {
+        let (path, value) = writer.last_write();
         match is_baseline {
             true => Self {
                 request: baseline::fixed_request(baseline::KV_RESPONSE_BYTES),

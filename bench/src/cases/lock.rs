@@ -29,7 +29,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         );
     }
     let port = server.ports.http;
-    let (mut holder, mut next) = (Connection::open(port).await?, Connection::open(port).await?);
+    let (mut holder, mut waiter) = (Connection::open(port).await?, Connection::open(port).await?);
     send_lock_op(&mut holder, "acquire", &ids[0]).await?;
     let mut durations = Vec::new();
     for _ in 0..HANDOVERS {
@@ -38,16 +38,17 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
             .await?
             .index
             .unwrap_or_default();
-        next.send(&encode_request("GET", &format!("{LOCK_PATH}?index={index}&wait=60s"), ""))
+        waiter
+            .send(&encode_request("GET", &format!("{LOCK_PATH}?index={index}&wait=60s"), ""))
             .await?;
         sleep(BLOCK_DELAY).await;
         let start = Instant::now();
         send_lock_op(&mut holder, "release", &ids[0]).await?;
-        next.receive().await?.ensure_success()?;
-        send_lock_op(&mut next, "acquire", &ids[1]).await?;
+        waiter.receive().await?.ensure_success()?;
+        send_lock_op(&mut waiter, "acquire", &ids[1]).await?;
         durations.push(start.elapsed());
         ids.swap(0, 1);
-        std::mem::swap(&mut holder, &mut next);
+        std::mem::swap(&mut holder, &mut waiter);
     }
     Ok(vec![("hand_over", median_micros(&durations) / 1e3)])
 }
@@ -57,18 +58,19 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 async fn run_baseline(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let server = harness.start(target).await?;
     let port = server.ports.http;
-    let (mut holder, mut next) = (Connection::open(port).await?, Connection::open(port).await?);
+    let (mut holder, mut waiter) = (Connection::open(port).await?, Connection::open(port).await?);
     let mut durations = Vec::new();
     for turn in 0..HANDOVERS {
-        next.send(&baseline::blocking_request(baseline::KV_RESPONSE_BYTES, turn)).await?;
+        waiter.send(&baseline::blocking_request(baseline::KV_RESPONSE_BYTES, turn)).await?;
         sleep(BLOCK_DELAY).await;
         let start = Instant::now();
         holder
             .exchange_with_timeout(&baseline::write_and_wake_request("release"))
             .await?
             .ensure_success()?;
-        next.receive().await?.ensure_success()?;
-        next.exchange_with_timeout(&encode_request("PUT", LOCK_PATH, "acquire"))
+        waiter.receive().await?.ensure_success()?;
+        waiter
+            .exchange_with_timeout(&encode_request("PUT", LOCK_PATH, "acquire"))
             .await?
             .ensure_success()?;
         durations.push(start.elapsed());

@@ -39,7 +39,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 
     let before = (exporting.cpu_time()?, importing.cpu_time()?);
     let sync = measure_sync(&exporting, &importing, services).await?;
-    let used = exporting.cpu_time()?.saturating_sub(before.0)
+    let cpu_used = exporting.cpu_time()?.saturating_sub(before.0)
         + importing.cpu_time()?.saturating_sub(before.1);
     let memory = (exporting.resident_mb()? + importing.resident_mb()?) / 2.0;
 
@@ -52,7 +52,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     Ok(vec![
         ("active", to_millis(active)),
         ("sync", to_millis(sync)),
-        ("sync_cpu", to_millis(used) / 2.0),
+        ("sync_cpu", to_millis(cpu_used) / 2.0),
         ("sync_rss", memory),
         ("change", median_millis(&changes)),
     ])
@@ -75,11 +75,12 @@ async fn run_baseline(harness: &Harness, target: &Target) -> Result<Measurements
             &registration_body(&service_name(0), 0, "change"),
         );
         let start = Instant::now();
-        let (written, seen) = tokio::join!(writer.exchange_with_timeout(&write), async {
-            reader.receive().await?.ensure_success().map(|()| Instant::now())
-        });
-        written?.ensure_success()?;
-        changes.push(seen? - start);
+        let (write_result, received_at) =
+            tokio::join!(writer.exchange_with_timeout(&write), async {
+                reader.receive().await?.ensure_success().map(|()| Instant::now())
+            });
+        write_result?.ensure_success()?;
+        changes.push(received_at? - start);
     }
     Ok(vec![("change", median_millis(&changes))])
 }
@@ -186,12 +187,12 @@ async fn measure_change(
     let body = registration_body(&service_name(0), 0, &expected);
     let start = Instant::now();
     let write = encode_request("PUT", "/v1/catalog/register", &body);
-    let (written, seen) = tokio::join!(
+    let (write_result, received_at) = tokio::join!(
         writer.exchange_with_timeout(&write),
         wait_for_change(&mut reader, index, &expected)
     );
-    written?.ensure_success()?;
-    Ok(seen? - start)
+    write_result?.ensure_success()?;
+    Ok(received_at? - start)
 }
 
 fn blocking_request(index: u64) -> Vec<u8> {

@@ -26,7 +26,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     let server = harness.start(target).await?;
     let (query, index, change) = prepare_requests(&server).await?;
     server.wait_until_idle().await?;
-    let empty = server.resident_mb()?;
+    let memory_before = server.resident_mb()?;
     let mut readers = JoinSet::new();
     for _ in 0..count {
         let mut connection = Connection::open(server.ports.http).await?;
@@ -40,7 +40,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         return Err(server
             .error_with_log(&format!("a blocking query returned before any change ({error:?})")));
     }
-    let blocked = server.resident_mb()?;
+    let memory_while_blocked = server.resident_mb()?;
     let (before, start) = (server.cpu_time()?, Instant::now());
     let mut writer = Connection::open(server.ports.http).await?;
     writer.exchange_with_timeout(&change).await?.ensure_success()?;
@@ -49,14 +49,14 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         responses.push(finished.map_err(|e| format!("a reader task failed: {e}"))??);
     }
     let elapsed = start.elapsed();
-    let used = server.cpu_time()?.saturating_sub(before);
+    let cpu_used = server.cpu_time()?.saturating_sub(before);
     if !server.is_baseline() {
         verify_responses(&responses, index)?;
     }
     Ok(vec![
         ("last_wake", to_millis(elapsed)),
-        ("memory", (blocked - empty) * 1e3 / count as f64),
-        ("cpu", cpu_per_response(used, count as u64)),
+        ("memory", (memory_while_blocked - memory_before) * 1e3 / count as f64),
+        ("cpu", cpu_per_response(cpu_used, count as u64)),
     ])
 }
 

@@ -50,18 +50,18 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 /// in milliseconds.
 async fn write_through_snapshots(harness: &Harness, server: &Server) -> Result<f64, String> {
     let before = server.snapshot_names();
-    let mut taken = BTreeSet::new();
-    let mut puts: Vec<KvWriter> =
+    let mut new_snapshots = BTreeSet::new();
+    let mut writers: Vec<KvWriter> =
         (0..CLIENTS).map(|client| KvWriter::new(client, LOAD_VALUE_BYTES)).collect();
     let mut max_latency: f64 = 0.0;
     for round in 1.. {
-        let (mut load, returned, _) = measure_load(server, puts, harness.window).await?;
-        puts = returned;
+        let (mut load, finished_writers, _) = measure_load(server, writers, harness.window).await?;
+        writers = finished_writers;
         max_latency = max_latency.max(load.latency_percentile(100));
-        taken.extend(server.snapshot_names().difference(&before).cloned());
+        new_snapshots.extend(server.snapshot_names().difference(&before).cloned());
         // The baseline takes no snapshots, so it stops after a fixed number of rounds instead.
         if harness.is_smoke_test()
-            || taken.len() >= SNAPSHOTS
+            || new_snapshots.len() >= SNAPSHOTS
             || server.is_baseline() && round == SNAPSHOTS
         {
             break;

@@ -117,7 +117,7 @@ async fn put_concurrently(
     count: usize,
     body: impl Fn(usize) -> String,
 ) -> Result<(), String> {
-    let change = |client: usize| {
+    let run_client = |client: usize| {
         let body = &body;
         async move {
             let mut connection = Connection::open(server.ports.http).await?;
@@ -130,7 +130,7 @@ async fn put_concurrently(
             Ok::<_, String>(())
         }
     };
-    let outcomes = futures_util::future::join_all((0..CONCURRENCY).map(change)).await;
+    let outcomes = futures_util::future::join_all((0..CONCURRENCY).map(run_client)).await;
     outcomes.into_iter().collect()
 }
 

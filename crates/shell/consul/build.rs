@@ -4,10 +4,10 @@ use std::path::Path;
 use std::process::Command;
 
 fn main() {
-    let format = ["log", "-1", "--abbrev=8", "--format=%h %cd", "--date=format-local:%FT%TZ"];
+    let git_log_args = ["log", "-1", "--abbrev=8", "--format=%h %cd", "--date=format-local:%FT%TZ"];
     // Sources unpacked inside an unrelated repository must not pick up its commit.
     let commit =
-        run_git(&["ls-files", "--error-unmatch", "build.rs"]).and_then(|_| run_git(&format));
+        run_git(&["ls-files", "--error-unmatch", "build.rs"]).and_then(|_| run_git(&git_log_args));
     println!("cargo::rustc-env=BUILD_COMMIT={}", commit.unwrap_or_default());
     println!("cargo::rerun-if-changed=build.rs");
     for name in ["HEAD", "logs/HEAD"] {

@@ -44,20 +44,20 @@ pub const DICTIONARY: &[&str] = &[
 pub fn run(data: &[u8]) {
     let Ok(value) = serde_json::from_slice(data) else { return };
     match ServiceDefinition::decode(&value) {
-        Ok(definition) => check_service(&definition, data),
-        Err(error) => check_error(&error, data),
+        Ok(definition) => verify_service(&definition, data),
+        Err(error) => verify_error(&error, data),
     }
     match CheckDefinition::decode(&value) {
-        Ok(definition) => check_check_definition(&definition, data),
-        Err(error) => check_error(&error, data),
+        Ok(definition) => verify_check_definition(&definition, data),
+        Err(error) => verify_error(&error, data),
     }
 }
 
-fn check_error(error: &Problem, data: &[u8]) {
+fn verify_error(error: &Problem, data: &[u8]) {
     invariant::assert_one_line(&error.to_string(), data);
 }
 
-fn check_service(definition: &ServiceDefinition, data: &[u8]) {
+fn verify_service(definition: &ServiceDefinition, data: &[u8]) {
     if let Err(error) = definition.validate() {
         error
             .to_string()
@@ -69,7 +69,7 @@ fn check_service(definition: &ServiceDefinition, data: &[u8]) {
     let service = AgentService::new(&row, &"dc1".into()).with_content_hash();
     assert!((1..=16).contains(&service.content_hash.len()), "{}", service.content_hash);
     for check in definition.planned_checks("node", &row) {
-        check_check_definition(&check.definition, data);
+        verify_check_definition(&check.definition, data);
         assert_eq!(check.row.service_id, row.id);
     }
     if let Some(sidecar) = definition.sidecar() {
@@ -77,7 +77,7 @@ fn check_service(definition: &ServiceDefinition, data: &[u8]) {
     }
 }
 
-fn check_check_definition(definition: &CheckDefinition, data: &[u8]) {
+fn verify_check_definition(definition: &CheckDefinition, data: &[u8]) {
     if let Err(error) = definition.validate() {
         invariant::assert_one_line(&error.to_string(), data);
     }

@@ -47,17 +47,17 @@ struct FlagValues {
 
 fn parse(args: Vec<String>) -> Result<(FlagValues, Vec<String>), FlagError> {
     let mut values = FlagValues::default();
-    let mut set = FlagSet::default();
-    set.string(&mut values.name, "name", "");
-    set.optional_string(&mut values.token, "token", "value", "");
-    set.switch(&mut values.cas, "cas", "");
-    set.int(&mut values.n, "n", "");
-    set.uint(&mut values.index, "modify-index", "");
-    set.duration(&mut values.wait, "wait", "");
-    set.pairs(&mut values.meta, "meta", "");
-    set.list(&mut values.tag, "tag", "");
-    let rest = set.parse(args)?;
-    drop(set);
+    let mut flags = FlagSet::default();
+    flags.string(&mut values.name, "name", "");
+    flags.optional_string(&mut values.token, "token", "value", "");
+    flags.switch(&mut values.cas, "cas", "");
+    flags.int(&mut values.n, "n", "");
+    flags.uint(&mut values.index, "modify-index", "");
+    flags.duration(&mut values.wait, "wait", "");
+    flags.pairs(&mut values.meta, "meta", "");
+    flags.list(&mut values.tag, "tag", "");
+    let rest = flags.parse(args)?;
+    drop(flags);
     Ok((values, rest))
 }
 

@@ -39,7 +39,7 @@ pub fn run(data: &[u8]) {
         assert!(name.wire_len() <= 255);
         let labels: Vec<&[u8]> = name.labels().collect();
         assert_eq!(DomainName::from_labels(labels), Some(name.clone()));
-        assert!(name.eq_ignore_case(&name.to_lower()));
+        assert!(name.eq_ignore_case(&name.to_lowercase()));
         invariant::assert_bounded("a name", name.to_string().len(), data);
     }
     let labels: Vec<&str> = text.split('.').collect();
@@ -48,10 +48,12 @@ pub fn run(data: &[u8]) {
         if let ParsedName::Address(ip) = lookup {
             assert!(!ip.to_string().is_empty());
         }
-        let folded: Vec<String> = labels.iter().map(|label| label.to_ascii_lowercase()).collect();
-        let folded: Vec<&str> = folded.iter().map(String::as_str).collect();
+        let lowercase_labels: Vec<String> =
+            labels.iter().map(|label| label.to_ascii_lowercase()).collect();
+        let lowercase_labels: Vec<&str> = lowercase_labels.iter().map(String::as_str).collect();
         let kind = std::mem::discriminant(&lookup);
-        let same = dns::parse(&folded, srv).map(|other| std::mem::discriminant(&other));
-        assert_eq!(same, Some(kind), "case changes the kind of {labels:?}");
+        let lowercase_kind =
+            dns::parse(&lowercase_labels, srv).map(|other| std::mem::discriminant(&other));
+        assert_eq!(lowercase_kind, Some(kind), "case changes the kind of {labels:?}");
     }
 }

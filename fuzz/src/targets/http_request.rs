@@ -111,8 +111,8 @@ fn parse_request(data: &[u8]) -> Option<Request<Full<Bytes>>> {
     let (head, body) = data.split_at(end.unwrap_or(data.len()));
     let body = body.get(2..).unwrap_or_default();
     let mut lines = invariant::as_utf8(head)?.split('\n');
-    let mut words = lines.next()?.split(' ');
-    let (method, target) = (words.next()?, words.next()?);
+    let mut request_line = lines.next()?.split(' ');
+    let (method, target) = (request_line.next()?, request_line.next()?);
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     if EXCLUDED_PATHS.iter().any(|excluded| path.starts_with(excluded.trim_end_matches('/'))) {
         return None;
@@ -211,8 +211,11 @@ impl DevAgent {
                 invariant::assert_one_line(line, data);
             }
             let input = String::from_utf8_lossy(data);
-            for word in ["panicked", "mismatch", "poisoned"] {
-                assert!(!text.contains(word) || input.contains(word), "{target}: {status} {text}");
+            for marker in ["panicked", "mismatch", "poisoned"] {
+                assert!(
+                    !text.contains(marker) || input.contains(marker),
+                    "{target}: {status} {text}"
+                );
             }
         }
     }

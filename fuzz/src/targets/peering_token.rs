@@ -49,9 +49,9 @@ fn check_token(text: &str, data: &[u8]) {
     let secret = token.establishment_secret.expose();
     let public = [&token.server_name, &token.peer_id];
     let leaks_secret = |output: &str| {
-        let elsewhere = public.iter().any(|text| text.contains(secret.as_str()))
+        let occurs_in_public_field = public.iter().any(|text| text.contains(secret.as_str()))
             || token.dial_addresses().iter().any(|text| text.contains(secret.as_str()));
-        secret.len() >= 12 && !elsewhere && output.contains(secret.as_str())
+        secret.len() >= 12 && !occurs_in_public_field && output.contains(secret.as_str())
     };
     if let Err(error) = token.validate() {
         invariant::assert_one_line(&error.to_string(), data);

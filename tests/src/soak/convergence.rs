@@ -40,11 +40,11 @@ fn check_imports(exporter: (&Agent, &Side), importer: (&Agent, &Side)) -> Result
 fn exported_names(side: &Side) -> Result<BTreeSet<String>, String> {
     let rows = side.request_json("GET", "/v1/exported-services", "")?;
     let rows = rows.as_array().map(Vec::as_slice).unwrap_or_default();
-    let to_peer = rows.iter().filter(|row| {
+    let exported_to_peer = rows.iter().filter(|row| {
         let peers = row["Consumers"]["Peers"].as_array().map(Vec::as_slice).unwrap_or_default();
         peers.iter().any(|peer| peer == side.peer)
     });
-    Ok(to_peer.filter_map(|row| Some(row["Service"].as_str()?.to_owned())).collect())
+    Ok(exported_to_peer.filter_map(|row| Some(row["Service"].as_str()?.to_owned())).collect())
 }
 
 /// Runs `consul peering read -wait=synced`.

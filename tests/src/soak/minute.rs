@@ -37,8 +37,8 @@ impl fmt::Display for MinuteStats {
         }
         let Counts { writes, reads, aborted_connections, peerings, errors } = self.counts;
         write!(f, " {writes:>7} {reads:>7} {aborted_connections:>6} {peerings:>8} {errors:>6}")?;
-        let oldest = self.sides.iter().map(|side| side.proof_age_ms).max().unwrap_or_default();
-        write!(f, " {:>6.1}", oldest as f64 / 1000.0)
+        let max_age_ms = self.sides.iter().map(|side| side.proof_age_ms).max().unwrap_or_default();
+        write!(f, " {:>6.1}", max_age_ms as f64 / 1000.0)
     }
 }
 
@@ -63,11 +63,11 @@ mod tests {
         let counts = Counts { writes: 11, errors: 2, ..Counts::default() };
         let minute = MinuteStats { end: Duration::from_secs(61), sides: [side; 2], counts };
         let line = minute.to_string();
-        let words: Vec<&str> = line.split_whitespace().collect();
+        let columns: Vec<&str> = line.split_whitespace().collect();
         let side = ["3.0", "0.0", "7", "8", "9", "0.0", "0.0"];
-        assert_eq!(words[0], "1:01");
-        assert_eq!((&words[1..8], &words[8..15]), (&side[..], &side[..]));
-        assert_eq!(words[15..], ["11", "0", "0", "0", "2", "1.5"]);
+        assert_eq!(columns[0], "1:01");
+        assert_eq!((&columns[1..8], &columns[8..15]), (&side[..], &side[..]));
+        assert_eq!(columns[15..], ["11", "0", "0", "0", "2", "1.5"]);
         assert!(
             TABLE_HEADER.lines().all(|head| head.chars().count() <= line.chars().count()),
             "{line}"

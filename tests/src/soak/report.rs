@@ -135,8 +135,8 @@ impl Report {
         let Some(last) = self.minutes.last() else {
             return Finding { text: format!("{name}: no memory was measured"), passed: None };
         };
-        let early = WARM_UP.min(last.end / 2);
-        let first = self.minutes.iter().find(|minute| minute.end >= early).unwrap_or(last);
+        let baseline_time = WARM_UP.min(last.end / 2);
+        let first = self.minutes.iter().find(|minute| minute.end >= baseline_time).unwrap_or(last);
         let [before, current] = [first, last].map(|minute| minute.sides[side].resident);
         let ratio = current as f64 / before.max(1) as f64;
         let (from, to) = (format_time(first.end), format_time(last.end));
@@ -152,8 +152,8 @@ impl Report {
     }
 }
 
-fn format_time(at: Duration) -> String {
-    format!("{}:{:02}", at.as_secs() / 60, at.as_secs() % 60)
+fn format_time(elapsed: Duration) -> String {
+    format!("{}:{:02}", elapsed.as_secs() / 60, elapsed.as_secs() % 60)
 }
 
 /// Formats the number of items followed by the first ten.

@@ -55,14 +55,14 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
             "churn finished; comparing clusters, cleaning up and waiting for the servers to go \
              idle",
         )?;
-        let mut after = FinalState::default();
-        after.differences.extend(wait_for_convergence(pair.clusters()).err());
+        let mut final_state = FinalState::default();
+        final_state.differences.extend(wait_for_convergence(pair.clusters()).err());
         for keys in &keys {
-            after.lost_writes.extend(keys.lost_writes()?.iter().map(ToString::to_string));
+            final_state.lost_writes.extend(keys.lost_writes()?.iter().map(ToString::to_string));
         }
-        pair.clean_up(workers, &mut after)?;
-        pair.measure_idle_usage(&report, &mut after)?;
-        report.final_state = Some(after);
+        pair.clean_up(workers, &mut final_state)?;
+        pair.measure_idle_usage(&report, &mut final_state)?;
+        report.final_state = Some(final_state);
     }
     report.panics = pair.panics();
     if report.verdict().is_err() && !settings.stop.is_set() {
@@ -108,11 +108,11 @@ impl ServerPair {
             let remaining = settings.duration.saturating_sub(start.elapsed());
             let running = settings.stop.pause(SAMPLE_INTERVAL.min(remaining))
                 && start.elapsed() < settings.duration;
-            for (side, taken) in samples.iter_mut().enumerate() {
+            for (side, side_samples) in samples.iter_mut().enumerate() {
                 let id = self.agents[side].process.id();
                 let sample = Sample::take(&self.sides[side], id, &self.data_dir(side));
                 match sample {
-                    Ok(sample) => taken.push(sample),
+                    Ok(sample) => side_samples.push(sample),
                     Err(error) => tally.record_error("samples", &error),
                 }
             }
@@ -136,23 +136,27 @@ impl ServerPair {
     fn clean_up(
         &self,
         workers: Vec<Box<dyn Workload>>,
-        after: &mut FinalState,
+        final_state: &mut FinalState,
     ) -> Result<(), String> {
         for mut worker in workers {
             worker
                 .clean_up()
                 .map_err(|error| format!("cannot clean up {}: {error}", worker.name()))?;
         }
-        after.differences.extend(wait_for_convergence(self.clusters()).err());
+        final_state.differences.extend(wait_for_convergence(self.clusters()).err());
         Ok(())
     }
 
-    fn measure_idle_usage(&self, report: &Report, after: &mut FinalState) -> Result<(), String> {
+    fn measure_idle_usage(
+        &self,
+        report: &Report,
+        final_state: &mut FinalState,
+    ) -> Result<(), String> {
         for (side, before) in report.baseline.into_iter().enumerate() {
             let id = self.agents[side].process.id();
-            after.idle[side] = wait_for_baseline(before, &self.sides[side], id)?;
-            if after.idle[side].open_files > before.open_files {
-                after.leaked_files.push(format!(
+            final_state.idle[side] = wait_for_baseline(before, &self.sides[side], id)?;
+            if final_state.idle[side].open_files > before.open_files {
+                final_state.leaked_files.push(format!(
                     "{}: open files: {}",
                     self.sides[side].node,
                     describe_open_files(id)

@@ -130,8 +130,8 @@ mod tests {
             log_bytes,
             ..Sample::default()
         };
-        let many = [sample(5, 9, 1), sample(90, 3, 2), sample(7, 4, 3)];
-        assert_eq!(Sample::aggregate(&many), sample(7, 9, 3));
+        let samples = [sample(5, 9, 1), sample(90, 3, 2), sample(7, 4, 3)];
+        assert_eq!(Sample::aggregate(&samples), sample(7, 9, 3));
         assert_eq!(Sample::aggregate(&[]), Sample::default());
     }
 

@@ -15,11 +15,11 @@ pub(super) fn wait_until_idle(side: &Side, pid: u32) -> Result<IdleUsage, String
     let mut last = current_usage(side, pid)?;
     let mut unchanged = 0;
     poll::until(WAIT_TIMEOUT, || {
-        let now = current_usage(side, pid)?;
-        unchanged = if now == last { unchanged + 1 } else { 0 };
-        last = now;
+        let usage = current_usage(side, pid)?;
+        unchanged = if usage == last { unchanged + 1 } else { 0 };
+        last = usage;
         if unchanged >= STABLE_SAMPLES {
-            Ok(now)
+            Ok(usage)
         } else {
             Err(format!("{} did not become idle", side.node))
         }
@@ -34,11 +34,11 @@ pub(super) fn wait_for_baseline(
     pid: u32,
 ) -> Result<IdleUsage, String> {
     let outcome = poll::until(WAIT_TIMEOUT, || {
-        let now = current_usage(side, pid).map_err(Err)?;
-        if now.open_files <= before.open_files && now.tasks <= before.tasks {
-            Ok(now)
+        let usage = current_usage(side, pid).map_err(Err)?;
+        if usage.open_files <= before.open_files && usage.tasks <= before.tasks {
+            Ok(usage)
         } else {
-            Err(Ok(now))
+            Err(Ok(usage))
         }
     });
     outcome.or_else(|last| last)

@@ -308,21 +308,20 @@ impl PeeredStorm {
         let threads = self.sides.each_mut().map(|side| side.spawn_writers(&ack_tx));
         // Drop this sender so that the channel closes when the last writer exits.
         drop(ack_tx);
-        let waited =
-            wait_for_kill_point(round_plan.kill_after_writes, &ack_rx, || {
-                match round_plan.kill_after_imports {
-                    Some(imported) => Ok(self.pair()?.count_imported_services(1)? >= imported),
-                    None => Ok(false),
-                }
-            });
+        let wait_result = wait_for_kill_point(round_plan.kill_after_writes, &ack_rx, || {
+            match round_plan.kill_after_imports {
+                Some(imported) => Ok(self.pair()?.count_imported_services(1)? >= imported),
+                None => Ok(false),
+            }
+        });
         // Record the phase of the sync immediately before killing the servers.
-        let counted = waited.and_then(|()| self.count_kill(round_plan, started));
-        let mut killed = Ok(());
+        let record_result = wait_result.and_then(|()| self.record_kill(round_plan, started));
+        let mut kill_result = Ok(());
         let mut tails = String::new();
         for side in (0..2).filter(|side| round_plan.victims == *side || round_plan.victims == 2) {
             if let Some(mut agent) = self.agents[side].take() {
                 let outcome = agent.process.kill();
-                killed = killed.and(outcome);
+                kill_result = kill_result.and(outcome);
                 tails.push_str(&log::tail(&agent.process.log(), 20));
             }
         }
@@ -332,11 +331,11 @@ impl PeeredStorm {
         for (side, threads) in self.sides.iter_mut().zip(threads) {
             side.join_writers(threads)?;
         }
-        killed.map_err(|e| format!("cannot kill the agents: {e}"))?;
-        counted.map_err(|error| format!("{error}; logs:\n{tails}"))
+        kill_result.map_err(|e| format!("cannot kill the agents: {e}"))?;
+        record_result.map_err(|error| format!("{error}; logs:\n{tails}"))
     }
 
-    fn count_kill(&mut self, round_plan: RoundPlan, started: [bool; 2]) -> Result<(), String> {
+    fn record_kill(&mut self, round_plan: RoundPlan, started: [bool; 2]) -> Result<(), String> {
         let pair = self.pair()?;
         let during_sync = match round_plan.trigger {
             SyncTrigger::DeletePeering => false,

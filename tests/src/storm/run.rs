@@ -135,16 +135,16 @@ impl Storm {
         let threads = self.side.spawn_writers(&ack_tx);
         // Drop this sender so that the channel closes when the last writer exits.
         drop(ack_tx);
-        let waited = wait_for_kill_point(kill_point.acknowledged, &ack_rx, || {
+        let wait_result = wait_for_kill_point(kill_point.acknowledged, &ack_rx, || {
             Ok(kill_point.at_snapshot && self.side.snapshots().unfinished)
         });
-        let killed = agent.process.kill();
+        let kill_result = agent.process.kill();
         // Dropping the receiver stops the writers. Writes that were already acknowledged stay in
         // the ledgers.
         drop(ack_rx);
         self.side.join_writers(threads)?;
-        killed.map_err(|e| format!("cannot kill the agent: {e}"))?;
-        waited.map_err(|error| {
+        kill_result.map_err(|e| format!("cannot kill the agent: {e}"))?;
+        wait_result.map_err(|error| {
             format!("{error}; log of the agent:\n{}", log::tail(&agent.process.log(), 20))
         })
     }

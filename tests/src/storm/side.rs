@@ -46,8 +46,8 @@ impl Side {
     /// Returns the names of all exportable services: those of each writer, plus `LOCAL_SERVICE` and
     /// `EXTERNAL_SERVICE`.
     pub(super) fn exportable_services(&self) -> Vec<String> {
-        let shared = self.writers.iter().flat_map(Writer::exported_services);
-        shared.chain([LOCAL_SERVICE.to_owned(), EXTERNAL_SERVICE.to_owned()]).collect()
+        let writer_services = self.writers.iter().flat_map(Writer::exported_services);
+        writer_services.chain([LOCAL_SERVICE.to_owned(), EXTERNAL_SERVICE.to_owned()]).collect()
     }
 
     pub(super) fn snapshots(&self) -> Snapshots {

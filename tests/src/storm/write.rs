@@ -107,7 +107,7 @@ impl WriteRequest {
         let name = format!("{service}-{instance}");
         let status = ["passing", "warning", "critical"][(number % 3) as usize];
         let body = json!({
-            "Node": instance_node(instance), "Address": format!("192.0.2.{}", 10 + instance),
+            "Node": instance_node_name(instance), "Address": format!("192.0.2.{}", 10 + instance),
             "Service": {
                 "ID": name, "Service": service, "Address": format!("198.51.100.{instance}"),
                 "Port": 1000 + number % 60_000,
@@ -124,7 +124,7 @@ impl WriteRequest {
     /// Builds a request that deregisters an instance of an exported service.
     pub(super) fn deregister_exported(service: &str, instance: u64) -> Self {
         let name = format!("{service}-{instance}");
-        let body = json!({ "Node": instance_node(instance), "ServiceID": name }).to_string();
+        let body = json!({ "Node": instance_node_name(instance), "ServiceID": name }).to_string();
         let path = "/v1/catalog/deregister".to_owned();
         let (kind, content) = (WriteKind::DeregisterExported, Content::Absent);
         Self { kind, table: Table::ExportedInstances, name, content, method: "PUT", path, body }
@@ -132,6 +132,6 @@ impl WriteRequest {
 }
 
 /// Returns the node that hosts instance number `instance` of every service.
-fn instance_node(instance: u64) -> String {
+fn instance_node_name(instance: u64) -> String {
     format!("storm-rack-{instance}")
 }

@@ -213,9 +213,9 @@ impl Condition {
 }
 
 fn row_matches(line: &str, columns: &[String]) -> bool {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    words.len() >= columns.len()
-        && columns.iter().zip(words).all(|(column, word)| column == "*" || column == word)
+    let cells: Vec<&str> = line.split_whitespace().collect();
+    cells.len() >= columns.len()
+        && columns.iter().zip(cells).all(|(column, cell)| column == "*" || column == cell)
 }
 
 #[cfg(test)]
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn each_condition_passes_and_fails() {
         let json = r#"[{"Name": "amber", "N": 1}]"#;
-        for (body, good, bad) in [
+        for (body, matching, mismatching) in [
             ("contains $A", "an amber lamp", "a lamp"),
             ("lacks $A", "a lamp", "an amber lamp"),
             ("is $A", "\namber \n", "amber lamp"),
@@ -248,8 +248,8 @@ mod tests {
             ("json 1.Name absent", json, r#"[{}, {"Name": "x"}]"#),
             ("json . count 0", "{}", "no json"),
         ] {
-            assert_eq!(check(body, 0, good, ""), Ok(()), "{body}");
-            assert!(check(body, 0, bad, "").is_err(), "{body}");
+            assert_eq!(check(body, 0, matching, ""), Ok(()), "{body}");
+            assert!(check(body, 0, mismatching, "").is_err(), "{body}");
         }
         assert_eq!(check("stderr $A", 0, "", "see amber"), Ok(()));
         assert!(check("stderr $A", 0, "amber", "").is_err());

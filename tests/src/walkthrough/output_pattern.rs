@@ -20,8 +20,8 @@ pub(super) fn output_matches(pattern: &str, actual: &str) -> bool {
 
 /// Splits `text` into non-blank lines with whitespace collapsed.
 fn normalized_lines(text: &str) -> Vec<String> {
-    let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
-    text.lines().map(words).filter(|line| !line.is_empty()).collect()
+    let collapse_whitespace = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    text.lines().map(collapse_whitespace).filter(|line| !line.is_empty()).collect()
 }
 
 /// Matches `items` against a pattern with wildcards. On a mismatch only the most recent wildcard is
@@ -32,26 +32,26 @@ fn wildcard_match<P, I>(
     is_wildcard: impl Fn(&P) -> bool,
     equal: impl Fn(&P, &I) -> bool,
 ) -> bool {
-    let (mut at, mut item, mut last_wildcard) = (0, 0, None);
-    while item < items.len() {
-        match pattern.get(at) {
+    let (mut pattern_index, mut item_index, mut last_wildcard) = (0, 0, None);
+    while item_index < items.len() {
+        match pattern.get(pattern_index) {
             Some(part) if is_wildcard(part) => {
-                last_wildcard = Some((at, item));
-                at += 1;
+                last_wildcard = Some((pattern_index, item_index));
+                pattern_index += 1;
             }
-            Some(part) if equal(part, &items[item]) => {
-                at += 1;
-                item += 1;
+            Some(part) if equal(part, &items[item_index]) => {
+                pattern_index += 1;
+                item_index += 1;
             }
             _ => {
                 let Some((wildcard, from)) = last_wildcard else { return false };
                 last_wildcard = Some((wildcard, from + 1));
-                at = wildcard + 1;
-                item = from + 1;
+                pattern_index = wildcard + 1;
+                item_index = from + 1;
             }
         }
     }
-    pattern[at..].iter().all(is_wildcard)
+    pattern[pattern_index..].iter().all(is_wildcard)
 }
 
 #[cfg(test)]

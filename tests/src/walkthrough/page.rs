@@ -66,8 +66,8 @@ pub(super) fn parse(text: &str) -> Result<Page, String> {
     let mut page = Page::default();
     let (mut section, mut preamble) = (String::new(), Preamble::default());
     let mut lines = text.lines().enumerate().map(|(at, line)| (at + 1, line));
-    while let Some((number, line)) = lines.next() {
-        let at = |e: String| format!("line {number}: {e}");
+    while let Some((line_number, line)) = lines.next() {
+        let at = |e: String| format!("line {line_number}: {e}");
         if let Some(heading) = line.strip_prefix("## ") {
             section = heading.trim().to_owned();
             preamble = Preamble::default();
@@ -82,7 +82,7 @@ pub(super) fn parse(text: &str) -> Result<Page, String> {
             }
             let preamble = std::mem::take(&mut preamble);
             if !preamble.skipped {
-                page.add_block(language.trim(), &preamble.label, block, &section, number)
+                page.add_block(language.trim(), &preamble.label, block, &section, line_number)
                     .map_err(at)?;
             }
         } else if let Some(rest) = line.strip_prefix("<!--") {

@@ -159,9 +159,9 @@ impl<'a> Runner<'a> {
         self.print(&format!("\n{terminal}$ {text}"));
         let env = self.environment(terminal);
         let mut last = Output::default();
-        let within = expectation.retry_timeout.unwrap_or_default();
-        let verdict = poll::until(within, || {
-            if let Some(reason) = self.exited_process() {
+        let retry_timeout = expectation.retry_timeout.unwrap_or_default();
+        let verdict = poll::until(retry_timeout, || {
+            if let Some(reason) = self.describe_exited_process() {
                 // Retrying the command cannot help once a background process has exited.
                 return Ok(Err(reason));
             }
@@ -176,11 +176,13 @@ impl<'a> Runner<'a> {
         match (verdict, expectation.retry_timeout) {
             (Ok(outcome), _) => outcome,
             (Err(reason), None) => Err(reason),
-            (Err(reason), Some(within)) => Err(format!("{reason} (within {} s)", within.as_secs())),
+            (Err(reason), Some(retry_timeout)) => {
+                Err(format!("{reason} (within {} s)", retry_timeout.as_secs()))
+            }
         }
     }
 
-    fn exited_process(&mut self) -> Option<String> {
+    fn describe_exited_process(&mut self) -> Option<String> {
         let exited = self
             .processes
             .iter_mut()
@@ -251,7 +253,7 @@ fn indent(text: &str) -> String {
 fn truncate_lines(text: &str) -> String {
     const MAX_LINE_WIDTH: usize = 400;
     let truncate_line = |line: &str| match line.char_indices().nth(MAX_LINE_WIDTH) {
-        Some((at, _)) => format!("{} … ({} bytes more)", &line[..at], line.len() - at),
+        Some((offset, _)) => format!("{} … ({} bytes more)", &line[..offset], line.len() - offset),
         None => line.to_owned(),
     };
     text.trim_end().lines().map(truncate_line).collect::<Vec<_>>().join("\n")

@@ -28,8 +28,9 @@ impl Shell {
     /// Creates a shell. `programs` is the directory containing `consul` and `serve-http`.
     pub(super) fn new(dir: &Path, programs: &Path) -> Result<Self, String> {
         let inherited = std::env::var_os("PATH").unwrap_or_default();
-        let all = std::iter::once(programs.to_path_buf()).chain(std::env::split_paths(&inherited));
-        let path = std::env::join_paths(all).map_err(|e| format!("PATH: {e}"))?;
+        let search_dirs =
+            std::iter::once(programs.to_path_buf()).chain(std::env::split_paths(&inherited));
+        let path = std::env::join_paths(search_dirs).map_err(|e| format!("PATH: {e}"))?;
         // Disable curl's progress meter.
         std::fs::write(dir.join(".curlrc"), "silent\nshow-error\n")
             .map_err(|e| format!(".curlrc: {e}"))?;
@@ -61,12 +62,12 @@ impl Shell {
         let mut command = self.command(text, env);
         command.stdin(Stdio::null()).stdout(create(&stdout)?).stderr(create(&stderr)?);
         let mut child = command.spawn().map_err(|e| format!("cannot start sh: {e}"))?;
-        let ended = poll::until(WAIT_TIMEOUT, || match child.try_wait() {
+        let wait_result = poll::until(WAIT_TIMEOUT, || match child.try_wait() {
             Ok(Some(status)) => Ok(status),
             Ok(None) => Err(format!("the command is still running after {WAIT_TIMEOUT:?}")),
             Err(e) => Err(format!("cannot wait for the command: {e}")),
         });
-        let status = ended.inspect_err(|_| {
+        let status = wait_result.inspect_err(|_| {
             drop(child.kill());
             drop(child.wait());
         })?;

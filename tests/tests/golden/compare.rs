@@ -168,8 +168,8 @@ fn compare_texts(
 ) {
     let masked_golden =
         unordered::sort_meta(&normalize_columns(&Normalizer::default().mask(golden)));
-    let masked_ours = unordered::sort_meta(&normalize_columns(&normalizer.mask(actual)));
-    if masked_golden == masked_ours {
+    let masked_actual = unordered::sort_meta(&normalize_columns(&normalizer.mask(actual)));
+    if masked_golden == masked_actual {
         return;
     }
     let count_before = differences.len();
@@ -179,7 +179,7 @@ fn compare_texts(
     if differences.len() > count_before {
         return;
     }
-    compare_lines(location, &masked_golden, &masked_ours, differences);
+    compare_lines(location, &masked_golden, &masked_actual, differences);
 }
 
 /// Compares line by line after skipping the common prefix and suffix.

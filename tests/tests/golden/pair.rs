@@ -81,7 +81,7 @@ impl ClusterPair {
         Ok(pair)
     }
 
-    fn member(&self, cluster: Cluster) -> &ReplayAgent {
+    fn agent_for(&self, cluster: Cluster) -> &ReplayAgent {
         match cluster {
             Cluster::Alpha => &self.alpha,
             Cluster::Beta => &self.beta,
@@ -90,7 +90,7 @@ impl ClusterPair {
 
     /// Executes a request on one cluster. Fails if there is no complete response.
     pub(crate) fn execute(&self, cluster: Cluster, request: &Request) -> Result<Response, String> {
-        let ports = &self.member(cluster).ports;
+        let ports = &self.agent_for(cluster).ports;
         match request {
             Request::Http { method, path, body } => {
                 let response = http::request(ports["http"], method, path, body)?;
@@ -112,7 +112,7 @@ impl ClusterPair {
 
     /// Returns the JSON body of `GET path`, or `Null` if the body is not JSON.
     pub(crate) fn get(&self, cluster: Cluster, path: &str) -> Result<Value, String> {
-        self.member(cluster).get(path)
+        self.agent_for(cluster).get(path)
     }
 
     fn run_cli(&self, port: u16, argv: &[String]) -> Result<Response, String> {

@@ -25,12 +25,12 @@ fn translate_to_set_a(response: &Response) -> Response {
         Response::Http { status, headers, body } => Response::Http {
             status: *status,
             headers: headers.clone(),
-            body: sort_text(&translate(body)),
+            body: sorted_text(&translate(body)),
         },
         Response::Command { exit, stdout, stderr } => Response::Command {
             exit: *exit,
-            stdout: sort_text(&translate(stdout)),
-            stderr: sort_text(&translate(stderr)),
+            stdout: sorted_text(&translate(stdout)),
+            stderr: sorted_text(&translate(stderr)),
         },
         Response::Dig(reply) => {
             let mut reply = reply.clone();
@@ -50,17 +50,19 @@ fn translate_to_set_a(response: &Response) -> Response {
 fn sorted_response(response: &Response) -> Response {
     match response {
         Response::Http { status, headers, body } => {
-            Response::Http { status: *status, headers: headers.clone(), body: sort_text(body) }
+            Response::Http { status: *status, headers: headers.clone(), body: sorted_text(body) }
         }
-        Response::Command { exit, stdout, stderr } => {
-            Response::Command { exit: *exit, stdout: sort_text(stdout), stderr: sort_text(stderr) }
-        }
+        Response::Command { exit, stdout, stderr } => Response::Command {
+            exit: *exit,
+            stdout: sorted_text(stdout),
+            stderr: sorted_text(stderr),
+        },
         Response::Dig(_) => response.clone(),
     }
 }
 
 /// If `text` is JSON, sorts every array in it. Otherwise, sorts the lines of `text`.
-fn sort_text(text: &str) -> String {
+fn sorted_text(text: &str) -> String {
     if let Ok(mut value) = serde_json::from_str::<Value>(text) {
         sort_arrays(&mut value);
         return value.to_string();

@@ -87,7 +87,7 @@ impl KnownDifferences {
         rows.flat_map(move |(number, row)| {
             let locations = row.locations.iter().enumerate();
             locations
-                .filter(|(_, location)| covers(location, &difference.location))
+                .filter(|(_, location)| location_covers(location, &difference.location))
                 .map(move |(index, _)| (number, index))
         })
     }
@@ -103,7 +103,7 @@ fn parse_row(cells: &[&str]) -> Option<Row> {
 
 /// Returns `true` if `found` matches the glob pattern `location` or is nested under a location that
 /// does.
-fn covers(location: &str, found: &str) -> bool {
+fn location_covers(location: &str, found: &str) -> bool {
     glob_matches(location, found)
         || [".", "[", " "]
             .iter()

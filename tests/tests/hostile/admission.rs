@@ -187,11 +187,11 @@ async fn idle_clients_do_not_block_shutdown() {
     let scratch = Scratch::new("hostile-silent").unwrap();
     let mut alpha = Cluster::start(&scratch, &consul_binary(), "alpha", "mallory");
     let token = PeeringToken::decode(&alpha.generate_token()).unwrap();
-    let silent = tokio::net::TcpStream::connect(&token.server_addresses[0]).await.unwrap();
+    let idle_connection = tokio::net::TcpStream::connect(&token.server_addresses[0]).await.unwrap();
     let client = connect_client(&token).await;
-    let (polled, is_polled) = tokio::sync::oneshot::channel();
+    let (polled_tx, polled_rx) = tokio::sync::oneshot::channel();
     let idle_body = futures_util::stream::once(async move {
-        polled.send(()).unwrap();
+        polled_tx.send(()).unwrap();
         std::future::pending().await
     });
     let mut idle_client = client.clone();
@@ -199,12 +199,12 @@ async fn idle_clients_do_not_block_shutdown() {
         tokio::spawn(async move { idle_client.stream_resources(idle_body).await.map(drop) });
     // The request body is first polled when the idle call is sent. A response to a later call on
     // the same connection shows that the server has received the idle call.
-    is_polled.await.unwrap();
+    polled_rx.await.unwrap();
     let mut probe_client = client;
     probe_client.exchange_secret(ExchangeSecretRequest::default()).await.unwrap_err();
     alpha.agent.process.send_signal("INT").unwrap();
     alpha.agent.process.wait(WAIT_TIMEOUT).unwrap();
     let status = idle_call.await.unwrap().unwrap_err();
     assert_status(&status, Code::Unavailable, "this server is stopping");
-    drop(silent);
+    drop(idle_connection);
 }

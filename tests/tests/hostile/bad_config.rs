@@ -43,8 +43,8 @@ fn rejects_unparsable_files_with_line_and_column() {
 fn names_unknown_keys_and_invalid_values() {
     let scratch = Scratch::new("bad-key").unwrap();
     let spec = AgentSpec::new(&consul_binary(), "keys", "dc1");
-    let good = spec.render_config(&scratch.path("keys-data"));
-    let line = good.lines().count() + 1;
+    let valid_config = spec.render_config(&scratch.path("keys-data"));
+    let line = valid_config.lines().count() + 1;
     for (text, expected) in [
         (
             "datacentre = \"x\"",
@@ -81,7 +81,7 @@ fn names_unknown_keys_and_invalid_values() {
             "no-such.pem".to_owned(),
         ),
     ] {
-        let message = startup_error(&scratch, "bad.hcl", &format!("{good}{text}\n"));
+        let message = startup_error(&scratch, "bad.hcl", &format!("{valid_config}{text}\n"));
         assert!(message.contains(&expected), "{text}: {message}");
     }
     let message = startup_error(&scratch, "missing.hcl", "server = true\nbootstrap = true\n");

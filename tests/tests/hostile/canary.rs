@@ -27,7 +27,7 @@ impl Canary {
     /// Starts the background thread. After a restart, `keys` holds the keys that were acknowledged
     /// before the restart.
     pub(crate) fn start(exporter: &Cluster, importer: &Cluster, keys: Vec<String>) -> Self {
-        let first = keys.len();
+        let first_round = keys.len();
         let endpoints = Endpoints {
             exporter: exporter.agent.spec.http_port,
             importer: importer.agent.spec.http_port,
@@ -35,15 +35,15 @@ impl Canary {
             keys: Arc::new(Mutex::new(keys)),
         };
         let (stop, rounds) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-        let (stopped, counted) = (Arc::clone(&stop), Arc::clone(&rounds));
+        let (stop_flag, round_counter) = (Arc::clone(&stop), Arc::clone(&rounds));
         let keys = Arc::clone(&endpoints.keys);
         let thread = std::thread::spawn(move || {
-            for number in first.. {
-                if stopped.load(Ordering::Relaxed) {
+            for number in first_round.. {
+                if stop_flag.load(Ordering::Relaxed) {
                     break;
                 }
                 endpoints.run_round(number).map_err(|error| format!("round {number}: {error}"))?;
-                counted.fetch_add(1, Ordering::Relaxed);
+                round_counter.fetch_add(1, Ordering::Relaxed);
             }
             Ok(())
         });

@@ -50,7 +50,7 @@ async fn start_tls_acceptor(leaf: &ServerLeaf) -> (MockAcceptor, Arc<PeeringCert
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secret_is_not_sent_to_untrusted_acceptor() {
     let guarded = GuardedCluster::start("no-voucher");
-    let (trusted_root, other) = (generate_root(), generate_root());
+    let (trusted_root, untrusted_root) = (generate_root(), generate_root());
     let valid_leaf = issue_leaf(&trusted_root, 0);
     let name = valid_leaf.server_name.clone();
     let (current, _) = start_tls_acceptor(&valid_leaf).await;
@@ -58,7 +58,7 @@ async fn secret_is_not_sent_to_untrusted_acceptor() {
     let plain = MockAcceptor::start(None).await;
     let ca = |root: &NewRoot| vec![root.root.root_cert.clone()];
     for (token, expected) in [
-        (current.token(ca(&other), &name), "invalid peer certificate: "),
+        (current.token(ca(&untrusted_root), &name), "invalid peer certificate: "),
         (
             current.token(ca(&trusted_root), "server.dc8.peering.example.consul"),
             "not valid for name",
@@ -108,9 +108,9 @@ async fn doctor_reports_clock_skew_of_peer() {
     let (mut acceptor, certificate) = start_tls_acceptor(&valid_leaf).await;
     let token = acceptor.token(vec![root.root.root_cert.clone()], &valid_leaf.server_name);
     guarded.establish("gamma", &token).unwrap();
-    let opening = acceptor.next_stream().await;
+    let pending_stream = acceptor.next_stream().await;
     certificate.replace(&issue_leaf(&root, -2)).unwrap();
-    drop(opening);
+    drop(pending_stream);
     let result = poll::until(WAIT_TIMEOUT, || {
         let output = guarded.alpha.agent.cli(&["peering", "doctor", "-name", "gamma"])?;
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();

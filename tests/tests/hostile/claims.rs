@@ -35,7 +35,10 @@ async fn imported_names_are_scoped_to_their_peer() {
     assert!(consul.iter().all(|row| row.contains(REMOTE_ADDRESS)), "{consul:?}");
     // Server addresses in tokens come from local catalog entries only.
     let token = guarded.generate_token("delta");
-    assert!(token.server_addresses.iter().all(|at| !at.contains(REMOTE_ADDRESS)), "{token:?}");
+    assert!(
+        token.server_addresses.iter().all(|address| !address.contains(REMOTE_ADDRESS)),
+        "{token:?}"
+    );
     // The peer's deletions also affect only the data imported from it.
     let empty_list = ExportedServiceList::default();
     mallory.upsert(EXPORTED_SERVICE_LIST, "6", "exported-service-list", &empty_list).await;

@@ -23,8 +23,8 @@ fn size_limit_prelude(blocks: u32) -> String {
 fn lift_size_limit(process: u32) -> Result<(), String> {
     let limit = getrlimit(Resource::Fsize).maximum;
     let process = i32::try_from(process).ok().and_then(Pid::from_raw).ok_or("no such process")?;
-    let lifted = Rlimit { current: limit, maximum: limit };
-    prlimit(Some(process), Resource::Fsize, lifted)
+    let raised_limit = Rlimit { current: limit, maximum: limit };
+    prlimit(Some(process), Resource::Fsize, raised_limit)
         .map(drop)
         .map_err(|e| format!("the limit cannot be raised: {e}"))
 }

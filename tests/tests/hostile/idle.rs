@@ -230,13 +230,13 @@ fn non_reading_clients_do_not_block_others() {
         subject.agent.request_json("PUT", &format!("/v1/kv/large/{n}"), &value).unwrap();
     }
     let pipelined_requests = "GET /v1/kv/large/?recurse HTTP/1.1\r\nHost: x\r\n\r\n".repeat(50);
-    let unread: Vec<TcpStream> = (0..20)
+    let non_reading_clients: Vec<TcpStream> = (0..20)
         .map(|_| send_partial(source_address(0), port, pipelined_requests.as_bytes()))
         .collect();
     for _ in 0..20 {
         probe_read(port).unwrap();
     }
-    drop(unread);
+    drop(non_reading_clients);
     subject.agent.request_json("DELETE", "/v1/kv/large?recurse", "").unwrap();
     subject.assert_untouched();
     subject.assert_memory_bounded(256);
@@ -250,7 +250,7 @@ fn closes_idle_grpc_connections() {
     let tls = subject.agent.spec.grpc_tls_port;
     let before = count_open_files(&subject);
     let hello = b"\x16\x03\x01\x02\x00\x01\x00\x01";
-    let silent: Vec<TcpStream> = (0..1_000)
+    let idle_connections: Vec<TcpStream> = (0..1_000)
         .map(|n| {
             send_partial(
                 source_address(n % 20),
@@ -267,7 +267,7 @@ fn closes_idle_grpc_connections() {
         files => Err(files),
     });
     assert_eq!(closed, Ok(()), "{before} files were open before");
-    drop(silent);
+    drop(idle_connections);
     subject.assert_untouched();
     subject.assert_memory_bounded(64);
 }
@@ -278,7 +278,7 @@ fn closes_idle_dns_connections() {
     let port = ports::free_port();
     let subject = SeededAgent::start_with_config("dns-idle", &format!("ports {{ dns = {port} }}"));
     // Each connection sends either nothing or only the start of a 64 KiB DNS message.
-    let silent: Vec<TcpStream> = (0..1_500)
+    let idle_connections: Vec<TcpStream> = (0..1_500)
         .map(|n| {
             send_partial(source_address(0), port, if n % 2 == 0 { b"" } else { b"\xff\xff\x07" })
         })
@@ -301,7 +301,7 @@ fn closes_idle_dns_connections() {
     let mut length = [0; 2];
     stream.read_exact(&mut length).unwrap();
     assert!(usize::from(u16::from_be_bytes(length)) > query.len());
-    drop(silent);
+    drop(idle_connections);
     subject.assert_untouched();
     subject.assert_memory_bounded(64);
 }

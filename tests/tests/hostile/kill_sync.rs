@@ -65,7 +65,7 @@ fn imported_names(cluster: &Cluster, peer: &str) -> BTreeSet<String> {
 
 /// Returns the names of the imported services at a moment when the sync is only partly complete. If
 /// the sync completes before it is observed, triggers another sync.
-fn catch_sync_in_progress(
+fn wait_for_partial_sync(
     exporter: &Cluster,
     importer: &Cluster,
     peer: &str,
@@ -141,7 +141,7 @@ fn converges_after_sigkill_of_peer() {
     guarded.export(&["gamma"], &local_services);
     gamma.export(&remote_services);
     guarded.establish("gamma", &gamma.generate_token()).unwrap();
-    let partial_import = catch_sync_in_progress(&gamma, &guarded.alpha, "gamma", &remote_services);
+    let partial_import = wait_for_partial_sync(&gamma, &guarded.alpha, "gamma", &remote_services);
     gamma = gamma.kill_and_restart();
     // An imported service that is unexported while the stream is down must be removed as well.
     let (unexported, still_exported): (Vec<String>, Vec<String>) =
@@ -169,7 +169,7 @@ fn converges_after_sigkill_of_local_server() {
     guarded.export(&["gamma"], &local_services);
     gamma.export(&remote_services);
     establish(&gamma, "alpha", &guarded.generate_token("gamma").encode()).unwrap();
-    catch_sync_in_progress(&gamma, &guarded.alpha, "gamma", &remote_services);
+    wait_for_partial_sync(&gamma, &guarded.alpha, "gamma", &remote_services);
     let guarded = guarded.kill_and_restart();
     wait_for_convergence(&gamma, &guarded.alpha, "gamma", &remote_services);
     wait_for_convergence(&guarded.alpha, &gamma, "alpha", &local_services);

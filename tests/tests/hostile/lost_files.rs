@@ -17,8 +17,9 @@ fn truncated_or_missing_raft_log_fails_or_warns() {
     let assert_warns = |expected: &[&str]| {
         let mut agent =
             Agent::start(&scratch, spec.clone()).unwrap_or_else(|error| panic!("{error}"));
-        let is_warning =
-            |line: &str| line.contains("[WARN]") && expected.iter().all(|word| line.contains(word));
+        let is_warning = |line: &str| {
+            line.contains("[WARN]") && expected.iter().all(|fragment| line.contains(fragment))
+        };
         let found = poll::until(WAIT_TIMEOUT, || {
             let log = agent.process.log();
             if log.lines().any(is_warning) { Ok(()) } else { Err(log) }
@@ -29,8 +30,8 @@ fn truncated_or_missing_raft_log_fails_or_warns() {
 
     let log = data.join("raft/raft.db");
     let mut bytes = fs::read(&log).unwrap();
-    let last = bytes.windows(14).position(|window| window == b"the last value").unwrap();
-    bytes.truncate(last);
+    let value_offset = bytes.windows(14).position(|window| window == b"the last value").unwrap();
+    bytes.truncate(value_offset);
     fs::remove_file(&log).unwrap();
     let message = startup_error(&scratch, "a.hcl", &spec.render_config(&data));
     assert!(message.contains("raft.db\" cannot be used: it is missing"), "{message}");

@@ -122,8 +122,9 @@ async fn dials_server_addresses_received_from_peer() {
         (MockAcceptor::start(None).await, MockAcceptor::start(None).await);
     guarded.establish("gamma", &old_acceptor.token(Vec::new(), "")).unwrap();
     let mut session = old_acceptor.next_stream().await.accept();
-    let moved = PeeringServerAddresses { addresses: vec![new_acceptor.address.to_string()] };
-    session.upsert(SERVER_ADDRESSES, "1", "server-addrs", &moved).await;
+    let new_addresses =
+        PeeringServerAddresses { addresses: vec![new_acceptor.address.to_string()] };
+    session.upsert(SERVER_ADDRESSES, "1", "server-addrs", &new_addresses).await;
     assert_eq!(session.wait_for_ack("1").await, None);
     drop((session, old_acceptor));
     new_acceptor.next_stream().await.accept();

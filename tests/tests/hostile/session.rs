@@ -66,11 +66,11 @@ impl PeerStreamSession {
     ) -> Vec<wire::status::Status> {
         let Self { outbound, inbound } = self;
         let sending = async {
-            let mut last = Instant::now();
+            let mut last_heartbeat = Instant::now();
             for number in 0..count {
-                if last.elapsed() > HEARTBEAT_INTERVAL {
+                if last_heartbeat.elapsed() > HEARTBEAT_INTERVAL {
                     send_frame(outbound, Payload::Heartbeat(Heartbeat::default())).await;
-                    last = Instant::now();
+                    last_heartbeat = Instant::now();
                 }
                 let (id, payload) = make_resource(number);
                 let resource = Any { type_url: url.into(), value: payload.encode_to_vec() };

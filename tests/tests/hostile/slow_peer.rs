@@ -144,7 +144,7 @@ async fn applies_backpressure_to_peer_that_never_reads() {
 async fn times_out_trickled_handshake_and_missing_open() {
     let guarded = GuardedCluster::start("trickle");
     let token = guarded.generate_token("mallory");
-    let trickled = async {
+    let trickle_handshake = async {
         let mut tcp = TcpStream::connect(&token.server_addresses[0]).await.unwrap();
         // The start of a ClientHello record with a declared length of 16 KiB.
         let mut hello =
@@ -169,7 +169,7 @@ async fn times_out_trickled_handshake_and_missing_open() {
             assert!(started.elapsed() < WAIT_TIMEOUT, "the server did not close the connection");
         }
     };
-    let silent = async {
+    let send_no_first_message = async {
         let mut client = connect_client(&token).await;
         let idle_body = tokio_stream::pending();
         let status =
@@ -180,7 +180,7 @@ async fn times_out_trickled_handshake_and_missing_open() {
             "timed out after 10 s waiting for the first message",
         );
     };
-    tokio::join!(trickled, silent);
+    tokio::join!(trickle_handshake, send_no_first_message);
     guarded.assert_untouched(64);
 }
 
@@ -206,9 +206,9 @@ async fn times_out_on_silent_acceptor() {
     // listener as its address. The redial times out too.
     let mut acceptor = guarded.start_gamma_acceptor().await;
     let mut session = acceptor.next_stream().await.accept();
-    let moved = wire::peering::PeeringServerAddresses { addresses: vec![address] };
+    let new_addresses = wire::peering::PeeringServerAddresses { addresses: vec![address] };
     let url = wire::type_url::SERVER_ADDRESSES;
-    session.upsert(url, "1", "server-addrs", &moved).await;
+    session.upsert(url, "1", "server-addrs", &new_addresses).await;
     assert_eq!(session.wait_for_ack("1").await, None);
     session.send_heartbeat().await;
     drop((session, acceptor));

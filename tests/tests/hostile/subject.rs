@@ -178,7 +178,7 @@ fn seed_data(agent: &Agent) {
 /// Waits until the seeded services and checks are in the catalog. After that, the agent's state no
 /// longer changes.
 fn wait_for_catalog_sync(agent: &Agent) {
-    let registered = agent.wait_for_json(
+    let checks_result = agent.wait_for_json(
         "/v1/health/state/any",
         WAIT_TIMEOUT,
         "all checks are in the catalog",
@@ -187,14 +187,14 @@ fn wait_for_catalog_sync(agent: &Agent) {
             names.filter(|id| *id == "service:web" || *id == "serfHealth").count() == 2
         },
     );
-    registered.unwrap_or_else(|error| panic!("{error}"));
-    let cataloged = agent.wait_for_json(
+    checks_result.unwrap_or_else(|error| panic!("{error}"));
+    let services_result = agent.wait_for_json(
         "/v1/catalog/services",
         WAIT_TIMEOUT,
         "all services are in the catalog",
         |rows| ["consul", "web", "db"].iter().all(|name| !rows[name].is_null()),
     );
-    cataloged.unwrap_or_else(|error| panic!("{error}"));
+    services_result.unwrap_or_else(|error| panic!("{error}"));
 }
 
 /// Checks that an unrelated client's read succeeds.

@@ -173,9 +173,9 @@ fn acceptor_rejects_token_of_deleted_peering() {
     let rejection = |token: &str| establish(&guarded.beta, "wrong", token).expect_err("taken");
     assert!(rejection(&orphan).contains(NEW_TOKEN_REQUIRED));
     // The old token is not valid for a new peering of the same name either.
-    let next = guarded.generate_token("extra").encode();
+    let new_token = guarded.generate_token("extra").encode();
     assert!(rejection(&orphan).contains(NEW_TOKEN_REQUIRED));
-    establish(&guarded.beta, "extra", &next).unwrap();
+    establish(&guarded.beta, "extra", &new_token).unwrap();
     guarded.wait_for_state("extra", "ACTIVE");
     guarded.assert_untouched(64);
 }
@@ -185,9 +185,9 @@ fn acceptor_rejects_token_of_deleted_peering() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_secret_exchange_requires_new_token() {
     let guarded = GuardedCluster::start("lost-exchange");
-    let lost = guarded.generate_token("extra");
-    exchange_secret(&lost).await.unwrap();
-    let message = establish(&guarded.beta, "extra", &lost.encode()).unwrap_err();
+    let consumed_token = guarded.generate_token("extra");
+    exchange_secret(&consumed_token).await.unwrap();
+    let message = establish(&guarded.beta, "extra", &consumed_token.encode()).unwrap_err();
     assert!(message.contains("a new peering token must be generated: "), "{message}");
     establish(&guarded.beta, "extra", &guarded.generate_token("extra").encode()).unwrap();
     guarded.wait_for_state("extra", "ACTIVE");

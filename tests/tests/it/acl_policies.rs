@@ -95,7 +95,7 @@ fn authorize(agent: &Agent, secret: &str, probes: &[String]) -> String {
     decisions.as_array().unwrap().iter().map(digit).collect()
 }
 
-fn env_number(name: &str, default: u64) -> u64 {
+fn read_env_number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
@@ -108,26 +108,27 @@ fn generated_policies_grant_no_more_than_in_consul() {
     let scratch = Scratch::new("acl-policies").unwrap();
     let consul = AclServers::start(&scratch, Path::new(&oracle), "oracle");
     let proconsul = AclServers::start(&scratch, &crate::consul_binary(), "ours");
-    let mut random = Random::seeded(env_number("ACL_POLICY_SEED", 1));
+    let mut random = Random::seeded(read_env_number("ACL_POLICY_SEED", 1));
     let probes = permission_probes();
     let mut recording = format!("{}\n", json!(probes));
     let mut failures = Vec::new();
-    for case in 0..env_number("ACL_POLICY_CASES", 500) {
+    for case in 0..read_env_number("ACL_POLICY_CASES", 500) {
         let (mut names, mut accepted, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
         let mut is_comparable = true;
         for number in 0..=random.below(3) {
             let (name, text) = (format!("p{case}-{number}"), grammar::random_policy(&mut random));
-            let is_accepted_here = proconsul.try_create_policy(&name, &text);
+            let is_accepted_by_proconsul = proconsul.try_create_policy(&name, &text);
             if consul.try_create_policy(&name, &text) {
                 // Namespace and partition blocks are not comparable because Consul CE ignores them.
-                is_comparable &=
-                    is_accepted_here && !text.contains("namespace") && !text.contains("partition");
+                is_comparable &= is_accepted_by_proconsul
+                    && !text.contains("namespace")
+                    && !text.contains("partition");
                 names.push(name);
                 accepted.push(text);
             } else {
                 let warnings = model::acl::Rules::warnings(&text, &model::Tenancy::default());
                 let is_extension = warnings.iter().any(|line| line.contains("rejects this form"));
-                let is_unexpected = is_accepted_here && !is_extension;
+                let is_unexpected = is_accepted_by_proconsul && !is_extension;
                 failures.extend(
                     is_unexpected
                         .then(|| format!("accepted by Proconsul but not by Consul: {text}")),

@@ -26,17 +26,17 @@ fn writes_pid_file_and_logs_to_file_and_stdout() {
     assert_eq!(written.unwrap(), agent.process.id().to_string());
 
     // A reload applies the new log level.
-    let file = || fs::read_to_string(logs.join("consul.log")).unwrap();
+    let read_log_file = || fs::read_to_string(logs.join("consul.log")).unwrap();
     let has_reload_line = |text: &str| text.contains("configuration reloaded");
     spec.extra_hcl = spec.extra_hcl.replace("warn", "info");
     scratch.write("daemon.hcl", &spec.render_config(&scratch.path("daemon-data"))).unwrap();
-    let reloaded = || {
+    let try_reload = || {
         // The first reload may write its log line before the new level takes effect, so send SIGHUP
         // on every attempt.
         agent.process.send_signal("HUP").unwrap();
-        if has_reload_line(&file()) { Ok(()) } else { Err(file()) }
+        if has_reload_line(&read_log_file()) { Ok(()) } else { Err(read_log_file()) }
     };
-    poll::until(WAIT_TIMEOUT, reloaded).unwrap();
+    poll::until(WAIT_TIMEOUT, try_reload).unwrap();
     assert!(has_reload_line(&agent.process.log()), "{}", agent.process.log());
 
     agent.process.send_signal("TERM").unwrap();
@@ -81,14 +81,14 @@ fn survives_harmless_signals_and_dumps_metrics_on_usr1() {
     for signal in ["USR2", "ALRM", "PIPE", "WINCH", "IO", "XFSZ", "USR1"] {
         agent.process.send_signal(signal).unwrap();
     }
-    let printed = || {
+    let find_metric_line = || {
         let log = agent.process.log();
         let line = log
             .lines()
             .find(|line| line.contains("[G] 'consul.") && line.contains(".raft.applied_index': "));
         line.map(str::to_owned).ok_or(log)
     };
-    let line = poll::until(WAIT_TIMEOUT, printed).unwrap();
+    let line = poll::until(WAIT_TIMEOUT, find_metric_line).unwrap();
     assert!(line.starts_with("[20") && line.ends_with(".000"), "{line}");
     assert_eq!(agent.process.exit_status(), None);
     agent.request_json("GET", "/v1/status/leader", "").unwrap();

@@ -72,11 +72,11 @@ impl Resolver {
 
 /// Returns `true` and prints a notice if `dig` is not installed.
 fn skip_without_dig() -> bool {
-    let absent = !dig::is_installed();
-    if absent {
+    let is_missing = !dig::is_installed();
+    if is_missing {
         print_notice("skipped: dig is not installed");
     }
-    absent
+    is_missing
 }
 
 #[test]

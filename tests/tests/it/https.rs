@@ -119,9 +119,9 @@ fn serves_https_to_clients_that_trust_the_ca() {
     );
 
     // A connection that never starts a handshake is closed.
-    let mut silent = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-    silent.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
-    assert_eq!(silent.read(&mut [0; 16]).unwrap(), 0);
+    let mut idle_connection = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+    idle_connection.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
+    assert_eq!(idle_connection.read(&mut [0; 16]).unwrap(), 0);
 }
 
 #[test]
@@ -186,14 +186,14 @@ fn reload_rotates_certificates_without_dropping_connections() {
 
     let index = agent.request("GET", "/v1/kv/a", "").unwrap();
     let index = index.header("X-Consul-Index").unwrap();
-    let blocked = format!("kv/a?raw&wait=9m&index={index}");
-    let mut waiting =
-        curl_command(scratch.dir(), port, &blocked, &["--cacert", "first-ca.pem", "-v"])
+    let blocking_path = format!("kv/a?raw&wait=9m&index={index}");
+    let mut blocking_query =
+        curl_command(scratch.dir(), port, &blocking_path, &["--cacert", "first-ca.pem", "-v"])
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
     // Wait until the blocking query has connected with the first certificate.
-    let output = waiting.stderr.take().unwrap();
+    let output = blocking_query.stderr.take().unwrap();
     let mut output = BufReader::new(output).lines().map_while(Result::ok);
     assert!(output.any(|line| line.contains("GET")), "the request was never sent");
 
@@ -221,7 +221,7 @@ fn reload_rotates_certificates_without_dropping_connections() {
     })
     .unwrap();
     successful_stdout(&agent.cli(&["kv", "put", "a", "still here"]).unwrap());
-    assert_eq!(successful_stdout(&waiting.wait_with_output().unwrap()), "still here");
+    assert_eq!(successful_stdout(&blocking_query.wait_with_output().unwrap()), "still here");
     drop(output);
 }
 

@@ -72,9 +72,9 @@ fn contender_waits_until_holder_is_terminated() {
     let mut first =
         spawn_lock(&scratch, &agent, "first", &["jobs/x", &blocking_script("one", "never")]);
     wait_for_file(&scratch, "one");
-    let held = agent.request_json("GET", "/v1/kv/jobs/x/.lock", "").unwrap();
+    let lock_entry = agent.request_json("GET", "/v1/kv/jobs/x/.lock", "").unwrap();
     assert_eq!(
-        held[0]["Flags"],
+        lock_entry[0]["Flags"],
         json!(0x2ddc_cbc0_58a5_0c18_u64),
         "the flag value that Consul clients use for locks"
     );
@@ -143,8 +143,8 @@ fn stops_command_when_lock_is_lost() {
     let program = "trap 'touch told; exit' TERM; touch one; while :; do sleep 0.02; done";
     let mut holder = spawn_lock(&scratch, &agent, "holder", &["-verbose", "jobs/x", program]);
     wait_for_file(&scratch, "one");
-    let all: Value = agent.request_json("GET", "/v1/session/list", "").unwrap();
-    let id = all[0]["ID"].as_str().unwrap();
+    let sessions: Value = agent.request_json("GET", "/v1/session/list", "").unwrap();
+    let id = sessions[0]["ID"].as_str().unwrap();
     agent.request_json("PUT", &format!("/v1/session/destroy/{id}"), "").unwrap();
     wait_for_file(&scratch, "told");
     assert_eq!(holder.wait(WAIT_TIMEOUT).unwrap().code(), Some(1));
@@ -157,10 +157,10 @@ fn command_waiting_on_unresponsive_agent_can_be_interrupted() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     for (signal, args) in [("INT", &["lock", "jobs/x", "true"][..]), ("TERM", &["debug"])] {
-        let mut waiting = spawn_cli(&scratch, port, args[0], args);
+        let mut process = spawn_cli(&scratch, port, args[0], args);
         let (mut stream, _) = listener.accept().unwrap();
         assert!(stream.read(&mut [0; 1024]).unwrap() > 0);
-        waiting.send_signal(signal).unwrap();
-        assert_eq!(waiting.wait(WAIT_TIMEOUT).unwrap().code(), Some(1), "{}", waiting.log());
+        process.send_signal(signal).unwrap();
+        assert_eq!(process.wait(WAIT_TIMEOUT).unwrap().code(), Some(1), "{}", process.log());
     }
 }

@@ -94,27 +94,28 @@ fn find_differences(corpus: &Corpus, consul: &Decisions) -> Vec<String> {
     let actual = proconsul::compute_decisions(corpus);
     let mut differences = Vec::new();
     for (index, selector) in corpus.selectors.iter().enumerate() {
-        let differs = |(set, claims): &(usize, &Value)| {
+        let differs = |(claims_index, claims): &(usize, &Value)| {
             let matches = |decisions: &Decisions| {
-                decisions.selectors[index].as_bytes().get(*set) == Some(&b'1')
+                decisions.selectors[index].as_bytes().get(*claims_index) == Some(&b'1')
             };
             let (actual, expected) = (matches(&actual), matches(consul));
             actual != expected && (actual || !may_be_stricter(selector, claims))
         };
-        if let Some((set, claims)) = corpus.claims.iter().enumerate().find(differs) {
-            let actual = actual.selectors[index].get(set..=set);
+        if let Some((claims_index, claims)) = corpus.claims.iter().enumerate().find(differs) {
+            let actual = actual.selectors[index].get(claims_index..=claims_index);
             differences.push(format!("{selector:?} with {claims}: Proconsul {actual:?}"));
         }
     }
     for (index, name) in corpus.names.iter().enumerate() {
-        for (set, claims) in corpus.claims.iter().enumerate() {
-            let (actual, expected) = (&actual.names[index][set], &consul.names[index][set]);
+        for (claims_index, claims) in corpus.claims.iter().enumerate() {
+            let (actual, expected) =
+                (&actual.names[index][claims_index], &consul.names[index][claims_index]);
             // Proconsul may bind nothing in cases where Consul folds the Kelvin sign or the dotted
             // capital I to ASCII, evaluates a HIL expression, or rounds a huge number.
-            let is_excused = claims.to_string().contains(['\u{212a}', '\u{130}'])
+            let is_exempt = claims.to_string().contains(['\u{212a}', '\u{130}'])
                 || name.1.contains('"')
                 || has_huge_number(claims);
-            if actual != expected && !(actual.is_empty() && is_excused) {
+            if actual != expected && !(actual.is_empty() && is_exempt) {
                 differences.push(format!(
                     "{name:?} with {claims}: Proconsul {actual:?}, Consul {expected:?}"
                 ));

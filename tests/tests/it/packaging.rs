@@ -94,8 +94,8 @@ fn container_entrypoint_honors_consul_image_variables() {
 /// Returns the metric names in a dashboard's queries.
 fn metric_names(dashboard: &str) -> BTreeSet<String> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let words = dashboard.split(|c| !is_name(c));
-    words.filter(|word| word.starts_with("consul_")).map(str::to_owned).collect()
+    let tokens = dashboard.split(|c| !is_name(c));
+    tokens.filter(|token| token.starts_with("consul_")).map(str::to_owned).collect()
 }
 
 #[test]

@@ -99,7 +99,7 @@ fn evaluate_in_consul(consul: &Agent, pattern: &str, subjects: &[String]) -> Val
         consul.request_json("GET", &format!("/v1/catalog/nodes?filter={filter}"), "").unwrap();
     let nodes = nodes.as_array().unwrap().iter();
     let matching: BTreeSet<&str> =
-        nodes.map(|it| it["Meta"]["subject"].as_str().unwrap()).collect();
+        nodes.map(|node| node["Meta"]["subject"].as_str().unwrap()).collect();
     let with_groups = |subject: &String| {
         let path = format!("/v1/query/{}/explain", percent_encode(subject));
         let explained = consul.request_json("GET", &path, "").unwrap();
@@ -107,12 +107,12 @@ fn evaluate_in_consul(consul: &Agent, pattern: &str, subjects: &[String]) -> Val
         while groups.pop_if(|last| *last == "").is_some() {}
         json!([subject, groups])
     };
-    let (found, others): (Vec<&String>, Vec<&String>) =
+    let (found, non_matching): (Vec<&String>, Vec<&String>) =
         subjects.iter().partition(|subject| matching.contains(subject.as_str()));
-    let others =
-        others.into_iter().take(SUBJECTS_PER_OUTCOME).map(|subject| json!([subject, null]));
+    let non_matching =
+        non_matching.into_iter().take(SUBJECTS_PER_OUTCOME).map(|subject| json!([subject, null]));
     let results =
-        found.into_iter().take(SUBJECTS_PER_OUTCOME).map(with_groups).chain(others).collect();
+        found.into_iter().take(SUBJECTS_PER_OUTCOME).map(with_groups).chain(non_matching).collect();
     let path = format!("/v1/query/{}", created.json()["ID"].as_str().unwrap());
     assert_eq!(consul.request("DELETE", &path, "").unwrap().status, 200);
     results

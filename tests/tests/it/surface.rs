@@ -50,13 +50,13 @@ fn no_released_surface_is_removed() {
 #[test]
 #[ignore = "records the surface of a release"]
 fn record() {
-    let variable = |name| std::env::var(name).unwrap_or_else(|_| panic!("set {name}"));
-    let sources = PathBuf::from(variable("RELEASE_SOURCES"));
+    let read_env_var = |name| std::env::var(name).unwrap_or_else(|_| panic!("set {name}"));
+    let sources = PathBuf::from(read_env_var("RELEASE_SOURCES"));
     let [first, second] =
         [(); 2].map(|()| collect_surface(&consul_binary(), &sources, &Surface::default()));
     // Keep only the features observed in both runs. A feature observed in only one run depends on
     // timing.
     let stable = first.without(&first.without(&second));
-    let path = data_dir().join(variable("RELEASE_NAME")).with_extension("tsv");
+    let path = data_dir().join(read_env_var("RELEASE_NAME")).with_extension("tsv");
     std::fs::write(path, stable.to_string()).unwrap();
 }

@@ -46,7 +46,10 @@ fn find_missing_tests<'a>(
         for name in declared_test_names(&mask::mask(text)) {
             let names = package.and_then(|package| unmatched.get_mut(package));
             let matched = names.and_then(|names| {
-                names.iter().position(|listed| *listed == name).map(|at| names.swap_remove(at))
+                names
+                    .iter()
+                    .position(|listed| *listed == name)
+                    .map(|index| names.swap_remove(index))
             });
             if matched.is_none() {
                 missing.push(format!("{path}: {name}"));
@@ -64,8 +67,8 @@ fn listed_test_names(listing: &str) -> impl Iterator<Item = &str> {
 /// Yields the names of functions with a test attribute, except macro-generated names (`fn $name`).
 fn declared_test_names(code: &str) -> impl Iterator<Item = &str> {
     let attributes = code.match_indices("#[test]").chain(code.match_indices("#[tokio::test"));
-    attributes.filter_map(|(at, _)| {
-        let (_, signature) = code[at..].split_once("fn ")?;
+    attributes.filter_map(|(index, _)| {
+        let (_, signature) = code[index..].split_once("fn ")?;
         let name = signature.split(|c: char| c != '_' && !c.is_alphanumeric()).next()?;
         (!name.is_empty()).then_some(name)
     })

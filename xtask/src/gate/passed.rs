@@ -41,15 +41,15 @@ mod tests {
     fn pass_is_valid_until_binary_changes_or_fails() {
         let scratch = Scratch::new("stamp").unwrap();
         let program = scratch.write("program", "").unwrap();
-        let stamp = || PassRecord::new(scratch.path("stamp"), &Command::new(&program));
-        assert!(!stamp().is_current());
-        stamp().record(true).unwrap();
-        assert!(stamp().is_current());
-        stamp().record(false).unwrap();
-        assert!(!stamp().is_current());
+        let pass_record = || PassRecord::new(scratch.path("stamp"), &Command::new(&program));
+        assert!(!pass_record().is_current());
+        pass_record().record(true).unwrap();
+        assert!(pass_record().is_current());
+        pass_record().record(false).unwrap();
+        assert!(!pass_record().is_current());
 
-        stamp().record(true).unwrap();
+        pass_record().record(true).unwrap();
         std::fs::File::open(&program).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
-        assert!(!stamp().is_current());
+        assert!(!pass_record().is_current());
     }
 }

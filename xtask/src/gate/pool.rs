@@ -41,22 +41,22 @@ pub(super) fn run(jobs: Vec<Job>, concurrency: usize, logs: &Path) -> Vec<Outcom
     let queue = Mutex::new(jobs.into_iter());
     let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
     std::thread::scope(|scope| {
-        let work = || std::iter::from_fn(next).map(|job| run_one(job, logs)).collect::<Vec<_>>();
+        let work = || std::iter::from_fn(next).map(|job| run_job(job, logs)).collect::<Vec<_>>();
         let workers: Vec<_> = (0..concurrency).map(|_| scope.spawn(work)).collect();
         let outcomes = workers.into_iter().map(|worker| worker.join());
         outcomes.flat_map(|ended| ended.unwrap_or_else(|e| std::panic::resume_unwind(e))).collect()
     })
 }
 
-fn run_one(job: Job, logs: &Path) -> Outcome {
+fn run_job(job: Job, logs: &Path) -> Outcome {
     let start = Instant::now();
-    let (path, stamp) = (job.file_path(logs, "log"), job.pass_record(logs));
+    let (path, pass_record) = (job.file_path(logs, "log"), job.pass_record(logs));
     let Job { name, mut command } = job;
     let ended = std::fs::create_dir_all(logs).and_then(|()| {
         let file = File::create(&path)?;
         let status =
             command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).status()?;
-        stamp.record(status.success())?;
+        pass_record.record(status.success())?;
         let log = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
         Ok((status.success(), format!("{log}\n{name}: {status}")))
     });

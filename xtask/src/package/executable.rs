@@ -31,15 +31,15 @@ impl Executable {
         if let (Some((symbols, _)), Some(versions)) =
             (symbols, file.symbol_version_table().map_err(invalid)?)
         {
-            for at in 0..symbols.len() {
-                let needed = versions.get_requirement(at).map_err(invalid)?;
+            for index in 0..symbols.len() {
+                let needed = versions.get_requirement(index).map_err(invalid)?;
                 let Some((family, version)) =
                     needed.and_then(|needed| parse_symbol_version(needed.name))
                 else {
                     continue;
                 };
-                let newest: &mut Vec<u32> = symbol_versions.entry(family).or_default();
-                *newest = version.max(std::mem::take(newest));
+                let highest: &mut Vec<u32> = symbol_versions.entry(family).or_default();
+                *highest = version.max(std::mem::take(highest));
             }
         }
         Ok(Self { machine, debian_architecture, symbol_versions })

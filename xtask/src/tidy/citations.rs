@@ -3,7 +3,7 @@
 //! external document.
 
 use super::Finding;
-use super::comments::{Comment, comments};
+use super::comments::{Comment, extract_comments};
 use super::files::SourceFile;
 use super::traps::Page;
 
@@ -31,10 +31,10 @@ pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut used = vec![false; exempt.len()];
     for file in files.iter().filter(|f| f.is_rust()) {
-        for comment in comments(&file.text) {
+        for comment in extract_comments(&file.text) {
             for (offset, text) in unresolved_citations(&comment, files) {
                 match exempt.iter().position(|krate| file.is_in(krate)) {
-                    Some(at) => used[at] = true,
+                    Some(index) => used[index] = true,
                     None => findings.push(Finding::new(
                         format!("{}:{}", file.path, comment.line_of(offset)),
                         text,
@@ -105,8 +105,8 @@ fn parse_trap_citation(word: &str) -> Option<(&'static str, &str)> {
     let is_number = !plain.is_empty() && plain.bytes().all(|b| b.is_ascii_digit());
     // A word such as `T1`, with neither a hyphen nor a page prefix, is not treated as a citation.
     let cited = is_number && (number != plain || !name.is_empty());
-    let is_ours = name.is_empty() || name == page.name;
-    cited.then_some((page.path, if is_ours { id } else { word }))
+    let matches_page = name.is_empty() || name == page.name;
+    cited.then_some((page.path, if matches_page { id } else { word }))
 }
 
 fn has_row(files: &[SourceFile], traps: &str, id: &str) -> bool {
@@ -126,7 +126,9 @@ fn check_page_citation(word: &str, rest: &str, files: &[SourceFile]) -> Option<S
     let quoted = after.and_then(|after| after.strip_prefix('"')?.split_once('"'));
     let heading = anchor.or_else(|| quoted.map(|(heading, _)| heading))?;
     let headings = text.lines().filter_map(|line| line.strip_prefix('#'));
-    let known = headings.map(|line| slug(line.trim_start_matches('#'))).any(|h| h == slug(heading));
+    let known = headings
+        .map(|line| heading_to_anchor(line.trim_start_matches('#')))
+        .any(|h| h == heading_to_anchor(heading));
     (!known).then(|| format!("cites {path}, which has no heading \"{heading}\""))
 }
 
@@ -135,7 +137,7 @@ fn file_text<'a>(files: &'a [SourceFile], path: &str) -> Option<&'a str> {
 }
 
 /// Converts a heading to its anchor: `Use it` becomes `use-it`.
-fn slug(heading: &str) -> String {
+fn heading_to_anchor(heading: &str) -> String {
     let words: Vec<String> = heading.split([' ', '\n', '-']).map(str::to_lowercase).collect();
     let plain = |word: &String| word.chars().filter(|c| c.is_alphanumeric()).collect::<String>();
     words.iter().map(plain).filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-")

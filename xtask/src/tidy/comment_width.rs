@@ -1,7 +1,7 @@
 //! Limits comment lines to 100 columns, as rustfmt does for code.
 
 use super::Finding;
-use super::comments::comments;
+use super::comments::extract_comments;
 use super::files::SourceFile;
 
 const MAX_COLUMNS: usize = 100;
@@ -14,13 +14,13 @@ pub(super) fn check(files: &[SourceFile], exempt: &[&str]) -> Vec<Finding> {
     let mut used = vec![false; exempt.len()];
     for file in files.iter().filter(|f| f.is_rust()) {
         let lines: Vec<&str> = file.text.lines().collect();
-        let wide = comments(&file.text)
+        let wide = extract_comments(&file.text)
             .into_iter()
             .flat_map(|comment| comment.line_of(0)..=comment.line_of(usize::MAX))
             .filter(|number| is_too_wide(lines[number - 1]));
         for number in wide {
             match exempt.iter().position(|krate| file.is_in(krate)) {
-                Some(at) => used[at] = true,
+                Some(index) => used[index] = true,
                 None => findings.push(Finding::new(
                     format!("{}:{number}", file.path),
                     format!("comment exceeds {MAX_COLUMNS} columns: wrap it"),

@@ -19,14 +19,14 @@ impl Comment {
 }
 
 /// Returns all line comments in order, ignoring slashes inside literals.
-pub(super) fn comments(source: &str) -> Vec<Comment> {
+pub(super) fn extract_comments(source: &str) -> Vec<Comment> {
     let bytes = source.as_bytes();
     let mut found: Vec<Comment> = Vec::new();
-    let (mut at, mut line) = (0, 1);
-    while at < bytes.len() {
-        let end = literal_end(bytes, at).unwrap_or(at + 1).min(bytes.len());
-        if bytes[at..].starts_with(b"//") {
-            let text = source[at..end].trim_start_matches(['/', '!']).trim();
+    let (mut offset, mut line) = (0, 1);
+    while offset < bytes.len() {
+        let end = literal_end(bytes, offset).unwrap_or(offset + 1).min(bytes.len());
+        if bytes[offset..].starts_with(b"//") {
+            let text = source[offset..end].trim_start_matches(['/', '!']).trim();
             match found.last_mut() {
                 Some(last) if last.line_of(usize::MAX) + 1 == line => {
                     last.text.push('\n');
@@ -35,8 +35,8 @@ pub(super) fn comments(source: &str) -> Vec<Comment> {
                 _ => found.push(Comment { line, text: text.to_owned() }),
             }
         }
-        line += bytes[at..end].iter().filter(|&&b| b == b'\n').count();
-        at = end;
+        line += bytes[offset..end].iter().filter(|&&b| b == b'\n').count();
+        offset = end;
     }
     found
 }
@@ -49,7 +49,7 @@ mod tests {
     fn joins_consecutive_lines_and_ignores_literals() {
         let source =
             "//! One\n//! two.\n\nlet a = \"// no\n\"; // Three.\n/* four */ '/'; r#\"// no\"#\n";
-        let found = comments(source);
+        let found = extract_comments(source);
         let texts: Vec<(usize, &str)> = found.iter().map(|c| (c.line, &*c.text)).collect();
         assert_eq!(texts, [(1, "One\ntwo."), (5, "Three.")]);
         assert_eq!(found[0].line_of(5), 2);

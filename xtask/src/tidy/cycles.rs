@@ -41,12 +41,12 @@ fn is_test_file(path: &str) -> bool {
 /// Reads one crate's imports between top-level modules.
 fn collect_imports(sources: &[(&str, String)]) -> Imports {
     let modules: BTreeSet<String> =
-        sources.iter().filter_map(|(path, _)| module_of(path)).collect();
+        sources.iter().filter_map(|(path, _)| top_level_module(path)).collect();
     let root = sources.iter().find(|(path, _)| *path == "lib.rs" || *path == "main.rs");
     let reexports = root.map(|(_, text)| collect_reexports(text, &modules)).unwrap_or_default();
     let mut imports = Imports::new();
     for (path, text) in sources {
-        let Some(module) = module_of(path) else { continue };
+        let Some(module) = top_level_module(path) else { continue };
         let targets = imports.entry(module.clone()).or_default();
         for name in names_from_root(text, module_depth(path)) {
             let target =
@@ -59,7 +59,7 @@ fn collect_imports(sources: &[(&str, String)]) -> Imports {
 
 /// Returns the top-level module of a file under `src/`, or `None` for the crate root and other
 /// binaries.
-fn module_of(path: &str) -> Option<String> {
+fn top_level_module(path: &str) -> Option<String> {
     let first = path.split('/').next()?.trim_end_matches(".rs");
     (!["lib", "main", "bin"].contains(&first)).then(|| first.to_owned())
 }
@@ -94,11 +94,11 @@ fn names_from_root(text: &str, depth: usize) -> BTreeSet<String> {
     let super_prefix = "super::".repeat(depth);
     let mut names = BTreeSet::new();
     for (prefix, exact) in [("crate::", true), (super_prefix.as_str(), false)] {
-        for (at, _) in text.match_indices(prefix) {
-            let before = &text[..at];
+        for (offset, _) in text.match_indices(prefix) {
+            let before = &text[..offset];
             let is_mid_path = before.ends_with(is_ident_char) || (exact && before.ends_with('$'));
             if !is_mid_path && (exact || !before.ends_with("::")) {
-                names.extend(first_segments(&text[at + prefix.len()..]));
+                names.extend(first_segments(&text[offset + prefix.len()..]));
             }
         }
     }
@@ -111,14 +111,14 @@ fn first_segments(tree: &str) -> Vec<String> {
         return vec![tree.chars().take_while(|c| is_ident_char(*c)).collect()];
     };
     let (mut depth, mut heads, mut start) = (1usize, Vec::new(), true);
-    for (at, c) in group.char_indices() {
+    for (offset, c) in group.char_indices() {
         match c {
             '{' => depth += 1,
             '}' if depth == 1 => break,
             '}' => depth -= 1,
             ',' if depth == 1 => start = true,
             _ if start && is_ident_char(c) => {
-                heads.push(group[at..].chars().take_while(|c| is_ident_char(*c)).collect());
+                heads.push(group[offset..].chars().take_while(|c| is_ident_char(*c)).collect());
                 start = false;
             }
             _ => {}
@@ -134,17 +134,17 @@ fn is_ident_char(c: char) -> bool {
 /// Returns an import cycle if there is one. The cycle's first module is repeated at the end.
 fn find_cycle(imports: &Imports) -> Option<Vec<String>> {
     let mut done = BTreeSet::new();
-    imports.keys().find_map(|module| visit(module, imports, &mut Vec::new(), &mut done))
+    imports.keys().find_map(|module| find_cycle_from(module, imports, &mut Vec::new(), &mut done))
 }
 
-fn visit(
+fn find_cycle_from(
     module: &str,
     imports: &Imports,
     path: &mut Vec<String>,
     done: &mut BTreeSet<String>,
 ) -> Option<Vec<String>> {
-    if let Some(at) = path.iter().position(|step| step == module) {
-        let mut cycle = path.split_off(at);
+    if let Some(index) = path.iter().position(|step| step == module) {
+        let mut cycle = path.split_off(index);
         cycle.push(module.to_owned());
         return Some(cycle);
     }
@@ -152,7 +152,8 @@ fn visit(
         return None;
     }
     path.push(module.to_owned());
-    let found = imports.get(module)?.iter().find_map(|next| visit(next, imports, path, done));
+    let found =
+        imports.get(module)?.iter().find_map(|next| find_cycle_from(next, imports, path, done));
     if found.is_none() {
         path.pop();
         done.insert(module.to_owned());

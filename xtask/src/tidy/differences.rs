@@ -46,8 +46,8 @@ fn parse_row(line: &str) -> Option<(&str, &str)> {
     let cells: Vec<&str> =
         line.trim().strip_prefix('|')?.strip_suffix('|')?.split(" | ").map(str::trim).collect();
     let [_, _, .., class, test] = cells.as_slice() else { return None };
-    let heading = class.eq_ignore_ascii_case("class") || class.starts_with("---");
-    (!heading).then_some((class, test))
+    let is_header = class.eq_ignore_ascii_case("class") || class.starts_with("---");
+    (!is_header).then_some((class, test))
 }
 
 /// Returns `true` if `name` identifies an existing test: `crate::module::function`, or a section of

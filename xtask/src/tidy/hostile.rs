@@ -59,8 +59,8 @@ fn parse_row(line: &str) -> Option<[&str; 3]> {
     let cells: Vec<&str> =
         line.trim().strip_prefix('|')?.strip_suffix('|')?.split(" | ").map(str::trim).collect();
     let [case, tests, defence, failure] = cells.as_slice() else { return None };
-    let heading = case.eq_ignore_ascii_case("case") || case.starts_with("---");
-    (!heading).then_some([*tests, *defence, *failure])
+    let is_header = case.eq_ignore_ascii_case("case") || case.starts_with("---");
+    (!is_header).then_some([*tests, *defence, *failure])
 }
 
 /// Yields the crate names in a row's defense cell. A crate name is a code span followed by a colon.

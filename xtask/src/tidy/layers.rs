@@ -201,9 +201,9 @@ mod tests {
 
     #[test]
     fn layer_table_has_no_upward_dependency() {
-        for (at, (name, imports)) in LAYERS.iter().enumerate() {
+        for (index, (name, imports)) in LAYERS.iter().enumerate() {
             for import in *imports {
-                let lower = LAYERS[..at].iter().any(|(known, _)| known == import);
+                let lower = LAYERS[..index].iter().any(|(known, _)| known == import);
                 assert!(lower, "{name} depends on {import}, which is not in a lower layer");
             }
         }

@@ -41,7 +41,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 /// middle of a longer path.
 fn contains_absolute_path(line: &str, path: &str) -> bool {
     let inside = |c: char| c.is_alphanumeric() || "_-.}~*/".contains(c);
-    line.match_indices(path).any(|(at, _)| !line[..at].ends_with(inside))
+    line.match_indices(path).any(|(offset, _)| !line[..offset].ends_with(inside))
 }
 
 #[cfg(test)]

@@ -5,35 +5,37 @@
 pub(crate) fn mask(source: &str) -> String {
     let bytes = source.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        let end = match literal_end(bytes, at) {
+    let mut position = 0;
+    while position < bytes.len() {
+        let end = match literal_end(bytes, position) {
             Some(end) => end.min(bytes.len()),
             None => {
-                out.push(bytes[at]);
-                at += 1;
+                out.push(bytes[position]);
+                position += 1;
                 continue;
             }
         };
-        out.extend(bytes[at..end].iter().map(|&b| if b == b'\n' { b'\n' } else { b' ' }));
-        at = end;
+        out.extend(bytes[position..end].iter().map(|&b| if b == b'\n' { b'\n' } else { b' ' }));
+        position = end;
     }
     String::from_utf8_lossy(&out).into_owned()
 }
 
 /// Returns the end offset of the comment or literal that starts at the given offset, or `None` if
 /// none starts there.
-pub(super) fn literal_end(bytes: &[u8], at: usize) -> Option<usize> {
-    let rest = &bytes[at..];
-    let after_word = at > 0 && is_ident_byte(bytes[at - 1]);
+pub(super) fn literal_end(bytes: &[u8], position: usize) -> Option<usize> {
+    let rest = &bytes[position..];
+    let after_word = position > 0 && is_ident_byte(bytes[position - 1]);
     match rest {
-        [b'/', b'/', ..] => Some(at + rest.iter().position(|&b| b == b'\n').unwrap_or(rest.len())),
-        [b'/', b'*', ..] => Some(block_comment_end(bytes, at)),
-        [b'"', ..] => Some(string_end(bytes, at + 1)),
-        [b'\'', ..] => char_end(bytes, at),
-        [b'r', ..] if !after_word => raw_string_end(bytes, at + 1),
-        [b'b' | b'c', b'r', ..] if !after_word => raw_string_end(bytes, at + 2),
-        [b'b' | b'c', b'"', ..] if !after_word => Some(string_end(bytes, at + 2)),
+        [b'/', b'/', ..] => {
+            Some(position + rest.iter().position(|&b| b == b'\n').unwrap_or(rest.len()))
+        }
+        [b'/', b'*', ..] => Some(block_comment_end(bytes, position)),
+        [b'"', ..] => Some(string_end(bytes, position + 1)),
+        [b'\'', ..] => char_end(bytes, position),
+        [b'r', ..] if !after_word => raw_string_end(bytes, position + 1),
+        [b'b' | b'c', b'r', ..] if !after_word => raw_string_end(bytes, position + 2),
+        [b'b' | b'c', b'"', ..] if !after_word => Some(string_end(bytes, position + 2)),
         _ => None,
     }
 }
@@ -43,61 +45,61 @@ fn is_ident_byte(byte: u8) -> bool {
 }
 
 fn block_comment_end(bytes: &[u8], start: usize) -> usize {
-    let (mut at, mut depth) = (start, 0);
-    while at < bytes.len() {
-        match &bytes[at..] {
-            [b'/', b'*', ..] => (at, depth) = (at + 2, depth + 1),
-            [b'*', b'/', ..] => (at, depth) = (at + 2, depth - 1),
-            _ => at += 1,
+    let (mut position, mut depth) = (start, 0);
+    while position < bytes.len() {
+        match &bytes[position..] {
+            [b'/', b'*', ..] => (position, depth) = (position + 2, depth + 1),
+            [b'*', b'/', ..] => (position, depth) = (position + 2, depth - 1),
+            _ => position += 1,
         }
         if depth == 0 {
             break;
         }
     }
-    at
+    position
 }
 
-fn string_end(bytes: &[u8], mut at: usize) -> usize {
-    while at < bytes.len() {
-        match bytes[at] {
-            b'\\' => at += 2,
-            b'"' => return at + 1,
-            _ => at += 1,
+fn string_end(bytes: &[u8], mut position: usize) -> usize {
+    while position < bytes.len() {
+        match bytes[position] {
+            b'\\' => position += 2,
+            b'"' => return position + 1,
+            _ => position += 1,
         }
     }
-    at
+    position
 }
 
 fn raw_string_end(bytes: &[u8], start: usize) -> Option<usize> {
     let hashes = bytes[start..].iter().take_while(|&&b| b == b'#').count();
-    let mut at = start + hashes;
-    if bytes.get(at) != Some(&b'"') {
+    let mut position = start + hashes;
+    if bytes.get(position) != Some(&b'"') {
         return None;
     }
-    at += 1;
-    while at < bytes.len() {
-        let closing = &bytes[at + 1..];
-        if bytes[at] == b'"'
+    position += 1;
+    while position < bytes.len() {
+        let closing = &bytes[position + 1..];
+        if bytes[position] == b'"'
             && closing.len() >= hashes
             && closing[..hashes].iter().all(|&b| b == b'#')
         {
-            return Some(at + 1 + hashes);
+            return Some(position + 1 + hashes);
         }
-        at += 1;
+        position += 1;
     }
-    Some(at)
+    Some(position)
 }
 
 /// Returns the end of a character literal, or `None` if the quote starts a lifetime.
-fn char_end(bytes: &[u8], at: usize) -> Option<usize> {
-    if bytes.get(at + 1) == Some(&b'\\') {
-        let close = bytes.get(at + 3..)?.iter().take(10).position(|&b| b == b'\'')?;
-        return Some(at + 3 + close + 1);
+fn char_end(bytes: &[u8], position: usize) -> Option<usize> {
+    if bytes.get(position + 1) == Some(&b'\\') {
+        let close = bytes.get(position + 3..)?.iter().take(10).position(|&b| b == b'\'')?;
+        return Some(position + 3 + close + 1);
     }
     // A UTF-8 character is at most four bytes long, so the closing quote must be within five bytes.
-    let close = bytes[at + 1..].iter().take(5).position(|&b| b == b'\'')?;
-    let text = std::str::from_utf8(&bytes[at + 1..at + 1 + close]).ok()?;
-    (text.chars().count() == 1).then_some(at + 1 + close + 1)
+    let close = bytes[position + 1..].iter().take(5).position(|&b| b == b'\'')?;
+    let text = std::str::from_utf8(&bytes[position + 1..position + 1 + close]).ok()?;
+    (text.chars().count() == 1).then_some(position + 1 + close + 1)
 }
 
 /// Returns the byte ranges of items under `#[cfg(test)]` in masked source.

@@ -102,8 +102,8 @@ fn count_methods_by_type<'a>(
 /// Yields the text after `keyword` for each item that starts with it. `impl Trait` in type position
 /// is not an item.
 fn find_items<'a>(text: &'a str, keyword: &'a str) -> impl Iterator<Item = &'a str> {
-    text.match_indices(keyword).filter_map(move |(at, _)| {
-        let (before, rest) = (&text[..at], &text[at + keyword.len()..]);
+    text.match_indices(keyword).filter_map(move |(offset, _)| {
+        let (before, rest) = (&text[..offset], &text[offset + keyword.len()..]);
         let visibility = before.rsplit('\n').next().unwrap_or_default().trim();
         let starts_item = match keyword {
             "impl" => visibility.is_empty() && !before.trim_end().ends_with([',', '(', '<', '>']),
@@ -130,11 +130,11 @@ fn parse_impl_block<'a>(path: &'a str, rest: &'a str) -> Block<'a> {
 
 fn skip_generics(header: &str) -> &str {
     let mut depth = 0;
-    for (at, c) in header.char_indices() {
+    for (offset, c) in header.char_indices() {
         match c {
             '<' => depth += 1,
-            '>' if !header[..at].ends_with('-') => depth -= 1,
-            _ if depth == 0 => return &header[at..],
+            '>' if !header[..offset].ends_with('-') => depth -= 1,
+            _ if depth == 0 => return &header[offset..],
             _ => {}
         }
     }
@@ -151,12 +151,12 @@ fn last_segment(text: &str) -> &str {
 /// Counts the functions directly inside the first pair of braces.
 fn count_methods(text: &str) -> usize {
     let (mut depth, mut methods) = (0, 0);
-    for (at, c) in text.char_indices() {
+    for (offset, c) in text.char_indices() {
         match c {
             '{' => depth += 1,
             '}' if depth <= 1 => break,
             '}' => depth -= 1,
-            ' ' | '\n' if depth == 1 && text[at + 1..].starts_with("fn ") => methods += 1,
+            ' ' | '\n' if depth == 1 && text[offset + 1..].starts_with("fn ") => methods += 1,
             _ => {}
         }
     }

@@ -32,12 +32,12 @@ fn code_spans(text: &str) -> Vec<(usize, &str)> {
         if line.trim_start().starts_with("```") {
             fenced = !fenced;
         } else if !fenced {
-            let mut at = offset;
+            let mut span_offset = offset;
             for (number, part) in line.split('`').enumerate() {
                 if number % 2 == 1 {
-                    found.push((at, part));
+                    found.push((span_offset, part));
                 }
-                at += part.len() + 1;
+                span_offset += part.len() + 1;
             }
         }
         offset += line.len();

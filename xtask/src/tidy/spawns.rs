@@ -17,8 +17,8 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
         if ALLOWED.iter().any(|(path, _)| *path == file.path) {
             continue;
         }
-        for (at, _) in code.match_indices("tokio::spawn(") {
-            let location = format!("{}:{}", file.path, line_of(&code, at));
+        for (offset, _) in code.match_indices("tokio::spawn(") {
+            let location = format!("{}:{}", file.path, line_of(&code, offset));
             findings.push(Finding::new(
                 location,
                 "bare tokio::spawn: use a task set that is joined, or `raft::rt`",

@@ -121,11 +121,12 @@ pub(super) fn find_test_source(files: &[SourceFile], name: &str) -> Option<Strin
 fn function_source(text: &str, function: &str) -> Option<String> {
     let lines: Vec<&str> = text.lines().collect();
     let declared = format!("fn {function}(");
-    let at = lines.iter().position(|line| line.contains(&declared))?;
-    let indent = lines[at].len() - lines[at].trim_start().len();
+    let index = lines.iter().position(|line| line.contains(&declared))?;
+    let indent = lines[index].len() - lines[index].trim_start().len();
     let is_end = |line: &&str| line.trim_end() == format!("{}}}", " ".repeat(indent));
-    let start = lines[..at].iter().rposition(|line| line.trim().is_empty()).map_or(0, |at| at + 1);
-    let end = lines[at..].iter().position(is_end).map_or(lines.len(), |length| at + length);
+    let start =
+        lines[..index].iter().rposition(|line| line.trim().is_empty()).map_or(0, |index| index + 1);
+    let end = lines[index..].iter().position(is_end).map_or(lines.len(), |length| index + length);
     Some(lines[start..end].join("\n"))
 }
 
@@ -134,7 +135,7 @@ fn cites_row(text: &str, cited: &str) -> bool {
     let comments =
         text.lines().filter_map(|line| line.split_once("//").map(|(_, comment)| comment));
     comments
-        .flat_map(|comment| comment.match_indices(cited).map(move |(at, _)| &comment[at..]))
+        .flat_map(|comment| comment.match_indices(cited).map(move |(index, _)| &comment[index..]))
         .any(|rest| !rest[cited.len()..].starts_with(|next: char| next.is_ascii_digit()))
 }
 

@@ -4,7 +4,7 @@
 //! String literals and code spans are not checked: they hold stored names and Consul's messages.
 
 use super::Finding;
-use super::comments::comments;
+use super::comments::extract_comments;
 use super::files::SourceFile;
 use super::mask::mask;
 
@@ -54,7 +54,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
 fn check_rust(source: &str, problems: &mut Vec<(usize, String)>) {
     let code = mask(source);
     problems.extend(retired_words(&code, 1));
-    for comment in comments(source) {
+    for comment in extract_comments(source) {
         problems.extend(retired_words(&without_code_spans(&comment.text), comment.line_of(0)));
     }
     let mut in_doc = false;

@@ -72,13 +72,13 @@ impl std::fmt::Debug for SignedRequest {
 impl AwsIamSettings {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidObject> {
         let settings = Self {
-            principals: fields.texts("BoundIAMPrincipalARNs"),
+            principals: fields.strings("BoundIAMPrincipalARNs"),
             entity_details: fields.flag("EnableIAMEntityDetails").unwrap_or_default(),
-            tags: fields.texts("IAMEntityTags"),
+            tags: fields.strings("IAMEntityTags"),
             server_id: fields.text("ServerIDHeaderValue"),
             iam_endpoint: fields.text("IAMEndpoint"),
             sts_endpoint: fields.text("STSEndpoint"),
-            allowed_headers: fields.texts("AllowedSTSHeaderValues"),
+            allowed_headers: fields.strings("AllowedSTSHeaderValues"),
             max_retries: read_max_retries(fields),
         };
         if settings.principals.is_empty() {
@@ -103,14 +103,14 @@ impl AwsIamSettings {
     }
 
     /// Returns the first bound ARN with a non-trailing wildcard. Such an ARN matches no principal.
-    pub fn ineffective_principal(&self) -> Option<&str> {
+    pub fn find_ineffective_principal(&self) -> Option<&str> {
         self.principals.iter().map(|arn| &**arn).find(|arn| aws_principal::has_inner_wildcard(arn))
     }
 
     /// Runs the additional validation that applies when the auth method is written. Stored auth
     /// methods skip this validation.
     pub(super) fn validate(&self) -> Result<(), InvalidObject> {
-        if let Some(arn) = self.ineffective_principal() {
+        if let Some(arn) = self.find_ineffective_principal() {
             return InvalidObject::err(format!(
                 "Only one wildcard is allowed at the end of the bound IAM principal ARN: {arn:?}"
             ));

@@ -92,11 +92,14 @@ fn apply_rule(
     Ok(())
 }
 
-/// Validates a binding rule against the attributes that its auth method can provide. `blank` holds
+/// Validates a binding rule against the attributes that its auth method can provide. `blank_attributes` holds
 /// those attributes with empty values.
-pub fn check_binding_rule(rule: &BindingRule, blank: Attributes) -> Result<(), InvalidObject> {
+pub fn check_binding_rule(
+    rule: &BindingRule,
+    blank_attributes: Attributes,
+) -> Result<(), InvalidObject> {
     let invalid = |reason: String| InvalidObject::err(format!("Invalid Binding Rule: {reason}"));
-    if let Err(error) = blank.check_selector(&rule.selector) {
+    if let Err(error) = blank_attributes.check_selector(&rule.selector) {
         return invalid(format!("Selector is invalid: {error}"));
     }
     for (value, field) in [(&rule.bind_type, "BindType"), (&rule.bind_name, "BindName")] {
@@ -107,8 +110,12 @@ pub fn check_binding_rule(rule: &BindingRule, blank: Attributes) -> Result<(), I
     if rule.bind_vars.is_some() && &*rule.bind_type != "templated-policy" {
         return invalid("BindVars cannot be set when bind type is not templated-policy".to_owned());
     }
-    let result =
-        apply_rule(&mut Binding::default(), rule, &blank.with_placeholder_values(), &"dc1".into());
+    let result = apply_rule(
+        &mut Binding::default(),
+        rule,
+        &blank_attributes.with_placeholder_values(),
+        &"dc1".into(),
+    );
     result.or_else(|reason| {
         let kind = &rule.bind_type;
         invalid(format!(

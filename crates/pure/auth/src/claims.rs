@@ -38,8 +38,8 @@ pub struct ClaimMappings {
 impl ClaimMappings {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
-            values: fields.text_map("ClaimMappings"),
-            lists: fields.text_map("ListClaimMappings"),
+            values: fields.string_map("ClaimMappings"),
+            lists: fields.string_map("ListClaimMappings"),
         }
     }
 }
@@ -74,14 +74,14 @@ pub(super) fn time_claim(claims: &Value, name: &str) -> Result<Option<i64>, Stri
 
 /// Checks the types of the registered string claims (RFC 7519, 4.1). A malformed `aud` must not be
 /// treated as absent. As in Consul, a null `aud` is accepted only with OIDC discovery.
-pub(super) fn check_registered_claims(claims: &Value, is_discovered: bool) -> Result<(), String> {
+pub(super) fn check_registered_claims(claims: &Value, uses_discovery: bool) -> Result<(), String> {
     let is_malformed = |name: &&str| !(claims[*name].is_null() || claims[*name].is_string());
     if let Some(name) = ["iss", "sub", "jti"].into_iter().find(is_malformed) {
         return Err(format!("error validating claims: the claim {name:?} must be a string"));
     }
     match claims.get("aud") {
         None | Some(Value::String(_)) => Ok(()),
-        Some(Value::Null) if is_discovered => Ok(()),
+        Some(Value::Null) if uses_discovery => Ok(()),
         Some(Value::Array(all)) if all.iter().all(Value::is_string) => Ok(()),
         Some(_) => {
             Err("error validating claims: the claim \"aud\" must be a string or a list of strings"
@@ -93,8 +93,9 @@ pub(super) fn check_registered_claims(claims: &Value, is_discovered: bool) -> Re
 impl Leeways {
     /// Checks that the claims are valid at `now`, in seconds since the Unix epoch.
     pub(super) fn check_time_claims(self, claims: &Value, now: i64) -> Result<(), String> {
-        let at = |name: &str| time_claim(claims, name).map(Option::unwrap_or_default);
-        let (issued, not_before, expires) = (at("iat")?, at("nbf")?, at("exp")?);
+        let claim_or_zero = |name: &str| time_claim(claims, name).map(Option::unwrap_or_default);
+        let (issued, not_before, expires) =
+            (claim_or_zero("iat")?, claim_or_zero("nbf")?, claim_or_zero("exp")?);
         if issued == 0 && not_before == 0 && expires == 0 {
             let text = "no issue time, notbefore, or expiration time encoded in token";
             return Err(text.to_owned());
@@ -189,8 +190,8 @@ fn find_claim<'c>(claims: &'c Value, name: &str) -> Result<Option<&'c Value>, St
 /// accepts `01`, `+1`, `0x1` and the empty string as indexes. Treating such a claim as absent could
 /// satisfy a `not in` selector that is false in Consul.
 fn resolve_pointer<'c>(claims: &'c Value, pointer: &str) -> Result<Option<&'c Value>, String> {
-    for (at, _) in pointer.match_indices('/') {
-        let (parent, rest) = pointer.split_at(at);
+    for (offset, _) in pointer.match_indices('/') {
+        let (parent, rest) = pointer.split_at(offset);
         let index = rest.split('/').nth(1).unwrap_or_default();
         let is_numeric = index.chars().next().is_none_or(|c| matches!(c, '0'..='9' | '+' | '-'));
         let is_plain = index.parse::<usize>().is_ok_and(|number| number.to_string() == index);

@@ -21,7 +21,7 @@ pub struct ClientAssertion {
 impl ClientAssertion {
     /// Reads the settings. The audience defaults to `provider`, the discovery URL.
     pub(super) fn read(fields: &mut Fields<'_, '_>, provider: &Str) -> Result<Self, InvalidObject> {
-        let mut audience = fields.texts("Audience");
+        let mut audience = fields.strings("Audience");
         let algorithm = fields.text("KeyAlgorithm");
         let key = fields.nested("PrivateKey", |fields| fields.text("PemKey")).unwrap_or_default();
         if !matches!(&*algorithm, "" | "RS256") {

@@ -32,8 +32,8 @@ pub(super) fn substitute(
 ) -> Result<String, String> {
     let mut output = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some(at) = rest.find("${") {
-        let (before, after) = rest.split_at(at);
+    while let Some(offset) = rest.find("${") {
+        let (before, after) = rest.split_at(offset);
         let after = after.strip_prefix("${").unwrap_or_default();
         if let Some(before) = before.strip_suffix('$') {
             output.push_str(before);

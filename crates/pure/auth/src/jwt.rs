@@ -113,7 +113,7 @@ pub struct JwtSettings {
 
 impl JwtSettings {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidObject> {
-        let keys = fields.texts("JWTValidationPubKeys");
+        let keys = fields.strings("JWTValidationPubKeys");
         let (key_set, discovery) = (fields.text("JWKSURL"), fields.text("OIDCDiscoveryURL"));
         let (key_set_ca, discovery_ca) =
             (fields.text("JWKSCACert"), fields.text("OIDCDiscoveryCACert"));
@@ -128,8 +128,8 @@ impl JwtSettings {
         };
         // Read every field before returning an error, because unread fields are reported as
         // unknown.
-        let algorithms = fields.texts("JWTSupportedAlgs");
-        let (issuer, audiences) = (fields.text("BoundIssuer"), fields.texts("BoundAudiences"));
+        let algorithms = fields.strings("JWTSupportedAlgs");
+        let (issuer, audiences) = (fields.text("BoundIssuer"), fields.strings("BoundAudiences"));
         let claims = ClaimMappings::read(fields);
         let leeways = Leeways {
             expiration_leeway: fields.duration("ExpirationLeeway").unwrap_or_default(),
@@ -140,16 +140,16 @@ impl JwtSettings {
     }
 
     /// Reads the ID token validation settings of an `oidc` auth method.
-    pub(super) fn read_provider(
+    pub(super) fn read_for_oidc(
         fields: &mut Fields<'_, '_>,
         url: &Str,
         ca: &Str,
     ) -> Result<Self, InvalidObject> {
         let settings = Self {
             source: KeySource::Discovery { url: url.clone(), ca: ca.clone() },
-            algorithms: fields.texts("JWTSupportedAlgs"),
+            algorithms: fields.strings("JWTSupportedAlgs"),
             issuer: Str::default(),
-            audiences: fields.texts("BoundAudiences"),
+            audiences: fields.strings("BoundAudiences"),
             claims: ClaimMappings::read(fields),
             leeways: Leeways::default(),
         };

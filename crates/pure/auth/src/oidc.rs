@@ -83,12 +83,12 @@ impl OidcSettings {
         fields.ignore(&["VerboseOIDCLogging"]);
         let (provider, ca) = (fields.text("OIDCDiscoveryURL"), fields.text("OIDCDiscoveryCACert"));
         let (client_id, secret) = (fields.text("OIDCClientID"), fields.text("OIDCClientSecret"));
-        let redirects = fields.texts("AllowedRedirectURIs");
-        let (scopes, acr_values) = (fields.texts("OIDCScopes"), fields.texts("OIDCACRValues"));
+        let redirects = fields.strings("AllowedRedirectURIs");
+        let (scopes, acr_values) = (fields.strings("OIDCScopes"), fields.strings("OIDCACRValues"));
         let pkce = fields.flag("OIDCClientUsePKCE").unwrap_or(true);
         let assertion =
             fields.nested("OIDCClientAssertion", |fields| ClientAssertion::read(fields, &provider));
-        let id_token_settings = JwtSettings::read_provider(fields, &provider, &ca)?;
+        let id_token_settings = JwtSettings::read_for_oidc(fields, &provider, &ca)?;
         let assertion = assertion.transpose()?;
         if assertion.is_some() && !secret.is_empty() {
             let text = "only one of 'OIDCClientSecret' and 'OIDCClientAssertion' may be set";

@@ -32,8 +32,8 @@ pub struct KeySet {
 impl KeySet {
     /// Parses a JWKS, skipping keys that are malformed, of an unknown type or not intended for
     /// signatures.
-    pub fn from_jwks(set: &Value) -> Self {
-        let keys = set["keys"].as_array().into_iter().flatten().take(MAX_KEYS);
+    pub fn from_jwks(jwks: &Value) -> Self {
+        let keys = jwks["keys"].as_array().into_iter().flatten().take(MAX_KEYS);
         let keys =
             keys.filter_map(|key| Some((key["kid"].as_str().map(str::to_owned), parse_jwk(key)?)));
         Self { keys: keys.collect(), algorithms: Vec::new() }

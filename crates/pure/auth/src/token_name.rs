@@ -20,18 +20,18 @@ pub fn token_name(method: &AuthMethod, caller: &Attributes) -> Result<Str, Inval
     Ok(name.chars().take(MAX_TOKEN_NAME_LEN).collect::<String>().into())
 }
 
-/// Validates the `TokenNameFormat` of an auth method. `blank` holds the attributes that the method
+/// Validates the `TokenNameFormat` of an auth method. `blank_attributes` holds the attributes that the method
 /// can provide, with empty values.
 ///
 /// # Errors
 /// Fails if the format is too long or [`token_name`] would fail.
 pub fn check_token_name_format(
     method: &AuthMethod,
-    blank: &Attributes,
+    blank_attributes: &Attributes,
 ) -> Result<(), InvalidObject> {
     if method.token_name_format.chars().count() > MAX_TOKEN_NAME_LEN {
         let text = format!("TokenNameFormat is longer than {MAX_TOKEN_NAME_LEN} characters");
         return InvalidObject::err(text);
     }
-    token_name(method, blank).map(drop)
+    token_name(method, blank_attributes).map(drop)
 }

@@ -14,11 +14,11 @@ pub(crate) enum Address {
 /// Parses a space-separated list of addresses.
 pub(crate) fn parse_list(key: &'static str, text: &str) -> Result<Vec<Address>, AddressError> {
     text.split_whitespace()
-        .map(|word| match word.strip_prefix("unix://") {
+        .map(|address_text| match address_text.strip_prefix("unix://") {
             Some(path) => Ok(Address::Unix(path.into())),
-            None => parse_ip(word)
+            None => parse_ip(address_text)
                 .map(Address::Ip)
-                .ok_or_else(|| AddressError::Invalid { key, text: word.to_owned() }),
+                .ok_or_else(|| AddressError::Invalid { key, text: address_text.to_owned() }),
         })
         .collect()
 }
@@ -51,9 +51,9 @@ pub(crate) fn parse_single_ip(
 }
 
 /// Parses an IP address. As in Go, accepts `[::]` and treats an IPv4-mapped IPv6 address as IPv4.
-fn parse_ip(word: &str) -> Option<IpAddr> {
-    let word = if word == "[::]" { "::" } else { word };
-    word.parse::<IpAddr>().ok().map(|ip| ip.to_canonical())
+fn parse_ip(address_text: &str) -> Option<IpAddr> {
+    let address_text = if address_text == "[::]" { "::" } else { address_text };
+    address_text.parse::<IpAddr>().ok().map(|ip| ip.to_canonical())
 }
 
 #[cfg(test)]

@@ -194,7 +194,7 @@ impl AgentConfig {
             tls,
             agent_tokens: AgentTokenConfig::build(&settings),
             acl,
-            peering: connect::peering_switch(&settings),
+            peering: connect::read_peering_enabled(&settings),
             connect: ConnectConfig::build(&settings)?,
             default_intention_policy: IntentionPolicy::build(&settings)?,
             ui: UiConfig::build(&settings)?,

@@ -31,7 +31,7 @@ fn unwrap_field(stays_list: bool, value: Value) -> Value {
         Value::Object(object) => Value::Object(unwrap_members(object, is_list_field)),
         Value::Array(mut items) => {
             if !stays_list && items.len() == 1 && items.iter().all(Value::is_object) {
-                return items.pop().map_or(Value::Null, |only| unwrap_field(false, only));
+                return items.pop().map_or(Value::Null, |element| unwrap_field(false, element));
             }
             Value::Array(items.into_iter().map(|item| unwrap_field(false, item)).collect())
         }

@@ -66,13 +66,13 @@ impl fmt::Debug for SourceRef {
 /// Fails on the first invalid flag, with the message of Go's `flag` package, or on positional
 /// arguments.
 pub fn parse_args<S: AsRef<str>>(argv: &[S]) -> Result<AgentArgs, ArgsError> {
-    let mut line = CommandLine::new(argv);
+    let mut command_line = CommandLine::new(argv);
     let mut args = AgentArgs::default();
     let mut format = "";
-    while let Some(word) = line.next_flag()? {
-        let name = word.name;
+    while let Some(arg) = command_line.next_flag()? {
+        let name = arg.name;
         let flag = Flag::find(name).ok_or_else(|| FlagError::undefined(name, flag_names()))?;
-        let raw = line.value_of(&word, flag.is_bool())?;
+        let raw = command_line.value_of(&arg, flag.is_bool())?;
         match flag {
             Flag::Help => {
                 args.help = true;
@@ -83,12 +83,12 @@ pub fn parse_args<S: AsRef<str>>(argv: &[S]) -> Result<AgentArgs, ArgsError> {
             Flag::ConfigDir => args.sources.push(SourceRef::Directory(raw.to_owned())),
             Flag::Hcl => args.sources.push(SourceRef::Hcl(raw.to_owned())),
             Flag::ConfigFormat => format = raw,
-            Flag::Setting(key, name) => args.set(key, name, raw)?,
+            Flag::Setting(key, name) => args.apply_flag(key, name, raw)?,
         }
     }
-    if !line.rest().is_empty() {
-        let words = line.rest().iter().map(|word| word.as_ref().to_owned());
-        return Err(ArgsError::ExtraArguments(words.collect()));
+    if !command_line.rest().is_empty() {
+        let extra_args = command_line.rest().iter().map(|arg| arg.as_ref().to_owned());
+        return Err(ArgsError::ExtraArguments(extra_args.collect()));
     }
     if !format.is_empty() {
         args.config_format = Some(Format::from_flag(format).ok_or(ArgsError::ConfigFormat)?);
@@ -106,7 +106,12 @@ impl AgentArgs {
     }
 
     /// Applies one flag value. Lists and maps accumulate; other values are replaced.
-    fn set(&mut self, key: &'static Key, name: &'static str, raw: &str) -> Result<(), FlagError> {
+    fn apply_flag(
+        &mut self,
+        key: &'static Key,
+        name: &'static str,
+        raw: &str,
+    ) -> Result<(), FlagError> {
         let target = keys::find(key.forwards_to).unwrap_or(key);
         if key.support == Support::Deprecated {
             let new = target.flags.first().copied().unwrap_or(target.path);

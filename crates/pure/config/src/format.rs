@@ -78,8 +78,8 @@ impl Format {
 /// Returns `true` if `path` ends with `extension`. Case is ignored, because names such as
 /// `SERVICE.JSON` are common on Windows.
 fn has_extension(path: &str, extension: &str) -> bool {
-    let end = path.len().checked_sub(extension.len()).and_then(|end| path.get(end..));
-    end.is_some_and(|end| end.eq_ignore_ascii_case(extension))
+    let suffix = path.len().checked_sub(extension.len()).and_then(|suffix| path.get(suffix..));
+    suffix.is_some_and(|suffix| suffix.eq_ignore_ascii_case(extension))
 }
 
 /// Decodes a file's contents as text. `path` is used only in the error.

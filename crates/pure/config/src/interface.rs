@@ -35,8 +35,8 @@ impl Interface {
 
     /// Returns `true` if other hosts may be able to reach this address.
     fn is_reachable(&self) -> bool {
-        let scoped = matches!(self.ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        self.flags.up && !self.flags.loopback && !scoped
+        let is_link_local = matches!(self.ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+        self.flags.up && !self.flags.loopback && !is_link_local
     }
 }
 
@@ -53,9 +53,9 @@ impl fmt::Display for Interface {
 pub fn suggest_addresses(requested: IpAddr, interfaces: &[Interface]) -> Vec<IpAddr> {
     let same_family =
         || interfaces.iter().filter(|iface| iface.ip.is_ipv4() == requested.is_ipv4());
-    let found: Vec<IpAddr> =
+    let candidates: Vec<IpAddr> =
         same_family().filter(|iface| iface.is_reachable()).map(|iface| iface.ip).collect();
-    if found.is_empty() { same_family().map(|iface| iface.ip).collect() } else { found }
+    if candidates.is_empty() { same_family().map(|iface| iface.ip).collect() } else { candidates }
 }
 
 /// The advertise address selected for an agent bound to a wildcard address.
@@ -81,15 +81,15 @@ pub(crate) fn select_advertise_addr(
     let family: Vec<&Interface> =
         interfaces.iter().filter(|iface| iface.ip.is_ipv4() == is_ipv4 && iface.flags.up).collect();
     let reachable = || family.iter().copied().filter(|iface| iface.is_reachable());
-    let mut found: Vec<&Interface> = reachable().filter(is_preferred).collect();
-    if found.is_empty() {
-        found = reachable().collect();
+    let mut candidates: Vec<&Interface> = reachable().filter(is_preferred).collect();
+    if candidates.is_empty() {
+        candidates = reachable().collect();
     }
-    if found.is_empty() {
-        found = family.first().copied().into_iter().collect();
+    if candidates.is_empty() {
+        candidates = family.first().copied().into_iter().collect();
     }
-    found.sort_by_key(|iface| (!iface.has_default_route, !iface.network().is_forwardable()));
-    let (chosen, others) = found.split_first()?;
+    candidates.sort_by_key(|iface| (!iface.has_default_route, !iface.network().is_forwardable()));
+    let (chosen, others) = candidates.split_first()?;
     // Also list the default route's address as an alternative, because the chosen private address
     // may be on a container-only network.
     let default_route_addrs =
@@ -131,8 +131,8 @@ pub(crate) mod tests {
 
     fn advertised(is_ipv4: bool, text: &str) -> Option<(String, usize)> {
         let interfaces = parse_interfaces(text);
-        let found = select_advertise_addr(is_ipv4, &interfaces)?;
-        Some((found.chosen.ip.to_string(), found.others.len()))
+        let candidates = select_advertise_addr(is_ipv4, &interfaces)?;
+        Some((candidates.chosen.ip.to_string(), candidates.others.len()))
     }
 
     #[test]

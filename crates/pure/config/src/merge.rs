@@ -42,8 +42,8 @@ pub fn assemble(
         apply(Source::parse(file.name, file.text, file.format)?);
     }
     apply(values);
-    for (number, fragment) in args.fragments().enumerate() {
-        apply(Source::parse(&format!("flags-{number}.hcl"), fragment, Format::Hcl)?);
+    for (index, fragment) in args.fragments().enumerate() {
+        apply(Source::parse(&format!("flags-{index}.hcl"), fragment, Format::Hcl)?);
     }
     Ok((settings, warnings))
 }

@@ -20,7 +20,7 @@ pub fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<NeedsRestart> 
     let changed =
         paths.into_iter().filter(|(path, _)| old.settings.get(path) != new.settings.get(path));
     changed
-        .filter_map(|(_, row)| crate::keys::find(row))
+        .filter_map(|(_, key_path)| crate::keys::find(key_path))
         .filter(|key| key.support == Support::Supported && !key.reloadable)
         .map(NeedsRestart)
         .collect()

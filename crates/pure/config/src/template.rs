@@ -45,27 +45,26 @@ pub(crate) fn resolve(
     let mut resolved = settings.clone();
     for setting in settings.iter().filter(|setting| setting.key.templated) {
         let key = setting.key.path;
-        let mut resolve_one = |text: &str| {
-            let found = expand(text, interfaces).map_err(|cause| AddressError::Template {
-                key,
-                text: text.to_owned(),
-                cause: cause.to_string(),
-            })?;
-            if found.trim().is_empty() && !text.trim().is_empty() {
-                if environment.is_example {
-                    return Ok(interfaces
-                        .first()
-                        .map(|iface| iface.ip.to_string())
-                        .unwrap_or_default());
+        let mut resolve_one =
+            |text: &str| {
+                let expanded = expand(text, interfaces).map_err(|cause| {
+                    AddressError::Template { key, text: text.to_owned(), cause: cause.to_string() }
+                })?;
+                if expanded.trim().is_empty() && !text.trim().is_empty() {
+                    if environment.is_example {
+                        return Ok(interfaces
+                            .first()
+                            .map(|iface| iface.ip.to_string())
+                            .unwrap_or_default());
+                    }
+                    let text = text.to_owned();
+                    if key == "bind_addr" {
+                        return Err(AddressError::NoTemplateMatch { key, text });
+                    }
+                    warnings.push(Warning::NoTemplateMatch { key, text });
                 }
-                let text = text.to_owned();
-                if key == "bind_addr" {
-                    return Err(AddressError::NoTemplateMatch { key, text });
-                }
-                warnings.push(Warning::NoTemplateMatch { key, text });
-            }
-            Ok(found)
-        };
+                Ok(expanded)
+            };
         let value = match setting.key.kind {
             Kind::StringList => {
                 let texts = settings.strings(key);

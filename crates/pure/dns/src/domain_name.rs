@@ -84,7 +84,7 @@ impl DomainName {
     }
 
     /// Returns the name in ASCII lowercase.
-    pub fn to_lower(&self) -> Self {
+    pub fn to_lowercase(&self) -> Self {
         // The length bytes are at most 63, which is below ASCII `A`, so lowercasing does not change
         // them.
         Self { wire: self.wire.to_ascii_lowercase() }
@@ -94,8 +94,8 @@ impl DomainName {
     /// name's letter case. Returns `None` if the name is not in the zone.
     pub fn split_zone(&self, zone: &Self) -> Option<(Vec<&[u8]>, Self)> {
         let mut labels: Vec<&[u8]> = self.labels().collect();
-        let inside = labels.len().checked_sub(zone.labels().count())?;
-        let tail = labels.split_off(inside);
+        let label_count = labels.len().checked_sub(zone.labels().count())?;
+        let tail = labels.split_off(label_count);
         let is_match = tail.iter().zip(zone.labels()).all(|(a, b)| a.eq_ignore_ascii_case(b));
         let client_zone = Self::from_labels(tail).filter(|_| is_match)?;
         Some((labels, client_zone))
@@ -163,6 +163,6 @@ mod tests {
         assert!(name("notconsul.").split_zone(&name("consul.")).is_none());
         assert!(name("consul.").split_zone(&name("a.consul.")).is_none());
         assert!(query.eq_ignore_case(&name("WEB.service.consul")));
-        assert_eq!(query.to_lower().to_string(), "web.service.consul.");
+        assert_eq!(query.to_lowercase().to_string(), "web.service.consul.");
     }
 }

@@ -170,9 +170,10 @@ impl NameSplit<'_> {
 
 /// Builds a node lookup. The namespace must be absent or `default`.
 fn parse_node(parts: &[&str], location: Location) -> Option<ParsedName> {
-    let default = |namespace: &String| namespace.eq_ignore_ascii_case(DEFAULT);
-    let namespaced = location.namespace.as_ref().is_some_and(|namespace| !default(namespace));
-    (!namespaced).then(|| ParsedName::Node { name: parts.join("."), location })
+    let is_default = |namespace: &String| namespace.eq_ignore_ascii_case(DEFAULT);
+    let has_other_namespace =
+        location.namespace.as_ref().is_some_and(|namespace| !is_default(namespace));
+    (!has_other_namespace).then(|| ParsedName::Node { name: parts.join("."), location })
 }
 
 /// Parses `_web._tcp`, `_web._tag` (RFC 2782), `web` or `tag.web`. The tag may contain dots.

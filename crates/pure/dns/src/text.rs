@@ -8,10 +8,10 @@ const RAW_PREFIX: &str = "rfc1035-";
 /// Returns one TXT string per metadata pair, in key order.
 pub(crate) fn node_txt(node: &Node) -> impl Iterator<Item = String> {
     node.meta.iter().map(|(key, value)| {
-        let raw = key
+        let is_raw = key
             .get(..RAW_PREFIX.len())
             .is_some_and(|prefix| prefix.eq_ignore_ascii_case(RAW_PREFIX));
-        if raw { value.to_string() } else { encode_pair(key, value) }
+        if is_raw { value.to_string() } else { encode_pair(key, value) }
     })
 }
 

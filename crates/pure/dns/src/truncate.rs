@@ -42,8 +42,8 @@ impl Limits {
                 if request.kind == RecordType::Srv { MAX_TCP_SRV_ANSWERS } else { MAX_TCP_ANSWERS };
             return Self { bytes: MAX_TCP_SIZE, answers: max, measure_uncompressed: false };
         }
-        let offered = request.edns.map_or(0, |edns| usize::from(edns.udp_size));
-        let size = offered.clamp(MIN_UDP_SIZE, MAX_UDP_SIZE);
+        let advertised_size = request.edns.map_or(0, |edns| usize::from(edns.udp_size));
+        let size = advertised_size.clamp(MIN_UDP_SIZE, MAX_UDP_SIZE);
         let bytes = size - UDP_RESERVED_BYTES;
         let limit = config.udp_answer_limit.min(MAX_UDP_ANSWERS);
         if size == MIN_UDP_SIZE && answers > limit {
@@ -80,8 +80,8 @@ pub(crate) fn encode_truncated(
             return full;
         }
     }
-    let best = truncator.max_fitting_answers(count.min(limits.answers));
-    let mut partial = truncator.truncated_to(best);
+    let max_answers = truncator.max_fitting_answers(count.min(limits.answers));
+    let mut partial = truncator.truncated_to(max_answers);
     if !truncator.fits(&partial) {
         partial.additionals.clear();
     }
@@ -91,8 +91,9 @@ pub(crate) fn encode_truncated(
     if !truncator.fits(&partial) {
         partial.answers.clear();
     }
-    let missing = partial.answers.len() < draft.answers.len();
-    let truncated = missing && (config.enable_truncate || transport == Transport::Tcp || best == 0);
+    let dropped_answers = partial.answers.len() < draft.answers.len();
+    let truncated = dropped_answers
+        && (config.enable_truncate || transport == Transport::Tcp || max_answers == 0);
     encode(request, truncator.header(truncated), &partial, compression)
 }
 
@@ -168,13 +169,16 @@ const fn is_cname(record: &Record) -> bool {
 
 /// Returns the address and CNAME records reachable from `answers`, in their original order.
 fn reachable_glue(answers: &[Record], additionals: &[Record]) -> Vec<Record> {
-    let mut targets: BTreeSet<DomainName> =
-        answers.iter().filter_map(|record| record.target()).map(|name| name.to_lower()).collect();
+    let mut targets: BTreeSet<DomainName> = answers
+        .iter()
+        .filter_map(|record| record.target())
+        .map(|name| name.to_lowercase())
+        .collect();
     // One pass suffices, because CNAMEs precede their targets.
     let mut glue_records: Vec<Record> = Vec::new();
     for record in additionals.iter().filter(|record| record.is_glue()) {
-        if targets.contains(&record.name.to_lower()) {
-            targets.extend(record.target().map(|name| name.to_lower()));
+        if targets.contains(&record.name.to_lowercase()) {
+            targets.extend(record.target().map(|name| name.to_lowercase()));
             glue_records.push(record.clone());
         }
     }

@@ -13,8 +13,9 @@ pub fn choose(
 ) -> Option<(usize, &Endpoint)> {
     let usable_endpoints = || {
         let groups = upstream.endpoint_groups.iter().enumerate();
-        let pairs =
-            groups.flat_map(|(index, group)| group.endpoints.iter().map(move |e| (index, e)));
+        let pairs = groups.flat_map(|(index, group)| {
+            group.endpoints.iter().map(move |endpoint| (index, endpoint))
+        });
         pairs.filter(|(_, endpoint)| usable(endpoint))
     };
     let sum: u64 = usable_endpoints().map(|(_, endpoint)| u64::from(endpoint.weight)).sum();

@@ -125,12 +125,12 @@ impl Sidecar {
         let tenancy =
             Tenancy { partition: node.partition.clone(), namespace: service.namespace.clone() };
         let ConnectProxy { destination_service_name, config, upstreams, .. } = &service.proxy;
-        let any: Str = "0.0.0.0".into();
+        let unspecified_address: Str = "0.0.0.0".into();
         let listen = HostPort {
             address: first_non_empty(&[
                 &config_str(config, "bind_address"),
                 &service.address,
-                &any,
+                &unspecified_address,
             ]),
             port: config_number(config, "bind_port").unwrap_or(service.port),
         };

@@ -125,7 +125,10 @@ impl Trust {
         if peer.is_empty() {
             return Some(&self.local);
         }
-        self.peers.get(peer).map(|bundle| &**bundle).filter(|b| !self.is_local(&b.trust_domain))
+        self.peers
+            .get(peer)
+            .map(|bundle| &**bundle)
+            .filter(|bundle| !self.is_local(&bundle.trust_domain))
     }
 
     fn is_local(&self, trust_domain: &str) -> bool {
@@ -138,7 +141,7 @@ impl Trust {
 
     fn bundles_claiming(&self, trust_domain: &str) -> Vec<&TrustBundle> {
         self.caller_bundles()
-            .filter(|b| b.trust_domain.eq_ignore_ascii_case(trust_domain))
+            .filter(|bundle| bundle.trust_domain.eq_ignore_ascii_case(trust_domain))
             .collect()
     }
 }

@@ -199,7 +199,7 @@ impl ConfigEntry {
 /// back unchanged.
 fn read_meta(fields: &mut Fields<'_, '_>) -> BTreeMap<Str, Str> {
     fields.ignore(&["CreateIndex", "ModifyIndex", "Hash"]);
-    fields.text_map("Meta")
+    fields.string_map("Meta")
 }
 
 #[cfg(test)]

@@ -161,8 +161,8 @@ fn coordinates_in_common_segment<'c>(
     first: &BTreeMap<&str, &'c Coordinate>,
     other: &BTreeMap<&str, &'c Coordinate>,
 ) -> Option<(&'c Coordinate, &'c Coordinate)> {
-    let sole_segment = |set: &BTreeMap<&'_ str, &'c Coordinate>| match set.len() {
-        1 => set.keys().next().map(|segment| (*segment).to_owned()),
+    let sole_segment = |by_segment: &BTreeMap<&'_ str, &'c Coordinate>| match by_segment.len() {
+        1 => by_segment.keys().next().map(|segment| (*segment).to_owned()),
         _ => None,
     };
     let segment = sole_segment(other).or_else(|| sole_segment(first)).unwrap_or_default();

@@ -102,11 +102,11 @@ impl UserEvent {
         let mut pattern = |filter: &'static str, text: &Str| match &**text {
             "" => Ok(None),
             text => {
-                let read = compiler.compile(text).map(Some);
-                read.map_err(|cause| EventError::Filter { filter, cause })
+                let compiled = compiler.compile(text).map(Some);
+                compiled.map_err(|cause| EventError::Filter { filter, cause })
             }
         };
-        let audience = EventFilters {
+        let compiled_filters = EventFilters {
             node: pattern("node", &self.node_filter)?,
             service: pattern("service", &self.service_filter)?,
             tag: pattern("tag", &self.tag_filter)?,
@@ -114,7 +114,7 @@ impl UserEvent {
         match self.encoded_sizes() {
             (plain, _) if plain > MAX_EVENT_BYTES => Err(EventError::TooLarge),
             (_, encoded) if encoded > MAX_EVENT_BYTES => Err(EventError::TooLargeEncoded),
-            _ => Ok(audience),
+            _ => Ok(compiled_filters),
         }
     }
 
@@ -171,9 +171,9 @@ impl EventFilters {
             Some(pattern) => budget.spend(pattern.cost(text)).map(|()| pattern.is_match(text)),
             None => Ok(true),
         };
-        let is_node = passes(&self.node, node)?;
-        if !is_node || self.service.is_none() {
-            return Ok(is_node);
+        let node_matches = passes(&self.node, node)?;
+        if !node_matches || self.service.is_none() {
+            return Ok(node_matches);
         }
         for (name, tags) in services {
             if !passes(&self.service, name)? {
@@ -260,8 +260,8 @@ mod tests {
 
     #[test]
     fn filters_use_go_syntax_and_share_limits() {
-        let audience = event([r"^[\w-.]+$", "", ""]).compile_filters().unwrap();
-        assert_eq!(audience.matches_agent("web-1.a", []), Ok(true));
+        let compiled_filters = event([r"^[\w-.]+$", "", ""]).compile_filters().unwrap();
+        assert_eq!(compiled_filters.matches_agent("web-1.a", []), Ok(true));
         assert!(event([r"\pL{15}", "", ""]).compile_filters().is_ok());
         let error = event([r"\pL{15}"; 3]).compile_filters().unwrap_err().to_string();
         assert!(error.contains("size limit"), "{error}");

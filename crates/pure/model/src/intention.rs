@@ -107,21 +107,23 @@ pub fn sort_intentions<'e>(
 /// Returns all intentions in `entries`, in the order of [`sort_intentions`]. Sorting dominates the
 /// cost, so a caller that needs only some intentions should filter [`iter_intentions`] and sort the
 /// result.
-pub fn by_precedence<'e>(entries: impl IntoIterator<Item = &'e ConfigEntry>) -> Vec<Intention<'e>> {
+pub fn sorted_by_precedence<'e>(
+    entries: impl IntoIterator<Item = &'e ConfigEntry>,
+) -> Vec<Intention<'e>> {
     sort_intentions(iter_intentions(entries))
 }
 
 /// Returns the intention that decides between two local services, or `None` if the default policy
-/// applies. `intentions` must be sorted as by [`by_precedence`].
+/// applies. `intentions` must be sorted as by [`sorted_by_precedence`].
 pub fn find_match<'e>(
     intentions: &[Intention<'e>],
     source: &Service,
     destination: &Service,
 ) -> Option<Intention<'e>> {
-    let decides = |intention: &&Intention<'e>| {
+    let is_match = |intention: &&Intention<'e>| {
         intention.matches_source(source) && intention.matches_destination(destination)
     };
-    let mut matching = intentions.iter().filter(decides);
+    let mut matching = intentions.iter().filter(is_match);
     let first = matching.next()?;
     // Two matching intentions have the same precedence only if their names differ in letter case
     // alone. The denying intention wins such a tie.
@@ -247,7 +249,7 @@ mod tests {
                 ]),
             ),
         ];
-        let intentions = by_precedence(&entries);
+        let intentions = sorted_by_precedence(&entries);
         let order: Vec<u8> =
             intentions.iter().map(|intention| intention.source.precedence).collect();
         assert_eq!(order, [9, 9, 8, 5]);
@@ -271,9 +273,9 @@ mod tests {
             ),
             entry("*", &json!([{"Name": "web", "Peer": "east", "Action": "deny"}])),
         ];
-        let intentions = by_precedence(&entries);
-        let count = |matches_pattern: &dyn Fn(&&Intention<'_>) -> bool| {
-            intentions.iter().filter(matches_pattern).count()
+        let intentions = sorted_by_precedence(&entries);
+        let count = |predicate: &dyn Fn(&&Intention<'_>) -> bool| {
+            intentions.iter().filter(predicate).count()
         };
         assert_eq!(
             (
@@ -305,7 +307,7 @@ mod tests {
             {"Name": "*", "Namespace": "*", "Action": "deny"},
         ]);
         let entries = [entry_in("team", "db", &sources)];
-        let intentions = by_precedence(&entries);
+        let intentions = sorted_by_precedence(&entries);
         let db = service("team", "db");
         let allows = |namespace: &str| {
             find_match(&intentions, &service(namespace, "web"), &db)

@@ -19,7 +19,7 @@ pub struct Nullable<C> {
 }
 
 impl<C: Default + PartialEq> Nullable<C> {
-    /// Reads the field `name` by calling `read`, a decoder method such as [`Fields::text_map`].
+    /// Reads the field `name` by calling `read`, a decoder method such as [`Fields::string_map`].
     pub fn read<'a, 'p>(
         fields: &mut Fields<'a, 'p>,
         name: &'static str,
@@ -87,7 +87,7 @@ mod tests {
     use crate::Str;
 
     fn tags(body: &Value) -> Nullable<Vec<Str>> {
-        decode(body, |fields| Nullable::read(fields, "Tags", Fields::texts)).unwrap()
+        decode(body, |fields| Nullable::read(fields, "Tags", Fields::strings)).unwrap()
     }
 
     #[test]

@@ -177,18 +177,18 @@ impl PreparedQuery {
 impl PreparedQueryService {
     /// Returns the namespace in which the service is looked up.
     pub fn namespace(&self) -> Str {
-        or_default(&self.namespace)
+        namespace_or_default(&self.namespace)
     }
 }
 
 impl FailoverTarget {
     /// Returns the namespace in which the service is looked up at the target.
     pub fn namespace(&self) -> Str {
-        or_default(&self.namespace)
+        namespace_or_default(&self.namespace)
     }
 }
 
-fn or_default(namespace: &Str) -> Str {
+fn namespace_or_default(namespace: &Str) -> Str {
     if namespace.is_empty() { DEFAULT.into() } else { namespace.clone() }
 }
 

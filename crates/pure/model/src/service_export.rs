@@ -64,7 +64,7 @@ impl ServiceExport {
     pub fn read(fields: &mut Fields<'_, '_>, tenancy: &Tenancy, name: Str) -> Self {
         fields.ignore(&["id", "owner", "status", "version", "generation"]);
         let data = fields.nested("data", |fields| {
-            let services = fields.texts("services");
+            let services = fields.strings("services");
             let consumers = fields.objects("consumers", |fields| Consumer {
                 peer: fields.text("peer"),
                 partition: fields.text("partition"),
@@ -78,7 +78,7 @@ impl ServiceExport {
             namespace: tenancy.namespace.clone(),
             services,
             consumers,
-            metadata: fields.text_map("metadata"),
+            metadata: fields.string_map("metadata"),
             uid: "".into(),
             generation: "".into(),
             create_index: 0,

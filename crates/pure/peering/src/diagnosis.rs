@@ -63,14 +63,14 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let exported = services::exported_service_health(&reader, input);
     let mut findings = connection_findings(input);
     let verdict = connection_verdict(&findings).unwrap_or_else(|| {
-        findings.extend(services::findings(&reader, input));
+        findings.extend(services::service_findings(&reader, input));
         match findings.iter().all(is_informational) {
             true => Verdict::Ok,
             false => Verdict::Impaired,
         }
     });
     let live = input.row.live.as_ref();
-    let broken_since = live.and_then(|live| live.broken_since);
+    let broken_since = live.and_then(|live| live.outage_started_at);
     let millis = |since: Timestamp| input.now.0.saturating_sub(since.0).max(0) / 1_000_000;
     let broken_for_ms = broken_since.filter(|_| verdict == Verdict::Broken).map(millis);
     let context = ReportContext {

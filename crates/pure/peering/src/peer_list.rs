@@ -39,11 +39,11 @@ impl PeerList {
             })
             .collect();
         names.sort();
-        let text = |(namespace, name): (&Str, &Str)| match &**namespace {
+        let display_name = |(namespace, name): (&Str, &Str)| match &**namespace {
             DEFAULT => name.clone(),
             _ => format!("{namespace}/{name}").into(),
         };
-        names.into_iter().map(text).collect()
+        names.into_iter().map(display_name).collect()
     }
 
     /// Iterates over the lowercased names. A name that is listed in several spellings is yielded

@@ -157,7 +157,7 @@ impl ImportedDigests {
 
     /// Records a committed list and drops the digests of services that are neither listed nor
     /// proxies of a listed service.
-    pub(crate) fn retain(&mut self, list: &PeerList) {
+    pub(crate) fn apply_list(&mut self, list: &PeerList) {
         for name in self.pruning.advance(list).unwrap_or_else(|| self.all_names(list)) {
             let key = ProofKey::Service(name.clone());
             if !list.retains(&name) {
@@ -246,11 +246,11 @@ mod tests {
         let mut imported = imported_digests(&[("web", b"")]);
         assert!(imported.matches_proof(&build_proof(1, EMPTY_DIGEST, 0)));
         assert!(!imported.is_complete(), "no list yet");
-        imported.retain(&list(&["web"]));
+        imported.apply_list(&list(&["web"]));
         assert!(imported.is_complete());
-        imported.retain(&list(&["web", "api"]));
+        imported.apply_list(&list(&["web", "api"]));
         assert!(!imported.is_complete());
-        imported.retain(&list(&["Web"]));
+        imported.apply_list(&list(&["Web"]));
         assert!(imported.is_complete(), "the missing service is no longer listed");
     }
 
@@ -284,7 +284,7 @@ mod tests {
     fn unlisting_a_service_drops_its_proxy() {
         let mut imported =
             imported_digests(&[("web", b"1"), ("web-sidecar-proxy", b"2"), ("api", b"3")]);
-        imported.retain(&list(&["api"]));
+        imported.apply_list(&list(&["api"]));
         assert!(imported.matches_proof(&build_proof(1, service_digest("api", b"3"), 0)));
     }
 }

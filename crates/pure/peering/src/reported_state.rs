@@ -108,7 +108,7 @@ pub fn reported_state(
     if !stored.is_live() {
         return stored;
     }
-    let is_recent = |at: u64| now.saturating_sub(at) <= ACTIVE_WINDOW_MS;
+    let is_recent = |timestamp: u64| now.saturating_sub(timestamp) <= ACTIVE_WINDOW_MS;
     let is_down = record.last_error.is_some() || (had_stream && record.link.is_none());
     let failing_or_stored = if is_down { PeeringState::Failing } else { stored };
     match record.link.as_ref().filter(|_| record.connected) {
@@ -213,20 +213,20 @@ mod tests {
     #[test]
     fn reports_one_event_per_stream_with_outage_duration() {
         let mut record = StreamRecord::default();
-        let at = |connected_at, last_frame| LinkStatus {
+        let link_status = |connected_at, last_frame| LinkStatus {
             connected_at,
             last_frame,
             ..LinkStatus::default()
         };
-        assert_eq!(record.update(&at(1_000, None)), None);
-        assert_eq!(record.update(&at(1_000, Some(1_100))), Some(ConnectEvent::Connected));
-        assert_eq!(record.update(&at(1_000, Some(5_000))), None);
+        assert_eq!(record.update(&link_status(1_000, None)), None);
+        assert_eq!(record.update(&link_status(1_000, Some(1_100))), Some(ConnectEvent::Connected));
+        assert_eq!(record.update(&link_status(1_000, Some(5_000))), None);
         record.on_stream_end(Some("reset".into()), 95_000);
         record.mark_down(96_000);
         assert_eq!(record.down_since, Some(5_000));
-        assert_eq!(record.update(&at(100_000, None)), None);
+        assert_eq!(record.update(&link_status(100_000, None)), None);
         let reconnected = ConnectEvent::Reconnected { downtime_ms: 96_000 };
-        assert_eq!(record.update(&at(100_000, Some(101_000))), Some(reconnected));
+        assert_eq!(record.update(&link_status(100_000, Some(101_000))), Some(reconnected));
         assert_eq!((record.down_since, record.established_streams), (None, 2));
     }
 }

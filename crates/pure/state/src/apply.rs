@@ -142,7 +142,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
             config::delete(tx, tenancy, kind, name, *cas)
         }
         Command::VirtualAddressesPut { tenancy, service, addresses } => {
-            virtual_addresses::put_manual(tx, tenancy, service, addresses)
+            virtual_addresses::put_manual_addresses(tx, tenancy, service, addresses)
         }
         Command::ServiceExportPut { export, cas } => service_exports::put(tx, export, *cas),
         Command::ServiceExportDelete { tenancy, name, cas } => {

@@ -1,14 +1,14 @@
 //! Finds stored discovery chains that do not compile. For example, Consul or an earlier release may
 //! have accepted a chain that exceeds this release's limits.
 
-use model::{mesh::config_graph::broken_chains, sanitize_name};
+use model::{mesh::config_graph::find_broken_chains, sanitize_name};
 
 use crate::Store;
 
 /// Returns one ASCII line per broken chain, in all namespaces. Compiles every chain, so call it
 /// only at startup or after a restore.
 pub fn chain_warnings(store: &Store) -> Vec<String> {
-    let broken = broken_chains(&store.config).into_iter();
+    let broken = find_broken_chains(&store.config).into_iter();
     let warnings = broken.map(|(service, problem)| {
         let text = format!(
             "the config entries of the service \"{}\" are kept, but its discovery chain cannot be compiled until they are fixed: {}",

@@ -64,12 +64,12 @@ impl ConfigIndex {
     }
 
     /// Returns all config entries of a kind, in key order.
-    pub(crate) fn of_kind(&self, kind: &str) -> Vec<&ConfigEntry> {
+    pub(crate) fn entries_of_kind(&self, kind: &str) -> Vec<&ConfigEntry> {
         self.group_entries(&Key::of(&[kind]))
     }
 
     /// Returns the config entries of a kind that reference `service`, in key order.
-    pub(crate) fn leading_to(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
+    pub(crate) fn entries_referencing(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
         self.group_entries(&reference_group_key(kind, service))
     }
 

@@ -112,7 +112,7 @@ impl Envelope {
         if format > FORMAT {
             return Err(EnvelopeError::Newer { found: format });
         }
-        read.map_err(|error| match unknown_command(bytes) {
+        read.map_err(|error| match unknown_command_name(bytes) {
             Some(name) => EnvelopeError::UnknownCommand { name },
             None => damaged(error),
         })
@@ -120,12 +120,13 @@ impl Envelope {
 }
 
 /// Returns the command's name if this release does not support it.
-fn unknown_command(bytes: &[u8]) -> Option<String> {
+fn unknown_command_name(bytes: &[u8]) -> Option<String> {
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum Tagged {
         WithFields(BTreeMap<String, IgnoredAny>),
-        Alone(String),
+        #[serde(rename = "Alone")]
+        NameOnly(String),
     }
     #[derive(Deserialize)]
     struct Head {
@@ -134,7 +135,7 @@ fn unknown_command(bytes: &[u8]) -> Option<String> {
     let head: Head = msgpack::read(bytes).ok()?;
     let name = match head.command {
         Tagged::WithFields(fields) => fields.into_keys().next()?,
-        Tagged::Alone(name) => name,
+        Tagged::NameOnly(name) => name,
     };
     let is_plain = name.len() <= 64 && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
     (is_plain && !Command::NAMES.contains(&name.as_str())).then_some(name)

@@ -75,11 +75,11 @@ impl Key {
     /// without decoding, because every secondary index lookup calls this.
     pub(crate) fn pick<const N: usize>(&self, positions: &[usize]) -> Option<Self> {
         let mut ends = [0; N];
-        let (mut count, mut at) = (0, 0);
-        while let Some(zero) = self.0.get(at..)?.iter().position(|byte| *byte == 0) {
-            at += zero + PART_TERMINATOR.len();
-            if self.0.get(at - 1) == Some(&PART_TERMINATOR[1]) {
-                *ends.get_mut(count)? = at;
+        let (mut count, mut offset) = (0, 0);
+        while let Some(zero) = self.0.get(offset..)?.iter().position(|byte| *byte == 0) {
+            offset += zero + PART_TERMINATOR.len();
+            if self.0.get(offset - 1) == Some(&PART_TERMINATOR[1]) {
+                *ends.get_mut(count)? = offset;
                 count += 1;
             }
         }
@@ -96,17 +96,18 @@ impl Key {
 
     /// Returns the key of the first `count` parts, or `None` if there are fewer.
     pub(crate) fn head(&self, count: usize) -> Option<Self> {
-        let mut at = 0;
+        let mut offset = 0;
         for _ in 0..count {
             // The second byte distinguishes a terminator from an escaped NUL.
             loop {
-                at += self.0.get(at..)?.iter().position(|byte| *byte == 0)? + PART_TERMINATOR.len();
-                if self.0.get(at - 1) == Some(&PART_TERMINATOR[1]) {
+                offset += self.0.get(offset..)?.iter().position(|byte| *byte == 0)?
+                    + PART_TERMINATOR.len();
+                if self.0.get(offset - 1) == Some(&PART_TERMINATOR[1]) {
                     break;
                 }
             }
         }
-        Some(Self(self.0.get(..at)?.into()))
+        Some(Self(self.0.get(..offset)?.into()))
     }
 
     /// Returns the longest common byte prefix of both keys.

@@ -26,7 +26,8 @@ pub(crate) struct CachedReply {
     pub(crate) index: u64,
     /// The leader's clock when the command was applied, in milliseconds.
     #[serde(default)]
-    pub(crate) at: u64,
+    #[serde(rename = "at")]
+    pub(crate) applied_at: u64,
     pub(crate) request: RequestId,
     pub(crate) reply: Reply,
 }
@@ -54,9 +55,9 @@ impl ReplyCache {
         let should_keep =
             reply_bytes(&reply) <= MAX_REPLY_BYTES || !matches!(reply, Reply::Results(_));
         let reply = if should_keep { reply } else { Reply::Rejected(ApplyError::TxnResultEvicted) };
-        self.insert(CachedReply { index, at: now, request, reply });
+        self.insert(CachedReply { index, applied_at: now, request, reply });
         while let Some((_, oldest)) = self.by_index.get_min() {
-            let should_keep = oldest.at.saturating_add(TTL_MILLIS) > now
+            let should_keep = oldest.applied_at.saturating_add(TTL_MILLIS) > now
                 && self.by_index.len() <= MAX_REPLIES
                 && self.bytes <= MAX_BYTES;
             if should_keep {

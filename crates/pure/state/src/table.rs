@@ -335,7 +335,7 @@ impl<V> Contents<V> {
 /// Table operations that are independent of the row type.
 pub(crate) trait AnyTable {
     /// Returns the number of tombstones.
-    fn tombstones(&self) -> usize;
+    fn tombstone_count(&self) -> usize;
 
     /// Returns `true` if [`Self::reap`] would remove anything.
     fn has_tombstones_up_to(&self, index: u64) -> bool;
@@ -345,24 +345,24 @@ pub(crate) trait AnyTable {
 }
 
 impl<V> AnyTable for Table<V> {
-    fn tombstones(&self) -> usize {
+    fn tombstone_count(&self) -> usize {
         self.tombstones.len()
     }
 
     fn has_tombstones_up_to(&self, index: u64) -> bool {
-        self.tombstones.values().any(|at| *at <= index)
+        self.tombstones.values().any(|deleted_at| *deleted_at <= index)
     }
 
     fn reap(&mut self, index: u64) {
         let old: Vec<(Key, u64)> = self
             .tombstones
             .iter()
-            .filter(|(_, at)| **at <= index)
-            .map(|(key, at)| (key.clone(), *at))
+            .filter(|(_, deleted_at)| **deleted_at <= index)
+            .map(|(key, deleted_at)| (key.clone(), *deleted_at))
             .collect();
-        for (key, at) in old {
+        for (key, deleted_at) in old {
             self.tombstones.remove(&key);
-            self.floor = self.floor.max(at);
+            self.floor = self.floor.max(deleted_at);
         }
         // A workload that keeps creating and deleting keys, such as a queue, leaves empty blocks
         // behind. Rebuild the blocks when there are too many.

@@ -172,20 +172,20 @@ impl<'a, 'p> Fields<'a, 'p> {
         expected: &'static str,
         path: &str,
         value: &Value,
-        read: Option<T>,
+        converted: Option<T>,
     ) -> Option<T> {
-        if read.is_none() {
+        if converted.is_none() {
             self.problems.push(Problem::type_mismatch(path, expected, value));
         }
-        read
+        converted
     }
 
     /// Reads a string, defaulting to `""`.
     pub fn text(&mut self, name: &'static str) -> Str {
-        self.take(name).map_or_else(Str::default, |(path, value)| self.text_at(&path, value))
+        self.take(name).map_or_else(Str::default, |(path, value)| self.string_at(&path, value))
     }
 
-    fn text_at(&mut self, path: &str, value: &Value) -> Str {
+    fn string_at(&mut self, path: &str, value: &Value) -> Str {
         let text = match (self.typing, unwrap_single(self.typing, value)) {
             (_, Value::Null) => Some(Arc::from("")),
             (_, Value::String(text)) => Some(Arc::from(text.as_str())),
@@ -284,18 +284,18 @@ impl<'a, 'p> Fields<'a, 'p> {
     }
 
     /// Reads a list of strings.
-    pub fn texts(&mut self, name: &'static str) -> Vec<Str> {
-        self.take(name).map_or_else(Vec::new, |(path, value)| self.texts_at(&path, value))
+    pub fn strings(&mut self, name: &'static str) -> Vec<Str> {
+        self.take(name).map_or_else(Vec::new, |(path, value)| self.strings_at(&path, value))
     }
 
     /// Reads an optional list of strings.
-    pub fn optional_texts(&mut self, name: &'static str) -> Option<Vec<Str>> {
-        self.take(name).map(|(path, value)| self.texts_at(&path, value))
+    pub fn optional_strings(&mut self, name: &'static str) -> Option<Vec<Str>> {
+        self.take(name).map(|(path, value)| self.strings_at(&path, value))
     }
 
-    fn texts_at(&mut self, path: &str, value: &'a Value) -> Vec<Str> {
+    fn strings_at(&mut self, path: &str, value: &'a Value) -> Vec<Str> {
         let items = self.list_items(path, value);
-        items.into_iter().map(|(path, value)| self.text_at(&path, value)).collect()
+        items.into_iter().map(|(path, value)| self.string_at(&path, value)).collect()
     }
 
     /// Returns the entries of an object with user-defined keys, each with its path. Repeated HCL1
@@ -314,17 +314,17 @@ impl<'a, 'p> Fields<'a, 'p> {
     }
 
     /// Reads a map of strings.
-    pub fn text_map(&mut self, name: &'static str) -> BTreeMap<Str, Str> {
+    pub fn string_map(&mut self, name: &'static str) -> BTreeMap<Str, Str> {
         let pairs = self.take_map_entries(name).into_iter();
-        pairs.map(|(key, path, value)| (Arc::from(key), self.text_at(&path, value))).collect()
+        pairs.map(|(key, path, value)| (Arc::from(key), self.string_at(&path, value))).collect()
     }
 
     /// Reads a map of string lists.
-    pub fn text_lists(&mut self, name: &'static str) -> BTreeMap<String, Vec<String>> {
-        let owned = |texts: Vec<Str>| texts.iter().map(ToString::to_string).collect();
+    pub fn string_list_map(&mut self, name: &'static str) -> BTreeMap<String, Vec<String>> {
+        let owned = |strings: Vec<Str>| strings.iter().map(ToString::to_string).collect();
         let pairs = self.take_map_entries(name).into_iter();
         pairs
-            .map(|(key, path, value)| (key.to_owned(), owned(self.texts_at(&path, value))))
+            .map(|(key, path, value)| (key.to_owned(), owned(self.strings_at(&path, value))))
             .collect()
     }
 

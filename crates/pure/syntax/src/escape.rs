@@ -14,7 +14,7 @@ pub(crate) enum Escaped {
 ///
 /// On error, returns the offset of the first invalid character.
 pub(crate) fn decode_escape(text: &str) -> Result<(Escaped, usize), usize> {
-    let simple = |byte| Ok((Escaped::Byte(byte), 1));
+    let simple = |to_byte_escape| Ok((Escaped::Byte(to_byte_escape), 1));
     match text.as_bytes().first().ok_or(0usize)? {
         b'a' => simple(0x07),
         b'b' => simple(0x08),
@@ -25,8 +25,8 @@ pub(crate) fn decode_escape(text: &str) -> Result<(Escaped, usize), usize> {
         b'v' => simple(0x0b),
         b'\\' => simple(b'\\'),
         b'"' => simple(b'"'),
-        b'0'..=b'7' => Ok((byte(parse_digits(text, 0, 3, 8)?)?, 3)),
-        b'x' => Ok((byte(parse_digits(text, 1, 2, 16)?)?, 3)),
+        b'0'..=b'7' => Ok((to_byte_escape(parse_digits(text, 0, 3, 8)?)?, 3)),
+        b'x' => Ok((to_byte_escape(parse_digits(text, 1, 2, 16)?)?, 3)),
         b'u' => Ok((Escaped::CodePoint(parse_digits(text, 1, 4, 16)?), 5)),
         b'U' => Ok((Escaped::CodePoint(parse_digits(text, 1, 8, 16)?), 9)),
         _ => Err(0),
@@ -38,7 +38,7 @@ pub(crate) fn push_utf8(bytes: &mut Vec<u8>, character: char) {
     bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
 }
 
-fn byte(value: u32) -> Result<Escaped, usize> {
+fn to_byte_escape(value: u32) -> Result<Escaped, usize> {
     u8::try_from(value).map(Escaped::Byte).map_err(|_| 0)
 }
 

@@ -34,7 +34,7 @@ pub struct Flag<'a> {
     /// Flag name without leading dashes.
     pub name: &'a str,
     /// The value after `=`, if any.
-    inline: Option<&'a str>,
+    inline_value: Option<&'a str>,
 }
 
 impl<'a, S: AsRef<str>> CommandLine<'a, S> {
@@ -62,8 +62,8 @@ impl<'a, S: AsRef<str>> CommandLine<'a, S> {
             return Err(FlagError::Syntax(arg.to_owned()));
         }
         Ok(Some(match body.split_once('=') {
-            Some((name, value)) => Flag { name, inline: Some(value) },
-            None => Flag { name: body, inline: None },
+            Some((name, value)) => Flag { name, inline_value: Some(value) },
+            None => Flag { name: body, inline_value: None },
         }))
     }
 
@@ -73,7 +73,7 @@ impl<'a, S: AsRef<str>> CommandLine<'a, S> {
     /// # Errors
     /// Fails if a value is required and no arguments remain.
     pub fn value_of(&mut self, flag: &Flag<'a>, is_bool: bool) -> Result<&'a str, FlagError> {
-        if let Some(value) = flag.inline {
+        if let Some(value) = flag.inline_value {
             return Ok(value);
         }
         if is_bool {

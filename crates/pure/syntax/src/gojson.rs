@@ -12,7 +12,7 @@ pub fn escape_html(bytes: Vec<u8>) -> Vec<u8> {
     let (plain, mut rest) = bytes.split_at(first);
     result.extend_from_slice(plain);
     while let Some((byte, tail)) = rest.split_first() {
-        let (written, length): (&[u8], usize) = match (byte, tail) {
+        let (replacement, length): (&[u8], usize) = match (byte, tail) {
             (b'<', _) => (b"\\u003c", 1),
             (b'>', _) => (b"\\u003e", 1),
             (b'&', _) => (b"\\u0026", 1),
@@ -20,7 +20,7 @@ pub fn escape_html(bytes: Vec<u8>) -> Vec<u8> {
             (0xe2, [0x80, 0xa9, ..]) => (b"\\u2029", 3),
             _ => (std::slice::from_ref(byte), 1),
         };
-        result.extend_from_slice(written);
+        result.extend_from_slice(replacement);
         rest = rest.get(length..).unwrap_or_default();
     }
     result

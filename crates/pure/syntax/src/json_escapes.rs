@@ -12,7 +12,7 @@ pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
     let (mut result, mut pos) = (Cow::Borrowed(json), 0);
     while let Some(offset) = json.as_bytes().iter().skip(pos).position(|byte| *byte == b'\\') {
         pos += offset;
-        pos += match (code_unit(json, pos), code_unit(json, pos + ESCAPE_LEN)) {
+        pos += match (decode_code_unit(json, pos), decode_code_unit(json, pos + ESCAPE_LEN)) {
             (Some(0xd800..=0xdbff), Some(0xdc00..=0xdfff)) => 2 * ESCAPE_LEN,
             (Some(0xd800..=0xdfff), _) => {
                 result.to_mut().replace_range(pos..pos + ESCAPE_LEN, r"\ufffd");
@@ -26,7 +26,7 @@ pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
 }
 
 /// Decodes the `\uXXXX` escape at the given offset.
-fn code_unit(json: &str, pos: usize) -> Option<u16> {
+fn decode_code_unit(json: &str, pos: usize) -> Option<u16> {
     u16::from_str_radix(json.get(pos..pos + ESCAPE_LEN)?.strip_prefix(r"\u")?, 16).ok()
 }
 
@@ -36,23 +36,23 @@ mod tests {
 
     use super::*;
 
-    fn decoded(escaped: &str) -> String {
+    fn decode_string(escaped: &str) -> String {
         serde_json::from_str(&without_lone_surrogates(&format!("\"{escaped}\""))).unwrap()
     }
 
     #[test]
     fn replaces_only_lone_surrogates() {
-        assert_eq!(decoded(r"ok \ud83d"), "ok \u{fffd}");
-        assert_eq!(decoded(r"\uDE00\uD83D\u0041"), "\u{fffd}\u{fffd}A");
-        assert_eq!(decoded(r"\ud83d\ud83d\ude00"), "\u{fffd}😀");
-        assert_eq!(decoded(r"\\ud83d"), r"\ud83d");
+        assert_eq!(decode_string(r"ok \ud83d"), "ok \u{fffd}");
+        assert_eq!(decode_string(r"\uDE00\uD83D\u0041"), "\u{fffd}\u{fffd}A");
+        assert_eq!(decode_string(r"\ud83d\ud83d\ude00"), "\u{fffd}😀");
+        assert_eq!(decode_string(r"\\ud83d"), r"\ud83d");
     }
 
     proptest! {
         #[test]
         fn escapes_decode_as_lossy_utf16(units in prop::collection::vec(0xd7f0..0xe010_u16, 0..8)) {
             let escaped: Vec<String> = units.iter().map(|unit| format!(r"\u{unit:04x}")).collect();
-            prop_assert_eq!(decoded(&escaped.concat()), String::from_utf16_lossy(&units));
+            prop_assert_eq!(decode_string(&escaped.concat()), String::from_utf16_lossy(&units));
         }
 
         #[test]

@@ -60,7 +60,7 @@ pub struct Pattern {
 
 /// The syntax tree of a pattern. `first_group` and `groups` have the same meaning as in
 /// [`Pattern`].
-struct Parsed {
+struct ParsedPattern {
     hir: Hir,
     first_group: usize,
     groups: usize,
@@ -85,7 +85,8 @@ impl Compiler {
         if text.len() > MAX_LENGTH {
             return Err(PatternError::TooLarge);
         }
-        let Parsed { hir, first_group, groups } = match parser::parse(text, &mut self.memory) {
+        let ParsedPattern { hir, first_group, groups } = match parser::parse(text, &mut self.memory)
+        {
             Err(error @ PatternError::Syntax(_)) if self.dialect == Dialect::GoOrRust => {
                 rust_syntax::parse(text, &mut self.memory).ok_or(error)?
             }

@@ -98,8 +98,8 @@ impl PageData {
 }
 
 /// Joins strings with commas.
-fn joined<'s>(words: impl IntoIterator<Item = &'s Str>) -> String {
-    words.into_iter().map(|word| &**word).collect::<Vec<_>>().join(", ")
+fn joined<'s>(values: impl IntoIterator<Item = &'s Str>) -> String {
+    values.into_iter().map(|value| &**value).collect::<Vec<_>>().join(", ")
 }
 
 /// Renders a template. Rendering fails only if a `Display` implementation returns an error, which

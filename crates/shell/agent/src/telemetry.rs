@@ -57,9 +57,9 @@ impl MetricNames {
 impl Agent {
     /// Returns this agent's current metric naming rules.
     pub fn metric_names(&self) -> MetricNames {
-        let (first, now) = (&self.startup_config().telemetry, &self.config().telemetry);
+        let (startup, current) = (&self.startup_config().telemetry, &self.config().telemetry);
         // The metric filter is the only telemetry setting that a reload can change.
-        MetricNames { filter: now.filter.clone(), ..MetricNames::new(first, host_name()) }
+        MetricNames { filter: current.filter.clone(), ..MetricNames::new(startup, host_name()) }
     }
 
     /// Returns the gauges for `/v1/agent/metrics`, including aliases from earlier releases.

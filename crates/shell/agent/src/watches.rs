@@ -50,20 +50,20 @@ pub async fn run(agent: Agent, source: impl WatchSource) {
 }
 
 async fn run_watch(watch: Watch, source: impl WatchSource, replaced: CancellationToken) {
-    let (mut seen, mut failures) = (ChangeTracker::default(), 0_u32);
+    let (mut tracker, mut failures) = (ChangeTracker::default(), 0_u32);
     while let Some(response) =
-        replaced.run_until_cancelled(source.fetch(&watch, seen.index())).await
+        replaced.run_until_cancelled(source.fetch(&watch, tracker.index())).await
     {
         match response {
             Ok((index, response)) => {
                 failures = 0;
-                if let Some(update) = seen.observe(&watch.query, index, response) {
+                if let Some(update) = tracker.observe(&watch.query, index, response) {
                     handler::invoke(&watch, index, &update).await;
                 }
             }
             Err(error) => {
                 failures = failures.saturating_add(1);
-                seen.reset_index();
+                tracker.reset_index();
                 let retry = backoff(failures);
                 tracing::error!(watch = watch.kind, error, ?retry, "Watch errored");
                 replaced.run_until_cancelled(tokio::time::sleep(retry)).await;

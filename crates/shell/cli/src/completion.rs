@@ -51,10 +51,10 @@ fn candidates(input: &str) -> Vec<String> {
     };
     let path = entry.page.path;
     if matches!(entry.kind, EntryKind::Group) {
-        let is_next = words.len() == path.split(' ').count();
-        let last = |path: &'static str| path.rsplit(' ').next().unwrap_or_default();
-        let children = registry::children(path).map(|entry| last(entry.page.path));
-        return if is_next { names(children.collect()) } else { Vec::new() };
+        let expects_subcommand = words.len() == path.split(' ').count();
+        let last_word = |path: &'static str| path.rsplit(' ').next().unwrap_or_default();
+        let children = registry::children(path).map(|entry| last_word(entry.page.path));
+        return if expects_subcommand { names(children.collect()) } else { Vec::new() };
     }
     let docs = entry.flags();
     if let Some(flag) = words.last().and_then(|word| flag_awaiting_value(word, &docs)) {

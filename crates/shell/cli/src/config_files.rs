@@ -20,7 +20,7 @@ impl ConfigFile {
 }
 
 /// Loads the configuration files at `paths`. A directory contributes its files in alphabetical
-/// order; those with an unknown extension are skipped with a warning. `forced` overrides the format
+/// order; those with an unknown extension are skipped with a warning. `forced_format` overrides the format
 /// implied by the extension.
 ///
 /// # Errors
@@ -28,17 +28,17 @@ impl ConfigFile {
 pub(crate) fn read(
     environment: &Environment,
     paths: &[String],
-    forced: Option<Format>,
+    forced_format: Option<Format>,
 ) -> Result<(Vec<ConfigFile>, Vec<Warning>), FileError> {
     let (mut files, mut warnings) = (Vec::new(), Vec::new());
     for path in paths {
         if !environment.resolve_path(path).is_dir() {
-            files.push(read_file(environment, path, Format::for_file(path, forced)?)?);
+            files.push(read_file(environment, path, Format::for_file(path, forced_format)?)?);
             continue;
         }
         for name in list_file_names(environment, path)? {
             let path = format!("{}/{name}", path.trim_end_matches('/'));
-            match Format::for_directory_entry(&path, forced) {
+            match Format::for_directory_entry(&path, forced_format) {
                 Ok(format) => files.push(read_file(environment, &path, format)?),
                 Err(warning) => warnings.push(warning),
             }

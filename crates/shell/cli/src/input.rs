@@ -69,8 +69,8 @@ pub(crate) fn read_file_or_stdin(
 }
 
 /// Decodes input as text, accepting the encodings that Windows editors use.
-pub(crate) fn decode_text(read: Result<Vec<u8>, InputError>) -> Result<String, InputError> {
-    text::decode(read?).map_err(InputError::Encoding)
+pub(crate) fn decode_text(input: Result<Vec<u8>, InputError>) -> Result<String, InputError> {
+    text::decode(input?).map_err(InputError::Encoding)
 }
 
 /// Formats an I/O error in the short lowercase form that Go prints.

@@ -66,8 +66,8 @@ pub fn run_in(argv: Vec<String>, mut environment: Environment) -> i32 {
 
 /// Runs a top-level flag that needs no subcommand, such as `-manual`. Returns `None` if the
 /// argument is not such a flag.
-fn run_global_flag(word: &str, environment: &Environment) -> Option<Result<Report, Failure>> {
-    let name = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;
+fn run_global_flag(arg: &str, environment: &Environment) -> Option<Result<Report, Failure>> {
+    let name = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-'))?;
     match name {
         "autocomplete-install" => {
             let binary = std::env::current_exe().context("Error locating the consul executable");
@@ -140,20 +140,20 @@ struct CommandLine {
 
 impl CommandLine {
     fn split(mut argv: Vec<String>) -> Self {
-        let first = argv.iter().position(|word| !word.starts_with('-')).unwrap_or(argv.len());
-        let mut rest = argv.split_off(first);
-        let is_help = |word: &String| matches!(word.as_str(), "-h" | "-help" | "--help");
-        let is_version = |word: &String| matches!(word.as_str(), "-v" | "-version" | "--version");
-        let help = argv.iter().chain(&rest).take_while(|word| *word != "--").any(is_help);
+        let command_index = argv.iter().position(|arg| !arg.starts_with('-')).unwrap_or(argv.len());
+        let mut rest = argv.split_off(command_index);
+        let is_help = |arg: &String| matches!(arg.as_str(), "-h" | "-help" | "--help");
+        let is_version = |arg: &String| matches!(arg.as_str(), "-v" | "-version" | "--version");
+        let help = argv.iter().chain(&rest).take_while(|arg| *arg != "--").any(is_help);
         let version = argv.iter().any(is_version);
-        let flags_before = argv.iter().any(|word| !is_help(word));
+        let flags_before = argv.iter().any(|arg| !is_help(arg));
         if let Some(command) = rest.first_mut()
             && command == "peerings"
         {
             "peering".clone_into(command);
         }
         let words: Vec<String> =
-            rest.iter().take_while(|word| !word.starts_with('-')).cloned().collect();
+            rest.iter().take_while(|arg| !arg.starts_with('-')).cloned().collect();
         // Check for unimplemented commands first, so that `connect envoy` is not parsed as the
         // `connect` group with a stray argument.
         let entry = match registry::find_unimplemented(&words) {

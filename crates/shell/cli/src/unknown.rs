@@ -42,7 +42,7 @@ fn last_word(path: &str) -> &str {
 mod tests {
     use super::unknown_command_message;
 
-    fn message(group_path: &'static str, line: &str) -> String {
+    fn error_message(group_path: &'static str, line: &str) -> String {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         unknown_command_message(group_path, &words)
     }
@@ -65,7 +65,7 @@ mod tests {
             ("", "list", "unknown command \"list\"; run `consul -h` for a list"),
             ("kv", "kv x\n", "unknown command \"kv x\\n\"; run `consul kv -h` for a list"),
         ] {
-            assert_eq!(message(group_path, line), expected);
+            assert_eq!(error_message(group_path, line), expected);
         }
     }
 }

@@ -24,10 +24,12 @@ pub fn from_env() -> &'static Matcher {
 /// Builds a proxy matcher from environment variables as Go does: upper-case names take precedence,
 /// and `ALL_PROXY` is ignored.
 pub fn matcher(variable: impl Fn(&str) -> Option<String>) -> Matcher {
-    let set = |name: &str| variable(name).filter(|value| !value.is_empty());
-    let named = |name: &str| set(name).or_else(|| set(&name.to_lowercase())).unwrap_or_default();
-    let proxies = Matcher::builder().http(named("HTTP_PROXY")).https(named("HTTPS_PROXY"));
-    proxies.no(named("NO_PROXY")).build()
+    let non_empty = |name: &str| variable(name).filter(|value| !value.is_empty());
+    let lookup = |name: &str| {
+        non_empty(name).or_else(|| non_empty(&name.to_lowercase())).unwrap_or_default()
+    };
+    let proxies = Matcher::builder().http(lookup("HTTP_PROXY")).https(lookup("HTTPS_PROXY"));
+    proxies.no(lookup("NO_PROXY")).build()
 }
 
 /// Selects the proxy for `uri`. Loopback addresses are never proxied.

@@ -83,23 +83,24 @@ mod tests {
         }
     }
 
-    async fn first(texts: &[&str]) -> (io::Result<u16>, u128) {
+    async fn race_mock_connections(texts: &[&str]) -> (io::Result<u16>, u128) {
         let start = tokio::time::Instant::now();
-        let reached = race_connections(addresses(texts), mock_connect).await;
-        (reached.map(|address| address.port()), (tokio::time::Instant::now() - start).as_millis())
+        let result = race_connections(addresses(texts), mock_connect).await;
+        (result.map(|address| address.port()), (tokio::time::Instant::now() - start).as_millis())
     }
 
     #[tokio::test(start_paused = true)]
     async fn unresponsive_address_costs_one_attempt_delay() {
-        let (reached, waited) = first(&["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:10"]).await;
-        assert_eq!((reached.unwrap(), waited), (10, 510));
-        let (reached, waited) = first(&["10.0.0.1:2", "10.0.0.2:10"]).await;
-        assert_eq!((reached.unwrap(), waited), (10, 10));
+        let (result, waited) =
+            race_mock_connections(&["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:10"]).await;
+        assert_eq!((result.unwrap(), waited), (10, 510));
+        let (result, waited) = race_mock_connections(&["10.0.0.1:2", "10.0.0.2:10"]).await;
+        assert_eq!((result.unwrap(), waited), (10, 10));
         // A slow attempt keeps running after the next attempt starts, and can still finish first.
-        assert_eq!(first(&["10.0.0.1:300", "10.0.0.2:400"]).await.0.unwrap(), 300);
-        let (refused, _) = first(&["10.0.0.1:2", "10.0.0.2:2"]).await;
+        assert_eq!(race_mock_connections(&["10.0.0.1:300", "10.0.0.2:400"]).await.0.unwrap(), 300);
+        let (refused, _) = race_mock_connections(&["10.0.0.1:2", "10.0.0.2:2"]).await;
         assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
-        assert_eq!(first(&[]).await.0.unwrap_err().to_string(), "no such host");
+        assert_eq!(race_mock_connections(&[]).await.0.unwrap_err().to_string(), "no such host");
     }
 
     #[test]

@@ -69,9 +69,9 @@ fn targets_for_level(level: LogLevel) -> Targets {
         LogLevel::Warn => LevelFilter::WARN,
         LogLevel::Error => LevelFilter::ERROR,
     };
-    let quiet = WARN_ONLY_CRATES.map(|name| (name, level.min(LevelFilter::WARN)));
+    let capped_targets = WARN_ONLY_CRATES.map(|name| (name, level.min(LevelFilter::WARN)));
     Targets::new()
         .with_default(level)
-        .with_targets(quiet)
+        .with_targets(capped_targets)
         .with_target(RAFT_CRATE, level.min(LevelFilter::ERROR))
 }

@@ -16,11 +16,11 @@ use crate::{
 /// The HTTP API of one agent. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct HttpApi {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct SharedState {
     agent: Agent,
     wait_limits: WaitLimits,
     cached_queries: CachedQueries,
@@ -56,7 +56,7 @@ impl HttpApi {
             .filter_map(|(name, value)| parse_header(name, value))
             .collect();
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(SharedState {
                 wait_limits,
                 cached_queries: CachedQueries::default(),
                 views: LiveViews::new(scheme),

@@ -69,7 +69,7 @@ impl RouteTable {
         }
         // The root endpoint "/" never matches as a prefix. An untrusted path may have thousands of
         // slashes, so try only prefixes up to the length of the longest endpoint path.
-        let ends = path.match_indices('/').map(|(at, _)| at + 1).skip_while(|end| *end == 1);
+        let ends = path.match_indices('/').map(|(index, _)| index + 1).skip_while(|end| *end == 1);
         let ends: Vec<usize> = ends.take_while(|end| *end <= self.max_path_len).collect();
         for (prefix, rest) in ends.into_iter().rev().map(|end| path.split_at(end)) {
             if let Some(endpoint) = self.by_path.get(prefix) {

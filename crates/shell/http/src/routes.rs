@@ -193,7 +193,11 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/connect/ca/configuration", [GET, PUT], ca::configuration),
     endpoint!("/v1/connect/intentions", [GET, POST], intentions::list_or_create),
     endpoint!("/v1/connect/intentions/", [GET, PUT, DELETE], intention_writes::by_id),
-    endpoint!("/v1/connect/intentions/exact", [GET, PUT, DELETE], intention_writes::exact),
+    endpoint!(
+        "/v1/connect/intentions/exact",
+        [GET, PUT, DELETE],
+        intention_writes::by_source_and_destination
+    ),
     endpoint!("/v1/connect/intentions/match", [GET], intentions::match_intentions),
     endpoint!("/v1/connect/intentions/check", [GET], intentions::check),
     // Tenancy, peering, KV, sessions, prepared queries, coordinates, UI and operator endpoints
@@ -236,7 +240,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/internal/ui/catalog-overview", [GET], ui::catalog_overview),
     endpoint!("/v1/internal/ui/gateway-services-nodes/", [GET], gateways::service_rows),
     endpoint!("/v1/internal/ui/gateway-intentions/", [GET], gateways::intentions),
-    open!("/v1/internal/ui/metrics-proxy/", [GET], metrics_proxy::fetch),
+    open!("/v1/internal/ui/metrics-proxy/", [GET], metrics_proxy::proxy_metrics),
     endpoint!("/v1/internal/ui/service-topology/", [GET], ui_topology::service),
     endpoint!("/v1/operator/usage", [GET], operator::usage),
     endpoint!("/v1/operator/raft/configuration", [GET], operator::raft_configuration),

@@ -30,7 +30,7 @@ impl Line {
             text.push_str(name);
             text.push('=');
             match value {
-                Value::String(value) if is_plain(value) => text.push_str(value),
+                Value::String(value) if needs_no_quotes(value) => text.push_str(value),
                 Value::String(value) => text.push_str(&format!("{value:?}")),
                 value => text.push_str(&value.to_string()),
             }
@@ -58,7 +58,7 @@ impl Line {
 }
 
 /// Returns `true` if a value needs no quoting.
-fn is_plain(value: &str) -> bool {
+fn needs_no_quotes(value: &str) -> bool {
     !value.is_empty() && value.chars().all(|c| ('-'..='~').contains(&c))
 }
 

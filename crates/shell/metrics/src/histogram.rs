@@ -113,7 +113,7 @@ const fn lower_bound(bucket: u64) -> f64 {
 mod tests {
     use super::*;
 
-    fn histogram_of(values: impl IntoIterator<Item = u32>) -> Histogram {
+    fn histogram_from(values: impl IntoIterator<Item = u32>) -> Histogram {
         let mut histogram = Histogram::default();
         values.into_iter().for_each(|value| histogram.add(value.into()));
         histogram
@@ -121,38 +121,38 @@ mod tests {
 
     #[test]
     fn computes_summary_statistics() {
-        let histogram = histogram_of([1, 3]);
+        let histogram = histogram_from([1, 3]);
         assert_eq!(
             (histogram.count(), histogram.sum(), histogram.min(), histogram.max()),
             (2, 4.0, 1.0, 3.0)
         );
         assert!((histogram.mean() - 2.0).abs() < 1e-9);
         assert!((histogram.std_dev() - 2.0_f64.sqrt()).abs() < 1e-9);
-        assert_eq!((histogram_of([]).mean(), histogram_of([5]).std_dev()), (0.0, 0.0));
+        assert_eq!((histogram_from([]).mean(), histogram_from([5]).std_dev()), (0.0, 0.0));
     }
 
     #[test]
     fn merging_equals_recording_together() {
-        let mut joined = histogram_of([4, 9]);
-        joined.merge(&histogram_of([1, 20]));
-        joined.merge(&histogram_of([]));
-        assert_eq!(joined, histogram_of([4, 9, 1, 20]));
-        let mut first = histogram_of([]);
-        first.merge(&histogram_of([7]));
-        assert_eq!(first, histogram_of([7]));
+        let mut merged = histogram_from([4, 9]);
+        merged.merge(&histogram_from([1, 20]));
+        merged.merge(&histogram_from([]));
+        assert_eq!(merged, histogram_from([4, 9, 1, 20]));
+        let mut first = histogram_from([]);
+        first.merge(&histogram_from([7]));
+        assert_eq!(first, histogram_from([7]));
     }
 
     #[test]
     fn quantiles_are_accurate_within_three_percent() {
-        let histogram = histogram_of(1..=1000);
+        let histogram = histogram_from(1..=1000);
         for (fraction, expected) in [(0.5, 500.0), (0.9, 900.0), (0.99, 990.0)] {
             let found = histogram.quantile(fraction).unwrap();
             assert!((found / expected - 1.0).abs() < 0.03, "{fraction}: {found}");
         }
         assert_eq!(
-            (histogram_of([]).quantile(0.5), histogram_of([0, 0]).quantile(0.5)),
+            (histogram_from([]).quantile(0.5), histogram_from([0, 0]).quantile(0.5)),
             (None, Some(0.0))
         );
-        assert_eq!(histogram_of([7]).quantile(0.99), Some(7.0));
+        assert_eq!(histogram_from([7]).quantile(0.99), Some(7.0));
     }
 }

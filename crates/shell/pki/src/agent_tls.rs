@@ -19,7 +19,7 @@ use crate::{
 /// A PEM-encoded certificate and its private key.
 #[derive(Clone, Debug)]
 pub struct CertAndKey {
-    pub cert_params: String,
+    pub certificate: String,
     /// The private key, in PKCS#8 PEM format.
     pub private_key: Secret<String>,
 }
@@ -80,8 +80,8 @@ pub fn new_agent_ca(spec: &AgentCaParams, now: u64) -> Result<CertAndKey, SignEr
         });
     }
     set_validity(&mut params, now, spec.lifetime)?;
-    let cert_params = params.self_signed(&key)?;
-    Ok(CertAndKey { cert_params: cert_params.pem(), private_key: Secret::new(key.serialize_pem()) })
+    let certificate = params.self_signed(&key)?;
+    Ok(CertAndKey { certificate: certificate.pem(), private_key: Secret::new(key.serialize_pem()) })
 }
 
 /// Issues a certificate from a PEM-encoded CA certificate and key. `now` is in seconds since the
@@ -110,8 +110,8 @@ pub fn issue_agent_certificate(
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     }
     set_validity(&mut params, now, spec.lifetime)?;
-    let cert_params = params.signed_by(&key, &issuer)?;
-    Ok(CertAndKey { cert_params: cert_params.pem(), private_key: Secret::new(key.serialize_pem()) })
+    let certificate = params.signed_by(&key, &issuer)?;
+    Ok(CertAndKey { certificate: certificate.pem(), private_key: Secret::new(key.serialize_pem()) })
 }
 
 fn base_params(key: &KeyPair, common_name: String, serial: u64) -> CertificateParams {
@@ -150,13 +150,13 @@ mod tests {
     fn is_valid_for(ca: &CertAndKey, leaf: &CertAndKey, name: &str) -> bool {
         let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let mut roots = RootCertStore::empty();
-        roots.add(der(&ca.cert_params)).unwrap();
+        roots.add(der(&ca.certificate)).unwrap();
         let provider = crate::tls::provider().into();
         let verifier = WebPkiServerVerifier::builder_with_provider(roots.into(), provider);
         let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW));
         let name = ServerName::try_from(name.to_owned()).unwrap();
         let verifier = verifier.build().unwrap();
-        verifier.verify_server_cert(&der(&leaf.cert_params), &[], &name, &[], now).is_ok()
+        verifier.verify_server_cert(&der(&leaf.certificate), &[], &name, &[], now).is_ok()
     }
 
     fn cert_params(names: &[&str]) -> AgentCertParams {
@@ -175,7 +175,7 @@ mod tests {
         let authority = new_agent_ca(&spec, NOW).unwrap();
         let spec = cert_params(&["server.dc1.consul", "localhost"]);
         let issue = |authority: &CertAndKey, key: &CertAndKey| {
-            issue_agent_certificate(&authority.cert_params, &key.private_key, &spec, NOW)
+            issue_agent_certificate(&authority.certificate, &key.private_key, &spec, NOW)
         };
         let signed = issue(&authority, &authority).unwrap();
         for name in ["server.dc1.consul", "localhost", "127.0.0.1"] {
@@ -195,7 +195,7 @@ mod tests {
         };
         let authority = new_agent_ca(&spec, NOW).unwrap();
         let signed = |names: &[&str]| {
-            let (pem, key) = (&authority.cert_params, &authority.private_key);
+            let (pem, key) = (&authority.certificate, &authority.private_key);
             issue_agent_certificate(pem, key, &cert_params(names), NOW).unwrap()
         };
         let name = "server.dc1.consul";

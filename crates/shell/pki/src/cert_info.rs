@@ -57,8 +57,8 @@ pub fn describe_certificate(pem: &str) -> Result<CertificateInfo, CertificateErr
     Ok(CertificateInfo {
         id: fingerprint::certificate_id(&der),
         serial_number: serial.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)),
-        serial_hex: fingerprint::colon_hex(serial),
-        signing_key_id: fingerprint::colon_hex(subject_key_identifier(&certificate)),
+        serial_hex: fingerprint::to_colon_hex(serial),
+        signing_key_id: fingerprint::to_colon_hex(subject_key_identifier(&certificate)),
         not_before: to_timestamp(certificate.validity().not_before.timestamp()),
         not_after: to_timestamp(certificate.validity().not_after.timestamp()),
         private_key_type,
@@ -74,7 +74,7 @@ pub(crate) fn is_expired(pem: &str, now: u64) -> bool {
 
 /// Returns the DER of the first PEM block, which must be a certificate.
 pub(crate) fn first_certificate(pem: &str) -> Result<Vec<u8>, CertificateError> {
-    let block = pem::blocks(pem).next().ok_or(CertificateError::NoPem)?;
+    let block = pem::parse_blocks(pem).next().ok_or(CertificateError::NoPem)?;
     if block.label != pem::CERTIFICATE {
         return Err(CertificateError::UnexpectedBlock(block.label.chars().take(40).collect()));
     }

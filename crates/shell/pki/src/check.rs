@@ -31,15 +31,15 @@ pub enum CaError {
 /// usable as trust anchors. A TLS client configuration can therefore be built from any non-empty
 /// list that passes. An empty list is valid and means that the peer is dialed in plaintext.
 pub fn check_ca_pems(ca_pems: &[String]) -> Result<(), CaError> {
-    trust_roots(ca_pems).map(drop)
+    build_root_store(ca_pems).map(drop)
 }
 
 /// Builds a root store from every certificate in the PEM strings `ca_pems`.
-pub(crate) fn trust_roots(ca_pems: &[String]) -> Result<RootCertStore, CaError> {
+pub(crate) fn build_root_store(ca_pems: &[String]) -> Result<RootCertStore, CaError> {
     let mut roots = RootCertStore::empty();
     for (entry, text) in (1..).zip(ca_pems) {
         check_first_certificate(entry, text)?;
-        for block in pem::blocks(text).filter(|block| block.label == pem::CERTIFICATE) {
+        for block in pem::parse_blocks(text).filter(|block| block.label == pem::CERTIFICATE) {
             roots.add(block.contents.into()).map_err(|error| CaError::Root {
                 entry,
                 cause: error.to_string().replace(char::is_control, " "),

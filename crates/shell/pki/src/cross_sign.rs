@@ -98,7 +98,7 @@ fn copy_extension(extension: &X509Extension<'_>) -> Option<CustomExtension> {
 }
 
 fn copy_subject(name: &X509Name<'_>) -> Option<DistinguishedName> {
-    let mut copy_subject = DistinguishedName::new();
+    let mut subject = DistinguishedName::new();
     for attribute in name.iter_attributes() {
         let text = std::str::from_utf8(attribute.attr_value().data).ok()?;
         let value = match attribute.attr_value().tag() {
@@ -107,9 +107,9 @@ fn copy_subject(name: &X509Name<'_>) -> Option<DistinguishedName> {
             Tag::Ia5String => DnValue::Ia5String(text.try_into().ok()?),
             _ => return None,
         };
-        copy_subject.push(DnType::CustomDnType(oid_arcs(attribute.attr_type())?), value);
+        subject.push(DnType::CustomDnType(oid_arcs(attribute.attr_type())?), value);
     }
-    Some(copy_subject)
+    Some(subject)
 }
 
 fn oid_arcs(oid: &Oid<'_>) -> Option<Vec<u64>> {

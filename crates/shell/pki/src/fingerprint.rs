@@ -5,7 +5,7 @@ use std::fmt::Write;
 use aws_lc_rs::{digest, error::Unspecified, rand};
 
 /// Formats bytes as colon-separated lowercase hex, as the API prints identifiers.
-pub(crate) fn colon_hex(bytes: &[u8]) -> String {
+pub(crate) fn to_colon_hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() * 3);
     for (position, byte) in bytes.iter().enumerate() {
         let separator = if position == 0 { "" } else { ":" };
@@ -18,7 +18,7 @@ pub(crate) fn colon_hex(bytes: &[u8]) -> String {
 /// Computes a root's ID, which is the SHA-1 digest of the DER-encoded certificate. The digest
 /// serves only as an identifier, so SHA-1's weakness does not matter.
 pub(crate) fn certificate_id(der: &[u8]) -> String {
-    colon_hex(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, der).as_ref())
+    to_colon_hex(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, der).as_ref())
 }
 
 /// Computes a key identifier as Consul does, as the full SHA-256 digest of the DER-encoded
@@ -48,9 +48,9 @@ mod tests {
 
     #[test]
     fn hex_pairs_are_joined_by_colons() {
-        assert_eq!(colon_hex(&[7]), "07");
-        assert_eq!(colon_hex(&[0xa9, 0xa3, 0x0d]), "a9:a3:0d");
-        assert_eq!(colon_hex(&[]), "");
+        assert_eq!(to_colon_hex(&[7]), "07");
+        assert_eq!(to_colon_hex(&[0xa9, 0xa3, 0x0d]), "a9:a3:0d");
+        assert_eq!(to_colon_hex(&[]), "");
     }
 
     #[test]

@@ -17,7 +17,7 @@ pub fn https_client_config(
 ) -> Result<Arc<ClientConfig>, Error> {
     let certificates = match ca_pem.is_empty() {
         true => system_roots(),
-        false => pem::blocks(ca_pem).map(|block| block.contents.into()).collect(),
+        false => pem::parse_blocks(ca_pem).map(|block| block.contents.into()).collect(),
     };
     let builder = ClientConfig::builder_with_provider(Arc::new(provider()))
         .with_safe_default_protocol_versions()?;

@@ -16,7 +16,7 @@ const ED25519_OID: &str = "1.3.101.112";
 
 /// Parses a PEM public key or certificate. Returns `None` if it has no supported verification key.
 pub fn parse_signing_key(text: &str) -> Option<SigningKey> {
-    let block = pem::blocks(text).next()?;
+    let block = pem::parse_blocks(text).next()?;
     if block.label == pem::CERTIFICATE {
         return to_signing_key(cert_info::parse(&block.contents).ok()?.public_key());
     }
@@ -71,7 +71,8 @@ pub fn is_signed_by(jwt: &Jwt, key: &SigningKey) -> bool {
 /// Signs `message` with a PEM-encoded RSA private key (PKCS #8 or PKCS #1). Returns `None` if
 /// `key_pem` is not an unencrypted RSA key of 2048 to 8192 bits.
 pub fn sign_rs256(key_pem: &str, message: &[u8]) -> Option<Vec<u8>> {
-    let der = pem::blocks(key_pem).find(|block| block.label.ends_with("PRIVATE KEY"))?.contents;
+    let der =
+        pem::parse_blocks(key_pem).find(|block| block.label.ends_with("PRIVATE KEY"))?.contents;
     let key = RsaKeyPair::from_pkcs8(&der).or_else(|_| RsaKeyPair::from_der(&der)).ok()?;
     let mut signature_bytes = vec![0; key.public_modulus_len()];
     key.sign(&signature::RSA_PKCS1_SHA256, &SystemRandom::new(), message, &mut signature_bytes)

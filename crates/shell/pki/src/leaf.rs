@@ -101,7 +101,7 @@ pub fn issue_server_leaf(
 
     let chain_pem = chain_pem(&params.signed_by(&key, &issuer)?, root, now);
     let info = describe_certificate(&chain_pem)?;
-    let chain = pem::blocks(&chain_pem).map(|block| block.contents.into()).collect();
+    let chain = pem::parse_blocks(&chain_pem).map(|block| block.contents.into()).collect();
     Ok(ServerLeaf {
         chain_pem,
         chain,

@@ -63,11 +63,11 @@ impl ListenerConfigs {
         grpc: &ListenerSettings,
         certificate: &Arc<PeeringCertificate>,
     ) -> Result<Self, TlsError> {
-        let peers = ListenerSettings { identity: None, client_ca: None, ..grpc.clone() };
+        let peering_settings = ListenerSettings { identity: None, client_ca: None, ..grpc.clone() };
         Ok(Self {
             https: server_config(https, certificate, &[tls::ALPN_H2, b"http/1.1"])?,
             grpc: Arc::new(GrpcConfigs {
-                peering: server_config(&peers, certificate, &[tls::ALPN_H2])?,
+                peering: server_config(&peering_settings, certificate, &[tls::ALPN_H2])?,
                 non_peering: server_config(grpc, certificate, &[tls::ALPN_H2])?,
             }),
         })

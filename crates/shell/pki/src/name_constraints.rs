@@ -18,15 +18,15 @@ const DIRECTORY_NAME: u8 = 0xa4;
 /// The content of a `NameConstraints` sequence, with the URI subtrees separated from the subtrees
 /// of other name types.
 #[derive(Debug, Default)]
-struct Constraints<'a> {
+struct NameConstraints<'a> {
     permitted: Vec<&'a str>,
     excluded: Vec<&'a str>,
     has_directory_names: bool,
     /// The DER content without the URI subtrees; empty if there are only URI subtrees.
-    rest: Vec<u8>,
+    non_uri_der: Vec<u8>,
 }
 
-impl<'a> Constraints<'a> {
+impl<'a> NameConstraints<'a> {
     /// Parses the content of a `NameConstraints` sequence. Returns `None` if the DER is malformed.
     fn parse(content: &'a [u8]) -> Option<Self> {
         let mut parsed = Self::default();
@@ -36,7 +36,7 @@ impl<'a> Constraints<'a> {
                 EXCLUDED => &mut parsed.excluded,
                 _ => return None,
             };
-            let mut others = Vec::new();
+            let mut non_uri_subtrees = Vec::new();
             for (tag, subtree) in parse_der_elements(subtrees)? {
                 // A subtree must have exactly one element, because RFC 5280 forbids the `minimum`
                 // and `maximum` fields.
@@ -46,13 +46,13 @@ impl<'a> Constraints<'a> {
                     }
                     (SEQUENCE, &[(kind, _)]) if kind != URI => {
                         parsed.has_directory_names |= kind == DIRECTORY_NAME;
-                        others.extend(encode_der(SEQUENCE, subtree));
+                        non_uri_subtrees.extend(encode_der(SEQUENCE, subtree));
                     }
                     _ => return None,
                 }
             }
-            if !others.is_empty() {
-                parsed.rest.extend(encode_der(list, &others));
+            if !non_uri_subtrees.is_empty() {
+                parsed.non_uri_der.extend(encode_der(list, &non_uri_subtrees));
             }
         }
         Some(parsed)
@@ -98,10 +98,10 @@ pub(crate) fn strip_uri_constraints(roots: &mut RootCertStore) {
 
 fn strip_uri_constraints_if(
     anchor: &mut TrustAnchor<'_>,
-    predicate: impl Fn(&Constraints<'_>) -> bool,
+    predicate: impl Fn(&NameConstraints<'_>) -> bool,
 ) {
-    let parsed = anchor.name_constraints.as_deref().and_then(Constraints::parse);
-    if let Some(rest) = parsed.filter(predicate).map(|constraints| constraints.rest) {
+    let parsed = anchor.name_constraints.as_deref().and_then(NameConstraints::parse);
+    if let Some(rest) = parsed.filter(predicate).map(|constraints| constraints.non_uri_der) {
         anchor.name_constraints = (!rest.is_empty()).then(|| rest.into());
     }
 }
@@ -109,7 +109,7 @@ fn strip_uri_constraints_if(
 /// Returns the reason, if any, why this root could never verify a service certificate in
 /// `trust_domain`.
 pub(crate) fn unusable_reason(anchor: &TrustAnchor<'_>, trust_domain: &str) -> Option<String> {
-    let reason = match Constraints::parse(anchor.name_constraints.as_deref()?) {
+    let reason = match NameConstraints::parse(anchor.name_constraints.as_deref()?) {
         None => "its name constraints are malformed; reissue it".to_owned(),
         Some(constraints) if constraints.has_directory_names => {
             "directory name constraints are not supported; reissue it without them".to_owned()
@@ -126,11 +126,11 @@ pub(crate) fn unusable_reason(anchor: &TrustAnchor<'_>, trust_domain: &str) -> O
 /// subtree remains. A malformed value is returned unchanged.
 pub(crate) fn without_uris(value: &[u8]) -> Option<Vec<u8>> {
     let parsed = match parse_der_elements(value).as_deref() {
-        Some(&[(SEQUENCE, content)]) => Constraints::parse(content),
+        Some(&[(SEQUENCE, content)]) => NameConstraints::parse(content),
         _ => None,
     };
-    let Some(Constraints { rest, .. }) = parsed else { return Some(value.to_vec()) };
-    (!rest.is_empty()).then(|| encode_der(SEQUENCE, &rest))
+    let Some(NameConstraints { non_uri_der, .. }) = parsed else { return Some(value.to_vec()) };
+    (!non_uri_der.is_empty()).then(|| encode_der(SEQUENCE, &non_uri_der))
 }
 
 /// Splits DER into `(identifier octet, content)` pairs.

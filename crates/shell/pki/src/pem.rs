@@ -8,7 +8,7 @@ pub(crate) const CERTIFICATE: &str = "CERTIFICATE";
 ///
 /// Surrounding text, truncated blocks and blocks with invalid base64 are skipped. Go's decoder does
 /// the same, so Proconsul accepts every CA that Consul accepts in a peering token.
-pub(crate) fn blocks(text: &str) -> impl Iterator<Item = Pem> {
+pub(crate) fn parse_blocks(text: &str) -> impl Iterator<Item = Pem> {
     Pem::iter_from_buffer(text.as_bytes()).filter_map(Result::ok)
 }
 

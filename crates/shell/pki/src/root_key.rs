@@ -44,7 +44,8 @@ impl RootKey {
 
     /// Parses the first private key in a PEM document, ignoring other blocks such as EC parameters.
     pub(crate) fn from_pem(text: &Secret<String>) -> Result<Self, RootKeyError> {
-        let key = pem::blocks(text.expose()).find(|block| block.label.ends_with("PRIVATE KEY"));
+        let key =
+            pem::parse_blocks(text.expose()).find(|block| block.label.ends_with("PRIVATE KEY"));
         let key = key.ok_or(RootKeyError::Malformed)?;
         let pair =
             KeyPair::try_from(key.contents.as_slice()).map_err(|_| RootKeyError::Malformed)?;

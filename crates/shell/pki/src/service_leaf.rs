@@ -41,7 +41,7 @@ pub struct ServiceCsr {
     service: ServiceId,
     uri: String,
     /// DER of the SubjectPublicKeyInfo.
-    key: Vec<u8>,
+    public_key_der: Vec<u8>,
 }
 
 /// A service's certificate. The private key stays with the requester.
@@ -124,7 +124,7 @@ impl ServiceCsr {
     /// # Errors
     /// Fails unless the CSR is validly signed and identifies exactly one service.
     pub fn from_pem(csr_pem: &str) -> Result<Self, CsrError> {
-        let block = pem::blocks(csr_pem).next().filter(|block| block.label == CSR_LABEL);
+        let block = pem::parse_blocks(csr_pem).next().filter(|block| block.label == CSR_LABEL);
         let block = block.ok_or(CsrError::Malformed)?;
         let (rest, request) =
             X509CertificationRequest::from_der(&block.contents).map_err(|_| CsrError::Malformed)?;
@@ -146,8 +146,8 @@ impl ServiceCsr {
         let Some(SpiffeId::Service(service)) = SpiffeId::parse(uri) else {
             return Err(CsrError::NotAService(uri.chars().take(255).collect()));
         };
-        let key = request.certification_request_info.subject_pki.raw.to_vec();
-        Ok(Self { service, uri: uri.to_owned(), key })
+        let public_key_der = request.certification_request_info.subject_pki.raw.to_vec();
+        Ok(Self { service, uri: uri.to_owned(), public_key_der })
     }
 
     /// Returns the requested identity. The caller must authorize the sender for this service.
@@ -195,7 +195,7 @@ fn sign(
     ttl: Duration,
 ) -> Result<ServiceLeaf, SignError> {
     let issuer = leaf::load_issuer(&root.root_cert, root_key)?;
-    let key = SubjectPublicKeyInfo::from_der(&request.key)?;
+    let key = SubjectPublicKeyInfo::from_der(&request.public_key_der)?;
     let mut params = leaf::base_params(&key)?;
     params.subject_alt_names = vec![SanType::URI(request.uri.as_str().try_into()?)];
     validity::set_period(&mut params, now, ttl)

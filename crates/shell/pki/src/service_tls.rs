@@ -65,7 +65,7 @@ impl ServiceIdentity {
     /// Fails if the chain or key is malformed, if the leaf does not have exactly one URI SAN, or if
     /// the key does not match the leaf.
     pub fn new(chain_pem: &str, private_key: &Secret<String>) -> Result<Self, TlsError> {
-        let chain: Vec<CertificateDer<'static>> = pem::blocks(chain_pem)
+        let chain: Vec<CertificateDer<'static>> = pem::parse_blocks(chain_pem)
             .filter(|block| block.label == pem::CERTIFICATE)
             .map(|block| block.contents.into())
             .collect();
@@ -124,7 +124,7 @@ impl ServiceIdentity {
     ) -> Result<Arc<ClientConfig>, TlsError> {
         let provider = Arc::new(provider());
         let verifier = UpstreamVerifier {
-            roots: bundle_roots(bundle).ok_or(TlsError::NoRoots)?,
+            roots: build_bundle_root_store(bundle).ok_or(TlsError::NoRoots)?,
             trust_domain: bundle.trust_domain.clone(),
             ids: ids.to_vec(),
             algorithms: provider.signature_verification_algorithms,
@@ -216,7 +216,7 @@ struct UpstreamVerifier {
 
 impl ClusterVerifier {
     fn new(bundle: &TrustBundle, provider: &Arc<CryptoProvider>) -> Option<Self> {
-        let roots = Arc::new(bundle_roots(bundle)?);
+        let roots = Arc::new(build_bundle_root_store(bundle)?);
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider))
             .build()
             .ok()?;
@@ -354,9 +354,9 @@ fn rejection_error(reason: PeerCertRejection) -> Error {
 /// Builds a root store from a trust bundle, or returns `None` if the bundle has no usable root.
 /// Roots that cannot be parsed are skipped, so that one corrupt root does not block all traffic
 /// with that cluster.
-fn bundle_roots(bundle: &TrustBundle) -> Option<RootCertStore> {
+fn build_bundle_root_store(bundle: &TrustBundle) -> Option<RootCertStore> {
     let mut roots = RootCertStore::empty();
-    let blocks = bundle.root_pems.iter().flat_map(|text| pem::blocks(text));
+    let blocks = bundle.root_pems.iter().flat_map(|text| pem::parse_blocks(text));
     roots.add_parsable_certificates(
         blocks.filter(|block| block.label == pem::CERTIFICATE).map(|block| block.contents.into()),
     );

@@ -88,8 +88,8 @@ impl PeeringCertificate {
         let current = self.current.load();
         current.as_ref().is_none_or(|installed| {
             let leaf = &installed.leaf;
-            let half_life = leaf.not_before.0 / 2 + leaf.not_after.0 / 2;
-            leaf.root_id != root.id || now < leaf.not_before || now.0 > half_life
+            let validity_midpoint = leaf.not_before.0 / 2 + leaf.not_after.0 / 2;
+            leaf.root_id != root.id || now < leaf.not_before || now.0 > validity_midpoint
         })
     }
 
@@ -137,7 +137,7 @@ impl ResolvesServerCert for PeeringCertificate {
 /// The caller must use the token's `ServerName`, parsed with [`crate::parse_server_name`], as the
 /// TLS server name, even when it dials an IP address (trap `peering/T-3`).
 pub fn peering_client_config(ca_pems: &[String]) -> Result<Arc<ClientConfig>, TlsError> {
-    let mut roots = check::trust_roots(ca_pems)?;
+    let mut roots = check::build_root_store(ca_pems)?;
     name_constraints::strip_uri_constraints(&mut roots);
     if roots.is_empty() {
         return Err(TlsError::NoRoots);

@@ -21,7 +21,7 @@ fn parse_smaps(maps: &str) -> Vec<(Vec<Frame>, u64)> {
             let number = kilobytes.split_whitespace().next().and_then(|it| it.parse::<u64>().ok());
             *bytes.entry(category.clone()).or_default() += number.unwrap_or_default() * 1024;
         } else if line.split(' ').next().is_some_and(|first| first.contains('-')) {
-            category = categorize(line.split_whitespace().nth(5).unwrap_or_default());
+            category = categorize_mapping(line.split_whitespace().nth(5).unwrap_or_default());
         }
     }
     let non_empty = bytes.into_iter().filter(|(_, bytes)| *bytes > 0);
@@ -32,7 +32,7 @@ fn parse_smaps(maps: &str) -> Vec<(Vec<Frame>, u64)> {
 }
 
 /// Returns the category and label for a mapping's path or name.
-fn categorize(name: &str) -> (&'static str, String) {
+fn categorize_mapping(name: &str) -> (&'static str, String) {
     match name {
         "" | "[heap]" => ("data", "heap and thread stacks".to_owned()),
         "[stack]" => ("data", "main thread stack".to_owned()),

@@ -58,7 +58,7 @@ impl PtracePermission {
         let observer = observer.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         let mut observers = OBSERVERS.lock();
         observers.extend(observer);
-        allow_newest_tracer(&observers);
+        allow_latest_tracer(&observers);
         Self(observer)
     }
 }
@@ -67,15 +67,15 @@ impl Drop for PtracePermission {
     fn drop(&mut self) {
         let mut observers = OBSERVERS.lock();
         observers.retain(|observer| Some(*observer) != self.0);
-        allow_newest_tracer(&observers);
+        allow_latest_tracer(&observers);
     }
 }
 
-fn allow_newest_tracer(observers: &[Pid]) {
-    let newest = observers.last().map_or(PTracer::None, |observer| PTracer::ProcessID(*observer));
+fn allow_latest_tracer(observers: &[Pid]) {
+    let latest = observers.last().map_or(PTracer::None, |observer| PTracer::ProcessID(*observer));
     // Ignore errors: the call fails if the kernel has no Yama ptrace restriction, and then no
     // permission is needed.
-    let _ = set_ptracer(newest);
+    let _ = set_ptracer(latest);
 }
 
 async fn lock_observer() -> Result<SemaphorePermit<'static>, ProfileError> {

@@ -98,7 +98,7 @@ impl ClientLimiter {
 
 impl HandshakePermit {
     /// Converts the handshake slot into a connection slot.
-    pub(crate) fn admit(self) -> ConnectionPermit {
+    pub(crate) fn into_connection_permit(self) -> ConnectionPermit {
         let permit = ConnectionPermit { clients: Arc::clone(&self.clients), address: self.address };
         self.clients.update(self.address, |client| client.open_connections += 1);
         permit
@@ -157,7 +157,7 @@ mod tests {
     fn rejects_connections_over_limit_until_one_closes() {
         let clients = clients();
         let [address, neighbour] = ["2001:db8::1", "2001:db8::2"].map(|text| text.parse().unwrap());
-        let permit = clients.begin_handshake(address).unwrap().admit();
+        let permit = clients.begin_handshake(address).unwrap().into_connection_permit();
         assert!(clients.begin_handshake(neighbour).is_none());
         drop(permit);
         drop(clients.begin_handshake(neighbour).unwrap());

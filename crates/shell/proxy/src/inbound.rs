@@ -115,8 +115,8 @@ impl<A: Authority> InboundProxy<A> {
         if self.policy.borrow().as_deref().is_some_and(is_same) {
             return;
         }
-        let callers = plan.trust.inbound_bundles();
-        match identity.server_config(&callers.iter().collect::<Vec<_>>()) {
+        let client_bundles = plan.trust.inbound_bundles();
+        match identity.server_config(&client_bundles.iter().collect::<Vec<_>>()) {
             Ok(tls) => {
                 let policy =
                     InboundPolicy { plan: Arc::clone(plan), identity: identity.clone(), tls };
@@ -185,7 +185,7 @@ impl<A: Authority> Shared<A> {
             let reason = decision.reason;
             return self.denials.warn(format_args!("denied connection from {uri:?}: {reason}"));
         }
-        let _permit = permit.admit();
+        let _permit = permit.into_connection_permit();
         let Some(application) = self.connect_application(inbound).await else {
             tls.get_ref().0.get_ref().enable_reset_on_drop();
             return;

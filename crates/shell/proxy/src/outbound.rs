@@ -83,8 +83,8 @@ impl Upstreams {
 
     fn build_route(&mut self, upstream: &Upstream) -> Arc<Route> {
         let mut route = Route { upstream: upstream.clone(), tls: Vec::new() };
-        route.upstream.endpoint_groups.retain(|callee| {
-            let tls = self.tls_configs.config(&upstream.spec.peer, &callee.spiffe_ids);
+        route.upstream.endpoint_groups.retain(|group| {
+            let tls = self.tls_configs.get_or_build(&upstream.spec.peer, &group.spiffe_ids);
             route.tls.extend(tls.clone());
             tls.is_some()
         });

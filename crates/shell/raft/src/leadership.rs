@@ -28,10 +28,10 @@ pub(crate) async fn track(
     let mut metrics = raft.server_metrics();
     loop {
         let applied = *applied_term.borrow_and_update();
-        let now = from_metrics(&metrics.borrow_and_update(), applied);
+        let current = from_metrics(&metrics.borrow_and_update(), applied);
         leadership.send_if_modified(|before| {
-            let is_new = *before != now;
-            *before = now;
+            let is_new = *before != current;
+            *before = current;
             is_new
         });
         let ended = tokio::select! {

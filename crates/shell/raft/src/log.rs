@@ -249,7 +249,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let (start, end) = bounds(&range);
+        let (start, end) = half_open_bounds(&range);
         self.shared.read_with_retry(start, end, usize::MAX).await
     }
 
@@ -265,7 +265,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let (start, end) = bounds(&range);
+        let (start, end) = half_open_bounds(&range);
         let shared = self.shared.clone();
         let chunks = stream::try_unfold((shared, start), move |(shared, start)| async move {
             if start >= end {
@@ -360,7 +360,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 }
 
 /// Converts a range of indexes to a half-open `(start, end)` pair.
-fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
+fn half_open_bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
         Bound::Excluded(before) => before.saturating_add(1),

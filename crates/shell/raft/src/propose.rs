@@ -161,7 +161,7 @@ impl Proposer {
             was_discarded |=
                 matches!(error, RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)));
             if let Err(error) = self.check_retryable(error, deadline) {
-                break Err(if was_discarded { after_discard(error) } else { error });
+                break Err(if was_discarded { into_unconfirmed(error) } else { error });
             }
             rt::sleep_until(rt::now() + RETRY_INTERVAL).await;
         };
@@ -219,7 +219,7 @@ impl Proposer {
 /// Converts an error that guarantees that nothing was written into `Unconfirmed`. Used after this
 /// server has discarded the entry: the entry may have been replicated first, so another leader can
 /// still commit it.
-fn after_discard(error: ProposeError) -> ProposeError {
+fn into_unconfirmed(error: ProposeError) -> ProposeError {
     match error {
         ProposeError::NotLeader { .. } | ProposeError::Failed { .. } => {
             ProposeError::Unconfirmed { reason: error.to_string().into() }
@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn redirect_after_discarded_entry_leaves_outcome_unknown() {
-        let error = after_discard(ProposeError::NotLeader { leader: "10.0.0.1:8300".into() });
+        let error = into_unconfirmed(ProposeError::NotLeader { leader: "10.0.0.1:8300".into() });
         let ProposeError::Unconfirmed { reason } = error else { panic!("{error:?}") };
         assert!(reason.contains("10.0.0.1:8300"), "{reason}");
     }

@@ -58,7 +58,8 @@ impl Snapshots {
     pub(crate) fn open(directory: &Path) -> Result<(Self, StoreVersion), OpenError> {
         let io_error =
             |action, path: &Path, source| OpenError::Io { action, path: path.into(), source };
-        let listing = list(directory).map_err(|error| io_error("list", directory, error))?;
+        let listing =
+            list_snapshots(directory).map_err(|error| io_error("list", directory, error))?;
         for path in listing.unfinished {
             fs::remove_file(&path).map_err(|error| io_error("remove", &path, error))?;
         }
@@ -162,7 +163,7 @@ fn remove_obsolete_snapshots(
     reclaimer: &Reclaimer<UnlinkedFile>,
 ) {
     let retained = |index: &u64| *index == newest || Some(*index) == older;
-    let listing = list(directory).map(|listing| listing.indexes).unwrap_or_default();
+    let listing = list_snapshots(directory).map(|listing| listing.indexes).unwrap_or_default();
     for old in listing.into_iter().filter(|index| !retained(index)) {
         let path = snapshot_path(directory, old);
         match UnlinkedFile::remove(&path) {
@@ -188,7 +189,7 @@ struct Listing {
 }
 
 /// Lists the snapshots in a directory, ignoring other files.
-fn list(directory: &Path) -> io::Result<Listing> {
+fn list_snapshots(directory: &Path) -> io::Result<Listing> {
     let mut listing = Listing { indexes: Vec::new(), unfinished: Vec::new() };
     for file in fs::read_dir(directory)? {
         let file = file?;

@@ -135,8 +135,8 @@ pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<StoreVersion, ReadE
     from.rewind()?;
     let mut header = [0; HEADER_LEN];
     from.read_exact(&mut header)?;
-    let (summed, stored_checksum) = header.split_at(HEADER_LEN - CHECKSUM_LEN);
-    let (magic, mut numbers) = summed.split_at(MAGIC.len());
+    let (checksummed, stored_checksum) = header.split_at(HEADER_LEN - CHECKSUM_LEN);
+    let (magic, mut numbers) = checksummed.split_at(MAGIC.len());
     if magic != MAGIC {
         return Err(ReadError::NotASnapshot);
     }
@@ -150,7 +150,7 @@ pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<StoreVersion, ReadE
     }
     let mut body = ChecksumWriter::new(io::sink());
     io::copy(from, &mut body)?;
-    if checksum(summed, &body.hasher).to_be_bytes() != stored_checksum {
+    if checksum(checksummed, &body.hasher).to_be_bytes() != stored_checksum {
         return Err(ReadError::ChecksumMismatch);
     }
     from.seek(SeekFrom::Start(HEADER_LEN as u64))?;

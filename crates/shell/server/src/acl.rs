@@ -27,7 +27,7 @@ use state::RequestId;
 
 pub use identity::Identity;
 pub(crate) use login::LoginManager;
-pub use login::{BeginOidc, LogIn, Proof};
+pub use login::{BeginOidc, LogIn, LoginCredential};
 pub(crate) use objects::AclObjectWriter;
 pub use objects::{AclObject, SetAclObject};
 pub(crate) use resolver::AclResolver;

@@ -88,8 +88,8 @@ impl CaManager {
 
     fn warn_on_key_mismatch(&self, ca: &CaState) {
         let configured = self.replica.options().ca.private_key.as_ref();
-        let is_other = |key| ca.active_root().is_some_and(|root| !pki::is_key_of(key, root));
-        if configured.is_some_and(is_other) {
+        let is_mismatched = |key| ca.active_root().is_some_and(|root| !pki::is_key_of(key, root));
+        if configured.is_some_and(is_mismatched) {
             tracing::warn!(
                 "connect.ca_config.private_key does not match the CA's key and is ignored: it \
                  applies only when a cluster first starts; use consul connect ca set-config"

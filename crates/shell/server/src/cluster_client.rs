@@ -116,7 +116,7 @@ impl ClusterClient {
         let stored_token = self.token_override(query);
         let caller = stored_token.as_ref().unwrap_or(caller);
         let mut polled = None;
-        let mut poll = || polled.insert(engine.cached(query)).watch().cloned();
+        let mut poll = || polled.insert(engine.cached_result(query)).watch().cloned();
         let restricted = self.authorize_and_wait(caller, query, options, &mut poll).await?;
         let read = engine.read(query, polled);
         let Some(identity) = restricted else { return Ok(read) };

@@ -199,11 +199,11 @@ async fn round_trip<S>(stream: S, request: Request<Full<Bytes>>) -> Result<Fetch
 where
     S: Read + Write + Unpin + Send,
 {
-    let text = |error: hyper::Error| error.to_string();
-    let (mut sender, connection) = http1::handshake(stream).await.map_err(text)?;
+    let describe_error = |error: hyper::Error| error.to_string();
+    let (mut sender, connection) = http1::handshake(stream).await.map_err(describe_error)?;
     // Moving the sender into the future drops it on completion, which closes the connection.
     let exchange = async move {
-        let (head, body) = sender.send_request(request).await.map_err(text)?.into_parts();
+        let (head, body) = sender.send_request(request).await.map_err(describe_error)?.into_parts();
         let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
         let body = body.map_err(|error| format!("failed to read the response body: {error}"))?;
         Ok(FetchResponse { status: head.status, headers: head.headers, body: body.to_bytes() })

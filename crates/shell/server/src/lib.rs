@@ -52,7 +52,9 @@ mod options;
 mod replica;
 mod tasks;
 
-pub use acl::{AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, Proof, SetAclObject, SetToken};
+pub use acl::{
+    AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, LoginCredential, SetAclObject, SetToken,
+};
 pub use archives::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SignLeaf, SignedLeaf};
 pub use cluster_client::{ClusterClient, TxnOutcome};

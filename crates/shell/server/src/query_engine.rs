@@ -104,7 +104,7 @@ impl QueryEngine {
     }
 
     /// Returns the current, unfiltered result, shared with all readers of an equal query.
-    pub(crate) fn cached<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
+    pub(crate) fn cached_result<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
         self.cache.get(query, || {
             let streams = Q::READS_STREAMS.then(|| self.overlay.watch());
             let (value, index, registration) =
@@ -155,7 +155,7 @@ impl QueryEngine {
                 let value = query.run(&reader, &self.overlay);
                 CachedResult::unshared(value, reader.finish().0)
             }
-            _ => self.cached(query),
+            _ => self.cached_result(query),
         };
         let index = result.index();
         if let Some(live) = Q::with_stream_status(result.value(), &self.overlay) {
@@ -181,7 +181,7 @@ impl QueryEngine {
     ) -> Q::Output {
         match authorizer {
             Some(authorizer) => self.run_restricted(query, authorizer).0,
-            None if query.is_cacheable() => self.cached(query).into_value(),
+            None if query.is_cacheable() => self.cached_result(query).into_value(),
             None => query.run(&Reader::new(&self.replica.store()), &self.overlay),
         }
     }

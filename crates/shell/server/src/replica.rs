@@ -195,12 +195,12 @@ impl Replica {
         let store = self.store();
         let (value, index, dependencies) = read_tracked(&store, &read);
         let registration = self.consensus().watchers().register(&dependencies);
-        let newest = self.store();
-        if Arc::ptr_eq(&store, &newest) {
+        let latest = self.store();
+        if Arc::ptr_eq(&store, &latest) {
             return (value, index, registration);
         }
         drop(value);
-        let (value, index, new_dependencies) = read_tracked(&newest, &read);
+        let (value, index, new_dependencies) = read_tracked(&latest, &read);
         if new_dependencies != dependencies {
             registration.fire();
         }

@@ -183,7 +183,7 @@ impl Server {
 
     /// Returns the current shared result of a query, without ACL checks.
     pub fn cached_result<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
-        self.queries.cached(query)
+        self.queries.cached_result(query)
     }
 
     /// Ends streams with peers, so that listeners can drain.

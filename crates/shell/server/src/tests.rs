@@ -86,18 +86,18 @@ async fn apply_command(server: &Server, command: Value) -> Accepted {
 }
 
 /// Returns the wall-clock time `millis` from now.
-fn from_now(millis: i64) -> Timestamp {
+fn time_from_now(millis: i64) -> Timestamp {
     Timestamp::from_millis(rt::unix_millis().saturating_add_signed(millis))
 }
 
 fn is_near_now(time: Timestamp) -> bool {
-    (from_now(-HOUR_MS / 6)..from_now(HOUR_MS / 6)).contains(&time)
+    (time_from_now(-HOUR_MS / 6)..time_from_now(HOUR_MS / 6)).contains(&time)
 }
 
 /// Creates a token whose `ExpirationTime` is `millis` from now.
 async fn token(server: &Server, millis: i64) -> Token {
     let mut token = Token::new(&Tenancy::default(), "".into(), Secret::default());
-    token.expiration_time = Some(from_now(millis));
+    token.expiration_time = Some(time_from_now(millis));
     let params = SetToken::Create { token, ttl: 0 };
     Token::clone(&server.cluster().operate(&Caller::Server, params).await.unwrap())
 }

@@ -40,18 +40,22 @@ impl BlockingQueryWorkload {
     /// Reads the current index of `path`, then sends a blocking query that waits up to two seconds
     /// for a change.
     fn wait_for_change(&self, path: &str) -> Result<(), String> {
-        let first = http::request(self.side.http, "GET", path, "")?;
+        let initial_response = http::request(self.side.http, "GET", path, "")?;
         // The short-lived peering may not exist at the moment, so 404 and 500 are acceptable.
-        if ![200, 404, 500].contains(&first.status) {
-            return Err(format!("GET {path}: {} {}", first.status, first.body.trim()));
+        if ![200, 404, 500].contains(&initial_response.status) {
+            return Err(format!(
+                "GET {path}: {} {}",
+                initial_response.status,
+                initial_response.body.trim()
+            ));
         }
-        let index = first.header("X-Consul-Index").unwrap_or("1").to_owned();
+        let index = initial_response.header("X-Consul-Index").unwrap_or("1").to_owned();
         let path = format!("{path}&index={index}&wait=2s");
-        let changed = http::request(self.side.http, "GET", &path, "")?;
-        match changed.status {
+        let blocking_response = http::request(self.side.http, "GET", &path, "")?;
+        match blocking_response.status {
             200 | 404 => Ok(()),
             500 if path.contains(self.side.second_peer) => Ok(()),
-            status => Err(format!("GET {path}: {status} {}", changed.body.trim())),
+            status => Err(format!("GET {path}: {status} {}", blocking_response.body.trim())),
         }
     }
 

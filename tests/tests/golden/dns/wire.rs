@@ -89,9 +89,9 @@ impl<'a> Cursor<'a> {
             }
             let data = self.read_rdata(kind, end)?;
             let (ttl, data) = (ttl.to_string(), data);
-            let mut words = vec![name.as_str(), ttl.as_str(), class_name(class), type_name(kind)];
-            words.extend(data.iter().map(String::as_str));
-            records.push(normalize_record(&words.join(" ")));
+            let mut fields = vec![name.as_str(), ttl.as_str(), class_name(class), type_name(kind)];
+            fields.extend(data.iter().map(String::as_str));
+            records.push(normalize_record(&fields.join(" ")));
             (self.offset == end).then_some(())?;
         }
         records.sort();
@@ -113,11 +113,11 @@ impl<'a> Cursor<'a> {
                 numbers.into_iter().chain([self.read_name()?]).collect()
             }
             "SOA" => {
-                let mut words = vec![self.read_name()?, self.read_name()?];
+                let mut fields = vec![self.read_name()?, self.read_name()?];
                 for _ in 0..5 {
-                    words.push(self.read_u32()?.to_string());
+                    fields.push(self.read_u32()?.to_string());
                 }
-                words
+                fields
             }
             "TXT" => {
                 let mut texts = Vec::new();

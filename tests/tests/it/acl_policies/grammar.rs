@@ -198,8 +198,8 @@ impl Generator<'_> {
             Value::Literal(text) => return self.push(&[text]),
             Value::Block(items) => items,
         };
-        let is_listed = self.one_in(5);
-        self.push(if is_listed { &["["] } else { &[] });
+        let is_wrapped_in_array = self.one_in(5);
+        self.push(if is_wrapped_in_array { &["["] } else { &[] });
         if labels.is_empty() {
             self.emit_json_object(items);
         } else {
@@ -212,7 +212,7 @@ impl Generator<'_> {
             }
             self.push(&["}"]);
         }
-        self.push(if is_listed { &["]"] } else { &[] });
+        self.push(if is_wrapped_in_array { &["]"] } else { &[] });
     }
 
     /// Removes, inserts or replaces one token, or truncates the text.

@@ -90,10 +90,11 @@ impl<'s> AclCluster<'s> {
 
     /// Registers a service and starts its sidecar, both with the service's token.
     fn start_sidecar(&self, service: &str, port: u16, upstreams: &Value) -> (Process, Token) {
-        let (token, public) = (self.install_service_token(service), ports::free_port());
+        let (token, public_port) = (self.install_service_token(service), ports::free_port());
         // Use the sidecar's default TCP check, but with a shorter interval.
-        let check = json!({"TCP": format!("127.0.0.1:{public}"), "Interval": "1s"});
-        let sidecar = json!({"Port": public, "Check": check, "Proxy": {"Upstreams": upstreams}});
+        let check = json!({"TCP": format!("127.0.0.1:{public_port}"), "Interval": "1s"});
+        let sidecar =
+            json!({"Port": public_port, "Check": check, "Proxy": {"Upstreams": upstreams}});
         let body = json!({"Name": service, "Port": port, "Connect": {"SidecarService": sidecar}});
         self.request_json(&token.secret, "PUT", "/v1/agent/service/register", &body);
         (self.start_proxy(service, &["-sidecar-for", service]), token)
@@ -182,11 +183,11 @@ fn minimal_tokens_cover_peering_calls_and_revocation() {
         alpha.request_json(&owner, "PUT", "/v1/config", &db_intentions_entry(&source));
     };
     set_intention("allow");
-    let mut open = wait_for_successful_call(upstream_port, [&db, &web]);
+    let mut open_connection = wait_for_successful_call(upstream_port, [&db, &web]);
     set_intention("deny");
     assert_denied(upstream_port, &backend, "denied");
     poll::until(WAIT_TIMEOUT, || {
-        check_echo(&mut open, b"x").err().ok_or("the connection is still open")
+        check_echo(&mut open_connection, b"x").err().ok_or("the connection is still open")
     })
     .unwrap();
     set_intention("allow");
@@ -208,9 +209,9 @@ fn minimal_tokens_cover_peering_calls_and_revocation() {
     wait_for_successful_call(upstream_port, [&db, &web]);
 
     beta.modify_token("DELETE", &web_token, &Value::Null);
-    let is_closed =
+    let check_listener_closed =
         || TcpStream::connect((Ipv4Addr::LOCALHOST, upstream_port)).err().ok_or("still listening");
-    poll::until(WAIT_TIMEOUT, is_closed).unwrap();
+    poll::until(WAIT_TIMEOUT, check_listener_closed).unwrap();
     let logs = db.log() + &web.log();
     assert!(!logs.contains(&db_token.secret) && !logs.contains(&web_token.secret), "{logs}");
 }
@@ -259,13 +260,13 @@ fn sidecar_suspends_without_permission_and_survives_token_rotation() {
     let rules = r#"service "web" { policy = "write" } service_prefix "" { policy = "read" }"#;
     alpha.create_token_with_rules("no-nodes", rules);
     alpha.modify_token("PUT", &web_token, &json!({"Policies": [{"Name": "no-nodes"}]}));
-    let is_hidden = || match call_upstream(upstream_port).is_err()
+    let check_instances_filtered = || match call_upstream(upstream_port).is_err()
         && web.log().contains("its instances are filtered by ACLs")
     {
         true => Ok(()),
         false => Err(web.log()),
     };
-    poll::until(WAIT_TIMEOUT, is_hidden).unwrap();
+    poll::until(WAIT_TIMEOUT, check_instances_filtered).unwrap();
 }
 
 #[test]
@@ -275,9 +276,9 @@ fn self_registered_proxy_fails_check_while_suspended() {
     alpha.create_token_with_rules("own", r#"service "db-proxy" { policy = "write" }"#);
     let (token, proxy_only) =
         (alpha.install_service_token("db"), json!({"Policies": [{"Name": "own"}]}));
-    let mut both = service_identity_grants("db");
-    both["Policies"] = proxy_only["Policies"].clone();
-    alpha.modify_token("PUT", &token, &both);
+    let mut full_grants = service_identity_grants("db");
+    full_grants["Policies"] = proxy_only["Policies"].clone();
+    alpha.modify_token("PUT", &token, &full_grants);
     let listen = format!("-listen=127.0.0.1:{}", ports::free_port());
     let application = format!("-service-addr=127.0.0.1:{}", ports::free_port());
     let _db = alpha.start_proxy("db", &["-service=db", "-register", &listen, &application]);
@@ -287,6 +288,6 @@ fn self_registered_proxy_fails_check_while_suspended() {
         checks[0]["Output"].as_str().is_some_and(|output| output.contains("rejects"))
     });
     alpha.wait_for_db_status("", "critical");
-    alpha.modify_token("PUT", &token, &both);
+    alpha.modify_token("PUT", &token, &full_grants);
     alpha.wait_for_db_status("", "passing");
 }

@@ -27,7 +27,7 @@ fn has_two_roots(bundle: &Value) -> bool {
 fn no_call_fails_during_root_rotation() {
     let mesh = MeshFixture::start("new-roots");
     mesh.allow_intention();
-    let mut open = mesh.wait_for_successful_call();
+    let mut open_connection = mesh.wait_for_successful_call();
     let done = AtomicBool::new(false);
     let completed = std::thread::scope(|scope| {
         let caller = scope.spawn(|| {
@@ -55,5 +55,5 @@ fn no_call_fails_during_root_rotation() {
     assert!(completed > 0);
     // New handshakes use certificates issued by the new roots.
     call_upstream(mesh.upstream_port).unwrap_or_else(|error| panic!("{error}\n{}", mesh.logs()));
-    check_echo(&mut open, b"still there?").unwrap();
+    check_echo(&mut open_connection, b"still there?").unwrap();
 }

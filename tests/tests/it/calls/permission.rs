@@ -26,13 +26,14 @@ fn peer_calls_reach_backend_only_while_allowed() {
     let upstream_port = mesh.upstream_port;
     assert_denied(upstream_port, &mesh.backend, "exported, without an intention");
     mesh.allow_intention();
-    let mut open = mesh.wait_for_successful_call();
+    let mut open_connection = mesh.wait_for_successful_call();
     mesh.alpha.request_json("DELETE", "/v1/config/service-intentions/db", "");
     assert_denied(upstream_port, &mesh.backend, "after the intention was deleted");
-    let closed = poll::until(WAIT_TIMEOUT, || match check_echo(&mut open, b"still there?") {
-        Ok(()) => Err("an open connection survived the revocation"),
-        Err(_) => Ok(()),
-    });
+    let closed =
+        poll::until(WAIT_TIMEOUT, || match check_echo(&mut open_connection, b"still there?") {
+            Ok(()) => Err("an open connection survived the revocation"),
+            Err(_) => Ok(()),
+        });
     closed.unwrap();
 
     // Calls keep working while either agent is down.
@@ -50,15 +51,16 @@ fn peer_calls_reach_backend_only_while_allowed() {
 
     // On SIGTERM, a proxy closes its listener and drains open connections. The call before the
     // signal is retried, because the restarted agent may not yet consider the sidecar healthy.
-    let mut last = poll::until(WAIT_TIMEOUT, || call_upstream(upstream_port)).unwrap();
+    let mut draining_connection =
+        poll::until(WAIT_TIMEOUT, || call_upstream(upstream_port)).unwrap();
     proxies[1].send_signal("TERM").unwrap();
     poll::until(WAIT_TIMEOUT, || match call_upstream(upstream_port) {
         Ok(_) => Err("still accepting calls"),
         Err(_) => Ok(()),
     })
     .unwrap();
-    check_echo(&mut last, b"goodbye").unwrap();
-    drop(last);
+    check_echo(&mut draining_connection, b"goodbye").unwrap();
+    drop(draining_connection);
     assert!(proxies[1].wait(WAIT_TIMEOUT).unwrap().success());
 
     let restarted = start_sidecar(&scratch, &beta, "web");

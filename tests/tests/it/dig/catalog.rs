@@ -121,7 +121,7 @@ impl Catalog {
     /// Registers all instances in the agent's catalog.
     pub(super) fn register(&self, agent: &Agent) {
         for instance in INSTANCES {
-            self.put_registration(agent, self.registration(instance));
+            self.put_registration(agent, self.build_registration(instance));
         }
         let meta = json!({ "os": "linux", "a=b": "c`d", "rfc1035-raw": "as it = is" });
         let node = json!({ "Node": "n3", "Address": self.address_or_host("n3"), "NodeMeta": meta });
@@ -164,7 +164,7 @@ impl Catalog {
             .map_or_else(|| placeholder.to_owned(), |ip| ip.to_string())
     }
 
-    fn registration(&self, instance: &Instance) -> Value {
+    fn build_registration(&self, instance: &Instance) -> Value {
         let Instance(node, address, service, service_address, tags, status, [passing, warning]) =
             instance;
         json!({

@@ -35,10 +35,10 @@ fn scenario(pair: Pairing) {
     if pair == Pairing::BOTH_PROCONSUL {
         // The data is unchanged, but a frozen peer cannot confirm that the imported data is
         // current. Retry, because a confirmation sent before the freeze may still be in flight.
-        let fails = || {
+        let check_not_synced = || {
             watcher.wait_synced("2s").err().ok_or("reported as synced although the peer is frozen")
         };
-        let message = poll::until(WAIT_TIMEOUT, fails).unwrap();
+        let message = poll::until(WAIT_TIMEOUT, check_not_synced).unwrap();
         assert!(message.contains("Peering to-alpha is ACTIVE and not synced"), "{message}");
     }
     // Detecting the failure takes up to 45 s, or up to two minutes with Consul.

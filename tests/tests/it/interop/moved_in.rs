@@ -129,10 +129,10 @@ fn assert_mtls_handshake(
     let client = TlsConnector::from(caller.0.client_config(caller.1, &[id]).unwrap());
     let server = TlsAcceptor::from(callee.0.server_config(&[callee.1]).unwrap());
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let (called, accepted) = runtime.block_on(async {
+    let (client_result, server_result) = runtime.block_on(async {
         let (client_io, server_io) = tokio::io::duplex(1 << 16);
         tokio::join!(client.connect(pki::sni("callee"), client_io), server.accept(server_io))
     });
-    called.unwrap();
-    accepted.unwrap();
+    client_result.unwrap();
+    server_result.unwrap();
 }

@@ -42,7 +42,7 @@ fn kill_under_write_load(victim: Cluster, other: &Cluster, names: &[String]) -> 
                 .zip(&written)
         {
             let stop = &stop;
-            scope.spawn(move || write_until(stop, &writer, names, written));
+            scope.spawn(move || write_until_stopped(stop, &writer, names, written));
         }
         let wait_for_writes = || {
             let before = written.each_ref().map(|count| count.load(Ordering::Relaxed));
@@ -68,7 +68,12 @@ fn kill_under_write_load(victim: Cluster, other: &Cluster, names: &[String]) -> 
 
 /// Registers, deregisters and changes the health of instances in a scrambled order until `stop` is
 /// set. Writes that fail while the server is down are skipped.
-fn write_until(stop: &AtomicBool, writer: &CatalogWriter, names: &[String], written: &AtomicUsize) {
+fn write_until_stopped(
+    stop: &AtomicBool,
+    writer: &CatalogWriter,
+    names: &[String],
+    written: &AtomicUsize,
+) {
     let mut step: usize = 0;
     while !stop.load(Ordering::Relaxed) {
         step += 1;

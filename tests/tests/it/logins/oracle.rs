@@ -113,7 +113,11 @@ impl Oracle {
         names
     }
 
-    fn log_in_each(&self, method: &str, claim_sets: &[Value]) -> Vec<BTreeSet<String>> {
+    fn log_in_with_each_claim_set(
+        &self,
+        method: &str,
+        claim_sets: &[Value],
+    ) -> Vec<BTreeSet<String>> {
         let log_in = |claims: &Value| {
             let mut claims = claims.clone();
             claims["iat"] = json!(unix_now());
@@ -147,7 +151,7 @@ pub(super) fn collect_decisions(binary: &Path, corpus: &Corpus) -> Decisions {
             oracle.try_create_rule(&method, "service", &service, selector).then_some(service)
         };
         let services: Vec<Option<String>> = selectors.iter().enumerate().map(store).collect();
-        let logins = oracle.log_in_each(&method, &corpus.claims);
+        let logins = oracle.log_in_with_each_claim_set(&method, &corpus.claims);
         for service in services {
             let matches = |service: String| -> String {
                 logins
@@ -162,7 +166,7 @@ pub(super) fn collect_decisions(binary: &Path, corpus: &Corpus) -> Decisions {
         let method = format!("names-{index}");
         oracle.create_method(&method, &mapping_method_config(&key));
         oracle.try_create_rule(&method, kind, name, "");
-        let logins = oracle.log_in_each(&method, &corpus.claims).into_iter();
+        let logins = oracle.log_in_with_each_claim_set(&method, &corpus.claims).into_iter();
         decisions
             .names
             .push(logins.map(|mut names| names.pop_first().unwrap_or_default()).collect());

@@ -102,8 +102,8 @@ fn redirect_tcp_check(check: &mut Value, port: u16) {
 /// expired since the sample was recorded.
 fn extend_ttl(state: &mut Value) {
     let tomorrow = SystemTime::now() + Duration::from_hours(24);
-    let since = tomorrow.duration_since(SystemTime::UNIX_EPOCH).unwrap();
-    state["Expires"] = json!(since.as_secs());
+    let since_epoch = tomorrow.duration_since(SystemTime::UNIX_EPOCH).unwrap();
+    state["Expires"] = json!(since_epoch.as_secs());
 }
 
 fn json_files(dir: &Path) -> Vec<PathBuf> {

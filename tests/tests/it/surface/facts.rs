@@ -44,9 +44,9 @@ impl Surface {
     }
 
     pub(super) fn without(&self, other: &Self) -> Self {
-        let (mut rest, none) = (Self::default(), BTreeSet::new());
+        let (mut rest, empty) = (Self::default(), BTreeSet::new());
         for (subject, facts) in &self.0 {
-            rest.add(subject, facts.difference(other.0.get(subject).unwrap_or(&none)).cloned());
+            rest.add(subject, facts.difference(other.0.get(subject).unwrap_or(&empty)).cloned());
         }
         rest
     }

@@ -116,17 +116,17 @@ fn reject_wildcard(label: &'static str, address: Option<IpAddr>) -> Result<(), A
     }
 }
 
-/// Detects the address to advertise when bound to the wildcard address `any` (`0.0.0.0` or `::`).
+/// Detects the address to advertise when bound to the wildcard address `wildcard` (`0.0.0.0` or `::`).
 fn detect_advertise_addr(
-    any: IpAddr,
+    wildcard: IpAddr,
     environment: &Environment,
     warnings: &mut Vec<Warning>,
 ) -> Result<IpAddr, AddressError> {
-    let kind = if any.is_ipv4() { "private IPv4" } else { "public IPv6" };
-    let selection = select_advertise_addr(any.is_ipv4(), &environment.interfaces);
+    let kind = if wildcard.is_ipv4() { "private IPv4" } else { "public IPv6" };
+    let selection = select_advertise_addr(wildcard.is_ipv4(), &environment.interfaces);
     let selection = selection.ok_or(AddressError::NoAdvertiseAddr(kind))?;
     let chosen = selection.chosen;
-    if any.is_ipv4() && !chosen.network().is_private() && !chosen.flags.loopback {
+    if wildcard.is_ipv4() && !chosen.network().is_private() && !chosen.flags.loopback {
         warnings.push(Warning::PublicAddress { address: chosen.to_string() });
     }
     if !selection.others.is_empty() {

@@ -28,7 +28,7 @@ pub struct ConnectConfig {
 }
 
 /// Reads `peering.enabled`.
-pub(super) fn peering_switch(settings: &Settings) -> PeeringEnabled {
+pub(super) fn read_peering_enabled(settings: &Settings) -> PeeringEnabled {
     match settings.bool("peering.enabled") {
         None => PeeringEnabled::Unset,
         Some(true) => PeeringEnabled::On,
@@ -69,14 +69,14 @@ impl ConnectConfig {
         Ok(Self {
             enabled: settings.bool("connect.enabled").unwrap_or(true),
             cluster_id: settings.text("connect.ca_config.cluster_id").map(str::to_owned),
-            ca: CaSettings::read("connect.ca_config", &ca_config(settings))
+            ca: CaSettings::read("connect.ca_config", &collect_ca_config(settings))
                 .map_err(ConfigError::CaConfig)?,
         })
     }
 }
 
 /// Collects the [`CaSettings`] keys that are set or have a default.
-fn ca_config(settings: &Settings) -> Value {
+fn collect_ca_config(settings: &Settings) -> Value {
     const NAMES: [&str; 7] = [
         "intermediate_cert_ttl",
         "leaf_cert_ttl",
@@ -87,6 +87,6 @@ fn ca_config(settings: &Settings) -> Value {
         "root_cert_ttl",
     ];
     let value = |name| Some(settings.get(&format!("connect.ca_config.{name}"))?.value.clone());
-    let set = NAMES.into_iter().filter_map(|name| Some((name.to_owned(), value(name)?)));
-    Value::Object(set.collect::<Map<_, _>>())
+    let entries = NAMES.into_iter().filter_map(|name| Some((name.to_owned(), value(name)?)));
+    Value::Object(entries.collect::<Map<_, _>>())
 }

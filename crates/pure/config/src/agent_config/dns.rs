@@ -128,8 +128,8 @@ fn starts_with_reserved_label(domain: &str, datacenter: &str) -> bool {
 fn recursors(settings: &Settings) -> Result<Vec<SocketAddr>, ConfigError> {
     let mut recursors = Vec::new();
     for text in settings.strings("recursors") {
-        for word in text.split_whitespace() {
-            let address = parse_recursor(word)?;
+        for recursor in text.split_whitespace() {
+            let address = parse_recursor(recursor)?;
             if !recursors.contains(&address) {
                 recursors.push(address);
             }
@@ -139,14 +139,15 @@ fn recursors(settings: &Settings) -> Result<Vec<SocketAddr>, ConfigError> {
 }
 
 /// Parses a recursor: `8.8.8.8`, `8.8.8.8:5353`, `2001:db8::1` or `[2001:db8::1]:5353`.
-fn parse_recursor(word: &str) -> Result<SocketAddr, AddressError> {
-    if word.starts_with("unix://") {
-        return Err(AddressError::RecursorUnix(word.to_owned()));
+fn parse_recursor(recursor: &str) -> Result<SocketAddr, AddressError> {
+    if recursor.starts_with("unix://") {
+        return Err(AddressError::RecursorUnix(recursor.to_owned()));
     }
-    let bare = word.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(word);
+    let bare =
+        recursor.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(recursor);
     let address = match bare.parse::<IpAddr>() {
         Ok(ip) => SocketAddr::new(ip, DNS_PORT),
-        Err(_) => word.parse().map_err(|_| AddressError::Recursor(word.to_owned()))?,
+        Err(_) => recursor.parse().map_err(|_| AddressError::Recursor(recursor.to_owned()))?,
     };
     if address.ip().is_unspecified() {
         Err(AddressError::Wildcard("DNS recursor"))

@@ -138,17 +138,17 @@ impl Listeners {
 }
 
 /// Returns the addresses configured under `key`, falling back to the `client_addr` addresses in
-/// `common`. Returns an empty list if the port is disabled.
+/// `client_addrs`. Returns an empty list if the port is disabled.
 fn listen_addrs(
     settings: &Settings,
     key: &'static str,
-    common: &[IpAddr],
+    client_addrs: &[IpAddr],
     port: Option<u16>,
 ) -> Result<Vec<ListenAddr>, AddressError> {
     let configured = address::parse_list(key, settings.text_or_empty(key))?;
     let Some(port) = port else { return Ok(Vec::new()) };
     if configured.is_empty() {
-        let listen = common.iter().map(|ip| ListenAddr::Tcp(SocketAddr::new(*ip, port)));
+        let listen = client_addrs.iter().map(|ip| ListenAddr::Tcp(SocketAddr::new(*ip, port)));
         return Ok(drop_covered_by_wildcard(listen.collect()));
     }
     let listen = configured.into_iter().map(|address| match address {

@@ -278,14 +278,14 @@ fn warns_about_risky_settings() {
     assert!(warnings("server = true bootstrap_expect = 3")[0].starts_with(
         "bootstrap_expect = 3 is ignored: this version does not support multi-server clusters"
     ));
-    let open = |hcl: &str| {
+    let warns_of_exposure = |hcl: &str| {
         let warnings = warnings(&format!("server = true {hcl}"));
         warnings.iter().any(|warning| warning.contains("listens on 0.0.0.0:850"))
     };
-    assert!(open("client_addr = \"0.0.0.0\""));
-    assert!(open("addresses { https = \"0.0.0.0\" } ports { https = 8501 }"));
-    assert!(!open("client_addr = \"127.0.0.1 ::1\" addresses { dns = \"0.0.0.0\" }"));
-    assert!(!open(
+    assert!(warns_of_exposure("client_addr = \"0.0.0.0\""));
+    assert!(warns_of_exposure("addresses { https = \"0.0.0.0\" } ports { https = 8501 }"));
+    assert!(!warns_of_exposure("client_addr = \"127.0.0.1 ::1\" addresses { dns = \"0.0.0.0\" }"));
+    assert!(!warns_of_exposure(
         "addresses { https = \"0.0.0.0\" } ports { https = 8501 }
          tls { https { verify_incoming = true ca_file = \"/ca\" cert_file = \"/c\" key_file = \"/k\" } }"
     ));

@@ -150,7 +150,7 @@ impl TlsConfig {
         ports: &Ports,
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, ConfigError> {
-        let hostname = effective_key(
+        let verify_hostname = effective_key(
             settings,
             KeyPaths {
                 own: "tls.internal_rpc.verify_server_hostname",
@@ -158,7 +158,7 @@ impl TlsConfig {
             },
         );
         // `verify_server_hostname` implies `verify_outgoing`.
-        let hostname = settings.bool(hostname).unwrap_or(false);
+        let verify_hostname = settings.bool(verify_hostname).unwrap_or(false);
         let outgoing = |names: &SectionKeys| {
             settings.bool(effective_key(settings, names.verify_outgoing)).unwrap_or(false)
         };
@@ -168,7 +168,7 @@ impl TlsConfig {
             internal_rpc: TlsSection::build(
                 settings,
                 &INTERNAL_RPC_KEYS,
-                hostname || outgoing(&INTERNAL_RPC_KEYS),
+                verify_hostname || outgoing(&INTERNAL_RPC_KEYS),
                 warnings,
             )?,
         };
@@ -232,14 +232,14 @@ fn identity(
     names: &SectionKeys,
 ) -> Result<Option<TlsIdentity>, TlsSettingError> {
     let section = names.section;
-    let incomplete = |present: TlsFile, missing| {
+    let incomplete_error = |present: TlsFile, missing| {
         Err(TlsSettingError::IncompleteKeyPair { section, present: present.key, missing })
     };
     match (read_tls_file(settings, names.cert_file), read_tls_file(settings, names.key_file)) {
         (Some(certificate), Some(key)) => Ok(Some(TlsIdentity { certificate, key })),
         (None, None) => Ok(None),
-        (Some(certificate), None) => incomplete(certificate, "key_file"),
-        (None, Some(key)) => incomplete(key, "cert_file"),
+        (Some(certificate), None) => incomplete_error(certificate, "key_file"),
+        (None, Some(key)) => incomplete_error(key, "cert_file"),
     }
 }
 
@@ -287,22 +287,22 @@ fn cipher_suites(
     if min_version == TlsVersion::V1_3 {
         // Cipher suites inherited from `tls.defaults` may be intended for other sections, so they
         // conflict only if `tls.defaults` itself requires TLS 1.3.
-        let contradicts = key == names.tls_cipher_suites.own
+        let conflicts_with_tls13 = key == names.tls_cipher_suites.own
             || effective_key(settings, names.tls_min_version) == names.tls_min_version.default;
-        return if contradicts {
+        return if conflicts_with_tls13 {
             Err(TlsSettingError::SuitesWithTls13 { key })
         } else {
             Ok(Vec::new())
         };
     }
     let (mut suites, mut unsupported, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
-    for word in text.split(',').map(str::trim).filter(|_| !text.trim().is_empty()) {
-        if let Some(suite) = SUPPORTED_SUITES.iter().find(|suite| **suite == word) {
+    for suite_name in text.split(',').map(str::trim).filter(|_| !text.trim().is_empty()) {
+        if let Some(suite) = SUPPORTED_SUITES.iter().find(|suite| **suite == suite_name) {
             suites.push(*suite);
-        } else if CBC_SUITES.contains(&word) {
-            unsupported.push(word);
+        } else if CBC_SUITES.contains(&suite_name) {
+            unsupported.push(suite_name);
         } else {
-            unknown.push(word);
+            unknown.push(suite_name);
         }
     }
     if !unknown.is_empty() {

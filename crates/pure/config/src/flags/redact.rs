@@ -5,13 +5,13 @@ use super::Flag;
 const HIDDEN: &str = "hidden";
 
 /// Returns the arguments with potentially secret values replaced by `hidden`.
-pub fn redact_args(words: impl IntoIterator<Item = String>) -> Vec<String> {
+pub fn redact_args(args: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut next_is_secret = false;
-    let words = words.into_iter().map(|word| {
+    let args = args.into_iter().map(|arg| {
         if std::mem::take(&mut next_is_secret) {
             return HIDDEN.to_owned();
         }
-        let flag = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).unwrap_or_default();
+        let flag = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')).unwrap_or_default();
         let (name, value) =
             flag.split_once('=').map_or((flag, None), |(name, it)| (name, Some(it)));
         let takes_secret = match Flag::find(name) {
@@ -20,9 +20,9 @@ pub fn redact_args(words: impl IntoIterator<Item = String>) -> Vec<String> {
             _ => false,
         };
         next_is_secret = takes_secret && value.is_none();
-        if takes_secret && value.is_some() { format!("-{name}={HIDDEN}") } else { word }
+        if takes_secret && value.is_some() { format!("-{name}={HIDDEN}") } else { arg }
     });
-    words.collect()
+    args.collect()
 }
 
 #[cfg(test)]

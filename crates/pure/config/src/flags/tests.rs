@@ -4,10 +4,10 @@ use super::*;
 use serde_json::json;
 
 fn parse(line: &str) -> AgentArgs {
-    parse_args(&words(line)).unwrap()
+    parse_args(&split_args(line)).unwrap()
 }
 
-fn words(line: &str) -> Vec<&str> {
+fn split_args(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
@@ -109,7 +109,7 @@ fn errors_match_go_flag_package() {
         ),
     ];
     for (line, text) in cases {
-        let error = parse_args(&words(line)).unwrap_err();
+        let error = parse_args(&split_args(line)).unwrap_err();
         assert_eq!(error.to_string(), text);
         assert_eq!(error.startup_line(), format!("error parsing flags: {text}"));
     }
@@ -120,7 +120,7 @@ fn errors_match_go_flag_package() {
 #[test]
 fn rejects_positional_arguments() {
     for (line, text) in [("a -dev", "[a -dev]"), ("-dev -- -x", "[-x]"), ("-", "[-]")] {
-        let error = parse_args(&words(line)).unwrap_err();
+        let error = parse_args(&split_args(line)).unwrap_err();
         assert_eq!(error.startup_line(), format!("Unexpected extra arguments: {text}"));
     }
     assert!(parse_args(&["--"]).is_ok());

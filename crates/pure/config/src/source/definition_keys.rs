@@ -19,13 +19,13 @@ pub(super) fn find_unknown_keys(
     value: &Value,
     positions: &KeyPositions,
 ) -> Vec<KeyProblem> {
-    let read: fn(&Value) -> Vec<Problem> = match (key.path, key.forwards_to) {
+    let find_problems: fn(&Value) -> Vec<Problem> = match (key.path, key.forwards_to) {
         ("services", _) | (_, "services") => |raw| problems(raw, ServiceDefinition::read),
         ("checks", _) | (_, "checks") => |raw| problems(raw, CheckDefinition::read),
         _ => return Vec::new(),
     };
     let raw = value.as_array().into_iter().flatten();
-    let unknown = raw.flat_map(read).filter_map(|problem| {
+    let unknown = raw.flat_map(find_problems).filter_map(|problem| {
         let Problem::UnknownKey { path, suggestion } = problem else { return None };
         let section = path.rsplit_once('.').map_or("", |(section, _)| section);
         let suggestion = suggestion.map(|suggestion| {
@@ -48,9 +48,10 @@ pub(super) fn find_unknown_keys(
 /// all elements of a list share one position map.
 fn position(positions: &KeyPositions, path: &str) -> Option<Position> {
     let (section, key) = path.rsplit_once('.').unwrap_or(("", path));
-    let sections = section.split('.').filter(|name| !name.is_empty());
-    let name = |raw: &str| raw.split('[').next().unwrap_or_default().to_owned();
-    let nested = sections.fold(positions, |positions, section| positions.child(&name(section)));
+    let sections = section.split('.').filter(|strip_index| !strip_index.is_empty());
+    let strip_index = |raw: &str| raw.split('[').next().unwrap_or_default().to_owned();
+    let nested =
+        sections.fold(positions, |positions, section| positions.child(&strip_index(section)));
     nested.position(key)
 }
 
@@ -60,10 +61,10 @@ fn snake_case(name: &str) -> String {
     let letters: Vec<char> = name.chars().collect();
     let mut snake = String::new();
     for (i, letter) in letters.iter().enumerate() {
-        let before = i.checked_sub(1).and_then(|i| letters.get(i));
-        let begins_word = before.is_some_and(|before| {
+        let previous = i.checked_sub(1).and_then(|i| letters.get(i));
+        let begins_word = previous.is_some_and(|previous| {
             let ends_acronym = letters.get(i + 1).is_some_and(|next| next.is_lowercase());
-            letter.is_uppercase() && (before.is_lowercase() || ends_acronym)
+            letter.is_uppercase() && (previous.is_lowercase() || ends_acronym)
         });
         if begins_word {
             snake.push('_');

@@ -12,15 +12,15 @@ use crate::warning::Warning;
 ///
 /// If a source sets both the old and the new key, the new one wins; lists are concatenated.
 pub(super) fn canonicalize(settings: Vec<Setting>) -> Source {
-    let (old, mut current): (Vec<Setting>, Vec<Setting>) =
+    let (forwarded, mut current): (Vec<Setting>, Vec<Setting>) =
         settings.into_iter().partition(|setting| !setting.key.forwards_to.is_empty());
     let mut warnings: Vec<Warning> = current
         .iter()
         .filter(|setting| setting.key.support == Support::Ignored)
         .map(|setting| Warning::ObsoleteKey { key: setting.key.path })
         .collect();
-    exempt_grpc_from_verify_incoming(&old, &mut current);
-    for setting in old {
+    exempt_grpc_from_verify_incoming(&forwarded, &mut current);
+    for setting in forwarded {
         let Some(key) = keys::find(setting.key.forwards_to) else { continue };
         if setting.key.support == Support::Deprecated {
             warnings.push(Warning::DeprecatedKey { old: setting.key.path, new: key.path });
@@ -29,7 +29,7 @@ pub(super) fn canonicalize(settings: Vec<Setting>) -> Source {
         let index = current.iter().position(|other| other.path == key.path);
         match index.and_then(|index| current.get_mut(index)) {
             None => current.push(moved),
-            Some(existing) => append(&mut existing.value, moved.value),
+            Some(existing) => append_list(&mut existing.value, moved.value),
         }
     }
     Source { settings: current, warnings }
@@ -38,9 +38,10 @@ pub(super) fn canonicalize(settings: Vec<Setting>) -> Source {
 /// Sets `tls.grpc.verify_incoming` to `false` if the source uses the deprecated `verify_incoming`
 /// and has no gRPC value of its own. The deprecated key predates client certificate verification on
 /// gRPC, so gRPC must not inherit it through `tls.defaults`.
-fn exempt_grpc_from_verify_incoming(old: &[Setting], current: &mut Vec<Setting>) {
+fn exempt_grpc_from_verify_incoming(forwarded: &[Setting], current: &mut Vec<Setting>) {
     let Some(key) = keys::find("tls.grpc.verify_incoming") else { return };
-    let Some(legacy) = old.iter().find(|setting| setting.key.path == "verify_incoming") else {
+    let Some(legacy) = forwarded.iter().find(|setting| setting.key.path == "verify_incoming")
+    else {
         return;
     };
     if current.iter().all(|setting| setting.key.path != key.path) {
@@ -54,9 +55,9 @@ fn exempt_grpc_from_verify_incoming(old: &[Setting], current: &mut Vec<Setting>)
     }
 }
 
-/// Appends `more` if both values are lists; otherwise leaves `list` unchanged.
-fn append(list: &mut Value, more: Value) {
-    if let (Value::Array(list), Value::Array(more)) = (list, more) {
-        list.extend(more);
+/// Appends `extra` if both values are lists; otherwise leaves `list` unchanged.
+fn append_list(list: &mut Value, extra: Value) {
+    if let (Value::Array(list), Value::Array(extra)) = (list, extra) {
+        list.extend(extra);
     }
 }

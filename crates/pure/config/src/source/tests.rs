@@ -8,7 +8,7 @@ fn parse(text: &str) -> Source {
     Source::parse("t.hcl", text, Format::Hcl).unwrap()
 }
 
-fn error(text: &str, format: Format) -> String {
+fn parse_error(text: &str, format: Format) -> String {
     Source::parse("t.x", text, format).unwrap_err().to_string()
 }
 
@@ -28,7 +28,7 @@ fn settings_record_path_value_and_origin() {
 
 #[test]
 fn escapes_newline_in_unknown_key() {
-    let text = error(r#"{"a\nb": 1}"#, Format::Json);
+    let text = parse_error(r#"{"a\nb": 1}"#, Format::Json);
     assert!(text.contains("* invalid config key a\\nb"), "{text}");
 }
 
@@ -57,7 +57,7 @@ fn empty_input_and_sections_yield_no_settings() {
 #[test]
 fn lists_all_unknown_keys_with_position_and_suggestion() {
     assert_eq!(
-        error("bootstrap_expct = 1\nports { htpp = 1 }\nnonsense = 1\n", Format::Hcl),
+        parse_error("bootstrap_expct = 1\nports { htpp = 1 }\nnonsense = 1\n", Format::Hcl),
         "failed to parse t.x: 3 errors occurred:\n\
          \t* invalid config key bootstrap_expct (line 1, column 1; did you mean bootstrap_expect?)\n\
          \t* invalid config key ports.htpp (line 2, column 9; did you mean ports.http?)\n\
@@ -68,7 +68,7 @@ fn lists_all_unknown_keys_with_position_and_suggestion() {
 #[test]
 fn single_unknown_key_matches_consul_format() {
     assert_eq!(
-        error("{\"nonsense\": 1}", Format::Json),
+        parse_error("{\"nonsense\": 1}", Format::Json),
         "failed to parse t.x: 1 error occurred:\n\t* invalid config key nonsense (line 1, column 2)\n\n"
     );
 }
@@ -76,7 +76,7 @@ fn single_unknown_key_matches_consul_format() {
 #[test]
 fn type_errors_state_expected_type() {
     assert_eq!(
-        error("datacenter = 1\nports = 2\n", Format::Hcl),
+        parse_error("datacenter = 1\nports = 2\n", Format::Hcl),
         "failed to parse t.x: 2 errors occurred:\n\
          \t* datacenter must be a string, not a number (line 1, column 1)\n\
          \t* ports must be an object, not a number (line 2, column 1)\n\n"
@@ -86,16 +86,18 @@ fn type_errors_state_expected_type() {
 #[test]
 fn syntax_errors_report_position() {
     assert_eq!(
-        error("a = \"x", Format::Hcl),
+        parse_error("a = \"x", Format::Hcl),
         "failed to parse t.x: At 1:7: literal not terminated"
     );
     assert!(
-        error("{\n\"server\" true}", Format::Json)
+        parse_error("{\n\"server\" true}", Format::Json)
             .starts_with("failed to parse t.x: At 2:10: expected `:`")
     );
-    assert!(error("server = true", Format::Json).starts_with("failed to parse t.x: At 1:1: "));
+    assert!(
+        parse_error("server = true", Format::Json).starts_with("failed to parse t.x: At 1:1: ")
+    );
     assert_eq!(
-        error("[1]", Format::Json),
+        parse_error("[1]", Format::Json),
         "failed to parse t.x: At 1:1: expected an object at the top level, found a list"
     );
 }
@@ -167,7 +169,7 @@ proptest! {
 
     #[test]
     fn arbitrary_token_sequences_never_panic(
-        words in prop::collection::vec(
+        tokens in prop::collection::vec(
             prop::sample::select(vec![
                 "server", "ports", "http", "acl", "tokens", "service", "ui", "node_meta", "\"x\"", "{", "}", "[", "]",
                 "=", ":", ",", "1", "-1", "true", "null", "\n", "<<E\n", "E\n", "#", "/*", "*/", "${",
@@ -175,7 +177,7 @@ proptest! {
             0..40,
         ),
     ) {
-        let text = words.join(" ");
+        let text = tokens.join(" ");
         let _ = Source::parse("t", &text, Format::Hcl);
         let _ = Source::parse("t", &text, Format::Json);
     }

@@ -54,21 +54,21 @@ pub(super) fn call(
         ("GetPrivateIP", []) => first(routable_interfaces(interfaces, true)),
         ("GetPublicIP", []) => first(routable_interfaces(interfaces, false)),
         ("GetPrivateIPs", []) => {
-            join_all(sort_by_size(retain(all(), |iface| is_reachable(iface, true))))
+            join_all(sort_by_size(filter_interfaces(all(), |iface| is_reachable(iface, true))))
         }
         ("GetPublicIPs", []) => {
-            join_all(sort_by_size(retain(all(), |iface| is_reachable(iface, false))))
+            join_all(sort_by_size(filter_interfaces(all(), |iface| is_reachable(iface, false))))
         }
         ("GetInterfaceIP", [Text(name)]) => {
             let named = filter_by_criterion(all(), "name", name, true)?;
-            first(sort_by_size(retain(named, |iface| iface.network().is_forwardable())))
+            first(sort_by_size(filter_interfaces(named, |iface| iface.network().is_forwardable())))
         }
         ("GetInterfaceIPs", [Text(name)]) => {
             join_all(sort_by_size(filter_by_criterion(all(), "name", name, true)?))
         }
         ("GetAllInterfaces", []) => Ok(Interfaces(all())),
         ("GetDefaultInterfaces", []) => {
-            Ok(Interfaces(retain(all(), |iface| iface.has_default_route)))
+            Ok(Interfaces(filter_interfaces(all(), |iface| iface.has_default_route)))
         }
         ("GetPrivateInterfaces", []) => Ok(Interfaces(routable_interfaces(interfaces, true))),
         ("GetPublicInterfaces", []) => Ok(Interfaces(routable_interfaces(interfaces, false))),
@@ -123,15 +123,18 @@ fn usage_error(function: &str) -> TemplateError {
     })
 }
 
-fn invalid_choice(word: &str, choices: &[&str]) -> TemplateError {
-    TemplateError::new(format!("{word:?} is not one of {}", choices.join(", ")))
+fn invalid_choice(value: &str, choices: &[&str]) -> TemplateError {
+    TemplateError::new(format!("{value:?} is not one of {}", choices.join(", ")))
 }
 
 fn ip_string(found: Option<&Interface>) -> String {
     found.map(|iface| iface.ip.to_string()).unwrap_or_default()
 }
 
-fn retain(mut list: Vec<Interface>, predicate: impl Fn(&Interface) -> bool) -> Vec<Interface> {
+fn filter_interfaces(
+    mut list: Vec<Interface>,
+    predicate: impl Fn(&Interface) -> bool,
+) -> Vec<Interface> {
     list.retain(predicate);
     list
 }
@@ -142,8 +145,9 @@ fn is_reachable(iface: &Interface, private: bool) -> bool {
 
 /// Returns the routable private or public addresses, best candidate first.
 fn routable_interfaces(interfaces: &[Interface], private: bool) -> Vec<Interface> {
-    let mut found =
-        retain(interfaces.to_vec(), |iface| iface.flags.up && is_reachable(iface, private));
+    let mut found = filter_interfaces(interfaces.to_vec(), |iface| {
+        iface.flags.up && is_reachable(iface, private)
+    });
     found.sort_by_key(|iface| (!iface.has_default_route, iface.ip.is_ipv6(), iface.prefix));
     found
 }
@@ -160,13 +164,13 @@ fn sort_by_criteria(
 ) -> Result<Vec<Interface>, TemplateError> {
     const CHOICES: &[&str] = &["address", "default", "name", "port", "private", "size", "type"];
     let mut orders = Vec::new();
-    for criterion in criteria.split(',').map(|word| word.trim().to_lowercase()) {
-        let (word, reversed) = match criterion.strip_prefix('-') {
-            Some(word) => (word, true),
+    for criterion in criteria.split(',').map(|name| name.trim().to_lowercase()) {
+        let (name, reversed) = match criterion.strip_prefix('-') {
+            Some(name) => (name, true),
             None => (criterion.strip_prefix('+').unwrap_or(&criterion), false),
         };
-        let matched = CHOICES.iter().find(|matched| **matched == word);
-        orders.push((*matched.ok_or_else(|| invalid_choice(word, CHOICES))?, reversed));
+        let matched = CHOICES.iter().find(|matched| **matched == name);
+        orders.push((*matched.ok_or_else(|| invalid_choice(name, CHOICES))?, reversed));
     }
     list.sort_by(|left, right| {
         orders.iter().fold(Ordering::Equal, |order, (criterion, reversed)| {
@@ -209,41 +213,45 @@ fn filter_by_criterion(
     Ok(match criterion.to_lowercase().as_str() {
         "address" => {
             let pattern = pattern()?;
-            retain(list, |iface| pattern.is_match(&iface.network().to_string()) == include)
+            filter_interfaces(list, |iface| {
+                pattern.is_match(&iface.network().to_string()) == include
+            })
         }
         "name" => {
             let pattern = pattern()?;
-            retain(list, |iface| pattern.is_match(&iface.name) == include)
+            filter_interfaces(list, |iface| pattern.is_match(&iface.name) == include)
         }
         "port" => {
             let pattern = pattern()?;
-            retain(list, |_| pattern.is_match("0") == include)
+            filter_interfaces(list, |_| pattern.is_match("0") == include)
         }
         "network" => {
             let networks: Option<Vec<Network>> = parts().map(Network::parse).collect();
             let networks = networks.ok_or_else(|| invalid("network such as 10.0.0.0/8"))?;
-            retain(list, |iface| networks.iter().any(|n| n.contains(iface.network())) == include)
+            filter_interfaces(list, |iface| {
+                networks.iter().any(|n| n.contains(iface.network())) == include
+            })
         }
         "rfc" | "rfcs" => {
             let ranges: Option<Vec<_>> = parts().map(network::rfc_ranges).collect();
             let expected = "RFC; supported: 1122, 1918, 3927, 4193, 6598, 6890";
             let ranges = ranges.ok_or_else(|| invalid(expected))?.concat();
-            retain(list, |iface| {
+            filter_interfaces(list, |iface| {
                 ranges.iter().any(|range| range.contains(iface.network())) == include
             })
         }
         "size" => {
             let size: u8 = value.parse().map_err(|_| invalid("prefix length"))?;
-            retain(list, |iface| (iface.prefix == size) == include)
+            filter_interfaces(list, |iface| (iface.prefix == size) == include)
         }
         "type" => {
             const TYPES: &[&str] = &["ip", "ipv4", "ipv6", "unix"];
             let types: Vec<&str> = lower.split('|').collect();
-            if let Some(other) = types.iter().find(|word| !TYPES.contains(word)) {
+            if let Some(other) = types.iter().find(|type_name| !TYPES.contains(type_name)) {
                 return Err(invalid_choice(other, TYPES));
             }
             let family = |iface: &Interface| if iface.ip.is_ipv4() { "ipv4" } else { "ipv6" };
-            retain(list, |iface| {
+            filter_interfaces(list, |iface| {
                 (types.contains(&"ip") || types.contains(&family(iface))) == include
             })
         }
@@ -252,7 +260,7 @@ fn filter_by_criterion(
             if let Some(other) = flags.iter().find(|flag| !FLAGS.contains(flag)) {
                 return Err(invalid_choice(other, FLAGS));
             }
-            retain(list, |iface| has_flags(iface, &flags) == include)
+            filter_interfaces(list, |iface| has_flags(iface, &flags) == include)
         }
         _ => return Err(invalid_choice(criterion, CHOICES)),
     })
@@ -294,7 +302,7 @@ fn has_flags(iface: &Interface, flags: &[&str]) -> bool {
         _ => false,
     };
     let mut named = flags.iter().filter_map(interface_flag).peekable();
-    let has_all = named.peek().is_some() && named.all(|has| has);
+    let has_all = named.peek().is_some() && named.all(|is_set| is_set);
     has_all || flags.iter().any(address_flag)
 }
 
@@ -307,8 +315,8 @@ fn apply_offset(list: &[Interface], offset: &Value) -> Result<Vec<Interface>, Te
     };
     let offset = offset.ok_or_else(|| usage_error("offset"))?;
     let count = usize::try_from(offset.unsigned_abs()).unwrap_or(usize::MAX);
-    let from = if offset < 0 { list.len().checked_sub(count) } else { Some(count) };
-    let rest = from.and_then(|from| list.get(from..));
+    let start = if offset < 0 { list.len().checked_sub(count) } else { Some(count) };
+    let rest = start.and_then(|start| list.get(start..));
     let too_few = || {
         TemplateError::new(format!(
             "offset is out of range for a list of {} interfaces",
@@ -323,27 +331,27 @@ fn apply_offset(list: &[Interface], offset: &Value) -> Result<Vec<Interface>, Te
 fn apply_math(
     iface: &Interface,
     operation: &str,
-    change: &str,
+    operand: &str,
 ) -> Result<Interface, TemplateError> {
     let invalid =
-        || TemplateError::new(format!("{change:?} is not a valid operand such as \"+2\""));
+        || TemplateError::new(format!("{operand:?} is not a valid operand such as \"+2\""));
     let network = iface.network();
     let next = match operation.to_lowercase().as_str() {
         "mask" => {
-            let prefix: u8 = change.parse().map_err(|_| invalid())?;
+            let prefix: u8 = operand.parse().map_err(|_| invalid())?;
             let masked = Network { prefix: prefix.min(address_bits(iface.ip)), ..network };
             let base = masked.with_address(masked.first_addr());
             Network { prefix: base.prefix.min(iface.prefix), ..base }
         }
-        "address" | "network" if !change.starts_with(['+', '-']) => return Err(invalid()),
+        "address" | "network" if !operand.starts_with(['+', '-']) => return Err(invalid()),
         "address" => {
-            let delta: i128 = change.parse().map_err(|_| invalid())?;
+            let delta: i128 = operand.parse().map_err(|_| invalid())?;
             network.with_address(ip_to_u128(iface.ip).wrapping_add_signed(delta))
         }
         "network" => {
-            let delta: i128 = change.parse().map_err(|_| invalid())?;
-            let within = 0_u128.wrapping_add_signed(delta) & network.host_mask();
-            network.with_address(network.first_addr() | within)
+            let delta: i128 = operand.parse().map_err(|_| invalid())?;
+            let host_number = 0_u128.wrapping_add_signed(delta) & network.host_mask();
+            network.with_address(network.first_addr() | host_number)
         }
         _ => return Err(invalid_choice(operation, &["address", "mask", "network"])),
     };
@@ -374,14 +382,14 @@ fn attribute(iface: &Interface, name: &str) -> Result<String, TemplateError> {
     let format_ip = |number: u128| network.with_address(number).ip.to_string();
     // The network and broadcast addresses are not usable, unless the network has at most two
     // addresses.
-    let edge = u128::from(network.host_mask() > 1);
+    let reserved_addrs = u128::from(network.host_mask() > 1);
     Ok(match name.to_lowercase().as_str() {
         "address" | "host" => iface.ip.to_string(),
         "name" => iface.name.clone(),
         "network" => format_ip(network.first_addr()),
         "broadcast" => format_ip(network.last_addr()),
-        "first_usable" => format_ip(network.first_addr() + edge),
-        "last_usable" if iface.ip.is_ipv4() => format_ip(network.last_addr() - edge),
+        "first_usable" => format_ip(network.first_addr() + reserved_addrs),
+        "last_usable" if iface.ip.is_ipv4() => format_ip(network.last_addr() - reserved_addrs),
         "last_usable" => format_ip(network.last_addr()),
         "netmask" => format_ip(!network.host_mask()),
         "mask_bits" => iface.prefix.to_string(),

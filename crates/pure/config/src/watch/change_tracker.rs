@@ -35,7 +35,7 @@ impl ChangeTracker {
     /// result has changed or, for an event watch, if the index has changed.
     pub fn observe(&mut self, query: &WatchQuery, index: u64, result: Value) -> Option<Value> {
         let result = query.drop_seen_events(result, self.index);
-        if !query.is_ordered() {
+        if !query.has_ordered_index() {
             let changed = self.index != index;
             self.index = index;
             return changed.then_some(result);

@@ -64,12 +64,12 @@ impl WatchQuery {
     pub fn new(kind: &str, params: &Parameters<'_>) -> Result<Self, WatchError> {
         let allowed = Self::allowed_parameters(kind)?;
         let unsupported =
-            params.set_names().filter(|name| !allowed.contains(name)).map(str::to_owned);
+            params.provided_names().filter(|name| !allowed.contains(name)).map(str::to_owned);
         let unsupported: Vec<String> = unsupported.collect();
         let query = match kind {
             "key" => Self::kv(required(params.key, "key")?, ResponseKind::KvEntry),
             "keyprefix" => Self::kv(required(params.prefix, "prefix")?, ResponseKind::KvList)
-                .with("recurse", ""),
+                .with_parameter("recurse", ""),
             "services" => Self::raw("/v1/catalog/services", ""),
             "nodes" => Self::raw("/v1/catalog/nodes", ""),
             "service" => Self { response_kind: ResponseKind::Instances, ..params.service_query()? },
@@ -117,13 +117,13 @@ impl WatchQuery {
         Self { response_kind, ..Self::raw("/v1/kv/", key) }
     }
 
-    fn with(mut self, name: &'static str, value: &str) -> Self {
+    fn with_parameter(mut self, name: &'static str, value: &str) -> Self {
         self.parameters.push((name, value.to_owned()));
         self
     }
 
     fn with_non_empty(self, name: &'static str, value: &str) -> Self {
-        if value.is_empty() { self } else { self.with(name, value) }
+        if value.is_empty() { self } else { self.with_parameter(name, value) }
     }
 
     /// Returns `true` if a 404 response is a valid result, meaning that the key does not exist.
@@ -154,7 +154,7 @@ impl WatchQuery {
 
     /// Returns `true` if the index increases with every change. The event index is a hash and is
     /// unordered.
-    pub(super) fn is_ordered(&self) -> bool {
+    pub(super) fn has_ordered_index(&self) -> bool {
         self.response_kind != ResponseKind::Events
     }
 
@@ -175,16 +175,16 @@ impl WatchQuery {
 }
 
 /// Adds an empty `Session` to an unlocked KV entry; the HTTP API omits it, but handlers expect it.
-fn with_session(mut key: Value) -> Value {
-    if let Value::Object(fields) = &mut key {
+fn with_session(mut entry: Value) -> Value {
+    if let Value::Object(fields) = &mut entry {
         fields.entry("Session").or_insert_with(|| "".into());
     }
-    key
+    entry
 }
 
 impl Parameters<'_> {
     /// Returns the names of the parameters that are set.
-    fn set_names(&self) -> impl Iterator<Item = &'static str> {
+    fn provided_names(&self) -> impl Iterator<Item = &'static str> {
         [
             ("filter", !self.filter.is_empty()),
             ("key", !self.key.is_empty()),
@@ -204,9 +204,13 @@ impl Parameters<'_> {
         let service = required(self.service, "service")?;
         let mut query = WatchQuery::raw("/v1/health/service/", service);
         for tag in self.tags {
-            query = query.with("tag", tag);
+            query = query.with_parameter("tag", tag);
         }
-        Ok(if self.passing_only == Some(true) { query.with("passing", "1") } else { query })
+        Ok(if self.passing_only == Some(true) {
+            query.with_parameter("passing", "1")
+        } else {
+            query
+        })
     }
 
     fn checks_query(&self) -> Result<WatchQuery, WatchError> {

@@ -37,7 +37,7 @@ impl Answerer<'_> {
         if !self.zone.has_recursors() {
             return Vec::new();
         }
-        let name = host.to_lower();
+        let name = host.to_lowercase();
         if let Some(resolved) = self.resolved {
             return resolved.get(&name).cloned().unwrap_or_default();
         }

@@ -51,15 +51,15 @@ impl Answerer<'_> {
         SplitMix64::new(self.context.seed).shuffle(&mut servers);
         let (mut records, mut glue) = (Vec::new(), Vec::new());
         let ttl = self.node_ttl();
-        let named = servers.iter().filter_map(|server| {
+        let named_servers = servers.iter().filter_map(|server| {
             let node = &server.node;
             let is_valid_label = node.node.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-');
             let name = self
                 .node_name(&node.node, &locality, question.client_zone)
                 .filter(|_| is_valid_label)?;
-            Some((node, name.to_lower()))
+            Some((node, name.to_lowercase()))
         });
-        for (node, name) in named.take(MAX_NAME_SERVERS) {
+        for (node, name) in named_servers.take(MAX_NAME_SERVERS) {
             glue.extend(match address::node_host(self.zone, node, RecordType::Any) {
                 Some(Host::Ip(ip)) => vec![self.build_record(&name, ttl, RecordData::Address(ip))],
                 Some(Host::Name(host)) => {

@@ -108,9 +108,9 @@ impl Answerer<'_> {
     /// Formats the locality suffix of a DNS name, such as `dc1`, `team.ap.dc1.dc`, `dev.ns.dc1.dc`
     /// or `east.peer`. An agent in a non-default partition always includes the partition, because a
     /// name without a partition refers to the agent's partition.
-    fn format_suffix(&self, locality: &Locality, namespaced: bool) -> String {
+    fn format_suffix(&self, locality: &Locality, include_namespace: bool) -> String {
         let mut parts = String::new();
-        if namespaced && *locality.namespace != *DEFAULT {
+        if include_namespace && *locality.namespace != *DEFAULT {
             parts += &format!("{}.ns.", locality.namespace);
         }
         if *locality.scope.partition != *DEFAULT || self.zone.partition != DEFAULT {

@@ -83,14 +83,23 @@ pub fn decode(packet: &[u8]) -> Result<Request, PacketRejection> {
 /// Returns `true` if the header counts show exactly one question, at most one answer record, at
 /// most one authority record, and at most two additional records (OPT and TSIG).
 const fn has_valid_counts(counts: [u8; 8]) -> bool {
-    let [q, questions, a, answers, n, authorities, x, additionals] = counts;
-    q == 0
+    let [
+        questions_high,
+        questions,
+        answers_high,
+        answers,
+        authorities_high,
+        authorities,
+        additionals_high,
+        additionals,
+    ] = counts;
+    questions_high == 0
         && questions == 1
-        && a == 0
+        && answers_high == 0
         && answers <= 1
-        && n == 0
+        && authorities_high == 0
         && authorities <= 1
-        && x == 0
+        && additionals_high == 0
         && additionals <= 2
 }
 

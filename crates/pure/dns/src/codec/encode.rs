@@ -51,7 +51,7 @@ pub fn encode(
 ) -> Option<Vec<u8>> {
     let [high, low] = draft.rcode.number().to_be_bytes().map(u16::from);
     let rcode_high = u8::try_from(high << 4 | low >> 4).ok()?;
-    let flag = |set: bool, bit: u16| if set { 1 << bit } else { 0_u16 };
+    let flag = |is_set: bool, bit: u16| if is_set { 1 << bit } else { 0_u16 };
     let flags = flag(true, 15)
         | flag(draft.authoritative, 10)
         | flag(header.truncated, 9)
@@ -199,8 +199,8 @@ fn write_subnet(writer: &mut Writer<'_>, subnet: Subnet, scope: u8) {
     let mut write = |family, octets: &[u8]| {
         writer.write_u16(family);
         writer.bytes(&[subnet.source_prefix, scope]);
-        let used = usize::from(subnet.source_prefix).div_ceil(8);
-        writer.bytes(octets.get(..used).unwrap_or(octets));
+        let prefix_len = usize::from(subnet.source_prefix).div_ceil(8);
+        writer.bytes(octets.get(..prefix_len).unwrap_or(octets));
     };
     match subnet.address {
         IpAddr::V4(ip) => write(1, &ip.octets()),

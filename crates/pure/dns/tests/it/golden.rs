@@ -64,15 +64,16 @@ fn parse_dig(text: &'static str) -> RecordedQuery<'static> {
 fn importing_cluster() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.datacenter = "dc2";
-    let versioned = |instance: Instance| {
+    let with_version_meta = |instance: Instance| {
         instance.meta("consul-network-segment", "").meta("consul-version", "1.22.0")
     };
-    let local =
-        |service, address| versioned(Instance::new("beta-node", "127.0.0.1", service, address));
+    let local = |service, address| {
+        with_version_meta(Instance::new("beta-node", "127.0.0.1", service, address))
+    };
     fixture.register(&local("consul", "").id("consul").port(28300));
     fixture.register(&local("frontend-service", "127.0.0.1"));
     let backend =
-        versioned(Instance::new("alpha-node", "127.0.0.1", "backend-service", "127.0.0.1"))
+        with_version_meta(Instance::new("alpha-node", "127.0.0.1", "backend-service", "127.0.0.1"))
             .port(9001)
             .tags(&["v1", "primary"])
             .with_tagged_address("lan_ipv4", "127.0.0.1", 9001)

@@ -8,12 +8,12 @@ use crate::fixture::{Fixture, Instance};
 /// Builds an instance of the service `shop`. The first of `ports` is the default port.
 fn shop_instance(node: &str, address: &str, ports: &[(&str, u16)]) -> Instance {
     let mut instance = Instance::new(node, address, "shop", "").tags(&["v1"]).port(ports[0].1);
-    let entry = |&(name, port): &(&str, u16)| ServicePort {
+    let to_service_port = |&(name, port): &(&str, u16)| ServicePort {
         name: name.into(),
         port,
         default: name == ports[0].0,
     };
-    instance.service.ports = ports.iter().map(entry).collect();
+    instance.service.ports = ports.iter().map(to_service_port).collect();
     instance
 }
 

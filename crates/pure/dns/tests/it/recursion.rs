@@ -47,9 +47,9 @@ fn external_names_are_refused_or_forwarded() {
         matches!(fixture.step(&ds_query, Transport::Udp), Step::Forward(_)),
         "DS belongs to the parent zone"
     );
-    let known = fixture.query("1.0.0.10.in-addr.arpa", Ptr);
+    let local_reply = fixture.query("1.0.0.10.in-addr.arpa", Ptr);
     assert_eq!(
-        (known.values(), known.flags()),
+        (local_reply.values(), local_reply.flags()),
         (vec!["n1.node.dc1.consul.".into()], "qr aa rd ra".into())
     );
     assert_eq!(fixture.query("x.service.consul", A).flags(), "qr aa rd ra");

@@ -83,7 +83,11 @@ impl Reply {
             (flags.recursion_desired, "rd"),
             (flags.recursion_available, "ra"),
         ];
-        all.iter().filter(|(set, _)| *set).map(|(_, name)| *name).collect::<Vec<_>>().join(" ")
+        all.iter()
+            .filter(|(is_set, _)| *is_set)
+            .map(|(_, name)| *name)
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     pub(crate) fn answers(&self) -> Vec<String> {

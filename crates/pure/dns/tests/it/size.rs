@@ -50,8 +50,8 @@ fn udp_answer_limit_applies_without_edns() {
     // look like NODATA.
     fixture.config.enable_truncate = false;
     fixture.config.udp_answer_limit = 0;
-    let none = query_udp(&fixture, A, Edns::None);
-    assert_eq!((none.answers().len(), none.flags().as_str()), (0, "qr aa tc rd"));
+    let empty_reply = query_udp(&fixture, A, Edns::None);
+    assert_eq!((empty_reply.answers().len(), empty_reply.flags().as_str()), (0, "qr aa tc rd"));
 }
 
 #[test]
@@ -113,9 +113,9 @@ fn record_too_large_for_udp_sets_tc() {
     fixture.register(&node);
     let query_txt =
         |edns, transport| fixture.query_with("node-0.node.consul", Txt, edns, transport);
-    let none = query_txt(Edns::None, Transport::Udp);
-    assert_eq!((none.answers().len(), none.flags().as_str()), (0, "qr aa tc rd"));
-    assert!(none.size <= 512);
+    let empty_reply = query_txt(Edns::None, Transport::Udp);
+    assert_eq!((empty_reply.answers().len(), empty_reply.flags().as_str()), (0, "qr aa tc rd"));
+    assert!(empty_reply.size <= 512);
     assert_eq!(query_txt(Edns::None, Transport::Tcp).answers().len(), 3);
     let address = fixture.query_with("node-0.node.consul", A, Edns::None, Transport::Udp);
     assert_eq!((address.answers().len(), address.additionals().len()), (1, 0));

@@ -224,8 +224,8 @@ fn connect_and_virtual_lookups_respect_tenancy() {
     assert_eq!(fixture.query("web.virtual.consul", A).values(), ["240.0.0.1"]);
     assert_eq!(fixture.query("web.virtual.dev.ns.team.ap.consul", A).values(), ["240.0.0.2"]);
     // The tenancy exists, but the service has no virtual IP in it.
-    let none = fixture.query("web.virtual.team.ap.consul", A);
-    assert_eq!((none.status().as_str(), none.answers().len()), ("NOERROR", 0));
+    let empty_reply = fixture.query("web.virtual.team.ap.consul", A);
+    assert_eq!((empty_reply.status().as_str(), empty_reply.answers().len()), ("NOERROR", 0));
 }
 
 #[test]

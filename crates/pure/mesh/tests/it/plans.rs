@@ -28,7 +28,7 @@ fn plan(cluster: &Cluster) -> Plan {
 }
 
 fn ports(upstream: &Upstream) -> Vec<(u16, u16)> {
-    let endpoints = upstream.endpoint_groups.iter().flat_map(|callee| &callee.endpoints);
+    let endpoints = upstream.endpoint_groups.iter().flat_map(|group| &group.endpoints);
     endpoints.map(|endpoint| (endpoint.port, endpoint.weight)).collect()
 }
 
@@ -46,7 +46,7 @@ fn plan_of_registered_proxy_is_complete() {
     let inbound = plan.inbound.as_ref().unwrap();
     assert_eq!(inbound.listen.to_string(), "127.0.0.1:21000");
     assert!(
-        matches!(&inbound.application, ApplicationAddress::Tcp(at) if at.to_string() == "127.0.0.1:8080")
+        matches!(&inbound.application, ApplicationAddress::Tcp(address) if address.to_string() == "127.0.0.1:8080")
     );
     assert_eq!(inbound.application_timeout.as_millis(), 250);
     let upstream = &plan.upstreams[0];
@@ -115,9 +115,9 @@ fn imported_upstream_uses_exporter_sni_and_address() {
         "name": "api-sidecar-proxy", "instances": [proxy("1", meta), proxy("2", json!({}))],
     }]}}));
     let plan = plan(&cluster);
-    let callees = &plan.upstreams[0].endpoint_groups;
-    assert_eq!((callees.len(), &*callees[0].sni), (1, "api.sni"));
-    let endpoint = &callees[0].endpoints[0];
+    let groups = &plan.upstreams[0].endpoint_groups;
+    assert_eq!((groups.len(), &*groups[0].sni), (1, "api.sni"));
+    let endpoint = &groups[0].endpoints[0];
     assert_eq!((&*endpoint.address, endpoint.port), ("192.0.2.1", 443));
     assert_eq!(plan.trust.upstream_bundle("east").unwrap().root_pems, ["east root"]);
     assert_eq!(plan.upstreams[1].error, Some(UpstreamError::UnknownPeer));

@@ -54,7 +54,7 @@ fn plan_with_rules(cluster: &Cluster, rules: &[&str]) -> Result<Plan, PlanError>
 
 fn ports(plan: &Plan) -> Result<Vec<u16>, UpstreamError> {
     let upstream = &plan.upstreams[0];
-    let endpoints = upstream.endpoint_groups.iter().flat_map(|callee| &callee.endpoints);
+    let endpoints = upstream.endpoint_groups.iter().flat_map(|group| &group.endpoints);
     upstream.error.map_or_else(|| Ok(endpoints.map(|endpoint| endpoint.port).collect()), Err)
 }
 
@@ -154,7 +154,7 @@ fn config_entry_warns_of_ignored_settings() {
         entry.no_effect_warning()
     };
     let limits = json!({"Overrides": [{"Name": "x", "Limits": {"MaxConnections": 3}}]});
-    for (kind, field, value, named) in [
+    for (kind, field, value, expected_field) in [
         (
             "service-resolver",
             "Failover",
@@ -186,6 +186,6 @@ fn config_entry_warns_of_ignored_settings() {
             let (_, rest) = text.split_once(" is stored, but ").unwrap();
             rest.split_once(" has no effect: ").unwrap().0
         });
-        assert_eq!(found, named, "{kind} {field}");
+        assert_eq!(found, expected_field, "{kind} {field}");
     }
 }

@@ -14,7 +14,7 @@ const MAX_POLICY_NAME_LEN: usize = 128;
 /// Returns `true` for a hyphenated UUID, in either case.
 pub fn is_uuid(text: &str) -> bool {
     text.len() == 36
-        && text.bytes().enumerate().all(|(at, byte)| match at {
+        && text.bytes().enumerate().all(|(index, byte)| match index {
             8 | 13 | 18 | 23 => byte == b'-',
             _ => byte.is_ascii_hexdigit(),
         })

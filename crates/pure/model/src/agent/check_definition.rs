@@ -110,9 +110,9 @@ impl CheckDefinition {
             notes: fields.text("Notes"),
             service_id: fields.text("ServiceID"),
             token: Secret::new(fields.text("Token").to_string()),
-            script_args: read_script(fields),
+            script_args: read_script_args(fields),
             http: fields.text("HTTP"),
-            header: Secret::new(fields.text_lists("Header")),
+            header: Secret::new(fields.string_list_map("Header")),
             method: fields.text("Method"),
             body: Secret::new(fields.text("Body").to_string()),
             disable_redirects: fields.flag("DisableRedirects").unwrap_or_default(),
@@ -151,8 +151,8 @@ fn non_empty_or(value: Str, fallback: impl FnOnce() -> Str) -> Str {
     if value.is_empty() { fallback } else { value }
 }
 
-fn read_script(fields: &mut Fields<'_, '_>) -> Vec<Str> {
-    let (long, short) = (fields.texts("ScriptArgs"), fields.texts("Args"));
+fn read_script_args(fields: &mut Fields<'_, '_>) -> Vec<Str> {
+    let (long, short) = (fields.strings("ScriptArgs"), fields.strings("Args"));
     if long.is_empty() { short } else { long }
 }
 

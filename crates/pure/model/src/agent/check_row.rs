@@ -56,7 +56,7 @@ impl CheckDefinition {
         let id = if self.id.is_empty() { &self.name } else { &self.id };
         let is_node_check = self.service_id.is_empty();
         let namespace =
-            if is_node_check { tenancy::default_name() } else { or_default(&self.namespace) };
+            if is_node_check { tenancy::default_name() } else { name_or_default(&self.namespace) };
         ScopedId { namespace, id: id.clone() }
     }
 
@@ -112,7 +112,7 @@ impl CheckDefinition {
         }
         row.notes = self.notes.clone();
         row.kind = self.kind().map_or("", |kind| kind.as_str()).into();
-        row.partition = or_default(&self.partition);
+        row.partition = name_or_default(&self.partition);
         if let Some(service) = service {
             row.service_id = service.id.clone();
             row.service_name = service.service.clone();
@@ -124,7 +124,7 @@ impl CheckDefinition {
     }
 }
 
-pub(super) fn or_default(name: &Str) -> Str {
+pub(super) fn name_or_default(name: &Str) -> Str {
     if name.is_empty() { tenancy::default_name() } else { name.clone() }
 }
 

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{CheckDefinition, RawWeights, ServiceDefinition, check_row::or_default};
+use super::{CheckDefinition, RawWeights, ServiceDefinition, check_row::name_or_default};
 use crate::{
     HealthCheck, NodeService,
     catalog::{ServiceAddress, Weights},
@@ -38,8 +38,8 @@ impl ServiceDefinition {
         row.locality = self.locality.clone();
         row.proxy = self.proxy.clone();
         row.connect.native = self.connect.native;
-        row.partition = or_default(&self.partition);
-        row.namespace = or_default(&self.namespace);
+        row.partition = name_or_default(&self.partition);
+        row.namespace = name_or_default(&self.namespace);
         add_default_tagged_addresses(&mut row);
         row
     }
@@ -58,9 +58,9 @@ pub(super) fn plan_checks(
     node: &str,
     instance: &NodeService,
 ) -> Vec<PlannedCheck> {
-    let several = checks.len() > 1;
+    let has_multiple_checks = checks.len() > 1;
     let plan = |(index, check): (usize, &CheckDefinition)| PlannedCheck {
-        row: check.embedded_row(node, instance, several.then_some(index + 1)),
+        row: check.embedded_row(node, instance, has_multiple_checks.then_some(index + 1)),
         definition: check.clone(),
     };
     checks.iter().enumerate().map(plan).collect()

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ServiceDefinition, check_row::or_default};
+use super::{ServiceDefinition, check_row::name_or_default};
 use crate::{
     catalog::{GATEWAY_KINDS, Upstream},
     tenancy::DEFAULT,
@@ -33,7 +33,7 @@ pub(super) fn proxy_problems(service: &ServiceDefinition) -> Vec<String> {
 }
 
 fn upstream_problems(service: &ServiceDefinition) -> Vec<String> {
-    let partition = or_default(&service.partition);
+    let partition = name_or_default(&service.partition);
     let (mut targets, mut addresses) = (BTreeSet::new(), BTreeSet::new());
     let mut problems = Vec::new();
     for upstream in &service.proxy.upstreams {

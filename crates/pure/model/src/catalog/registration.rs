@@ -130,7 +130,7 @@ impl Registration {
 /// Returns an error message if `id` is neither empty nor a UUID.
 fn uuid_problem(id: &str) -> Option<&'static str> {
     const HYPHENS: [usize; 4] = [8, 13, 18, 23];
-    let is_valid = |(at, byte): (usize, u8)| match HYPHENS.contains(&at) {
+    let is_valid = |(index, byte): (usize, u8)| match HYPHENS.contains(&index) {
         true => byte == b'-',
         false => byte.is_ascii_hexdigit(),
     };

@@ -172,17 +172,17 @@ mod tests {
     #[test]
     fn approximate_size_covers_every_string() {
         let long = "x".repeat(10_000);
-        let (map_bytes, location) =
+        let (long_map, location) =
             (json!({ &long: &long }), json!({ "Region": &long, "Zone": &long }));
         let row: CheckServiceNode = serde_json::from_value(json!({
             "Node": {
                 "ID": &long, "Node": &long, "Address": &long, "Datacenter": &long,
-                "TaggedAddresses": &map_bytes, "Meta": &map_bytes, "Locality": &location,
+                "TaggedAddresses": &long_map, "Meta": &long_map, "Locality": &location,
             },
             "Service": {
                 "Kind": &long, "ID": &long, "Service": &long, "Tags": [&long, &long],
                 "Address": &long, "TaggedAddresses": { &long: { "Address": &long, "Port": 1 } },
-                "Meta": &map_bytes, "SocketPath": &long, "Locality": &location, "Ports": [{ "Name": &long }],
+                "Meta": &long_map, "SocketPath": &long, "Locality": &location, "Ports": [{ "Name": &long }],
                 "Proxy": { "DestinationServiceName": &long, "DestinationServiceID": &long },
                 "Connect": { "PeerMeta": { "SNI": [&long], "SpiffeID": [&long], "Protocol": &long } },
             },

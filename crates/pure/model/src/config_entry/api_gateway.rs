@@ -74,12 +74,12 @@ impl ApiGateway {
         if self.listeners.is_empty() {
             return reject("api gateway must have at least one listener");
         }
-        let problem = self.name_problem().or_else(|| self.port_problem());
+        let problem = self.listener_name_problem().or_else(|| self.shared_port_problem());
         let problem = problem.or_else(|| self.listeners.iter().find_map(|l| l.problem()));
         problem.map_or(Ok(()), reject)
     }
 
-    fn name_problem(&self) -> Option<String> {
+    fn listener_name_problem(&self) -> Option<String> {
         let mut names = BTreeSet::new();
         self.listeners.iter().map(|listener| &*listener.name).find_map(|name| {
             if !is_listener_name(name) {
@@ -95,7 +95,7 @@ impl ApiGateway {
 
     /// Returns an error message if two listeners on the same port differ in hostname or protocol.
     /// Such listeners cannot be merged.
-    fn port_problem(&self) -> Option<String> {
+    fn shared_port_problem(&self) -> Option<String> {
         let mut ports: BTreeMap<i64, &ApiGatewayListener> = BTreeMap::new();
         self.listeners.iter().find_map(|listener| {
             let other = ports.insert(listener.port, listener)?;

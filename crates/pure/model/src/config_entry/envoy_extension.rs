@@ -38,9 +38,9 @@ pub(super) fn extension_problems(extensions: &[EnvoyExtension]) -> Vec<String> {
         let prefix = format!("invalid EnvoyExtensions[{i}]");
         if name.is_empty() {
             Some(format!("{prefix}: Name is required"))
-        } else if let Some(bad) = malformed_constraint(envoy_version) {
+        } else if let Some(bad) = find_malformed_constraint(envoy_version) {
             Some(format!("{prefix}.EnvoyVersion: Malformed constraint: {bad}"))
-        } else if let Some(bad) = malformed_constraint(consul_version) {
+        } else if let Some(bad) = find_malformed_constraint(consul_version) {
             Some(format!("{prefix}.ConsulVersion: Malformed constraint: {bad}"))
         } else if &**name == "builtin/ext-proc" {
             Some(format!("{prefix}[{name}]: this extension is not supported"))
@@ -54,7 +54,7 @@ pub(super) fn extension_problems(extensions: &[EnvoyExtension]) -> Vec<String> {
 }
 
 /// Returns the first malformed part of a comma-separated version constraint.
-fn malformed_constraint(text: &str) -> Option<&str> {
+fn find_malformed_constraint(text: &str) -> Option<&str> {
     let is_constraint = |part: &&str| {
         let part = part.trim();
         let version = CONSTRAINT_OPERATORS
@@ -84,19 +84,19 @@ fn is_version(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::malformed_constraint;
+    use super::find_malformed_constraint;
 
     #[test]
     fn constraint_syntax_matches_consul() {
         for good in
             ["", "1", ">= 1.15.0", "~>1.2, != v1.2.3-beta.1", "=1.0.0+ent", " < 2 ", "1.2rc1"]
         {
-            assert_eq!(malformed_constraint(good), None, "{good}");
+            assert_eq!(find_malformed_constraint(good), None, "{good}");
         }
         for (bad, part) in
             [("x", "x"), (">= 1, ", " "), ("1..2", "1..2"), ("=> 1", "=> 1"), ("1.-", "1.-")]
         {
-            assert_eq!(malformed_constraint(bad), Some(part));
+            assert_eq!(find_malformed_constraint(bad), Some(part));
         }
     }
 }

@@ -103,7 +103,7 @@ impl IngressGateway {
         let (mut names, mut hosts) = (BTreeSet::new(), BTreeSet::new());
         let port = listener.port;
         for service in &*listener.services {
-            if let Some(direction) = service.unsupported_headers(listener) {
+            if let Some(direction) = service.unsupported_header_direction(listener) {
                 let name = &*service.name;
                 return Some(format!(
                     "{direction} headers only valid for http, http2 and grpc protocols \
@@ -161,7 +161,7 @@ impl IngressListener {
 impl IngressService {
     /// Returns `"request"` or `"response"` if the service modifies headers in that direction
     /// although the listener's protocol is not HTTP-based.
-    fn unsupported_headers(&self, listener: &IngressListener) -> Option<&'static str> {
+    fn unsupported_header_direction(&self, listener: &IngressListener) -> Option<&'static str> {
         let headers = [("request", &self.request_headers), ("response", &self.response_headers)];
         let is_set = |headers: &Option<HeaderModifiers>| {
             headers.as_ref().is_some_and(|headers| !is_zero(headers))

@@ -120,6 +120,6 @@ impl<N: FromStr> FromStr for OptionalNumber<N> {
     type Err = N::Err;
 
     fn from_str(text: &str) -> Result<Self, N::Err> {
-        text.parse().map(|read_optional_number| Self(Some(read_optional_number)))
+        text.parse().map(|number| Self(Some(number)))
     }
 }

@@ -34,8 +34,8 @@ macro_rules! read_with {
 
 read_with! {
     Str: Fields::text,
-    Vec<Str>: Fields::texts,
-    BTreeMap<Str, Str>: Fields::text_map,
+    Vec<Str>: Fields::strings,
+    BTreeMap<Str, Str>: Fields::string_map,
     u32: Fields::number,
     i64: Fields::number,
     Vec<u32>: Fields::numbers,

@@ -57,13 +57,13 @@ fn error_list(reasons: &[&str]) -> String {
 
 #[test]
 fn peer_name_is_accepted_and_serialized_as_peer() {
-    let mut valid_entry = decode_hcl(EXPORT_EXAMPLE_FROM_DOCS).unwrap();
-    valid_entry.normalize().unwrap();
+    let mut entry = decode_hcl(EXPORT_EXAMPLE_FROM_DOCS).unwrap();
+    entry.normalize().unwrap();
     assert_eq!(
-        serde_json::to_value(&valid_entry).unwrap(),
+        serde_json::to_value(&entry).unwrap(),
         json!({"Kind": "exported-services", "Name": "default",
             "Services": [{"Name": "service-name", "Consumers": [{"Peer": "cluster-02"}]}],
-            "Hash": valid_entry.content_hash(), "CreateIndex": 0, "ModifyIndex": 0})
+            "Hash": entry.content_hash(), "CreateIndex": 0, "ModifyIndex": 0})
     );
     let modern = decode_hcl(&EXPORT_EXAMPLE_FROM_DOCS.replace("PeerName", "peer")).unwrap();
     let snake = decode_hcl(&EXPORT_EXAMPLE_FROM_DOCS.replace("PeerName", "peer_name")).unwrap();
@@ -105,25 +105,25 @@ fn rejects_unknown_and_unwritable_kinds() {
 
 #[test]
 fn sorts_intention_sources_by_precedence() {
-    let mut valid_entry = decode_hcl(
+    let mut entry = decode_hcl(
         r#"Kind = "service-intentions" Name = "backend-service"
            Sources = [{Name = "*" Action = "deny"}, {Name = "frontend-service" Peer = "cluster-02" Action = "allow"}]"#,
     )
     .unwrap();
-    valid_entry.normalize().unwrap();
-    let ConfigEntry::ServiceIntentions(valid_entry) = valid_entry else { panic!("wrong kind") };
-    let order: Vec<_> = valid_entry.sources.iter().map(|s| (&*s.name, s.precedence)).collect();
+    entry.normalize().unwrap();
+    let ConfigEntry::ServiceIntentions(entry) = entry else { panic!("wrong kind") };
+    let order: Vec<_> = entry.sources.iter().map(|s| (&*s.name, s.precedence)).collect();
     assert_eq!(order, [("frontend-service", 9), ("*", 8)]);
 }
 
 #[test]
 fn validation_errors_match_consul() {
     let intention = |sources: Value| {
-        let mut valid_entry = ConfigEntry::decode(
+        let mut entry = ConfigEntry::decode(
             &json!({"Kind": "service-intentions", "Name": "b", "Sources": sources}),
         )
         .unwrap();
-        valid_entry.normalize().unwrap_err().to_string()
+        entry.normalize().unwrap_err().to_string()
     };
     assert_eq!(
         intention(json!([{"Name": "a", "Peer": "*", "Action": "allow"}])),

@@ -178,8 +178,9 @@ impl CaSettings {
                     .unwrap_or(intermediate_cert_ttl),
                 root_cert_ttl: fields.duration("RootCertTTL").unwrap_or(root_cert_ttl),
                 key_kind,
-                private_key: text(fields, "PrivateKey").map(Secret::new),
-                root_cert: text(fields, "RootCert").map(|text| first_certificate(&text).to_owned()),
+                private_key: read_non_empty_string(fields, "PrivateKey").map(Secret::new),
+                root_cert: read_non_empty_string(fields, "RootCert")
+                    .map(|pem| first_certificate(&pem).to_owned()),
                 config: BTreeMap::new(),
             };
             (settings, fields.text("PrivateKeyType"), fields.number::<u32>("PrivateKeyBits"))
@@ -205,7 +206,7 @@ impl CaSettings {
     /// Parses a numeric setting, which may have been given as a string.
     fn numeric_setting<N: FromStr>(&self, name: &str) -> Option<N> {
         match self.config.get(name)? {
-            Value::String(text) => text.parse().ok(),
+            Value::String(string) => string.parse().ok(),
             other => other.to_string().parse().ok(),
         }
     }
@@ -255,17 +256,17 @@ impl CaSettings {
 
 /// Returns the first certificate block in a PEM string, or an empty string if there is none. The
 /// input may also contain a private key.
-fn first_certificate(text: &str) -> &str {
+fn first_certificate(pem: &str) -> &str {
     const END: &str = "-----END CERTIFICATE-----";
-    let block = text.find("-----BEGIN CERTIFICATE-----").and_then(|begin| text.get(begin..));
+    let block = pem.find("-----BEGIN CERTIFICATE-----").and_then(|begin| pem.get(begin..));
     let end = |block: &str| Some(block.find(END)? + END.len());
     block.and_then(|block| block.get(..end(block)?)).unwrap_or_default()
 }
 
 /// Reads a string, treating an empty one as absent.
-fn text(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<String> {
-    let text = fields.text(name);
-    (!text.is_empty()).then(|| text.to_string())
+fn read_non_empty_string(fields: &mut Fields<'_, '_>, name: &'static str) -> Option<String> {
+    let value = fields.text(name);
+    (!value.is_empty()).then(|| value.to_string())
 }
 
 fn redacted_config(config: &Value, settings: &CaSettings) -> BTreeMap<Str, Value> {

@@ -175,12 +175,12 @@ fn update(
 ) -> Result<ServiceIntentions, IntentionError> {
     let not_found = || IntentionError::UpdateNotFound(source.legacy_id.clone());
     let mut entry = old.cloned().ok_or_else(not_found)?;
-    let at = source_position_by_id(&entry, &source.legacy_id).ok_or_else(not_found)?;
+    let index = source_position_by_id(&entry, &source.legacy_id).ok_or_else(not_found)?;
     let same_caller = source_position(&entry, &Caller::from_source(source, &entry.tenancy));
-    if same_caller.is_some_and(|other| other != at) {
+    if same_caller.is_some_and(|other| other != index) {
         return Err(duplicate_error(source, &entry));
     }
-    let stored = entry.sources.get_mut(at).ok_or_else(not_found)?;
+    let stored = entry.sources.get_mut(index).ok_or_else(not_found)?;
     *stored = Source {
         legacy_id: stored.legacy_id.clone(),
         legacy_create_time: stored.legacy_create_time,
@@ -197,7 +197,7 @@ fn put(
 ) -> ServiceIntentions {
     let mut entry = old.cloned().unwrap_or_else(|| empty_entry(destination));
     match source_position(&entry, &Caller::from_source(source, &entry.tenancy)) {
-        Some(at) => entry.sources.splice(at..=at, [source.clone()]).for_each(drop),
+        Some(index) => entry.sources.splice(index..=index, [source.clone()]).for_each(drop),
         None => entry.sources.push(source.clone()),
     }
     entry
@@ -208,8 +208,8 @@ fn remove_source(
     find: impl FnOnce(&ServiceIntentions) -> Option<usize>,
 ) -> Option<ServiceIntentions> {
     let mut entry = old?.clone();
-    let at = find(&entry)?;
-    entry.sources.remove(at);
+    let index = find(&entry)?;
+    entry.sources.remove(index);
     Some(entry)
 }
 
@@ -283,7 +283,7 @@ mod tests {
     use serde_json::json;
 
     use super::{
-        super::{by_precedence, callers_made},
+        super::{callers_made, sorted_by_precedence},
         *,
     };
 
@@ -321,21 +321,24 @@ mod tests {
 
     #[test]
     fn put_replaces_intention_with_same_source() {
-        let one = apply_change(None, &put("web", "deny")).unwrap();
-        let two = apply_change(Some(&one), &put("api", "allow")).unwrap();
-        let again = apply_change(Some(&two), &put("web", "allow")).unwrap();
-        assert_eq!(source_names(&again), ["web", "api"]);
-        let decides = |entry: ServiceIntentions| {
+        let first_entry = apply_change(None, &put("web", "deny")).unwrap();
+        let second_entry = apply_change(Some(&first_entry), &put("api", "allow")).unwrap();
+        let replaced_entry = apply_change(Some(&second_entry), &put("web", "allow")).unwrap();
+        assert_eq!(source_names(&replaced_entry), ["web", "api"]);
+        let is_allowed = |entry: ServiceIntentions| {
             let entries = [ConfigEntry::ServiceIntentions(entry)];
-            let all = by_precedence(&entries);
+            let all = sorted_by_precedence(&entries);
             super::super::find_match(
                 &all,
                 &Service::in_default_tenancy("web"),
                 &Service::in_default_tenancy("db"),
             )
-            .map(|one| one.allows())
+            .map(|first_entry| first_entry.allows())
         };
-        assert_eq!((decides(two), decides(again)), (Some(false), Some(true)));
+        assert_eq!(
+            (is_allowed(second_entry), is_allowed(replaced_entry)),
+            (Some(false), Some(true))
+        );
     }
 
     #[test]
@@ -360,20 +363,20 @@ mod tests {
 
     #[test]
     fn deleting_last_source_leaves_empty_entry() {
-        let one = apply_change(None, &put("web", "deny")).unwrap();
+        let first_entry = apply_change(None, &put("web", "deny")).unwrap();
         let caller = Caller { peer: "".into(), service: Service::in_default_tenancy("web") };
         let delete =
             IntentionChange::Delete { caller, destination: Service::in_default_tenancy("db") };
-        assert_eq!(apply_change(Some(&one), &delete).unwrap().sources, []);
+        assert_eq!(apply_change(Some(&first_entry), &delete).unwrap().sources, []);
         assert_eq!(apply_change(None, &delete), None);
     }
 
     #[test]
     fn create_is_idempotent_and_rejects_duplicates() {
-        let one = apply_change(None, &create("web", "u-1")).unwrap();
-        assert_eq!(one.sources[0].legacy_create_time, Some(NOW));
-        assert_eq!(apply_change(Some(&one), &create("web", "u-1")), None);
-        let error = create("web", "u-2").apply(Some(&one), NOW).unwrap_err();
+        let first_entry = apply_change(None, &create("web", "u-1")).unwrap();
+        assert_eq!(first_entry.sources[0].legacy_create_time, Some(NOW));
+        assert_eq!(apply_change(Some(&first_entry), &create("web", "u-1")), None);
+        let error = create("web", "u-2").apply(Some(&first_entry), NOW).unwrap_err();
         assert_eq!(error.to_string(), "duplicate intention found: web => db");
         let written = apply_change(None, &put("api", "allow")).unwrap();
         let error = create("web", "u-2").apply(Some(&written), NOW).unwrap_err();
@@ -382,9 +385,9 @@ mod tests {
 
     #[test]
     fn update_finds_intention_by_uuid_and_keeps_create_time() {
-        let one = apply_change(None, &create("web", "u-1")).unwrap();
-        let two = apply_change(Some(&one), &create("api", "u-2")).unwrap();
-        let entries = [ConfigEntry::ServiceIntentions(two.clone())];
+        let first_entry = apply_change(None, &create("web", "u-1")).unwrap();
+        let second_entry = apply_change(Some(&first_entry), &create("api", "u-2")).unwrap();
+        let entries = [ConfigEntry::ServiceIntentions(second_entry.clone())];
         let update = |destination: &str, name: &str, id: &str| IntentionChange::Update {
             partition: "default".into(),
             destination: Service::in_default_tenancy(destination),
@@ -393,7 +396,7 @@ mod tests {
         let change = update("db", "shop", "U-1");
         assert_eq!(change.destination(&entries), Ok(Service::in_default_tenancy("db")));
         let later = Timestamp(2_000);
-        let changed = change.apply(Some(&two), later).unwrap().unwrap();
+        let changed = change.apply(Some(&second_entry), later).unwrap().unwrap();
         let shop = changed.sources.iter().find(|source| &*source.name == "shop").unwrap();
         assert_eq!((&*shop.legacy_id, shop.legacy_create_time), ("u-1", Some(NOW)));
         assert_eq!(shop.legacy_update_time, Some(later));
@@ -406,7 +409,7 @@ mod tests {
         let delete_unknown =
             IntentionChange::DeleteById { partition: "default".into(), id: "u-9".into() };
         assert_eq!(rejection(delete_unknown), IntentionError::DeleteNotFound("u-9".into()));
-        let clash = update("db", "api", "u-1").apply(Some(&two), later).unwrap_err();
+        let clash = update("db", "api", "u-1").apply(Some(&second_entry), later).unwrap_err();
         assert!(matches!(clash, IntentionError::Duplicate { .. }));
     }
 

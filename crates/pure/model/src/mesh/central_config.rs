@@ -7,7 +7,7 @@ mod upstreams;
 
 pub use cached_entries::CachedEntries;
 use serde_json::{Map, Value};
-use upstreams::fill_upstreams;
+use upstreams::merge_upstream_configs;
 
 use crate::{
     NodeService, Tenancy,
@@ -41,7 +41,7 @@ pub fn merge_central_config(entries: &impl Entries, service: &NodeService) -> Op
     };
     let settings = registered.with_fallback(&central);
     let is_transparent = &*settings.mode == "transparent";
-    fill_upstreams(entries, &defaults, &tenancy, &mut service.proxy, is_transparent);
+    merge_upstream_configs(entries, &defaults, &tenancy, &mut service.proxy, is_transparent);
     let proxy = &mut service.proxy;
     merge_defaults(&mut proxy.config, &defaults.config());
     proxy.mode = settings.mode;

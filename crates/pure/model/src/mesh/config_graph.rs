@@ -12,7 +12,7 @@ mod gateways;
 mod links;
 
 pub use binding::reconcile_gateway_status;
-pub use change::{broken_chains, check_change};
+pub use change::{check_change, find_broken_chains};
 pub use gateways::check_ingress;
 pub use links::{ReverseLookup, linked_services, reaches_gateway_route};
 

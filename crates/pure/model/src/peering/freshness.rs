@@ -29,7 +29,8 @@ pub struct LiveStatus {
     pub trouble: Option<String>,
     /// Start of the current outage, as observed by this server.
     #[serde(default)]
-    pub broken_since: Option<Timestamp>,
+    #[serde(rename = "broken_since")]
+    pub outage_started_at: Option<Timestamp>,
     /// Number of times the peer has reconnected to this leader.
     #[serde(default)]
     pub reconnects: u64,

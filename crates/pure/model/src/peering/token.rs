@@ -126,21 +126,21 @@ impl PeeringToken {
         let mut fields = Fields::new("", value, &mut problems);
         let strings = |list: Vec<crate::Str>| list.iter().map(ToString::to_string).collect();
         let token = Self {
-            ca: strings(fields.texts("CA")),
-            manual_server_addresses: strings(fields.texts("ManualServerAddresses")),
-            server_addresses: strings(fields.texts("ServerAddresses")),
+            ca: strings(fields.strings("CA")),
+            manual_server_addresses: strings(fields.strings("ManualServerAddresses")),
+            server_addresses: strings(fields.strings("ServerAddresses")),
             server_name: fields.text("ServerName").to_string(),
             peer_id: fields.text("PeerID").to_string(),
             establishment_secret: Secret::new(fields.text("EstablishmentSecret").to_string()),
             remote: has_remote.then(|| {
                 fields
                     .nested("Remote", |remote| {
-                        let read = TokenRemoteInfo {
+                        let remote_info = TokenRemoteInfo {
                             partition: remote.text("Partition").to_string(),
                             datacenter: remote.text("Datacenter").to_string(),
                         };
                         remote.ignore(&["Locality"]);
-                        read
+                        remote_info
                     })
                     .unwrap_or_default()
             }),
@@ -195,9 +195,9 @@ pub fn is_server_address(address: &str) -> bool {
 
 /// Classifies input that is not valid base64, to give a helpful error.
 fn classify_decode_error(text: &str, error: &DecodeError) -> TokenError {
-    let (at, is_truncated) = match error {
-        DecodeError::InvalidByte(at, _) => (*at, false),
-        DecodeError::InvalidLastSymbol(at, _) => (*at, true),
+    let (offset, is_truncated) = match error {
+        DecodeError::InvalidByte(offset, _) => (*offset, false),
+        DecodeError::InvalidLastSymbol(offset, _) => (*offset, true),
         DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => (text.len(), true),
     };
     let extension = text.rsplit_once('.').map_or("", |(_, extension)| extension);
@@ -205,17 +205,17 @@ fn classify_decode_error(text: &str, error: &DecodeError) -> TokenError {
         || ["/", "~", "./", "../"].iter().any(|prefix| text.starts_with(prefix));
     // Tokens and JWTs both start with the base64 of `{"`, but a JWT has three parts.
     match text.starts_with("eyJ") {
-        true if text.split('.').count() == 3 => TokenError::Jwt(at),
-        true if is_truncated => TokenError::Truncated(at),
-        true => TokenError::Base64(at),
+        true if text.split('.').count() == 3 => TokenError::Jwt(offset),
+        true if is_truncated => TokenError::Truncated(offset),
+        true => TokenError::Base64(offset),
         false if text.starts_with(['"', '\'', '“', '”', '„', '‘', '’']) => {
-            TokenError::Quoted(at)
+            TokenError::Quoted(offset)
         }
         // Input of 256 bytes or more, or with a space, is unlikely to be a file name.
         false if is_file_name && text.len() < 256 && !text.contains(' ') => {
-            TokenError::FileName(at)
+            TokenError::FileName(offset)
         }
-        false => TokenError::NotAToken(at),
+        false => TokenError::NotAToken(offset),
     }
 }
 

@@ -81,10 +81,10 @@ pub(super) fn render(
     let mut report = match verdict {
         Verdict::Ok => reports.fold(services::render_healthy(context), Report::merge),
         Verdict::Impaired => {
-            let faults = findings.iter().filter(|finding| !is_informational(finding));
-            let faults: Vec<String> =
-                faults.map(|finding| render_finding(finding, context).summary).collect();
-            reports.fold(Report::new(faults.join(", and ")), Report::merge)
+            let problems = findings.iter().filter(|finding| !is_informational(finding));
+            let problems: Vec<String> =
+                problems.map(|finding| render_finding(finding, context).summary).collect();
+            reports.fold(Report::new(problems.join(", and ")), Report::merge)
         }
         Verdict::Broken | Verdict::Waiting | Verdict::Ended | Verdict::Missing => {
             connection::merge_reports(reports)

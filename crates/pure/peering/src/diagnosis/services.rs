@@ -47,18 +47,21 @@ pub(super) fn exported_service_health(
     reader: &Reader<'_>,
     input: &DiagnosisInput<'_>,
 ) -> Vec<ServiceHealth> {
-    let all = exported_instances(reader, input);
-    all.iter().map(|(name, instances)| service_health(name, instances, Str::default())).collect()
+    let by_service = exported_instances(reader, input);
+    by_service
+        .iter()
+        .map(|(name, instances)| service_health(name, instances, Str::default()))
+        .collect()
 }
 
 /// Returns the service-level findings for a peering whose connection is healthy.
-pub(super) fn findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<Finding> {
+pub(super) fn service_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<Finding> {
     let (imported, exported) =
         (imported_instances(reader, input), exported_instances(reader, input));
     let trouble = input.row.live.as_ref().and_then(|live| live.trouble.clone());
     let rejected = trouble.map(|reason| Finding::ResourceRejected { reason });
-    let critical = |all: &InstancesByService| -> Vec<UnhealthyService> {
-        let critical = all.iter().filter(|(_, instances)| instances.iter().all(is_critical));
+    let critical = |by_service: &InstancesByService| -> Vec<UnhealthyService> {
+        let critical = by_service.iter().filter(|(_, instances)| instances.iter().all(is_critical));
         let critical = critical.filter(|(_, instances)| !instances.is_empty());
         critical.map(|(name, instances)| describe_critical(name, instances)).collect()
     };
@@ -91,13 +94,13 @@ fn imported_instances(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Instan
         peer: peering.name.clone(),
     };
     let Some(instances) = reader.query(&query) else { return InstancesByService::new() };
-    let mut all = InstancesByService::new();
+    let mut by_service = InstancesByService::new();
     for instance in instances.into_iter().filter(|one| one.service.kind.is_empty()) {
         let service = &instance.service;
         let (namespace, name) = (service.namespace.clone(), service.service.clone());
-        all.entry(QualifiedName { namespace, name }).or_default().push(instance);
+        by_service.entry(QualifiedName { namespace, name }).or_default().push(instance);
     }
-    all
+    by_service
 }
 
 fn exported_instances(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> InstancesByService {

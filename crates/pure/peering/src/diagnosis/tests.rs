@@ -103,7 +103,7 @@ impl Fixture {
         let seconds = if probe == ConnectionProbe::Responsive { 4 } else { 166 };
         row.live = Some(LiveStatus {
             freshness: Some(Freshness::Verified { at: ago(seconds), index: 9 }),
-            broken_since: (probe != ConnectionProbe::Responsive).then(|| ago(151)),
+            outage_started_at: (probe != ConnectionProbe::Responsive).then(|| ago(151)),
             trouble: trouble.map(str::to_owned),
             ..LiveStatus::default()
         });

@@ -53,9 +53,9 @@ pub(super) fn endpoint_fields(service: &model::NodeService) -> NodeService {
         .tagged_addresses
         .iter()
         .filter(|(tag, _)| &***tag != model::catalog::VIRTUAL_IP_TAG)
-        .map(|(tag, at)| {
-            let address = at.address.to_string();
-            (tag.to_string(), ServiceAddress { address, port: at.port.into() })
+        .map(|(tag, tagged)| {
+            let address = tagged.address.to_string();
+            (tag.to_string(), ServiceAddress { address, port: tagged.port.into() })
         })
         .collect();
     NodeService {

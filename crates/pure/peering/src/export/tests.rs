@@ -236,7 +236,7 @@ fn exports_sidecars_when_no_gateway_exists() {
     let identity = identity();
     let sidecars = [sidecar("b", "Web", 21001), sidecar("a", "web", 21000)];
     let payload = proxy_payload(&proxy_plan(&identity, "web", "", &[]), &sidecars);
-    let seen = payload.nodes.iter().map(|entry| {
+    let actual = payload.nodes.iter().map(|entry| {
         let service = entry.service.as_ref().expect("service");
         let meta = service.connect.as_ref().and_then(|connect| connect.peer_meta.as_ref());
         let meta = meta.expect("peer meta");
@@ -245,7 +245,7 @@ fn exports_sidecars_when_no_gateway_exists() {
     });
     // Each sidecar's SPIFFE ID uses the name in its own certificate.
     assert_eq!(
-        seen.collect::<Vec<_>>(),
+        actual.collect::<Vec<_>>(),
         [
             (21000, "spiffe://td.consul/ns/default/dc/dc1/svc/web", "critical"),
             (21001, "spiffe://td.consul/ns/default/dc/dc1/svc/Web", "critical"),

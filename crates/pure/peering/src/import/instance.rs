@@ -218,11 +218,11 @@ impl InstanceReader<'_> {
 /// Converts an instance's weights. If they are missing or invalid, both the passing and the warning
 /// weight are 1, as in a registration without weights.
 fn weights(weights: Option<sent::Weights>) -> Weights {
-    let read = |weights: sent::Weights| {
+    let convert = |weights: sent::Weights| {
         let passing = u16::try_from(weights.passing).ok().filter(|passing| *passing > 0)?;
         Some(Weights { passing, warning: u16::try_from(weights.warning).ok()? })
     };
-    weights.and_then(read).unwrap_or_default()
+    weights.and_then(convert).unwrap_or_default()
 }
 
 /// Converts a proxy configuration, keeping only the destination service. The other fields configure

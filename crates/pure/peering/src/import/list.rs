@@ -91,9 +91,9 @@ mod tests {
             (1_000..2_000).filter(|number| *number != absent).map(|n| n.to_string()).collect()
         };
         let previous = read(&mut reader, all_but(1_100)).unwrap();
-        let mut now = read(&mut reader, all_but(1_900)).unwrap();
-        now.retain(|name| !previous.iter().any(|old| Arc::ptr_eq(old, name)));
-        assert_eq!(now, ["1100".into()]);
+        let mut added = read(&mut reader, all_but(1_900)).unwrap();
+        added.retain(|name| !previous.iter().any(|old| Arc::ptr_eq(old, name)));
+        assert_eq!(added, ["1100".into()]);
     }
 
     #[test]

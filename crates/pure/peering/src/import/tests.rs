@@ -281,13 +281,13 @@ fn enforces_size_limits_while_decoding() {
     let long = error_after(|row| service_mut(row).id = "x".repeat(MAX_NAME_LEN + 1));
     assert_eq!(long, "Nodes[1].Service.ID is longer than 1024 bytes");
     let long = "x".repeat(MAX_NAME_LEN + 1);
-    let refused = decode_service(&long, &[], &local_names()).expect_err("long").to_string();
-    assert_eq!(refused, "ResourceID is longer than 1024 bytes");
+    let message = decode_service(&long, &[], &local_names()).expect_err("long").to_string();
+    assert_eq!(message, "ResourceID is longer than 1024 bytes");
     assert!(decode_list(&names(vec!["a".into(), long])).is_err());
     // Duplicate instances also count against the budget.
-    let one = payload(vec![entry("n", "w")]);
+    let single_instance = payload(vec![entry("n", "w")]);
     let limit = MAX_ROWS_BYTES / INSTANCE_BYTES;
-    let many = one.repeat(MAX_ROWS_BYTES / (INSTANCE_BYTES + CHECK_BYTES) + 1);
+    let many = single_instance.repeat(MAX_ROWS_BYTES / (INSTANCE_BYTES + CHECK_BYTES) + 1);
     assert_eq!(error(&many), ImportError::TooManyInstances { entry: 68_266, limit });
     let many = names(vec!["a".into(); MAX_LIST_NAMES + 1]);
     assert_eq!(decode_list(&many), Err(ImportError::TooManyNames { limit: MAX_LIST_NAMES }));
@@ -312,8 +312,9 @@ fn merges_instance_split_across_fields() {
     let rest = SentService { id: String::new(), ..service };
     let node = Entry { service: None, checks: Vec::new(), ..whole.clone() };
     let checks = Entry { node: None, service: None, ..whole.clone() };
-    let pieces = [half(Some(rest)), checks, node, half(Some(id))].map(|part| part.encode_to_vec());
-    let bytes = pieces.concat();
+    let encoded_parts =
+        [half(Some(rest)), checks, node, half(Some(id))].map(|part| part.encode_to_vec());
+    let bytes = encoded_parts.concat();
     let mut payload = vec![10];
     payload.extend([bytes.len() as u8 & 0x7f | 0x80, (bytes.len() >> 7) as u8]);
     payload.extend(bytes);
@@ -347,14 +348,14 @@ proptest! {
     fn decoding_never_panics(
         id in "\\PC{0,12}",
         bytes in proptest::collection::vec(any::<u8>(), 0..200),
-        which in 0usize..4,
+        resource_index in 0usize..4,
     ) {
         let resource = [
             Resource::ExportedService,
             Resource::ExportedServiceList,
             Resource::TrustBundle,
             Resource::ServerAddresses,
-        ][which];
+        ][resource_index];
         let payload = Any { type_url: resource.url().into(), value: bytes };
         let _ = decode_upsert(resource, &id, &payload, &local_names(), &mut ListReader::default());
     }

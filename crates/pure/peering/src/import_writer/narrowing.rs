@@ -77,7 +77,7 @@ impl Narrowing {
         store: &Store,
     ) -> Option<Vec<ImportedService>> {
         let changes = match self.full_writes.get_mut(&service_key(service)) {
-            Some(full_write) if is_complete(service) => {
+            Some(full_write) if is_whole_service(service) => {
                 changed_nodes(service, &stored(store, &self.scope, service), full_write)
             }
             _ => None,
@@ -90,7 +90,7 @@ impl Narrowing {
 
     /// Records that `service` is written in full, and resets its count of replaced bytes.
     fn record_full_write(&mut self, service: &ImportedService) {
-        if is_complete(service) {
+        if is_whole_service(service) {
             let bytes = approximate_size(&service.instances);
             self.full_writes.insert(service_key(service), FullWrite { bytes, replaced_bytes: 0 });
         } else {
@@ -103,7 +103,7 @@ impl Narrowing {
 ///
 /// Only such services are tracked for narrowing. Each part of a split service is charged to the
 /// peer's size budget separately, and a removal is not charged at all.
-fn is_complete(service: &ImportedService) -> bool {
+fn is_whole_service(service: &ImportedService) -> bool {
     service.from.is_none() && service.until.is_none() && !service.instances.is_empty()
 }
 

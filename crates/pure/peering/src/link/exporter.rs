@@ -513,18 +513,18 @@ impl ResourcePayload {
 /// Consul compares names case-sensitively, and would remove instances whose service name is not on
 /// the next list.
 fn use_listed_spelling(message: &mut ExportedService, exported: &str) {
-    let listed = |name: &str| {
-        let end = exported.get(exported.len().checked_sub(name.len())?..)?;
-        (end != name && end.eq_ignore_ascii_case(name)).then(|| end.to_owned())
+    let listed_spelling = |name: &str| {
+        let suffix = exported.get(exported.len().checked_sub(name.len())?..)?;
+        (suffix != name && suffix.eq_ignore_ascii_case(name)).then(|| suffix.to_owned())
     };
     for instance in &mut message.nodes {
         if let Some(service) = &mut instance.service
-            && let Some(name) = listed(&service.service)
+            && let Some(name) = listed_spelling(&service.service)
         {
             service.service = name;
         }
         for check in &mut instance.checks {
-            if let Some(name) = listed(&check.service_name) {
+            if let Some(name) = listed_spelling(&check.service_name) {
                 check.service_name = name;
             }
         }

@@ -384,7 +384,7 @@ impl Importer {
         if had_rejections && self.rejected.is_empty() {
             status.last_rejection = None;
         }
-        self.imported.retain(&list);
+        self.imported.apply_list(&list);
         status.imported = list;
     }
 
@@ -496,13 +496,14 @@ mod tests {
             ..CheckServiceNode::default()
         };
         let service = ExportedService { nodes: vec![instance] };
-        let late = || response(Resource::ExportedService, "db", &service);
+        let late_update = || response(Resource::ExportedService, "db", &service);
         let list = ExportedServiceList { services: vec!["web".into()] };
         let list = || response(Resource::ExportedServiceList, "exported-service-list", &list);
-        let imported = |importer: &mut Importer| match importer.on_response(late()).unwrap().pop() {
-            Some(Effect::Import(_, ImportRequest::Service(service))) => service.instances.len(),
-            other => panic!("{other:?}"),
-        };
+        let imported =
+            |importer: &mut Importer| match importer.on_response(late_update()).unwrap().pop() {
+                Some(Effect::Import(_, ImportRequest::Service(service))) => service.instances.len(),
+                other => panic!("{other:?}"),
+            };
         let (mut consul, mut proconsul) = (importer(), importer());
         proconsul.expect_proxies_first();
         assert_eq!(imported(&mut consul), 1, "no list yet");

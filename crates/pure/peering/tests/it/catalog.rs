@@ -14,7 +14,7 @@ pub(crate) struct FakeCatalog {
     pub(crate) datacenter: &'static str,
     pub(crate) trust_domain: Str,
     pub(crate) exported: BTreeSet<Str>,
-    pub(crate) meshed: BTreeSet<Str>,
+    pub(crate) mesh_services: BTreeSet<Str>,
     pub(crate) instances: BTreeMap<Str, Vec<CheckServiceNode>>,
     pub(crate) gateways: Option<Vec<CheckServiceNode>>,
     pub(crate) protocols: BTreeMap<Str, String>,
@@ -33,7 +33,7 @@ impl FakeCatalog {
             datacenter,
             trust_domain: format!("{datacenter}.consul").into(),
             exported: BTreeSet::new(),
-            meshed: BTreeSet::new(),
+            mesh_services: BTreeSet::new(),
             instances: BTreeMap::new(),
             gateways: Some(Vec::new()),
             protocols: BTreeMap::new(),
@@ -85,7 +85,7 @@ impl FakeCatalog {
 
     /// Gives the service a synthetic proxy.
     pub(crate) fn add_to_mesh(&mut self, service: &str) -> ExportsChanged {
-        self.meshed.insert(service.into());
+        self.mesh_services.insert(service.into());
         list_change(service)
     }
 
@@ -157,7 +157,7 @@ impl ExportSource for FakeCatalog {
 
     fn is_proxied(&self, service: &str) -> bool {
         self.proxy_lookups.set(self.proxy_lookups.get() + 1);
-        self.exported.contains(service) && self.meshed.contains(service)
+        self.exported.contains(service) && self.mesh_services.contains(service)
     }
 
     fn instances(&self, service: &str) -> Vec<CheckServiceNode> {

@@ -117,11 +117,11 @@ fn blocked_payload_is_not_rebuilt() {
     }
     let mut link = subscribed_link(&catalog);
     assert_eq!(drain_responses(&mut link, &catalog).len(), 1);
-    let built = catalog.instance_reads.get();
+    let reads_before = catalog.instance_reads.get();
     for _ in 0..100 {
         assert_eq!(link.poll_transmit(0, &catalog), None);
     }
-    assert_eq!(catalog.instance_reads.get(), built);
+    assert_eq!(catalog.instance_reads.get(), reads_before);
 }
 
 /// A frame over the peer's size limit would end the stream on every attempt. The oversized service
@@ -154,7 +154,7 @@ fn oversized_proxy_report_clears_when_service_leaves_mesh() {
     let too_large: Vec<_> = link.status().too_large.keys().map(|id| id.to_string()).collect();
     assert_eq!(too_large, ["web-sidecar-proxy"]);
 
-    catalog.meshed.clear();
+    catalog.mesh_services.clear();
     link.handle(Event::ExportsChanged(services_change(true, &[])), 0);
     drain_responses(&mut link, &catalog);
     assert!(link.status().too_large.is_empty());

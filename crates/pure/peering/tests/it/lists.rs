@@ -57,7 +57,7 @@ fn retries_rejected_withdrawal_on_next_list_change() {
     let proxy = "old-0-sidecar-proxy";
     let mut sim = synced_simulation(1);
     sim.dialer.rejected_import = Some((proxy.into(), "not now".to_owned()));
-    sim.acceptor.catalog.meshed.clear();
+    sim.acceptor.catalog.mesh_services.clear();
     sim.change_acceptor_exports(|_| list_change("old-0"));
     sim.run_until(2_000);
     assert!(sim.dialer.services.contains_key(proxy));

@@ -62,7 +62,7 @@ fn proof_covers_unexports_and_withdrawn_proxies() {
     let mut sim = new_simulation();
     sim.run_until(1_000);
     sim.change_acceptor_exports(|catalog| {
-        catalog.meshed.clear();
+        catalog.mesh_services.clear();
         services_change(true, &["web"])
     });
     sim.run_until(2_000);

@@ -164,9 +164,13 @@ impl Simulation {
         for _ in 0..1_000_000 {
             while self.run_round() {}
             let next = [&self.dialer, &self.acceptor].into_iter().filter_map(|side| {
-                let arrival = side.inbox.front().map(|(at, _)| *at);
+                let arrival = side.inbox.front().map(|(arrival_time, _)| *arrival_time);
                 let timer = side.link.next_timeout().filter(|_| side.end.is_none());
-                arrival.into_iter().chain(timer).filter(|at| *at > self.now).min()
+                arrival
+                    .into_iter()
+                    .chain(timer)
+                    .filter(|arrival_time| *arrival_time > self.now)
+                    .min()
             });
             match next.min() {
                 Some(next) if next <= until => self.now = next,
@@ -182,15 +186,21 @@ impl Simulation {
     /// Runs one round at the current time. Returns `true` if there was progress.
     fn run_round(&mut self) -> bool {
         let Self { now, latency, partitioned, dialer, acceptor } = self;
-        let at = *now + *latency;
-        let first = step_side(dialer, acceptor, *now, at, *partitioned);
-        let second = step_side(acceptor, dialer, *now, at, *partitioned);
+        let arrival_time = *now + *latency;
+        let first = step_side(dialer, acceptor, *now, arrival_time, *partitioned);
+        let second = step_side(acceptor, dialer, *now, arrival_time, *partitioned);
         first || second
     }
 }
 
 /// Lets `side` receive, send and perform its effects. Returns `true` if there was progress.
-fn step_side(side: &mut Side, other: &mut Side, now: u64, at: u64, partitioned: bool) -> bool {
+fn step_side(
+    side: &mut Side,
+    other: &mut Side,
+    now: u64,
+    arrival_time: u64,
+    partitioned: bool,
+) -> bool {
     if side.end.is_some() {
         side.inbox.clear();
         return false;
@@ -198,7 +208,7 @@ fn step_side(side: &mut Side, other: &mut Side, now: u64, at: u64, partitioned: 
     let mut progressed = false;
     let mut send = |packet| {
         if !partitioned {
-            other.inbox.push_back((at, packet));
+            other.inbox.push_back((arrival_time, packet));
         }
     };
     while side.link.is_ready() && side.inbox.front().is_some_and(|(due, _)| *due <= now) {

@@ -219,7 +219,7 @@ fn a_service_that_leaves_the_mesh_loses_its_proxy() {
     let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| {
-        catalog.meshed.clear();
+        catalog.mesh_services.clear();
         services_change(false, &["web"])
     });
     sim.run_until(2_000);

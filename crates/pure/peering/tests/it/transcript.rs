@@ -77,7 +77,11 @@ fn replay(name: &str, text: &str, side: ReplayRole) {
             }
         }
         sent += actual.len();
-        assert_same(&actual, &expected, &format!("{name}, our {side:?}, phase {:?}", phase.title));
+        assert_same_output(
+            &actual,
+            &expected,
+            &format!("{name}, our {side:?}, phase {:?}", phase.title),
+        );
     }
     assert!(sent > 15, "only {sent} frames were replayed; the recording has more");
     assert_eq!(replayer.link.status().last_nack, None);
@@ -91,12 +95,12 @@ enum Output {
 }
 
 /// Asserts that the link's output equals Consul's recorded output, ignoring order.
-fn assert_same(actual: &[Output], expected: &[Output], context: &str) {
+fn assert_same_output(actual: &[Output], expected: &[Output], context: &str) {
     let mut missing = expected.to_vec();
     let mut extra = Vec::new();
     for output in actual {
         match missing.iter().position(|other| other == output) {
-            Some(at) => drop(missing.swap_remove(at)),
+            Some(index) => drop(missing.swap_remove(index)),
             None => extra.push(output),
         }
     }
@@ -341,7 +345,7 @@ fn recorded_catalog(transcript: &Transcript, side: ReplayRole) -> FakeCatalog {
     let rows = rows.collect();
     catalog.instances.insert(service.into(), rows);
     if side == ReplayRole::Acceptor {
-        catalog.meshed.insert(service.into());
+        catalog.mesh_services.insert(service.into());
         let proxies = local_rows("backend-sidecar-proxy", decoded("backend-sidecar-proxy"));
         let gateways = proxies.into_iter().map(|proxy| gateway_from_proxy(&catalog, &proxy));
         catalog.gateways = Some(gateways.collect());

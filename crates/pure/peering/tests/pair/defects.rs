@@ -43,9 +43,9 @@ fn detects_skipped_unexport() {
 fn proof_repairs_dropped_update() {
     let mut failed = 0;
     for seed in 0..SEEDS / 4 {
-        let (holds, proofs) = run_seed(seed, Some(Defect::DropUpdate), true);
-        assert!(holds, "seed {seed}");
-        failed += proofs;
+        let (invariants_hold, failed_proofs) = run_seed(seed, Some(Defect::DropUpdate), true);
+        assert!(invariants_hold, "seed {seed}");
+        failed += failed_proofs;
     }
     assert!(failed > 0);
 }

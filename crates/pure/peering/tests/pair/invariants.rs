@@ -70,9 +70,9 @@ impl Simulation {
             return Err(format!("side {exporter} reports exports other than {names:?}"));
         }
         // Importers drop the exporter's partition, so compare bare names.
-        let bare = |name: &Str| name.rsplit('/').next().map(str::to_owned);
-        let listed: BTreeSet<_> = received.imported.display_names().iter().map(bare).collect();
-        if listed != names.iter().map(bare).collect() {
+        let bare_name = |name: &Str| name.rsplit('/').next().map(str::to_owned);
+        let listed: BTreeSet<_> = received.imported.display_names().iter().map(bare_name).collect();
+        if listed != names.iter().map(bare_name).collect() {
             return Err(format!(
                 "side {importer} shows {:?} instead of {names:?}",
                 received.imported
@@ -230,8 +230,8 @@ fn proxy_instances(
     let mut proxies = Vec::new();
     let mut folded = BTreeSet::new();
     for name in names.iter().filter(|name| reader.has_proxy(&side.partition, name)) {
-        let fold = (name.namespace.clone(), name.name.to_lowercase());
-        if name.name.ends_with("-sidecar-proxy") || !folded.insert(fold) {
+        let folded_name = (name.namespace.clone(), name.name.to_lowercase());
+        if name.name.ends_with("-sidecar-proxy") || !folded.insert(folded_name) {
             continue;
         }
         let mut endpoints = match &gateways[..] {
@@ -294,11 +294,11 @@ fn format_service(service: &NodeService) -> String {
 /// checks. The status is `maintenance` if there is a maintenance check, and otherwise the worst
 /// check status.
 fn overall_check(instance: &CheckServiceNode, id: &str) -> Option<(String, String)> {
-    let worst = [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical];
-    let has = |status: &CheckStatus| {
+    let by_severity = [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical];
+    let has_status = |status: &CheckStatus| {
         instance.checks.iter().any(|check| &*check.status == status.as_str())
     };
-    let status = worst.iter().rev().find(|status| has(status))?.as_str();
+    let status = by_severity.iter().rev().find(|status| has_status(status))?.as_str();
     let in_maintenance = instance.checks.iter().any(|check| check.check_id.starts_with("_"));
     let status = if in_maintenance { "maintenance" } else { status };
     Some((format!("{id}:overall-check"), status.to_owned()))

@@ -46,14 +46,14 @@ impl Operator {
             return false;
         };
         let accepted = [&acceptor_entry.active, &acceptor_entry.pending].into_iter().flatten();
-        let live = |row: &StoredPeering| row.peering.state.is_live();
-        live(&dialer)
-            && live(&acceptor)
+        let is_live = |row: &StoredPeering| row.peering.state.is_live();
+        is_live(&dialer)
+            && is_live(&acceptor)
             && dialer.is_dialer()
             && !acceptor.is_dialer()
             && dialer.peering.peer_id == acceptor.peering.id
             && dialer_entry.active.as_ref().is_some_and(|dialer_entry| {
-                accepted.into_iter().any(|s| s.constant_time_eq(dialer_entry))
+                accepted.into_iter().any(|secret| secret.constant_time_eq(dialer_entry))
             })
     }
 }
@@ -80,14 +80,15 @@ impl Simulation {
         if [state(&dialer_entry), state(&acceptor_entry)].contains(&Some(PeeringState::Deleting)) {
             return true;
         }
-        let wrong_role = |row: &Option<Arc<StoredPeering>>, dials: bool| {
+        let has_wrong_role = |row: &Option<Arc<StoredPeering>>, dials: bool| {
             row.as_ref().is_some_and(|row| row.is_dialer() != dials)
         };
-        if wrong_role(&acceptor_entry, false)
+        if has_wrong_role(&acceptor_entry, false)
             || state(&acceptor_entry) == Some(PeeringState::Terminated)
         {
             self.delete_peering(1 - dialer);
-        } else if wrong_role(&dialer_entry, true) || (dialer_entry.is_some() && self.rng.one_in(4))
+        } else if has_wrong_role(&dialer_entry, true)
+            || (dialer_entry.is_some() && self.rng.one_in(4))
         {
             self.delete_peering(dialer);
         } else {

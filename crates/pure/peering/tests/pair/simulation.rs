@@ -135,7 +135,11 @@ impl Simulation {
             let starts = side.process.is_none().then_some(side.starts_at);
             side.process.iter().flat_map(Process::timers).chain(starts)
         });
-        arrivals.chain(timers).chain([self.operator.next_check]).filter(|at| *at > self.now).min()
+        arrivals
+            .chain(timers)
+            .chain([self.operator.next_check])
+            .filter(|time| *time > self.now)
+            .min()
     }
 
     /// Returns `true` if both sides run a stream on the same healthy connection and neither has

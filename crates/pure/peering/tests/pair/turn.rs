@@ -76,7 +76,9 @@ impl Simulation {
         match proposal.waiter {
             Waiter::Import(wire) => self.on_import_written(side, wire, reply.as_ref()),
             Waiter::Terminate(wire) => {
-                if let Some(pump) = self.process(side).and_then(|p| p.pumps.get_mut(&wire)) {
+                if let Some(pump) =
+                    self.process(side).and_then(|process| process.pumps.get_mut(&wire))
+                {
                     pump.terminating = false;
                 }
             }
@@ -160,7 +162,8 @@ impl Simulation {
         }
         if pump.peer_open
             && pump.link.is_ready()
-            && let Some(packet) = self.connections.get_mut(&wire).and_then(|w| w.to[side].pop(now))
+            && let Some(packet) =
+                self.connections.get_mut(&wire).and_then(|connection| connection.to[side].pop(now))
         {
             if !packet.is_heartbeat() {
                 self.last_activity = now;

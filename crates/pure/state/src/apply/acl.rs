@@ -38,7 +38,7 @@ pub(super) fn apply(tx: &mut Transaction<'_>, command: &AclCommand) -> Result<Re
         AclCommand::TokenDelete { tenancy, accessor, caller_fingerprint } => {
             tokens::delete(tx, &acl_key(tenancy, accessor), caller_fingerprint.as_deref())
         }
-        AclCommand::Logout { secret } => tokens::log_out(tx, secret),
+        AclCommand::Logout { secret_fingerprint } => tokens::log_out(tx, secret_fingerprint),
         AclCommand::Bootstrap { token, reset } => tokens::bootstrap(tx, token, *reset),
         AclCommand::Expire => Ok(tokens::expire(tx)),
         AclCommand::AuthMethodPut(method) => login_methods::put_auth_method(tx, method),

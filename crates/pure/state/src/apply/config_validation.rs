@@ -61,7 +61,7 @@ impl Entries for ConfigView<'_> {
     }
 
     fn entries(&self, kind: &str) -> Vec<&ConfigEntry> {
-        self.index.map_or_else(|| self.table.entries(kind), |index| index.of_kind(kind))
+        self.index.map_or_else(|| self.table.entries(kind), |index| index.entries_of_kind(kind))
     }
 
     fn max_failovers_and_redirects(&self) -> usize {
@@ -80,7 +80,7 @@ impl Entries for ConfigView<'_> {
 impl ReverseLookup for ConfigView<'_> {
     fn entries_referencing(&self, kind: &str, service: &ServiceId) -> Vec<&ConfigEntry> {
         match self.index {
-            Some(index) => index.leading_to(kind, service),
+            Some(index) => index.entries_referencing(kind, service),
             None => self.table.entries_referencing(kind, service),
         }
     }

@@ -32,11 +32,11 @@ pub(super) fn charge_service(
     };
     let bytes: usize = service.instances.iter().map(CheckServiceNode::approximate_bytes).sum();
     let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-    let old = charges(tx.store, &replaced);
-    if old == [(key.clone(), bytes)] {
+    let old_charges = charges(tx.store, &replaced);
+    if old_charges == [(key.clone(), bytes)] {
         return Ok(());
     }
-    let freed = remove_charges(tx, old);
+    let freed = remove_charges(tx, old_charges);
     let total = adjust_total(tx, id, freed, bytes);
     if total > MAX_PEER_BYTES {
         return Err(ApplyError::PeerTooLarge { bytes: total, limit: MAX_PEER_BYTES });

@@ -14,9 +14,9 @@ pub(super) fn limit_lock_delays(tx: &mut Transaction<'_>) {
     }
     let (index, limit) = (tx.index(), tx.store.now.saturating_add(MAX_LOCK_DELAY_MS));
     let rows = tx.store.lock_delays.rows.iter();
-    let late: Vec<Key> =
+    let over_limit: Vec<Key> =
         rows.filter(|(_, row)| *row.value > limit).map(|(key, _)| key.clone()).collect();
-    for key in late {
+    for key in over_limit {
         tx.store.lock_delays.put(index, key, limit);
     }
 }

@@ -84,14 +84,14 @@ pub(super) fn invalidate_check_sessions(
     detach_from_check(tx, scope, node, check, invalidate_session);
 }
 
-/// Removes the link between `check` and each session that depends on it, and calls `end` with the
+/// Removes the link between `check` and each session that depends on it, and calls `on_session` with the
 /// key of each such session.
 fn detach_from_check(
     tx: &mut Transaction<'_>,
     scope: &Scope,
     node: &str,
     check: &HealthCheck,
-    mut end: impl FnMut(&mut Transaction<'_>, &Key),
+    mut on_session: impl FnMut(&mut Transaction<'_>, &Key),
 ) {
     if scope.is_local() {
         let prefix = check_sessions_prefix(scope, node, &check.namespace, &check.check_id);
@@ -102,7 +102,7 @@ fn detach_from_check(
             // invalidation only once even if the check fails again.
             tx.store.sessions_by_check.remove_untracked(&row);
             if let Some(session) = session_key_from_check_index(&row) {
-                end(tx, &session);
+                on_session(tx, &session);
             }
         }
     }

@@ -31,8 +31,8 @@ use serde_json::json;
 use super::*;
 use crate::{ImportedService, Key, RequestId, ServiceQuery, query};
 
-fn envelope(at: u64, command: Command) -> Envelope {
-    Envelope { format: crate::FORMAT, now: at * 1_000, request_id: RequestId(at, 1), command }
+fn envelope(index: u64, command: Command) -> Envelope {
+    Envelope { format: crate::FORMAT, now: index * 1_000, request_id: RequestId(index, 1), command }
 }
 
 /// Returns the next log index. Commands start at 2, because an empty store reports index 1.

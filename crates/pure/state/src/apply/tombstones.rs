@@ -16,7 +16,7 @@ pub fn has_tombstones_up_to(store: &Store, index: u64) -> bool {
 
 /// Returns the number of tombstones in all tables.
 pub fn count(store: &Store) -> usize {
-    store.each_table().map(|table| table.tombstones()).sum()
+    store.each_table().map(|table| table.tombstone_count()).sum()
 }
 
 #[cfg(test)]

@@ -167,7 +167,7 @@ pub(super) fn free_virtual_address(
     }
 }
 
-pub(super) fn put_manual(
+pub(super) fn put_manual_addresses(
     tx: &mut Transaction<'_>,
     tenancy: &Tenancy,
     service: &Str,

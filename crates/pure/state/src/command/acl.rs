@@ -56,7 +56,8 @@ pub enum AclCommand {
     /// Deletes a token that was created by a login.
     Logout {
         /// Fingerprint of the token's secret ID.
-        secret: Str,
+        #[serde(rename = "secret")]
+        secret_fingerprint: Str,
     },
     /// Creates the initial management token.
     Bootstrap {

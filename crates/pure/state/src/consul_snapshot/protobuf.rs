@@ -59,7 +59,7 @@ impl<'b> Message<'b> {
     }
 
     /// Returns `true` if the length-delimited field is present.
-    pub(crate) fn has(&self, field: u64) -> bool {
+    pub(crate) fn has_field(&self, field: u64) -> bool {
         self.field_values(field).next().is_some()
     }
 

@@ -142,15 +142,15 @@ impl<'b> Value<'b> {
     pub(crate) fn field_with_invalid_text(&self) -> Option<&'b [u8]> {
         let Self::Map(fields) = self else { return None };
         let mut texts = fields.iter().filter(|(name, _)| !BINARY_FIELDS.contains(name));
-        texts.find_map(|(name, value)| value.invalid_text_in(name))
+        texts.find_map(|(name, value)| value.find_invalid_text(name))
     }
 
-    fn invalid_text_in(&self, field: &'b [u8]) -> Option<&'b [u8]> {
+    fn find_invalid_text(&self, field: &'b [u8]) -> Option<&'b [u8]> {
         match self {
-            Self::List(items) => items.iter().find_map(|item| item.invalid_text_in(field)),
+            Self::List(items) => items.iter().find_map(|item| item.find_invalid_text(field)),
             Self::Map(fields) => {
                 fields.iter().find_map(|(name, value)| match std::str::from_utf8(name) {
-                    Ok(_) => value.invalid_text_in(name),
+                    Ok(_) => value.find_invalid_text(name),
                     Err(_) => Some(field),
                 })
             }

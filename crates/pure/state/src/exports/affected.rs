@@ -63,7 +63,7 @@ impl Affected {
             return;
         }
         let parts = touched.key.parts();
-        let part = |at: usize| parts.get(at).map_or("", String::as_str);
+        let part = |position: usize| parts.get(position).map_or("", String::as_str);
         if touched.table == TableId::Ca {
             self.roots = true;
             return;

@@ -284,8 +284,8 @@ impl Reader<'_> {
     pub(super) fn intentions_to(&self, services: &[Service]) -> Vec<Arc<ConfigEntry>> {
         let mut keys = BTreeSet::new();
         for Service { name, tenancy } in services {
-            let everywhere = Tenancy::all_namespaces(&tenancy.partition);
-            for (tenancy, name) in [(tenancy, &**name), (tenancy, "*"), (&everywhere, "*")] {
+            let all_namespaces = Tenancy::all_namespaces(&tenancy.partition);
+            for (tenancy, name) in [(tenancy, &**name), (tenancy, "*"), (&all_namespaces, "*")] {
                 keys.insert(config_key(tenancy, "service-intentions", name));
             }
         }

@@ -170,8 +170,8 @@ fn group_by_folder(entries: Vec<Arc<KvEntry>>, prefix: &str, separator: &str) ->
 
 /// Returns the key up to and including the first separator after the prefix.
 fn folder<'k>(key: &'k str, prefix: &str, separator: &str) -> Option<&'k str> {
-    let at = key.get(prefix.len()..)?.find(separator).filter(|_| !separator.is_empty())?;
-    key.get(..prefix.len() + at + separator.len())
+    let offset = key.get(prefix.len()..)?.find(separator).filter(|_| !separator.is_empty())?;
+    key.get(..prefix.len() + offset + separator.len())
 }
 
 #[cfg(test)]

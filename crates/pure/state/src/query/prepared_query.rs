@@ -231,8 +231,8 @@ fn longest_matching_template(reader: &Reader<'_>, partition: &str, name: &str) -
             return Some(id.clone());
         }
         let pairs = candidate.char_indices().zip(prefix.chars());
-        let common = pairs.take_while(|((_, one), other)| one == other).last();
-        candidate.truncate(common.map_or(0, |((at, last), _)| at + last.len_utf8()));
+        let common = pairs.take_while(|((_, left), right)| left == right).last();
+        candidate.truncate(common.map_or(0, |((offset, last), _)| offset + last.len_utf8()));
     }
 }
 

@@ -51,8 +51,8 @@ fn named(path: &str) -> String {
 }
 
 /// Formats a "did you mean" suffix.
-fn proposed(meant: &Option<&str>) -> String {
-    meant.map_or_else(String::new, |meant| format!("; did you mean {meant}?"))
+fn proposed(suggestion: &Option<&str>) -> String {
+    suggestion.map_or_else(String::new, |suggestion| format!("; did you mean {suggestion}?"))
 }
 
 impl Problem {

@@ -12,15 +12,18 @@ const PROBES: [(&str, Probe); 8] = [
     ("number", |fields| fields.number::<i64>("X").to_string()),
     ("flag", |fields| fields.flag("X").unwrap_or_default().to_string()),
     ("duration", |fields| fields.duration("X").unwrap_or_default().to_string()),
-    ("texts", |fields| format!("{:?}", fields.texts("X"))),
-    ("map", |fields| format!("{:?}", fields.text_map("X"))),
+    ("texts", |fields| format!("{:?}", fields.strings("X"))),
+    ("map", |fields| format!("{:?}", fields.string_map("X"))),
     ("object", |fields| fields.nested("X", |x| x.text("A")).unwrap_or_default().to_string()),
     ("objects", |fields| format!("{:?}", fields.objects("X", |x| x.text("A")))),
 ];
 
 /// Runs every probe on `value`, and returns the names and results of the successful probes as a
 /// comma-separated list.
-fn accepting_readers(value: &Value, read: impl Fn(&Value, Probe) -> Option<String>) -> String {
+fn describe_successful_probes(
+    value: &Value,
+    read: impl Fn(&Value, Probe) -> Option<String>,
+) -> String {
     let body = json!({"X": value});
     let results =
         PROBES.iter().filter_map(|(kind, probe)| Some(format!("{kind} {}", read(&body, *probe)?)));
@@ -28,11 +31,11 @@ fn accepting_readers(value: &Value, read: impl Fn(&Value, Probe) -> Option<Strin
 }
 
 fn read_strictly(value: Value) -> String {
-    accepting_readers(&value, |body, probe| decode(body, probe).ok())
+    describe_successful_probes(&value, |body, probe| decode(body, probe).ok())
 }
 
 fn read_weakly(value: Value) -> String {
-    accepting_readers(&value, |body, probe| {
+    describe_successful_probes(&value, |body, probe| {
         let mut problems = Vec::new();
         let read = read_object("", body, &mut problems, probe);
         problems.is_empty().then_some(read)

@@ -65,7 +65,7 @@ impl Number {
             if digits.is_empty() && decimals.is_empty() {
                 return None;
             }
-            number.add_decimals(decimals);
+            number.push_fraction_digits(decimals);
         } else if digits.is_empty() {
             return None;
         }
@@ -74,7 +74,7 @@ impl Number {
 
     /// Appends fractional digits to the number. Digits that would overflow 63 bits are dropped,
     /// because they amount to less than a nanosecond in any unit.
-    fn add_decimals(&mut self, decimals: &str) {
+    fn push_fraction_digits(&mut self, decimals: &str) {
         for digit in decimals.bytes() {
             let next = self.fraction.checked_mul(10);
             let next = next.and_then(|value| value.checked_add(u64::from(digit - b'0')));

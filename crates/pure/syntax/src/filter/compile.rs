@@ -76,7 +76,7 @@ impl Compiler {
     fn compile_comparison(&mut self, comparison: Match) -> Result<Comparison, Problem> {
         let Match { selector, operator, value } = comparison;
         let kind = resolve_selector(Kind::Object(self.row), &selector)?;
-        if !supports_verb(kind, operator.kind) {
+        if !supports_operator(kind, operator.kind) {
             let selector = selector.join(".");
             return Err(Problem::Operator { operator: operator.name(), selector });
         }
@@ -128,8 +128,8 @@ fn resolve_selector(row: Kind, selector: &[String]) -> Result<Kind, Problem> {
     Ok(kind)
 }
 
-fn supports_verb(kind: Kind, verb: OperatorKind) -> bool {
-    match verb {
+fn supports_operator(kind: Kind, operator: OperatorKind) -> bool {
+    match operator {
         OperatorKind::Equal => kind.is_scalar(),
         OperatorKind::Matches => kind == Kind::String,
         OperatorKind::IsEmpty => matches!(kind, Kind::List(_) | Kind::Map(_)),

@@ -49,16 +49,16 @@ impl Parser<'_> {
     /// Parses one or more operands separated by `keyword`.
     fn parse_joined(
         &mut self,
-        word: &str,
+        keyword: &str,
         operand: fn(&mut Self) -> Result<Expression, Problem>,
         join: fn(Vec<Expression>) -> Expression,
     ) -> Result<Expression, Problem> {
         let first = operand(self)?;
-        if !self.scanner.eat_keywords_and_whitespace(&[word]) {
+        if !self.scanner.eat_keywords_and_whitespace(&[keyword]) {
             return Ok(first);
         }
         let mut operands = vec![first, operand(self)?];
-        while self.scanner.eat_keywords_and_whitespace(&[word]) {
+        while self.scanner.eat_keywords_and_whitespace(&[keyword]) {
             operands.push(operand(self)?);
         }
         Ok(join(operands))

@@ -47,9 +47,10 @@ impl<'a> Scanner<'a> {
 
     /// Consumes a sequence of keywords, each preceded by whitespace. Returns `false` and consumes
     /// nothing if any keyword is missing.
-    pub(super) fn eat_keywords(&mut self, words: &[&str]) -> bool {
+    pub(super) fn eat_keywords(&mut self, keywords: &[&str]) -> bool {
         let mut lookahead = *self;
-        let found = words.iter().all(|word| lookahead.skip_whitespace() && lookahead.eat(word));
+        let found =
+            keywords.iter().all(|keyword| lookahead.skip_whitespace() && lookahead.eat(keyword));
         if found {
             *self = lookahead;
         }
@@ -57,9 +58,9 @@ impl<'a> Scanner<'a> {
     }
 
     /// Like [`Self::eat_keywords`], but also requires and consumes trailing whitespace.
-    pub(super) fn eat_keywords_and_whitespace(&mut self, words: &[&str]) -> bool {
+    pub(super) fn eat_keywords_and_whitespace(&mut self, keywords: &[&str]) -> bool {
         let mut lookahead = *self;
-        let found = lookahead.eat_keywords(words) && lookahead.skip_whitespace();
+        let found = lookahead.eat_keywords(keywords) && lookahead.skip_whitespace();
         if found {
             *self = lookahead;
         }

@@ -30,7 +30,7 @@ impl Fields {
     fn read(text: &str) -> Option<Self> {
         let mut reader = Reader { rest: text.as_bytes() };
         let mut fields = Self {
-            year: reader.number(4)?,
+            year: reader.parse_digits(4)?,
             month: 0,
             day: 0,
             hour: 0,
@@ -41,14 +41,14 @@ impl Fields {
             offset_hours: 0,
             offset_minutes: 0,
         };
-        fields.month = reader.skip(b'-')?.number(2)?;
-        fields.day = reader.skip(b'-')?.number(2)?;
-        fields.hour = reader.skip(b'T')?.number(2)?;
-        fields.minute = reader.skip(b':')?.number(2)?;
-        fields.second = reader.skip(b':')?.number(2)?;
+        fields.month = reader.skip(b'-')?.parse_digits(2)?;
+        fields.day = reader.skip(b'-')?.parse_digits(2)?;
+        fields.hour = reader.skip(b'T')?.parse_digits(2)?;
+        fields.minute = reader.skip(b':')?.parse_digits(2)?;
+        fields.second = reader.skip(b':')?.parse_digits(2)?;
         // Go also accepts a decimal comma.
         if reader.skip(b'.').is_some() || reader.skip(b',').is_some() {
-            fields.nanoseconds = reader.decimals()?;
+            fields.nanoseconds = reader.parse_fraction_nanos()?;
         }
         if reader.skip(b'Z').is_none() {
             fields.offset_sign = if reader.skip(b'-').is_some() {
@@ -57,8 +57,8 @@ impl Fields {
                 reader.skip(b'+')?;
                 1
             };
-            fields.offset_hours = reader.number(2)?;
-            fields.offset_minutes = reader.skip(b':')?.number(2)?;
+            fields.offset_hours = reader.parse_digits(2)?;
+            fields.offset_minutes = reader.skip(b':')?.parse_digits(2)?;
         }
         reader.rest.is_empty().then_some(fields)
     }
@@ -103,12 +103,13 @@ impl Reader<'_> {
     }
 
     /// Parses exactly `digits` decimal digits.
-    fn number(&mut self, digits: usize) -> Option<i64> {
-        (0..digits).try_fold(0, |number, _| Some(number * 10 + i64::from(self.digit()?)))
+    fn parse_digits(&mut self, digits: usize) -> Option<i64> {
+        (0..digits)
+            .try_fold(0, |parse_digits, _| Some(parse_digits * 10 + i64::from(self.digit()?)))
     }
 
     /// Parses one or more fractional digits into nanoseconds.
-    fn decimals(&mut self) -> Option<u32> {
+    fn parse_fraction_nanos(&mut self) -> Option<u32> {
         let mut scale = 100_000_000;
         let mut nanoseconds = u32::from(self.digit()?) * scale;
         while let Some(digit) = self.digit() {

@@ -8,7 +8,7 @@ use super::{HclError, cursor::Cursor};
 /// For `<<`, the body is returned verbatim, followed by the indentation of the closing marker. For
 /// `<<-`, that indentation is instead stripped from every line, provided that all lines start with
 /// it.
-pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
+pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
     cursor.bump();
     if !cursor.eat('<') {
         return Err(cursor.error("heredoc expected second '<', didn't see it"));

@@ -65,11 +65,11 @@ impl Node {
 }
 
 impl Document {
-    fn note_extension(&mut self, position: Position, message: impl Into<String>) {
+    fn record_extension(&mut self, position: Position, message: impl Into<String>) {
         self.extension.get_or_insert_with(|| position.error(message));
     }
 
-    fn note_defect(&mut self, position: Position, message: impl Into<String>) {
+    fn record_defect(&mut self, position: Position, message: impl Into<String>) {
         self.defect.get_or_insert_with(|| position.error(message));
     }
 }

@@ -42,12 +42,13 @@ fn scan<'a>(cursor: &mut Cursor<'a>) -> Result<Token<'a>, HclError> {
     let (position, start) = (cursor.position(), cursor.rest());
     let kind = match cursor.peek() {
         None => Kind::EndOfFile,
-        Some('"') => Kind::String(quoted::read(cursor)?),
-        Some('<') => Kind::Heredoc(heredoc::read(cursor)?),
-        Some(_) if number::starts_with_number(start) => number::read(cursor)?,
+        Some('"') => Kind::String(quoted::parse(cursor)?),
+        Some('<') => Kind::Heredoc(heredoc::parse(cursor)?),
+        Some(_) if number::starts_with_number(start) => number::scan(cursor)?,
         Some(first) if starts_identifier(first) => scan_identifier(cursor),
         Some(first) => {
-            let kind = punctuation(first).ok_or_else(|| illegal_char_error(first, position))?;
+            let kind =
+                punctuation_kind(first).ok_or_else(|| illegal_char_error(first, position))?;
             cursor.bump();
             kind
         }
@@ -109,7 +110,7 @@ fn starts_identifier(c: char) -> bool {
 /// Returns the error for an illegal character, with a hint for typographic quotes and no-break
 /// spaces.
 fn illegal_char_error(c: char, position: Position) -> HclError {
-    let advice = match c {
+    let message = match c {
         '\0' => return position.error("unexpected null character (0x00)"),
         '\u{a0}' => "illegal char: no-break space; use a regular space",
         '“' => "illegal char: “ is a typographic quote; write \"",
@@ -119,10 +120,10 @@ fn illegal_char_error(c: char, position: Position) -> HclError {
         '’' => "illegal char: ’ is a typographic quote; write \"",
         _ => return position.error("illegal char"),
     };
-    position.error(advice).with_kind(HclErrorKind::LookalikeCharacter)
+    position.error(message).with_kind(HclErrorKind::LookalikeCharacter)
 }
 
-fn punctuation(c: char) -> Option<Kind> {
+fn punctuation_kind(c: char) -> Option<Kind> {
     Some(match c {
         '{' => Kind::LeftBrace,
         '}' => Kind::RightBrace,

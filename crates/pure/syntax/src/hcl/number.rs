@@ -15,7 +15,7 @@ pub(super) fn starts_with_number(text: &str) -> bool {
 }
 
 /// Parses a number together with any adjacent letters, so that `10s` gets a specific error.
-pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<Kind, HclError> {
+pub(super) fn scan(cursor: &mut Cursor<'_>) -> Result<Kind, HclError> {
     let (position, start) = (cursor.position(), cursor.rest());
     let mut previous = cursor.bump();
     while let Some(next) = cursor.peek() {
@@ -52,9 +52,14 @@ fn value(text: &str, position: Position) -> Result<Kind, HclError> {
     })
 }
 
-fn parse_integer(negative: bool, digits: &str, radix: u32, illegal: &str) -> Result<Kind, String> {
+fn parse_integer(
+    negative: bool,
+    digits: &str,
+    radix: u32,
+    error_message: &str,
+) -> Result<Kind, String> {
     if digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
-        return Err(illegal.to_owned());
+        return Err(error_message.to_owned());
     }
     let magnitude = u64::from_str_radix(digits, radix).ok();
     magnitude

@@ -7,7 +7,7 @@ use crate::escape::{self, Escaped};
 ///
 /// Inside `${…}`, braces nest, quotes and newlines do not end the string, and escapes are validated
 /// but not decoded.
-pub(super) fn read(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
+pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
     let start = cursor.position();
     cursor.bump();
     let mut bytes = Vec::new();

@@ -7,13 +7,13 @@ use serde_json::json;
 
 use super::*;
 
-fn value(text: &str) -> Value {
+fn parse_ok(text: &str) -> Value {
     parse(text).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
 fn parse_error(text: &str) -> String {
     match parse(text) {
-        Ok(value) => panic!("{text}: {value}"),
+        Ok(parse_ok) => panic!("{text}: {parse_ok}"),
         Err(error) => error.to_string(),
     }
 }
@@ -38,7 +38,7 @@ fn parses_config_entry_with_blocks_in_lists() {
             { "Name": "backend-service", "Consumers": [{ "PeerName": "cluster-02" }] },
         ],
     });
-    assert_eq!(value(text), expected);
+    assert_eq!(parse_ok(text), expected);
 }
 
 #[test]
@@ -57,15 +57,15 @@ fn blocks_become_lists_of_objects_and_labels_nest() {
         ("", json!({})),
         ("# nothing", json!({})),
     ] {
-        assert_eq!(value(text), expected, "{text}");
+        assert_eq!(parse_ok(text), expected, "{text}");
     }
 }
 
 #[test]
 fn repeated_key_replaces_scalars_and_extends_lists() {
-    assert_eq!(value("a = 1\na = 2"), json!({ "a": 2 }));
-    assert_eq!(value("a = [1]\na = [2]"), json!({ "a": [1, 2] }));
-    assert_eq!(value("a { x = 1 }\na = [{ y = 2 }]"), json!({ "a": [{ "x": 1 }, { "y": 2 }] }));
+    assert_eq!(parse_ok("a = 1\na = 2"), json!({ "a": 2 }));
+    assert_eq!(parse_ok("a = [1]\na = [2]"), json!({ "a": [1, 2] }));
+    assert_eq!(parse_ok("a { x = 1 }\na = [{ y = 2 }]"), json!({ "a": [{ "x": 1 }, { "y": 2 }] }));
     let mixed = "key 'a' is set both as a single value and as a list or block: remove one";
     assert_eq!(parse_error("a = 1\na {}"), format!("At 2:3: {mixed}"));
     assert_eq!(parse_error("a {}\na = 1"), format!("At 2:3: {mixed}"));
@@ -85,7 +85,7 @@ fn separators_comments_and_keys() {
         ("a = [,1,,[2] [true]]", json!({ "a": [1, [2], [true]] })),
         ("a = 1\r\nb = 2\r\n", json!({ "a": 1, "b": 2 })),
     ] {
-        assert_eq!(value(text), expected, "{text}");
+        assert_eq!(parse_ok(text), expected, "{text}");
     }
 }
 
@@ -108,7 +108,7 @@ fn numbers() {
         ("9223372036854775807", json!(i64::MAX)),
         ("-9223372036854775808", json!(i64::MIN)),
     ] {
-        assert_eq!(value(&format!("a = {text}")), json!({ "a": expected }), "{text}");
+        assert_eq!(parse_ok(&format!("a = {text}")), json!({ "a": expected }), "{text}");
     }
     for (text, expected) in [
         ("0x", "illegal hexadecimal number"),
@@ -133,7 +133,7 @@ fn strings_and_their_escapes() {
         (r#""${\"b\"}""#, r#"${\"b\"}"#),
         ("\"${a\nb}\"", "${a\nb}"),
     ] {
-        assert_eq!(value(&format!("a = {text}")), json!({ "a": expected }), "{text}");
+        assert_eq!(parse_ok(&format!("a = {text}")), json!({ "a": expected }), "{text}");
     }
     for (text, column) in [
         (r#""\q""#, 7),
@@ -162,8 +162,8 @@ fn heredocs() {
         ("<<-EOF\n  x\n y\n  EOF\n", "  x\n y\n"),
         ("<<-EOF\nx\nEOF\n", "x\n"),
     ] {
-        assert_eq!(value(&format!("a = {text}")), json!({ "a": expected }), "{text}");
-        let followed = value(&format!("a = {text}\nb = 1"));
+        assert_eq!(parse_ok(&format!("a = {text}")), json!({ "a": expected }), "{text}");
+        let followed = parse_ok(&format!("a = {text}\nb = 1"));
         assert_eq!(followed, json!({ "a": expected, "b": 1 }), "{text}");
     }
     for (text, expected) in [
@@ -221,7 +221,7 @@ fn json_gets_the_same_shape() {
         "a": [{ "b": [{ "c": null }] }, [1]],
         "acl": [{ "tokens": [{}] }],
     });
-    assert_eq!(value(text), expected);
+    assert_eq!(parse_ok(text), expected);
     assert_eq!(parse_error("{\n \"a\": }"), "At 2:7: expected value");
     assert_eq!(parse_error("{} x"), "At 1:4: trailing characters");
     assert_eq!(parse_error("{"), "At 1:1: EOF while parsing an object");
@@ -232,7 +232,7 @@ fn as_object_accepts_objects_and_block_lists() {
     assert_eq!(as_object(&json!({ "a": 1 })).as_deref(), json!({ "a": 1 }).as_object());
     assert_eq!(as_object(&json!([{ "a": 1 }])).as_deref(), json!({ "a": 1 }).as_object());
     let blocks =
-        value("t { a = 1, l = [1], s { x = 1 } } t { a = 2, l = [2], s { y = 2 }, b = 3 }");
+        parse_ok("t { a = 1, l = [1], s { x = 1 } } t { a = 2, l = [2], s { y = 2 }, b = 3 }");
     let merged = json!({ "a": 2, "l": [1, 2], "s": [{ "x": 1 }, { "y": 2 }], "b": 3 });
     assert_eq!(as_object(&blocks["t"]).as_deref(), merged.as_object());
     for none in [json!([]), json!(null), json!(1), json!([1]), json!([{}, 1]), json!([[{}]])] {
@@ -267,7 +267,7 @@ fn parses_large_documents() {
         writeln!(text, "key{index} = [\"some text\", {index}] # comment")
             .expect("writing to a String cannot fail");
     }
-    assert_eq!(value(&text).as_object().map(serde_json::Map::len), Some(50_000));
+    assert_eq!(parse_ok(&text).as_object().map(serde_json::Map::len), Some(50_000));
 }
 
 /// Returns a strategy that generates nested booleans, integers, strings, lists and blocks, in the
@@ -288,8 +288,8 @@ fn any_value() -> impl Strategy<Value = Value> {
 }
 
 /// Serializes a value as HCL.
-fn write_hcl(value: &Value, out: &mut String) {
-    match value {
+fn write_hcl(parse_ok: &Value, out: &mut String) {
+    match parse_ok {
         Value::String(text) => {
             out.push('"');
             for c in text.chars() {
@@ -342,8 +342,8 @@ proptest! {
             0..40,
         ),
     ) {
-        if let Ok(value) = parse(&words.concat()) {
-            prop_assert!(value.is_object());
+        if let Ok(parse_ok) = parse(&words.concat()) {
+            prop_assert!(parse_ok.is_object());
         }
     }
 }

@@ -33,14 +33,14 @@ impl<'t, 'n> Parser<'t, 'n> {
                 output.push_str("${");
                 self.rest = rest;
             } else if self.eat("${") {
-                output.push_str(&self.nested(Self::eval_conditional)?.to_string());
+                output.push_str(&self.with_deeper_nesting(Self::eval_conditional)?.to_string());
                 self.expect("}", "\"}\"")?;
             } else if in_quotes && self.eat("\"") {
                 return Ok(output);
             } else {
                 let Some(ch) = self.next_char() else {
                     return if in_quotes {
-                        Err(self.unexpected("a closing quote"))
+                        Err(self.unexpected_input_error("a closing quote"))
                     } else {
                         Ok(output)
                     };
@@ -50,7 +50,7 @@ impl<'t, 'n> Parser<'t, 'n> {
                         Some('n') => '\n',
                         Some('t') => '\t',
                         Some(other) => other,
-                        None => return Err(self.unexpected("a closing quote")),
+                        None => return Err(self.unexpected_input_error("a closing quote")),
                     },
                     ch => ch,
                 });
@@ -67,9 +67,9 @@ impl<'t, 'n> Parser<'t, 'n> {
         let Value::Bool(condition) = value else {
             return Err(Problem::InvalidOperation("a conditional with a non-boolean condition"));
         };
-        let first = self.nested(Self::eval_conditional)?;
+        let first = self.with_deeper_nesting(Self::eval_conditional)?;
         self.expect(":", "\":\"")?;
-        let second = self.nested(Self::eval_conditional)?;
+        let second = self.with_deeper_nesting(Self::eval_conditional)?;
         Ok(if condition { first } else { second })
     }
 
@@ -85,13 +85,13 @@ impl<'t, 'n> Parser<'t, 'n> {
 
     fn eval_unary(&mut self) -> Result<Value, Problem> {
         if self.eat_token("!") {
-            return match self.nested(Self::eval_unary)? {
+            return match self.with_deeper_nesting(Self::eval_unary)? {
                 Value::Bool(flag) => Ok(Value::Bool(!flag)),
                 _ => Err(Problem::InvalidOperation("the negation of a non-boolean")),
             };
         }
         if self.eat_token("-") {
-            let value = self.nested(Self::eval_unary)?;
+            let value = self.with_deeper_nesting(Self::eval_unary)?;
             return apply_operator("-", &Value::Number(0), &value);
         }
         self.eval_primary()
@@ -99,21 +99,23 @@ impl<'t, 'n> Parser<'t, 'n> {
 
     fn eval_primary(&mut self) -> Result<Value, Problem> {
         if self.eat_token("\"") {
-            return Ok(Value::Text(self.nested(|parser| parser.interpolate_text(true))?));
+            return Ok(Value::Text(
+                self.with_deeper_nesting(|parser| parser.interpolate_text(true))?,
+            ));
         }
         if self.eat_token("(") {
-            let value = self.nested(Self::eval_conditional)?;
+            let value = self.with_deeper_nesting(Self::eval_conditional)?;
             self.expect(")", "\")\"")?;
             return Ok(value);
         }
-        let is_in_word = |ch: char| ch.is_alphanumeric() || "._-".contains(ch);
+        let is_identifier_char = |ch: char| ch.is_alphanumeric() || "._-".contains(ch);
         let end = match self.rest.starts_with(|ch: char| ch.is_ascii_digit()) {
             true => self.rest.find(|ch: char| !ch.is_ascii_digit()),
-            false => self.rest.find(|ch: char| !is_in_word(ch)),
+            false => self.rest.find(|ch: char| !is_identifier_char(ch)),
         };
         let (word, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         if word.is_empty() {
-            return Err(self.unexpected("a value"));
+            return Err(self.unexpected_input_error("a value"));
         }
         self.rest = rest;
         if let Ok(number) = word.parse() {
@@ -123,7 +125,7 @@ impl<'t, 'n> Parser<'t, 'n> {
             return Ok(Value::Bool(flag));
         }
         if self.eat_token("(") {
-            let argument = self.nested(Self::eval_conditional)?;
+            let argument = self.with_deeper_nesting(Self::eval_conditional)?;
             self.expect(")", "\")\"")?;
             let result = self.scope.call(word, &argument);
             return result
@@ -134,7 +136,7 @@ impl<'t, 'n> Parser<'t, 'n> {
         value.map(Value::Text).ok_or_else(|| Problem::UnknownVariable(word.to_owned()))
     }
 
-    fn nested<T>(
+    fn with_deeper_nesting<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, Problem>,
     ) -> Result<T, Problem> {
@@ -167,10 +169,10 @@ impl<'t, 'n> Parser<'t, 'n> {
     }
 
     fn expect(&mut self, token: &str, expected: &'static str) -> Result<(), Problem> {
-        if self.eat_token(token) { Ok(()) } else { Err(self.unexpected(expected)) }
+        if self.eat_token(token) { Ok(()) } else { Err(self.unexpected_input_error(expected)) }
     }
 
-    fn unexpected(&self, expected: &'static str) -> Problem {
+    fn unexpected_input_error(&self, expected: &'static str) -> Problem {
         let next = self.rest.chars().next();
         let found = next.map_or_else(|| "end of input".to_owned(), |ch| format!("{ch:?}"));
         Problem::Unexpected { expected, found: found.replace('\'', "\"") }

@@ -35,7 +35,8 @@ const POSIX_CLASSES: [(&str, &[(char, char)]); 14] = [
 /// A superset of the few thousand characters that have case variants. A class is intersected with
 /// this set before case folding, which makes folding a wide class about a hundred times cheaper.
 static CASED_CHARS: LazyLock<ClassUnicode> = LazyLock::new(|| {
-    from_tables(r"[\p{Cased}\p{Changes_When_Casemapped}]").unwrap_or_else(ClassUnicode::empty)
+    lookup_unicode_class(r"[\p{Cased}\p{Changes_When_Casemapped}]")
+        .unwrap_or_else(ClassUnicode::empty)
 });
 
 /// A parser for character classes. It consumes input from `rest` and deducts the size of each class
@@ -67,10 +68,10 @@ impl ClassParser<'_, '_> {
             }
             match self.parse_class_escape()? {
                 Some(class) => named.extend_from_slice(class.ranges()),
-                None => explicit.extend(self.range()?),
+                None => explicit.extend(self.parse_range()?),
             }
         }
-        let mut class = self.finish(ClassUnicode::new(explicit), false)?;
+        let mut class = self.fold_and_negate(ClassUnicode::new(explicit), false)?;
         class.union(&ClassUnicode::new(named));
         if is_negated {
             class.negate();
@@ -98,7 +99,7 @@ impl ClassParser<'_, '_> {
             _ => return Ok(None),
         };
         *self.rest = rest;
-        self.finish(class, is_negated).map(Some)
+        self.fold_and_negate(class, is_negated).map(Some)
     }
 
     /// Returns a class that matches `code_point`, and its case variants if case is ignored. The
@@ -123,10 +124,10 @@ impl ClassParser<'_, '_> {
         let (_, ranges) =
             POSIX_CLASSES.iter().find(|(known, _)| *known == plain).ok_or(UNKNOWN_CLASS)?;
         *self.rest = rest;
-        self.finish(from_ranges(ranges), name.starts_with('^')).map(Some)
+        self.fold_and_negate(from_ranges(ranges), name.starts_with('^')).map(Some)
     }
 
-    fn range(&mut self) -> Result<Option<ClassUnicodeRange>, PatternError> {
+    fn parse_range(&mut self) -> Result<Option<ClassUnicodeRange>, PatternError> {
         let low = self.code_point()?;
         let is_range = !self.rest.starts_with("-]") && self.eat("-");
         let high = if is_range { self.code_point()? } else { low };
@@ -150,7 +151,7 @@ impl ClassParser<'_, '_> {
 
     /// Applies case folding and then negation, in that order, so that `(?i)\W` matches neither `k`
     /// nor the Kelvin sign.
-    fn finish(
+    fn fold_and_negate(
         &mut self,
         mut class: ClassUnicode,
         is_negated: bool,
@@ -160,7 +161,8 @@ impl ClassParser<'_, '_> {
             let mut cased = CASED_CHARS.clone();
             cased.intersect(&class);
             self.charge(
-                CASED_CHARS.ranges().len() + cased.iter().map(|range| range.len()).sum::<usize>(),
+                CASED_CHARS.ranges().len()
+                    + cased.iter().map(|parse_range| parse_range.len()).sum::<usize>(),
             )?;
             cased.case_fold_simple();
             class.union(&cased);
@@ -199,12 +201,14 @@ fn unicode_class(name: &str) -> Option<ClassUnicode> {
     if ["Cs", "Surrogate"].iter().any(|known| known.eq_ignore_ascii_case(name)) {
         return Some(ClassUnicode::empty());
     }
-    ["gc", "sc"].iter().find_map(|property| from_tables(&format!(r"\p{{{property}={name}}}")))
+    ["gc", "sc"]
+        .iter()
+        .find_map(|property| lookup_unicode_class(&format!(r"\p{{{property}={name}}}")))
 }
 
 /// Looks up a class such as `\p{Greek}` in the Unicode tables of `regex_syntax`. That crate exposes
 /// its tables only through its parser.
-fn from_tables(class: &str) -> Option<ClassUnicode> {
+fn lookup_unicode_class(class: &str) -> Option<ClassUnicode> {
     match regex_syntax::parse(class).ok()?.into_kind() {
         HirKind::Class(Class::Unicode(class)) => Some(class),
         HirKind::Literal(literal) => {

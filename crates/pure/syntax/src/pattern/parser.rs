@@ -2,7 +2,7 @@
 
 use regex_syntax::hir::{Capture, Class, Dot, Hir, HirKind, Look, Repetition};
 
-use super::{Budget, MAX_DEPTH, Parsed, PatternError, class::ClassParser, escape};
+use super::{Budget, MAX_DEPTH, ParsedPattern, PatternError, class::ClassParser, escape};
 
 /// Maximum count of a repetition, and maximum product of nested counts, as in Go.
 const MAX_REPEAT: u32 = 1_000;
@@ -20,7 +20,7 @@ const INVALID_GROUP_FLAGS: PatternError = PatternError::Syntax(
 );
 
 /// Parses a whole pattern, and deducts the size of its syntax tree from the `memory` budget.
-pub(super) fn parse(text: &str, memory: &mut Budget) -> Result<Parsed, PatternError> {
+pub(super) fn parse(text: &str, memory: &mut Budget) -> Result<ParsedPattern, PatternError> {
     let mut parser = Parser {
         rest: text,
         memory,
@@ -28,7 +28,7 @@ pub(super) fn parse(text: &str, memory: &mut Budget) -> Result<Parsed, PatternEr
         last_group: FIRST_GROUP,
         open_groups: 0,
     };
-    let whole = parser.alternation()?;
+    let whole = parser.parse_alternation()?;
     if !parser.rest.is_empty() {
         return Err(PatternError::Syntax("unmatched closing parenthesis"));
     }
@@ -41,7 +41,7 @@ pub(super) fn parse(text: &str, memory: &mut Budget) -> Result<Parsed, PatternEr
         let skip = Hir::repetition(Repetition { min: 0, max: None, greedy: false, sub });
         hir = Hir::concat(vec![Hir::look(Look::Start), skip, hir]);
     }
-    Ok(Parsed { hir, first_group: FIRST_GROUP as usize, groups: parser.last_group as usize })
+    Ok(ParsedPattern { hir, first_group: FIRST_GROUP as usize, groups: parser.last_group as usize })
 }
 
 #[derive(Clone, Copy, Default)]
@@ -57,26 +57,26 @@ struct Node {
     /// Height of the syntax tree rooted at this node.
     depth: u32,
     /// Largest product of nested repeat counts.
-    repeats: u32,
+    repeat_product: u32,
 }
 
 impl Node {
     const fn leaf(hir: Hir) -> Self {
-        Self { hir, depth: 0, repeats: 1 }
+        Self { hir, depth: 0, repeat_product: 1 }
     }
 
-    fn wrapped(self, wrap: impl FnOnce(Hir) -> Hir) -> Result<Self, PatternError> {
+    fn wrap(self, wrap: impl FnOnce(Hir) -> Hir) -> Result<Self, PatternError> {
         if self.depth >= MAX_DEPTH {
             return Err(PatternError::TooDeep);
         }
-        Ok(Self { hir: wrap(self.hir), depth: self.depth + 1, repeats: self.repeats })
+        Ok(Self { hir: wrap(self.hir), depth: self.depth + 1, repeat_product: self.repeat_product })
     }
 
-    fn joined(nodes: Vec<Self>, join: fn(Vec<Hir>) -> Hir) -> Self {
+    fn join(nodes: Vec<Self>, join: fn(Vec<Hir>) -> Hir) -> Self {
         let child_depth = nodes.iter().map(|node| node.depth).max().unwrap_or(0);
         let depth = child_depth + u32::from(nodes.len() > 1);
-        let repeats = nodes.iter().map(|node| node.repeats).max().unwrap_or(1);
-        Self { hir: join(nodes.into_iter().map(|node| node.hir).collect()), depth, repeats }
+        let repeat_product = nodes.iter().map(|node| node.repeat_product).max().unwrap_or(1);
+        Self { hir: join(nodes.into_iter().map(|node| node.hir).collect()), depth, repeat_product }
     }
 }
 
@@ -90,11 +90,11 @@ struct Parser<'t, 'm> {
 }
 
 impl<'t> Parser<'t, '_> {
-    fn alternation(&mut self) -> Result<Node, PatternError> {
-        let mut branches = vec![self.sequence()?];
+    fn parse_alternation(&mut self) -> Result<Node, PatternError> {
+        let mut branches = vec![self.parse_sequence()?];
         while self.eat("|") {
             self.charge(NODE_BYTES)?;
-            branches.push(self.sequence()?);
+            branches.push(self.parse_sequence()?);
         }
         // `Hir::alternation` merges character class branches one at a time, which takes quadratic
         // time. Deduct that cost from the budget first.
@@ -103,10 +103,10 @@ impl<'t> Parser<'t, '_> {
             _ => 0,
         });
         self.charge(ranges.sum::<u64>() * branches.len() as u64)?;
-        Ok(Node::joined(branches, Hir::alternation))
+        Ok(Node::join(branches, Hir::alternation))
     }
 
-    fn sequence(&mut self) -> Result<Node, PatternError> {
+    fn parse_sequence(&mut self) -> Result<Node, PatternError> {
         let (mut items, mut follows_repetition) = (Vec::new(), false);
         while !self.rest.is_empty() && !self.rest.starts_with(['|', ')']) {
             self.charge(NODE_BYTES)?;
@@ -121,10 +121,10 @@ impl<'t> Parser<'t, '_> {
                 ));
             }
             let missing = PatternError::Syntax("repetition operator missing expression");
-            let repeated = self.repetition(items.pop().ok_or(missing)?, counts)?;
+            let repeated = self.apply_repetition(items.pop().ok_or(missing)?, counts)?;
             items.push(repeated);
         }
-        Ok(Node::joined(items, Hir::concat))
+        Ok(Node::join(items, Hir::concat))
     }
 
     /// Parses a repetition operator, if one is next, into its minimum and maximum.
@@ -136,33 +136,34 @@ impl<'t> Parser<'t, '_> {
         }
         let Some((min, max, rest)) = parse_braced_counts(self.rest) else { return Ok(None) };
         self.rest = rest;
-        let largest = max.unwrap_or(min);
-        if largest < min || largest > MAX_REPEAT {
+        let upper_bound = max.unwrap_or(min);
+        if upper_bound < min || upper_bound > MAX_REPEAT {
             Err(INVALID_REPEAT_COUNT)
         } else {
             Ok(Some((min, max)))
         }
     }
 
-    fn repetition(
+    fn apply_repetition(
         &mut self,
         item: Node,
         (min, max): (u32, Option<u32>),
     ) -> Result<Node, PatternError> {
         let greedy = self.eat("?") == self.flags.swap_greed;
-        let repeats = if max == Some(0) { 1 } else { item.repeats * max.unwrap_or(min).max(1) };
-        if repeats > MAX_REPEAT {
+        let repeat_product =
+            if max == Some(0) { 1 } else { item.repeat_product * max.unwrap_or(min).max(1) };
+        if repeat_product > MAX_REPEAT {
             return Err(INVALID_REPEAT_COUNT);
         }
         let repeat = |sub| Hir::repetition(Repetition { min, max, greedy, sub: Box::new(sub) });
-        Node { repeats, ..item }.wrapped(repeat)
+        Node { repeat_product, ..item }.wrap(repeat)
     }
 
     /// Parses a group, a `\Q…\E` quotation or an atom, and appends the resulting nodes to `items`.
     /// A flag group such as `(?i)` appends no node, and a quotation appends one node per character.
     fn item(&mut self, items: &mut Vec<Node>) -> Result<(), PatternError> {
         if self.eat("(") {
-            items.extend(self.group()?);
+            items.extend(self.parse_group()?);
         } else if self.eat(r"\Q") {
             let (quoted, rest) = self.rest.split_once(r"\E").unwrap_or((self.rest, ""));
             self.rest = rest;
@@ -170,12 +171,12 @@ impl<'t> Parser<'t, '_> {
                 items.push(Node::leaf(self.literal(character.into())?));
             }
         } else {
-            items.push(Node::leaf(self.atom()?));
+            items.push(Node::leaf(self.parse_atom()?));
         }
         Ok(())
     }
 
-    fn atom(&mut self) -> Result<Hir, PatternError> {
+    fn parse_atom(&mut self) -> Result<Hir, PatternError> {
         let Flags { multi_line, dot_matches_newline, .. } = self.flags;
         for (token, look) in [
             ("^", if multi_line { Look::StartLF } else { Look::Start }),
@@ -217,13 +218,13 @@ impl<'t> Parser<'t, '_> {
 
     /// Parses a group, after its opening parenthesis. Returns `None` for `(?flags)`, which only
     /// changes the flags until the end of the enclosing group.
-    fn group(&mut self) -> Result<Option<Node>, PatternError> {
+    fn parse_group(&mut self) -> Result<Option<Node>, PatternError> {
         let outer = self.flags;
         let is_named = self.eat("?P<") || self.eat("?<");
         let captures = is_named || !self.eat("?");
         if is_named {
             self.skip_group_name()?;
-        } else if !captures && self.read_flags()? == ')' {
+        } else if !captures && self.parse_flags()? == ')' {
             return Ok(None);
         }
         self.last_group += u32::from(captures);
@@ -232,13 +233,13 @@ impl<'t> Parser<'t, '_> {
         if self.open_groups > MAX_DEPTH {
             return Err(PatternError::TooDeep);
         }
-        let inner = self.alternation()?;
+        let inner = self.parse_alternation()?;
         if !self.eat(")") {
             return Err(PatternError::Syntax("unclosed group"));
         }
         self.open_groups -= 1;
         self.flags = outer;
-        if captures { inner.wrapped(|sub| capture(index, sub)).map(Some) } else { Ok(Some(inner)) }
+        if captures { inner.wrap(|sub| capture(index, sub)).map(Some) } else { Ok(Some(inner)) }
     }
 
     /// Validates and skips the `name>` part of a named group. The name is not needed, because
@@ -253,7 +254,7 @@ impl<'t> Parser<'t, '_> {
     }
 
     /// Parses and applies group flags such as `i-s`. Returns the `:` or `)` that ends the flags.
-    fn read_flags(&mut self) -> Result<char, PatternError> {
+    fn parse_flags(&mut self) -> Result<char, PatternError> {
         let (mut enable, mut previous, mut chars) = (true, '?', self.rest.chars());
         loop {
             let letter = chars.next().ok_or(INVALID_GROUP_FLAGS)?;

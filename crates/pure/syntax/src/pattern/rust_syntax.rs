@@ -4,7 +4,7 @@
 
 use regex_syntax::ParserBuilder;
 
-use super::{Budget, MAX_DEPTH, Parsed};
+use super::{Budget, MAX_DEPTH, ParsedPattern};
 
 /// Maximum length of a pattern in Rust's syntax, in bytes.
 const MAX_LENGTH: usize = 4096;
@@ -19,7 +19,7 @@ const FOLDED_CLASS_COST: usize = 128 * 1024;
 ///
 /// The `regex_syntax` parser cannot enforce a budget, so the worst-case cost is deducted before
 /// parsing.
-pub(super) fn parse(text: &str, memory: &mut Budget) -> Option<Parsed> {
+pub(super) fn parse(text: &str, memory: &mut Budget) -> Option<ParsedPattern> {
     let count = |marks: &[&str]| marks.iter().map(|mark| text.matches(mark).count()).sum::<usize>();
     let may_fold = text.contains("(?") && text.contains('i');
     let class_cost = if may_fold { FOLDED_CLASS_COST } else { CLASS_COST };
@@ -29,5 +29,5 @@ pub(super) fn parse(text: &str, memory: &mut Budget) -> Option<Parsed> {
     }
     let hir = ParserBuilder::new().nest_limit(MAX_DEPTH).build().parse(text).ok()?;
     let groups = hir.properties().explicit_captures_len() + 1;
-    Some(Parsed { hir, first_group: 0, groups })
+    Some(ParsedPattern { hir, first_group: 0, groups })
 }

@@ -49,21 +49,21 @@ impl fmt::Display for TimeOfDay {
     }
 }
 
-fn format_age(at: Timestamp, now: Timestamp, ago: bool) -> String {
-    let seconds = now.0.saturating_sub(at.0).max(0) / 1_000_000_000;
+fn format_age(timestamp: Timestamp, now: Timestamp, ago: bool) -> String {
+    let seconds = now.0.saturating_sub(timestamp.0).max(0) / 1_000_000_000;
     let age = match seconds {
         0..60 => format!("{seconds} s"),
         60..600 => format!("{} min {} s", seconds / 60, seconds % 60),
         600..3_600 => format!("{} min", seconds / 60),
         3_600..86_400 => format!("{} h", seconds / 3_600),
-        _ => return format_date(at, now),
+        _ => return format_date(timestamp, now),
     };
     if ago { age + " ago" } else { age }
 }
 
 /// Formats a date as `9 Dec`. The year is appended unless it is the current year.
-fn format_date(at: Timestamp, now: Timestamp) -> String {
-    let (text, today) = (at.to_string(), now.to_string());
+fn format_date(timestamp: Timestamp, now: Timestamp) -> String {
+    let (text, today) = (timestamp.to_string(), now.to_string());
     let number = |range| text.get(range).and_then(|digits: &str| digits.parse::<usize>().ok());
     let (day, month) = (number(8..10).unwrap_or(0), number(5..7).unwrap_or(0));
     let month = MONTHS.get(month.wrapping_sub(1)).copied().unwrap_or_default();

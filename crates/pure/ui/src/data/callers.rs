@@ -67,8 +67,9 @@ impl Callers {
             if !peer.is_empty() && !peers.iter().any(|name| name.eq_ignore_ascii_case(peer)) {
                 return Decision::NotExported;
             }
-            overrider
-                .map_or(Decision::Applies, |by| Decision::OverriddenBy(Box::new(Rule::new(by))))
+            overrider.map_or(Decision::Applies, |overrider| {
+                Decision::OverriddenBy(Box::new(Rule::new(overrider)))
+            })
         };
         let rows: Vec<CallerRow> = all
             .iter()
@@ -119,7 +120,8 @@ impl PeerCallers {
         if !destinations.all(|destination| can_read_intentions(reader, &destination)) {
             return None;
         }
-        let effective = all.iter().zip(find_overriders(&all)).filter(|(_, by)| by.is_none());
+        let effective =
+            all.iter().zip(find_overriders(&all)).filter(|(_, overrider)| overrider.is_none());
         let mut rules: Vec<(Str, Effect)> = Vec::new();
         let mut has_wildcard = false;
         for rule in effective.map(|(intention, _)| Rule::new(intention)) {
@@ -166,10 +168,10 @@ fn importing_peers(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> 
     let query = query::ExportedServices { partition: tenancy.partition.clone() };
     let all = reader.query_unfiltered(&query);
     all.into_iter()
-        .filter(|intention| {
-            intention.namespace == tenancy.namespace && intention.service.eq_ignore_ascii_case(name)
+        .filter(|export| {
+            export.namespace == tenancy.namespace && export.service.eq_ignore_ascii_case(name)
         })
-        .flat_map(|intention| intention.consumers.peers)
+        .flat_map(|export| export.consumers.peers)
         .collect()
 }
 
@@ -177,7 +179,7 @@ fn importing_peers(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> 
 /// intention that matches all of the same callers. `sorted` must be in precedence order and apply
 /// to a single destination.
 fn find_overriders<'a, 'e>(sorted: &'a [Intention<'e>]) -> Vec<Option<&'a Intention<'e>>> {
-    let mut first: BTreeMap<[String; 4], usize> = BTreeMap::new();
+    let mut first_index_by_source: BTreeMap<[String; 4], usize> = BTreeMap::new();
     let mut found = Vec::with_capacity(sorted.len());
     for (index, intention) in sorted.iter().enumerate() {
         let Caller { peer, service: Service { name, tenancy } } = intention.caller();
@@ -191,9 +193,10 @@ fn find_overriders<'a, 'e>(sorted: &'a [Intention<'e>]) -> Vec<Option<&'a Intent
             key(WILDCARD, &name),
             key(WILDCARD, WILDCARD),
         ];
-        let earlier = patterns.iter().filter_map(|pattern| first.get(pattern)).min();
+        let earlier =
+            patterns.iter().filter_map(|pattern| first_index_by_source.get(pattern)).min();
         found.push(earlier.and_then(|earlier| sorted.get(*earlier)));
-        first.entry(key(namespace, &name)).or_insert(index);
+        first_index_by_source.entry(key(namespace, &name)).or_insert(index);
     }
     found
 }

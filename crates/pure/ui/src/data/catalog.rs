@@ -59,7 +59,7 @@ fn instances(reader: &Reader<'_>, scope: Scope, namespace: &Str) -> Vec<CheckSer
 /// Lists the page's services, local ones first.
 pub(super) fn services(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<ServiceRow> {
     let exported = export_consumers(reader, &page.location.tenancy);
-    let mut all = Vec::new();
+    let mut all_rows = Vec::new();
     for scope in selected_scopes(page, peers) {
         let is_local = scope.is_local();
         let instances = instances(reader, scope, &page.location.tenancy.namespace);
@@ -67,9 +67,9 @@ pub(super) fn services(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> V
         for row in rows.iter_mut().filter(|_| is_local) {
             row.exported_to = exported.get(&row.name).cloned().unwrap_or_default();
         }
-        all.append(&mut rows);
+        all_rows.append(&mut rows);
     }
-    all
+    all_rows
 }
 
 /// Maps each exported service of the namespace to the peers that it is exported to.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::{
     ConfigEntry, Str,
     acl::{Access, Permission, Resource},
-    intention::{Intention, Service, by_precedence},
+    intention::{Intention, Service, sorted_by_precedence},
     tenancy::DEFAULT,
 };
 use serde::{Deserialize, Serialize};
@@ -47,7 +47,7 @@ pub enum Effect {
 impl Rule {
     /// Returns the intentions of `entries`, highest precedence first.
     pub(super) fn from_entries(reader: &Reader<'_>, entries: &[Arc<ConfigEntry>]) -> Vec<Self> {
-        let all = by_precedence(entries.iter().map(|entry| &**entry));
+        let all = sorted_by_precedence(entries.iter().map(|entry| &**entry));
         let with_permission = |intention: &Intention<'_>| {
             let Service { name, tenancy } = intention.destination();
             let write_permission =
@@ -111,9 +111,9 @@ impl Rule {
     /// form has no namespace or partition fields, so it cannot edit intentions that name another
     /// namespace or partition.
     pub(crate) fn is_editable_in(&self, namespace: &str) -> bool {
-        let callers = if self.peer.is_empty() { namespace } else { DEFAULT };
+        let source_namespace = if self.peer.is_empty() { namespace } else { DEFAULT };
         *self.namespace == *namespace
-            && *self.source_namespace == *callers
+            && *self.source_namespace == *source_namespace
             && self.source_partition.is_empty()
     }
 

@@ -7,18 +7,18 @@ impl Page {
     /// Returns the path and query, such as `dc1/services?status=critical`. This is the inverse of
     /// [`Page::parse`], except that it omits the dialog.
     pub fn path(&self) -> String {
-        let named = |path: &str, name: &str| format!("{path}/{}", url::encode_segment(name));
+        let with_name = |path: &str, name: &str| format!("{path}/{}", url::encode_segment(name));
         let folder = |folder: &str, end: &str| format!("kv/{}{end}", url::encode_path(folder));
         let path = match &self.topic {
             PageKind::Peers => "peers".to_owned(),
-            PageKind::Peer { name, tab } => {
-                format!("{}/{}", named("peers", name), tab.path()).trim_end_matches('/').to_owned()
-            }
-            PageKind::Exports { peer } => named("peers", peer) + "/export",
+            PageKind::Peer { name, tab } => format!("{}/{}", with_name("peers", name), tab.path())
+                .trim_end_matches('/')
+                .to_owned(),
+            PageKind::Exports { peer } => with_name("peers", peer) + "/export",
             PageKind::Services => "services".to_owned(),
-            PageKind::Service { name } => named("services", name),
+            PageKind::Service { name } => with_name("services", name),
             PageKind::Nodes => "nodes".to_owned(),
-            PageKind::Node { name } => named("nodes", name),
+            PageKind::Node { name } => with_name("nodes", name),
             PageKind::Intentions(draft) => {
                 let query = self.list.query();
                 let separator = if query.is_empty() { "?" } else { "&" };
@@ -47,9 +47,10 @@ impl IntentionDraft {
             ("source", &self.source),
             ("destination", &self.destination),
         ];
-        let filled = fields.iter().filter(|(_, value)| !value.is_empty());
-        let pairs: Vec<String> =
-            filled.map(|(name, value)| format!("{name}={}", url::encode_segment(value))).collect();
+        let non_empty = fields.iter().filter(|(_, value)| !value.is_empty());
+        let pairs: Vec<String> = non_empty
+            .map(|(name, value)| format!("{name}={}", url::encode_segment(value)))
+            .collect();
         if pairs.is_empty() { String::new() } else { format!("{separator}{}", pairs.join("&")) }
     }
 }

@@ -25,12 +25,13 @@ impl HtmlSafe for FreshnessLabel {}
 
 impl FreshnessLabel {
     pub(super) fn new(context: &RenderContext<'_>, peer: &PeerRow) -> Self {
-        let verified = |at| (matches!(peer.freshness, Some(Freshness::Verified { .. })), at);
+        let with_verified_flag =
+            |at| (matches!(peer.freshness, Some(Freshness::Verified { .. })), at);
         let at = match peer.freshness {
             Some(Freshness::Verified { at, .. } | Freshness::Unverified { at }) => Some(at),
             None => peer.last_contact,
         };
-        let label = match at.map(verified) {
+        let label = match at.map(with_verified_flag) {
             None => "no contact yet",
             Some((_, _)) if peer.is_stale() => "last known state, last contact",
             Some((true, _)) => "verified",

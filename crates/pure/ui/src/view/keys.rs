@@ -86,7 +86,7 @@ impl<'a> View<'a> {
         };
         let page_path = context.data.page.path();
         let page_path = page_path.split('?').next().unwrap_or_default();
-        let text = ListOptions { text: "".into(), ..list.clone() };
+        let list_without_search = ListOptions { text: "".into(), ..list.clone() };
         Self {
             context,
             icons: ICONS,
@@ -97,7 +97,7 @@ impl<'a> View<'a> {
                 folder_url(folder) + "create",
                 context.missing_permission(UiAction::WriteKeys),
             ),
-            search: format!("{}{page_path}{}", context.shell.base, text.query()),
+            search: format!("{}{page_path}{}", context.shell.base, list_without_search.query()),
             footer: ListFooter::truncate(
                 context,
                 &format!("kv/{}", url::encode_path(folder)),

@@ -125,7 +125,7 @@ impl<'a> View<'a> {
 
 /// Builds the CLI and `curl` commands that show the same data as the open tab.
 fn commands(context: &RenderContext<'_>, name: &str, tab: Tab) -> Commands {
-    let (flags, word) = (context.partition_flag(), quoted(name));
+    let (flags, quoted_name) = (context.partition_flag(), quoted(name));
     let escaped = url::encode_segment(name);
     match tab {
         Tab::Imported => Commands::default().add_curl_get(
@@ -133,10 +133,10 @@ fn commands(context: &RenderContext<'_>, name: &str, tab: Tab) -> Commands {
             &context.api_path(&format!("/v1/health/service/?peer={escaped}")),
         ),
         Tab::Exported => {
-            Commands::new(format!("consul peering exported-services -name {word}{flags}"))
+            Commands::new(format!("consul peering exported-services -name {quoted_name}{flags}"))
                 .add_curl_get(context, &context.api_path("/v1/exported-services"))
         }
-        _ => Commands::new(format!("consul peering read -name {word}{flags}"))
+        _ => Commands::new(format!("consul peering read -name {quoted_name}{flags}"))
             .add_curl_get(context, &context.api_path(&format!("/v1/peering/{escaped}"))),
     }
 }

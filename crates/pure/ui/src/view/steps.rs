@@ -62,14 +62,14 @@ pub(super) fn steps(context: &RenderContext<'_>, row: &PeerRow, peer: &Peer) -> 
         1 => step("Export", DONE_BADGE, "1 service", export_url),
         _ => step("Export", DONE_BADGE, &format!("{exports} services"), export_url),
     };
-    let first = |predicate: fn(&AllowedCallers) -> bool| {
+    let find_export = |predicate: fn(&AllowedCallers) -> bool| {
         let mut all =
             peer.exported.iter().map(|export| (export, AllowedCallers::new(context, export)));
         all.find(|(_, callers)| predicate(callers))
     };
-    let first_problem = first(AllowedCallers::denies_all)
-        .or_else(|| first(|callers| *callers == AllowedCallers::OutsideMesh))
-        .or_else(|| first(|callers| *callers == AllowedCallers::Unknown));
+    let first_problem = find_export(AllowedCallers::denies_all)
+        .or_else(|| find_export(|callers| *callers == AllowedCallers::OutsideMesh))
+        .or_else(|| find_export(|callers| *callers == AllowedCallers::Unknown));
     let draft = IntentionDraft {
         peer: row.name.clone(),
         destination: first_problem

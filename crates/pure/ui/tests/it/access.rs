@@ -24,8 +24,8 @@ fn read_only_token_disables_actions_and_names_permissions() {
     for path in PAGES.iter().filter(|path| **path != "fra1/login") {
         let html = sample.data_with_rules(path, READ_ONLY_RULES).html(&shell());
         let (_, html) = html.split_once("</style>").unwrap();
-        for word in ["data-kind=\"main\"", "data-kind=\"danger\"", "data-tone=\"bad\">Delete<"] {
-            assert!(!html.contains(word), "{path} has {word}");
+        for marker in ["data-kind=\"main\"", "data-kind=\"danger\"", "data-tone=\"bad\">Delete<"] {
+            assert!(!html.contains(marker), "{path} has {marker}");
         }
     }
     for (path, permission) in [

@@ -86,11 +86,11 @@ fn visit_strings(value: &mut Value, change: &mut dyn FnMut(&mut String)) {
 fn replace_strings(
     data: &Value,
     text: &str,
-    is_chosen: impl Fn(usize) -> bool,
+    should_replace: impl Fn(usize) -> bool,
 ) -> Option<PageData> {
     let (mut data, mut position) = (data.clone(), 0);
     visit_strings(&mut data, &mut |old| {
-        if is_chosen(position) {
+        if should_replace(position) {
             text.clone_into(old);
         }
         position += 1;

@@ -6,7 +6,7 @@ use state::Command;
 
 use super::{sample::SampleCluster, text::row};
 
-fn heading(html: &str) -> &str {
+fn header_after_title(html: &str) -> &str {
     html.split_once("</h1>").unwrap().1.split_once("</header>").unwrap().0
 }
 
@@ -24,7 +24,10 @@ fn critical_sidecar_makes_service_critical() {
         "web fra1 Critical 1 of 2 Yes core, v12 Sidecar: listener on n2"
     );
     let page = sample.html("fra1/services/web");
-    assert!(heading(&page).contains("Critical") && page.contains("1 of 2 pass"), "{page}");
+    assert!(
+        header_after_title(&page).contains("Critical") && page.contains("1 of 2 pass"),
+        "{page}"
+    );
     assert!(row(&page, "web-1").starts_with("web-1 Critical Critical n2"), "{page}");
     assert!(row(&page, "listener").starts_with("listener Critical"), "{page}");
 }
@@ -41,7 +44,7 @@ fn service_or_node_without_checks_is_not_passing() {
     }));
     assert_eq!(row(&sample.html("fra1/services"), "db"), "db fra1 No checks 1");
     assert_eq!(row(&sample.html("fra1/nodes"), "n1"), "n1 fra1 No checks 1 10.0.0.1");
-    assert!(heading(&sample.html("fra1/services/db")).contains("No checks"));
+    assert!(header_after_title(&sample.html("fra1/services/db")).contains("No checks"));
 }
 
 #[test]
@@ -54,7 +57,7 @@ fn failing_instance_does_not_fail_its_node() {
         "n1 fra1 Passing 1 of 2 10.1.4.21 1 failing instance"
     );
     let page = sample.html("fra1/nodes/n1");
-    assert!(heading(&page).contains("Passing"), "{page}");
+    assert!(header_after_title(&page).contains("Passing"), "{page}");
     assert!(row(&page, "web").starts_with("web Critical"), "{page}");
     assert!(row(&page, "db").starts_with("db Passing"), "{page}");
 }

@@ -117,10 +117,10 @@ impl SampleCluster {
         check.kind = "http".into();
         check.output = format!("HTTP GET http://10.1.4.21:8080/health: {status}").into();
         check.interval = "10s".into();
-        let mut alive = HealthCheck::new(node.node.clone(), "serfHealth".into());
-        alive.status = "passing".into();
-        alive.output = "Agent alive and reachable".into();
-        let checks = vec![check, alive];
+        let mut node_check = HealthCheck::new(node.node.clone(), "serfHealth".into());
+        node_check.status = "passing".into();
+        node_check.output = "Agent alive and reachable".into();
+        let checks = vec![check, node_check];
         let (service, skip_node_update) = (Some(service), false);
         self.apply(Command::Register(Registration {
             scope,
@@ -260,12 +260,13 @@ impl SampleCluster {
     }
 
     fn write_entries(&mut self) {
-        let to = |peers: &[&str]| peers.iter().map(|peer| json!({"Peer": peer})).collect::<Value>();
+        let consumers =
+            |peers: &[&str]| peers.iter().map(|peer| json!({"Peer": peer})).collect::<Value>();
         self.write_config_entry(
             &json!({"Kind": "exported-services", "Name": "default", "Services": [
-                {"Name": "orders", "Consumers": to(&["warehouse-leipzig", "warehouse-gdansk"])},
-                {"Name": "products", "Consumers": to(&["warehouse-leipzig", "ams1"])},
-                {"Name": "customers-read", "Consumers": to(&["warehouse-leipzig"])},
+                {"Name": "orders", "Consumers": consumers(&["warehouse-leipzig", "warehouse-gdansk"])},
+                {"Name": "products", "Consumers": consumers(&["warehouse-leipzig", "ams1"])},
+                {"Name": "customers-read", "Consumers": consumers(&["warehouse-leipzig"])},
             ]}),
         );
         self.write_config_entry(

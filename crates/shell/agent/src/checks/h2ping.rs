@@ -23,14 +23,14 @@ pub struct H2PingProbe {
 impl H2PingProbe {
     /// Connects, pings once and disconnects.
     pub(super) async fn run(&self, timeout: Duration) -> Outcome {
-        match tokio::time::timeout(timeout, self.connect()).await {
+        match tokio::time::timeout(timeout, self.connect_and_ping()).await {
             Ok(Ok(())) => Outcome::passing("HTTP2 ping was successful"),
             Ok(Err(error)) => Outcome::critical(error),
             Err(_) => Outcome::critical("HTTP2 ping failed: timed out"),
         }
     }
 
-    async fn connect(&self) -> Result<(), String> {
+    async fn connect_and_ping(&self) -> Result<(), String> {
         let failed = |error: String| format!("Failed to dial to {}: {error}", self.address);
         let stream = dial(&self.address).await.map_err(failed)?;
         match &self.tls {

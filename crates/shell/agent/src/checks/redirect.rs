@@ -59,8 +59,8 @@ pub fn resolve(base: &Uri, location: &str) -> Option<Uri> {
         "" => base.path().to_owned(),
         absolute if absolute.starts_with('/') => remove_dot_segments(absolute),
         relative => {
-            let folder = base.path().rsplit_once('/').map_or("", |(folder, _)| folder);
-            remove_dot_segments(&format!("{folder}/{relative}"))
+            let directory = base.path().rsplit_once('/').map_or("", |(directory, _)| directory);
+            remove_dot_segments(&format!("{directory}/{relative}"))
         }
     };
     let mut parts = base.clone().into_parts();
@@ -79,8 +79,8 @@ fn remove_dot_segments(path: &str) -> String {
             other => segments.push(other),
         }
     }
-    let folder = path.ends_with("/.") || path.ends_with("/..");
-    format!("/{}{}", segments.join("/"), if folder && !segments.is_empty() { "/" } else { "" })
+    let directory = path.ends_with("/.") || path.ends_with("/..");
+    format!("/{}{}", segments.join("/"), if directory && !segments.is_empty() { "/" } else { "" })
 }
 
 #[cfg(test)]

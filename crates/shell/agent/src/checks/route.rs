@@ -47,9 +47,10 @@ impl Route {
     pub(super) fn new(uri: &Uri, tls: &TlsOptions, proxies: &Matcher) -> Result<Self, String> {
         let tls = (uri.scheme_str() == Some("https")).then(|| tls.clone());
         let proxy = proxy::for_target(uri, proxies);
-        if let Some(other) = proxy.as_ref().filter(|proxy| proxy.uri().scheme_str() != Some("http"))
+        if let Some(unsupported) =
+            proxy.as_ref().filter(|proxy| proxy.uri().scheme_str() != Some("http"))
         {
-            let scheme = other.uri().scheme_str().unwrap_or_default();
+            let scheme = unsupported.uri().scheme_str().unwrap_or_default();
             return Err(format!(
                 "unsupported proxy scheme {scheme}:// in the environment; use http://"
             ));

@@ -28,33 +28,33 @@ pub(crate) struct FileWatcher {
     /// File versions at the last reported change.
     reported: FileVersions,
     /// File versions at the last poll.
-    seen: FileVersions,
+    last_polled: FileVersions,
 }
 
 impl FileWatcher {
     /// Records the current file versions as the baseline. Performs blocking I/O.
     pub(crate) fn new(args: &AgentArgs, tls: &TlsConfig) -> Self {
-        let seen = read_file_versions(args, tls);
-        Self { args: args.clone(), reported: seen.clone(), seen }
+        let last_polled = read_file_versions(args, tls);
+        Self { args: args.clone(), reported: last_polled.clone(), last_polled }
     }
 
     /// Waits one interval and returns whether a reload is due.
     pub(crate) async fn poll(&mut self, tls: TlsConfig) -> bool {
         tokio::time::sleep(POLL_INTERVAL).await;
         let args = self.args.clone();
-        let now = tokio::task::spawn_blocking(move || read_file_versions(&args, &tls)).await;
-        now.is_ok_and(|now| self.observe(now))
+        let current = tokio::task::spawn_blocking(move || read_file_versions(&args, &tls)).await;
+        current.is_ok_and(|current| self.observe(current))
     }
 
     /// Records a poll and returns `true` if a reload is due. A change is reported only after the
     /// files have been stable for one interval, because a certificate and its key are not replaced
     /// atomically.
-    fn observe(&mut self, now: FileVersions) -> bool {
-        let is_due = now == self.seen && now != self.reported;
+    fn observe(&mut self, current: FileVersions) -> bool {
+        let is_due = current == self.last_polled && current != self.reported;
         if is_due {
-            self.reported.clone_from(&now);
+            self.reported.clone_from(&current);
         }
-        self.seen = now;
+        self.last_polled = current;
         is_due
     }
 }
@@ -63,10 +63,10 @@ fn read_file_versions(args: &AgentArgs, tls: &TlsConfig) -> FileVersions {
     let mut paths = Vec::new();
     for source in &args.sources {
         let (SourceRef::File(path) | SourceRef::Directory(path)) = source else { continue };
-        let is_read = |entry: &PathBuf| {
+        let is_watched = |entry: &PathBuf| {
             Format::detect(&entry.to_string_lossy(), args.config_format).is_some()
         };
-        paths.extend(list_directory(Path::new(path)).filter(is_read));
+        paths.extend(list_directory(Path::new(path)).filter(is_watched));
         paths.push(PathBuf::from(path));
     }
     for section in [&tls.https, &tls.grpc, &tls.internal_rpc] {
@@ -91,8 +91,10 @@ fn list_directory(path: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 fn collect_tree(path: PathBuf, depth: usize, paths: &mut Vec<PathBuf>) {
     if let Some(depth) = depth.checked_sub(1) {
         // Skip symbolic links to directories, as a reload does, because they may form a cycle.
-        let is_read = |entry: &PathBuf| !(entry.is_symlink() && entry.is_dir());
-        list_directory(&path).filter(is_read).for_each(|entry| collect_tree(entry, depth, paths));
+        let is_watched = |entry: &PathBuf| !(entry.is_symlink() && entry.is_dir());
+        list_directory(&path)
+            .filter(is_watched)
+            .for_each(|entry| collect_tree(entry, depth, paths));
     }
     paths.push(path);
 }

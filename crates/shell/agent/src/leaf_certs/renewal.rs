@@ -23,7 +23,7 @@ pub(crate) async fn run_renewals(cache: &LeafCertCache) {
     let mut root = (String::new(), Timestamp(0));
     let mut last_index = 0;
     loop {
-        let pause = match renew_due(cache, &mut root).await {
+        let pause = match renew_due_certificates(cache, &mut root).await {
             Ok(next) => next,
             Err(error) => {
                 tracing::warn!("failed to renew leaf certificates; will retry: {error}");
@@ -45,7 +45,7 @@ pub(crate) async fn run_renewals(cache: &LeafCertCache) {
 
 /// Renews the certificates that are due, and returns the time until the next renewal is due. `root`
 /// holds the active root's ID and the time at which that root was first seen.
-async fn renew_due(
+async fn renew_due_certificates(
     cache: &LeafCertCache,
     root: &mut (String, Timestamp),
 ) -> Result<Duration, RpcError> {

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use model::{HealthCheck, Node, NodeService, agent::ScopedId};
 
-use super::{registry::Registry, reserved::misuses_server_id};
+use super::{registry::Registry, reserved::has_reserved_service_id};
 
 /// The rows that the catalog should hold for this node.
 #[derive(Clone, Debug)]
@@ -46,14 +46,14 @@ impl Registry {
             row: Arc::clone(&entry.row),
             output_deferred: entry.output_deferred_until.is_some(),
         };
-        let services = self.services.values().filter(|entry| !misuses_server_id(&entry.row));
+        let services = self.services.values().filter(|entry| !has_reserved_service_id(&entry.row));
         let desired = DesiredState {
             node: Arc::clone(node),
             services: services.map(|entry| self.effective_service(entry)).collect(),
             checks: self
                 .checks
                 .values()
-                .filter(|entry| self.is_published(entry))
+                .filter(|entry| self.is_publishable(entry))
                 .map(check)
                 .collect(),
             pending_tags: self.tag_overrides.pending_ids(),

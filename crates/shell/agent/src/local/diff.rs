@@ -51,8 +51,8 @@ pub fn diff(desired: &DesiredState, rows: &CatalogRows) -> Plan {
     Diff {
         desired,
         scope: Scope::local(&desired.node.partition),
-        services: rows.services.iter().map(|row| (service_id(row), &**row)).collect(),
-        checks: rows.checks.iter().map(|row| (check_id(row), &**row)).collect(),
+        services: rows.services.iter().map(|row| (service_key(row), &**row)).collect(),
+        checks: rows.checks.iter().map(|row| (check_key(row), &**row)).collect(),
         plan: Plan::default(),
     }
     .run(rows.node.as_deref())
@@ -102,15 +102,15 @@ pub(super) fn node_command(node: &Node) -> Command {
     })
 }
 
-fn service_id(row: &NodeService) -> CatalogKey<'_> {
+fn service_key(row: &NodeService) -> CatalogKey<'_> {
     (&row.namespace, row.id.to_lowercase())
 }
 
-fn check_id(row: &HealthCheck) -> CatalogKey<'_> {
+fn check_key(row: &HealthCheck) -> CatalogKey<'_> {
     (&row.namespace, row.check_id.to_lowercase())
 }
 
-fn owning_service_id(row: &HealthCheck) -> CatalogKey<'_> {
+fn owning_service_key(row: &HealthCheck) -> CatalogKey<'_> {
     (&row.namespace, row.service_id.to_lowercase())
 }
 
@@ -159,7 +159,7 @@ impl<'a> Diff<'a> {
         let tags = self.overridden_tags();
         let mut stale: BTreeMap<CatalogKey<'a>, Vec<HealthCheck>> = BTreeMap::new();
         for check in &self.desired.checks {
-            let service = owning_service_id(&check.row);
+            let service = owning_service_key(&check.row);
             let mut row = HealthCheck::clone(&check.row);
             if let Some(tags) = tags.get(&service) {
                 row.service_tags.clone_from(tags);
@@ -172,7 +172,7 @@ impl<'a> Diff<'a> {
     }
 
     fn is_check_in_sync(&self, check: &DesiredCheck, row: &HealthCheck) -> bool {
-        let Some(stored) = self.checks.get(&check_id(row)) else { return false };
+        let Some(stored) = self.checks.get(&check_key(row)) else { return false };
         if check.output_deferred && stored.output != row.output {
             let row = HealthCheck { output: stored.output.clone(), ..row.clone() };
             return stored.same_content(&row);
@@ -187,7 +187,7 @@ impl<'a> Diff<'a> {
         for service in
             desired.services.iter().filter(|service| desired.follows_catalog_tags(service))
         {
-            let id = service_id(service);
+            let id = service_key(service);
             let Some(stored) = self.services.get(&id) else { continue };
             if stored.tags != service.tags {
                 let id = ScopedId::from_service(service);
@@ -205,12 +205,12 @@ impl<'a> Diff<'a> {
         service: &'a NodeService,
         stale: &mut BTreeMap<CatalogKey<'a>, Vec<HealthCheck>>,
     ) {
-        let stored = self.services.get(&service_id(service)).copied();
-        let is_server = self.is_server(service);
+        let stored = self.services.get(&service_key(service)).copied();
+        let is_server = self.is_server_instance(service);
         if is_server && stored.is_none() {
             // Wait for the server to register the `consul` instance with the correct port. A later
             // sync adds the tags and checks.
-            stale.remove(&service_id(service));
+            stale.remove(&service_key(service));
             return;
         }
         let service_row = match stored {
@@ -225,25 +225,25 @@ impl<'a> Diff<'a> {
         if stored.is_some_and(|stored| stored.same_content(&service_row)) {
             return;
         }
-        let checks = stale.remove(&service_id(service)).unwrap_or_default();
+        let checks = stale.remove(&service_key(service)).unwrap_or_default();
         let registration = self.registration(Some(service_row), checks);
         self.plan.commands.push(Command::Register(registration));
     }
 
     /// Returns `true` for the server's own instance. A `consul` service definition may add only
     /// tags and checks, because peers and clients use the other fields to find the server.
-    fn is_server(&self, service: &NodeService) -> bool {
+    fn is_server_instance(&self, service: &NodeService) -> bool {
         *self.desired.node.partition == *DEFAULT
-            && service_id(service) == (DEFAULT, model::catalog::CONSUL_SERVICE_NAME.to_owned())
+            && service_key(service) == (DEFAULT, model::catalog::CONSUL_SERVICE_NAME.to_owned())
     }
 
     /// Deregisters rows that are no longer desired. Deregistering an instance also removes its
     /// checks.
     fn deregister_undesired(&mut self) {
         let desired: BTreeSet<CatalogKey<'_>> =
-            self.desired.services.iter().map(|row| service_id(row)).collect();
+            self.desired.services.iter().map(|row| service_key(row)).collect();
         let desired_checks: BTreeSet<CatalogKey<'_>> =
-            self.desired.checks.iter().map(|check| check_id(&check.row)).collect();
+            self.desired.checks.iter().map(|check| check_key(&check.row)).collect();
         let is_removed = |id: &CatalogKey<'_>| {
             !desired.contains(id)
                 && *id != (DEFAULT, model::catalog::CONSUL_SERVICE_NAME.to_owned())
@@ -252,7 +252,7 @@ impl<'a> Diff<'a> {
             self.plan.commands.push(self.deregistration(&row.namespace, &row.id, ""));
         }
         for (id, row) in &self.checks {
-            let service = owning_service_id(row);
+            let service = owning_service_key(row);
             let removed_with_service = self.services.contains_key(&service) && is_removed(&service);
             let is_serf_health = *row.check_id == *SERF_HEALTH && *row.namespace == *DEFAULT;
             if !desired_checks.contains(id) && !is_serf_health && !removed_with_service {

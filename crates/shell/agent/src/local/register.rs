@@ -11,7 +11,7 @@ use super::{
     Local, LocalError, Source,
     registry::{NewCheck, Registry, Removal, ServiceEntry},
     registry_files::Change,
-    reserved::misuses_server_id,
+    reserved::has_reserved_service_id,
     shared::{Disk, Shared},
     stored::{StoredCheck, StoredService},
 };
@@ -51,7 +51,7 @@ impl Local {
         // partitions of the upstreams.
         definition.partition = self.node().partition.clone();
         definition.validate()?;
-        if misuses_server_id(&definition.instance()) {
+        if has_reserved_service_id(&definition.instance()) {
             return Err(LocalError::ReservedServiceId(definition.id));
         }
         if !is_dns_label(&definition.name) {
@@ -185,12 +185,12 @@ impl Shared {
         let defined_ids: BTreeSet<ScopedId> =
             checks.iter().map(|check| ScopedId::from_check(&check.row)).collect();
         let id = ScopedId::from_service(&entry.row);
-        let held_back = |check: &mut StoredCheck| ScopedId::from_check_service(&check.row) == id;
-        let held_back: Vec<StoredCheck> = disk.orphaned_checks.extract_if(.., held_back).collect();
-        let held_back = held_back
+        let orphaned = |check: &mut StoredCheck| ScopedId::from_check_service(&check.row) == id;
+        let orphaned: Vec<StoredCheck> = disk.orphaned_checks.extract_if(.., orphaned).collect();
+        let orphaned = orphaned
             .into_iter()
             .filter(|check| !defined_ids.contains(&ScopedId::from_check(&check.row)));
-        checks.extend(held_back.map(|check| self.restore_check(check)));
+        checks.extend(orphaned.map(|check| self.restore_check(check)));
         // Update under one lock, so that the instance is never visible without its checks.
         let started = self.with_registry(|state| {
             let row = Arc::clone(&entry.row);

@@ -74,7 +74,7 @@ impl RegistryFiles {
             Self { services: data_dir.join("services"), states: checks.join("state"), checks };
         for directory in [&store.services, &store.checks, &store.states] {
             let created = DirBuilder::new().recursive(true).mode(DIR_MODE).create(directory);
-            created.map_err(|reason| error("create", directory, reason))?;
+            created.map_err(|reason| store_error("create", directory, reason))?;
         }
         Ok(store)
     }
@@ -95,11 +95,12 @@ impl RegistryFiles {
             return Err(error);
         }
         for (path, _) in &file_ops.puts {
-            fs::rename(temp_path(path), path).map_err(|reason| error("replace", path, reason))?;
+            fs::rename(temp_path(path), path)
+                .map_err(|reason| store_error("replace", path, reason))?;
             directories.extend(path.parent());
         }
         for path in &file_ops.removals {
-            if remove(path)? {
+            if remove_if_exists(path)? {
                 directories.extend(path.parent());
             }
         }
@@ -140,15 +141,15 @@ impl RegistryFiles {
     pub(super) fn put_state(&self, state: &StoredState) -> Result<(), StoreError> {
         let path = self.states.join(file_name(&state.id()));
         let bytes = map_encode_error(&path, serde_json::to_vec(state))?;
-        write(&temp_path(&path), &bytes, false)?;
-        fs::rename(temp_path(&path), &path).map_err(|reason| error("replace", &path, reason))
+        write_file(&temp_path(&path), &bytes, false)?;
+        fs::rename(temp_path(&path), &path).map_err(|reason| store_error("replace", &path, reason))
     }
 }
 
 /// Replaces one file atomically and durably.
 pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
     write_temp(path, bytes)?;
-    fs::rename(temp_path(path), path).map_err(|reason| error("replace", path, reason))?;
+    fs::rename(temp_path(path), path).map_err(|reason| store_error("replace", path, reason))?;
     path.parent().map_or(Ok(()), sync_directory)
 }
 
@@ -156,10 +157,10 @@ fn map_encode_error(
     path: &Path,
     bytes: serde_json::Result<Vec<u8>>,
 ) -> Result<Vec<u8>, StoreError> {
-    bytes.map_err(|reason| error("encode", path, reason.into()))
+    bytes.map_err(|reason| store_error("encode", path, reason.into()))
 }
 
-fn error(action: &'static str, path: &Path, reason: io::Error) -> StoreError {
+fn store_error(action: &'static str, path: &Path, reason: io::Error) -> StoreError {
     StoreError { action, path: path.to_owned(), reason }
 }
 
@@ -168,10 +169,10 @@ fn temp_path(path: &Path) -> PathBuf {
 }
 
 fn write_temp(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
-    write(&temp_path(path), bytes, true)
+    write_file(&temp_path(path), bytes, true)
 }
 
-fn write(path: &Path, bytes: &[u8], sync: bool) -> Result<(), StoreError> {
+fn write_file(path: &Path, bytes: &[u8], sync: bool) -> Result<(), StoreError> {
     let try_write = || {
         let mut options = OpenOptions::new();
         let mut file =
@@ -179,21 +180,21 @@ fn write(path: &Path, bytes: &[u8], sync: bool) -> Result<(), StoreError> {
         file.write_all(bytes)?;
         if sync { file.sync_all() } else { Ok(()) }
     };
-    try_write().map_err(|reason| error("write", path, reason))
+    try_write().map_err(|reason| store_error("write", path, reason))
 }
 
 /// Removes a file. Returns `false` if it did not exist.
-fn remove(path: &Path) -> Result<bool, StoreError> {
+fn remove_if_exists(path: &Path) -> Result<bool, StoreError> {
     match fs::remove_file(path) {
         Ok(()) => Ok(true),
         Err(reason) if reason.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(reason) => Err(error("remove", path, reason)),
+        Err(reason) => Err(store_error("remove", path, reason)),
     }
 }
 
 fn sync_directory(path: &Path) -> Result<(), StoreError> {
     let synced = File::open(path).and_then(|directory| directory.sync_all());
-    synced.map_err(|reason| error("sync", path, reason))
+    synced.map_err(|reason| store_error("sync", path, reason))
 }
 
 #[cfg(test)]

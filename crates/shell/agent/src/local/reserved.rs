@@ -21,28 +21,30 @@ pub(crate) fn has_server_id(row: &NodeService, partition: &str) -> bool {
 }
 
 /// Returns `true` if a service other than `consul` has the ID of the server's instance.
-pub(super) fn misuses_server_id(row: &NodeService) -> bool {
+pub(super) fn has_reserved_service_id(row: &NodeService) -> bool {
     has_server_id(row, &row.partition) && !row.service.eq_ignore_ascii_case(CONSUL_SERVICE_NAME)
 }
 
 /// Returns `true` if a user-defined check has a reserved ID. Only maintenance checks lack a
 /// definition.
-fn misuses_check_id(check: &CheckEntry) -> bool {
+fn has_reserved_check_id(check: &CheckEntry) -> bool {
     check.definition.is_some() && ReservedCheckId::detect(&check.row.check_id).is_some()
 }
 
 impl Registry {
     /// Returns `true` if the check may be written to the catalog.
-    pub(super) fn is_published(&self, check: &CheckEntry) -> bool {
+    pub(super) fn is_publishable(&self, check: &CheckEntry) -> bool {
         let service = self.services.get(&ScopedId::from_check_service(&check.row));
-        !misuses_check_id(check) && !service.is_some_and(|entry| misuses_server_id(&entry.row))
+        !has_reserved_check_id(check)
+            && !service.is_some_and(|entry| has_reserved_service_id(&entry.row))
     }
 
     pub(super) fn warn_of_reserved_ids(&self) {
-        for (id, _) in self.services.iter().filter(|(_, entry)| misuses_server_id(&entry.row)) {
+        for (id, _) in self.services.iter().filter(|(_, entry)| has_reserved_service_id(&entry.row))
+        {
             tracing::warn!(service = %id, "a persisted service has a reserved ID and will not be synced to the catalog; deregister it and choose another ID");
         }
-        for (id, _) in self.checks.iter().filter(|(_, entry)| misuses_check_id(entry)) {
+        for (id, _) in self.checks.iter().filter(|(_, entry)| has_reserved_check_id(entry)) {
             tracing::warn!(check = %id, "a persisted check has a reserved ID and will not be synced to the catalog; deregister it and choose another ID");
         }
     }

@@ -96,9 +96,9 @@ impl TagOverrides {
         rejected: &BTreeSet<ScopedId>,
         exists: impl Fn(&ScopedId) -> bool,
     ) -> Option<String> {
-        for (id, (since, tags)) in std::mem::take(&mut self.pending) {
-            if since > version || rejected.contains(&id) {
-                self.pending.insert(id, (since, tags));
+        for (id, (registered_version, tags)) in std::mem::take(&mut self.pending) {
+            if registered_version > version || rejected.contains(&id) {
+                self.pending.insert(id, (registered_version, tags));
             } else if self.written.get(&id) != Some(&tags) {
                 self.written.insert(id, tags);
                 self.is_dirty = true;

@@ -77,7 +77,7 @@ impl LogFile {
         let rotated = self.rotated_path(&since_epoch.as_nanos().to_string());
         fs::rename(&self.config.path, rotated)?;
         self.reopen()?;
-        self.remove_oldest()
+        self.remove_oldest_files()
     }
 
     fn reopen(&mut self) -> io::Result<()> {
@@ -85,9 +85,9 @@ impl LogFile {
         Ok(())
     }
 
-    fn rotated_path(&self, end: &str) -> PathBuf {
+    fn rotated_path(&self, suffix: &str) -> PathBuf {
         let (stem, extension) = self.stem_and_extension();
-        self.config.path.with_file_name(format!("{stem}-{end}.{extension}"))
+        self.config.path.with_file_name(format!("{stem}-{suffix}.{extension}"))
     }
 
     fn stem_and_extension(&self) -> (String, String) {
@@ -99,7 +99,7 @@ impl LogFile {
         (text(self.config.path.file_stem()), extension)
     }
 
-    fn remove_oldest(&self) -> io::Result<()> {
+    fn remove_oldest_files(&self) -> io::Result<()> {
         let Some(max_files) = self.config.max_files else { return Ok(()) };
         let (stem, extension) = self.stem_and_extension();
         let parse_timestamp = |name: &str| {
@@ -107,9 +107,10 @@ impl LogFile {
                 name.strip_prefix(&format!("{stem}-"))?.strip_suffix(&format!(".{extension}"))?;
             end.parse::<u128>().ok()
         };
-        let folder = self.config.path.parent().filter(|folder| !folder.as_os_str().is_empty());
+        let directory =
+            self.config.path.parent().filter(|directory| !directory.as_os_str().is_empty());
         let mut rotated: Vec<(u128, PathBuf)> =
-            fs::read_dir(folder.unwrap_or_else(|| Path::new(".")))?
+            fs::read_dir(directory.unwrap_or_else(|| Path::new(".")))?
                 .filter_map(|entry| {
                     let entry = entry.ok()?;
                     Some((parse_timestamp(&entry.file_name().to_string_lossy())?, entry.path()))
@@ -157,16 +158,16 @@ mod tests {
 
     use super::*;
 
-    fn count_files(folder: &Path) -> usize {
-        fs::read_dir(folder).unwrap().count()
+    fn count_files(directory: &Path) -> usize {
+        fs::read_dir(directory).unwrap().count()
     }
 
     #[test]
     fn rotates_and_prunes_oldest_files() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("consul-notes.log"), "not ours").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("consul-notes.log"), "not ours").unwrap();
         let config = config::LogFile {
-            path: folder.path().join("consul.log"),
+            path: directory.path().join("consul.log"),
             max_age: Duration::from_secs(86_400),
             max_bytes: Some(4),
             max_files: Some(2),
@@ -178,7 +179,7 @@ mod tests {
         }
         assert_eq!(fs::read_to_string(&config.path).unwrap(), "five\n");
         // The directory holds the unrelated file, the active log and two rotated logs.
-        assert_eq!(count_files(folder.path()), 4);
+        assert_eq!(count_files(directory.path()), 4);
         let mode = fs::metadata(&config.path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
 
@@ -189,13 +190,13 @@ mod tests {
         log.created_at = SystemTime::now() - Duration::from_secs(86_401);
         log.write_all(b"seven\n").unwrap();
         assert_eq!(fs::read_to_string(&config.path).unwrap(), "seven\n");
-        assert_eq!(count_files(folder.path()), 4);
+        assert_eq!(count_files(directory.path()), 4);
     }
 
     #[test]
     fn reopens_after_external_move() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
         // This directory is named like a rotated log, but removing it as a file fails.
         fs::create_dir(path("consul-1.log")).unwrap();
         let config = config::LogFile {
@@ -216,7 +217,7 @@ mod tests {
             assert_eq!(read("consul.log"), line);
         }
         assert_eq!(
-            count_files(folder.path()),
+            count_files(directory.path()),
             4,
             "expected the directory, the moved file, one rotated log and the active log"
         );

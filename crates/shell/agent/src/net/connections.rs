@@ -89,7 +89,7 @@ impl Connections {
 
 impl ConnectionPermit {
     /// Records the connection's latest request.
-    pub fn last_request(&self, method: &str, path: &str, user_agent: &str) {
+    pub fn record_request(&self, method: &str, path: &str, user_agent: &str) {
         let mut request = self.last_request.lock();
         copy_truncated(&mut request.method, method);
         copy_truncated(&mut request.path, path);
@@ -148,8 +148,8 @@ mod tests {
         let a = [10, 0, 0, 1].into();
         let permits =
             [connections.try_acquire(a, 2).unwrap(), connections.try_acquire(a, 2).unwrap()];
-        permits[0].last_request("GET", "/v1/kv/a", "first/1");
-        permits[0].last_request("PUT", &"\u{e9}".repeat(MAX_FIELD_BYTES), "");
+        permits[0].record_request("GET", "/v1/kv/a", "first/1");
+        permits[0].record_request("PUT", &"\u{e9}".repeat(MAX_FIELD_BYTES), "");
         let request = LastRequest {
             method: "PUT".into(),
             path: "\u{e9}".repeat(50),

@@ -89,7 +89,7 @@ trait DnsSource:
     fn execute(&self, request: ExecuteRequest) -> Option<Result<Executed, QueryLookupError>>;
 
     /// Returns `true` if the rate limiter admits this read.
-    fn admits(&self, _read: &'static str) -> bool {
+    fn admit_read(&self, _read: &'static str) -> bool {
         true
     }
 
@@ -164,7 +164,7 @@ impl DnsSource for DnsContext {
         self.cluster.execute_stale(&self.tokens.dns_caller(), &request).ok()
     }
 
-    fn admits(&self, read: &'static str) -> bool {
+    fn admit_read(&self, read: &'static str) -> bool {
         self.limiter.admit(Rpc::Read(read)).is_ok()
     }
 }
@@ -224,7 +224,7 @@ struct RequestReads<'s> {
 
 impl RequestReads<'_> {
     fn admit(&self, rpc: &'static str) -> Option<&(dyn DnsSource + 'static)> {
-        self.admitted.get_or_init(|| self.source.admits(rpc)).then_some(self.source)
+        self.admitted.get_or_init(|| self.source.admit_read(rpc)).then_some(self.source)
     }
 }
 
@@ -292,13 +292,13 @@ impl Shared {
         })
     }
 
-    /// Runs `act` with one snapshot of the configuration, so that a concurrent reload cannot affect
+    /// Runs `respond` with one snapshot of the configuration, so that a concurrent reload cannot affect
     /// the response.
     fn with_responder<T>(
         &self,
         context: AnswerContext,
         origin: QueryOrigin,
-        act: impl FnOnce(&Responder<'_>) -> T,
+        respond: impl FnOnce(&Responder<'_>) -> T,
     ) -> T {
         let (source, admitted) = (&*self.source, OnceCell::new());
         let reads = RequestReads { source, admitted, reads_succeeded: Cell::new(true) };
@@ -320,7 +320,7 @@ impl Shared {
             found?.ok()
         };
         let responder = Responder::new(&zone, &reads, context).with_prepared_queries(&execute);
-        act(&responder.with_token_validity(reads_succeeded))
+        respond(&responder.with_token_validity(reads_succeeded))
     }
 
     fn answer_context() -> AnswerContext {

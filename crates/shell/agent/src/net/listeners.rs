@@ -53,7 +53,7 @@ impl Listeners {
     /// Fails on the first address that cannot be bound. The error names the address and its
     /// setting.
     pub(crate) fn bind(config: &AgentConfig) -> Result<Self, StartError> {
-        for (setting, ip) in addresses(config) {
+        for (setting, ip) in bind_addresses(config) {
             require_local_address(setting, ip)?;
         }
         let mut api = ApiListeners { http: Vec::new(), https: Vec::new() };
@@ -75,7 +75,7 @@ impl Listeners {
 }
 
 /// Returns every bind address with the name of its setting.
-fn addresses(config: &AgentConfig) -> Vec<(&'static str, IpAddr)> {
+fn bind_addresses(config: &AgentConfig) -> Vec<(&'static str, IpAddr)> {
     let (cluster, listeners) = (&config.cluster, &config.listeners);
     let mut all = vec![("bind_addr", cluster.bind), ("serf_lan", cluster.serf_lan_bind.ip())];
     all.extend(cluster.serf_wan_bind.map(|address| ("serf_wan", address.ip())));

@@ -172,8 +172,9 @@ mod tests {
     fn count_admitted<const N: usize>(rate: f64, times: [u64; N]) -> [usize; N] {
         let start = Instant::now();
         let mut bucket = Bucket::full(rate, start);
-        times
-            .map(|at| (0..200).filter(|_| bucket.try_take(start + Duration::from_secs(at))).count())
+        times.map(|seconds| {
+            (0..200).filter(|_| bucket.try_take(start + Duration::from_secs(seconds))).count()
+        })
     }
 
     #[test]

@@ -83,12 +83,12 @@ fn add_user_context(cause: io::Error) -> io::Error {
     }
     let id = rustix::process::geteuid().as_raw().to_string();
     let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
-    let named = users.lines().find_map(|line| {
+    let user_name = users.lines().find_map(|line| {
         let mut fields = line.split(':');
         let name = fields.next()?;
         (fields.nth(1)? == id).then(|| name.to_owned())
     });
-    let user = named.unwrap_or_else(|| format!("with UID {id}"));
+    let user = user_name.unwrap_or_else(|| format!("with UID {id}"));
     io::Error::new(cause.kind(), format!("{cause} for the user {user}"))
 }
 

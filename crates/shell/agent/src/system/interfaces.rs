@@ -89,16 +89,21 @@ fn default_route_interfaces(ipv4: &str, ipv6: &str) -> BTreeSet<String> {
     // others.
     let ipv4_routes = ipv4.lines().filter_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
-        let [name, to, _, flags, _, _, metric, mask, ..] = columns.as_slice() else { return None };
-        let is_default = all_zero(to) && all_zero(mask) && is_used(flags);
+        let [name, destination, _, flags, _, _, metric, mask, ..] = columns.as_slice() else {
+            return None;
+        };
+        let is_default = all_zero(destination) && all_zero(mask) && is_used(flags);
         is_default.then_some((metric.parse::<u32>().ok()?, *name))
     });
     // The columns are: destination, destination prefix length, source, source prefix length, next
     // hop, metric, two counters, flags, interface.
     let ipv6_routes = ipv6.lines().filter_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
-        let [to, prefix, .., metric, _, _, flags, name] = columns.as_slice() else { return None };
-        let is_default = all_zero(to) && all_zero(prefix) && is_used(flags) && *name != "lo";
+        let [destination, prefix, .., metric, _, _, flags, name] = columns.as_slice() else {
+            return None;
+        };
+        let is_default =
+            all_zero(destination) && all_zero(prefix) && is_used(flags) && *name != "lo";
         is_default.then_some((number(metric)?, *name))
     });
     let best = |routes: Vec<(u32, &str)>| {
@@ -118,8 +123,10 @@ mod tests {
 
     #[test]
     fn finds_loopback_interface() {
-        let loopback =
-            list_interfaces().into_iter().find(|at| at.ip == Ipv4Addr::LOCALHOST).unwrap();
+        let loopback = list_interfaces()
+            .into_iter()
+            .find(|interface| interface.ip == Ipv4Addr::LOCALHOST)
+            .unwrap();
         assert!(loopback.flags.loopback && loopback.flags.up);
         assert_eq!(loopback.prefix, 8);
     }
@@ -130,8 +137,8 @@ mod tests {
             "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n";
         const IPV6_ROUTES: &str = "00000000000000000000000000000000 00 00000000000000000000000000000000 00 fe800000000000000000000000000001 00000400 00000001 00000000 00000003     eth2\n\
             00000000000000000000000000000000 00 00000000000000000000000000000000 00 00000000000000000000000000000000 ffffffff 00000001 00000000 00200200       lo\n";
-        let line = |name: &str, to: &str, metric: u32, mask: &str| {
-            format!("{name}\t{to}\t0100000A\t0003\t0\t0\t{metric}\t{mask}\t0\t0\t0\n")
+        let line = |name: &str, destination: &str, metric: u32, mask: &str| {
+            format!("{name}\t{destination}\t0100000A\t0003\t0\t0\t{metric}\t{mask}\t0\t0\t0\n")
         };
         let names = |v4: &str, v6: &str| Vec::from_iter(default_route_interfaces(v4, v6));
         let wlan = line("wlan0", "00000000", 600, "00000000");

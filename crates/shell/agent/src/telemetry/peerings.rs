@@ -20,10 +20,10 @@ pub(super) async fn collect_peering_gauges(cluster: &ClusterClient) -> Vec<Gauge
     let Ok(response) = cluster.query(&Caller::Agent, &query, options).await else {
         return Vec::new();
     };
-    response.result.value().iter().flat_map(|row| gauges(row, response.now)).collect()
+    response.result.value().iter().flat_map(|row| peering_gauges(row, response.now)).collect()
 }
 
-fn gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
+fn peering_gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
     let peering = &row.peering;
     let mut labels = Labels::from([
         ("peer_name", peering.name.to_string()),
@@ -34,17 +34,18 @@ fn gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
     }
     let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
     let live = row.live.as_ref();
-    let proof = live.and_then(|live| live.freshness).and_then(|freshness| match freshness {
-        Freshness::Verified { .. } => u64::try_from(freshness.age_millis(now) / 1_000).ok(),
-        Freshness::Unverified { .. } => None,
-    });
+    let seconds_since_proof =
+        live.and_then(|live| live.freshness).and_then(|freshness| match freshness {
+            Freshness::Verified { .. } => u64::try_from(freshness.age_millis(now) / 1_000).ok(),
+            Freshness::Unverified { .. } => None,
+        });
     let status = &peering.stream_status;
     let values = [
         ("healthy", Some(u64::from(peering.state == PeeringState::Active))),
         ("exported_services", Some(count(status.exported_services.len()))),
         ("imported_services", Some(count(status.imported_services.len()))),
         ("reconnects", live.map(|live| live.reconnects)),
-        ("seconds_since_proof", proof),
+        ("seconds_since_proof", seconds_since_proof),
     ];
     let gauge = |(name, value): (&str, Option<u64>)| {
         let name = format!("peering.{name}");
@@ -61,7 +62,7 @@ mod tests {
     use super::*;
 
     fn gauge_values(row: &StoredPeering) -> Vec<(String, u64)> {
-        let gauges = gauges(row, Timestamp::from_millis(10_000));
+        let gauges = peering_gauges(row, Timestamp::from_millis(10_000));
         let short = |name: &str| name.trim_start_matches("peering.").to_owned();
         gauges.iter().map(|gauge| (short(&gauge.name), gauge.value)).collect()
     }
@@ -76,9 +77,13 @@ mod tests {
         assert_eq!(gauge_values(&row), stored);
         row.peering.state = PeeringState::Active;
         row.peering.stream_status.imported_services = vec!["web".into()];
-        let proof = Freshness::Verified { at: Timestamp::from_millis(4_000), index: 3 };
-        row.live =
-            Some(LiveStatus { freshness: Some(proof), reconnects: 2, ..LiveStatus::default() });
+        let seconds_since_proof =
+            Freshness::Verified { at: Timestamp::from_millis(4_000), index: 3 };
+        row.live = Some(LiveStatus {
+            freshness: Some(seconds_since_proof),
+            reconnects: 2,
+            ..LiveStatus::default()
+        });
         let expected = [
             entry("healthy", 1),
             entry("exported_services", 0),

@@ -120,7 +120,7 @@ impl Sink {
             flush = match (self.packet.is_empty(), flush) {
                 (true, _) => None,
                 (false, None) => Some(Instant::now() + FLUSH_INTERVAL),
-                (false, set) => set,
+                (false, deadline) => deadline,
             };
         }
     }

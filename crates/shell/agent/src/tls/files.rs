@@ -126,7 +126,7 @@ fn read_authority(
     from: &TlsAuthority,
     report: &mut LoadReport,
 ) -> Result<ClientAuthority, TlsFileError> {
-    let (named, paths) = match from {
+    let (setting, paths) = match from {
         TlsAuthority::File(file) => (file, vec![file.path.clone()]),
         TlsAuthority::Directory(directory) => {
             let mut paths = Vec::new();
@@ -139,7 +139,7 @@ fn read_authority(
     };
     let mut authority = ClientAuthority::new();
     for path in paths {
-        let file = TlsFile { key: named.key, path };
+        let file = TlsFile { key: setting.key, path };
         let skipped =
             authority.add_pem(&read(&file)?).map_err(|cause| file_error(&file, cause.into()))?;
         if skipped > 0 {
@@ -155,17 +155,17 @@ fn read_authority(
 /// Collects files recursively in alphabetical order. Symlinks to directories are skipped to avoid
 /// loops.
 fn collect_files(
-    named: &TlsFile,
+    setting: &TlsFile,
     directory: &Path,
     depth: usize,
     paths: &mut Vec<PathBuf>,
 ) -> Result<(), TlsFileError> {
     let unreadable = |path: &Path| {
-        let (key, path) = (named.key, path.to_path_buf());
+        let (key, path) = (setting.key, path.to_path_buf());
         move |cause| TlsFileError { key, path, cause: Cause::Unreadable(cause) }
     };
     if depth > MAX_DEPTH {
-        return Err(file_error(named, Cause::TooDeep));
+        return Err(file_error(setting, Cause::TooDeep));
     }
     let mut entries = fs::read_dir(directory)
         .and_then(Iterator::collect::<io::Result<Vec<_>>>)
@@ -175,7 +175,7 @@ fn collect_files(
         let path = entry.path();
         let kind = entry.file_type().map_err(unreadable(&path))?;
         if kind.is_dir() {
-            collect_files(named, &path, depth + 1, paths)?;
+            collect_files(setting, &path, depth + 1, paths)?;
         } else if !kind.is_symlink() || !path.is_dir() {
             paths.push(path);
         }
@@ -219,22 +219,22 @@ mod tests {
             let from = TlsAuthority::File(file("tls.https.ca_file", path));
             read_authority(&from, &mut LoadReport::default()).unwrap_err().to_string()
         };
-        let named = |path: &Path| format!("tls.https.ca_file: {}: ", path.display());
+        let setting = |path: &Path| format!("tls.https.ca_file: {}: ", path.display());
         assert_eq!(
             error(&missing),
-            named(&missing) + "cannot be read: No such file or directory (os error 2)"
+            setting(&missing) + "cannot be read: No such file or directory (os error 2)"
         );
         assert_eq!(
             error(&junk),
-            named(&junk) + "no certificate found: expected PEM with a CERTIFICATE block"
+            setting(&junk) + "no certificate found: expected PEM with a CERTIFICATE block"
         );
     }
 
     #[test]
     fn ca_path_is_recursive_and_must_not_be_empty() {
         let folder = tempfile::tempdir().unwrap();
-        let named = file("tls.https.ca_path", folder.path());
-        let authority = TlsAuthority::Directory(named.clone());
+        let setting = file("tls.https.ca_path", folder.path());
+        let authority = TlsAuthority::Directory(setting.clone());
         let error = read_authority(&authority, &mut LoadReport::default()).unwrap_err().to_string();
         assert!(error.ends_with("the directory contains no files"), "{error}");
         let root = |at| {
@@ -251,7 +251,7 @@ mod tests {
         fs::write(folder.path().join("below/one.pem"), root(1)).unwrap();
         fs::write(folder.path().join("two.pem"), root(2)).unwrap();
         let mut paths = Vec::new();
-        collect_files(&named, folder.path(), 0, &mut paths).unwrap();
+        collect_files(&setting, folder.path(), 0, &mut paths).unwrap();
         let names: Vec<_> = paths.iter().filter_map(|path| path.file_name()).collect();
         assert_eq!(names, ["one.pem", "two.pem"]);
         assert!(!read_authority(&authority, &mut LoadReport::default()).unwrap().is_empty());

@@ -114,9 +114,9 @@ fn peering_states(server: &Server) -> Vec<(Str, PeeringState)> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn same_peer_name_is_isolated_per_partition() {
     let hub = start("hub").await;
-    let others = [("red", start("dc1").await), ("blue", start("dc2").await)];
+    let remotes = [("red", start("dc1").await), ("blue", start("dc2").await)];
     create_partitions(&hub).await;
-    for (partition, other) in &others {
+    for (partition, other) in &remotes {
         // The hub is the acceptor in one partition and the dialer in the other.
         if *partition == "red" {
             let token = token(hub.server(), partition, PEER_NAME).await;
@@ -130,7 +130,7 @@ async fn same_peer_name_is_isolated_per_partition() {
         let tenancy = Tenancy { partition: (*partition).into(), namespace: "dev".into() };
         register_and_export(hub.server(), &tenancy, &format!("hub-{partition}"), PEER_NAME).await;
     }
-    for (partition, other) in &others {
+    for (partition, other) in &remotes {
         assert_eq!(
             wait_for_imports(hub.server(), partition, PEER_NAME, 1).await,
             [format!("default/of-{partition}")]
@@ -158,7 +158,7 @@ async fn same_peer_name_is_isolated_per_partition() {
     assert_eq!(peering_states(hub.server()).len(), 1);
     assert_eq!(wait_for_imports(hub.server(), "blue", PEER_NAME, 1).await, ["default/of-blue"]);
     hub.shutdown().await;
-    for (_, other) in others {
+    for (_, other) in remotes {
         other.shutdown().await;
     }
 }

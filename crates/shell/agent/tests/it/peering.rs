@@ -229,8 +229,8 @@ async fn reestablishing_with_other_cluster_ends_old_stream() {
 async fn invalid_secrets_never_reach_the_raft_log() {
     let grpc = free_port();
     let agent = start_with_grpc("dc1", &grpc).await;
-    let good = token(agent.server(), "beta").await;
-    let id = model::PeeringToken::decode(&good).unwrap().peer_id;
+    let valid_token = token(agent.server(), "beta").await;
+    let id = model::PeeringToken::decode(&valid_token).unwrap().peer_id;
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://127.0.0.1:{grpc}"));
     let channel = endpoint.unwrap().connect().await.unwrap();
     let mut client = wire_grpc::PeerStreamServiceClient::new(channel);
@@ -278,8 +278,8 @@ async fn active_state_is_reported_but_not_stored() {
 async fn accepting_peering_cannot_become_dialer() {
     let (one, two) = (start("dc1").await, start("dc2").await);
     peer_clusters(one.server(), two.server()).await;
-    let back = token(two.server(), "other").await;
-    let error = establish(one.server(), "beta", &back).await.unwrap_err().to_string();
+    let reverse_token = token(two.server(), "other").await;
+    let error = establish(one.server(), "beta", &reverse_token).await.unwrap_err().to_string();
     assert!(error.contains("there is an existing peering expecting to be dialed"), "{error}");
     one.shutdown().await;
     two.shutdown().await;

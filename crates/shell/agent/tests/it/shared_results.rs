@@ -135,6 +135,6 @@ async fn result_is_computed_and_encoded_once_per_query() {
         responses.push(read.unwrap().result);
     }
     assert!(responses.iter().all(|shared| ports(shared.value()) == [1, 2]));
-    assert!(responses.windows(2).all(|two| Arc::ptr_eq(&two[0], &two[1])));
+    assert!(responses.windows(2).all(|pair| Arc::ptr_eq(&pair[0], &pair[1])));
     agent.shutdown().await;
 }

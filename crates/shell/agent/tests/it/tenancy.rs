@@ -9,13 +9,13 @@ use state::{Command, query};
 use tokio::time::Instant;
 
 /// Returns HCL that disables all listeners and assigns a free server port.
-fn without_listeners() -> String {
+fn hcl_without_listeners() -> String {
     let server = ports::free_port();
     format!("ports {{ http = -1 https = -1 dns = -1 grpc = -1 grpc_tls = -1 server = {server} }}")
 }
 
 fn load(extra: &[&str]) -> Result<(config::AgentArgs, config::AgentConfig), LoadError> {
-    let ports = without_listeners();
+    let ports = hcl_without_listeners();
     let common = ["-dev", "-bind=127.0.0.1", "-node=n", "-partition=ops", "-hcl", &ports];
     let args = config::parse_args(&[&common, extra].concat()).unwrap();
     let (config, warnings) = agent::load(&args)?;
@@ -89,7 +89,7 @@ async fn a_definition_for_another_partition_names_its_file() {
 async fn start_in_partition(partition: &str, data_dir: &str) -> Agent {
     let service = "service { name = \"web\" check { ttl = \"1h\" } }";
     let base_args = ["-server", "-bootstrap", "-bind=127.0.0.1", "-node=n", "-data-dir", data_dir];
-    let ports = without_listeners();
+    let ports = hcl_without_listeners();
     let rest = ["-partition", partition, "-hcl", &ports, "-hcl", service];
     let args = config::parse_args(&[&base_args[..], &rest].concat()).unwrap();
     let (config, _) = agent::load(&args).unwrap();

@@ -145,9 +145,11 @@ async fn offline_peer_imports_are_counted_after_restart() {
     // services.
     let state = query::PeerState { scope: Scope::peer("default", "alpha") };
     let read = client.query(&Caller::Agent, &state, ReadOptions::default()).await.unwrap();
-    let Some(short) = read.result.into_value() else { panic!("no peering") };
-    assert_eq!(short.peering.state, PeeringState::Failing);
-    assert!(short.live.is_some() && short.peering.stream_status.imported_services.is_empty());
+    let Some(peer_state) = read.result.into_value() else { panic!("no peering") };
+    assert_eq!(peer_state.peering.state, PeeringState::Failing);
+    assert!(
+        peer_state.live.is_some() && peer_state.peering.stream_status.imported_services.is_empty()
+    );
     two.shutdown().await;
 }
 
@@ -181,8 +183,8 @@ async fn new_token_from_either_side_restores_peering() {
         wait_for_state(alpha, "beta", Some(PeeringState::Terminated)).await;
     }
     // Peer in the opposite direction, reusing the terminated peering.
-    let back = token(beta, "alpha").await;
-    establish(alpha, "beta", &back).await.unwrap();
+    let reverse_token = token(beta, "alpha").await;
+    establish(alpha, "beta", &reverse_token).await.unwrap();
     wait_for_state(alpha, "beta", Some(PeeringState::Active)).await;
     wait_for_web(alpha, "beta", &[("web-1", Passing)]).await;
     one.shutdown().await;

@@ -24,7 +24,7 @@ const QUERY_ESCAPES: &AsciiSet = &COMPONENT_ESCAPES.remove(b' ');
 pub(super) fn path(text: &str) -> String {
     let encoded = utf8_percent_encode(text, PATH_ESCAPES).to_string();
     let (root, rest) = encoded.split_at(usize::from(encoded.starts_with('/')));
-    let parts = rest.split_inclusive('/').map(|part| match part {
+    let segments = rest.split_inclusive('/').map(|part| match part {
         "/" => "%2F",
         "." => "%2E",
         "./" => "%2E/",
@@ -32,7 +32,7 @@ pub(super) fn path(text: &str) -> String {
         "../" => "%2E%2E/",
         part => part,
     });
-    parts.fold(root.to_owned(), |path, part| path + part)
+    segments.fold(root.to_owned(), |path, part| path + part)
 }
 
 /// Encodes a query parameter name or value; a space becomes `+`.

@@ -71,7 +71,7 @@ impl<'a> Request<'a> {
     }
 
     /// Appends a query parameter, unless `value` is empty.
-    pub(crate) fn query_opt(self, name: &'static str, value: &str) -> Self {
+    pub(crate) fn query_if_set(self, name: &'static str, value: &str) -> Self {
         if value.is_empty() { self } else { self.query(name, value) }
     }
 
@@ -113,7 +113,7 @@ impl<'a> Request<'a> {
     }
 
     /// Sends the request and maps a 404 to `None`. Any other status except 200 is an error.
-    pub(crate) async fn find(self) -> Result<Option<Response>, ClientError> {
+    pub(crate) async fn send_optional(self) -> Result<Option<Response>, ClientError> {
         self.send().await?.ok_or_not_found()
     }
 
@@ -184,9 +184,9 @@ impl<'a> Request<'a> {
             .body(Full::new(self.body.clone().unwrap_or_default()))
             .map_err(|_| ClientError::BadAddress(options.address.base_url()))?;
         for (name, value) in &self.headers {
-            let bad = || ClientError::BadHeader("request");
-            let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| bad())?;
-            request.headers_mut().insert(name, value.parse().map_err(|_| bad())?);
+            let invalid_header = || ClientError::BadHeader("request");
+            let name = HeaderName::from_bytes(name.as_bytes()).map_err(|_| invalid_header())?;
+            request.headers_mut().insert(name, value.parse().map_err(|_| invalid_header())?);
         }
         Ok(request)
     }

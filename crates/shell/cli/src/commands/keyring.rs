@@ -120,7 +120,7 @@ impl Subcommand for Keyring {
         };
         let relays = Some(self.relay_factor).filter(|relays| *relays > 0);
         let relays = relays.map(|relays| relays.to_string()).unwrap_or_default();
-        let request = request.query_opt("relay-factor", &relays).json(&json!({"Key": key}));
+        let request = request.query_if_set("relay-factor", &relays).json(&json!({"Key": key}));
         request.send_ok().await.context("error")?;
         Ok(Report::silent())
     }

@@ -126,7 +126,7 @@ impl Subcommand for Lock {
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let prefix = self.validate(&call.args)?;
         let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
-        let client = self.client(call)?;
+        let client = self.new_client(call)?;
         let probe = interrupt.run_until_interrupted(client.get("/v1/agent/self").send_ok()).await;
         probe
             .ok_or_else(|| Failure::new(ACQUISITION_ABORTED))?
@@ -164,7 +164,7 @@ impl Lock {
 
     /// Creates a client with its own connection. `-stale` is ignored, because lock state must come
     /// from the leader.
-    fn client(&self, call: &Invocation<'_>) -> Result<Client, Failure> {
+    fn new_client(&self, call: &Invocation<'_>) -> Result<Client, Failure> {
         call.client(&ClientFlags { stale: false, ..self.http.clone() })
     }
 
@@ -193,7 +193,7 @@ impl Lock {
             .await;
         let session = session.ok_or_else(|| Failure::new(ACQUISITION_ABORTED))?;
         let session = session.context("Lock acquisition failed: failed to create session")?;
-        let (renewer, session_lost) = (self.client(call)?, Notify::new());
+        let (renewer, session_lost) = (self.new_client(call)?, Notify::new());
         let renew = async {
             session.renew_until_lost(&renewer).await;
             session_lost.notify_one();
@@ -264,7 +264,7 @@ impl Lock {
         (session, session_lost): (&Session, &Notify),
     ) -> Outcome {
         let program = call.args.get(1..).unwrap_or_default();
-        let spawned = self.client(call).and_then(|watcher| {
+        let spawned = self.new_client(call).and_then(|watcher| {
             Ok((watcher, Child::start(program, self.shell, self.pass_stdin, call.environment)?))
         });
         let (watcher, mut child) = match spawned {

@@ -90,7 +90,7 @@ impl Subcommand for Maint {
             "" => ("node", String::new()),
             service => ("service", format!(" for {service:?}")),
         };
-        let request = self.request(&client).query("enable", self.enable.to_string());
+        let request = self.maintenance_request(&client).query("enable", self.enable.to_string());
         let request = if self.enable { request.query("reason", &*self.reason) } else { request };
         request.send_ok().await.context(&format!("Error {action} {target} maintenance"))?;
         let target = if target == "node" { "Node" } else { "Service" };
@@ -99,7 +99,7 @@ impl Subcommand for Maint {
 }
 
 impl Maint {
-    fn request<'a>(&self, client: &'a Client) -> Request<'a> {
+    fn maintenance_request<'a>(&self, client: &'a Client) -> Request<'a> {
         match self.service.as_str() {
             "" => client.put("/v1/agent/maintenance"),
             service => client.put(&format!("/v1/agent/service/maintenance/{service}")),

@@ -94,7 +94,7 @@ impl Members {
         if self.wan {
             request = request.query("wan", "1");
         }
-        request.query_opt("filter", &self.filter).send_ok().await?.json()
+        request.query_if_set("filter", &self.filter).send_ok().await?.json()
     }
 }
 

@@ -42,7 +42,7 @@ impl Subcommand for Join {
         let wan = if self.wan { "1" } else { "" };
         let mut joined = 0;
         for address in call.args.clone() {
-            let request = client.put(&format!("/v1/agent/join/{address}")).query_opt("wan", wan);
+            let request = client.put(&format!("/v1/agent/join/{address}")).query_if_set("wan", wan);
             match request.send_ok().await {
                 Ok(_) => joined += 1,
                 Err(error) => {
@@ -92,8 +92,8 @@ impl Subcommand for ForceLeave {
         let flag_value = |flag: bool| if flag { "1" } else { "" };
         let client = call.client(&self.http)?;
         let request = client.put(&format!("/v1/agent/force-leave/{node}"));
-        let request = request.query_opt("prune", flag_value(self.prune));
-        let request = request.query_opt("wan", flag_value(self.wan));
+        let request = request.query_if_set("prune", flag_value(self.prune));
+        let request = request.query_if_set("wan", flag_value(self.wan));
         request.send_ok().await.context("Error force leaving")?;
         Ok(Report::silent())
     }

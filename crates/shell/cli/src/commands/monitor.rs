@@ -45,7 +45,7 @@ impl Subcommand for Monitor {
             if self.log_json { "Error starting JSON monitor" } else { "Error starting monitor" };
         let mut interrupt = Interrupt::listen().context(context)?;
         let client = call.client(&self.http)?;
-        let mut request = client.get("/v1/agent/monitor").query_opt("loglevel", &self.log_level);
+        let mut request = client.get("/v1/agent/monitor").query_if_set("loglevel", &self.log_level);
         if self.log_json {
             request = request.query("logjson", "true");
         }

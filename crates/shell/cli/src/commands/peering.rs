@@ -71,8 +71,8 @@ fn require_flag<'a>(value: &'a str, flag: &str) -> Result<&'a str, Failure> {
 }
 
 /// Fetches a peering by name.
-async fn find(client: &Client, name: &str) -> Result<Option<Response>, ClientError> {
-    client.get(&api_path(name)).find().await
+async fn fetch_peering(client: &Client, name: &str) -> Result<Option<Response>, ClientError> {
+    client.get(&api_path(name)).send_optional().await
 }
 
 fn api_path(name: &str) -> String {

@@ -42,7 +42,7 @@ impl Subcommand for Validate {
         if call.args.is_empty() {
             return Err(Failure::new("Must specify at least one config file or directory"));
         }
-        let forced = match self.config_format.as_str() {
+        let forced_format = match self.config_format.as_str() {
             "" => None,
             "hcl" => Some(Format::Hcl),
             "json" => Some(Format::Json),
@@ -50,7 +50,7 @@ impl Subcommand for Validate {
         };
         let context = "Config validation failed";
         let (files, mut warnings) =
-            config_files::read(call.environment, &call.args, forced).context(context)?;
+            config_files::read(call.environment, &call.args, forced_format).context(context)?;
         let sources: Vec<_> = files.iter().map(ConfigFile::source).collect();
         let (settings, new_warnings) =
             config::assemble(&AgentArgs::default(), &sources).context(context)?;

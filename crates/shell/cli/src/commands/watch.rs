@@ -113,8 +113,8 @@ impl Watch {
     fn build_query(&self) -> Result<WatchQuery, Failure> {
         let passing_only = match self.passing_only.as_str() {
             "" => None,
-            word => Some(parse_bool(word).ok_or_else(|| {
-                let text = format!("{} is not a boolean", quote(word));
+            value => Some(parse_bool(value).ok_or_else(|| {
+                let text = format!("{} is not a boolean", quote(value));
                 Failure::new(format!("Failed to parse passingonly flag: {text}"))
             })?),
         };
@@ -166,9 +166,9 @@ impl Watch {
                 Err(error) => {
                     failures = failures.saturating_add(1);
                     tracker.reset_index();
-                    let pause = backoff(failures);
-                    call.print_stderr(&format!("{context}: {error}; retrying in {pause:?}"));
-                    tokio::time::sleep(pause).await;
+                    let delay = backoff(failures);
+                    call.print_stderr(&format!("{context}: {error}; retrying in {delay:?}"));
+                    tokio::time::sleep(delay).await;
                 }
             }
         }
@@ -178,13 +178,13 @@ impl Watch {
 async fn fetch(
     client: &Client,
     query: &WatchQuery,
-    after: Option<u64>,
+    wait_index: Option<u64>,
 ) -> Result<(u64, Value), ClientError> {
     let mut request = client.get(&format!("{}{}", query.endpoint, query.name));
     for (name, value) in &query.parameters {
         request = request.query(name, value);
     }
-    if let Some(index) = after {
+    if let Some(index) = wait_index {
         request = request.query("index", index.to_string());
     }
     let response = request.send().await?;

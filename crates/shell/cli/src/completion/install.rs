@@ -164,16 +164,16 @@ fn write(shell_file: &ShellFile, text: &[u8]) -> Result<(), Failure> {
         fs::create_dir_all(dir)?;
         let mut name = target.file_name().unwrap_or_default().to_owned();
         name.push(format!(".{}.new", std::process::id()));
-        let new = dir.join(name);
-        let mut file = fs::File::create_new(&new)?;
+        let temp_path = dir.join(name);
+        let mut file = fs::File::create_new(&temp_path)?;
         let result = file.write_all(text).and_then(|()| {
             if let Ok(old) = fs::metadata(&target) {
                 file.set_permissions(old.permissions())?;
             }
             file.sync_all()?;
-            fs::rename(&new, &target)
+            fs::rename(&temp_path, &target)
         });
-        result.inspect_err(|_| drop(fs::remove_file(&new)))
+        result.inspect_err(|_| drop(fs::remove_file(&temp_path)))
     };
     replace().map_err(|error| update_error(shell_file, &error))
 }

@@ -38,8 +38,8 @@ impl EventFilters {
     /// Adds the filters to an event request.
     pub(crate) fn apply<'a>(&self, request: Request<'a>) -> Request<'a> {
         request
-            .query_opt("node", &self.node)
-            .query_opt("service", &self.service)
-            .query_opt("tag", &self.tag)
+            .query_if_set("node", &self.node)
+            .query_if_set("service", &self.service)
+            .query_if_set("tag", &self.tag)
     }
 }

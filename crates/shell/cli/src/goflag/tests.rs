@@ -32,7 +32,7 @@ fn parse(line: &[&str]) -> Result<(Values, Vec<String>), FlagError> {
     set.duration(&mut values.wait, "wait", "");
     set.pairs(&mut values.meta, "meta", "");
     set.list(&mut values.tag, "tag", "");
-    let rest = set.parse(line.iter().map(|word| (*word).to_owned()).collect())?;
+    let rest = set.parse(line.iter().map(|arg| (*arg).to_owned()).collect())?;
     drop(set);
     Ok((values, rest))
 }
@@ -98,11 +98,11 @@ fn parsing_stops_at_first_positional_arg() {
 
 #[test]
 fn parses_values_like_go() {
-    for (word, cas) in [("1", true), ("t", true), ("True", true), ("F", false), ("0", false)] {
-        assert_eq!(values(&[&format!("-cas={word}")]).cas, cas);
+    for (arg, cas) in [("1", true), ("t", true), ("True", true), ("F", false), ("0", false)] {
+        assert_eq!(values(&[&format!("-cas={arg}")]).cas, cas);
     }
-    for (word, index) in [("0", 0), ("844", 844), ("0x1F", 31), ("017", 15), ("0b11", 3)] {
-        assert_eq!(values(&["-modify-index", word]).index, index);
+    for (arg, index) in [("0", 0), ("844", 844), ("0x1F", 31), ("017", 15), ("0b11", 3)] {
+        assert_eq!(values(&["-modify-index", arg]).index, index);
     }
     assert_eq!(values(&["-n", "+7"]).n, 7);
     assert_eq!(values(&["-n=-9223372036854775808"]).n, i64::MIN);
@@ -143,14 +143,14 @@ fn error_messages_match_go() {
 proptest! {
     #[test]
     fn parsing_never_panics(line in prop::collection::vec("(-|--)?(name|cas|n|meta|wait|=|é|.){0,3}", 0..8)) {
-        let words: Vec<&str> = line.iter().map(String::as_str).collect();
-        drop(parse(&words));
+        let args: Vec<&str> = line.iter().map(String::as_str).collect();
+        drop(parse(&args));
     }
 
     #[test]
     fn args_after_double_dash_are_positional(line in prop::collection::vec(".*", 0..5)) {
-        let mut words = vec!["-cas", "--"];
-        words.extend(line.iter().map(String::as_str));
-        prop_assert_eq!(rest(&words), line);
+        let mut args = vec!["-cas", "--"];
+        args.extend(line.iter().map(String::as_str));
+        prop_assert_eq!(rest(&args), line);
     }
 }

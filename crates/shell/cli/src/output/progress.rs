@@ -69,13 +69,13 @@ impl Progress {
         if self.terminal.0.is_none() {
             return;
         }
-        let (label, done) = (self.label, self.transferred >> 20);
+        let (label, transferred_mib) = (self.label, self.transferred >> 20);
         self.terminal.show(&match self.total.filter(|total| *total > 0) {
             Some(total) => {
                 let percent = (self.transferred * 100 / total).min(100);
-                format!("{label}: {done} of {} MiB ({percent}%)", total >> 20)
+                format!("{label}: {transferred_mib} of {} MiB ({percent}%)", total >> 20)
             }
-            None => format!("{label}: {done} MiB"),
+            None => format!("{label}: {transferred_mib} MiB"),
         });
     }
 

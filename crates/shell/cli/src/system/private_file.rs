@@ -40,11 +40,11 @@ impl PrivateFile {
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         // `/dev/stdout` and `/dev/fd/3` are symlinks and must not be replaced, even if they point
         // to a regular file.
-        let names_descriptor =
+        let is_descriptor_path =
             ["/dev", "/dev/fd"].map(Path::new).map(Some).contains(&path.parent());
         match fs::metadata(path) {
             Ok(target) if target.is_dir() => Err(io::ErrorKind::IsADirectory.into()),
-            Ok(target) if names_descriptor || !target.is_file() => {
+            Ok(target) if is_descriptor_path || !target.is_file() => {
                 Self::open_in_place(path, &target)
             }
             _ => {

@@ -52,10 +52,10 @@ pub(crate) fn descendants(root: Pid) -> Vec<Process> {
         }
     }
     let mut found = children.remove(&root.as_raw_pid()).unwrap_or_default();
-    let mut next = 0;
-    while let Some(id) = found.get(next).map(|process| process.id.as_raw_pid()) {
+    let mut index = 0;
+    while let Some(id) = found.get(index).map(|process| process.id.as_raw_pid()) {
         found.extend(children.remove(&id).unwrap_or_default());
-        next += 1;
+        index += 1;
     }
     found
 }

@@ -16,10 +16,10 @@ fn ca_set_config_accepts_hcl_and_json() {
     let server =
         MockServer::start(vec![MockResponse::put("/v1/connect/ca/configuration", json!(null))]);
     let run = CliRunner::against(&server).directory(dir.path().to_owned());
-    let set = ["connect", "ca", "set-config", "-config-file"];
+    let set_config = ["connect", "ca", "set-config", "-config-file"];
     let updated = success("Configuration updated!\n");
     assert_eq!(
-        run.consul(&[&set[..], &["ca.hcl", "-force-without-cross-signing"]].concat()),
+        run.consul(&[&set_config[..], &["ca.hcl", "-force-without-cross-signing"]].concat()),
         updated
     );
     let body = json!({
@@ -30,13 +30,13 @@ fn ca_set_config_accepts_hcl_and_json() {
         bodies.map(|request| request.json()).collect()
     };
     assert_eq!(sent(), [body]);
-    assert_eq!(run.consul(&[&set[..], &["ca.json"]].concat()), updated);
+    assert_eq!(run.consul(&[&set_config[..], &["ca.json"]].concat()), updated);
     assert_eq!(sent()[1], json);
 
     let text = "The -config-file flag is required\n";
-    assert_eq!(run.consul(&set[..3]), failure(1, text));
+    assert_eq!(run.consul(&set_config[..3]), failure(1, text));
     let text = "Error reading config file: open none: no such file or directory\n";
-    assert_eq!(run.consul(&[&set[..], &["none"]].concat()), failure(1, text));
+    assert_eq!(run.consul(&[&set_config[..], &["none"]].concat()), failure(1, text));
 }
 
 fn ca_config_response(config: &Value) -> MockResponse {
@@ -74,7 +74,7 @@ fn ca_get_config_includes_defaults() {
 fn ca_set_config_reports_what_changed() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("ca.json"), r#"{"Provider": "consul"}"#).unwrap();
-    let set = |before: &str, after: &str| {
+    let set_config = |before: &str, after: &str| {
         let server = MockServer::start(vec![
             MockResponse::put("/v1/connect/ca/configuration", json!(null)),
             ca_config_response(&json!({ "LeafCertTTL": "5h" })),
@@ -84,9 +84,9 @@ fn ca_set_config_reports_what_changed() {
         let run = CliRunner::against(&server).directory(dir.path().to_owned());
         run.consul(&["connect", "ca", "set-config", "-config-file=ca.json"])
     };
-    let same = set("a", "a");
+    let same = set_config("a", "a");
     assert_eq!(same, success("Nothing changed: this configuration is already in effect.\n"));
-    let changed = set("a", "b");
+    let changed = set_config("a", "b");
     assert_eq!(changed.stdout, "Configuration updated!\n");
     assert!(changed.stderr.starts_with("New root b; the old one is trusted for another 10 h"));
 }

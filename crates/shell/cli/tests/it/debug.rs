@@ -77,10 +77,10 @@ fn profiles_use_consul_names_and_require_pprof_access() {
         files.sort();
         files.into_iter().map(|name| name.into_string().unwrap()).collect::<Vec<_>>()
     };
-    let all = names(&dir);
-    assert_eq!(all[1..], ["index.json", "profile.prof", "trace.out"]);
+    let file_names = names(&dir);
+    assert_eq!(file_names[1..], ["index.json", "profile.prof", "trace.out"]);
     // The first entry is the timestamped directory.
-    assert_eq!(names(&dir.join(&all[0])), ["goroutine.prof", "heap.prof"]);
+    assert_eq!(names(&dir.join(&file_names[0])), ["goroutine.prof", "heap.prof"]);
     assert!(server.request_lines().contains(&"GET /debug/pprof/profile?seconds=1".to_owned()));
 
     for (status, hint) in
@@ -107,9 +107,12 @@ fn profiles_use_consul_names_and_require_pprof_access() {
     let line = ["debug", "-capture=pprof", "-duration=20ms", "-output=q", "-archive=false"];
     let outcome = run.consul(&line);
     assert!(outcome.stderr.contains("failed to collect profile profile"), "{outcome:?}");
-    let all = names(&scratch.path().join("q"));
-    assert_eq!(all[1..], ["index.json", "trace.out"]);
-    assert_eq!(names(&scratch.path().join("q").join(&all[0])), ["goroutine.prof", "heap.prof"]);
+    let file_names = names(&scratch.path().join("q"));
+    assert_eq!(file_names[1..], ["index.json", "trace.out"]);
+    assert_eq!(
+        names(&scratch.path().join("q").join(&file_names[0])),
+        ["goroutine.prof", "heap.prof"]
+    );
 }
 
 #[test]

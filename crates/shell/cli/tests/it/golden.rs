@@ -71,18 +71,18 @@ fn normalize(command: &Command, outcome: Outcome) -> Outcome {
 }
 
 /// Replays a set of recordings and returns the number of commands compared.
-fn replay(set: &str, names: &[(&str, &str)]) -> usize {
+fn replay(recording_dir: &str, replacements: &[(&str, &str)]) -> usize {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
-    let scratch = ScratchDir::new(set);
+    let scratch = ScratchDir::new(recording_dir);
     for file in std::fs::read_dir(data.join("files")).unwrap() {
         let path = file.unwrap().path();
         let mut text = std::fs::read_to_string(&path).unwrap();
-        for (from, to) in names {
+        for (from, to) in replacements {
             text = text.replace(from, to);
         }
         scratch.write(path.file_name().unwrap().to_str().unwrap(), &text);
     }
-    let recording = Recording::read(&data.join(set));
+    let recording = Recording::read(&data.join(recording_dir));
     let mut compared = 0;
     let mut mismatches = Vec::new();
     for (position, step) in recording.steps.iter().enumerate() {

@@ -2,14 +2,14 @@
 
 use crate::run::{CliRunner, success};
 
-fn consul(line: &[&str]) -> (i32, String, String) {
+fn run_consul(line: &[&str]) -> (i32, String, String) {
     let outcome = CliRunner::default().consul(line);
     (outcome.exit, outcome.stdout, outcome.stderr)
 }
 
 #[test]
 fn no_command_lists_commands_on_stderr() {
-    let (exit, stdout, stderr) = consul(&[]);
+    let (exit, stdout, stderr) = run_consul(&[]);
     assert_eq!((exit, stdout.as_str()), (127, ""));
     let start =
         "Usage: consul [--version] [--help] <command> [<args>]\n\nAvailable commands are:\n";
@@ -45,16 +45,16 @@ fn typos_get_one_line_error_with_suggestion() {
             "Missing the required -name flag; did you mean -name cluster-x?",
         ),
     ] {
-        assert_eq!(consul(line), (exit, String::new(), format!("{message}\n")), "{line:?}");
+        assert_eq!(run_consul(line), (exit, String::new(), format!("{message}\n")), "{line:?}");
     }
-    assert_eq!(consul(&["intention", "check", "-nosuch"]).0, 2);
-    assert_eq!(consul(&["intention", "match", "-nosuch"]).0, 2);
+    assert_eq!(run_consul(&["intention", "check", "-nosuch"]).0, 2);
+    assert_eq!(run_consul(&["intention", "match", "-nosuch"]).0, 2);
 }
 
 #[test]
 fn help_flag_prints_to_stdout_and_succeeds() {
     for line in [&["-h"][..], &["--help"], &["-help"]] {
-        let (exit, stdout, stderr) = consul(line);
+        let (exit, stdout, stderr) = run_consul(line);
         assert_eq!((exit, stderr.as_str()), (0, ""));
         assert!(stdout.contains("Available commands are:"));
     }
@@ -64,7 +64,7 @@ fn help_flag_prints_to_stdout_and_succeeds() {
         &["--help", "peering", "list"],
         &["peering", "list", "-format", "--help"],
     ] {
-        let (exit, stdout, stderr) = consul(line);
+        let (exit, stdout, stderr) = run_consul(line);
         assert_eq!((exit, stderr.as_str()), (0, ""));
         assert!(stdout.starts_with("Usage: consul peering list [options]\n\n  "), "{stdout}");
         let command_options =
@@ -77,32 +77,32 @@ fn help_flag_prints_to_stdout_and_succeeds() {
 
 #[test]
 fn help_after_double_dash_is_positional() {
-    let (exit, stdout, stderr) = consul(&["config", "write", "--", "-h", "x"]);
+    let (exit, stdout, stderr) = run_consul(&["config", "write", "--", "-h", "x"]);
     assert_eq!((exit, stdout.as_str()), (1, ""));
     assert!(stderr.starts_with("Must provide exactly one positional argument"));
 }
 
 #[test]
 fn group_without_subcommand_lists_subcommands() {
-    let (exit, stdout, stderr) = consul(&["peering"]);
+    let (exit, stdout, stderr) = run_consul(&["peering"]);
     assert_eq!((exit, stdout.as_str()), (1, ""));
     assert!(stderr.starts_with("Usage: consul peering <subcommand> [options] [args]\n"));
     assert!(stderr.contains("\nSubcommands:\n    delete               "), "{stderr}");
     assert!(stderr.contains("\n    exported-services    "), "{stderr}");
     assert!(stderr.ends_with("\n") && !stderr.ends_with("\n\n"), "{stderr:?}");
-    let (exit, stdout, stderr) = consul(&["operator", "raft", "-h"]);
+    let (exit, stdout, stderr) = run_consul(&["operator", "raft", "-h"]);
     assert_eq!((exit, stderr.as_str()), (0, ""));
     assert!(stdout.contains("Subcommands:\n    list-peers    "), "{stdout}");
 }
 
 #[test]
 fn peerings_is_an_alias_for_peering() {
-    assert_eq!(consul(&["peerings", "delete", "-h"]), consul(&["peering", "delete", "-h"]));
+    assert_eq!(run_consul(&["peerings", "delete", "-h"]), run_consul(&["peering", "delete", "-h"]));
 }
 
 #[test]
 fn rejects_flags_before_the_command() {
-    let (exit, stdout, stderr) = consul(&["-token=x", "info"]);
+    let (exit, stdout, stderr) = run_consul(&["-token=x", "info"]);
     assert_eq!((exit, stdout.as_str()), (1, ""));
     let start = "Invalid flags before the subcommand. If these flags are for\n\
                  the subcommand, please put them after the subcommand.\n\nUsage: consul info";
@@ -115,7 +115,7 @@ fn reports_unimplemented_commands() {
         (&["connect", "envoy"][..], "connect envoy"),
         (&["troubleshoot", "proxy", "-h"], "troubleshoot"),
     ] {
-        let (exit, stdout, stderr) = consul(line);
+        let (exit, stdout, stderr) = run_consul(line);
         assert_eq!((exit, stdout.as_str()), (127, ""));
         let text = format!("`consul {command}` is not supported by this version of Proconsul.\n");
         assert_eq!(stderr, text);
@@ -137,5 +137,5 @@ fn version_prints_consul_then_proconsul_version() {
                 \"BuildDate\": \"1970-01-01T00:00:01Z\",\n   \"RPC\": {\n      \"Default\": 2,\n      \
                 \"Min\": 2,\n      \"Max\": 3\n   }\n}\n";
     assert_eq!(CliRunner::default().consul(&["version", "-format=json"]), success(json));
-    assert_eq!(consul(&["version", "-format=x"]).2, "Unknown format: x\n");
+    assert_eq!(run_consul(&["version", "-format=x"]).2, "Unknown format: x\n");
 }

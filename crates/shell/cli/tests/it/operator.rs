@@ -26,9 +26,9 @@ fn autopilot_set_config_changes_only_given_settings() {
                  MinQuorum = 0\nServerStabilizationTime = 10s\nRedundancyZoneTag = \"\"\n\
                  DisableUpgradeMigration = false\nUpgradeVersionTag = \"\"\n";
     assert_eq!(run.consul(&["operator", "autopilot", "get-config"]), success(output));
-    let set = ["operator", "autopilot", "set-config"];
+    let set_config = ["operator", "autopilot", "set-config"];
     let flags = ["-disable-upgrade-migration", "-min-quorum=3", "-cleanup-dead-servers=F"];
-    let line = [&set[..], &flags].concat();
+    let line = [&set_config[..], &flags].concat();
     assert_eq!(run.consul(&line), success("Configuration updated!\n"));
     let requests = server.requests();
     let last = requests.last().unwrap();
@@ -37,7 +37,7 @@ fn autopilot_set_config_changes_only_given_settings() {
     assert_eq!((&sent["MinQuorum"], &sent["CleanupDeadServers"]), (&3.into(), &false.into()));
     assert_eq!(sent["DisableUpgradeMigration"], true);
     assert_eq!(sent["MaxTrailingLogs"], 250);
-    let invalid = run.consul(&[&set[..], &["-min-quorum=many"]].concat());
+    let invalid = run.consul(&[&set_config[..], &["-min-quorum=many"]].concat());
     assert!(
         invalid.exit == 1 && invalid.stderr.starts_with("invalid value \"many\""),
         "{invalid:?}"

@@ -61,7 +61,7 @@ impl CliRunner {
             console: Console::new(Box::new(out.clone()), Box::new(err.clone())),
             directory: self.directory.clone(),
         };
-        let argv = line.iter().map(|word| (*word).to_owned()).collect();
+        let argv = line.iter().map(|arg| (*arg).to_owned()).collect();
         let exit = cli::run_in(argv, environment);
         Outcome { exit, stdout: out.text(), stderr: err.text() }
     }

@@ -62,7 +62,8 @@ fn absent_list_names_only_missing_consul_features() {
 }
 
 pub(crate) fn page(differences: &str) -> String {
-    let differs = |name: &str| first_cells(differences).any(|subject| mentions(subject, name));
+    let is_listed_as_different =
+        |name: &str| first_cells(differences).any(|subject| mentions(subject, name));
     let mut page = INTRODUCTION.to_owned();
 
     let implemented: BTreeMap<_, _> = http_api::endpoints().collect();
@@ -76,7 +77,10 @@ pub(crate) fn page(differences: &str) -> String {
             let extra: Vec<_> =
                 our_methods.iter().filter(|method| !consul_names.contains(method)).collect();
             assert!(missing.is_empty(), "{path} does not accept {missing:?}");
-            (differs(path), extra.iter().map(|method| (**method).to_owned()).collect())
+            (
+                is_listed_as_different(path),
+                extra.iter().map(|method| (**method).to_owned()).collect(),
+            )
         });
         let methods = consul_names.join(", ");
         writeln!(page, "| `{path}` | {methods} | {} |", status_cell(path, status)).unwrap();
@@ -92,7 +96,7 @@ pub(crate) fn page(differences: &str) -> String {
     for command in data_lines(COMMANDS) {
         let status = implemented
             .contains(command)
-            .then(|| (differs(&format!("consul {command}")), Vec::new()));
+            .then(|| (is_listed_as_different(&format!("consul {command}")), Vec::new()));
         writeln!(page, "| `{command}` | {} |", status_cell(command, status)).unwrap();
     }
     let consul_names: BTreeSet<_> = data_lines(COMMANDS).collect();

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Maximum length of a peering error message in a header, in characters.
-const MAX_TROUBLE_CHARS: usize = 400;
+const MAX_ERROR_HEADER_CHARS: usize = 400;
 
 impl Call {
     /// Adds the peering headers if the request has `?peer=` and the caller may see the peering.
@@ -50,7 +50,7 @@ impl Call {
         Ok(match self.read_peering(scope).await? {
             Some((mut stored, meta)) => {
                 if let Some(live) = &mut Arc::make_mut(&mut stored).live {
-                    live.freshness = freshness_at(live, rows.at);
+                    live.freshness = freshness_at(live, rows.read_at);
                 }
                 with_peering_headers(reply, &stored, meta.now)
             }
@@ -150,7 +150,7 @@ pub(crate) fn with_full_peering_headers(
 /// Reduces an error message to one truncated line of printable ASCII, for use in a header.
 fn sanitize_header_value(text: &str) -> String {
     let visible = |c: char| if c.is_ascii_graphic() { c } else { ' ' };
-    text.chars().take(MAX_TROUBLE_CHARS).map(visible).collect()
+    text.chars().take(MAX_ERROR_HEADER_CHARS).map(visible).collect()
 }
 
 #[cfg(test)]

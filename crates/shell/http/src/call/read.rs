@@ -91,7 +91,7 @@ impl Call {
     }
 
     /// Like [`Self::read_cacheable`], and honours `?merge-central-config`.
-    pub(crate) async fn read_merged<Q: RpcQuery>(
+    pub(crate) async fn read_with_central_config<Q: RpcQuery>(
         &self,
         query: Q,
     ) -> Result<ReadResult<Q::Output>, HttpError>

@@ -34,7 +34,7 @@ impl HttpApi {
             "auth-method" | "binding-rule" | "policy" | "role" | "templated-policy" => true,
             "token" => {
                 let id = rest.split('/').next().unwrap_or_default();
-                id == "self" || self.is_accessor(id, request)
+                id == "self" || self.is_accessor_id(id, request)
             }
             _ => false,
         };
@@ -42,7 +42,7 @@ impl HttpApi {
     }
 
     /// Returns `true` if `id` is the accessor ID of a token in the request's tenancy.
-    fn is_accessor<B>(&self, id: &str, request: &Request<B>) -> bool {
+    fn is_accessor_id<B>(&self, id: &str, request: &Request<B>) -> bool {
         let params = Params::parse(request.uri().query().unwrap_or_default()).unwrap_or_default();
         let Ok(requested) = RequestedTenancy::parse(&params, request.headers()) else {
             return false;
@@ -67,7 +67,8 @@ impl HttpApi {
         };
         let is_list = |pair: &[&str]| matches!(pair, [a, b] if segment_is(a, "acls") && segment_is(b, "tokens"));
         let found = segments.windows(2).position(is_list);
-        let Some((list, [id, rest @ ..])) = found.and_then(|at| segments.split_at_checked(at + 2))
+        let Some((list, [id, rest @ ..])) =
+            found.and_then(|index| segments.split_at_checked(index + 2))
         else {
             return raw.to_owned();
         };

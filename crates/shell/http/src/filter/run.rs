@@ -83,23 +83,23 @@ pub(super) async fn filter_rows<T: Serialize + Send + 'static>(
     rows: Vec<T>,
 ) -> Result<Vec<T>, HttpError> {
     let mut rows = Rows { pending: rows.into(), matched: Vec::new() };
-    // Errors of the inline attempt are ignored. `run_costly` retries with the full limits and
+    // Errors of the inline attempt are ignored. `run_costly_filter` retries with the full limits and
     // reports any error.
     let is_simple = expression.len() <= MAX_INLINE_EXPRESSION_LEN
         && Filter::for_listing(expression, fields, MAX_INLINE_PATTERN_BYTES)
-            .is_ok_and(|filter| rows.advance(&filter, INLINE_SLICE).is_ok());
+            .is_ok_and(|filter| rows.evaluate_slice(&filter, INLINE_SLICE).is_ok());
     if is_simple && !rows.pending.is_empty() {
-        rows = run_simple(expression, fields, rows).await?;
+        rows = run_simple_filter(expression, fields, rows).await?;
     }
     if is_simple && rows.pending.is_empty() {
         return Ok(rows.matched);
     }
-    run_costly(expression, fields, rows, MAX_PROCESSING_TIME).await
+    run_costly_filter(expression, fields, rows, MAX_PROCESSING_TIME).await
 }
 
 /// Evaluates rows on blocking threads until all are done, a row exceeds the inline step limit, or
 /// [`MAX_SIMPLE_TIME`] has been spent.
-async fn run_simple<T: Serialize + Send + 'static>(
+async fn run_simple_filter<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
     mut rows: Rows<T>,
@@ -110,14 +110,14 @@ async fn run_simple<T: Serialize + Send + 'static>(
     let (mut spent, mut is_simple) = (Duration::ZERO, true);
     while is_simple && !rows.pending.is_empty() && spent < MAX_SIMPLE_TIME {
         let slice = TimeSlice { time: BACKGROUND_SLICE.time, ..INLINE_SLICE };
-        let advance = move || (rows.advance(&filter, slice).is_ok(), rows, filter);
+        let advance = move || (rows.evaluate_slice(&filter, slice).is_ok(), rows, filter);
         (is_simple, rows, filter) =
             run_on_blocking_thread(&SIMPLE_FILTERS, &mut spent, advance).await?;
     }
     Ok(rows)
 }
 
-async fn run_costly<T: Serialize + Send + 'static>(
+async fn run_costly_filter<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
     mut rows: Rows<T>,
@@ -135,7 +135,8 @@ async fn run_costly<T: Serialize + Send + 'static>(
                 max_time.as_secs()
             )));
         }
-        let advance = move || rows.advance(&filter, BACKGROUND_SLICE).map(|()| (rows, filter));
+        let advance =
+            move || rows.evaluate_slice(&filter, BACKGROUND_SLICE).map(|()| (rows, filter));
         (rows, filter) = run_on_blocking_thread(&COSTLY_FILTERS, &mut spent, advance)
             .await?
             .map_err(|stop| match stop {
@@ -172,7 +173,7 @@ async fn run_on_blocking_thread<R: Send + 'static>(
 
 impl<T: Serialize> Rows<T> {
     /// Evaluates at least one row, and more until the slice ends. On error, the row stays pending.
-    fn advance(&mut self, filter: &Filter, slice: TimeSlice) -> Result<(), EvalError> {
+    fn evaluate_slice(&mut self, filter: &Filter, slice: TimeSlice) -> Result<(), EvalError> {
         let started = Instant::now();
         while let Some(row) = self.pending.front() {
             let json = serde_json::to_value(row).map_err(EvalError::Failed)?;
@@ -216,7 +217,9 @@ mod tests {
 
     fn traced_rows(count: usize, threads: &Arc<Mutex<Vec<ThreadId>>>) -> Vec<TracedRow> {
         let name = |number: usize| format!("{}{number:0999}", ["a", "x"][number % 2]);
-        (0..count).map(|at| TracedRow(json!({"Name": name(at)}), Arc::clone(threads))).collect()
+        (0..count)
+            .map(|index| TracedRow(json!({"Name": name(index)}), Arc::clone(threads)))
+            .collect()
     }
 
     #[test]
@@ -242,7 +245,7 @@ mod tests {
     #[tokio::test]
     async fn simple_filter_does_not_wait_for_costly_ones() {
         let _all = COSTLY_FILTERS.admission.acquire_many(32).await.unwrap();
-        let rows: Vec<Value> = (0..3_000).map(|at| json!({"Name": at.to_string()})).collect();
+        let rows: Vec<Value> = (0..3_000).map(|index| json!({"Name": index.to_string()})).collect();
         let matched = filter_rows("Name == `2999`", &FIELDS, rows);
         let matched = tokio::time::timeout(Duration::from_secs(30), matched).await.unwrap();
         assert_eq!(matched, Ok(vec![json!({"Name": "2999"})]));
@@ -274,7 +277,7 @@ mod tests {
     async fn filter_over_budget_is_bad_request() {
         let rows = Rows { pending: [json!({"Name": "a"})].into(), matched: Vec::new() };
         let timed_out =
-            run_costly(COSTLY_EXPRESSION, &FIELDS, rows, Duration::ZERO).await.unwrap_err();
+            run_costly_filter(COSTLY_EXPRESSION, &FIELDS, rows, Duration::ZERO).await.unwrap_err();
         assert!(
             timed_out.status == 400 && timed_out.text.contains("processing time"),
             "{timed_out:?}"

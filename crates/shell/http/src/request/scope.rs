@@ -49,7 +49,9 @@ impl ScopeResolver<'_> {
     /// Like [`Self::partition`], but for list endpoints, where `*` selects all partitions.
     pub(crate) fn partition_for_list(&self) -> Result<Str, HttpError> {
         match &self.requested.partition {
-            Some(named) if &*named.name == ALL_PARTITIONS => Ok(named.name.clone()),
+            Some(sourced_name) if &*sourced_name.name == ALL_PARTITIONS => {
+                Ok(sourced_name.name.clone())
+            }
             _ => self.partition(),
         }
     }
@@ -71,31 +73,34 @@ impl ScopeResolver<'_> {
     ///
     /// # Errors
     /// Also fails if the body contradicts the rest of the request.
-    pub(crate) fn tenancy_with(&self, bodies: &[BodyTenancy<'_>]) -> Result<Tenancy, HttpError> {
-        self.resolve_tenancy(&self.requested_with(bodies)?, NamespaceRange::Single)
+    pub(crate) fn tenancy_with_body(
+        &self,
+        bodies: &[BodyTenancy<'_>],
+    ) -> Result<Tenancy, HttpError> {
+        self.resolve_tenancy(&self.merge_body_tenancy(bodies)?, NamespaceRange::Single)
     }
 
     /// Like [`Self::partition`], also considering the partition given in the body.
-    pub(crate) fn partition_with(&self, name: &str) -> Result<Str, HttpError> {
+    pub(crate) fn partition_with_body(&self, name: &str) -> Result<Str, HttpError> {
         self.resolve_partition(&self.requested.merge_body(BodyTenancy::new(name, ""))?)
     }
 
     /// Returns the catalog scope of the request: the data imported from the peer named in `?peer=`,
     /// or else the local data.
     pub(crate) fn catalog_scope(&self) -> Result<Scope, HttpError> {
-        Ok(self.scope_in(&self.partition()?))
+        Ok(self.scope_for_partition(&self.partition()?))
     }
 
     /// Returns the catalog scope and a single namespace.
     pub(crate) fn catalog_namespace(&self) -> Result<(Scope, Str), HttpError> {
         let Tenancy { partition, namespace } = self.tenancy()?;
-        Ok((self.scope_in(&partition), namespace))
+        Ok((self.scope_for_partition(&partition), namespace))
     }
 
     /// Returns the catalog scope and a namespace, which may be `*`.
     pub(crate) fn catalog_namespace_for_list(&self) -> Result<(Scope, Str), HttpError> {
         let Tenancy { partition, namespace } = self.tenancy_for_list()?;
-        Ok((self.scope_in(&partition), namespace))
+        Ok((self.scope_for_partition(&partition), namespace))
     }
 
     /// Like [`Self::tenancy_for_list`], but the namespace defaults to `*`.
@@ -129,11 +134,11 @@ impl ScopeResolver<'_> {
     }
 
     /// Like [`Self::single_local_namespace`], also considering the namespace given in the body.
-    pub(crate) fn local_namespace_with(
+    pub(crate) fn local_namespace_with_body(
         &self,
         bodies: &[BodyTenancy<'_>],
     ) -> Result<Str, HttpError> {
-        self.resolve_local_namespace(&self.requested_with(bodies)?, NamespaceRange::Single)
+        self.resolve_local_namespace(&self.merge_body_tenancy(bodies)?, NamespaceRange::Single)
     }
 
     /// Like [`Self::local_namespace`], but rejects `*`.
@@ -147,25 +152,28 @@ impl ScopeResolver<'_> {
         range: NamespaceRange,
     ) -> Result<Str, HttpError> {
         let agent_partition = self.agent_partition();
-        if let Some(named) =
-            requested.partition.as_ref().filter(|named| named.name != agent_partition)
+        if let Some(sourced_name) =
+            requested.partition.as_ref().filter(|sourced_name| sourced_name.name != agent_partition)
         {
-            return Err(named.source.invalid_error(&format!(
+            return Err(sourced_name.source.bad_request(&format!(
                 "this agent is in partition {agent_partition:?}; send the request to an agent \
                  in partition {:?}",
-                &*named.name,
+                &*sourced_name.name,
             )));
         }
         Ok(self.resolve_tenancy(requested, range)?.namespace)
     }
 
-    fn requested_with(&self, bodies: &[BodyTenancy<'_>]) -> Result<RequestedTenancy, HttpError> {
+    fn merge_body_tenancy(
+        &self,
+        bodies: &[BodyTenancy<'_>],
+    ) -> Result<RequestedTenancy, HttpError> {
         bodies
             .iter()
             .try_fold(self.requested.clone(), |requested, body| requested.merge_body(*body))
     }
 
-    fn scope_in(&self, partition: &str) -> Scope {
+    fn scope_for_partition(&self, partition: &str) -> Scope {
         match self.peer {
             "" => Scope::local(partition),
             peer => Scope::peer(partition, peer),
@@ -173,21 +181,22 @@ impl ScopeResolver<'_> {
     }
 
     fn resolve_partition(&self, requested: &RequestedTenancy) -> Result<Str, HttpError> {
-        let named = requested.partition.as_ref();
-        let name = named.map_or_else(|| self.agent_partition(), |named| named.name.clone());
+        let sourced_name = requested.partition.as_ref();
+        let name = sourced_name
+            .map_or_else(|| self.agent_partition(), |sourced_name| sourced_name.name.clone());
         if self.agent.cluster().has_partition(&name) {
             return Ok(name);
         }
-        if let Some(named) = named.filter(|_| &*name == ALL_PARTITIONS) {
+        if let Some(sourced_name) = sourced_name.filter(|_| &*name == ALL_PARTITIONS) {
             let problem = "the wildcard \"*\" is not allowed here; specify a single partition";
-            return Err(named.source.invalid_error(problem));
+            return Err(sourced_name.source.bad_request(problem));
         }
         let name = model::sanitize_name(&name);
         let problem = format!(
             "partition \"{name}\" does not exist; create it with: consul partition create -name {name}"
         );
-        Err(match named {
-            Some(named) => named.source.invalid_error(&problem),
+        Err(match sourced_name {
+            Some(sourced_name) => sourced_name.source.bad_request(&problem),
             None => HttpError::bad_request(format!("this agent's {problem}")),
         })
     }
@@ -207,7 +216,7 @@ impl ScopeResolver<'_> {
             if range == NamespaceRange::Any {
                 return Ok(tenancy);
             }
-            return Err(source.invalid_error(
+            return Err(source.bad_request(
                 "the wildcard \"*\" is not allowed here; specify a single namespace",
             ));
         }
@@ -222,7 +231,7 @@ impl ScopeResolver<'_> {
             false => format!(" -partition {partition}"),
         };
         let namespace = model::sanitize_name(namespace);
-        Err(source.invalid_error(&format!(
+        Err(source.bad_request(&format!(
             "namespace \"{namespace}\" does not exist in partition {partition:?}; create it with: consul namespace create -name {namespace}{partition_flag}"
         )))
     }

@@ -37,7 +37,7 @@ impl NameSource {
     }
 
     /// Returns a 400 error that names this source.
-    pub(crate) fn invalid_error(self, problem: &str) -> HttpError {
+    pub(crate) fn bad_request(self, problem: &str) -> HttpError {
         let (kind, name) = self.kind_and_name();
         HttpError::bad_request(format!("Invalid {kind}: {name:?} - {problem}"))
     }
@@ -148,7 +148,7 @@ fn merge_name(
         Some(previous) if *previous.name == *name => Ok(Some(previous)),
         Some(previous) => {
             let (label, (kind, key)) = (level.label, previous.source.kind_and_name());
-            Err(source.invalid_error(&format!(
+            Err(source.bad_request(&format!(
                 "{label} {name:?} differs from {label} {:?} in the {kind} {key:?}; specify only \
                  one",
                 &*previous.name,

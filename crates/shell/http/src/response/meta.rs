@@ -24,7 +24,7 @@ pub(crate) struct Meta {
     /// Milliseconds since the responding server's last contact with the leader.
     pub(crate) last_contact: u128,
     /// The result includes everything committed before this time, by the responding server's clock.
-    pub(crate) at: Timestamp,
+    pub(crate) read_at: Timestamp,
     /// The time of the response, by the responding server's clock.
     pub(crate) now: Timestamp,
     /// `leader`, `stale` or `consistent`; set only by endpoints that support consistency modes.
@@ -42,7 +42,7 @@ impl Meta {
             index: result.index.max(1),
             known_leader: result.known_leader,
             last_contact: result.last_contact.as_millis(),
-            at: result.at,
+            read_at: result.at,
             now: result.now,
             filtered_by_acls: result.filtered_by_acls,
             consistency: None,
@@ -97,13 +97,13 @@ mod tests {
     use super::*;
 
     fn sample_meta() -> Meta {
-        let at = Timestamp::from_millis(5);
+        let read_at = Timestamp::from_millis(5);
         Meta {
             index: 7,
             known_leader: true,
             last_contact: 0,
-            at,
-            now: at,
+            read_at,
+            now: read_at,
             filtered_by_acls: false,
             consistency: None,
             cached: None,

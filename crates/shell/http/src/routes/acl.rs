@@ -48,7 +48,7 @@ pub(super) fn require_acls_enabled(call: &Call) -> Result<(), HttpError> {
 /// Returns the body's object and the tenancy resolved from the body and the request.
 fn resolve_tenancy<T>(call: &Call, body: WithTenancy<T>) -> Result<(T, Tenancy), HttpError> {
     let tenancy =
-        call.scope().tenancy_with(&[BodyTenancy::new(&body.partition, &body.namespace)])?;
+        call.scope().tenancy_with_body(&[BodyTenancy::new(&body.partition, &body.namespace)])?;
     Ok((body.object, tenancy))
 }
 

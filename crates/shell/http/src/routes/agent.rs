@@ -104,10 +104,10 @@ pub(super) async fn set_token(call: Call) -> Result<Reply, HttpError> {
         .ok_or_else(|| HttpError::not_found(format!("Token {:?} is unknown", call.path_suffix)))?;
     let agent = call.api.agent().clone();
     // Run on a blocking thread, because setting the token may write it to disk.
-    let set = tokio::task::spawn_blocking(move || {
+    let set_task = tokio::task::spawn_blocking(move || {
         agent.agent_tokens().set(token, Secret::new(secret.to_string()))
     });
-    match set.await {
+    match set_task.await {
         Ok(Ok(())) => {
             tracing::info!(token = token.as_str(), "Updated agent's ACL token");
             Ok(Reply::empty_ok())

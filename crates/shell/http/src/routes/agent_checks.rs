@@ -41,7 +41,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
 pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
     let mut definition = call.decode_body(DECODE_FAILED, CheckDefinition::read)?;
     let body_tenancy = BodyTenancy::new(&definition.partition, &definition.namespace);
-    definition.namespace = call.scope().local_namespace_with(&[body_tenancy])?;
+    definition.namespace = call.scope().local_namespace_with_body(&[body_tenancy])?;
     definition.partition = call.scope().agent_partition();
     if let Caller::Client(Some(token)) = &call.caller
         && definition.token.expose().is_empty()

@@ -20,7 +20,7 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
             call.authorize(AgentAction::ReadService(&namespace, &health.service.service))?;
             health_reply(&call, health.aggregated_status, &health)
         }
-        None => not_found(
+        None => not_found_reply(
             &call,
             &format!("ServiceId {} not found", call.path_suffix),
             &UnknownHealth::new(),
@@ -48,7 +48,9 @@ pub(super) async fn by_name(call: Call) -> Result<Reply, HttpError> {
     let none: [AgentServiceHealth; 0] = [];
     match instances.iter().map(|health| health.aggregated_status).max() {
         Some(worst) => health_reply(&call, worst, &instances),
-        None => not_found(&call, &format!("ServiceName {} Not Found", call.path_suffix), &none),
+        None => {
+            not_found_reply(&call, &format!("ServiceName {} Not Found", call.path_suffix), &none)
+        }
     }
 }
 
@@ -65,7 +67,7 @@ fn health_reply<T: Serialize>(
     build_reply(call, code, status.as_str(), body)
 }
 
-fn not_found<T: Serialize + ?Sized>(
+fn not_found_reply<T: Serialize + ?Sized>(
     call: &Call,
     reason: &str,
     body: &T,

@@ -108,7 +108,7 @@ fn fill_defaults(call: &Call, definition: &mut ServiceDefinition) -> Result<(), 
     tenancies.extend(
         definition.checks.iter().map(|check| BodyTenancy::new(&check.partition, &check.namespace)),
     );
-    let namespace = call.scope().local_namespace_with(&tenancies)?;
+    let namespace = call.scope().local_namespace_with_body(&tenancies)?;
     let partition = call.scope().agent_partition();
     if let Some(sidecar) = &mut definition.connect.sidecar_service {
         (sidecar.partition, sidecar.namespace) = (partition.clone(), namespace.clone());

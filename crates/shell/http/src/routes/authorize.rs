@@ -34,8 +34,9 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
             namespace: fields.text("Namespace"),
         }
     })?;
-    let namespace =
-        call.scope().local_namespace_with(&[BodyTenancy::new(&body.partition, &body.namespace)])?;
+    let namespace = call
+        .scope()
+        .local_namespace_with_body(&[BodyTenancy::new(&body.partition, &body.namespace)])?;
     let partition = call.scope().agent_partition();
     if body.target.is_empty() {
         return Err(HttpError::bad_request("Target service must be specified"));

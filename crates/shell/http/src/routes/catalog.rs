@@ -32,19 +32,19 @@ const MISSING_NODE: &str = "Missing node name";
 pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
     let body = call.decode_body(DECODE_FAILED, registration::read)?;
     let registration =
-        body.validate(call.datacenter(), |names| call.scope().tenancy_with(names))?;
-    apply(&call, Command::Register(registration)).await
+        body.validate(call.datacenter(), |names| call.scope().tenancy_with_body(names))?;
+    apply_and_reply(&call, Command::Register(registration)).await
 }
 
 /// `PUT /v1/catalog/deregister`
 pub(super) async fn deregister(call: Call) -> Result<Reply, HttpError> {
     let body = call.decode_body(DECODE_FAILED, deregistration::read)?;
     let deregistration =
-        body.validate(call.datacenter(), |names| call.scope().tenancy_with(names))?;
-    apply(&call, Command::Deregister(deregistration)).await
+        body.validate(call.datacenter(), |names| call.scope().tenancy_with_body(names))?;
+    apply_and_reply(&call, Command::Deregister(deregistration)).await
 }
 
-async fn apply(call: &Call, command: Command) -> Result<Reply, HttpError> {
+async fn apply_and_reply(call: &Call, command: Command) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     call.apply_command(command).await?;
     call.json(&true)
@@ -141,7 +141,7 @@ async fn list_instances(call: &Call, connect: bool) -> Result<Reply, HttpError> 
         connect,
         tags: call.params.all("tag").map(Str::from).collect(),
     };
-    let read = match call.read_merged(query).await {
+    let read = match call.read_with_central_config(query).await {
         // As in Consul, `/v1/catalog/connect` returns an empty list if permission is denied,
         // whereas `/v1/health/connect` returns 403.
         Err(failure) if connect && failure.status == StatusCode::FORBIDDEN => {

@@ -33,7 +33,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     let entry_tenancy = entry.tenancy();
     let tenancy = match ConfigEntry::is_shared_kind(entry.kind()) {
         true => partition_wide_tenancy(&call, &entry)?,
-        false => call.scope().tenancy_with(&[BodyTenancy::new(
+        false => call.scope().tenancy_with_body(&[BodyTenancy::new(
             entry_tenancy.partition(),
             entry_tenancy.namespace(),
         )])?,
@@ -69,7 +69,7 @@ fn unwritable_kind_error(kind: UnwritableKind) -> HttpError {
 /// Returns the tenancy of a config entry that applies to a whole partition. Such an entry is always
 /// in the `default` namespace.
 fn partition_wide_tenancy(call: &Call, entry: &ConfigEntry) -> Result<Tenancy, HttpError> {
-    Ok(Tenancy::of_partition(&call.scope().partition_with(entry.tenancy().partition())?))
+    Ok(Tenancy::of_partition(&call.scope().partition_with_body(entry.tenancy().partition())?))
 }
 
 /// Returns the tenancy in which to look up an entry of this kind.

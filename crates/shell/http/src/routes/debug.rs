@@ -61,7 +61,7 @@ pub(super) async fn profile(call: Call) -> Result<Reply, HttpError> {
         "cmdline" => Ok(Reply::text(command_line())),
         "profile" => {
             let duration = parse_seconds(&call, DEFAULT_CPU_DURATION)?;
-            Ok(attachment(
+            Ok(attachment_reply(
                 "profile",
                 await_profile(&call, profiles::capture_cpu_profile(duration)).await?,
             ))
@@ -70,12 +70,12 @@ pub(super) async fn profile(call: Call) -> Result<Reply, HttpError> {
             let form = if as_text { StackFormat::Text } else { StackFormat::Pprof };
             let tasks = task_stacks(agent);
             let stacks = await_profile(&call, profiles::capture_stacks(&tasks, form)).await?;
-            Ok(if as_text { Reply::text(stacks) } else { attachment(name, stacks) })
+            Ok(if as_text { Reply::text(stacks) } else { attachment_reply(name, stacks) })
         }
         name @ ("heap" | "allocs") => heap_profile(agent, name, as_text),
         name @ ("block" | "mutex") => {
             let empty = Profile::new(&[("delay", "nanoseconds"), ("contentions", "count")]);
-            Ok(attachment(name, empty.encode().map_err(encode_error)?))
+            Ok(attachment_reply(name, empty.encode().map_err(encoding_failed)?))
         }
         "symbol" => resolve_symbols(&call).await,
         "trace" => Ok(trace::stream(&call, parse_seconds(&call, DEFAULT_TRACE_DURATION)?)),
@@ -124,12 +124,12 @@ fn parse_seconds(call: &Call, default: Duration) -> Result<Duration, HttpError> 
 }
 
 /// Returns a profile as a file download.
-fn attachment(name: &str, profile: Vec<u8>) -> Reply {
+fn attachment_reply(name: &str, profile: Vec<u8>) -> Reply {
     let name = format!("attachment; filename=\"{name}\"");
     Reply::from_content(PROFILE_CONTENT_TYPE, profile).with_header("content-disposition", &name)
 }
 
-fn encode_error(error: std::io::Error) -> HttpError {
+fn encoding_failed(error: std::io::Error) -> HttpError {
     HttpError::internal(format!("failed to encode the profile: {error}"))
 }
 
@@ -200,7 +200,7 @@ fn heap_profile(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, HttpE
     }
     profile
         .add_comment("OS-level memory usage, not allocations by function; objects are store rows.");
-    Ok(attachment(name, profile.encode().map_err(encode_error)?))
+    Ok(attachment_reply(name, profile.encode().map_err(encoding_failed)?))
 }
 
 /// Resolves the addresses in a `POST` body to symbol names. pprof sends a `GET` only to check that

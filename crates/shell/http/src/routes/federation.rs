@@ -68,7 +68,7 @@ async fn local_state(call: &Call) -> Result<(FederationState, Meta), HttpError> 
     let state = FederationState {
         datacenter: call.datacenter().clone(),
         mesh_gateways,
-        updated_at: meta.at,
+        updated_at: meta.read_at,
         primary_modify_index: meta.index,
         create_index: meta.index,
         modify_index: meta.index,

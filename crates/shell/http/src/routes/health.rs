@@ -60,14 +60,20 @@ pub(super) async fn ingress(call: Call) -> Result<Reply, HttpError> {
     reject_sameness_groups(&call)?;
     let service = call.required_suffix(MISSING_SERVICE)?;
     let query = query::IngressInstances { tenancy: call.tenancy()?, service };
-    instances_reply(&call, super::query_counters::INGRESS_COUNTERS, call.read_merged(query).await?)
-        .await
+    instances_reply(
+        &call,
+        super::query_counters::INGRESS_COUNTERS,
+        call.read_with_central_config(query).await?,
+    )
+    .await
 }
 
 async fn list_instances(call: &Call, name: Str, connect: bool) -> Result<Reply, HttpError> {
     let (scope, namespace) = call.scope().catalog_namespace()?;
     let tags = call.params.all("tag").map(Str::from).collect();
-    let read = call.read_merged(ServiceQuery { scope, namespace, name, connect, tags }).await?;
+    let read = call
+        .read_with_central_config(ServiceQuery { scope, namespace, name, connect, tags })
+        .await?;
     instances_reply(call, super::query_counters::health_counters(connect), read).await
 }
 

@@ -39,7 +39,7 @@ impl IntentionPair {
     /// Reads the source and destination from a body. An omitted partition or namespace defaults to
     /// that of the request.
     pub(super) fn from_body(call: &Call, body: &Body) -> Result<Self, HttpError> {
-        let source = body.source_parts();
+        let source = body.source_tenancy_fields();
         let caller = match &*body.peer {
             "" => {
                 let tenancy = call.scope().tenancy_from_parts(source, true)?;
@@ -51,7 +51,7 @@ impl IntentionPair {
                 peer_caller(peer, namespace, &body.source)
             }
         };
-        let tenancy = call.scope().tenancy_from_parts(body.destination_parts(), false)?;
+        let tenancy = call.scope().tenancy_from_parts(body.destination_tenancy_fields(), false)?;
         Ok(Self { caller, destination: Service { name: body.destination.clone(), tenancy } })
     }
 }

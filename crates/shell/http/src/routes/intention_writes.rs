@@ -27,7 +27,7 @@ use crate::{
 const NOT_FOUND: &str = "Intention not found";
 
 /// `GET`, `PUT`, `DELETE /v1/connect/intentions/exact?source=…&destination=…`
-pub(super) async fn exact(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn by_source_and_destination(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
     let pair = IntentionPair::from_query(&call)?;
     match call.method {
@@ -117,7 +117,7 @@ pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
     let body = call.decode_body("Failed to decode request body: ", intention::read)?;
     let IntentionPair { caller, destination } = IntentionPair::from_body(&call, &body)?;
     let id = uuid::Uuid::new_v4().to_string();
-    let source = legacy_source(&body, &caller, &id)?;
+    let source = build_legacy_source(&body, &caller, &id)?;
     apply_change(&call, IntentionChange::Create { destination, source }).await?;
     Ok(with_jwt_warning(call.json(&json!({ "ID": id }))?, body.has_jwt))
 }
@@ -127,7 +127,7 @@ async fn update(call: &Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let body = call.decode_body(DECODE_FAILED, intention::read)?;
     let IntentionPair { caller, destination } = IntentionPair::from_body(call, &body)?;
-    let source = legacy_source(&body, &caller, &call.path_suffix)?;
+    let source = build_legacy_source(&body, &caller, &call.path_suffix)?;
     apply_change(
         call,
         IntentionChange::Update { partition: call.partition()?, destination, source },
@@ -176,7 +176,11 @@ async fn apply_change(call: &Call, change: IntentionChange) -> Result<(), HttpEr
 }
 
 /// Builds the config entry source for a legacy intention, with its UUID and metadata.
-fn legacy_source(body: &intention::Body, caller: &Caller, id: &str) -> Result<Source, HttpError> {
+fn build_legacy_source(
+    body: &intention::Body,
+    caller: &Caller,
+    id: &str,
+) -> Result<Source, HttpError> {
     let source = decode_source(body, caller)?;
     Ok(Source { legacy_id: id.into(), legacy_meta: body.meta.clone(), ..source })
 }

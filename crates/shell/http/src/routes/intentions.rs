@@ -8,7 +8,7 @@ use mesh::DefaultPolicy;
 use model::{
     Str, Tenancy,
     acl::{Access, Permission, Resource},
-    intention::{self, Service, by_precedence, iter_intentions, sort_intentions},
+    intention::{self, Service, iter_intentions, sort_intentions, sorted_by_precedence},
 };
 use server::RpcQuery;
 use state::query;
@@ -37,7 +37,7 @@ pub(super) async fn list_or_create(call: Call) -> Result<Reply, HttpError> {
 async fn list(call: Call) -> Result<Reply, HttpError> {
     let query = query::IntentionList { tenancy: call.scope().tenancy_for_list()? };
     let (entries, meta) = call.read(&query).await?.into_parts();
-    let all = by_precedence(entries.iter().map(|entry| &**entry));
+    let all = sorted_by_precedence(entries.iter().map(|entry| &**entry));
     let rows: Vec<Intention> = all.iter().map(Intention::from).collect();
     let intentions = call.apply_filter(rows, INTENTION).await?;
     Ok(call.json(&intentions)?.with_meta(&meta))
@@ -67,7 +67,7 @@ pub(super) async fn match_intentions(call: Call) -> Result<Reply, HttpError> {
         let permission = Permission::named(Resource::Intention, Access::Read, tenancy, name);
         call.cluster().require(&call.caller, &permission)?;
     }
-    let partition = single_partition(&services)?;
+    let partition = require_single_partition(&services)?;
     let key = ("match", by_source, &services);
     let (entries, meta) = match by_source {
         true => {
@@ -92,7 +92,7 @@ pub(super) async fn match_intentions(call: Call) -> Result<Reply, HttpError> {
     Ok(call.json(&by_name)?.with_meta(&meta))
 }
 
-fn single_partition(services: &[Service]) -> Result<Str, HttpError> {
+fn require_single_partition(services: &[Service]) -> Result<Str, HttpError> {
     let mut partitions: Vec<&Str> =
         services.iter().map(|service| &service.tenancy.partition).collect();
     partitions.dedup();

@@ -13,10 +13,10 @@ const LIMIT_SETTING: &str = "kv_max_value_size";
 
 /// Handles a request for one key or a key prefix.
 pub(super) async fn key(call: Call) -> Result<Reply, HttpError> {
-    if let Some(clean) = &call.redirect_to
+    if let Some(canonical_path) = &call.redirect_to
         && !has_non_canonical_key(&call).await?
     {
-        return Ok(Reply::redirect(clean));
+        return Ok(Reply::redirect(canonical_path));
     }
     match call.method {
         Method::GET if call.params.has("keys") => list_keys(&call).await,
@@ -89,7 +89,7 @@ async fn list_keys(call: &Call) -> Result<Reply, HttpError> {
 
 async fn put(call: Call) -> Result<Reply, HttpError> {
     let key = required_key(&call)?;
-    reject_conflicts(&call, &["cas", "acquire", "release"])?;
+    reject_conflicting_params(&call, &["cas", "acquire", "release"])?;
     call.require_datacenter()?;
     let (flags, cas) = (call.number_param("flags")?.unwrap_or_default(), call.number_param("cas")?);
     let value = match &call.body {
@@ -118,19 +118,19 @@ async fn put(call: Call) -> Result<Reply, HttpError> {
     } else {
         Command::KvPut { entry, cas }
     };
-    apply(&call, command).await
+    apply_and_reply(&call, command).await
 }
 
 async fn delete(call: &Call) -> Result<Reply, HttpError> {
-    reject_conflicts(call, &["recurse", "cas"])?;
+    reject_conflicting_params(call, &["recurse", "cas"])?;
     call.require_datacenter()?;
     let recurse = call.params.has("recurse");
     let key = if recurse { call.path_suffix.as_str().into() } else { required_key(call)? };
     let cas = call.number_param("cas")?;
-    apply(call, Command::KvDelete { tenancy: call.tenancy()?, key, cas, recurse }).await
+    apply_and_reply(call, Command::KvDelete { tenancy: call.tenancy()?, key, cas, recurse }).await
 }
 
-async fn apply(call: &Call, command: Command) -> Result<Reply, HttpError> {
+async fn apply_and_reply(call: &Call, command: Command) -> Result<Reply, HttpError> {
     call.json(&call.apply_command(command).await?.is_success())
 }
 
@@ -139,7 +139,7 @@ fn required_key(call: &Call) -> Result<Str, HttpError> {
 }
 
 /// Rejects a request with more than one of these parameters.
-fn reject_conflicts(call: &Call, names: &[&str]) -> Result<(), HttpError> {
+fn reject_conflicting_params(call: &Call, names: &[&str]) -> Result<(), HttpError> {
     if names.iter().filter(|name| call.params.has(name)).count() < 2 {
         return Ok(());
     }

@@ -16,7 +16,7 @@ use crate::{call::Call, error::HttpError, response::reply::Reply};
 
 /// `GET /v1/internal/ui/metrics-proxy/PATH`. Requires read access to all nodes and services,
 /// because metrics can reveal information about any of them.
-pub(super) async fn fetch(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn proxy_metrics(call: Call) -> Result<Reply, HttpError> {
     let agent = call.api.agent();
     if !agent.startup_config().ui.enabled {
         return Err(HttpError::not_found("UI is not enabled"));

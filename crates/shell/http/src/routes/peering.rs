@@ -27,9 +27,9 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
     let mut request = call.decode_body(DECODE_FAILED, |fields| GenerateToken {
         peer_name: read_peer_name(fields),
         partition: fields.text("Partition"),
-        meta: fields.text_map("Meta"),
+        meta: fields.string_map("Meta"),
         server_external_addresses: fields
-            .texts("ServerExternalAddresses")
+            .strings("ServerExternalAddresses")
             .iter()
             .map(ToString::to_string)
             .collect(),
@@ -39,7 +39,7 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
             "PeerName is required in the payload when generating a new peering token.",
         ));
     }
-    request.partition = call.scope().partition_with(&request.partition)?;
+    request.partition = call.scope().partition_with_body(&request.partition)?;
     let GeneratedToken { token, warnings } = call.operate(request).await?;
     let reply = call.json(&PeeringTokenResponse { peering_token: token.expose().clone() })?;
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
@@ -60,7 +60,7 @@ pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
         peer_name: read_peer_name(fields),
         partition: fields.text("Partition"),
         peering_token: Secret::new(fields.text("PeeringToken").to_string()),
-        meta: fields.text_map("Meta"),
+        meta: fields.string_map("Meta"),
     })?;
     let missing = |key: &str| {
         let text = format!("{key} is required in the payload when establishing a peering.");
@@ -72,7 +72,7 @@ pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
     if request.peering_token.expose().is_empty() {
         return missing("PeeringToken");
     }
-    request.partition = call.scope().partition_with(&request.partition)?;
+    request.partition = call.scope().partition_with_body(&request.partition)?;
     call.operate(request).await?;
     call.json(&serde_json::Map::new())
 }
@@ -100,13 +100,13 @@ pub(super) async fn get_or_delete(call: Call) -> Result<Reply, HttpError> {
                 return Ok(reply);
             }
             let peering = &stored.peering;
-            let proof_number = call
+            let verification_id = call
                 .operate(AskForProof {
                     partition: peering.partition.clone(),
                     peering_id: peering.id.clone(),
                 })
                 .await?;
-            Ok(reply.with_header(VERIFY_REQUESTED, &proof_number.to_string()))
+            Ok(reply.with_header(VERIFY_REQUESTED, &verification_id.to_string()))
         }
         None => Err(HttpError::not_found(format!("Peering not found for {name:?}"))),
     }

@@ -42,7 +42,7 @@ async fn create(call: &Call) -> Result<Reply, HttpError> {
 fn decode_query(call: &Call) -> Result<PreparedQuery, HttpError> {
     let query = call.decode_body(DECODE_FAILED, prepared_query::read)?;
     call.require_datacenter()?;
-    let partition = call.scope().partition_with(&query.partition)?;
+    let partition = call.scope().partition_with_body(&query.partition)?;
     Ok(PreparedQuery { partition, ..query })
 }
 

@@ -65,7 +65,7 @@ async fn put(call: &Call, name: Str) -> Result<Reply, HttpError> {
     export.uid = Uuid::new_v4().to_string().into();
     export.generation = Uuid::new_v4().to_string().into();
     let command = Command::ServiceExportPut { export, cas: call.number_param("version")? };
-    apply(call, command).await?;
+    apply_versioned(call, command).await?;
     get(call, name).await
 }
 
@@ -82,11 +82,12 @@ fn is_resource_name(name: &str) -> bool {
 async fn delete(call: &Call, name: Str) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let cas = call.number_param("version")?;
-    apply(call, Command::ServiceExportDelete { tenancy: call.tenancy()?, name, cas }).await?;
+    apply_versioned(call, Command::ServiceExportDelete { tenancy: call.tenancy()?, name, cas })
+        .await?;
     Ok(Reply::from_status(StatusCode::NO_CONTENT))
 }
 
-async fn apply(call: &Call, command: Command) -> Result<(), HttpError> {
+async fn apply_versioned(call: &Call, command: Command) -> Result<(), HttpError> {
     if call.apply_command(command).await?.is_success() {
         return Ok(());
     }

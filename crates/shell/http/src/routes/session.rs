@@ -23,7 +23,7 @@ pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
         false => call.decode_body(DECODE_FAILED, session::read)?,
     };
     let local_node = &call.api.agent().local().node().node;
-    let session = body.validate(local_node, |names| call.scope().tenancy_with(names))?;
+    let session = body.validate(local_node, |names| call.scope().tenancy_with_body(names))?;
     call.require_datacenter()?;
     let id = call.operate(CreateSession(session)).await?;
     call.json(&BTreeMap::from([("ID", id)]))

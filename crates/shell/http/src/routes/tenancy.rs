@@ -36,7 +36,7 @@ pub(super) async fn partition(call: Call) -> Result<Reply, HttpError> {
             let name = require_matching_name(&name, &partition.name)?;
             put_partition(&call, Partition { name, ..partition }, false).await
         }
-        Method::DELETE => apply(&call, Command::PartitionDelete { name }).await,
+        Method::DELETE => apply_and_reply(&call, Command::PartitionDelete { name }).await,
         _ => {
             let (found, meta) = call.read(&query::PartitionGet { name }).await?.into_parts();
             object_or_404(&call, found, &meta)
@@ -51,7 +51,7 @@ async fn put_partition(
 ) -> Result<Reply, HttpError> {
     partition.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
     let query = query::PartitionGet { name: partition.name.clone() };
-    apply(call, Command::PartitionPut { partition, create }).await?;
+    apply_and_reply(call, Command::PartitionPut { partition, create }).await?;
     let (found, meta) = read_back(call, &query).await?.into_parts();
     object_or_404(call, found, &meta)
 }
@@ -79,7 +79,7 @@ pub(super) async fn namespace(call: Call) -> Result<Reply, HttpError> {
     }
     let tenancy = Tenancy { partition: call.partition()?, namespace: name };
     if call.method == Method::DELETE {
-        return apply(&call, Command::NamespaceDelete { tenancy }).await;
+        return apply_and_reply(&call, Command::NamespaceDelete { tenancy }).await;
     }
     let (found, meta) = call.read(&query::NamespaceGet { tenancy }).await?.into_parts();
     object_or_404(&call, found, &meta)
@@ -90,7 +90,7 @@ async fn put_namespace(
     namespace: Namespace,
     create: bool,
 ) -> Result<Reply, HttpError> {
-    let partition = call.scope().partition_with(&namespace.partition)?;
+    let partition = call.scope().partition_with_body(&namespace.partition)?;
     let namespace = Namespace { partition: partition.clone(), ..namespace };
     namespace.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
     if let Some(problem) = namespace.acl_problem() {
@@ -98,7 +98,7 @@ async fn put_namespace(
     }
     let query =
         query::NamespaceGet { tenancy: Tenancy { partition, namespace: namespace.name.clone() } };
-    apply(call, Command::NamespacePut { namespace, create }).await?;
+    apply_and_reply(call, Command::NamespacePut { namespace, create }).await?;
     let (found, meta) = read_back(call, &query).await?.into_parts();
     object_or_404(call, found, &meta)
 }
@@ -139,7 +139,7 @@ fn require_matching_name(path: &Str, body: &Str) -> Result<Str, HttpError> {
 }
 
 /// Applies a command. A rejection by the store is a client error, and maps to 400.
-async fn apply(call: &Call, command: Command) -> Result<Reply, HttpError> {
+async fn apply_and_reply(call: &Call, command: Command) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     match call.apply_command(command).await {
         Ok(_) => Ok(Reply::empty_ok()),

@@ -28,7 +28,7 @@ pub(super) async fn transact(call: Call) -> Result<Reply, HttpError> {
             Ok(mut operation) => {
                 check_value_size(&call, &operation)?;
                 txn::fill_defaults(&mut operation, call.datacenter(), |names| {
-                    call.scope().tenancy_with(names)
+                    call.scope().tenancy_with_body(names)
                 })?;
                 valid.push(operation);
             }

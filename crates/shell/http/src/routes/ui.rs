@@ -14,7 +14,7 @@ use crate::{
     shape::{
         ui_node::{NODE_ROW, NodeRow, group_by_node},
         ui_overview::CatalogOverview,
-        ui_service::{link_gateways, summarize},
+        ui_service::{link_gateways, summarize_services},
     },
 };
 
@@ -28,7 +28,7 @@ pub(super) async fn services(call: Call) -> Result<Reply, HttpError> {
     let (reply, meta) =
         ui_rows::read_and_serialize(call, query, "summaries", |(rows, gateways)| async move {
             let mut services =
-                summarize(&call.apply_filter(rows.instances, CHECK_SERVICE_NODE).await?);
+                summarize_services(&call.apply_filter(rows.instances, CHECK_SERVICE_NODE).await?);
             link_gateways(&mut services, &gateways);
             call.serialize_json(&services)
         })

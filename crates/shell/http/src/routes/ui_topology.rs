@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     CheckServiceNode, ConfigEntry, Scope, Str, Tenancy, catalog::INGRESS_GATEWAY,
-    intention::by_precedence, mesh::discovery_chain,
+    intention::sorted_by_precedence, mesh::discovery_chain,
 };
 use server::TopologyQuery;
 use state::query::{self, CatalogTables};
@@ -39,7 +39,7 @@ pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
     };
     let inputs = TopologyInputs {
         instances: &instances,
-        intentions: &by_precedence(intentions.iter().map(|entry| &**entry)),
+        intentions: &sorted_by_precedence(intentions.iter().map(|entry| &**entry)),
         default_allows: default_policy(&call).allows(),
         gateways: &gateways,
         datacenter: call.datacenter(),

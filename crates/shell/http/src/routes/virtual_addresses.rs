@@ -35,7 +35,7 @@ impl Body {
     fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
             service: fields.text("Service"),
-            addresses: fields.texts("ManualVIPs"),
+            addresses: fields.strings("ManualVIPs"),
             datacenter: fields.text("Datacenter"),
             partition: fields.text("Partition"),
             namespace: fields.text("Namespace"),
@@ -49,7 +49,7 @@ pub(super) async fn assign(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let Body { service, addresses, datacenter, partition, namespace } = body;
     require_local_datacenter(&datacenter, call.datacenter())?;
-    let tenancy = call.scope().tenancy_with(&[BodyTenancy::new(&partition, &namespace)])?;
+    let tenancy = call.scope().tenancy_with_body(&[BodyTenancy::new(&partition, &namespace)])?;
     match call.apply_command(Command::VirtualAddressesPut { tenancy, service, addresses }).await? {
         Accepted::Reassigned(others) => call.json(&AssignResponse {
             found: others.is_some(),

@@ -10,7 +10,7 @@ use model::release::{Build, COMPATIBLE_VERSION};
 use serde_json::{Map, Value, json};
 use syntax::duration::GoDuration;
 
-use keys::KEYS;
+use keys::CONFIG_KEY_BY_FIELD;
 
 /// Additional fields that Consul reports, with their fixed values in Proconsul.
 const FIXED_FIELDS_JSON: &str = include_str!("debug_config/fixed.json");
@@ -22,7 +22,7 @@ pub(crate) fn debug_config(agent: &Agent) -> Map<String, Value> {
     // The embedded file is always a valid JSON object.
     let mut all: Map<String, Value> = serde_json::from_str(FIXED_FIELDS_JSON).unwrap_or_default();
     let config = agent.config();
-    for (name, key) in KEYS {
+    for (name, key) in CONFIG_KEY_BY_FIELD {
         insert_at_path(&mut all, name, redact_secrets(config.settings.display_value(key)));
     }
     for (name, value) in address_settings(agent)
@@ -52,18 +52,18 @@ fn insert_at_path(object: &mut Map<String, Value>, name: &str, value: Value) {
 /// Redacts secrets in strings: cloud auto-join credentials such as `provider=aws
 /// secret_access_key=…`, and the user info of URLs.
 pub(crate) fn redact_secrets(value: Value) -> Value {
-    let word = |word: &str| match word.split_once('=') {
-        _ if word.contains("://") => redact_user_info(word),
+    let token = |token: &str| match token.split_once('=') {
+        _ if token.contains("://") => redact_user_info(token),
         Some((name, _))
             if ["key", "secret", "token", "password"].iter().any(|part| name.contains(part)) =>
         {
             format!("{name}={HIDDEN}")
         }
-        _ => word.to_owned(),
+        _ => token.to_owned(),
     };
     match value {
         Value::String(text) if text.contains('=') || text.contains("://") => {
-            text.split(' ').map(word).collect::<Vec<_>>().join(" ").into()
+            text.split(' ').map(token).collect::<Vec<_>>().join(" ").into()
         }
         Value::Array(items) => items.into_iter().map(redact_secrets).collect(),
         other => other,

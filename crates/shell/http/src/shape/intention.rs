@@ -107,7 +107,7 @@ mod tests {
         entry.normalize().unwrap();
         entry.set_indexes(37, 37);
         let intentions: Vec<Intention> =
-            intention::by_precedence([&entry]).iter().map(Intention::from).collect();
+            intention::sorted_by_precedence([&entry]).iter().map(Intention::from).collect();
         let expected = r#"[{"SourceNS":"default","SourceName":"frontend-service","DestinationNS":"default","DestinationName":"backend-service","SourcePeer":"cluster-02","SourceType":"consul","Action":"allow","Precedence":9,"CreateIndex":37,"ModifyIndex":37}]"#;
         assert_eq!(serde_json::to_string(&intentions).unwrap(), expected);
     }

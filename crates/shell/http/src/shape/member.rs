@@ -50,7 +50,7 @@ impl Member {
             port: address.port(),
             tags: member_tags(agent),
             status: ALIVE,
-            ..Self::base()
+            ..Self::with_protocol_versions()
         }
     }
 
@@ -71,11 +71,11 @@ impl Member {
             tags.insert("ap", node.partition.to_string());
         }
         let (name, addr) = (node.node.to_string(), node.address.to_string());
-        Self { name, addr, tags, ..Self::base() }
+        Self { name, addr, tags, ..Self::with_protocol_versions() }
     }
 
     /// Returns a `failed` member with only the protocol versions set.
-    fn base() -> Self {
+    fn with_protocol_versions() -> Self {
         Self {
             name: String::new(),
             addr: String::new(),

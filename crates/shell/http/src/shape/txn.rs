@@ -12,7 +12,7 @@ pub(crate) struct TxnResponseBody<'a> {
     errors: Option<&'a [TxnError]>,
     /// The query metadata; present only for read-only transactions.
     #[serde(flatten)]
-    with_read_meta: Option<ReadMeta>,
+    read_meta: Option<ReadMeta>,
 }
 
 /// Query metadata of a read-only transaction, which Consul embeds in the body.
@@ -43,9 +43,9 @@ impl<'a> TxnResponseBody<'a> {
             Ok(results) => Self {
                 results: Some(results.iter().map(to_row).collect()),
                 errors: None,
-                with_read_meta: None,
+                read_meta: None,
             },
-            Err(errors) => Self { results: None, errors: Some(errors), with_read_meta: None },
+            Err(errors) => Self { results: None, errors: Some(errors), read_meta: None },
         }
     }
 
@@ -60,7 +60,7 @@ impl<'a> TxnResponseBody<'a> {
             backend: 0,
             filtered_by_acls,
         };
-        Self { with_read_meta: Some(read), ..self }
+        Self { read_meta: Some(read), ..self }
     }
 }
 

@@ -12,17 +12,17 @@ use syntax::filter::{
 use super::null_when_empty::NullWhenEmpty;
 use crate::filter::fields::{HEALTH_CHECK, NODE_SERVICE};
 
-const TEXT: Kind = Kind::String;
+const STRING: Kind = Kind::String;
 
 /// Filterable fields of a `/v1/internal/ui/nodes` row.
 pub(crate) const NODE_ROW: &[Field] = &[
-    Field::new("ID", TEXT),
-    Field::new("Node", TEXT),
-    Field::new("Partition", TEXT),
-    Field::new("PeerName", TEXT),
-    Field::new("Address", TEXT),
-    Field::new("TaggedAddresses", Map(&TEXT)),
-    Field::new("Meta", Map(&TEXT)),
+    Field::new("ID", STRING),
+    Field::new("Node", STRING),
+    Field::new("Partition", STRING),
+    Field::new("PeerName", STRING),
+    Field::new("Address", STRING),
+    Field::new("TaggedAddresses", Map(&STRING)),
+    Field::new("Meta", Map(&STRING)),
     Field::new("Services", List(&Object(NODE_SERVICE))),
     Field::new("Checks", List(&Object(HEALTH_CHECK))),
 ];

@@ -86,13 +86,18 @@ impl ServiceRow {
 /// Counts the services linked to each gateway in `rows`, and sets `connected_with_gateway` on each
 /// linked service that has instances.
 pub(crate) fn link_gateways(rows: &mut [ServiceRow], links: &[GatewayService]) {
-    let position: BTreeMap<ServiceName, usize> =
-        rows.iter().enumerate().filter_map(|(at, row)| Some((row.local_name()?, at))).collect();
+    let index_by_name: BTreeMap<ServiceName, usize> = rows
+        .iter()
+        .enumerate()
+        .filter_map(|(index, row)| Some((row.local_name()?, index)))
+        .collect();
     for link in links {
-        let at = |name: &ServiceName| position.get(name).copied();
-        let Some(gateway) = at(&link.gateway).and_then(|at| rows.get_mut(at)) else { continue };
+        let index = |name: &ServiceName| index_by_name.get(name).copied();
+        let Some(gateway) = index(&link.gateway).and_then(|index| rows.get_mut(index)) else {
+            continue;
+        };
         gateway.gateway_config.associated_service_count += 1;
-        if let Some(service) = at(&link.service).and_then(|at| rows.get_mut(at)) {
+        if let Some(service) = index(&link.service).and_then(|index| rows.get_mut(index)) {
             service.connected_with_gateway = Some(service.instance_count > 0);
         }
     }
@@ -108,7 +113,7 @@ pub(crate) fn gateway_service_rows(
     // Gateways link to the services, not to their proxies.
     let instances: Vec<CheckServiceNode> =
         instances.iter().filter(|instance| !is_proxy(instance)).cloned().collect();
-    let mut rows: BTreeMap<ServiceName, ServiceRow> = summarize(&instances)
+    let mut rows: BTreeMap<ServiceName, ServiceRow> = summarize_services(&instances)
         .into_iter()
         .filter_map(|row| Some((row.local_name()?, row)))
         .filter(|(name, _)| links.iter().any(|link| link.service == *name))
@@ -146,7 +151,7 @@ struct ServiceGroup<'i> {
 
 /// Aggregates instances into rows, sorted by name, namespace and peer (local first). Includes
 /// services that have only proxies.
-pub(crate) fn summarize(instances: &[CheckServiceNode]) -> Vec<ServiceRow> {
+pub(crate) fn summarize_services(instances: &[CheckServiceNode]) -> Vec<ServiceRow> {
     let mut groups: BTreeMap<[&Str; 3], ServiceGroup<'_>> = BTreeMap::new();
     for instance in instances {
         let service = &instance.service;
@@ -248,7 +253,7 @@ mod tests {
 
     #[test]
     fn counts_service_with_proxies_and_deduplicates_checks() {
-        let rows = summarize(&[
+        let rows = summarize_services(&[
             instance(
                 "n",
                 &json!({"ID": "b1", "Service": "b", "Tags": ["v1", "primary"]}),
@@ -275,7 +280,7 @@ mod tests {
 
     #[test]
     fn imported_service_with_same_name_gets_own_row() {
-        let rows = summarize(&[
+        let rows = summarize_services(&[
             instance(
                 "n",
                 &json!({"ID": "b", "Service": "b", "PeerName": "east"}),
@@ -302,7 +307,7 @@ mod tests {
         };
         let (instance, other) = (proxy("1", "transparent"), proxy("2", "direct"));
         let is_transparent =
-            |instances: &[CheckServiceNode]| summarize(instances)[0].transparent_proxy;
+            |instances: &[CheckServiceNode]| summarize_services(instances)[0].transparent_proxy;
         assert!(is_transparent(std::slice::from_ref(&instance)));
         assert!(!is_transparent(&[instance, other.clone()]) && !is_transparent(&[other]));
     }

@@ -11,7 +11,7 @@ use model::{
 };
 use serde::Serialize;
 
-use super::ui_service::{ServiceRow, is_proxy, summarize};
+use super::ui_service::{ServiceRow, is_proxy, summarize_services};
 
 /// The upstreams and downstreams of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -70,7 +70,7 @@ type ServiceKey<'w> = [&'w str; 3];
 impl TopologyInputs<'_> {
     /// Computes the topology of the service `target`, which may be imported.
     pub(crate) fn topology(&self, target: ServiceKey<'_>, protocol: Str) -> ServiceTopology {
-        let rows = summarize(self.instances);
+        let rows = summarize_services(self.instances);
         let (mut upstreams, mut downstreams) = (BTreeSet::new(), BTreeSet::new());
         for (source, destination) in self.proxy_edges().chain(self.ingress_edges()) {
             if is_same_service(source, target) {
@@ -146,16 +146,16 @@ impl TopologyInputs<'_> {
             name: name.into(),
             tenancy: Tenancy { partition: self.partition.clone(), namespace: namespace.into() },
         };
-        let deciding = find_match(self.intentions, &service(source), &service(destination));
+        let matched = find_match(self.intentions, &service(source), &service(destination));
         Decision {
             default_allow: self.default_allows,
-            allowed: deciding.map_or(self.default_allows, |intention| intention.allows()),
-            has_permissions: deciding
+            allowed: matched.map_or(self.default_allows, |intention| intention.allows()),
+            has_permissions: matched
                 .is_some_and(|intention| !intention.source.permissions.is_empty()),
-            external_source: deciding
+            external_source: matched
                 .and_then(|intention| intention.entry.meta.get("external-source").cloned())
                 .unwrap_or_default(),
-            has_exact: deciding.is_some_and(|intention| intention.is_exact()),
+            has_exact: matched.is_some_and(|intention| intention.is_exact()),
         }
     }
 }
@@ -172,7 +172,7 @@ fn is_same_service([name, namespace, peer]: ServiceKey<'_>, other: ServiceKey<'_
 
 #[cfg(test)]
 mod tests {
-    use model::{ConfigEntry, intention::by_precedence};
+    use model::{ConfigEntry, intention::sorted_by_precedence};
     use serde_json::{Value, json};
 
     use super::*;
@@ -212,7 +212,7 @@ mod tests {
         let entries: Vec<ConfigEntry> = intentions.iter().map(entry).collect();
         let inputs = TopologyInputs {
             instances: &instances(),
-            intentions: &by_precedence(&entries),
+            intentions: &sorted_by_precedence(&entries),
             default_allows: true,
             gateways: &[],
             datacenter: "dc1",

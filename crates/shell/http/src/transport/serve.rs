@@ -245,7 +245,7 @@ fn record_request<B>(client: &Client, request: &mut Request<B>) {
     if let Some(permit) = &client.permit {
         let user_agent = request.headers().get(USER_AGENT).and_then(|name| name.to_str().ok());
         let (method, path) = (request.method().as_str(), request.uri().path());
-        permit.last_request(method, path, user_agent.unwrap_or_default());
+        permit.record_request(method, path, user_agent.unwrap_or_default());
     }
     if let Some(address) = client.address {
         request.extensions_mut().insert(ClientAddress(address));

@@ -63,8 +63,8 @@ pub(crate) fn decode_unreserved(path: &str) -> Cow<'_, str> {
     }
     let mut plain = String::with_capacity(path.len());
     let mut rest = path;
-    while let Some(at) = rest.find('%') {
-        let (before, escape) = rest.split_at(at);
+    while let Some(index) = rest.find('%') {
+        let (before, escape) = rest.split_at(index);
         plain.push_str(before);
         let digits = escape.get(1..3);
         let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());

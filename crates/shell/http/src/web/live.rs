@@ -78,7 +78,7 @@ impl UiRequest {
         })?;
         // Query once up front, so that a rejection is an HTTP error instead of an empty stream.
         page::query_page(&self.api, &caller, &page).await?;
-        let (now, shell) = (Instant::now(), self.shell(visitor));
+        let (now, shell) = (Instant::now(), self.render_context(visitor));
         let subscription = Subscription {
             api: self.api.clone(),
             view_key: view_key(&shell, &page),
@@ -128,7 +128,7 @@ impl Subscription {
                 }
                 () = self.wait_for_change() => {}
             }
-            let events = self.update().await?;
+            let events = self.render_update().await?;
             if !events.is_empty() {
                 return Some(events);
             }
@@ -148,7 +148,7 @@ impl Subscription {
     }
 
     /// Returns the events that bring the client up to date.
-    async fn update(&mut self) -> Option<String> {
+    async fn render_update(&mut self) -> Option<String> {
         // Resolve the identity before reading the page, so that no permission change is missed. An
         // unknown token ends the stream.
         let identity = self.api.agent().cluster().identify(&self.caller).ok()?;

@@ -15,7 +15,7 @@ const OIDC_CALLBACK_PATH: &str = "oidc/callback";
 impl UiRequest {
     pub(super) async fn page_reply(&self) -> Reply {
         let UiCaller { caller, visitor } = self.ui_caller();
-        let (shell, now) = (self.shell(visitor), self.api.agent().cluster().now());
+        let (shell, now) = (self.render_context(visitor), self.api.agent().cluster().now());
         let Some(page) = self.resolve_page(&self.path, &self.query) else {
             let data = PageData::not_found(self.datacenter(), &self.path, now);
             return html_reply(data.html(&shell)).with_status(StatusCode::NOT_FOUND);

@@ -16,7 +16,7 @@ pub(super) fn request_host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
 }
 
 impl UiRequest {
-    pub(super) fn shell(&self, visitor: UserIdentity) -> Shell {
+    pub(super) fn render_context(&self, visitor: UserIdentity) -> Shell {
         let peering = match self.api.agent().cluster().require_peering() {
             Ok(()) => FeatureState::On,
             Err(_) => FeatureState::Off { setting: "peering { enabled = true }".into() },

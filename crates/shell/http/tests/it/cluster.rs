@@ -70,10 +70,10 @@ impl Cluster {
         acl.initial_management = Some(model::Secret::new(secret.to_owned()));
         let cluster = Self::launch(datacenter, 18_000, "node_name = \"own\"", Some(acl)).await;
         cluster
-            .eventually("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
+            .poll_until("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
             .await;
         let self_path = format!("/v1/acl/token/self?token={secret}");
-        cluster.eventually(&self_path, |response| response.status == 200).await;
+        cluster.poll_until(&self_path, |response| response.status == 200).await;
         cluster
     }
 
@@ -85,7 +85,7 @@ impl Cluster {
         // Poll the CA roots to detect readiness. They are readable without a token, whereas ACLs
         // would filter node lists to empty.
         cluster
-            .eventually("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
+            .poll_until("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
             .await;
         cluster
     }
@@ -93,9 +93,9 @@ impl Cluster {
     async fn start(datacenter: &str, base: u16, settings: &str) -> Self {
         let cluster = Self::launch(datacenter, base, settings, None).await;
         let nodes = "/v1/catalog/nodes?partition=default";
-        cluster.eventually(nodes, |response| response.body.contains("consul-version")).await;
+        cluster.poll_until(nodes, |response| response.body.contains("consul-version")).await;
         cluster
-            .eventually("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
+            .poll_until("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
             .await;
         cluster
     }
@@ -110,7 +110,7 @@ impl Cluster {
         let args = ["-dev", "-hcl", &hcl, "-config-file", file.to_str().unwrap()];
         let cluster = Self::from_args(&args, 18_000, ports, None).await;
         cluster
-            .eventually("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
+            .poll_until("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
             .await;
         cluster
     }
@@ -180,7 +180,7 @@ impl Cluster {
     }
 
     /// Polls `path` until the response satisfies the predicate.
-    pub(crate) async fn eventually(
+    pub(crate) async fn poll_until(
         &self,
         path: &str,
         predicate: impl Fn(&TestResponse) -> bool,

@@ -90,7 +90,7 @@ async fn service_preserves_empty_meta_and_tags_but_sidecar_does_not() {
         assert_at(&health, &["/0/Checks/0/ServiceTags"], &tags);
         assert_at(&health, &["/0/Checks/1/ServiceTags"], &Value::Null);
         let has_meta = |rows: Value, meta: &Value| rows.pointer("/0/Service/Meta") == Some(meta);
-        cluster.eventually("/v1/health/service/web", |rows| has_meta(rows.json(), &meta)).await;
+        cluster.poll_until("/v1/health/service/web", |rows| has_meta(rows.json(), &meta)).await;
         let sidecar = cluster.get("/v1/health/service/web-sidecar-proxy").await.json();
         assert_at(&sidecar, &["/0/Service/Meta"], &Value::Null);
     }

@@ -70,7 +70,7 @@ async fn rejects_inline_certificate_with_mismatched_key() {
             uri: None,
         };
         let authority = pki::new_agent_ca(&params, 1_800_000_000).unwrap();
-        (authority.cert_params, authority.private_key.expose().clone())
+        (authority.certificate, authority.private_key.expose().clone())
     };
     let ((certificate, key), (_, other)) = (pair(), pair());
     let entry = |key: &str| {

@@ -28,10 +28,10 @@ async fn event_is_delivered_only_if_filters_match() {
     let names: Vec<Value> =
         listed.json().as_array().unwrap().iter().map(|event| event["Name"].clone()).collect();
     assert_eq!(names, ["deploy", "restart"]);
-    let one = cluster.get("/v1/event/list?name=deploy").await;
-    assert_eq!(one.json()[0]["LTime"], 2);
+    let by_name = cluster.get("/v1/event/list?name=deploy").await;
+    assert_eq!(by_name.json()[0]["LTime"], 2);
     let folded = u128::from_str_radix(&id.replace('-', ""), 16).unwrap();
-    assert_eq!(one.index(), (folded >> 64) as u64 ^ folded as u64);
+    assert_eq!(by_name.index(), (folded >> 64) as u64 ^ folded as u64);
     cluster.agent.shutdown().await;
 }
 

@@ -97,7 +97,7 @@ async fn lists_intentions_of_gateway_services() {
         .as_array()
         .unwrap()
         .iter()
-        .map(|one| (&one["SourceName"], &one["DestinationName"]))
+        .map(|entry| (&entry["SourceName"], &entry["DestinationName"]))
         .collect();
     assert_eq!(pairs, [(&json!("web"), &json!("redis")), (&json!("cron"), &json!("*"))]);
 }
@@ -111,7 +111,7 @@ async fn federation_state_lists_mesh_gateways() {
     assert_eq!(cluster.get(gateways).await.json()["dc1"][0]["Service"]["Service"], "mesh");
     let all = cluster.get("/v1/internal/federation-states").await.json();
     assert_eq!((&all[0]["Datacenter"], all.as_array().unwrap().len()), (&json!("dc1"), 1));
-    let one = cluster.get("/v1/internal/federation-state/dc1").await.json();
-    assert_eq!(one["State"]["MeshGateways"][0]["Service"]["Port"], 8443);
+    let entry = cluster.get("/v1/internal/federation-state/dc1").await.json();
+    assert_eq!(entry["State"]["MeshGateways"][0]["Service"]["Port"], 8443);
     assert_eq!(cluster.get("/v1/internal/federation-state/dc2").await.status_and_body(), (404, ""));
 }

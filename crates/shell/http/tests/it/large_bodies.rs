@@ -77,7 +77,7 @@ async fn acl_cluster() -> Cluster {
     std::fs::write(&file, config.to_string()).unwrap();
     let cluster = Cluster::from_file(&file).await;
     let self_path = format!("/v1/acl/token/self?token={TOKEN}");
-    cluster.eventually(&self_path, |response| response.status == 200).await;
+    cluster.poll_until(&self_path, |response| response.status == 200).await;
     cluster
 }
 

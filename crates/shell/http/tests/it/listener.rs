@@ -30,7 +30,7 @@ async fn serve(cluster: &Cluster) -> SocketAddr {
 }
 
 /// Sends bytes and reads until the other side closes.
-async fn exchange(stream: &mut TcpStream, request: &[u8]) -> String {
+async fn send_and_read_to_end(stream: &mut TcpStream, request: &[u8]) -> String {
     stream.write_all(request).await.unwrap();
     let mut response = Vec::new();
     // Ignore a read error, which only means that the connection was reset, and keep the bytes read
@@ -50,7 +50,7 @@ async fn keeps_connections_alive_and_title_cases_headers() {
     let two = format!(
         "GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\nGET /v1/kv/a HTTP/1.1\r\n{CLOSE_HEADERS}"
     );
-    let responses = exchange(&mut stream, two.as_bytes()).await;
+    let responses = send_and_read_to_end(&mut stream, two.as_bytes()).await;
     assert!(responses.starts_with("HTTP/1.1 200 OK\r\n"), "{responses}");
     assert!(responses.contains("HTTP/1.1 404 Not Found\r\n"), "{responses}");
     for header in
@@ -59,7 +59,7 @@ async fn keeps_connections_alive_and_title_cases_headers() {
         assert!(responses.contains(header), "{header}: {responses}");
     }
     let mut stream = TcpStream::connect(address).await.unwrap();
-    let response = exchange(&mut stream, b"no HTTP at all\r\n\r\n").await;
+    let response = send_and_read_to_end(&mut stream, b"no HTTP at all\r\n\r\n").await;
     assert!(response.starts_with("HTTP/1.1 400"), "{response}");
     cluster.agent.shutdown().await;
 }
@@ -78,18 +78,19 @@ async fn accepts_unescaped_targets_and_validates_host() {
     ] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let request = format!("GET {target} HTTP/1.1\r\n{many}{CLOSE_HEADERS}");
-        let response = exchange(&mut stream, request.as_bytes()).await;
+        let response = send_and_read_to_end(&mut stream, request.as_bytes()).await;
         assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{target}: {response}");
         assert_eq!(response.contains("\"grün\""), status == 200, "{target}: {response}");
     }
     for hosts in ["", "Host: a\r\nHost: b\r\n"] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let request = format!("GET /v1/status/leader HTTP/1.1\r\n{hosts}\r\n");
-        let response = exchange(&mut stream, request.as_bytes()).await;
+        let response = send_and_read_to_end(&mut stream, request.as_bytes()).await;
         assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
     }
     let mut stream = TcpStream::connect(address).await.unwrap();
-    let response = exchange(&mut stream, b"GET /v1/status/leader HTTP/1.0\r\n\r\n").await;
+    let response =
+        send_and_read_to_end(&mut stream, b"GET /v1/status/leader HTTP/1.0\r\n\r\n").await;
     assert!(
         response.starts_with("HTTP/1.0 200 "),
         "load balancers use HTTP/1.0 health checks: {response}"
@@ -125,12 +126,12 @@ async fn enforces_per_client_connection_limit() {
     // The limit is shared by all listeners of the API.
     for address in [address, serve(&cluster).await] {
         let mut second = TcpStream::connect(address).await.unwrap();
-        let rejected = exchange(&mut second, b"").await;
+        let rejected = send_and_read_to_end(&mut second, b"").await;
         assert!(rejected.starts_with("HTTP/1.1 429 Too Many Requests\r\n"), "{rejected}");
         let (head, body) = rejected.split_once("\r\n\r\n").unwrap();
         assert!(head.contains(&format!("Content-Length: {}", body.len())), "{rejected}");
     }
-    assert!(exchange(&mut first, request.as_bytes()).await.contains("HTTP/1.1 200"));
+    assert!(send_and_read_to_end(&mut first, request.as_bytes()).await.contains("HTTP/1.1 200"));
     cluster.agent.shutdown().await;
 }
 
@@ -147,6 +148,6 @@ async fn shutdown_ends_blocking_queries_and_idle_connections() {
     });
     let (response, ()) = stopped.await.expect("the agent stops");
     assert_eq!(response.status_and_body(), (503, "the agent is shutting down"));
-    exchange(&mut idle, b"").await;
+    send_and_read_to_end(&mut idle, b"").await;
     assert!(TcpStream::connect(address).await.is_err(), "the listener is closed");
 }

@@ -102,7 +102,7 @@ async fn definitions_match_emitted_metrics() {
     let limited = Cluster::with_config(limits).await;
 
     let (exporter, importer) = start_peered_clusters().await;
-    importer.eventually("/v1/agent/metrics", |got| got.body.contains("seconds_since_proof")).await;
+    importer.poll_until("/v1/agent/metrics", |got| got.body.contains("seconds_since_proof")).await;
 
     let mut names = BTreeSet::new();
     for cluster in [with_acls, limited, importer, exporter] {

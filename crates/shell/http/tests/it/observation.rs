@@ -26,7 +26,7 @@ async fn metrics_count_requests_commands_and_rows() {
     let is_put = |row: &Value| row["Labels"] == json!({"method": "PUT", "path": "v1_kv_"});
     // Samples are reported until the next 10-second interval ends.
     let path = "/v1/agent/metrics";
-    let metrics = cluster.eventually(path, |response| {
+    let metrics = cluster.poll_until(path, |response| {
         metrics_named(&response.json(), "Samples", "consul.api.http").iter().any(is_put)
     });
     let metrics = metrics.await.json();
@@ -77,14 +77,14 @@ async fn metrics_report_unhealthy_peering() {
     };
     let path = "/v1/agent/metrics";
     let is_healthy = |metrics: &Value| gauge(metrics, "healthy")["Value"] == 1;
-    let metrics = beta.eventually(path, |response| is_healthy(&response.json())).await.json();
+    let metrics = beta.poll_until(path, |response| is_healthy(&response.json())).await.json();
     let labels = &gauge(&metrics, "healthy")["Labels"];
     assert_eq!(labels["peer_name"], "east");
     assert!(labels["peer_id"].as_str().is_some_and(|id| id.len() == 36), "{labels}");
     assert_eq!(gauge(&metrics, "imported_services")["Value"], 1);
     assert_eq!(gauge(&metrics, "exported_services")["Value"], 0);
     alpha.agent.shutdown().await;
-    beta.eventually(path, |response| gauge(&response.json(), "healthy")["Value"] == 0).await;
+    beta.poll_until(path, |response| gauge(&response.json(), "healthy")["Value"] == 0).await;
     beta.agent.shutdown().await;
 }
 

@@ -11,7 +11,7 @@ async fn autopilot_config_starts_from_agent_config_and_supports_cas() {
     let cluster =
         Cluster::with_config("autopilot { min_quorum = 3 last_contact_threshold = \"1s\" }").await;
     let first =
-        cluster.eventually(AUTOPILOT_CONFIG_PATH, |response| response.status == 200).await.json();
+        cluster.poll_until(AUTOPILOT_CONFIG_PATH, |response| response.status == 200).await.json();
     assert_eq!((&first["MinQuorum"], &first["LastContactThreshold"]), (&3.into(), &"1s".into()));
     assert_eq!(first["CleanupDeadServers"], true);
     let index = first["ModifyIndex"].as_u64().unwrap();
@@ -129,7 +129,7 @@ async fn keyring_operations_apply_to_lan_and_wan() {
 async fn restore_applies_autopilot_config_from_consul_snapshot() {
     let cluster = Cluster::with_config("autopilot { min_quorum = 3 }").await;
     let before =
-        cluster.eventually(AUTOPILOT_CONFIG_PATH, |response| response.status == 200).await.json();
+        cluster.poll_until(AUTOPILOT_CONFIG_PATH, |response| response.status == 200).await.json();
     let archive = include_bytes!("../../../../pure/state/tests/archives/1.22-accepts.snap");
     let request = http::Request::put("/v1/snapshot").body(archive.to_vec().into()).unwrap();
     let restored = cluster.send(request).await;

@@ -19,7 +19,7 @@ pub(crate) async fn start_peered_clusters() -> (Cluster, Cluster) {
     let entry = json!({"Kind": "exported-services",
         "Services": [{"Name": "web", "Consumers": [{"Peer": "west"}]}]});
     assert_eq!(alpha.put("/v1/config", &entry.to_string()).await.json(), json!(true));
-    beta.eventually("/v1/health/service/web?peer=east", |response| response.body.contains("web"))
+    beta.poll_until("/v1/health/service/web?peer=east", |response| response.body.contains("web"))
         .await;
     (alpha, beta)
 }
@@ -30,7 +30,7 @@ async fn all_reads_honor_peer_parameter() {
     // The imported rows arrive shortly before the round trip that verifies that they are current,
     // so wait for the verification.
     let peer_health_path = "/v1/health/service/?peer=east";
-    beta.eventually(peer_health_path, |response| {
+    beta.poll_until(peer_health_path, |response| {
         response.headers.get("x-consul-peer-freshness").is_some_and(|kind| kind == "verified")
     })
     .await;
@@ -169,7 +169,7 @@ async fn health_without_service_name_reports_peering_status() {
     let check = "/v1/health/service/?peer=east";
     assert_eq!(beta.get(check).await.status, 200);
     alpha.agent.shutdown().await;
-    let lost = beta.eventually(check, |response| response.status != 200).await;
+    let lost = beta.poll_until(check, |response| response.status != 200).await;
     assert_eq!(lost.status, 503);
     assert!(lost.body.starts_with("peering east is FAILING: "), "{lost:?}");
     assert_eq!(lost.body.trim_end().lines().count(), 1);

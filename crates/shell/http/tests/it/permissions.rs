@@ -63,7 +63,8 @@ async fn every_request_requires_same_permission_as_consul() {
     for (number, row) in parse_rows(PERMISSION_TABLE).into_iter().enumerate() {
         let Row { request, setup, expected } = &row;
         if expected.is_empty() {
-            let response = fixture.send_row(request, number, Some(MANAGEMENT_TOKEN)).await;
+            let response =
+                fixture.send_table_request(request, number, Some(MANAGEMENT_TOKEN)).await;
             assert!(response.status == 200, "{request:?}: {response:?}");
             continue;
         }
@@ -71,14 +72,15 @@ async fn every_request_requires_same_permission_as_consul() {
         for (turn, name) in fixture.token_names().enumerate() {
             let want = row.outcome_for(name);
             if let Some(setup) = setup {
-                fixture.send_row(setup, number, Some(MANAGEMENT_TOKEN)).await;
+                fixture.send_table_request(setup, number, Some(MANAGEMENT_TOKEN)).await;
             }
-            let response =
-                fixture.send_row(request, number * 1_000 + turn, fixture.secret(name)).await;
+            let response = fixture
+                .send_table_request(request, number * 1_000 + turn, fixture.secret(name))
+                .await;
             let is_unprivileged = name == "nobody" || name.starts_with("wrong-partition");
-            let shows = |word: &&str| response.status == 200 && response.body.contains(word);
-            if let Some(word) = HIDDEN_NAMES.into_iter().find(shows).filter(|_| is_unprivileged) {
-                seen.entry(format!("shows {word}")).or_default().push(name);
+            let shows = |needle: &&str| response.status == 200 && response.body.contains(needle);
+            if let Some(needle) = HIDDEN_NAMES.into_iter().find(shows).filter(|_| is_unprivileged) {
+                seen.entry(format!("shows {needle}")).or_default().push(name);
             }
             let actual = classify_response(&response);
             if actual != want {
@@ -147,13 +149,13 @@ async fn permission_change_wakes_blocking_queries() {
                 }
             }
         };
-        let (list, one, changed) = tokio::join!(
+        let (list, single_key, changed) = tokio::join!(
             blocking_query(&fixture, "/v1/kv/a/?recurse", &secret),
             blocking_query(&fixture, "/v1/kv/a/1", &secret),
             change
         );
         assert_eq!(changed.status, 200, "{changed:?}");
-        assert_eq!(one.status, 403, "{name}: {one:?}");
+        assert_eq!(single_key.status, 403, "{name}: {single_key:?}");
         let expected = if name == "emptied" { "cut" } else { "unknown" };
         assert_eq!(classify_response(&list), expected, "{name}: {list:?}");
     }
@@ -371,7 +373,7 @@ async fn intention_match_is_identical_with_and_without_cache() {
             let path = format!("/v1/connect/intentions/match?by={by}&name=web{cached}");
             let response = fixture.call("GET", &path, String::new(), Some(&secret)).await.json();
             let found = response["web"].as_array().unwrap().iter();
-            let found: Vec<&str> = found.map(|one| one[other_end].as_str().unwrap()).collect();
+            let found: Vec<&str> = found.map(|item| item[other_end].as_str().unwrap()).collect();
             assert_eq!(found, want, "{path}");
         }
     }

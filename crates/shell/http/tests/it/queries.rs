@@ -126,14 +126,17 @@ async fn set_coordinate(cluster: &Cluster, node: &str, position: f64) {
 async fn stores_coordinates_and_sorts_by_near() {
     let cluster = Cluster::with_config("node_name = \"own\"").await;
     register_web(&cluster, &["a", "b", "c", "unknown"]).await;
-    for (node, at) in [("a", 1.0), ("b", 9.0), ("c", 2.0), ("own", 10.0), ("nobody", 1.0)] {
-        set_coordinate(&cluster, node, at).await;
+    for (node, position) in [("a", 1.0), ("b", 9.0), ("c", 2.0), ("own", 10.0), ("nobody", 1.0)] {
+        set_coordinate(&cluster, node, position).await;
     }
     let all = cluster.get("/v1/coordinate/nodes").await.json();
     let names: Vec<&Value> = all.as_array().unwrap().iter().map(|row| &row["Node"]).collect();
     assert_eq!(names, ["a", "b", "c", "own"]);
-    let one = cluster.get("/v1/coordinate/node/A").await.json();
-    assert_eq!((&one[0]["Coord"]["Vec"][0], &one[0]["Coord"]["Height"]), (&json!(1), &json!(0.5)));
+    let item = cluster.get("/v1/coordinate/node/A").await.json();
+    assert_eq!(
+        (&item[0]["Coord"]["Vec"][0], &item[0]["Coord"]["Height"]),
+        (&json!(1), &json!(0.5))
+    );
     assert_eq!(cluster.get("/v1/coordinate/node/nobody").await.status_and_body(), (404, ""));
     let servers = cluster.get("/v1/coordinate/datacenters").await.json();
     assert_eq!(servers[0]["Coordinates"][0]["Node"], "own");
@@ -190,7 +193,7 @@ async fn agent_publishes_its_coordinate_after_delay() {
     tokio::time::advance(std::time::Duration::from_secs(15)).await;
     tokio::time::resume();
     let known =
-        cluster.eventually("/v1/coordinate/node/own", |response| response.status == 200).await;
+        cluster.poll_until("/v1/coordinate/node/own", |response| response.status == 200).await;
     let agent_self = cluster.get("/v1/agent/self").await.json();
     assert_eq!(known.json()[0]["Coord"], agent_self["Coord"]);
     cluster.agent.shutdown().await;

@@ -28,11 +28,11 @@ async fn kv_keys_round_trip_verbatim() {
     let all = cluster.get("/v1/kv/?keys").await.json();
     assert_eq!(all, json!(["100%", "a/../e", "a//d", "a/b", "a/c", "a/grün"]));
     assert_eq!(cluster.get("/v1/kv/?keys&separator=/").await.json(), json!(["100%", "a/"]));
-    let one = cluster.get("/v1/kv/a/c").await.json();
-    assert_eq!((&one[0]["Key"], &one[0]["Value"]), (&json!("a/c"), &json!("YSUyRmM=")));
-    assert_eq!(one[0]["Flags"], 7);
+    let item = cluster.get("/v1/kv/a/c").await.json();
+    assert_eq!((&item[0]["Key"], &item[0]["Value"]), (&json!("a/c"), &json!("YSUyRmM=")));
+    assert_eq!(item[0]["Flags"], 7);
 
-    let index = &one[0]["ModifyIndex"];
+    let index = &item[0]["ModifyIndex"];
     let stale = cluster.put("/v1/kv/a/c?cas=1", "x").await;
     assert_eq!(stale.json(), json!(false));
     assert_eq!(cluster.put(&format!("/v1/kv/a/c?cas={index}"), "x").await.json(), json!(true));
@@ -389,7 +389,7 @@ async fn bootstrap_config_entries_are_written_once() {
     };
     let cluster = Cluster::with_config(&entry("http")).await;
     let path = "/v1/config/service-defaults/web";
-    let written = cluster.eventually(path, |response| response.status == 200).await.json();
+    let written = cluster.poll_until(path, |response| response.status == 200).await.json();
     assert_eq!(written["Protocol"], "http");
     let changed = r#"{"Kind": "service-defaults", "Name": "web", "Protocol": "grpc"}"#;
     assert_eq!(cluster.put("/v1/config", changed).await.json(), json!(true));

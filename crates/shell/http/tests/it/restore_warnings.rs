@@ -30,6 +30,6 @@ async fn restores_consul_snapshot_with_p224_root_and_non_utf8_keys() {
     assert_eq!(cluster.get("/v1/kv/?keys").await.json(), serde_json::json!(["plain"]));
     let roots = cluster.get("/v1/connect/ca/roots").await.json();
     assert_eq!(roots["Roots"][0]["PrivateKeyBits"], 256);
-    cluster.eventually("/v1/agent/connect/ca/leaf/web", |response| response.status == 200).await;
+    cluster.poll_until("/v1/agent/connect/ca/leaf/web", |response| response.status == 200).await;
     cluster.agent.shutdown().await;
 }

@@ -29,7 +29,7 @@ async fn named_ports_appear_in_agent_catalog_and_peer() {
         (&alpha, "/v1/catalog/node/n", "/Services/db/Port"),
         (&beta, "/v1/health/service/web?peer=east", "/0/Service/Port"),
     ] {
-        let body = cluster.eventually(path, |response| response.body.contains("9102")).await.json();
+        let body = cluster.poll_until(path, |response| response.body.contains("9102")).await.json();
         assert_eq!(body.pointer(field), Some(&json!(8080)), "{path}");
         assert_eq!(body.pointer(&format!("{field}s")), Some(&ports), "{path}");
     }
@@ -77,6 +77,6 @@ async fn auto_reload_applies_changed_file() {
     fs::write(&file, "auto_reload_config = true").unwrap();
     let cluster = Cluster::from_file(&file).await;
     fs::write(&file, "auto_reload_config = true service { name = \"web\" }").unwrap();
-    cluster.eventually("/v1/agent/service/web", |response| response.status == 200).await;
+    cluster.poll_until("/v1/agent/service/web", |response| response.status == 200).await;
     cluster.agent.shutdown().await;
 }

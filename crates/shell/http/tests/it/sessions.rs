@@ -65,22 +65,23 @@ async fn rejects_invalid_sessions() {
 #[tokio::test]
 async fn lock_release_wakes_waiter_and_allows_acquire() {
     let cluster = start_cluster().await;
-    let [one, two] = [create_session(&cluster, "").await, create_session(&cluster, "").await];
+    let [first_session, second_session] =
+        [create_session(&cluster, "").await, create_session(&cluster, "").await];
     let lock = |verb: &str, id: &str| format!("/v1/kv/leader?{verb}={id}&flags=7");
-    assert_eq!(cluster.put(&lock("acquire", &one), "one").await.body, "true");
-    assert_eq!(cluster.put(&lock("acquire", &two), "two").await.body, "false");
+    assert_eq!(cluster.put(&lock("acquire", &first_session), "one").await.body, "true");
+    assert_eq!(cluster.put(&lock("acquire", &second_session), "two").await.body, "false");
     let held = cluster.get("/v1/kv/leader").await;
-    assert_eq!(held.json()[0]["Session"], json!(one));
+    assert_eq!(held.json()[0]["Session"], json!(first_session));
     let path = format!("/v1/kv/leader?index={}&wait=60s", held.index());
     let waiting = cluster.get(&path);
     let release = async {
         tokio::task::yield_now().await;
-        cluster.put(&lock("release", &one), "").await
+        cluster.put(&lock("release", &first_session), "").await
     };
     let (free, released) = tokio::join!(waiting, release);
     assert_eq!(released.body, "true");
     assert_eq!((free.json()[0].get("Session"), &free.json()[0]["LockIndex"]), (None, &json!(1)));
-    assert_eq!(cluster.put(&lock("acquire", &two), "two").await.body, "true");
+    assert_eq!(cluster.put(&lock("acquire", &second_session), "two").await.body, "true");
     let unknown = cluster.put(&lock("acquire", "nobody"), "").await;
     assert_eq!(unknown.status_and_body(), (500, "invalid session \"nobody\""));
 }

@@ -172,7 +172,7 @@ async fn restore_warns_about_services_missing_from_local_agent() {
         let service = json!({"Name": name}).to_string();
         assert_eq!(old.put("/v1/agent/service/register", &service).await.status, 200);
     }
-    old.eventually("/v1/catalog/services", |response| response.json().get("db").is_some()).await;
+    old.poll_until("/v1/catalog/services", |response| response.json().get("db").is_some()).await;
     let archive = save_snapshot(&old, "").await;
     let same_agent = restore(&old, "", archive.clone()).await;
     assert_eq!(same_agent.headers.get("x-consul-warning"), None, "the agent has both services");

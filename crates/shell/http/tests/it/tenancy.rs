@@ -108,7 +108,7 @@ async fn partition_and_namespace_crud() {
     assert_ok(&cluster.put("/v1/kv/a?partition=team", "1").await);
     assert_ok(&cluster.call("DELETE", "/v1/namespace/blue?partition=team", "").await);
     cluster
-        .eventually("/v1/namespace/blue?partition=team", |response| response.status == 404)
+        .poll_until("/v1/namespace/blue?partition=team", |response| response.status == 404)
         .await;
     assert_rejected(
         &cluster.get("/v1/kv/a?partition=team&ns=blue").await,
@@ -116,7 +116,7 @@ async fn partition_and_namespace_crud() {
     );
     assert_ok(&cluster.get("/v1/kv/a?partition=team").await);
     assert_ok(&cluster.call("DELETE", "/v1/partition/team", "").await);
-    cluster.eventually("/v1/partition/team", |response| response.status == 404).await;
+    cluster.poll_until("/v1/partition/team", |response| response.status == 404).await;
     assert_ok(&cluster.put("/v1/partition", r#"{"Name":"team"}"#).await);
     assert_eq!(
         cluster.get("/v1/kv/a?partition=team").await.status,
@@ -254,14 +254,14 @@ async fn same_named_resources_are_isolated_by_tenancy() {
     }
     for (number, tenancy) in tenancies.iter().enumerate() {
         let number = number + 1;
-        let at = |path: &str| format!("{path}{tenancy}");
-        let rows = cluster.get(&at("/v1/catalog/service/web")).await.json();
+        let scoped_path = |path: &str| format!("{path}{tenancy}");
+        let rows = cluster.get(&scoped_path("/v1/catalog/service/web")).await.json();
         assert_eq!(
             (rows.as_array().unwrap().len(), &rows[0]["ServicePort"]),
             (1, &json!(number)),
             "{tenancy}"
         );
-        let health = cluster.get(&at("/v1/health/service/web")).await.json();
+        let health = cluster.get(&scoped_path("/v1/health/service/web")).await.json();
         assert_eq!(
             (health.as_array().unwrap().len(), &health[0]["Checks"][0]["CheckID"]),
             (1, &json!("alive"))
@@ -275,17 +275,23 @@ async fn same_named_resources_are_isolated_by_tenancy() {
             (partition.clone(), namespace.clone())
         );
         assert_eq!(
-            cluster.get(&at("/v1/health/checks/web")).await.json().as_array().unwrap().len(),
+            cluster
+                .get(&scoped_path("/v1/health/checks/web"))
+                .await
+                .json()
+                .as_array()
+                .unwrap()
+                .len(),
             1
         );
-        let key = cluster.get(&at("/v1/kv/key")).await.json();
+        let key = cluster.get(&scoped_path("/v1/kv/key")).await.json();
         assert_eq!(
             (field(&key[0], "Partition"), field(&key[0], "Namespace")),
             (partition, namespace)
         );
-        let entry = cluster.get(&at("/v1/config/service-defaults/web")).await.json();
+        let entry = cluster.get(&scoped_path("/v1/config/service-defaults/web")).await.json();
         assert_eq!(entry["Meta"]["number"], number.to_string());
-        let ui = cluster.get(&at("/v1/internal/ui/services")).await.json();
+        let ui = cluster.get(&scoped_path("/v1/internal/ui/services")).await.json();
         let web: Vec<&Value> =
             ui.as_array().unwrap().iter().filter(|row| row["Name"] == "web").collect();
         assert_eq!((web.len(), &web[0]["InstanceCount"]), (1, &json!(1)), "{tenancy}");
@@ -454,7 +460,7 @@ async fn peerings_belong_to_a_partition() {
     let body = json!({"PeerName": "east", "PeeringToken": token.json()["PeeringToken"], "Partition": "shop"});
     assert_ok(&beta.call("POST", "/v1/peering/establish", &body.to_string()).await);
     let web = "/v1/health/service/web?peer=east&partition=shop";
-    let found = beta.eventually(web, |response| response.body.contains("web")).await;
+    let found = beta.poll_until(web, |response| response.body.contains("web")).await;
     let rows = found.json();
     assert_eq!((rows.as_array().unwrap().len(), &rows[0]["Service"]["Port"]), (1, &json!(2)));
     assert_eq!(found.headers["x-consul-peer-state"], "ACTIVE");
@@ -480,7 +486,7 @@ async fn peerings_belong_to_a_partition() {
     assert_ok(&alpha.call("DELETE", "/v1/peering/west", "").await);
     assert_eq!(alpha.get("/v1/peering/west?partition=team").await.status, 200);
     assert_ok(&alpha.call("DELETE", "/v1/peering/west?partition=team", "").await);
-    alpha.eventually("/v1/peering/west?partition=team", |response| response.status == 404).await;
+    alpha.poll_until("/v1/peering/west?partition=team", |response| response.status == 404).await;
     alpha.agent.shutdown().await;
     beta.agent.shutdown().await;
 }
@@ -499,7 +505,7 @@ async fn partition_defaults_to_agent_partition() {
     assert_ok(
         &cluster.put("/v1/agent/service/register", r#"{"Name":"web","Partition":"team"}"#).await,
     );
-    cluster.eventually("/v1/catalog/service/web", |response| response.body.contains("web")).await;
+    cluster.poll_until("/v1/catalog/service/web", |response| response.body.contains("web")).await;
     assert_eq!(cluster.get("/v1/catalog/service/web?partition=default").await.json(), json!([]));
     let entry = json!({"Kind": "exported-services",
         "Services": [{"Name": "web", "Consumers": [{"Peer": "west"}]}]});

@@ -38,7 +38,7 @@ async fn reregistration_preserves_sidecar_virtual_ip() {
     assert_eq!(cluster.put("/v1/agent/service/register", &web).await.status, 200);
     let path = "/v1/health/connect/web";
     let address = |body: &Value| body[0]["Service"]["TaggedAddresses"]["consul-virtual"].clone();
-    let first = cluster.eventually(path, |response| response.json()[0].is_object()).await;
+    let first = cluster.poll_until(path, |response| response.json()[0].is_object()).await;
     assert_eq!(address(&first.json()), json!({"Address": "240.0.0.1", "Port": 21000}));
     // Registering the service again leaves its catalog entry unchanged.
     assert_eq!(cluster.put("/v1/agent/service/register", &web).await.status, 200);

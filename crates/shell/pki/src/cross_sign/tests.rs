@@ -8,16 +8,16 @@ use crate::{NewRoot, new_root, pem};
 const CLUSTER_ID: &str = "5090d317-eb97-c17c-debe-b4d8243f97f6";
 const NOW: u64 = 1_795_381_634;
 
-fn root(key_kind: CaKeyKind) -> NewRoot {
+fn generate_root(key_kind: CaKeyKind) -> NewRoot {
     new_root(CLUSTER_ID, &CaSettings { key_kind, ..CaSettings::default() }, NOW).unwrap()
 }
 
 #[test]
 fn copy_differs_only_in_issuer_serial_and_validity() {
-    let (old, new) = (root(CaKeyKind::P256), root(CaKeyKind::P384));
+    let (old, new) = (generate_root(CaKeyKind::P256), generate_root(CaKeyKind::P384));
     let copy = cross_sign(&new.root, &old.root, &old.private_key, NOW).unwrap();
     let ders: Vec<Vec<u8>> = [&copy, &new.root.root_cert, &old.root.root_cert]
-        .map(|text| pem::blocks(text).next().unwrap().contents)
+        .map(|text| pem::parse_blocks(text).next().unwrap().contents)
         .into();
     let [copy, new, old] = [0, 1, 2].map(|i| cert_info::parse(&ders[i]).unwrap());
     copy.verify_signature(Some(old.public_key())).unwrap();
@@ -44,7 +44,7 @@ fn copy_differs_only_in_issuer_serial_and_validity() {
 
 #[test]
 fn rejects_key_that_does_not_match_old_root() {
-    let (old, new) = (root(CaKeyKind::P256), root(CaKeyKind::P256));
+    let (old, new) = (generate_root(CaKeyKind::P256), generate_root(CaKeyKind::P256));
     let result = cross_sign(&new.root, &old.root, &new.private_key, NOW);
     assert!(matches!(result, Err(SignError::KeyMismatch)), "{result:?}");
 }

@@ -15,7 +15,7 @@ fn with_certificate<T>(pem: &str, read: impl FnOnce(&X509Certificate<'_>) -> T) 
 }
 
 /// Returns each extension's OID, criticality and value, with key-dependent values zeroed.
-fn extensions(certificate: &X509Certificate<'_>) -> Vec<(String, bool, Vec<u8>)> {
+fn normalized_extensions(certificate: &X509Certificate<'_>) -> Vec<(String, bool, Vec<u8>)> {
     let mut all: Vec<_> = certificate
         .iter_extensions()
         .map(|extension| {
@@ -36,21 +36,21 @@ fn extensions(certificate: &X509Certificate<'_>) -> Vec<(String, bool, Vec<u8>)>
 #[test]
 fn extensions_match_consul_root() {
     let generated = new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap();
-    let generated = with_certificate(&generated.root.root_cert, extensions);
-    assert_eq!(generated, with_certificate(CONSUL_ROOT, extensions));
+    let generated = with_certificate(&generated.root.root_cert, normalized_extensions);
+    assert_eq!(generated, with_certificate(CONSUL_ROOT, normalized_extensions));
     assert_eq!(generated.len(), 5);
 }
 
 #[test]
 fn key_identifier_matches_consul_method() {
     let consul_key_id = with_certificate(CONSUL_ROOT, |certificate| {
-        fingerprint::colon_hex(&fingerprint::key_identifier(certificate.public_key().raw))
+        fingerprint::to_colon_hex(&fingerprint::key_identifier(certificate.public_key().raw))
     });
     assert_eq!(consul_key_id, describe_certificate(CONSUL_ROOT).unwrap().signing_key_id);
 
     let generated = new_root(CLUSTER_ID, &CaSettings::default(), NOW).unwrap().root;
     let expected = with_certificate(&generated.root_cert, |certificate| {
-        fingerprint::colon_hex(&fingerprint::key_identifier(certificate.public_key().raw))
+        fingerprint::to_colon_hex(&fingerprint::key_identifier(certificate.public_key().raw))
     });
     assert_eq!(generated.signing_key_id, expected);
 }

@@ -14,7 +14,7 @@ fn root() -> NewRoot {
     new_root("5090D317-eb97-c17c-debe-b4d8243f97f6", &CaSettings::default(), NOW).unwrap()
 }
 
-fn issue(root: &NewRoot, uri: &str, now: u64) -> Result<ServiceLeaf, IssueError> {
+fn issue_leaf(root: &NewRoot, uri: &str, now: u64) -> Result<ServiceLeaf, IssueError> {
     let csr = ServiceCsr::from_pem(&generate_service_csr(uri).unwrap().csr_pem).unwrap();
     issue_service_leaf(&root.root, &root.private_key, &csr, "dc1", now, TTL)
 }
@@ -33,7 +33,7 @@ fn uri_san(uri: &str) -> SanType {
 
 #[test]
 fn contents_match_consul_leaf() {
-    let leaf = issue(&root(), URI, NOW).unwrap();
+    let leaf = issue_leaf(&root(), URI, NOW).unwrap();
     let der = cert_info::first_certificate(&leaf.chain_pem).unwrap();
     let (_, certificate) = parse_x509_certificate(&der).unwrap();
     assert_eq!(certificate.subject().iter().count(), 0);
@@ -59,7 +59,7 @@ fn key_is_sec1_pem_and_hidden_from_debug() {
 
 #[test]
 fn rejects_foreign_services_and_expired_root() {
-    let issue_at = |uri: &str, now| issue(&root(), uri, now);
+    let issue_at = |uri: &str, now| issue_leaf(&root(), uri, now);
     let other = URI.replace("5090", "6090");
     assert!(matches!(issue_at(&other, NOW), Err(IssueError::TrustDomain { .. })));
     assert!(matches!(
@@ -92,7 +92,7 @@ fn leaf_contains_only_the_service_uri() {
 #[test]
 fn rejects_tampered_csr() {
     let good = generate_service_csr(URI).unwrap().csr_pem;
-    let mut der = pem::blocks(&good).next().unwrap().contents;
+    let mut der = pem::parse_blocks(&good).next().unwrap().contents;
     let offset = der.windows(3).position(|window| window == b"web").unwrap();
     der[offset] = b'W';
     for bad in [pem::encode(CSR_LABEL, der), String::new(), good[..100].to_owned()] {
@@ -105,7 +105,7 @@ proptest::proptest! {
     fn corrupted_csr_never_panics(index: proptest::sample::Index, byte: u8) {
         static GOOD: std::sync::OnceLock<Vec<u8>> = std::sync::OnceLock::new();
         let good = GOOD.get_or_init(|| {
-            pem::blocks(&generate_service_csr(URI).unwrap().csr_pem).next().unwrap().contents
+            pem::parse_blocks(&generate_service_csr(URI).unwrap().csr_pem).next().unwrap().contents
         });
         let mut der = good.clone();
         let index = index.index(der.len());

@@ -15,7 +15,7 @@ use rustls::{
 use crate::{CLUSTER_ID, leaf, now, root};
 
 /// Transfers pending TLS records from `from` to `to`. Returns `true` if there were any.
-fn transfer<F: SideData, T: SideData>(
+fn transfer_records<F: SideData, T: SideData>(
     from: &mut ConnectionCommon<F>,
     to: &mut ConnectionCommon<T>,
 ) -> Result<bool, RustlsError> {
@@ -40,8 +40,8 @@ pub(crate) fn run_handshake(
     let mut client = ClientConnection::new(Arc::clone(client), parse_server_name(name).unwrap())?;
     let mut server = ServerConnection::new(Arc::clone(server))?;
     loop {
-        let sent = transfer(&mut client, &mut server)?;
-        let received = transfer(&mut server, &mut client)?;
+        let sent = transfer_records(&mut client, &mut server)?;
+        let received = transfer_records(&mut server, &mut client)?;
         if !sent && !received {
             assert!(!client.is_handshaking() && !server.is_handshaking());
             return Ok((client, server));

@@ -97,7 +97,7 @@ fn client(
 
 /// Creates a cluster root and server leaf. Returns the listeners' TLS configurations, the peering
 /// server name and the root certificate as PEM.
-fn cluster_listeners(
+fn new_cluster_listeners(
     https: &ListenerSettings,
     grpc: &ListenerSettings,
 ) -> (ListenerTls, String, String) {
@@ -110,7 +110,7 @@ fn cluster_listeners(
 }
 
 fn https_listener(settings: &ListenerSettings) -> ListenerTls {
-    cluster_listeners(settings, &ListenerSettings::default()).0
+    new_cluster_listeners(settings, &ListenerSettings::default()).0
 }
 
 type Connections = (ClientConnection, ServerConnection);
@@ -227,7 +227,7 @@ fn http_2_and_http_1_are_offered() {
 #[test]
 fn falls_back_to_cluster_certificate() {
     let settings = ListenerSettings::default();
-    let (tls, name, root) = cluster_listeners(&settings, &settings);
+    let (tls, name, root) = new_cluster_listeners(&settings, &settings);
     let client = client(roots(&root), &TLS13, None);
     run_handshake(&client, &tls.https(), &name).unwrap();
     run_handshake(&client, &tls.grpc(Some("anything")), &name).unwrap();
@@ -255,7 +255,7 @@ fn peers_get_cluster_certificate_without_client_auth() {
     let operator = TestCa::new();
     let (identity, client_ca) = (operator.identity(), operator.client_ca());
     let grpc = ListenerSettings { identity, client_ca, ..Default::default() };
-    let (tls, name, root) = cluster_listeners(&ListenerSettings::default(), &grpc);
+    let (tls, name, root) = new_cluster_listeners(&ListenerSettings::default(), &grpc);
     let peer = client(roots(&root), &TLS13, None);
     run_handshake(&peer, &tls.grpc(Some(&name)), &name).unwrap();
     run_handshake(&peer, &tls.grpc(Some(&name.to_uppercase())), &name).unwrap();

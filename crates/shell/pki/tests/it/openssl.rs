@@ -74,7 +74,7 @@ fn openssl_verifies_root_and_leaf() {
 
 /// Generates a key and a root certificate with `openssl`, and returns CA settings that contain
 /// them. Returns `None` if `openssl` is not installed.
-fn openssl_root(dir: &TempDir, subject: &str, extra_args: &[&str]) -> Option<CaSettings> {
+fn generate_openssl_root(dir: &TempDir, subject: &str, extra_args: &[&str]) -> Option<CaSettings> {
     let key_file = dir.write("key.pem", "");
     let root_file = dir.write("root.pem", "");
     run_openssl(&["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", &key_file])?;
@@ -96,7 +96,7 @@ fn openssl_root(dir: &TempDir, subject: &str, extra_args: &[&str]) -> Option<CaS
 fn imported_root_with_sec1_key_signs_and_is_cross_signed() {
     let dir = TempDir::new("sec1");
     let subject = "/C=CH/O=Example Org/CN=Root of ours";
-    let Some(settings) = openssl_root(&dir, subject, &[]) else { return };
+    let Some(settings) = generate_openssl_root(&dir, subject, &[]) else { return };
     // Issue the leaf one minute in the future, so that its backdated validity does not start before
     // the root's validity.
     let time = now() + 60;
@@ -116,24 +116,24 @@ fn imported_root_with_sec1_key_signs_and_is_cross_signed() {
 fn rejects_unusable_roots_with_reason() {
     let dir = TempDir::new("unfit");
     let no_ca = ["-addext", "basicConstraints=critical,CA:FALSE"];
-    let Some(no_ca) = openssl_root(&dir, "/CN=x", &no_ca) else { return };
+    let Some(no_ca) = generate_openssl_root(&dir, "/CN=x", &no_ca) else { return };
     let error_message = |settings: &CaSettings, time| {
         new_root(CLUSTER_ID, settings, time).map(drop).unwrap_err().to_string()
     };
     let time = now() + 60;
     assert!(error_message(&no_ca, time).starts_with("the root certificate is not a CA"));
-    let imported = openssl_root(&dir, "/CN=x", &[]).unwrap();
+    let imported = generate_openssl_root(&dir, "/CN=x", &[]).unwrap();
     let other = CaSettings { private_key: no_ca.private_key, ..imported.clone() };
     assert!(error_message(&other, time).contains("does not match"));
     assert!(
         error_message(&imported, time + 365 * 86_400)
             .contains("(Unix time), but the current time is")
     );
-    let repeated_attribute = openssl_root(&dir, "/DC=com/DC=example/CN=x", &[]).unwrap();
+    let repeated_attribute = generate_openssl_root(&dir, "/DC=com/DC=example/CN=x", &[]).unwrap();
     let expected = "the root certificate cannot be used for signing: unsupported subject";
     assert!(error_message(&repeated_attribute, time).starts_with(expected));
     let no_signer = ["-addext", "keyUsage=critical,digitalSignature"];
-    let no_signer = openssl_root(&dir, "/CN=x", &no_signer).unwrap();
+    let no_signer = generate_openssl_root(&dir, "/CN=x", &no_signer).unwrap();
     assert!(error_message(&no_signer, time).starts_with("the root certificate is not a CA"));
 }
 
@@ -142,7 +142,7 @@ fn rejects_unusable_roots_with_reason() {
 #[test]
 fn ignores_extra_pem_blocks() {
     let dir = TempDir::new("around");
-    let Some(imported) = openssl_root(&dir, "/CN=x", &[]) else { return };
+    let Some(imported) = generate_openssl_root(&dir, "/CN=x", &[]) else { return };
     let (key, root) = (imported.private_key.clone().unwrap(), imported.root_cert.clone().unwrap());
     let parameters =
         "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";

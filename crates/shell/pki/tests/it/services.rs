@@ -15,7 +15,7 @@ fn root(cluster: &str) -> NewRoot {
     new_root(cluster, &CaSettings::default(), now()).unwrap()
 }
 
-fn identity(root: &NewRoot, uri: &str) -> ServiceIdentity {
+fn issue_identity(root: &NewRoot, uri: &str) -> ServiceIdentity {
     let new = generate_service_csr(uri).unwrap();
     let request = ServiceCsr::from_pem(&new.csr_pem).unwrap();
     let NewRoot { root, private_key } = root;
@@ -24,7 +24,7 @@ fn identity(root: &NewRoot, uri: &str) -> ServiceIdentity {
     ServiceIdentity::new(&leaf.unwrap().chain_pem, &new.private_key).unwrap()
 }
 
-fn bundle(root: &NewRoot, domain: &str, peer: &str, partition: &str) -> TrustBundle {
+fn trust_bundle(root: &NewRoot, domain: &str, peer: &str, partition: &str) -> TrustBundle {
     TrustBundle {
         trust_domain: domain.into(),
         peer_name: peer.into(),
@@ -44,8 +44,8 @@ const DB: &str = "spiffe://home.consul/ns/default/dc/dc1/svc/db";
 #[test]
 fn clients_are_verified_by_cluster_and_partition() {
     let (home, east) = (root("home"), root("east"));
-    let local_bundle = bundle(&home, "home.consul", "", "");
-    let db = identity(&home, DB);
+    let local_bundle = trust_bundle(&home, "home.consul", "", "");
+    let db = issue_identity(&home, DB);
     let team = "spiffe://east.consul/ap/team/ns/default/dc/dc1/svc/web";
     let plain = "spiffe://east.consul/ns/default/dc/dc1/svc/web";
     let local_uri = "spiffe://home.consul/ap/any/ns/default/dc/dc1/svc/web";
@@ -57,9 +57,10 @@ fn clients_are_verified_by_cluster_and_partition() {
         (&east, team, "Team", true),
         (&east, team, "", false),
     ] {
-        let peer = bundle(&east, "East.consul", "east", partition);
+        let peer = trust_bundle(&east, "East.consul", "east", partition);
         let server = db.server_config(&[&local_bundle, &peer]).unwrap();
-        let client = identity(caller, uri).client_config(&local_bundle, &[DB.into()]).unwrap();
+        let client =
+            issue_identity(caller, uri).client_config(&local_bundle, &[DB.into()]).unwrap();
         let result = connect(&client, &server);
         assert_eq!(result.is_ok(), is_accepted, "{uri} {partition}: {result:?}");
         assert!(result.is_err() || result.unwrap() == uri);
@@ -69,21 +70,21 @@ fn clients_are_verified_by_cluster_and_partition() {
 #[test]
 fn server_must_present_expected_identity() {
     let (home, east) = (root("home"), root("east"));
-    let local_bundle = bundle(&home, "home.consul", "", "");
-    let server = identity(&home, DB).server_config(&[&local_bundle]).unwrap();
-    let web = identity(&home, "spiffe://home.consul/ns/default/dc/dc1/svc/web");
+    let local_bundle = trust_bundle(&home, "home.consul", "", "");
+    let server = issue_identity(&home, DB).server_config(&[&local_bundle]).unwrap();
+    let web = issue_identity(&home, "spiffe://home.consul/ns/default/dc/dc1/svc/web");
     let upper = DB.replace("home", "HOME");
-    for (bundle, id, is_accepted) in [
+    for (trust_bundle, id, is_accepted) in [
         (&local_bundle, DB, true),
         (&local_bundle, upper.as_str(), true),
         (&local_bundle, "spiffe://home.consul/ns/default/dc/dc1/svc/DB", false),
         (&local_bundle, "spiffe://home.consul/ns/default/dc/dc2/svc/db", false),
-        (&bundle(&east, "home.consul", "", ""), DB, false),
+        (&trust_bundle(&east, "home.consul", "", ""), DB, false),
         // This bundle has the correct roots but a different trust domain.
-        (&bundle(&home, "east.consul", "east", ""), DB, false),
+        (&trust_bundle(&home, "east.consul", "east", ""), DB, false),
     ] {
-        let client = web.client_config(bundle, &[id.into()]).unwrap();
+        let client = web.client_config(trust_bundle, &[id.into()]).unwrap();
         let result = connect(&client, &server);
-        assert_eq!(result.is_ok(), is_accepted, "{id} {}: {result:?}", bundle.trust_domain);
+        assert_eq!(result.is_ok(), is_accepted, "{id} {}: {result:?}", trust_bundle.trust_domain);
     }
 }

@@ -14,20 +14,20 @@ use crate::{leaf, now, root};
 
 /// Verifies `leaf` against `root` for the server name `name`, at the given `time` in seconds since
 /// the Unix epoch.
-fn verify(root: &NewRoot, leaf: &ServerLeaf, name: &str, at: u64) -> Result<(), Error> {
+fn verify(root: &NewRoot, leaf: &ServerLeaf, name: &str, time: u64) -> Result<(), Error> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(root.root.root_cert.as_bytes()).unwrap()).unwrap();
     let provider = Arc::new(aws_lc_rs::default_provider());
     let verifier =
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
-    let at = UnixTime::since_unix_epoch(Duration::from_secs(at));
+    let time = UnixTime::since_unix_epoch(Duration::from_secs(time));
     verifier
         .verify_server_cert(
             &leaf.chain[0],
             &leaf.chain[1..],
             &parse_server_name(name).unwrap(),
             &[],
-            at,
+            time,
         )
         .map(drop)
 }

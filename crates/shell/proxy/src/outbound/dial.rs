@@ -43,9 +43,9 @@ impl Dialer {
         let limit = upstream.spec.connect_timeout;
         let mut tried: Vec<&Endpoint> = Vec::new();
         while tried.len() < self.connections.limits.max_dial_attempts {
-            let Some((callee, endpoint)) = self.pick_endpoint(route, &tried) else { break };
+            let Some((group_index, endpoint)) = self.pick_endpoint(route, &tried) else { break };
             let (sni, config) =
-                (&upstream.endpoint_groups.get(callee)?.sni, route.tls.get(callee)?);
+                (&upstream.endpoint_groups.get(group_index)?.sni, route.tls.get(group_index)?);
             let error = tokio::select! {
                 result = timeout(limit, connect(endpoint, sni, config)) => match result {
                     Ok(Ok(stream)) => {
@@ -63,7 +63,7 @@ impl Dialer {
             self.log_failure(route, &format!("{}:{}: {error}", endpoint.address, endpoint.port));
         }
         if tried.is_empty() {
-            let reason = upstream.error.map(|obstacle| obstacle.to_string());
+            let reason = upstream.error.map(|error| error.to_string());
             self.log_failure(
                 route,
                 &reason.unwrap_or_else(|| "no trusted roots to verify its instances".to_owned()),

@@ -41,7 +41,7 @@ impl TlsConfigCache {
     /// Returns the client configuration for a service of `peer` that must present one of the SPIFFE
     /// URIs in `ids`, building it if necessary. Returns `None` if there are no usable roots to
     /// verify the service.
-    pub(crate) fn config(&mut self, peer: &Str, ids: &[Str]) -> Option<Arc<ClientConfig>> {
+    pub(crate) fn get_or_build(&mut self, peer: &Str, ids: &[Str]) -> Option<Arc<ClientConfig>> {
         let bundle = self.trust.upstream_bundle(peer)?;
         let key = (peer.clone(), ids.to_vec());
         if let Some(entry) = self.configs.get_mut(&key).filter(|entry| entry.bundle == *bundle) {

@@ -13,7 +13,7 @@ use tokio::{
 
 pub(crate) struct Backend {
     pub(crate) port: u16,
-    accepted: Arc<AtomicUsize>,
+    accepted_count: Arc<AtomicUsize>,
     _tasks: JoinSet<()>,
 }
 
@@ -22,8 +22,8 @@ impl Backend {
     pub(crate) async fn start(trailer: &'static str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let accepted = Arc::new(AtomicUsize::new(0));
-        let counter = Arc::clone(&accepted);
+        let accepted_count = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&accepted_count);
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
             let mut connections = JoinSet::new();
@@ -40,11 +40,11 @@ impl Backend {
                 while connections.try_join_next().is_some() {}
             }
         });
-        Self { port, accepted, _tasks: tasks }
+        Self { port, accepted_count, _tasks: tasks }
     }
 
-    pub(crate) fn accepted(&self) -> usize {
-        self.accepted.load(SeqCst)
+    pub(crate) fn accepted_count(&self) -> usize {
+        self.accepted_count.load(SeqCst)
     }
 }
 

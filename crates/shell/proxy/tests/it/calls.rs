@@ -34,7 +34,7 @@ async fn bytes_pass_unchanged_in_both_directions() {
     .await;
     read.unwrap();
     assert!(received == sent);
-    assert_eq!(backend.accepted(), 1);
+    assert_eq!(backend.accepted_count(), 1);
 
     poll_until("both proxies count the connection as closed", || async {
         (web.counters.read().open + db.counters.read().open == 0).then_some(())
@@ -81,7 +81,7 @@ async fn peer_upstream_is_verified_against_its_trust_domain() {
     let web = Sidecar::start(web_plan, home.identity("web"));
     assert_eq!(round_trip(&mut connect(local).await, "hello").await.unwrap(), "hello");
     assert!(round_trip(&mut connect(spoofed_local).await, "hello").await.is_err());
-    assert_eq!((backend.accepted(), web.counters.read().failed_calls), (1, 1));
+    assert_eq!((backend.accepted_count(), web.counters.read().failed_calls), (1, 1));
 }
 
 #[tokio::test]
@@ -115,5 +115,5 @@ async fn rejects_upstream_with_wrong_identity() {
     let _web = Sidecar::start(web_plan, home.identity("web"));
     drop(connect(public).await);
     assert!(round_trip(&mut connect(local).await, "hello").await.is_err());
-    assert_eq!(backend.accepted(), 0);
+    assert_eq!(backend.accepted_count(), 0);
 }

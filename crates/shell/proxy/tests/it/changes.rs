@@ -46,7 +46,7 @@ async fn falls_back_to_plan_when_authority_times_out() {
     let plan = allow_all_plan("db", &home, port, backend.port);
     let db = Sidecar::start_with(plan, home.identity("db"), authority.clone(), limits);
     assert!(send_hello(port, &web, &home).await.is_err());
-    assert_eq!((backend.accepted(), authority.requests.load(SeqCst)), (0, 1));
+    assert_eq!((backend.accepted_count(), authority.requests.load(SeqCst)), (0, 1));
     authority.allows.store(true, SeqCst);
     assert_eq!(send_hello(port, &web, &home).await.unwrap(), "hello");
     authority.hangs.store(true, SeqCst);
@@ -70,7 +70,7 @@ async fn denial_applies_immediately_and_closes_connections() {
     db.update_plan(|plan| plan.inbound.as_mut().unwrap().default = DefaultPolicy::Explicit(false));
     assert!(with_timeout("the connection is reset", open.read_u8()).await.is_err());
     assert!(send_hello(port, &web, &home).await.is_err());
-    assert_eq!(backend.accepted(), 1);
+    assert_eq!(backend.accepted_count(), 1);
     db.update_plan(|plan| plan.inbound.as_mut().unwrap().default = DefaultPolicy::Explicit(true));
     assert_eq!(
         poll_until("the client is allowed again", || async {
@@ -99,7 +99,7 @@ async fn unexporting_service_disconnects_peer() {
     db.update_plan(|plan| plan.trust.callers.clear());
     assert!(with_timeout("the connection is reset", open.read_u8()).await.is_err());
     assert!(send_hello(port, &web, &home).await.is_err());
-    assert_eq!(backend.accepted(), 1);
+    assert_eq!(backend.accepted_count(), 1);
 }
 
 #[tokio::test]
@@ -121,8 +121,9 @@ async fn new_certificates_and_listen_address_keep_connections() {
         plan.upstreams[0].spec.listen = mesh::BindAddress::Tcp(crate::sidecar::loopback(next))
     });
     assert_eq!(round_trip(&mut connect(next).await, "hello").await.unwrap(), "hello");
-    let is_gone = || async { tokio::net::TcpStream::connect(("127.0.0.1", local)).await.err() };
-    poll_until("the old listener is gone", is_gone).await;
+    let connect_error =
+        || async { tokio::net::TcpStream::connect(("127.0.0.1", local)).await.err() };
+    poll_until("the old listener is gone", connect_error).await;
     assert_eq!(round_trip(&mut open, "still here").await.unwrap(), "still here");
 }
 
@@ -169,10 +170,10 @@ async fn root_rotation_on_both_sides_causes_no_failures() {
     await_more_calls().await;
     // Each cluster's sidecar gets a certificate from the new root before the other cluster learns
     // of that root.
-    east.rotate();
+    east.rotate_root();
     renew(&db, &east, "db");
     await_more_calls().await;
-    home.rotate();
+    home.rotate_root();
     renew(&web, &home, "web");
     await_more_calls().await;
     web.update_plan(|plan| drop(plan.trust.peers.insert("east".into(), east.bundle("east"))));

@@ -36,7 +36,7 @@ impl Cluster {
     }
 
     /// Rotates to a new root, cross-signed by the previous one.
-    pub(crate) fn rotate(&mut self) {
+    pub(crate) fn rotate_root(&mut self) {
         let mut next = new_root(self.name, &CaSettings::default(), now()).unwrap();
         let last = self.roots.last().unwrap();
         pki::attach_cross_signed(&last.root, &last.private_key, &mut next.root, now()).unwrap();

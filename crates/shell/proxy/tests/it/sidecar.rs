@@ -99,14 +99,14 @@ pub(crate) fn allow_all_plan(
 /// instance at each of `ports`.
 pub(crate) fn upstream(name: &str, peer: &str, local: u16, id: &str, ports: &[u16]) -> Upstream {
     let endpoint = |port: &u16| Endpoint { address: "127.0.0.1".into(), port: *port, weight: 1 };
-    let callee = EndpointGroup {
+    let group = EndpointGroup {
         sni: format!("{name}.default.dc1.internal.x").into(),
         spiffe_ids: vec![id.into()],
         endpoints: ports.iter().map(endpoint).collect(),
     };
     let mut spec = UpstreamSpec::local(name, loopback(local));
     spec.peer = peer.into();
-    Upstream { spec, endpoint_groups: vec![callee], error: None }
+    Upstream { spec, endpoint_groups: vec![group], error: None }
 }
 
 /// Adds a peer's trust bundle to `plan`, and accepts that peer's certificates on inbound
@@ -126,10 +126,12 @@ pub(crate) async fn connect(port: u16) -> TcpStream {
 pub(crate) async fn connect_tls(
     port: u16,
     identity: &ServiceIdentity,
-    callee: &Cluster,
+    server_cluster: &Cluster,
     service: &str,
 ) -> std::io::Result<TlsStream<TcpStream>> {
-    let config = identity.client_config(&callee.bundle(""), &[callee.uri(service).into()]).unwrap();
+    let config = identity
+        .client_config(&server_cluster.bundle(""), &[server_cluster.uri(service).into()])
+        .unwrap();
     TlsConnector::from(config).connect(pki::sni("db"), connect(port).await).await
 }
 
@@ -137,7 +139,7 @@ pub(crate) async fn connect_tls(
 pub(crate) async fn send_hello(
     port: u16,
     identity: &ServiceIdentity,
-    callee: &Cluster,
+    server_cluster: &Cluster,
 ) -> std::io::Result<String> {
-    round_trip(&mut connect_tls(port, identity, callee, "db").await?, "hello").await
+    round_trip(&mut connect_tls(port, identity, server_cluster, "db").await?, "hello").await
 }

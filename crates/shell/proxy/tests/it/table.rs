@@ -43,13 +43,13 @@ async fn authorization_matches_mesh_test_table() {
             let cluster = clusters.iter().find(is_from).unwrap();
             let domain = format!("{}.consul", cluster.name);
             let uri = caller.replace(&format!("{{{}}}", cluster.name), &domain);
-            let before = backend.accepted();
+            let before = backend.accepted_count();
             let identity = cluster.issue_leaf(&uri, now()).identity();
             let response = with_timeout("a response", send_hello(public, &identity, home)).await;
             let context = format!("{}: {case}: {response:?}", group["name"]);
             let allowed = case["allowed"].as_bool().unwrap();
             assert_eq!(response.is_ok_and(|response| response == "hello"), allowed, "{context}");
-            assert_eq!(backend.accepted() - before, usize::from(allowed), "{context}");
+            assert_eq!(backend.accepted_count() - before, usize::from(allowed), "{context}");
         }
     }
 }

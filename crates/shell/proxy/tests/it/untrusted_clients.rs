@@ -58,7 +58,7 @@ impl Fixture {
             (self.db.counters.read().failed_handshakes == 1).then_some(())
         })
         .await;
-        assert_eq!(self.backend.accepted(), 0);
+        assert_eq!(self.backend.accepted_count(), 0);
         let response = send_hello(self.port, &self.home.identity("web"), &self.home).await;
         assert_eq!(response.unwrap(), "hello", "valid clients are still accepted");
     }
@@ -141,7 +141,7 @@ async fn stalled_handshake_times_out() {
         (db.counters.read().failed_handshakes == 1).then_some(())
     })
     .await;
-    assert_eq!(backend.accepted(), 0);
+    assert_eq!(backend.accepted_count(), 0);
 }
 
 #[tokio::test]
@@ -165,5 +165,5 @@ async fn stalled_handshakes_do_not_block_new_clients() {
         (db.counters.read().failed_handshakes >= 350).then_some(())
     })
     .await;
-    assert_eq!(backend.accepted(), 1);
+    assert_eq!(backend.accepted_count(), 1);
 }

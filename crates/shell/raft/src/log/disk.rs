@@ -29,7 +29,7 @@ use crate::{
     types::{Entry, LogId},
 };
 use folder::{FsDirectory, LogDirectory, LogFileName, MemoryDirectory};
-use opening::{RESTORE_HINT, corruption_error, create_log, io_error, load, missing_segment};
+use opening::{RESTORE_HINT, corruption_error, create_log, find_missing_segment, io_error, load};
 use plan::CommitPlan;
 use segment::{MetadataRecords, Segment};
 use watermark::Watermark;
@@ -151,7 +151,7 @@ impl DiskLog {
     /// if the log is inconsistent with that snapshot.
     pub(crate) fn recover(&self, snapshot: Option<u64>) -> Result<RecoveredState, OpenError> {
         let log = self.log().map_err(|source| io_error("read", &self.name, source))?;
-        if let Some((number, lost)) = missing_segment(&log) {
+        if let Some((number, lost)) = find_missing_segment(&log) {
             let reason = format!("the segment is missing, so log entries before {lost} are lost");
             return Err(corruption_error(&LogFileName::Older(number).to_path(&self.name), reason));
         }

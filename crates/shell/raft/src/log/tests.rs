@@ -23,7 +23,7 @@ fn entry(index: u64, bytes: usize) -> Entry {
     Entry { log_id: log_id(1, index), payload: EntryPayload::Normal(EncodedCommand(text.into())) }
 }
 
-fn store(disk: DiskLog) -> LogStore {
+fn start_log_store(disk: DiskLog) -> LogStore {
     LogStore::start(disk, 0, HealthTracker::default()).unwrap()
 }
 
@@ -59,7 +59,7 @@ async fn state_survives_reopen() {
     let path = directory.path().join("raft.db");
     let disk = DiskLog::open(&path).unwrap();
     let server = disk.recover(None).unwrap().server_id;
-    let mut log = store(disk);
+    let mut log = start_log_store(disk);
     log.save_vote(&Vote::new_committed(7, server)).await.unwrap();
     log.blocking_append((0..20).map(|index| entry(index, 100))).await.unwrap();
     log.save_committed(Some(log_id(1, 15))).await.unwrap();
@@ -72,7 +72,7 @@ async fn state_survives_reopen() {
     let recovered = disk.recover(Some(6)).unwrap();
     assert_eq!(recovered.server_id, server);
     assert!((11 * 100..11 * 200).contains(&recovered.unsnapshotted_bytes), "{recovered:?}");
-    let mut log = store(disk);
+    let mut log = start_log_store(disk);
     let state = log.get_log_state().await.unwrap();
     assert_eq!(state.last_purged_log_id, Some(log_id(1, 4)));
     assert_eq!(state.last_log_id, Some(log_id(1, 17)));
@@ -87,7 +87,7 @@ async fn state_survives_reopen() {
 
 #[tokio::test]
 async fn purged_log_retains_last_log_id() {
-    let mut log = store(DiskLog::in_memory().unwrap());
+    let mut log = start_log_store(DiskLog::in_memory().unwrap());
     log.blocking_append((0..3).map(|index| entry(index, 10))).await.unwrap();
     log.purge(log_id(1, 2)).await.unwrap();
     assert_eq!(all_entries(&mut log).await, []);
@@ -98,7 +98,7 @@ async fn purged_log_retains_last_log_id() {
 
 #[tokio::test]
 async fn reads_span_disk_and_memory() {
-    let mut log = store(DiskLog::in_memory().unwrap());
+    let mut log = start_log_store(DiskLog::in_memory().unwrap());
     // 3 MB of entries, of which about the last third stays in memory.
     for index in 0..300 {
         log.blocking_append([entry(index, 10_000)]).await.unwrap();
@@ -125,7 +125,7 @@ async fn reads_span_disk_and_memory() {
             reader.entries_stream(start..end).await.try_collect().await.unwrap();
         assert_eq!(indexes(&streamed), expected);
     }
-    let large = store(DiskLog::in_memory().unwrap());
+    let large = start_log_store(DiskLog::in_memory().unwrap());
     large.clone().blocking_append([entry(0, MAX_READ_BYTES * 2), entry(1, 10)]).await.unwrap();
     let limited = large.clone().get_log_reader().await.limited_get_log_entries(0, 2).await.unwrap();
     assert_eq!(indexes(&limited), [0]);
@@ -134,7 +134,7 @@ async fn reads_span_disk_and_memory() {
 #[tokio::test]
 async fn appends_queued_during_fsync_share_one_commit() {
     let disk = SimulatedDisk::default();
-    let mut log = store(open_disk(&disk));
+    let mut log = start_log_store(open_disk(&disk));
     disk.hold_syncs();
     let mut waiting = vec![append(&mut log, vec![entry(0, 10)]).await];
     disk.wait_for_sync();
@@ -161,7 +161,7 @@ async fn wait_for_disk_failure(log: &LogStore) -> Arc<str> {
 async fn log_on_full_disk()
 -> (SimulatedDisk, LogStore, impl Future<Output = Option<io::Result<()>>>) {
     let disk = SimulatedDisk::default();
-    let mut log = store(open_disk(&disk));
+    let mut log = start_log_store(open_disk(&disk));
     for index in 0..40 {
         log.blocking_append([entry(index, 100_000)]).await.unwrap();
     }
@@ -174,7 +174,7 @@ async fn log_on_full_disk()
 #[tokio::test]
 async fn full_disk_blocks_writes_until_space_is_freed() {
     let disk = SimulatedDisk::default();
-    let mut log = store(open_disk(&disk));
+    let mut log = start_log_store(open_disk(&disk));
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     log.blocking_append((0..10).map(|index| entry(index, 1000))).await.unwrap();
     disk.set_full();
@@ -199,7 +199,7 @@ async fn full_disk_blocks_writes_until_space_is_freed() {
 
     let disk = try_open_disk(&disk).unwrap();
     disk.recover(Some(3)).unwrap();
-    let mut log = store(disk);
+    let mut log = start_log_store(disk);
     let expected: Vec<Entry> =
         (4..10).map(|i| entry(i, 1000)).chain([entry(10, 5000), entry(11, 10)]).collect();
     assert_eq!(all_entries(&mut log).await, expected);
@@ -237,7 +237,7 @@ async fn read_fails_promptly_after_permanent_failure() {
 #[tokio::test]
 async fn entries_truncated_in_same_batch_are_not_marked_flushed() {
     let disk = SimulatedDisk::default();
-    let mut log = store(open_disk(&disk));
+    let mut log = start_log_store(open_disk(&disk));
     disk.hold_syncs();
     let held = append(&mut log, vec![entry(0, 10)]).await;
     disk.wait_for_sync();
@@ -266,7 +266,7 @@ fn log_files_size(directory: &tempfile::TempDir) -> u64 {
 async fn repeated_purges_bound_disk_usage() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
-    let mut log = store(DiskLog::open(&path).unwrap());
+    let mut log = start_log_store(DiskLog::open(&path).unwrap());
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     let length = || log_files_size(&directory);
     let mut peak_size = 0;
@@ -290,7 +290,7 @@ async fn repeated_purges_bound_disk_usage() {
 #[tokio::test]
 async fn shutdown_on_full_disk_fails_pending_appends() {
     let disk = SimulatedDisk::default();
-    let mut log = store(open_disk(&disk));
+    let mut log = start_log_store(open_disk(&disk));
     log.blocking_append((0..3).map(|index| entry(index, 1000))).await.unwrap();
     disk.set_full();
     let on_disk = append(&mut log, vec![entry(3, 10)]).await;
@@ -304,14 +304,14 @@ async fn shutdown_on_full_disk_fails_pending_appends() {
     disk.free_space();
     assert!(later.await.unwrap().is_err());
     log.close().await;
-    let mut log = store(try_open_disk(&disk).unwrap());
+    let mut log = start_log_store(try_open_disk(&disk).unwrap());
     assert_eq!(indexes(&all_entries(&mut log).await), [0, 1, 2]);
 }
 
 #[tokio::test]
 async fn losing_acknowledged_entries_is_fatal() {
     let disk = SimulatedDisk::default();
-    let mut log = store(open_disk(&disk));
+    let mut log = start_log_store(open_disk(&disk));
     log.blocking_append([entry(0, 10)]).await.unwrap();
     let earlier = disk.image();
     log.blocking_append([entry(1, 10)]).await.unwrap();
@@ -328,7 +328,7 @@ async fn losing_acknowledged_entries_is_fatal() {
 #[tokio::test]
 async fn a_transaction_is_bounded_in_bytes() {
     let disk = SimulatedDisk::default();
-    let mut log = store(open_disk(&disk));
+    let mut log = start_log_store(open_disk(&disk));
     disk.hold_syncs();
     let mut waiting = vec![append(&mut log, vec![entry(0, 10)]).await];
     disk.wait_for_sync();
@@ -353,7 +353,7 @@ async fn acknowledged_entries_survive_any_crash() {
     for seed in 0..4 {
         let acknowledged_count = Arc::new(AtomicU64::new(0));
         let disk = SimulatedDisk::default();
-        let mut log = store(open_disk(&disk));
+        let mut log = start_log_store(open_disk(&disk));
         log.save_vote(&Vote::new(0, 1)).await.unwrap();
         disk.record_crashes(seed, acknowledged_count.clone());
         let mut next = 0;
@@ -391,7 +391,7 @@ async fn acknowledged_entries_survive_any_crash() {
                     if acknowledged_count == 0 { Ok(()) } else { Err(error) }
                 })
                 .unwrap();
-            let mut log = store(disk);
+            let mut log = start_log_store(disk);
             let actual = all_entries(&mut log).await;
             let state = log.get_log_state().await.unwrap();
             let end = state.last_log_id.map_or(0, |last| last.index + 1);
@@ -413,7 +413,7 @@ async fn acknowledged_entries_survive_any_crash() {
 async fn purge_frees_disk_space() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
-    let mut log = store(DiskLog::open(&path).unwrap());
+    let mut log = start_log_store(DiskLog::open(&path).unwrap());
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     for index in 0..40 {
         log.blocking_append([entry(index, 500_000)]).await.unwrap();
@@ -421,7 +421,7 @@ async fn purge_frees_disk_space() {
     let before = log_files_size(&directory);
     log.purge(log_id(1, 35)).await.unwrap();
     log.close().await;
-    let mut log = store(DiskLog::open(&path).unwrap());
+    let mut log = start_log_store(DiskLog::open(&path).unwrap());
     assert_eq!(
         all_entries(&mut log).await,
         (36..40).map(|index| entry(index, 500_000)).collect::<Vec<_>>()
@@ -506,7 +506,7 @@ async fn rejects_log_inconsistent_with_snapshot() {
         "{error}"
     );
 
-    let mut log = store(DiskLog::open(&path(&directory)).unwrap());
+    let mut log = start_log_store(DiskLog::open(&path(&directory)).unwrap());
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     log.blocking_append((0..10).map(|index| entry(index, 10))).await.unwrap();
     log.purge(log_id(1, 5)).await.unwrap();
@@ -522,7 +522,7 @@ async fn rejects_log_inconsistent_with_snapshot() {
 /// Returns the disk image of a cleanly closed log.
 async fn image() -> Image {
     let disk = SimulatedDisk::default();
-    let mut log = store(open_disk(&disk));
+    let mut log = start_log_store(open_disk(&disk));
     log.save_vote(&Vote::new(1, 1)).await.unwrap();
     log.blocking_append((0..50).map(|index| entry(index, 300))).await.unwrap();
     log.close().await;
@@ -549,7 +549,7 @@ fn corruption_is_rejected_or_harmless_and_never_panics() {
             Ok(disk)
         });
         if let Ok(disk) = opened {
-            let mut log = store(disk);
+            let mut log = start_log_store(disk);
             let actual = runtime.block_on(async { log.get_log_reader().await.try_get_log_entries(..).await });
             for read in actual.unwrap_or_default() {
                 prop_assert_eq!(&read, &entry(read.log_id.index, 300));
@@ -560,7 +560,7 @@ fn corruption_is_rejected_or_harmless_and_never_panics() {
 
 #[tokio::test]
 async fn growth_is_counted_in_bytes() {
-    let mut log = store(DiskLog::in_memory().unwrap());
+    let mut log = start_log_store(DiskLog::in_memory().unwrap());
     let waiting = tokio::spawn({
         let log = log.clone();
         async move { log.wait_for_growth(10_000).await }
@@ -577,7 +577,7 @@ async fn growth_is_counted_in_bytes() {
 async fn recovered_entries_count_as_flushed() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("raft.db");
-    let reopened = || store(DiskLog::open(&path).unwrap());
+    let reopened = || start_log_store(DiskLog::open(&path).unwrap());
     let mut log = reopened();
     assert_eq!(log.shared.tail().first_unflushed_index(), 0);
     log.blocking_append((0..5).map(|index| entry(index, 10))).await.unwrap();

@@ -135,7 +135,7 @@ impl Writer {
             return Err(io::Error::other(&*reason));
         }
         let on_disk = shared.tail().first_unflushed_index();
-        let mut pause = RETRY_BACKOFF.0;
+        let mut backoff = RETRY_BACKOFF.0;
         let mut result = shared.disk.commit(&changes);
         while let Err(error) = result {
             let name = shared.disk.name().display();
@@ -147,10 +147,10 @@ impl Writer {
                 "cannot write \"{name}\": {error}; free disk space or fix the disk, and writes will resume automatically"
             );
             shared.health.set_degraded(&text);
-            if shared.retry_delay.wait(pause) {
+            if shared.retry_delay.wait(backoff) {
                 return Err(shared.health.record_fatal(io::Error::new(error.kind(), text)));
             }
-            pause = RETRY_BACKOFF.1.min(pause * 2);
+            backoff = RETRY_BACKOFF.1.min(backoff * 2);
             result = shared.disk.reopen(on_disk).and_then(|()| shared.disk.commit(&changes));
         }
         shared.health.clear_degraded();

@@ -29,12 +29,13 @@ pub struct LogIn {
     pub tenancy: Tenancy,
     /// Name of the auth method.
     pub method: Str,
-    pub proof: Proof,
+    #[serde(rename = "proof")]
+    pub credential: LoginCredential,
 }
 
 /// The credential presented at login.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Proof {
+pub enum LoginCredential {
     /// A bearer token.
     Bearer {
         text: Secret<String>,
@@ -75,15 +76,15 @@ impl LoginManager {
         params: LogIn,
     ) -> Result<Arc<Token>, RpcError> {
         self.replica.wait_ready().await?;
-        let LogIn { tenancy, method, proof } = params;
+        let LogIn { tenancy, method, credential } = params;
         let (method, provider) = self.load_provider(&tenancy, &method)?;
-        let (caller, meta) = match proof {
-            Proof::Bearer { text, meta } => {
+        let (caller, meta) = match credential {
+            LoginCredential::Bearer { text, meta } => {
                 let caller =
                     providers::identify(&provider, &self.provider_keys, text.expose()).await;
                 (caller.map_err(RpcError::InvalidRequest)?, meta)
             }
-            Proof::Code { code, state, nonce } => {
+            LoginCredential::Code { code, state, nonce } => {
                 let settings = oidc::settings(&method, &provider)?;
                 let login = settings.decode_state(
                     &method.name,
@@ -146,7 +147,7 @@ impl LoginManager {
 
     /// Validates an auth method and builds the command that writes it. Fails if the method's JWKS
     /// or OIDC discovery URL is unreachable.
-    pub(super) async fn auth_method_command(
+    pub(super) async fn build_auth_method_command(
         &self,
         mut method: AuthMethod,
     ) -> Result<AclCommand, RpcError> {
@@ -166,7 +167,7 @@ impl LoginManager {
     }
 
     /// Validates a binding rule against its auth method's attributes and builds the write command.
-    pub(super) fn binding_rule_command(
+    pub(super) fn build_binding_rule_command(
         &self,
         request: RequestId,
         rule: &BindingRule,

@@ -71,19 +71,19 @@ impl AclObjectWriter {
         let tenancy = object.tenancy();
         Ok(match object {
             AclObject::Policy(policy) => AclObject::Policy(
-                self.commit_and_read(request, self.policy_command(request, &policy)?).await?,
+                self.commit_and_read(request, self.build_policy_command(request, &policy)?).await?,
             ),
-            AclObject::Role(role) => {
-                AclObject::Role(self.commit_and_read(request, role_command(request, &role)?).await?)
-            }
+            AclObject::Role(role) => AclObject::Role(
+                self.commit_and_read(request, build_role_command(request, &role)?).await?,
+            ),
             AclObject::AuthMethod(method) => {
                 let method = AuthMethod::clone(&method);
                 let query = query::AuthMethodGet { tenancy, name: method.name.clone() };
-                let command = self.logins.auth_method_command(method).await?;
+                let command = self.logins.build_auth_method_command(method).await?;
                 AclObject::AuthMethod(self.commit_and_read(request, (command, query)).await?)
             }
             AclObject::BindingRule(rule) => {
-                let write = self.logins.binding_rule_command(request, &rule)?;
+                let write = self.logins.build_binding_rule_command(request, &rule)?;
                 AclObject::BindingRule(self.commit_and_read(request, write).await?)
             }
         })
@@ -100,7 +100,7 @@ impl AclObjectWriter {
         stored.ok_or_else(|| RpcError::Conflict("the object was deleted concurrently".to_owned()))
     }
 
-    fn policy_command(
+    fn build_policy_command(
         &self,
         request: RequestId,
         policy: &Policy,
@@ -117,7 +117,10 @@ impl AclObjectWriter {
     }
 }
 
-fn role_command(request: RequestId, role: &Role) -> Result<(AclCommand, query::RoleGet), RpcError> {
+fn build_role_command(
+    request: RequestId,
+    role: &Role,
+) -> Result<(AclCommand, query::RoleGet), RpcError> {
     let (id, create) = resolve_id(&role.id, request, "Role ID invalid UUID")?;
     let role = Role { id, ..role.clone() }.normalized().map_err(invalid_request)?;
     let query = query::RoleGet { tenancy: role.tenancy(), id: role.id.clone() };

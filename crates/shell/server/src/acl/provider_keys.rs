@@ -36,7 +36,7 @@ impl ProviderKeyCache {
     /// Returns the key set of `source` if it satisfies `is_match`, or `None` if even the provider's
     /// current set does not.
     ///
-    /// `published` fetches the current set. It is awaited if the cached set is missing, is due for
+    /// `fetch_keys` fetches the current set. It is awaited if the cached set is missing, is due for
     /// a refresh or does not match, because the provider may have a new key, even under an old key
     /// ID.
     ///
@@ -46,13 +46,13 @@ impl ProviderKeyCache {
         &self,
         source: &KeySource,
         is_match: impl Fn(&KeySet) -> bool,
-        published: impl Future<Output = Result<KeySet, String>>,
+        fetch_keys: impl Future<Output = Result<KeySet, String>>,
     ) -> Result<Option<Arc<KeySet>>, String> {
         let requested_at = rt::now();
         if let Some(keys) = self.get(source, requested_at).filter(|keys| is_match(keys)) {
             return Ok(Some(keys));
         }
-        match published.await {
+        match fetch_keys.await {
             Ok(keys) => {
                 let keys = Arc::new(keys);
                 self.put(source, Arc::clone(&keys), requested_at);
@@ -171,11 +171,11 @@ mod tests {
         // Returns whether keys were found and whether a fetch was made.
         let log_in = async |is_up: bool, is_match: bool| {
             let mut was_fetched = false;
-            let published = async {
+            let fetch_keys = async {
                 was_fetched = true;
                 if is_up { Ok(KeySet::default()) } else { Err("down".to_owned()) }
             };
-            let found = cache.find_matching(&source, |_| is_match, published).await;
+            let found = cache.find_matching(&source, |_| is_match, fetch_keys).await;
             (found.is_ok_and(|keys| keys.is_some()), was_fetched)
         };
         assert_eq!(log_in(true, true).await, (true, true));

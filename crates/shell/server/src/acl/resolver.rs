@@ -63,7 +63,7 @@ impl AclResolver {
         }
         self.replica.metrics().count("acl.token.cache_miss");
         let start = rt::now();
-        let found = self.look_up(&key);
+        let found = self.load_identity(&key);
         let elapsed = rt::now().saturating_duration_since(start);
         self.replica.metrics().measure("acl.ResolveToken", elapsed);
         let found = Arc::new(found?);
@@ -73,12 +73,13 @@ impl AclResolver {
 
     /// Reads the token whose secret has the given fingerprint, along with its roles and policies,
     /// and registers a watch on those rows.
-    fn look_up(&self, secret: &Str) -> Result<Identity, RpcError> {
+    fn load_identity(&self, secret_fingerprint: &Str) -> Result<Identity, RpcError> {
         // The anonymous secret is equivalent to no token.
-        let is_anonymous = *secret == fingerprint(ANONYMOUS_SECRET);
+        let is_anonymous = *secret_fingerprint == fingerprint(ANONYMOUS_SECRET);
         let now = self.replica.now();
         let (found, index, registration) = self.replica.read_and_watch(|reader| {
-            let token = read_token(reader, secret).filter(|token| !token.is_expired(now))?;
+            let token =
+                read_token(reader, secret_fingerprint).filter(|token| !token.is_expired(now))?;
             Some((read_policies(reader, &token), token))
         });
         if found.is_none() && !is_anonymous {

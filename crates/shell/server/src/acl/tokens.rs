@@ -262,18 +262,20 @@ impl TokenWriter {
     /// removed before the token is created, so that restoring a snapshot cannot re-enable
     /// bootstrap.
     async fn take_reset_index(&self) -> Result<Option<u64>, RpcError> {
-        let (Some(last), Some(directory)) =
+        let (Some(bootstrap_index), Some(directory)) =
             (self.replica.store().acl_bootstrap_index(), self.replica.options().data_dir.clone())
         else {
             return Ok(None);
         };
-        let read =
-            rt::run_blocking(move || consume_reset_file(directory.join(RESET_FILE), last)).await;
+        let read = rt::run_blocking(move || {
+            consume_reset_file(directory.join(RESET_FILE), bootstrap_index)
+        })
+        .await;
         read.map_err(|error| RpcError::internal(&error))?
     }
 }
 
-fn consume_reset_file(path: PathBuf, last: u64) -> Result<Option<u64>, RpcError> {
+fn consume_reset_file(path: PathBuf, bootstrap_index: u64) -> Result<Option<u64>, RpcError> {
     let failed = |error: io::Error| RpcError::Internal(format!("{}: {error}", path.display()));
     let text = match std::fs::read_to_string(&path) {
         Ok(text) => text,
@@ -282,13 +284,13 @@ fn consume_reset_file(path: PathBuf, last: u64) -> Result<Option<u64>, RpcError>
     };
     let Ok(written) = text.trim().parse::<u64>() else {
         return Err(RpcError::InvalidRequest(format!(
-            "{} must contain only the number {last}",
+            "{} must contain only the number {bootstrap_index}",
             path.display()
         )));
     };
-    if written != last {
+    if written != bootstrap_index {
         return Err(RpcError::InvalidRequest(format!(
-            "Invalid bootstrap reset index (specified {written}, reset index: {last})"
+            "Invalid bootstrap reset index (specified {written}, reset index: {bootstrap_index})"
         )));
     }
     std::fs::remove_file(&path).map_err(failed)?;

@@ -22,7 +22,7 @@ pub(super) fn chunks(
     stall_timeout: Duration,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
 ) -> BoxStream<'static, io::Result<Bytes>> {
-    let (to_reader, chunks) = mpsc::channel(1);
+    let (to_reader, receiver) = mpsc::channel(1);
     let task = rt::spawn(async move {
         let (sender, written) = mpsc::channel(1);
         let writing = rt::run_blocking(move || write(&mut ChunkWriter(sender)));
@@ -38,7 +38,7 @@ pub(super) fn chunks(
         let result = ended.map_err(io::Error::other).and_then(|result| result);
         std::future::ready(result.err().map(Err))
     });
-    tokio_stream::wrappers::ReceiverStream::new(chunks).map(Ok).chain(end).boxed()
+    tokio_stream::wrappers::ReceiverStream::new(receiver).map(Ok).chain(end).boxed()
 }
 
 /// Forwards chunks to the reader and enforces the stall timeout, because the blocking thread cannot

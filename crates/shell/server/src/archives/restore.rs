@@ -109,8 +109,8 @@ impl SnapshotRestorer {
                 &registration.node.node,
                 &params.local_services,
             ));
-            let waiting = state::restore::replace_servers(&mut store, registration);
-            warnings.extend(absent_agents_warning(waiting, node_grace, until));
+            let absent_agents = state::restore::replace_servers(&mut store, registration);
+            warnings.extend(absent_agents_warning(absent_agents, node_grace, until));
             Ok::<_, ArchiveError>((pack_for_log(&store), warnings))
         });
         let prepared = prepared.await.map_err(|error| RpcError::internal(&error))?;

@@ -46,8 +46,8 @@ impl SigningLimiter {
         match limit {
             SigningLimit::None => Ok(SigningPermit(None)),
             SigningLimit::PerSecond(rate) => {
-                let at = self.reserve(rt::now(), rate).ok_or_else(rate_limited)?;
-                rt::sleep_until(at).await;
+                let slot = self.reserve(rt::now(), rate).ok_or_else(rate_limited)?;
+                rt::sleep_until(slot).await;
                 Ok(SigningPermit(None))
             }
             SigningLimit::Concurrent(max_concurrent) => {
@@ -68,14 +68,14 @@ impl SigningLimiter {
         // Ignore the next slot if it was computed for a different rate, because it could be up to a
         // day away.
         let next = state.next.filter(|(_, reserved_rate)| reserved_rate.total_cmp(&rate).is_eq());
-        let at = next.map_or(now, |(next, _)| next.max(now));
-        if at > now + ACQUIRE_TIMEOUT {
+        let slot = next.map_or(now, |(next, _)| next.max(now));
+        if slot > now + ACQUIRE_TIMEOUT {
             return None;
         }
         // Cap the interval at one day for rates near zero.
         let interval = Duration::try_from_secs_f64(1.0 / rate).unwrap_or(Duration::MAX);
-        state.next = Some((at + interval.min(Duration::from_secs(86_400)), rate));
-        Some(at)
+        state.next = Some((slot + interval.min(Duration::from_secs(86_400)), rate));
+        Some(slot)
     }
 
     fn semaphore(&self, permits: u32) -> Arc<Semaphore> {

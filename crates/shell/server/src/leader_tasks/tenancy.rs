@@ -14,11 +14,11 @@ const WATCHED_TABLES: [TableId; 3] = [TableId::Partitions, TableId::Namespaces, 
 pub(super) async fn purge_deleted_tenancies(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&WATCHED_TABLES);
     loop {
-        let emptied = purge_marked_tenancies(replica).await;
-        if let Err(error) = &emptied {
+        let purged = purge_marked_tenancies(replica).await;
+        if let Err(error) = &purged {
             tracing::warn!(%error, "failed to purge a deleted partition or namespace; retrying");
         }
-        if !term.next_change(&mut changes, emptied.is_err()).await {
+        if !term.next_change(&mut changes, purged.is_err()).await {
             return;
         }
     }

@@ -24,7 +24,7 @@ impl ChangeIntention {
     /// Returns the required permission: intention write access to the destination service. An
     /// unknown intention UUID requires no permission, because the change fails anyway.
     pub(super) fn required_permissions(&self, store: &Store) -> Required {
-        match destination(&self.0, store) {
+        match resolve_destination(&self.0, store) {
             Ok(Service { name, tenancy }) => {
                 Permission::named(Resource::Intention, Write, &tenancy, &name).concealed()
             }
@@ -50,7 +50,7 @@ pub(super) async fn change_intention(
             return Ok(());
         }
         let store = replica.store();
-        let destination = destination(&change, &store).map_err(failed)?;
+        let destination = resolve_destination(&change, &store).map_err(failed)?;
         let old = intentions_entry(&store, &destination);
         let old = old.as_deref().and_then(ServiceIntentions::of);
         let Some(new) = change.apply(old, replica.now()).map_err(failed)? else { return Ok(()) };
@@ -76,7 +76,7 @@ pub(super) async fn change_intention(
 
 /// Returns the destination service of the change, looking it up if the intention is identified by
 /// UUID.
-fn destination(change: &IntentionChange, store: &Store) -> Result<Service, IntentionError> {
+fn resolve_destination(change: &IntentionChange, store: &Store) -> Result<Service, IntentionError> {
     let entries = match change.partition() {
         Some(partition) => {
             let tenancy = Tenancy::all_namespaces(partition);

@@ -9,11 +9,11 @@ use crate::ServerOptions;
 
 /// Returns the function that lists the server addresses advertised to peers.
 pub(crate) fn peering_address_lister(options: &ServerOptions) -> fn(&Store) -> Vec<String> {
-    let plain = options.grpc_port.unwrap_or_default();
+    let plaintext = options.grpc_port.unwrap_or_default();
     let mut listeners = options.peering_listeners.iter();
     // Also advertise the plaintext port if it is reachable from other machines. A firewall
     // configured from Consul's guides may allow only that port, and the port accepts TLS too.
-    match listeners.any(|listener| listener.port() == plain && !listener.ip().is_loopback()) {
+    match listeners.any(|listener| listener.port() == plaintext && !listener.ip().is_loopback()) {
         true => all_port_addresses,
         false => preferred_port_addresses,
     }
@@ -23,7 +23,7 @@ pub(crate) fn peering_address_lister(options: &ServerOptions) -> fn(&Store) -> V
 /// address and the TLS port. IPv6 hosts get brackets, which clients require.
 fn preferred_port_addresses(store: &Store) -> Vec<String> {
     addresses(store, |server| {
-        address(server, "grpc_tls_port").or_else(|| address(server, "grpc_port"))
+        server_address(server, "grpc_tls_port").or_else(|| server_address(server, "grpc_port"))
     })
 }
 
@@ -31,12 +31,15 @@ fn preferred_port_addresses(store: &Store) -> Vec<String> {
 /// plaintext gRPC port.
 fn all_port_addresses(store: &Store) -> Vec<String> {
     let mut all = preferred_port_addresses(store);
-    let plain = addresses(store, |server| address(server, "grpc_port"));
-    all.extend(plain.into_iter().filter(|address| !all.contains(address)).collect::<Vec<_>>());
+    let plaintext = addresses(store, |server| server_address(server, "grpc_port"));
+    all.extend(plaintext.into_iter().filter(|address| !all.contains(address)).collect::<Vec<_>>());
     all
 }
 
-fn addresses(store: &Store, address_of: fn(&CheckServiceNode) -> Option<String>) -> Vec<String> {
+fn addresses(
+    store: &Store,
+    format_address: fn(&CheckServiceNode) -> Option<String>,
+) -> Vec<String> {
     let query = ServiceQuery {
         scope: Scope::default(),
         namespace: default_name(),
@@ -45,13 +48,13 @@ fn addresses(store: &Store, address_of: fn(&CheckServiceNode) -> Option<String>)
         tags: Vec::new(),
     };
     let servers = store.query(&query);
-    let mut addresses: Vec<String> = servers.iter().filter_map(address_of).collect();
+    let mut addresses: Vec<String> = servers.iter().filter_map(format_address).collect();
     addresses.sort();
     addresses.dedup();
     addresses
 }
 
-fn address(server: &CheckServiceNode, port: &str) -> Option<String> {
+fn server_address(server: &CheckServiceNode, port: &str) -> Option<String> {
     let port = server.service.meta.get(port)?.parse::<u16>().ok().filter(|port| *port > 0)?;
     let host = server.node.tagged_addresses.get("wan").unwrap_or(&server.node.address);
     Some(match host.contains(':') {

@@ -151,8 +151,8 @@ pub(super) async fn dial_loop(
         }
         // Reload the dial parameters, because the previous stream may have updated the peer's CA
         // roots and addresses (`peering/T-14`).
-        let Some(newest) = DialConfig::load(&peerings.replica.store(), &dial.id) else { return };
-        dial = newest;
+        let Some(latest) = DialConfig::load(&peerings.replica.store(), &dial.id) else { return };
+        dial = latest;
         let address = dial.addresses[attempt % dial.addresses.len()].clone();
         // Only opening the stream is cancellable. Once the import epoch is proposed, the proposal
         // can commit even if its caller is dropped, and it would then make a newer stream's epoch

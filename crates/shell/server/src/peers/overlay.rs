@@ -52,7 +52,7 @@ impl StreamOverlay {
         // Fall back to the imported services in the store. The stream lists none before the peer
         // has sent its export list, or while a terminated peering is being cleaned up.
         if row.peering.stream_status.imported_services.is_empty() {
-            row.peering.stream_status.imported_services = self.stored_services(&row);
+            row.peering.stream_status.imported_services = self.stored_imported_services(&row);
         }
         Arc::new(row)
     }
@@ -75,7 +75,7 @@ impl StreamOverlay {
         row.peering.state = reported_state(row.peering.state, &record, had_stream, now);
         // Freshness does not apply to a deleted or terminated peering.
         let is_live = row.peering.state.is_live();
-        row.live = is_live.then(|| live(&record, dial_failure, store.index(), clock_offset));
+        row.live = is_live.then(|| live_status(&record, dial_failure, store.index(), clock_offset));
         if let Some(live) = &mut row.live {
             // A peering that is not active is never synced: the peer's exports may have changed
             // since the last contact.
@@ -89,7 +89,7 @@ impl StreamOverlay {
     }
 
     /// Returns the stored imported services, named as in the peer's export list.
-    fn stored_services(&self, row: &StoredPeering) -> Vec<Str> {
+    fn stored_imported_services(&self, row: &StoredPeering) -> Vec<Str> {
         let Peering { partition, name, remote, .. } = &row.peering;
         let names = self.replica.store().imported_services(partition, name).into_iter();
         let named = |QualifiedName { namespace, name }| {
@@ -106,7 +106,7 @@ impl StreamOverlay {
 
 /// Computes freshness and sync status. `index` is the local store's index, and `clock_offset` converts
 /// the stream's clock to wall time, in milliseconds.
-fn live(
+fn live_status(
     record: &StreamRecord,
     dial_failure: Option<DialFailure>,
     index: u64,
@@ -115,11 +115,12 @@ fn live(
     let wall = |at: u64| Timestamp::from_millis(at.saturating_add_signed(clock_offset));
     let last_contact =
         |link: &LinkStatus| link.last_frame.map(|at| Freshness::Unverified { at: wall(at) });
-    let proved = |proof: Option<VerifiedProof>| {
+    let to_freshness = |proof: Option<VerifiedProof>| {
         let VerifiedProof { at, index, .. } = proof?;
         Some(Freshness::Verified { at: wall(at), index })
     };
-    let freshness = proved(record.verified).or_else(|| record.link.as_ref().and_then(last_contact));
+    let freshness =
+        to_freshness(record.verified).or_else(|| record.link.as_ref().and_then(last_contact));
     let link = record.link.as_ref();
     // Imports count as complete only if the last freshness proof is no older than the last update
     // that was received or rejected.
@@ -157,7 +158,7 @@ fn live(
     };
     LiveStatus {
         freshness,
-        previous_proof: proved(record.previous_verified),
+        previous_proof: to_freshness(record.previous_verified),
         last_verified_request: link
             .filter(|link| link.supports_proofs)
             .map(|link| link.verified.map_or(0, |proof| proof.request_number)),
@@ -171,20 +172,24 @@ fn live(
             .or_else(|| link.and_then(too_large))
             .or_else(|| link.and_then(too_large_at_peer))
             .or_else(|| link.and_then(rejected)),
-        broken_since: record.down_since.map(wall),
+        outage_started_at: record.down_since.map(wall),
         reconnects: record.established_streams.saturating_sub(1),
     }
 }
 
 /// Builds the stream status reported by the API. A deleted or terminated peering lists no services.
 /// `clock_offset` converts the stream's clock to wall time, in milliseconds.
-fn stream_status(link: &LinkStatus, live: bool, clock_offset: i64) -> StreamStatus {
+fn stream_status(link: &LinkStatus, is_live: bool, clock_offset: i64) -> StreamStatus {
     let at = |millis: Option<u64>| {
         millis.map(|at| Timestamp::from_millis(at.saturating_add_signed(clock_offset)))
     };
     StreamStatus {
-        imported_services: if live { link.imported.display_names() } else { Vec::new() },
-        exported_services: if live { link.exported.iter().cloned().collect() } else { Vec::new() },
+        imported_services: if is_live { link.imported.display_names() } else { Vec::new() },
+        exported_services: if is_live {
+            link.exported.iter().cloned().collect()
+        } else {
+            Vec::new()
+        },
         last_heartbeat: at(link.last_heartbeat),
         last_receive: at(link.last_receive),
         last_send: at(link.last_send),
@@ -211,7 +216,7 @@ mod tests {
             };
             let mut record = StreamRecord::default();
             record.update(&link);
-            live(&record, None, 7, 0).synced
+            live_status(&record, None, 7, 0).synced
         };
         assert!(synced(2_000, None) && synced(1_000, Some(1_500)));
         assert!(!synced(2_001, None) && !synced(1_000, Some(2_001)));
@@ -228,7 +233,7 @@ mod tests {
         let reported = |link: LinkStatus| {
             let mut record = StreamRecord::default();
             record.update(&link);
-            let live = live(&record, None, 0, 0);
+            let live = live_status(&record, None, 0, 0);
             (live.synced, live.trouble)
         };
         assert_eq!(reported(healthy.clone()), (true, None));
@@ -248,6 +253,6 @@ mod tests {
         let mut record = StreamRecord::default();
         record.update(&LinkStatus { supports_proofs: true, verified, ..LinkStatus::default() });
         let reported = Freshness::Verified { at: Timestamp::from_millis(62_000), index: 12 };
-        assert_eq!(live(&record, None, 0, 60_000).freshness, Some(reported));
+        assert_eq!(live_status(&record, None, 0, 60_000).freshness, Some(reported));
     }
 }

@@ -70,7 +70,7 @@ impl Pump {
     /// Drives the stream until it ends, and records the outcome.
     pub(crate) async fn run(mut self) -> StreamEnd {
         let (peerings, id, epoch) = (self.peerings.clone(), self.id.clone(), self.epoch);
-        let end = self.pump().await;
+        let end = self.run_event_loop().await;
         let error = match &end {
             StreamEnd::Broken { status } => Some(status.message().to_owned()),
             StreamEnd::Done { .. } | StreamEnd::Replaced => None,
@@ -83,8 +83,8 @@ impl Pump {
         end
     }
 
-    async fn pump(&mut self) -> StreamEnd {
-        let mut writer = self.writer();
+    async fn run_event_loop(&mut self) -> StreamEnd {
+        let mut writer = self.new_import_writer();
         let mut commit: Option<PendingCommit> = None;
         let mut peer_open = true;
         // Give the link the store's current index. Later changes arrive incrementally through the
@@ -150,7 +150,7 @@ impl Pump {
         }
     }
 
-    fn writer(&self) -> ImportWriter {
+    fn new_import_writer(&self) -> ImportWriter {
         ImportWriter::new(ImportWriterOptions {
             id: self.id.clone(),
             epoch: self.epoch,

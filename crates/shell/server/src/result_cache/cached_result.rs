@@ -196,8 +196,8 @@ impl Encodings {
 
     /// Returns the cached encoding called `name`, if any.
     pub fn get(&self, name: &str) -> Option<Bytes> {
-        let all = self.0.as_ref()?.entries.lock();
-        all.iter().find(|cached| *cached.name == *name).map(|cached| cached.bytes.clone())
+        let entries = self.0.as_ref()?.entries.lock();
+        entries.iter().find(|cached| *cached.name == *name).map(|cached| cached.bytes.clone())
     }
 
     fn insert(&self, name: &str, bytes: Vec<u8>) -> Bytes {
@@ -208,10 +208,10 @@ impl Encodings {
             && let Ok(size) = u32::try_from(bytes.len())
             && let Ok(permit) = Arc::clone(&cache.budget).try_acquire_many_owned(size)
         {
-            let mut all = cache.entries.lock();
+            let mut entries = cache.entries.lock();
             // Another reader may have inserted the same encoding meanwhile.
-            if all.len() < MAX_ENCODINGS && all.iter().all(|cached| *cached.name != *name) {
-                all.push(Encoding { name: name.into(), bytes: bytes.clone(), _permit: permit });
+            if entries.len() < MAX_ENCODINGS && entries.iter().all(|cached| *cached.name != *name) {
+                entries.push(Encoding { name: name.into(), bytes: bytes.clone(), _permit: permit });
             }
         }
         bytes

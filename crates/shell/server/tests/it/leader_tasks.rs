@@ -181,8 +181,8 @@ async fn authorizes_against_latest_write_after_crash() {
     let server = start_server_with_acl(crashed.path(), FIRST_NODE_ID, acl()).await;
     // Updating an unnamed query requires only knowing its ID. The stored query has a name, so
     // overwriting it must require a permission.
-    let taken = server.cluster().operate(&Caller::ANONYMOUS, query(&id, "")).await;
-    assert!(matches!(taken, Err(RpcError::PermissionDenied(_))), "{taken:?}");
+    let overwrite_result = server.cluster().operate(&Caller::ANONYMOUS, query(&id, "")).await;
+    assert!(matches!(overwrite_result, Err(RpcError::PermissionDenied(_))), "{overwrite_result:?}");
     server.shutdown().await;
 }
 

@@ -106,8 +106,8 @@ proptest! {
         number: i64,
         dev: bool,
     ) {
-        let all: Vec<_> = keys::all().filter(|key| key.forwards_to.is_empty()).collect();
-        let key = all[index.index(all.len())];
+        let all_keys: Vec<_> = keys::all().filter(|key| key.forwards_to.is_empty()).collect();
+        let key = all_keys[index.index(all_keys.len())];
         let value = match key.kind {
             Kind::Bool => json!(number % 2 == 0),
             Kind::Int | Kind::Port | Kind::Float => json!(number),

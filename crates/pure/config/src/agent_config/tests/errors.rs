@@ -15,8 +15,8 @@ fn build_error(flags: &[&str], hcl: &str) -> String {
 
 #[test]
 fn node_and_bootstrap_errors_match_consul() {
-    let long = "a".repeat(600);
-    let many: String = (0..65).map(|n| format!("k{n} = \"v\" ")).collect();
+    let long_text = "a".repeat(600);
+    let many_pairs: String = (0..65).map(|n| format!("k{n} = \"v\" ")).collect();
     let cases: &[(&[&str], &str, &str)] = &[
         (&[], "bind_addr = \"10.0.0.1\"", "data_dir cannot be empty"),
         (CLIENT_FLAGS, "datacenter = \"\"", "datacenter cannot be empty"),
@@ -49,17 +49,17 @@ fn node_and_bootstrap_errors_match_consul() {
         ),
         (
             CLIENT_FLAGS,
-            &format!("node_meta {{ a = \"{long}\" }}"),
+            &format!("node_meta {{ a = \"{long_text}\" }}"),
             "node_meta invalid: Couldn't load metadata pair ('a', '",
         ),
         (
             CLIENT_FLAGS,
-            &format!("node_meta {{ {long} = \"b\" }}"),
+            &format!("node_meta {{ {long_text} = \"b\" }}"),
             "node_meta invalid: Couldn't load metadata pair ('aaa",
         ),
         (
             CLIENT_FLAGS,
-            &format!("node_meta {{ {many} }}"),
+            &format!("node_meta {{ {many_pairs} }}"),
             "node_meta invalid: Node metadata cannot contain more than 64 key/value pairs",
         ),
         (CLIENT_FLAGS, "bootstrap = true", "'bootstrap = true' requires 'server = true'"),
@@ -294,7 +294,7 @@ fn advertise_on_host(host_interfaces: &str, hcl: &str) -> Result<(String, Vec<St
 
 #[test]
 fn detects_advertise_addr_and_lists_alternatives() {
-    let advertised = |machine: &str| advertise_on_host(machine, "");
+    let advertised = |host_interfaces: &str| advertise_on_host(host_interfaces, "");
     assert_eq!(advertised(""), Err("No private IPv4 address found".into()));
     assert_eq!(advertised("lo 127.0.0.1/8"), Ok(("127.0.0.1".into(), vec![])));
     assert_eq!(
@@ -340,30 +340,30 @@ fn resolves_templates_in_all_address_settings() {
 #[test]
 fn template_must_yield_required_number_of_addresses() {
     const HOST_INTERFACES: &str = "eth0 10.0.0.9/24 default\neth1 10.1.0.9/24";
-    let several = "bind_addr = \"{{ GetPrivateIPs }}\"";
+    let ambiguous = "bind_addr = \"{{ GetPrivateIPs }}\"";
     assert!(
-        advertise_on_host(HOST_INTERFACES, several)
+        advertise_on_host(HOST_INTERFACES, ambiguous)
             .unwrap_err()
             .starts_with("bind_addr cannot contain multiple")
     );
-    let several = "advertise_addr = \"{{ GetPrivateIPs }}\"";
+    let ambiguous = "advertise_addr = \"{{ GetPrivateIPs }}\"";
     let text = "advertise_addr: multiple addresses found: 10.0.0.9 10.1.0.9";
-    assert_eq!(advertise_on_host(HOST_INTERFACES, several), Err(text.into()));
-    let none = "bind_addr = \"{{ GetPublicIP }}\"";
+    assert_eq!(advertise_on_host(HOST_INTERFACES, ambiguous), Err(text.into()));
+    let unmatched = "bind_addr = \"{{ GetPublicIP }}\"";
     let text = "bind_addr: \"{{ GetPublicIP }}\" matches no address on this host";
-    assert_eq!(advertise_on_host(HOST_INTERFACES, none), Err(text.into()));
+    assert_eq!(advertise_on_host(HOST_INTERFACES, unmatched), Err(text.into()));
     let unknown = "bind_addr = \"{{ GetPrivatIP }}\"";
     let text = "bind_addr: error parsing \"{{ GetPrivatIP }}\": unknown function GetPrivatIP; did you mean GetPrivateIP?";
     assert_eq!(advertise_on_host(HOST_INTERFACES, unknown), Err(text.into()));
     // Validating a file for another host does not require templates to match an address.
-    let settings = settings(&["-data-dir", "/d"], Format::Hcl, none);
+    let settings = settings(&["-data-dir", "/d"], Format::Hcl, unmatched);
     assert!(
         AgentConfig::build(settings, &Environment { is_example: true, ..test_environment() })
             .is_ok()
     );
     // For keys other than `bind_addr`, a template that matches no address is treated as unset.
-    let none = "bind_addr = \"10.1.0.9\" advertise_addr = \"{{ GetPublicIP }}\"";
-    let (address, warnings) = advertise_on_host(HOST_INTERFACES, none).unwrap();
+    let unmatched = "bind_addr = \"10.1.0.9\" advertise_addr = \"{{ GetPublicIP }}\"";
+    let (address, warnings) = advertise_on_host(HOST_INTERFACES, unmatched).unwrap();
     assert_eq!((address.as_str(), warnings.len()), ("10.1.0.9", 1));
 }
 

@@ -70,14 +70,17 @@ fn deprecated_keys_map_to_sections() {
 #[test]
 fn deprecated_verify_incoming_does_not_apply_to_grpc() {
     let files = "cert_file = \"/c\" key_file = \"/k\" ca_file = \"/ca\"";
-    let verified = |extra_hcl: &str| {
+    let verify_incoming_by_section = |extra_hcl: &str| {
         let (tls, _) = build_tls(&format!("{files}\n{extra_hcl}"));
         [tls.https, tls.internal_rpc, tls.grpc].map(|section| section.verify_incoming)
     };
     let grpc = |on| format!("verify_incoming = true tls {{ grpc {{ verify_incoming = {on} }} }}");
-    assert_eq!(verified("verify_incoming = true"), [true, true, false]);
-    assert_eq!(verified(&grpc(true)), [true, true, true]);
-    assert_eq!(verified("tls { defaults { verify_incoming = true } }"), [true, true, true]);
+    assert_eq!(verify_incoming_by_section("verify_incoming = true"), [true, true, false]);
+    assert_eq!(verify_incoming_by_section(&grpc(true)), [true, true, true]);
+    assert_eq!(
+        verify_incoming_by_section("tls { defaults { verify_incoming = true } }"),
+        [true, true, true]
+    );
 }
 
 #[test]
@@ -167,16 +170,16 @@ fn rejects_invalid_tls_settings() {
 
 #[test]
 fn warns_about_ineffective_tls_settings() {
-    let off =
+    let https_disabled =
         "server = true data_dir = \"/d\" ca_file = \"/ca\" cert_file = \"/c\" key_file = \"/k\"
         tls { internal_rpc { verify_incoming = true verify_server_hostname = true } }";
-    let (_, warnings) = build(&[], off).unwrap();
-    let none = "has no effect: this version does not support traffic between agents (a cluster is a single server)";
+    let (_, warnings) = build(&[], https_disabled).unwrap();
+    let no_effect = "has no effect: this version does not support traffic between agents (a cluster is a single server)";
     assert_eq!(
         warnings,
         [
-            format!("\"tls.internal_rpc.verify_incoming\" (a.hcl line 2) {none}"),
-            format!("\"tls.internal_rpc.verify_server_hostname\" (a.hcl line 2) {none}"),
+            format!("\"tls.internal_rpc.verify_incoming\" (a.hcl line 2) {no_effect}"),
+            format!("\"tls.internal_rpc.verify_server_hostname\" (a.hcl line 2) {no_effect}"),
             "tls.defaults does not apply to the HTTP API: HTTPS is disabled; set ports.https to \
              enable it"
                 .to_owned(),

@@ -35,8 +35,8 @@ impl LabelRules {
     }
 
     /// Adds all rules of another rule set.
-    pub(super) fn add_all(&mut self, others: &Self) {
-        others.rules().for_each(|(is_prefix, label, level)| self.add(is_prefix, label, level));
+    pub(super) fn add_all(&mut self, other: &Self) {
+        other.rules().for_each(|(is_prefix, label, level)| self.add(is_prefix, label, level));
     }
 
     /// Returns the level of the rule with exactly this label.
@@ -71,9 +71,9 @@ impl LabelRules {
 
     /// Returns the level of the longest prefix match.
     fn longest_prefix_level(&self, name: &str) -> Option<Level> {
-        let mut upper = name;
+        let mut upper_bound = name;
         loop {
-            let range = (Bound::Unbounded, Bound::Included(upper));
+            let range = (Bound::Unbounded, Bound::Included(upper_bound));
             let (label, level) = self.prefix.range::<str, _>(range).next_back()?;
             if name.starts_with(&**label) {
                 return Some(*level);
@@ -82,7 +82,7 @@ impl LabelRules {
             // that both share, so continue the search from there.
             let common = name.bytes().zip(label.bytes()).take_while(|(a, b)| a == b).count();
             let common = (0..=common).rev().find(|end| name.is_char_boundary(*end))?;
-            upper = name.get(..common)?;
+            upper_bound = name.get(..common)?;
         }
     }
 

@@ -75,7 +75,7 @@ impl Rules {
     /// # Errors
     /// Fails in the same cases as [`Self::parse`], and if a rule is not valid in `tenancy`.
     pub fn parse_in(text: &str, tenancy: &Tenancy) -> Result<Self, RulesError> {
-        let parsed = text::read(text, tenancy, Dialect::Native)?;
+        let parsed = text::parse_policy(text, tenancy, Dialect::Native)?;
         match parsed.defects.into_iter().next() {
             Some(defect) => Err(defect.into()),
             None => Ok(Self::from_statements(&parsed.statements)),
@@ -89,7 +89,7 @@ impl Rules {
     /// # Errors
     /// Fails if the text cannot be interpreted even leniently.
     pub fn load(text: &str, tenancy: &Tenancy) -> Result<Self, RulesError> {
-        text::read(text, tenancy, Dialect::Native)
+        text::parse_policy(text, tenancy, Dialect::Native)
             .map(|parsed| Self::from_statements(&parsed.statements))
     }
 
@@ -284,7 +284,7 @@ impl Block {
         let labels = || self.named.get(&permission.resource);
         match &permission.names {
             Names::Unnamed => {
-                self.unnamed_rule(permission.resource).map(|level| level.grants(access))
+                self.unnamed_level(permission.resource).map(|level| level.grants(access))
             }
             // `*` is not a service name: it stands for all services.
             Names::One(name) if permission.resource == Resource::Intention && &**name == "*" => {
@@ -313,13 +313,13 @@ impl Block {
     }
 
     /// Returns the rule for an unnamed resource. `mesh` and `peering` fall back to `operator`.
-    fn unnamed_rule(&self, resource: Resource) -> Option<Level> {
+    fn unnamed_level(&self, resource: Resource) -> Option<Level> {
         let explicit = self.unnamed.get(&resource);
-        let by_operator = || match resource {
+        let operator_level = || match resource {
             Resource::Mesh | Resource::Peering => self.unnamed.get(&Resource::Operator),
             _ => None,
         };
-        explicit.or_else(by_operator).copied()
+        explicit.or_else(operator_level).copied()
     }
 }
 

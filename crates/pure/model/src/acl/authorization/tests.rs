@@ -54,7 +54,7 @@ fn any_needs_one_permission_and_all_needs_each() {
         || Permission::named(Resource::Node, Access::Write, &Tenancy::default(), &"n".into());
     let service =
         || Permission::named(Resource::Service, Access::Write, &Tenancy::default(), &"web".into());
-    let only_nodes = |parse_permission: &Permission| parse_permission.resource == Resource::Node;
+    let only_nodes = |permission: &Permission| permission.resource == Resource::Node;
     let met = |required: Required| required.is_met(&Caller::ANONYMOUS, &only_nodes);
     assert!(met(node()) && !met(service()));
     assert!(met(Required::Any(vec![service(), node()])));

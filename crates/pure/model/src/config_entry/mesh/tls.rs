@@ -83,7 +83,7 @@ impl MeshDirectionalTls {
         Self {
             tls_min_version: fields.text("TLSMinVersion"),
             tls_max_version: fields.text("TLSMaxVersion"),
-            cipher_suites: fields.texts("CipherSuites"),
+            cipher_suites: fields.strings("CipherSuites"),
         }
     }
 

@@ -25,7 +25,7 @@ pub struct Destination {
 
 impl Destination {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self { addresses: fields.texts("Addresses"), port: fields.number("Port") }
+        Self { addresses: fields.strings("Addresses"), port: fields.number("Port") }
     }
 
     pub(super) fn problems(&self) -> Vec<String> {

@@ -43,7 +43,7 @@ pub struct JwtClaim {
 impl JwtRequirement {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
         let claim = |fields: &mut Fields<'_, '_>| JwtClaim {
-            path: fields.texts("Path"),
+            path: fields.strings("Path"),
             value: fields.text("Value"),
         };
         Self {

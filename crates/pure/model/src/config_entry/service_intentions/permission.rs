@@ -112,7 +112,7 @@ impl HttpPermission {
             path_prefix: fields.text("PathPrefix"),
             path_regex: fields.text("PathRegex"),
             header: fields.objects("Header", HeaderPermission::read),
-            methods: fields.texts("Methods"),
+            methods: fields.strings("Methods"),
         }
     }
 

@@ -104,7 +104,7 @@ impl Source {
             legacy_id: fields.text("LegacyID"),
             kind: fields.text("Type"),
             description: fields.text("Description"),
-            legacy_meta: fields.text_map("LegacyMeta"),
+            legacy_meta: fields.string_map("LegacyMeta"),
             legacy_create_time: read_timestamp(fields, "LegacyCreateTime", problems),
             legacy_update_time: read_timestamp(fields, "LegacyUpdateTime", problems),
             namespace: fields.text("Namespace"),

@@ -63,7 +63,7 @@ impl Failover {
             service: fields.text("Service"),
             service_subset: fields.text("ServiceSubset"),
             namespace: fields.text("Namespace"),
-            datacenters: fields.texts("Datacenters"),
+            datacenters: fields.strings("Datacenters"),
             targets: fields.objects("Targets", FailoverTarget::read),
             policy: fields.nested("Policy", FailoverPolicy::read),
             sameness_group: fields.text("SamenessGroup"),

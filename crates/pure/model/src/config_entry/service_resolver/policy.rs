@@ -31,7 +31,7 @@ pub struct PrioritizeByLocality {
 
 impl FailoverPolicy {
     pub(in crate::config_entry) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self { mode: fields.text("Mode"), regions: fields.texts("Regions") }
+        Self { mode: fields.text("Mode"), regions: fields.strings("Regions") }
     }
 
     pub(in crate::config_entry) fn validate(&self) -> Result<(), InvalidEntry> {

@@ -153,19 +153,19 @@ fn header_requires_exactly_one_matcher() {
 
 #[test]
 fn clears_legacy_fields_and_validates_their_timestamps() {
-    let source_error = |time: &str| {
+    let entry_json = |time: &str| {
         json!({"Kind": "service-intentions", "Name": "api", "Sources": [
             {"Name": "web", "Action": "allow", "legacy_id": "x", "LegacyUpdateTime": time}]})
     };
     let ConfigEntry::ServiceIntentions(intentions) =
-        valid_entry(source_error("2020-01-02T03:04:05Z"))
+        valid_entry(entry_json("2020-01-02T03:04:05Z"))
     else {
         panic!("wrong kind")
     };
     assert_eq!(&*intentions.sources[0].legacy_id, "");
     assert_eq!(intentions.sources[0].legacy_update_time, None);
     assert_eq!(
-        ConfigEntry::decode(&source_error("yesterday")).unwrap_err().to_string(),
+        ConfigEntry::decode(&entry_json("yesterday")).unwrap_err().to_string(),
         error_list(&[
             "\"Sources[0].LegacyUpdateTime\" expected an RFC 3339 timestamp, got a string"
         ])

@@ -34,7 +34,7 @@ struct UpstreamId {
 
 /// Merges central configuration into the upstreams of `proxy`. A transparent proxy also gets
 /// upstreams that appear only in config entries and not in its registration.
-pub(super) fn fill_upstreams(
+pub(super) fn merge_upstream_configs(
     entries: &impl Entries,
     defaults: &Defaults<'_>,
     tenancy: &Tenancy,
@@ -56,7 +56,7 @@ pub(super) fn fill_upstreams(
     for upstream in &mut proxy.upstreams {
         let config = target_id(upstream, tenancy).and_then(|upstream_id| configs.get(&upstream_id));
         if let Some(config) = config {
-            fill_upstream(upstream, config);
+            merge_upstream_config(upstream, config);
         }
     }
     if is_transparent {
@@ -91,7 +91,7 @@ fn target_id(upstream: &Upstream, local: &Tenancy) -> Option<UpstreamId> {
     })
 }
 
-fn fill_upstream(upstream: &mut Upstream, config: &Map<String, Value>) {
+fn merge_upstream_config(upstream: &mut Upstream, config: &Map<String, Value>) {
     if upstream.mesh_gateway.mode.is_empty() {
         upstream.mesh_gateway = gateway_mode_from_config(config);
     }
@@ -119,7 +119,7 @@ fn resolve_upstream_configs(
     entries: &impl Entries,
     defaults: &Defaults<'_>,
     tenancy: &Tenancy,
-    registered: &MeshGatewayMode,
+    registered_gateway: &MeshGatewayMode,
     mut upstream_ids: BTreeSet<UpstreamId>,
 ) -> BTreeMap<UpstreamId, Map<String, Value>> {
     let default_gateway = defaults.settings().mesh_gateway;
@@ -150,7 +150,7 @@ fn resolve_upstream_configs(
     if let Some(settings) = &upstream_defaults {
         settings.write_to(&mut wildcard);
     }
-    set_gateway(&mut wildcard, registered);
+    set_gateway(&mut wildcard, registered_gateway);
 
     let mut configs = BTreeMap::new();
     for id in upstream_ids {
@@ -167,7 +167,7 @@ fn resolve_upstream_configs(
         if let Some(settings) = &upstream_defaults {
             settings.write_to(&mut config);
         }
-        set_gateway(&mut config, registered);
+        set_gateway(&mut config, registered_gateway);
         if let Some(settings) = by_name.get(&id) {
             settings.write_to(&mut config);
         }

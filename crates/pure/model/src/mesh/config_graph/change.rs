@@ -112,7 +112,7 @@ pub(super) fn keeps_chains_valid(
 
 /// Returns the services whose discovery chain fails to compile, each with its error. Only services
 /// that have a resolver, splitter or router are checked.
-pub fn broken_chains(entries: &impl Entries) -> Vec<(ServiceId, InvalidEntry)> {
+pub fn find_broken_chains(entries: &impl Entries) -> Vec<(ServiceId, InvalidEntry)> {
     let services: BTreeSet<ServiceId> =
         CHAIN_KINDS.iter().flat_map(|kind| entries.entries(kind)).map(entry_service_id).collect();
     let broken =
@@ -127,8 +127,9 @@ fn affected_intentions<'e>(
     service: &ServiceId,
     entries: &'e impl ReverseLookup,
 ) -> Vec<&'e ServiceIntentions> {
-    let found = transitive_referrers(service, &[ServiceResolver::KIND], entries);
-    let in_partition = found.iter().filter(|id| id.tenancy.partition == service.tenancy.partition);
+    let referrers = transitive_referrers(service, &[ServiceResolver::KIND], entries);
+    let in_partition =
+        referrers.iter().filter(|id| id.tenancy.partition == service.tenancy.partition);
     in_partition.filter_map(|ServiceId { tenancy, name }| entries.entry_as(tenancy, name)).collect()
 }
 
@@ -228,18 +229,18 @@ fn check_jwt_providers(
 }
 
 fn check_provider_is_unused(
-    issuer: &str,
+    provider_name: &str,
     entries: &impl Entries,
     partition: &str,
 ) -> Result<(), InvalidEntry> {
     let intentions = entries.service_intentions(partition);
     let uses_provider = |entry: &&&ServiceIntentions| {
-        entry.jwt_providers().iter().any(|provider| ***provider == *issuer)
+        entry.jwt_providers().iter().any(|provider| ***provider == *provider_name)
     };
     let Some(entry) = intentions.iter().find(uses_provider) else { return Ok(()) };
     let name = &*entry.name;
     reject(format!(
-        "cannot delete jwt provider config entry referenced by an intention. Provider name: {issuer}, intention name: {name}"
+        "cannot delete jwt provider config entry referenced by an intention. Provider name: {provider_name}, intention name: {name}"
     ))
 }
 

@@ -128,8 +128,10 @@ pub(super) fn check_exported_chain(
 }
 
 fn check_resolves_locally(entries: &impl Entries, service: &ServiceId) -> Result<(), InvalidEntry> {
-    let problem =
-        resolvers_from(entries, service).into_values().flatten().find_map(non_local_target);
+    let problem = resolvers_from(entries, service)
+        .into_values()
+        .flatten()
+        .find_map(describe_non_local_target);
     problem.map_or(Ok(()), |problem| {
         let text = service.to_string();
         reject(format!("peer exported service {text:?} contains {problem}"))
@@ -140,7 +142,7 @@ fn check_resolves_locally(entries: &impl Entries, service: &ServiceId) -> Result
 /// it. Redirects to another datacenter, peer or partition are forbidden, as is failover to another
 /// datacenter. Failover to peers and partitions is allowed, because mesh gateways skip those
 /// targets.
-fn non_local_target(resolver: &ServiceResolver) -> Option<&'static str> {
+fn describe_non_local_target(resolver: &ServiceResolver) -> Option<&'static str> {
     if let Some(redirect) = &resolver.redirect {
         if !redirect.datacenter.is_empty() {
             return Some("cross-datacenter resolver redirect");

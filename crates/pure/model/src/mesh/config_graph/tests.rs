@@ -27,7 +27,7 @@ impl Entries for TestEntries {
     }
 
     fn entries(&self, kind: &str) -> Vec<&ConfigEntry> {
-        let entries = self.entries.iter().filter(|((_, of, _), _)| of == kind);
+        let entries = self.entries.iter().filter(|((_, entry_kind, _), _)| entry_kind == kind);
         let entries: Vec<&ConfigEntry> = entries.map(|(_, entry)| entry).collect();
         self.reads.set(self.reads.get() + entries.len());
         entries

@@ -178,14 +178,14 @@ impl<E: Entries> Compiler<'_, E> {
     fn finish(mut self, start_node: Str, splits: &mut usize) -> Result<Chain, InvalidEntry> {
         let ServiceId { tenancy, name } = &self.request.service;
         let is_l7 = |node: &ChainNode| !matches!(node, ChainNode::Resolver { .. });
-        let is_advanced = self.nodes.values().any(is_l7);
-        if is_advanced {
+        let has_l7_nodes = self.nodes.values().any(is_l7);
+        if has_l7_nodes {
             let order = reverse_topological_order(&self.nodes, &start_node)?;
             flatten(&mut self.nodes, &order, splits)?;
             retain_reachable(&mut self.nodes, &start_node);
         }
         let mut protocol = self.protocol.unwrap_or_default();
-        if is_advanced && !is_http_like(&protocol) {
+        if has_l7_nodes && !is_http_like(&protocol) {
             return reject(format!(
                 "discovery chain {:?} uses a protocol {protocol:?} that does not permit advanced routing or splitting behavior",
                 &**name,

@@ -60,9 +60,10 @@ pub(super) fn flatten(
         for split in splits {
             match nodes.get(&split.next_node) {
                 Some(ChainNode::Splitter { splits: inner, .. }) => {
-                    let changes = header_modifier_count(split);
-                    let costs =
-                        inner.iter().map(|inner| 1 + changes + header_modifier_count(inner));
+                    let outer_modifier_count = header_modifier_count(split);
+                    let costs = inner
+                        .iter()
+                        .map(|inner| 1 + outer_modifier_count + header_modifier_count(inner));
                     *count += costs.sum::<usize>();
                     if *count > MAX_SPLITS {
                         return reject(format!(

@@ -33,13 +33,13 @@ pub(super) fn stale_data_notice(context: &ReportContext<'_>) -> Option<String> {
     if count == 0 {
         return None;
     }
-    let are = if count == 1 { "is" } else { "are" };
-    let it = if count == 1 { "it was" } else { "they were" };
+    let verb = if count == 1 { "is" } else { "are" };
+    let subject = if count == 1 { "it was" } else { "they were" };
     let age = context.freshness.map(|fresh| fresh.age_millis(context.now).cast_unsigned());
-    let when =
+    let as_of =
         age.map_or_else(|| "at the last contact".to_owned(), |age| format!("{} ago", Elapsed(age)));
     Some(format!(
-        "Until it reconnects, {} {are} served as {it} {when}: {}.",
+        "Until it reconnects, {} {verb} served as {subject} {as_of}: {}.",
         pluralize(count, "service"),
         join_names(names)
     ))
@@ -198,8 +198,8 @@ fn split_host_port(address: &str) -> (&str, &str) {
 }
 
 /// Formats a timestamp to the minute: `2026-12-20 15:57 UTC`.
-fn format_minute(at: Timestamp) -> String {
-    let text = at.to_string();
+fn format_minute(timestamp: Timestamp) -> String {
+    let text = timestamp.to_string();
     let part = |range| text.get(range).unwrap_or_default();
     format!("{} {} UTC", part(0..10), part(11..16))
 }

@@ -20,8 +20,8 @@ pub(super) fn render_healthy(context: &ReportContext<'_>) -> Report {
         (_, 0) => pluralize(imported, "service"),
         _ => format!("{}, {exported} exported to it", pluralize(imported, "service")),
     };
-    let all = [Some(counts), describe_freshness(context)];
-    let report = Report::new(all.into_iter().flatten().collect::<Vec<_>>().join(", "));
+    let summary_parts = [Some(counts), describe_freshness(context)];
+    let report = Report::new(summary_parts.into_iter().flatten().collect::<Vec<_>>().join(", "));
     let row = |service: &ServiceHealth| {
         let healthy = format!("{} of {} healthy", service.healthy, service.instances);
         let location = if service.dns.is_empty() { "exported" } else { &*service.dns };
@@ -124,14 +124,15 @@ fn render_unregistered_exports(
     let exported_names = exported_names(context);
     let suggestion = |service: &UnregisteredService| {
         let name = service.suggestion.clone()?;
-        let typed = exported_names.iter().find(|export| export.to_string() == *service.name)?;
-        Some(QualifiedName { namespace: typed.namespace.clone(), name })
+        let misspelled =
+            exported_names.iter().find(|export| export.to_string() == *service.name)?;
+        Some(QualifiedName { namespace: misspelled.namespace.clone(), name })
     };
-    let new = services
+    let corrected_names = services
         .iter()
         .filter_map(suggestion)
         .filter(|suggestion| !exported_names.contains(suggestion));
-    with_export_steps(report, new, context.peer, context)
+    with_export_steps(report, corrected_names, context.peer, context)
 }
 
 /// Returns the qualified names of the services exported to the peer. The display names in findings
@@ -163,8 +164,8 @@ fn with_export_steps(
 
 /// Formats a summary such as `1 of 3 exports has no service`.
 fn format_ratio(affected: usize, total: usize, noun: &str, missing: &str) -> String {
-    let has = if affected == 1 { "has" } else { "have" };
-    format!("{affected} of {total} {noun}s {has} no {missing}")
+    let verb = if affected == 1 { "has" } else { "have" };
+    format!("{affected} of {total} {noun}s {verb} no {missing}")
 }
 
 /// Returns one line per critical instance, with its failing checks.

@@ -79,11 +79,14 @@ pub(super) fn delete(
     Ok(Reply::Done)
 }
 
-pub(super) fn log_out(tx: &mut Transaction<'_>, secret: &str) -> Result<Reply, ApplyError> {
-    let key = tx.store.acl_token_ids.get(&Key::of(&[secret])).cloned();
+pub(super) fn log_out(
+    tx: &mut Transaction<'_>,
+    secret_fingerprint: &str,
+) -> Result<Reply, ApplyError> {
+    let key = tx.store.acl_token_ids.get(&Key::of(&[secret_fingerprint])).cloned();
     let token = key.as_deref().and_then(|key| tx.store.acl_tokens.get(key));
     // `acl_token_ids` also contains accessor IDs. An accessor ID must not be accepted as a secret.
-    let token = token.filter(|token| *fingerprint(token.secret_id.expose()) == *secret);
+    let token = token.filter(|token| *fingerprint(token.secret_id.expose()) == *secret_fingerprint);
     match (key.as_deref(), token) {
         (Some(key), Some(token)) if !token.is_expired(tx.now()) => {
             if token.auth_method.is_empty() {

@@ -70,7 +70,7 @@ impl SnapshotImport<'_> {
         let name = policy.name.clone();
         let result = self
             .write_at(modify, |tx| acl::apply(tx, &AclCommand::PolicyPut { policy, create: true }));
-        if self.check_imported(result, "policy", &name) {
+        if self.warn_unless_imported(result, "policy", &name) {
             set_create_index(&mut self.store.acl_policies, &key, create);
         }
         Ok(())
@@ -84,7 +84,7 @@ impl SnapshotImport<'_> {
         self.warn_about_grants(&role.grants, "role", &name);
         let result =
             self.write_at(modify, |tx| acl::apply(tx, &AclCommand::RolePut { role, create: true }));
-        if self.check_imported(result, "role", &name) {
+        if self.warn_unless_imported(result, "role", &name) {
             set_create_index(&mut self.store.acl_roles, &key, create);
         }
         Ok(())
@@ -103,7 +103,7 @@ impl SnapshotImport<'_> {
             self.warn(&warning);
         }
         let result = self.write_at(modify, |tx| acl::apply(tx, &AclCommand::AuthMethodPut(method)));
-        if self.check_imported(result, "auth method", &name) {
+        if self.warn_unless_imported(result, "auth method", &name) {
             set_create_index(&mut self.store.acl_auth_methods, &key, create);
         }
         Ok(())
@@ -119,7 +119,7 @@ impl SnapshotImport<'_> {
         let result = self.write_at(modify, |tx| {
             acl::apply(tx, &AclCommand::BindingRulePut { rule, create: true })
         });
-        if self.check_imported(result, "binding rule", &id) {
+        if self.warn_unless_imported(result, "binding rule", &id) {
             set_create_index(&mut self.store.acl_binding_rules, &key, create);
         }
         Ok(())
@@ -177,7 +177,7 @@ impl SnapshotImport<'_> {
         let result = self.write_at(number("ModifyIndex"), |tx| {
             acl::apply(tx, &AclCommand::TokenPut { token, create: true })
         });
-        if self.check_imported(result, "token", accessor) {
+        if self.warn_unless_imported(result, "token", accessor) {
             set_create_index(&mut self.store.acl_tokens, &key, number("CreateIndex"));
         }
         Ok(())
@@ -202,7 +202,7 @@ impl SnapshotImport<'_> {
         }
     }
 
-    fn check_imported(
+    fn warn_unless_imported(
         &mut self,
         result: Result<Reply, ApplyError>,
         type_name: &str,

@@ -25,7 +25,7 @@ impl SnapshotImport<'_> {
         } else if let Some(check) = non_nil("Check") {
             let mut fields = object_fields(check)?;
             if let Some(definition) = fields.get_mut("Definition") {
-                *definition = convert_definition(definition);
+                *definition = convert_check_definition(definition);
             }
             let check: HealthCheck = decode_row(fields)?;
             let (create, modify) = check.indexes();
@@ -68,9 +68,9 @@ impl SnapshotImport<'_> {
 }
 
 /// Converts a check definition to its API form: unset fields are omitted and durations are strings.
-fn convert_definition(stored: &Json) -> Json {
+fn convert_check_definition(stored: &Json) -> Json {
     let fields = stored.as_object().into_iter().flatten();
-    let set = fields.filter_map(|(name, value)| {
+    let non_empty_fields = fields.filter_map(|(name, value)| {
         let converted = match value {
             Json::Number(nanos)
                 if ["Interval", "Timeout", "TTL", "DeregisterCriticalServiceAfter"]
@@ -87,5 +87,5 @@ fn convert_definition(stored: &Json) -> Json {
         };
         Some((name.clone(), converted))
     });
-    Json::Object(set.collect())
+    Json::Object(non_empty_fields.collect())
 }

@@ -35,7 +35,7 @@ impl SnapshotImport<'_> {
             id: row.text(1).into(),
             name: row.text(2).into(),
             partition: default_name(),
-            deleted_at: row.has(4).then(|| {
+            deleted_at: row.has_field(4).then(|| {
                 let seconds = i64::try_from(deleted.number(1)).unwrap_or_default();
                 Timestamp(seconds.saturating_mul(1_000_000_000))
             }),

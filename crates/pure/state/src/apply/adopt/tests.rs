@@ -57,7 +57,7 @@ fn rows_keep_their_indexes_and_bytes() {
 }
 
 /// Builds a `state.bin` with a single record.
-fn state(kind: u8, row: &[u8]) -> Vec<u8> {
+fn encode_state(kind: u8, row: &[u8]) -> Vec<u8> {
     [b"\x81\xa9LastIndex\x01", &[kind][..], row].concat()
 }
 
@@ -65,7 +65,7 @@ fn state(kind: u8, row: &[u8]) -> Vec<u8> {
 #[test]
 fn skips_token_without_accessor() {
     let token = serde_json::json!({"SecretID": "anonymous", "Type": "client"});
-    let state = state(kinds::ACL_TOKEN, &rmp_serde::to_vec_named(&token).unwrap());
+    let state = encode_state(kinds::ACL_TOKEN, &rmp_serde::to_vec_named(&token).unwrap());
     let restored = import_consul_snapshot(1, &state).unwrap();
     assert!(restored.store.acl_token("anonymous", model::Timestamp(0)).is_none());
     let text = ": 1 legacy (pre-1.4) tokens without an accessor ID";
@@ -81,7 +81,7 @@ fn rejects_non_map_records() {
     // The msgpack encodings of a string, a number, an array and nil.
     for row in [&b"\xa1x"[..], b"\x07", b"\x90", b"\xc0"] {
         for kind in 0..=u8::MAX {
-            let adopted = import_consul_snapshot(1, &state(kind, row));
+            let adopted = import_consul_snapshot(1, &encode_state(kind, row));
             if [kinds::REGISTER, kinds::KEY, kinds::SESSION, kinds::ACL_TOKEN].contains(&kind) {
                 assert!(matches!(adopted, Err(ArchiveError::Damaged(_))), "{kind}: {adopted:?}");
             }

@@ -271,7 +271,7 @@ fn deleting_auth_method_deletes_its_rules_and_tokens() {
     apply_acl(&mut store, AclCommand::BindingRulePut { rule, create: true }).unwrap();
     put_token(&mut store, token("made", &[])).unwrap();
     let logout = |accessor: &str| AclCommand::Logout {
-        secret: model::acl::fingerprint(&format!("s{accessor}")),
+        secret_fingerprint: model::acl::fingerprint(&format!("s{accessor}")),
     };
     assert!(
         apply_acl(&mut store, logout("made")).unwrap_err().contains("wasn't created via login")

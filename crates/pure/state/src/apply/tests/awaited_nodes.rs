@@ -74,7 +74,7 @@ fn nodes(store: &Store) -> Vec<Str> {
     query_node_names(store, &query::NodeList { scope: Scope::default() })
 }
 
-fn awaited(store: &Store) -> Vec<Str> {
+fn awaited_node_names(store: &Store) -> Vec<Str> {
     query_node_names(store, &query::AwaitedNodes { partition: "default".into() })
 }
 
@@ -88,11 +88,11 @@ fn is_locked(store: &Store) -> bool {
 fn awaited_nodes_are_kept_until_grace_period_ends() {
     let mut store = restored_store(DEFAULT_NODE_GRACE_MS);
     assert_eq!(nodes(&store), ["One".into(), "outside".into(), "server".into(), Str::from("two")]);
-    assert_eq!(awaited(&store), ["One".into(), Str::from("two")]);
+    assert_eq!(awaited_node_names(&store), ["One".into(), Str::from("two")]);
     assert_eq!(crate::awaited_nodes::next_node_deadline(&store), Some(124 * HOUR));
 
     assert_eq!(apply_at(&mut store, 124 * HOUR - 1, Command::NodesExpire), Reply::Bool(false));
-    assert_eq!(awaited(&store).len(), 2);
+    assert_eq!(awaited_node_names(&store).len(), 2);
     assert!(crate::awaited_nodes::overdue_nodes(&store, 124 * HOUR - 1).is_empty());
     assert_eq!(
         crate::awaited_nodes::overdue_nodes(&store, 124 * HOUR),
@@ -103,7 +103,7 @@ fn awaited_nodes_are_kept_until_grace_period_ends() {
 
     assert_eq!(apply_at(&mut store, 124 * HOUR, Command::NodesExpire), Reply::Bool(false));
     assert_eq!(nodes(&store), ["outside".into(), Str::from("server")]);
-    assert!(awaited(&store).is_empty());
+    assert!(awaited_node_names(&store).is_empty());
     assert!(instances(&store, Scope::default(), "web").is_empty());
     assert!(!is_locked(&store), "the session should be invalidated with its node");
     assert_eq!(crate::awaited_nodes::next_node_deadline(&store), None);
@@ -140,10 +140,10 @@ fn joining_agent_ends_grace_period_regardless_of_node_id() {
         "checks": [{"Node": "one", "CheckID": "serfHealth", "Status": "critical"}],
     }});
     assert_eq!(apply_at(&mut store, 101 * HOUR, command(joined.clone())), Reply::Bool(true));
-    assert_eq!(awaited(&store).len(), 2, "the agent is not alive");
+    assert_eq!(awaited_node_names(&store).len(), 2, "the agent is not alive");
     joined["Register"]["checks"][0]["Status"] = "passing".into();
     assert_eq!(apply_at(&mut store, 101 * HOUR, command(joined)), Reply::Bool(true));
-    assert_eq!(awaited(&store), [Str::from("two")]);
+    assert_eq!(awaited_node_names(&store), [Str::from("two")]);
     apply_at(&mut store, 200 * HOUR, Command::NodesExpire);
     assert_eq!(nodes(&store), ["one".into(), "outside".into(), Str::from("server")]);
     assert_eq!(instances(&store, Scope::default(), "web").len(), 1);

@@ -132,11 +132,11 @@ fn oversized_stored_chain_loads_with_warning() {
 /// Writes `count` splitters that all reference the service `shared`. The discovery chain of each
 /// splitter counts as 9,000 nested splits.
 fn put_splitters_to_shared(store: &mut Store, count: usize) {
-    let inner = (0..10).map(|at| json!({"Weight": 10, "Service": format!("v{at}")}));
+    let inner = (0..10).map(|number| json!({"Weight": 10, "Service": format!("v{number}")}));
     let shared =
         json!({"Kind": "service-splitter", "Name": "shared", "Splits": inner.collect::<Value>()});
     assert_eq!(put(store, &shared), Reply::Bool(true));
-    let headers: Value = (0..899).map(|at| format!("x-{at}")).collect();
+    let headers: Value = (0..899).map(|number| format!("x-{number}")).collect();
     for number in 0..count {
         let split =
             json!({"Weight": 100, "Service": "shared", "RequestHeaders": {"Remove": headers}});
@@ -189,10 +189,10 @@ proptest! {
                 _ => put(&mut store, entry),
             };
             prop_assert!(store.config_index.is_current(&store.config));
-            prop_assert_eq!(store.config_index.of_kind(kind), store.config.entries(kind));
+            prop_assert_eq!(store.config_index.entries_of_kind(kind), store.config.entries(kind));
             for name in ["a", "B", "c"] {
                 let service = ServiceId { tenancy: Tenancy::default(), name: name.into() };
-                let found = store.config_index.leading_to(kind, &service);
+                let found = store.config_index.entries_referencing(kind, &service);
                 prop_assert_eq!(found, store.config.entries_referencing(kind, &service));
             }
             prop_assert_eq!(reconcile_gateway_status(&store.config, Timestamp(0)), []);

@@ -13,7 +13,10 @@ fn kv_op(verb: KvVerb, name: &str, value: &str, index: u64) -> TxnOperation {
     TxnOperation::Kv(verb, KvEntry { value: value.into(), ..entry })
 }
 
-fn txn(store: &mut Store, operations: Vec<TxnOperation>) -> Result<Vec<TxnResult>, Vec<TxnError>> {
+fn apply_txn(
+    store: &mut Store,
+    operations: Vec<TxnOperation>,
+) -> Result<Vec<TxnResult>, Vec<TxnError>> {
     match apply(store, Command::Txn(operations)).reply {
         Reply::Results(results) => Ok(results),
         Reply::Rejected(ApplyError::Txn(errors)) => Err(errors),
@@ -21,7 +24,7 @@ fn txn(store: &mut Store, operations: Vec<TxnOperation>) -> Result<Vec<TxnResult
     }
 }
 
-fn errors(outcome: Result<Vec<TxnResult>, Vec<TxnError>>) -> Vec<String> {
+fn error_messages(outcome: Result<Vec<TxnResult>, Vec<TxnError>>) -> Vec<String> {
     let errors = outcome.unwrap_err();
     errors.iter().map(|error| format!("{}: {}", error.op_index, error.what)).collect()
 }
@@ -40,7 +43,7 @@ fn summarize(results: &[TxnResult]) -> Vec<String> {
 #[test]
 fn operations_observe_earlier_operations() {
     let mut store = Store::default();
-    let results = txn(
+    let results = apply_txn(
         &mut store,
         vec![
             kv_op(KvVerb::Set, "a/1", "one", 0),
@@ -62,7 +65,7 @@ fn operations_observe_earlier_operations() {
 fn failure_rolls_back_and_reports_every_error() {
     let mut store = Store::default();
     apply(&mut store, kv_put("a", "old"));
-    let outcome = txn(
+    let outcome = apply_txn(
         &mut store,
         vec![
             kv_op(KvVerb::Set, "a", "new", 0),
@@ -74,7 +77,7 @@ fn failure_rolls_back_and_reports_every_error() {
         ],
     );
     assert_eq!(
-        errors(outcome),
+        error_messages(outcome),
         [
             "1: failed to set key \"a\", index is stale",
             "2: key \"nothing\" doesn't exist",
@@ -106,15 +109,15 @@ fn nodes_instances_and_checks_are_written_together() {
         check.service_id = "web-1".into();
         TxnOperation::Check(verb, Box::new(HealthCheck { modify_index: index, ..check }))
     };
-    let missing = txn(&mut store, vec![service_op(Set, 0)]);
-    assert_eq!(errors(missing), ["0: Missing node registration"]);
+    let missing = apply_txn(&mut store, vec![service_op(Set, 0)]);
+    assert_eq!(error_messages(missing), ["0: Missing node registration"]);
     let written =
-        txn(&mut store, vec![node_op(Set, 0), service_op(Cas, 0), check_op(Set, 0)]).unwrap();
+        apply_txn(&mut store, vec![node_op(Set, 0), service_op(Cas, 0), check_op(Set, 0)]).unwrap();
     assert_eq!(summarize(&written), ["node n", "service web-1", "check web-1:http"]);
     let index = store.index();
     let stale = vec![node_op(Cas, 1), service_op(Cas, 0), check_op(DeleteCas, 1)];
     assert_eq!(
-        errors(txn(&mut store, stale)),
+        error_messages(apply_txn(&mut store, stale)),
         [
             "0: failed to set node \"n\", index is stale",
             "1: failed to set service \"web-1\" on node \"n\", index is stale",
@@ -125,7 +128,7 @@ fn nodes_instances_and_checks_are_written_together() {
     assert_eq!(summarize(&store.read_txn(&read).unwrap()), summarize(&written));
     let deletes =
         vec![check_op(DeleteCas, index), service_op(Delete, 0), node_op(DeleteCas, index)];
-    assert_eq!(txn(&mut store, deletes), Ok(Vec::new()));
+    assert_eq!(apply_txn(&mut store, deletes), Ok(Vec::new()));
     assert_eq!(store.read_txn(&read).unwrap_err().len(), 3);
 }
 
@@ -159,7 +162,7 @@ fn result_size_is_bounded() {
         "one operation may read as much as a standalone request"
     );
     assert_eq!(store.read_txn(&read("all/1", 6)).unwrap().len(), 6);
-    let rejected = errors(txn(&mut store, read("all/1", 128)));
+    let rejected = error_messages(apply_txn(&mut store, read("all/1", 128)));
     let text = "6: the transaction results exceed 16 MiB, not counting the largest operation; read \
          large key trees in separate requests";
     assert_eq!(rejected, [text]);

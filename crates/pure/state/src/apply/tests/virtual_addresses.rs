@@ -35,14 +35,14 @@ fn deregister(node_name: &str, id: &str) -> Command {
     })
 }
 
-fn entry(json: &serde_json::Value) -> Command {
+fn put_entry_command(json: &serde_json::Value) -> Command {
     let mut entry = ConfigEntry::decode(json).unwrap();
     entry.set_tenancy(&Tenancy::default());
     entry.normalize().unwrap();
     Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None }
 }
 
-fn delete_entry(kind: &str, name: &str) -> Command {
+fn delete_entry_command(kind: &str, name: &str) -> Command {
     let (kind, name) = (kind.into(), name.into());
     Command::ConfigDelete { tenancy: Tenancy::default(), kind, name, cas: None }
 }
@@ -108,15 +108,15 @@ fn changing_proxy_destination_frees_old_address() {
 #[test]
 fn config_entry_allocates_address() {
     let mut store = current_store();
-    apply(&mut store, entry(&json!({"Kind": "service-resolver", "Name": "web"})));
-    apply(&mut store, entry(&json!({"Kind": "service-defaults", "Name": "web"})));
+    apply(&mut store, put_entry_command(&json!({"Kind": "service-resolver", "Name": "web"})));
+    apply(&mut store, put_entry_command(&json!({"Kind": "service-defaults", "Name": "web"})));
     let all = json!({"Kind": "service-intentions", "Name": "*",
         "Sources": [{"Name": "a", "Action": "allow"}]});
-    apply(&mut store, entry(&all));
+    apply(&mut store, put_entry_command(&all));
     assert_eq!((last_octet(&store, "web"), last_octet(&store, "*")), (Some(1), None));
-    apply(&mut store, delete_entry("service-resolver", "web"));
+    apply(&mut store, delete_entry_command("service-resolver", "web"));
     assert_eq!(last_octet(&store, "web"), Some(1));
-    apply(&mut store, delete_entry("service-defaults", "web"));
+    apply(&mut store, delete_entry_command("service-defaults", "web"));
     assert_eq!(last_octet(&store, "web"), None);
 }
 
@@ -130,7 +130,9 @@ fn terminating_gateway_is_tagged_with_linked_addresses() {
     apply(&mut store, gateway);
     let links = |names: &[&str]| {
         let services: Vec<_> = names.iter().map(|name| json!({"Name": name})).collect();
-        entry(&json!({"Kind": "terminating-gateway", "Name": "out", "Services": services}))
+        put_entry_command(
+            &json!({"Kind": "terminating-gateway", "Name": "out", "Services": services}),
+        )
     };
     apply(&mut store, links(&["db", "mail", "*"]));
     let tags = |store: &Store| -> Vec<String> {
@@ -143,7 +145,7 @@ fn terminating_gateway_is_tagged_with_linked_addresses() {
     apply(&mut store, links(&["mail"]));
     assert_eq!(tags(&store), ["consul-virtual:mail 240.0.0.2:0"]);
     assert_eq!((last_octet(&store, "db"), last_octet(&store, "mail")), (None, Some(2)));
-    apply(&mut store, delete_entry("terminating-gateway", "out"));
+    apply(&mut store, delete_entry_command("terminating-gateway", "out"));
     assert_eq!((tags(&store), last_octet(&store, "mail")), (Vec::new(), None));
 }
 
@@ -163,7 +165,7 @@ fn raising_apply_version_allocates_missing_addresses() {
         "stored tagged addresses are unchanged"
     );
     apply(&mut store, register_proxy("n1", "web"));
-    apply(&mut store, entry(&json!({"Kind": "service-resolver", "Name": "db"})));
+    apply(&mut store, put_entry_command(&json!({"Kind": "service-resolver", "Name": "db"})));
     assert_eq!(
         (last_octet(&store, "web"), virtual_tagged_addresses(&store, "web-proxy")),
         (None, Vec::new())
@@ -183,7 +185,7 @@ fn raising_apply_version_allocates_missing_addresses() {
 fn manual_address_belongs_to_one_service() {
     let mut store = current_store();
     for name in ["one", "two"] {
-        apply(&mut store, entry(&json!({"Kind": "service-resolver", "Name": name})));
+        apply(&mut store, put_entry_command(&json!({"Kind": "service-resolver", "Name": name})));
     }
     let assign = |store: &mut Store, service: &str, addresses: &[&str]| {
         let addresses: Vec<Str> = addresses.iter().map(|address| Str::from(*address)).collect();

@@ -14,11 +14,11 @@ pub(super) fn parse(text: &str) -> Result<Document, HclError> {
     let cursor = Cursor::new(text);
     let mut parser = Parser { position: cursor.position(), cursor, document: Document::default() };
     // Skip the opening brace, which the caller has already checked for.
-    parser.next()?;
-    let items = flattened(parser.parse_object(1)?);
+    parser.next_token()?;
+    let items = flatten_items(parser.parse_object(1)?);
     parser.skip_whitespace();
     if parser.cursor.peek().is_some() {
-        parser.note_skipped("text after the end of the outermost object is ignored");
+        parser.record_skipped("text after the end of the outermost object is ignored");
     }
     Ok(Document { items, ..parser.document })
 }
@@ -48,12 +48,11 @@ impl Parser<'_> {
         let mut items = Vec::new();
         while let Some(item) = self.parse_member(depth)? {
             items.push(item);
-            match self.next()? {
+            match self.next_token()? {
                 Token::Punctuation(',') => continue,
                 Token::Punctuation('}') => {}
-                _ => {
-                    self.note_skipped("missing comma or '}'; the object is treated as ending here")
-                }
+                _ => self
+                    .record_skipped("missing comma or '}'; the object is treated as ending here"),
             }
             break;
         }
@@ -68,7 +67,7 @@ impl Parser<'_> {
         let mut keys = Vec::new();
         let mut position = self.position;
         loop {
-            match self.next()? {
+            match self.next_token()? {
                 Token::String(_) if keys.len() == MAX_KEYS => {
                     return Err(too_many_keys_error(position));
                 }
@@ -81,13 +80,13 @@ impl Parser<'_> {
                 Token::Punctuation(':') if !keys.is_empty() => break,
                 Token::Punctuation('}') if keys.is_empty() => return Ok(None),
                 Token::Punctuation('}') | Token::End => {
-                    self.note_skipped(INCOMPLETE_MEMBER);
+                    self.record_skipped(INCOMPLETE_MEMBER);
                     return Ok(None);
                 }
                 _ => return Err(self.position.error("expected a key in quotes")),
             }
         }
-        let value = match self.next()? {
+        let value = match self.next_token()? {
             Token::String(text) => Some(Node::Text(text)),
             Token::Null => Some(Node::Text(String::new())),
             Token::Number(number) => Some(number),
@@ -98,7 +97,7 @@ impl Parser<'_> {
             Token::Punctuation(_) => return Err(self.position.error("expected a value")),
         };
         if value.is_none() {
-            self.note_skipped(INCOMPLETE_MEMBER);
+            self.record_skipped(INCOMPLETE_MEMBER);
         }
         Ok(value.map(|value| Item { keys, value, position }))
     }
@@ -108,7 +107,7 @@ impl Parser<'_> {
     fn parse_list(&mut self, depth: usize) -> Result<Option<Node>, HclError> {
         let mut list = Vec::new();
         loop {
-            match self.next()? {
+            match self.next_token()? {
                 Token::String(text) => list.push(Node::Text(text)),
                 Token::Number(number) => list.push(number),
                 Token::Punctuation('{') => list.push(Node::Block(self.parse_object(depth + 1)?)),
@@ -116,7 +115,7 @@ impl Parser<'_> {
                 // `]` ends the outermost list.
                 Token::Bool | Token::Punctuation(',' | '[') => {}
                 Token::Null => {
-                    self.document.note_defect(self.position, "null in a list: remove it")
+                    self.document.record_defect(self.position, "null in a list: remove it")
                 }
                 Token::Punctuation(']') => return Ok(Some(Node::List(list))),
                 Token::Punctuation('}') => return Ok(None),
@@ -127,7 +126,7 @@ impl Parser<'_> {
         }
     }
 
-    fn note_skipped(&mut self, message: &str) {
+    fn record_skipped(&mut self, message: &str) {
         let position = self.position;
         self.document.skipped.get_or_insert_with(|| position.error(message));
     }
@@ -137,7 +136,7 @@ impl Parser<'_> {
         self.position = self.cursor.position();
     }
 
-    fn next(&mut self) -> Result<Token, HclError> {
+    fn next_token(&mut self) -> Result<Token, HclError> {
         self.skip_whitespace();
         let Some(first) = self.cursor.peek() else { return Ok(Token::End) };
         if crate::hcl::number::starts_with_number(self.cursor.rest()) {
@@ -164,8 +163,9 @@ impl Parser<'_> {
         let is_valid = match is_integer {
             true => !digits.starts_with('0') || (digits == "0" && self.cursor.peek().is_some()),
             false => {
-                let is_split = text.starts_with('.') && text.contains(['e', 'E']);
-                !is_split && text.parse::<f64>().is_ok()
+                let has_leading_dot_and_exponent =
+                    text.starts_with('.') && text.contains(['e', 'E']);
+                !has_leading_dot_and_exponent && text.parse::<f64>().is_ok()
             }
         };
         match (is_valid, is_integer) {
@@ -196,7 +196,7 @@ impl Parser<'_> {
     fn unescape(&mut self, position: Position, bytes: &mut Vec<u8>) -> Result<(), HclError> {
         const UNSUPPORTED_ESCAPE: &str = "use the literal character instead of this escape";
         if self.cursor.eat('/') {
-            self.document.note_extension(position, UNSUPPORTED_ESCAPE);
+            self.document.record_extension(position, UNSUPPORTED_ESCAPE);
             bytes.push(b'/');
             return Ok(());
         }
@@ -206,7 +206,7 @@ impl Parser<'_> {
                 return Ok(());
             }
             Some(Escaped::CodePoint(high @ 0xD800..0xDC00)) if self.cursor.eat('\\') => {
-                self.document.note_extension(position, UNSUPPORTED_ESCAPE);
+                self.document.record_extension(position, UNSUPPORTED_ESCAPE);
                 match self.scan_escape() {
                     Some(Escaped::CodePoint(low @ 0xDC00..0xE000)) => {
                         char::from_u32(0x1_0000 + ((high - 0xD800) << 10) + (low - 0xDC00))
@@ -230,28 +230,28 @@ impl Parser<'_> {
 
 /// Flattens JSON into HCL's block structure. The keys of an object that contains only objects
 /// become labels, and a list of objects becomes one item per object.
-fn flattened(items: Vec<Item>) -> Vec<Item> {
+fn flatten_items(items: Vec<Item>) -> Vec<Item> {
     let mut flat = Vec::with_capacity(items.len());
-    items.into_iter().for_each(|item| flatten(item, &mut flat));
+    items.into_iter().for_each(|item| flatten_item(item, &mut flat));
     flat
 }
 
-fn flatten(Item { keys, value, position }: Item, flat: &mut Vec<Item>) {
+fn flatten_item(Item { keys, value, position }: Item, flat: &mut Vec<Item>) {
     let are_labels = |inner: &[Item]| {
         keys.len() < MAX_KEYS && !inner.is_empty() && inner.iter().all(|item| item.value.is_block())
     };
     match value {
         Node::Block(inner) if are_labels(&inner) => {
             for item in inner {
-                flatten(Item { keys: [&keys[..], &item.keys[..]].concat(), ..item }, flat);
+                flatten_item(Item { keys: [&keys[..], &item.keys[..]].concat(), ..item }, flat);
             }
         }
         Node::Block(inner) => {
-            flat.push(Item { keys, value: Node::Block(flattened(inner)), position });
+            flat.push(Item { keys, value: Node::Block(flatten_items(inner)), position });
         }
         Node::List(list) if !list.is_empty() && list.iter().all(Node::is_block) => {
             for value in list {
-                flatten(Item { keys: keys.clone(), value, position }, flat);
+                flatten_item(Item { keys: keys.clone(), value, position }, flat);
             }
         }
         value => flat.push(Item { keys, value, position }),

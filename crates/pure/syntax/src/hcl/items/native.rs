@@ -21,7 +21,7 @@ pub(super) fn parse(text: &str) -> Result<Document, HclError> {
     if text.contains(RESERVED_CHARS) {
         let mut cursor = Cursor::new(text);
         cursor.take_while(|c| !RESERVED_CHARS.contains(&c));
-        document.note_defect(cursor.position(), "illegal char: write it as a \\u escape");
+        document.record_defect(cursor.position(), "illegal char: write it as a \\u escape");
     }
     Ok(document)
 }
@@ -52,7 +52,7 @@ impl Parser<'_> {
             let first =
                 if opening.kind == Kind::Assign { self.lexer.next()? } else { opening.clone() };
             if first.kind == Kind::EndOfFile {
-                self.document.note_defect(first.position, "value expected after '=', got: EOF");
+                self.document.record_defect(first.position, "value expected after '=', got: EOF");
                 return Ok(items);
             }
             // Keys are compared as written: `a`, `A` and `"a"` are distinct.
@@ -60,7 +60,7 @@ impl Parser<'_> {
                 if matches!(first.kind, Kind::LeftBrace | Kind::LeftBracket) {
                     // A repeated object or list is merged with the earlier value, so it is
                     // accepted. A repeated scalar would hide the earlier value, so it is an error.
-                    self.document.note_extension(position, format!("assign {key:?} only once"));
+                    self.document.record_extension(position, format!("assign {key:?} only once"));
                 } else {
                     let Position { line, column } = position;
                     let error = position.error(format!(
@@ -96,7 +96,7 @@ impl Parser<'_> {
             Kind::Integer(_) => Ok(Node::Text(text.to_owned())),
             Kind::Float(_) if text.starts_with('.') && text.contains(['e', 'E']) => {
                 self.document
-                    .note_defect(position, "illegal number: add a 0 before the decimal point");
+                    .record_defect(position, "illegal number: add a 0 before the decimal point");
                 Ok(Node::Other)
             }
             Kind::Bool(_) | Kind::Float(_) => Ok(Node::Other),
@@ -120,7 +120,7 @@ impl Parser<'_> {
             ));
         }
         if text.as_bytes().as_ptr_range().end == self.text.as_bytes().as_ptr_range().end {
-            self.document.note_defect(
+            self.document.record_defect(
                 position,
                 "heredoc not terminated: add a newline after the closing marker",
             );

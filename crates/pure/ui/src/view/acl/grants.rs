@@ -77,7 +77,7 @@ impl GrantFields {
             word: None,
             choices: template_choices(template_flag, &grants.templated_policies),
         });
-        let chosen = |flag: &str, name: String, word: &str, json_element: String| Choice {
+        let selected = |flag: &str, name: String, word: &str, json_element: String| Choice {
             id: element_id("of", &[flag, word]),
             name,
             flag: format!("{flag} {}", quoted(word)),
@@ -86,7 +86,7 @@ impl GrantFields {
         };
         let services = grants.service_identities.iter().map(|item| {
             let word = flag_with_datacenters(&item.service_name, &item.datacenters);
-            chosen("-service-identity", service_identity_label(item), &word, to_json(item))
+            selected("-service-identity", service_identity_label(item), &word, to_json(item))
         });
         groups.push(CheckboxGroup {
             title: "Service identities",
@@ -100,7 +100,7 @@ impl GrantFields {
         });
         let nodes = grants.node_identities.iter().map(|item| {
             let word = format!("{}:{}", item.node_name, item.datacenter);
-            chosen("-node-identity", node_identity_label(item), &word, to_json(item))
+            selected("-node-identity", node_identity_label(item), &word, to_json(item))
         });
         let datacenter = &*context.shell.datacenter;
         groups.push(CheckboxGroup {
@@ -139,7 +139,7 @@ fn link_group(title: &'static str, flag: &str, all: &[Link], linked: &[Link]) ->
 }
 
 /// Lists the selected templated policies, followed by the other templates that take no variables.
-fn template_choices(flag: &str, chosen: &[TemplatedPolicy]) -> Vec<Choice> {
+fn template_choices(flag: &str, selected: &[TemplatedPolicy]) -> Vec<Choice> {
     let choice = |policy: &TemplatedPolicy, is_chosen| {
         let variable = policy.template_variables.as_ref().filter(|item| !item.name.is_empty());
         let variable =
@@ -159,8 +159,8 @@ fn template_choices(flag: &str, chosen: &[TemplatedPolicy]) -> Vec<Choice> {
     let without_name = TEMPLATES.iter().filter(|template| template.schema().is_empty());
     let others = without_name
         .map(|template| TemplatedPolicy::new(template.name, None))
-        .filter(|other| chosen.iter().all(|item| item.template_name != other.template_name));
-    let mut choices: Vec<Choice> = chosen.iter().map(|policy| choice(policy, true)).collect();
+        .filter(|other| selected.iter().all(|item| item.template_name != other.template_name));
+    let mut choices: Vec<Choice> = selected.iter().map(|policy| choice(policy, true)).collect();
     choices.extend(others.map(|policy| choice(&policy, false)));
     choices
 }

@@ -150,8 +150,9 @@ fn delete_url(context: &RenderContext<'_>, kind: AclKind, id: &str) -> String {
 
 fn token(context: &RenderContext<'_>, token: &TokenRow) -> Row {
     let id = &*token.accessor;
-    let expires =
-        token.expires_at.map_or_else(String::new, |end| format_to_minute(&end.to_string()));
+    let expires = token
+        .expires_at
+        .map_or_else(String::new, |expires_at| format_to_minute(&expires_at.to_string()));
     let cells = vec![id.to_owned(), expires, summary(&token.grants, &token.roles)];
     let (row, menu) = row(context, AclKind::Tokens, id, token.name(), cells);
     let clone_url = list_url(context, AclKind::Tokens) + &Dialog::Clone(id.into()).query();

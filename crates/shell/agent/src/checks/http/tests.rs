@@ -22,7 +22,7 @@ async fn serve(responses: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
         for response in responses {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut request = String::new();
-            while !is_complete(&request) {
+            while !is_request_complete(&request) {
                 let mut buffer = [0; 4096];
                 let count = stream.read(&mut buffer).await.unwrap();
                 assert_ne!(count, 0, "the request ended early: {request}");
@@ -36,7 +36,7 @@ async fn serve(responses: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
     (address, task)
 }
 
-fn is_complete(request: &str) -> bool {
+fn is_request_complete(request: &str) -> bool {
     let Some((head, body)) = request.split_once("\r\n\r\n") else { return false };
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
     body.len() >= length.map_or(0, |length| length.parse().unwrap())

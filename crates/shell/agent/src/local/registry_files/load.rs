@@ -8,7 +8,7 @@ use std::{
 
 use model::agent::ScopedId;
 
-use super::{RegistryFiles, StoreError, TEMP_EXTENSION, error, file_name, remove};
+use super::{RegistryFiles, StoreError, TEMP_EXTENSION, file_name, remove_if_exists, store_error};
 use crate::local::stored::{DecodeError, StoredCheck, StoredService, StoredState};
 
 /// The services, checks and TTL states loaded from the data directory.
@@ -64,7 +64,7 @@ impl RegistryFiles {
         let decode = |bytes: &[u8]| Ok(serde_json::from_slice::<StoredState>(bytes)?);
         for (path, state) in read_all(&self.states, decode, &mut damaged)? {
             if state.expires <= now {
-                remove(&path)?;
+                remove_if_exists(&path)?;
             } else if self.normalize_name(&path, &self.states.join(file_name(&state.id())))? {
                 loaded.states.insert(state.id(), state);
             }
@@ -80,10 +80,10 @@ impl RegistryFiles {
             return Ok(true);
         }
         if canonical.exists() {
-            remove(path)?;
+            remove_if_exists(path)?;
             return Ok(false);
         }
-        fs::rename(path, canonical).map_err(|reason| error("rename", path, reason))?;
+        fs::rename(path, canonical).map_err(|reason| store_error("rename", path, reason))?;
         Ok(true)
     }
 }
@@ -93,7 +93,7 @@ fn read_all<T>(
     decode: impl Fn(&[u8]) -> Result<T, DecodeError>,
     damaged: &mut Vec<DamagedFile>,
 ) -> Result<Vec<(PathBuf, T)>, StoreError> {
-    let list_error = |reason| error("list", directory, reason);
+    let list_error = |reason| store_error("list", directory, reason);
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory).map_err(list_error)? {
         let entry = entry.map_err(list_error)?;
@@ -106,7 +106,7 @@ fn read_all<T>(
     let mut read = Vec::new();
     for path in paths {
         if path.extension().is_some_and(|extension| extension == TEMP_EXTENSION) {
-            remove(&path)?;
+            remove_if_exists(&path)?;
             continue;
         }
         match fs::read(&path).map_err(DecodeError::from).and_then(|bytes| decode(&bytes)) {

@@ -52,7 +52,7 @@ impl SinkWriter {
         let mut file = LogFile::open(sink.file.clone())?;
         // Ignore read errors, because the agent may have permission to write the file but not to
         // read it.
-        let tail = unterminated_line(&sink.file.path).unwrap_or_default();
+        let tail = read_unterminated_line(&sink.file.path).unwrap_or_default();
         // Remove the unterminated last line only if it is an incomplete JSON object. Any other
         // content is kept and terminated with a newline.
         let is_partial = serde_json::from_slice::<serde::de::IgnoredAny>(&tail).is_err();
@@ -107,7 +107,7 @@ impl SinkWriter {
         while *written < bytes.len() {
             match self.output.write(&bytes[*written..]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(more) => *written += more,
+                Ok(count) => *written += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
@@ -117,7 +117,7 @@ impl SinkWriter {
 }
 
 /// Returns the bytes after the last newline of a regular file.
-fn unterminated_line(path: &Path) -> io::Result<Vec<u8>> {
+fn read_unterminated_line(path: &Path) -> io::Result<Vec<u8>> {
     let metadata = path.metadata()?;
     if !metadata.is_file() {
         return Ok(Vec::new());

@@ -84,7 +84,7 @@ impl Worker {
                         self.handle_packet(packet, &client);
                     }
                 }
-                Err(error) if is_idle(&error) => {}
+                Err(error) if is_timeout_or_interrupt(&error) => {}
                 Err(error) => {
                     tracing::warn!(%error, "failed to receive a DNS query");
                     // Blocking is fine here: the thread serves only this socket.
@@ -141,7 +141,7 @@ fn send(socket: &DatagramSocket, reply: &[u8], client: &Client) {
 }
 
 /// Returns `true` if the error only means that no packet arrived.
-fn is_idle(error: &io::Error) -> bool {
+fn is_timeout_or_interrupt(error: &io::Error) -> bool {
     use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
     matches!(error.kind(), Interrupted | TimedOut | WouldBlock)
 }

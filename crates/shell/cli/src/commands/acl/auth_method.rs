@@ -5,7 +5,7 @@ use syntax::duration::GoDuration;
 
 use super::fields::{FieldWriter, text};
 use super::json::AUTH_METHOD as KIND;
-use super::read::entry_with_heading;
+use super::read::format_entry_with_heading;
 use super::style::OutputFlags;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::{Client, ClientError};
@@ -41,7 +41,7 @@ pub(super) fn format_auth_method(method: &Value, meta: bool) -> String {
 
 /// Formats an auth method as a list entry.
 pub(super) fn format_list_entry(method: &Value, meta: bool) -> String {
-    entry_with_heading(text(method, "Name"), |lines| {
+    format_entry_with_heading(text(method, "Name"), |lines| {
         lines.field("Type", text(method, "Type"));
         lines.write_tenancy(method);
         lines.field_if_set("DisplayName", text(method, "DisplayName"));
@@ -53,8 +53,11 @@ pub(super) fn format_list_entry(method: &Value, meta: bool) -> String {
 }
 
 /// Fetches an auth method by name.
-pub(super) async fn find(client: &Client, name: &str) -> Result<Option<Value>, ClientError> {
-    let found = client.get(&format!("/v1/acl/auth-method/{name}")).find().await?;
+pub(super) async fn fetch_by_name(
+    client: &Client,
+    name: &str,
+) -> Result<Option<Value>, ClientError> {
+    let found = client.get(&format!("/v1/acl/auth-method/{name}")).send_optional().await?;
     found.map(|found| found.value()).transpose()
 }
 
@@ -224,7 +227,7 @@ impl Subcommand for AuthMethodUpdate {
             return Err(Failure::new(text));
         }
         let client = call.client(&self.http)?;
-        let current = find(&client, name).await;
+        let current = fetch_by_name(&client, name).await;
         let current = current.context("Error when retrieving current auth method")?;
         let not_found = || Failure::new(format!("Auth method not found with name {name:?}"));
         let mut body = current.ok_or_else(not_found)?;

@@ -8,7 +8,7 @@ use syntax::decoder::is_spelling_of;
 use super::fields::{FieldWriter, text};
 use super::json::BINDING_RULE as KIND;
 use super::lookup::BINDING_RULE_KIND;
-use super::read::entry_with_heading;
+use super::read::format_entry_with_heading;
 use super::style::OutputFlags;
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -30,7 +30,7 @@ pub(super) fn format_binding_rule(rule: &Value, meta: bool) -> String {
 
 /// Formats a binding rule as a list entry.
 pub(super) fn format_list_entry(rule: &Value, meta: bool) -> String {
-    entry_with_heading(text(rule, "ID"), |lines| write_details(lines, rule, meta))
+    format_entry_with_heading(text(rule, "ID"), |lines| write_details(lines, rule, meta))
 }
 
 fn write_details(lines: &mut FieldWriter, rule: &Value, meta: bool) {
@@ -50,12 +50,12 @@ fn write_details(lines: &mut FieldWriter, rule: &Value, meta: bool) {
 }
 
 /// Fetches a binding rule by ID or unique ID prefix.
-pub(super) async fn find(client: &Client, id_prefix: &str) -> Result<Value, Failure> {
+pub(super) async fn fetch_by_id_prefix(client: &Client, id_prefix: &str) -> Result<Value, Failure> {
     let id = BINDING_RULE_KIND
         .id(client, id_prefix)
         .await
         .context("Error determining binding rule ID")?;
-    let found = client.get(&format!("{}/{id}", BINDING_RULE_KIND.item_path)).find().await;
+    let found = client.get(&format!("{}/{id}", BINDING_RULE_KIND.item_path)).send_optional().await;
     let found = found.and_then(|found| found.map(|found| found.value()).transpose());
     let found = found.context(&format!("Error reading binding rule {id:?}"))?;
     found.ok_or_else(|| Failure::new(format!("Binding rule not found with ID {id:?}")))
@@ -207,7 +207,7 @@ impl Subcommand for BindingRuleUpdate {
             return Err(Failure::new(text));
         }
         let client = call.client(&self.http)?;
-        let mut body = find(&client, &self.id).await?;
+        let mut body = fetch_by_id_prefix(&client, &self.id).await?;
         let id = text(&body, "ID").to_owned();
         if self.no_merge {
             if self.fields.name.is_empty() {

@@ -119,14 +119,16 @@ pub(super) fn template_name_variable(policy: &Value) -> &str {
 }
 
 /// Returns an object's datacenters as a comma-separated list.
-pub(super) fn datacenters(value: &Value) -> String {
+pub(super) fn format_datacenters(value: &Value) -> String {
     let names = value["Datacenters"].as_array().into_iter().flatten();
     names.filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
 }
 
-/// Like [`datacenters`], but returns `all` for an empty list.
+/// Like [`format_datacenters`], but returns `all` for an empty list.
 pub(super) fn datacenters_or_all(value: &Value) -> String {
-    Some(datacenters(value)).filter(|names| !names.is_empty()).unwrap_or_else(|| "all".to_owned())
+    Some(format_datacenters(value))
+        .filter(|names| !names.is_empty())
+        .unwrap_or_else(|| "all".to_owned())
 }
 
 /// Formats a timestamp like Go's `Time.String`. Unparsable input is returned unchanged.

@@ -88,7 +88,7 @@ impl TemplateFlags {
         environment: &Environment,
         variables: &[String],
     ) -> Result<Vec<Value>, Failure> {
-        templates::read(environment, &self.name, &self.file, variables)
+        templates::load_policies(environment, &self.name, &self.file, variables)
     }
 }
 

@@ -75,7 +75,7 @@ impl ObjectKind {
         name: &str,
     ) -> Result<Option<Value>, ClientError> {
         let path = format!("{}/name/{name}", self.item_path);
-        client.get(&path).find().await?.map(|found| found.value()).transpose()
+        client.get(&path).send_optional().await?.map(|found| found.value()).transpose()
     }
 
     /// Returns the full ID of the object selected by `-id` or `-name`.

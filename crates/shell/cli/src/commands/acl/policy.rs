@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::fields::{FieldWriter, datacenters, text};
+use super::fields::{FieldWriter, format_datacenters, text};
 use super::json::POLICY as KIND;
 use super::lookup::POLICY_KIND;
-use super::read::entry_with_heading;
+use super::read::format_entry_with_heading;
 use super::style::OutputFlags;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -28,7 +28,7 @@ pub(super) fn format_policy(policy: &Value, meta: bool) -> String {
     lines.field("Name", text(policy, "Name"));
     lines.write_tenancy(policy);
     lines.field("Description", text(policy, "Description"));
-    lines.field("Datacenters", &datacenters(policy));
+    lines.field("Datacenters", &format_datacenters(policy));
     if meta {
         lines.write_meta(policy);
     }
@@ -38,11 +38,11 @@ pub(super) fn format_policy(policy: &Value, meta: bool) -> String {
 
 /// Formats a policy as a list entry.
 pub(super) fn format_list_entry(policy: &Value, meta: bool) -> String {
-    entry_with_heading(text(policy, "Name"), |lines| {
+    format_entry_with_heading(text(policy, "Name"), |lines| {
         lines.field("ID", text(policy, "ID"));
         lines.write_tenancy(policy);
         lines.field("Description", text(policy, "Description"));
-        lines.field("Datacenters", &datacenters(policy));
+        lines.field("Datacenters", &format_datacenters(policy));
         if meta {
             lines.write_meta(policy);
         }

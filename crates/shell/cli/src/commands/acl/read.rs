@@ -95,7 +95,7 @@ impl Subcommand for BindingRuleList {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        let rows = client.get(BINDING_RULE_KIND.list_path).query_opt("authmethod", &self.method);
+        let rows = client.get(BINDING_RULE_KIND.list_path).query_if_set("authmethod", &self.method);
         let rows = rows.fetch::<Value>().await;
         let rows = rows.context("Failed to retrieve the binding rule list")?;
         self.style.render(&rows, json::BINDING_RULE, |rows, meta| {
@@ -187,7 +187,7 @@ impl Subcommand for AuthMethodRead {
             return Err(Failure::new("Must specify the -name parameter"));
         }
         let client = call.client(&self.http)?;
-        let found = auth_method::find(&client, name).await;
+        let found = auth_method::fetch_by_name(&client, name).await;
         let found = found.context(&format!("Error reading auth method {name:?}"))?;
         let not_found = || Failure::new(format!("Auth method not found with name {name:?}"));
         self.style.render(
@@ -228,13 +228,16 @@ impl Subcommand for BindingRuleRead {
             return Err(Failure::new("Must specify the -id parameter."));
         }
         let client = call.client(&self.http)?;
-        let found = binding_rule::find(&client, &self.id).await?;
+        let found = binding_rule::fetch_by_id_prefix(&client, &self.id).await?;
         self.style.render(&found, json::BINDING_RULE, binding_rule::format_binding_rule)
     }
 }
 
 /// Formats a list entry: a heading followed by indented fields.
-pub(super) fn entry_with_heading(heading: &str, fields: impl FnOnce(&mut FieldWriter)) -> String {
+pub(super) fn format_entry_with_heading(
+    heading: &str,
+    fields: impl FnOnce(&mut FieldWriter),
+) -> String {
     let mut lines = FieldWriter::new("   ", 14);
     fields(&mut lines);
     format!("{}:\n{}", terminal::escape_cell(heading), lines.finish())

@@ -6,7 +6,7 @@ use super::fields::{FieldWriter, text};
 use super::grants::{GrantFlags, TemplateFlags, parse_node_identities, parse_service_identities};
 use super::json::ROLE as KIND;
 use super::lookup::ROLE_KIND;
-use super::read::entry_with_heading;
+use super::read::format_entry_with_heading;
 use super::style::OutputFlags;
 use super::token_update::{TemplateUpdateFlags, replace_or_append};
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -26,7 +26,7 @@ pub(super) fn format_role(role: &Value, meta: bool) -> String {
 
 /// Formats a role as a list entry.
 pub(super) fn format_list_entry(role: &Value, meta: bool) -> String {
-    entry_with_heading(text(role, "Name"), |lines| {
+    format_entry_with_heading(text(role, "Name"), |lines| {
         lines.field("ID", text(role, "ID"));
         write_details(lines, role, meta);
     })
@@ -142,11 +142,11 @@ impl Subcommand for RoleUpdate {
         }
         let client = call.client(&self.http)?;
         let id = ROLE_KIND.id(&client, &self.id).await.context("Error determining role ID")?;
-        let templates = self.templates.read(call.environment, &self.grants.variables)?;
+        let templates = self.templates.load_policies(call.environment, &self.grants.variables)?;
         let path = format!("{}/{id}", ROLE_KIND.item_path);
         let current = client
             .get(&path)
-            .find()
+            .send_optional()
             .await
             .and_then(|found| found.map(|found| found.value()).transpose());
         let current = current.context("Error when retrieving current role")?;

@@ -153,7 +153,8 @@ impl Subcommand for TemplatedPolicyPreview {
             return Err(Failure::new(text));
         }
         let client = call.client(&self.http)?;
-        let policies = templates::read(call.environment, &self.name, &self.file, &self.variables)?;
+        let policies =
+            templates::load_policies(call.environment, &self.name, &self.file, &self.variables)?;
         let [templated_policy] = &policies[..] else {
             return Err(Failure::new("Can only preview a single templated policy at a time."));
         };

@@ -9,7 +9,7 @@ use crate::input;
 use crate::report::{Failure, ResultExt};
 
 /// Returns the templated policy `name` with `variables`, followed by those defined in `file`.
-pub(super) fn read(
+pub(super) fn load_policies(
     environment: &Environment,
     name: &str,
     file: &str,
@@ -33,13 +33,13 @@ pub(super) fn read(
 }
 
 fn parse_variables(variables: &[String]) -> Result<Map<String, Value>, Failure> {
-    let pair = |text: &String| match text.split(':').collect::<Vec<_>>()[..] {
+    let parse_pair = |text: &String| match text.split(':').collect::<Vec<_>>()[..] {
         [name, value] => Ok((name.to_owned(), json!(value))),
         _ => Err(Failure::new(format!(
             "malformed -var argument: {text:?}, expecting VariableName:Value"
         ))),
     };
-    variables.iter().map(pair).collect()
+    variables.iter().map(parse_pair).collect()
 }
 
 /// Parses a file of templated policies. A template name may have several variable blocks, each of

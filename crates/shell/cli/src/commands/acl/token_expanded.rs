@@ -41,9 +41,9 @@ impl ExpandedWriter<'_> {
         let _ = writeln!(self.text, "{indent}{text}");
     }
 
-    fn write_grants(&mut self, holder: &Value, indent: &str, is_role: bool) {
+    fn write_grants(&mut self, token_or_role: &Value, indent: &str, is_role: bool) {
         let inner = format!("{indent}\t");
-        self.write_section(holder, "Policies", indent, |writer, link| {
+        self.write_section(token_or_role, "Policies", indent, |writer, link| {
             let policy = find_by_id(&writer.token["ExpandedPolicies"], text(link, "ID"));
             writer.write_line(&inner, &format!("Policy Name: {}", text(policy, "Name")));
             writer.write_line(&inner, &format!("\tID: {}", text(policy, "ID")));
@@ -54,7 +54,7 @@ impl ExpandedWriter<'_> {
                 true,
             );
         });
-        self.write_section(holder, "ServiceIdentities", indent, |writer, identity| {
+        self.write_section(token_or_role, "ServiceIdentities", indent, |writer, identity| {
             let name = text(identity, "ServiceName");
             writer.write_line(
                 &inner,
@@ -62,15 +62,15 @@ impl ExpandedWriter<'_> {
             );
             writer.write_synthetic_policy(&inner, "builtin/service", name);
         });
-        self.write_section(holder, "NodeIdentities", indent, |writer, identity| {
+        self.write_section(token_or_role, "NodeIdentities", indent, |writer, identity| {
             let (name, datacenter) = (text(identity, "NodeName"), text(identity, "Datacenter"));
             writer.write_line(&inner, &format!("Name: {name} (Datacenter: {datacenter})"));
             writer.write_synthetic_policy(&inner, "builtin/node", name);
         });
-        if is_role && items(&holder["TemplatedPolicies"]).is_empty() {
+        if is_role && items(&token_or_role["TemplatedPolicies"]).is_empty() {
             return;
         }
-        self.write_section(holder, "TemplatedPolicies", indent, |writer, policy| {
+        self.write_section(token_or_role, "TemplatedPolicies", indent, |writer, policy| {
             let (template, name) = (text(policy, "TemplateName"), template_name_variable(policy));
             writer.write_line(&inner, template);
             if !name.is_empty() {
@@ -83,7 +83,7 @@ impl ExpandedWriter<'_> {
 
     fn write_section(
         &mut self,
-        holder: &Value,
+        token_or_role: &Value,
         field: &str,
         indent: &str,
         mut write_item: impl FnMut(&mut Self, &Value),
@@ -94,7 +94,7 @@ impl ExpandedWriter<'_> {
             "TemplatedPolicies" => "Templated Policies:",
             _ => "Policies:",
         };
-        let items = items(&holder[field]);
+        let items = items(&token_or_role[field]);
         if !items.is_empty() {
             self.write_line(indent, heading);
         }

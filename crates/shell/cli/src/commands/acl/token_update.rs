@@ -43,7 +43,7 @@ impl TemplateUpdateFlags {
         !self.replace_name.is_empty() || !self.replace_file.is_empty()
     }
 
-    pub(super) fn read(
+    pub(super) fn load_policies(
         &self,
         environment: &Environment,
         variables: &[String],
@@ -53,10 +53,18 @@ impl TemplateUpdateFlags {
             (true, true) => {
                 Err(conflicting_flags_error("templated-policy", "replace-templated-policy"))
             }
-            (_, true) => {
-                templates::read(environment, &self.replace_name, &self.replace_file, variables)
-            }
-            _ => templates::read(environment, &self.append_name, &self.append_file, variables),
+            (_, true) => templates::load_policies(
+                environment,
+                &self.replace_name,
+                &self.replace_file,
+                variables,
+            ),
+            _ => templates::load_policies(
+                environment,
+                &self.append_name,
+                &self.append_file,
+                variables,
+            ),
         }
     }
 }
@@ -146,14 +154,14 @@ impl IdentityUpdateFlags {
         &self,
         list: &mut Value,
         kind: &str,
-        read: fn(&[String]) -> Result<Vec<Value>, Failure>,
+        parse: fn(&[String]) -> Result<Vec<Value>, Failure>,
         key_fields: &[&str],
     ) -> Result<(), Failure> {
         let replaces = !self.names.is_empty();
         if replaces && !self.added.is_empty() {
             return Err(conflicting_flags_error(kind, kind));
         }
-        let new = read(if replaces { &self.names } else { &self.added })?;
+        let new = parse(if replaces { &self.names } else { &self.added })?;
         replace_or_append(list, new, replaces && !self.merge, key_fields);
         Ok(())
     }
@@ -250,7 +258,7 @@ impl Subcommand for TokenUpdate {
             parse_node_identities,
             &[],
         )?;
-        let templates = self.templates.read(call.environment, &self.variables)?;
+        let templates = self.templates.load_policies(call.environment, &self.variables)?;
         let replaces = self.templates.is_replacement();
         replace_or_append(&mut body["TemplatedPolicies"], templates, replaces, &[]);
         let updated = client.put(&path).json(&body).fetch::<Value>().await;

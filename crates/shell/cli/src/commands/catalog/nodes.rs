@@ -96,8 +96,8 @@ impl Nodes {
             "" => "/v1/catalog/nodes".to_owned(),
             service => format!("/v1/catalog/service/{service}"),
         };
-        let request = client.get(&path).query_opt("near", &self.near);
-        let request = with_node_meta(request, &self.node_meta).query_opt("filter", &self.filter);
+        let request = client.get(&path).query_if_set("near", &self.near);
+        let request = with_node_meta(request, &self.node_meta).query_if_set("filter", &self.filter);
         let response = request.send_ok().await?;
         if self.service.is_empty() {
             return response.json();

@@ -46,7 +46,7 @@ impl Subcommand for Delete {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         self.validate_flags()?;
-        let (kind, name) = self.target(call)?;
+        let (kind, name) = self.resolve_kind_and_name(call)?;
         let entry_id = format!("{kind}/{name}");
         let client = call.client(&self.http)?;
         let request = self.cas.apply(client.delete(&format!("/v1/config/{kind}/{name}")));
@@ -77,7 +77,10 @@ impl Delete {
         Err(Failure::new(message))
     }
 
-    fn target(&self, call: &mut Invocation<'_>) -> Result<(String, String), Failure> {
+    fn resolve_kind_and_name(
+        &self,
+        call: &mut Invocation<'_>,
+    ) -> Result<(String, String), Failure> {
         if self.filename.is_empty() {
             let kind = require_flag(&self.kind, "kind")?;
             return Ok((kind.to_owned(), require_flag(&self.name, "name")?.to_owned()));

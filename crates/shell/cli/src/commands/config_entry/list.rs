@@ -38,7 +38,7 @@ impl Subcommand for List {
         let client = call.client(&self.http)?;
         let entries: Vec<Value> = client
             .get(&format!("/v1/config/{kind}"))
-            .query_opt("filter", &self.filter)
+            .query_if_set("filter", &self.filter)
             .fetch()
             .await
             .context(&format!("Error listing config entries for kind \"{kind}\""))?;

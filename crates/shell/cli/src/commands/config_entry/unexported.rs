@@ -44,7 +44,7 @@ pub(super) async fn export_warnings(
     let request = client
         .get(&format!("/v1/config/exported-services/{partition}"))
         .override_query("partition", if &**partition == DEFAULT { "" } else { partition });
-    let exports = match request.find().await {
+    let exports = match request.send_optional().await {
         Ok(Some(response)) => match response.json::<ConfigEntry>() {
             Ok(entry) => ExportedServices::of(&entry).cloned(),
             Err(_) => return Vec::new(),

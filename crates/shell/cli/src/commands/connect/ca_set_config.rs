@@ -60,7 +60,7 @@ impl Subcommand for CaSetConfig {
             read => read.context("Error reading config file")?,
         };
         let config = hcl::parse(&text).context("Error parsing config file")?;
-        let mut settings = flatten_blocks(config);
+        let mut settings = blocks_to_objects(config);
         if let Some(settings) =
             settings.as_object_mut().filter(|_| self.force_without_cross_signing)
         {
@@ -87,7 +87,7 @@ impl Subcommand for CaSetConfig {
 }
 
 /// Converts HCL block lists to objects, as Consul servers require.
-fn flatten_blocks(mut config: Value) -> Value {
+fn blocks_to_objects(mut config: Value) -> Value {
     for value in config.as_object_mut().into_iter().flat_map(|config| config.values_mut()) {
         if let Some(object) = hcl::as_object(value) {
             *value = Value::Object(object.into_owned());

@@ -17,7 +17,7 @@ const MAX_PROFILE_DURATION: Duration = Duration::from_secs(3600);
 /// Returns the reason why profiling is unavailable, or `None` if it is available. With ACLs
 /// enabled, profiling does not require `enable_debug`.
 pub(super) async fn unavailable_reason(client: &Client) -> Option<String> {
-    match client.get("/debug/pprof/cmdline").find().await {
+    match client.get("/debug/pprof/cmdline").send_optional().await {
         Ok(Some(_)) => None,
         Ok(None) => {
             let text = "Set enable_debug to true on target agent to enable profiling.";
@@ -42,12 +42,12 @@ pub(super) async fn capture(
         let seconds = span.min(MAX_PROFILE_DURATION).as_secs().max(1);
         save_profile(client, name, Some(seconds), dir, file).await
     };
-    let (profile, trace, others) = tokio::join!(
+    let (profile, trace, periodic) = tokio::join!(
         timed_profile("profile", "profile.prof", span),
         timed_profile("trace", "trace.out", period.min(span)),
         capture_periodically(client, dir, period, Instant::now() + span),
     );
-    join_errors([profile, trace, others])
+    join_errors([profile, trace, periodic])
 }
 
 /// Joins all errors into one line.

@@ -100,7 +100,7 @@ impl<'a> JobResults<'a> {
             // The timeout covers only the wait for new keys, not reading them.
             match timeout_at(deadline, self.wait_for_keys()).await {
                 Err(_) => return Ok(None),
-                Ok(names) => self.read_all(names?).await?,
+                Ok(names) => self.queue_updates(names?).await?,
             }
         }
     }
@@ -115,32 +115,32 @@ impl<'a> JobResults<'a> {
         let path = format!("/v1/kv/{}/", self.job_prefix);
         let wait = format!("{}ms", self.wait.as_millis().max(1));
         let request = self.client.get(&path).query("keys", "").query("wait", wait);
-        let request = request.query_opt("index", &index(self.index));
-        let Some(response) = request.find().await? else {
+        let request = request.query_if_set("index", &index(self.index));
+        let Some(response) = request.send_optional().await? else {
             sleep(POLL_INTERVAL).await;
             return Ok(Vec::new());
         };
         self.index = response.index().unwrap_or_default();
         let keys: Vec<String> = response.json()?;
-        let start = format!("{}/", self.job_prefix);
-        let new = keys.iter().filter_map(|key| key.strip_prefix(&start));
-        let mut new: Vec<String> =
-            new.filter(|name| !self.seen.contains(*name)).map(str::to_owned).collect();
+        let key_prefix = format!("{}/", self.job_prefix);
+        let new_keys = keys.iter().filter_map(|key| key.strip_prefix(&key_prefix));
+        let mut new_keys: Vec<String> =
+            new_keys.filter(|name| !self.seen.contains(*name)).map(str::to_owned).collect();
         // Process each node's `exit` key after its `out/` keys, although `exit` sorts first.
-        new.sort_by_key(|name| name.ends_with("/exit"));
-        Ok(new)
+        new_keys.sort_by_key(|name| name.ends_with("/exit"));
+        Ok(new_keys)
     }
 
-    async fn read_all(&mut self, names: Vec<String>) -> Result<(), ClientError> {
+    async fn queue_updates(&mut self, names: Vec<String>) -> Result<(), ClientError> {
         for name in names {
-            let update = self.read(&name).await?;
+            let update = self.read_updates(&name).await?;
             self.pending.extend(update);
             self.seen.insert(name);
         }
         Ok(())
     }
 
-    async fn read(&mut self, name: &str) -> Result<Vec<JobUpdate>, ClientError> {
+    async fn read_updates(&mut self, name: &str) -> Result<Vec<JobUpdate>, ClientError> {
         if let Some(node) = name.strip_suffix("/ack") {
             self.acknowledged += 1;
             return Ok(vec![JobUpdate::Acknowledged(node.to_owned())]);
@@ -152,7 +152,7 @@ impl<'a> JobResults<'a> {
             (None, None) => return Ok(Vec::new()),
         };
         let path = format!("/v1/kv/{}/{name}", self.job_prefix);
-        let Some(response) = self.client.get(&path).query("raw", "").find().await? else {
+        let Some(response) = self.client.get(&path).query("raw", "").send_optional().await? else {
             return Ok(Vec::new());
         };
         let value = &*response.body;

@@ -238,14 +238,14 @@ fn full_name(body: &Value, side: &str) -> String {
 /// `partition/namespace/name`. Returns `None` if `arg` has more than three parts.
 fn set_name_fields(body: &mut Value, side: &str, arg: &str) -> Option<()> {
     let mut parts = arg.rsplit('/');
-    let mut set = |field: &str, value: Option<&str>| {
+    let mut set_field = |field: &str, value: Option<&str>| {
         if let Some(value) = value {
             body[format!("{side}{field}")] = json!(value);
         }
     };
-    set("Name", parts.next());
-    set("NS", parts.next());
-    set("Partition", parts.next());
+    set_field("Name", parts.next());
+    set_field("NS", parts.next());
+    set_field("Partition", parts.next());
     parts.next().is_none().then_some(())
 }
 

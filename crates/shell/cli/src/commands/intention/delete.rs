@@ -36,7 +36,7 @@ impl Subcommand for Delete {
             [source, destination] => {
                 let lookup = client.get(EXACT_PATH).query("source", source);
                 // Ignore other lookup errors; the delete request will report them.
-                let found = lookup.query("destination", destination).find().await;
+                let found = lookup.query("destination", destination).send_optional().await;
                 let not_found_notice =
                     matches!(found, Ok(None)).then(|| not_found_notice(source, destination));
                 let request = client.delete(EXACT_PATH).query("source", source);

@@ -36,7 +36,7 @@ impl Subcommand for Get {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        let row = find(&client, &call.args).await?;
+        let row = fetch_intention(&client, &call.args).await?;
         let mut text = format_intention(&row);
         if let Some(permissions) = row.permissions.filter(|list| !list.is_empty()) {
             let json = go_json::to_text(&permissions.into(), Layout::Indented("  "));
@@ -47,7 +47,7 @@ impl Subcommand for Get {
 }
 
 /// Fetches the intention identified by the positional arguments.
-async fn find(client: &Client, args: &[String]) -> Result<IntentionRow, Failure> {
+async fn fetch_intention(client: &Client, args: &[String]) -> Result<IntentionRow, Failure> {
     let (request, not_found) = match args {
         [id] => (
             client.get(&format!("/v1/connect/intentions/{id}")),
@@ -65,7 +65,7 @@ async fn find(client: &Client, args: &[String]) -> Result<IntentionRow, Failure>
         _ => return Err(Failure::new("command requires exactly 1 or 2 arguments")),
     };
     let context = "Error reading the intention";
-    let response = request.find().await.context(context)?;
+    let response = request.send_optional().await.context(context)?;
     response.ok_or_else(|| Failure::new(not_found))?.json().context(context)
 }
 
@@ -93,8 +93,8 @@ fn format_rfc850(time: GoTime) -> String {
     const DAYS: [&str; 7] =
         ["Thursday", "Friday", "Saturday", "Sunday", "Monday", "Tuesday", "Wednesday"];
     const MONTHS: &str = "JanFebMarAprMayJunJulAugSepOctNovDec";
-    let days = time.unix_seconds().div_euclid(86_400).rem_euclid(7);
-    let day = usize::try_from(days).ok().and_then(|index| DAYS.get(index)).copied();
+    let weekday_index = time.unix_seconds().div_euclid(86_400).rem_euclid(7);
+    let day = usize::try_from(weekday_index).ok().and_then(|index| DAYS.get(index)).copied();
     let text = time.rfc3339();
     let part = |range| text.get(range).unwrap_or_default();
     let month = part(5..7).parse::<usize>().ok().and_then(|month| {

@@ -96,7 +96,7 @@ impl Subcommand for Get {
 impl Get {
     async fn fetch_keys(&self, client: &Client, prefix: &str) -> Result<Vec<String>, ClientError> {
         let request = client.get(&super::api_path(prefix)).query("keys", "");
-        let request = request.query_opt("separator", &self.separator);
+        let request = request.query_if_set("separator", &self.separator);
         request
             .send()
             .await?

@@ -69,10 +69,10 @@ impl Subcommand for Import {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let data = data(call)?;
+        let json_text = read_data_argument(call)?;
         let client = call.client(&self.http)?;
         let rows: Vec<Map<String, Value>> =
-            serde_json::from_str(&syntax::json_escapes::without_lone_surrogates(&data))
+            serde_json::from_str(&syntax::json_escapes::without_lone_surrogates(&json_text))
                 .context("Cannot unmarshal data")?;
         // Parse all entries before writing any.
         let rows = rows
@@ -96,13 +96,13 @@ impl Subcommand for Import {
     }
 }
 
-fn data(call: &mut Invocation<'_>) -> Result<String, Failure> {
+fn read_data_argument(call: &mut Invocation<'_>) -> Result<String, Failure> {
     let args = std::mem::take(&mut call.args);
     let problem = match args.as_slice() {
         [] => "Missing DATA argument".to_owned(),
         [arg] if arg.is_empty() => "Empty DATA argument".to_owned(),
         [arg] => match input::decode_text(input::read_data_arg(call.environment, arg)) {
-            Ok(data) => return Ok(data),
+            Ok(json_text) => return Ok(json_text),
             Err(error) => error.to_string(),
         },
         more => format!("Too many arguments (expected 1, got {})", more.len()),

@@ -66,7 +66,7 @@ impl Subcommand for Put {
             let text = "Error! Missing -session (required with -acquire and -release)";
             return Err(Failure::new(text));
         }
-        let result = self.send(call, &key, value).await?;
+        let result = self.write_key(call, &key, value).await?;
         match result {
             Err(error) if self.cas.enabled => {
                 Err(Failure::new(format!("Error! Did not write to {key}: {error}")))
@@ -103,7 +103,7 @@ impl Put {
         Ok((key.clone(), super::decode_base64(&text).context(context)?))
     }
 
-    async fn send(
+    async fn write_key(
         &self,
         call: &Invocation<'_>,
         key: &str,

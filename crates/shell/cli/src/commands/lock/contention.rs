@@ -73,6 +73,6 @@ fn is_transient(error: &ClientError) -> bool {
 /// Returns the `wait` time for the next blocking query, or `None` after the deadline.
 pub(super) fn next_wait(deadline: Option<Instant>) -> Option<Duration> {
     let Some(deadline) = deadline else { return Some(MAX_QUERY_WAIT) };
-    let left = deadline.saturating_duration_since(Instant::now());
-    (!left.is_zero()).then(|| left.min(MAX_QUERY_WAIT))
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    (!remaining.is_zero()).then(|| remaining.min(MAX_QUERY_WAIT))
 }

@@ -52,19 +52,19 @@ pub(super) struct ReadOptions {
 pub(super) async fn read(
     client: &Client,
     selector: &KeySelector,
-    wait: ReadOptions,
+    options: ReadOptions,
 ) -> Result<(Vec<Entry>, u64), ClientError> {
     let mut request = client.get(&api_path(&selector.key));
     if selector.recurse {
         request = request.query("recurse", "");
     }
-    if wait.consistent {
+    if options.consistent {
         request = request.query("consistent", "");
     }
-    if wait.index > 0 {
-        request = request.query("index", wait.index.to_string());
+    if options.index > 0 {
+        request = request.query("index", options.index.to_string());
     }
-    if let Some(max_wait) = wait.max_wait {
+    if let Some(max_wait) = options.max_wait {
         request = request.query("wait", format!("{}ms", max_wait.as_millis()));
     }
     let response = request.send().await?;

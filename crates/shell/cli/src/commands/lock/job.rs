@@ -78,8 +78,8 @@ fn remaining_processes(scope: Scope) -> Option<Vec<Process>> {
     // `wait` fails with ECHILD once no children remain. That test is more reliable than a scan of
     // the process tree, which can miss a process that forks and exits during the scan.
     while wait(WaitOptions::NOHANG).ok()?.is_some() {}
-    let mut all = descendants(getpid());
-    let Scope::Session(session) = scope else { return Some(all) };
-    all.retain(|process| process.session == session && !process.is_zombie);
-    (!all.is_empty()).then_some(all)
+    let mut processes = descendants(getpid());
+    let Scope::Session(session) = scope else { return Some(processes) };
+    processes.retain(|process| process.session == session && !process.is_zombie);
+    (!processes.is_empty()).then_some(processes)
 }

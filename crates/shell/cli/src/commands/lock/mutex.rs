@@ -27,10 +27,11 @@ impl Mutex {
     async fn read(
         &self,
         client: &Client,
-        wait: ReadOptions,
+        options: ReadOptions,
     ) -> Result<(Option<Entry>, u64), Failure> {
         let context = "failed to read lock";
-        let (entries, index) = read(client, &self.watched_keys(), wait).await.context(context)?;
+        let (entries, index) =
+            read(client, &self.watched_keys(), options).await.context(context)?;
         let entry = entries.into_iter().next();
         if entry.as_ref().is_some_and(|entry| entry.flags != LOCK_FLAGS) {
             return Err(Failure::new("Existing key does not match lock use"));
@@ -66,8 +67,8 @@ impl DistributedLock for Mutex {
     ) -> Result<bool, Failure> {
         let mut index = 0;
         while let Some(max_wait) = next_wait(deadline) {
-            let wait = ReadOptions { index, max_wait: Some(max_wait), consistent: false };
-            let (entry, last_index) = self.read(client, wait).await?;
+            let options = ReadOptions { index, max_wait: Some(max_wait), consistent: false };
+            let (entry, last_index) = self.read(client, options).await?;
             match entry {
                 Some(entry) if entry.session == session => return Ok(true),
                 Some(entry) if !entry.session.is_empty() => {

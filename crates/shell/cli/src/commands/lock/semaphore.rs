@@ -39,7 +39,7 @@ impl Semaphore {
 
     /// Returns the semaphore's state and its key's modify index (0 if absent). Holders whose
     /// session has ended are pruned.
-    fn state(&self, entries: &[Entry]) -> Result<(SemaphoreState, u64), Failure> {
+    fn decode_state(&self, entries: &[Entry]) -> Result<(SemaphoreState, u64), Failure> {
         let key = self.lock_key();
         let Some(entry) = entries.iter().find(|entry| entry.key == key) else {
             return Ok((SemaphoreState { limit: self.limit, holders: BTreeMap::new() }, 0));
@@ -94,7 +94,7 @@ impl DistributedLock for Semaphore {
         while let Some(max_wait) = next_wait(deadline) {
             let wait = ReadOptions { index, max_wait: Some(max_wait), consistent: false };
             let (entries, last_index) = self.read(client, wait).await?;
-            let (mut state, modify_index) = self.state(&entries)?;
+            let (mut state, modify_index) = self.decode_state(&entries)?;
             if state.limit != self.limit {
                 return Err(Failure::new(format!(
                     "semaphore limit conflict (lock: {}, local: {})",
@@ -119,13 +119,13 @@ impl DistributedLock for Semaphore {
     }
 
     fn is_held(&self, entries: &[Entry], session: &str) -> bool {
-        self.state(entries).is_ok_and(|(state, _)| state.holders.contains_key(session))
+        self.decode_state(entries).is_ok_and(|(state, _)| state.holders.contains_key(session))
     }
 
     async fn release(&self, client: &Client, session: &str) -> Result<bool, Failure> {
         let was_held = loop {
             let (entries, _) = self.read(client, ReadOptions::default()).await?;
-            let (mut state, modify_index) = self.state(&entries)?;
+            let (mut state, modify_index) = self.decode_state(&entries)?;
             if state.holders.remove(session).is_none()
                 || self.write(client, &state, modify_index).await?
             {
@@ -139,7 +139,7 @@ impl DistributedLock for Semaphore {
 
     async fn clean_up(&self, client: &Client) -> Result<bool, Failure> {
         let (entries, _) = self.read(client, ReadOptions::default()).await?;
-        let (state, modify_index) = self.state(&entries)?;
+        let (state, modify_index) = self.decode_state(&entries)?;
         if modify_index == 0 || !state.holders.is_empty() {
             return Ok(modify_index == 0);
         }
@@ -165,7 +165,7 @@ mod tests {
             {"Key": "jobs/b", "Flags": SEMAPHORE_FLAGS, "Session": "b", "ModifyIndex": 5},
         ]);
         let entries: Vec<Entry> = serde_json::from_value(rows).unwrap();
-        let (state, modify_index) = semaphore.state(&entries).unwrap();
+        let (state, modify_index) = semaphore.decode_state(&entries).unwrap();
         let holders: Vec<&str> = state.holders.keys().map(String::as_str).collect();
         assert_eq!((holders, modify_index), (vec!["b"], 7));
         assert!(semaphore.is_held(&entries, "b") && !semaphore.is_held(&entries, "a"));

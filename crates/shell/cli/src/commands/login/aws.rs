@@ -68,10 +68,10 @@ impl AwsFlags {
     /// Validates the combination of flags.
     pub(super) fn validate(&self) -> Result<(), Failure> {
         let Self { endpoint, region, server_id, key_id, secret, session_token, .. } = self;
-        let others = [endpoint, region, server_id, key_id, secret, session_token];
+        let string_flags = [endpoint, region, server_id, key_id, secret, session_token];
         let missing = |flag: &str| Err(Failure::new(format!("Missing '{flag}' flag")));
         if !self.auto_bearer_token
-            && (self.include_entity || others.iter().any(|value| !value.is_empty()))
+            && (self.include_entity || string_flags.iter().any(|value| !value.is_empty()))
         {
             return missing("-aws-auto-bearer-token");
         }
@@ -93,7 +93,7 @@ impl AwsFlags {
             "" => format!("https://sts.{region}.{}/", Partition::for_region(region).domain),
             endpoint => format!("{}/", endpoint.trim_end_matches('/')),
         };
-        let credentials = self.credentials(environment, &url).await?;
+        let credentials = self.resolve_credentials(environment, &url).await?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let now = i64::try_from(now).ok().and_then(|now| GoTime::new(now, 0));
         let signer = Signer {
@@ -129,7 +129,7 @@ impl AwsFlags {
     }
 
     /// Resolves the AWS credentials. `sts` is the URL that the login request is signed for.
-    async fn credentials(
+    async fn resolve_credentials(
         &self,
         environment: &Environment,
         sts: &str,
@@ -252,7 +252,7 @@ impl Signer<'_> {
 /// Serializes headers as JSON with canonical capitalization, the only form that Consul servers
 /// recognize.
 fn headers_to_json(headers: Vec<(String, String)>) -> String {
-    let capitalize = |word: &str| match word.split_at_checked(1) {
+    let capitalize = |segment: &str| match segment.split_at_checked(1) {
         Some((first, rest)) => first.to_ascii_uppercase() + rest,
         None => String::new(),
     };

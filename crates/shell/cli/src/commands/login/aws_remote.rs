@@ -54,8 +54,10 @@ pub(super) async fn from_web_identity(
     let options =
         ClientOptions::external(sts).map(|options| options.with_proxy_from_env(environment));
     let client = options.and_then(Client::new).map_err(|error| error.to_string())?;
-    let form = single_header("content-type", "application/x-www-form-urlencoded");
-    let response = send(client.post("/").headers(form).bytes(body.into()), REQUEST_TIMEOUT).await?;
+    let headers = single_header("content-type", "application/x-www-form-urlencoded");
+    let response =
+        send_with_timeout(client.post("/").headers(headers).bytes(body.into()), REQUEST_TIMEOUT)
+            .await?;
     let xml = String::from_utf8_lossy(&response.body);
     if response.status != 200 {
         let code = aws_error_code(&xml).unwrap_or_else(|| "no error code".to_owned());
@@ -108,7 +110,7 @@ pub(super) async fn from_container(
     let has_path = url.matches('/').count() > 2 && !url.ends_with('/');
     let client = client(url)?;
     let request = client.get(if has_path { "" } else { "/" }).headers(headers);
-    parse_credentials(&require_ok(send(request, REQUEST_TIMEOUT).await?)?)
+    parse_credentials(&require_ok(send_with_timeout(request, REQUEST_TIMEOUT).await?)?)
 }
 
 /// Fetches the instance profile's credentials by IMDSv2, falling back to IMDSv1.
@@ -123,7 +125,7 @@ pub(super) async fn from_instance_metadata(
     let seconds = seconds.and_then(|seconds| seconds.parse::<u16>().ok());
     let limit = seconds.map_or(METADATA_TIMEOUT, |seconds| Duration::from_secs(seconds.into()));
     let ttl = single_header("x-aws-ec2-metadata-token-ttl-seconds", "60");
-    let session = send(client.put("/latest/api/token").headers(ttl), limit).await;
+    let session = send_with_timeout(client.put("/latest/api/token").headers(ttl), limit).await;
     // If the instance's hop limit is 1, the IMDSv2 token response never reaches a container. Fall
     // back to IMDSv1, which needs no token.
     let headers = match session.and_then(require_ok) {
@@ -135,14 +137,14 @@ pub(super) async fn from_instance_metadata(
         }
         Err(_) => Vec::new(),
     };
-    let roles = send(client.get(ROLES_PATH).headers(headers.clone()), limit).await?;
+    let roles = send_with_timeout(client.get(ROLES_PATH).headers(headers.clone()), limit).await?;
     if roles.status == 404 {
         return Err("the instance has no IAM role".to_owned());
     }
     let roles = String::from_utf8_lossy(&require_ok(roles)?.body).into_owned();
     let role = roles.split_whitespace().next().ok_or("the instance has no IAM role")?;
     let request = client.get(&format!("{ROLES_PATH}{role}")).headers(headers);
-    parse_credentials(&require_ok(send(request, limit).await?)?)
+    parse_credentials(&require_ok(send_with_timeout(request, limit).await?)?)
 }
 
 fn metadata_url<'u>(endpoint: Option<&'u str>, mode: Option<&str>) -> &'u str {
@@ -165,7 +167,7 @@ fn read_token(environment: &Environment, file: &str) -> Result<String, String> {
     Ok(text.trim().to_owned())
 }
 
-async fn send(request: Request<'_>, limit: Duration) -> Result<Response, String> {
+async fn send_with_timeout(request: Request<'_>, limit: Duration) -> Result<Response, String> {
     match timeout(limit, request.send()).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(ClientError::Transport { reason, .. })) => Err(reason),

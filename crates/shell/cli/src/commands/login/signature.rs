@@ -39,20 +39,22 @@ pub(super) fn signed_headers(
     let names = names.join(";");
     let lines: String =
         headers.iter().map(|(name, value)| format!("{name}:{}\n", value.trim())).collect();
-    let canonical = format!(
+    let canonical_request = format!(
         "POST\n{}\n\n{lines}\n{names}\n{}",
         form.path,
         hex::encode(Sha256::digest(form.body))
     );
     let day = time.split('T').next().unwrap_or_default();
     let scope = format!("{day}/{}/{}/aws4_request", form.region, form.service);
-    let text =
-        format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", hex::encode(Sha256::digest(canonical)));
+    let string_to_sign = format!(
+        "AWS4-HMAC-SHA256\n{time}\n{scope}\n{}",
+        hex::encode(Sha256::digest(canonical_request))
+    );
     let initial_key = format!("AWS4{}", credentials.secret).into_bytes();
     let key = [day, form.region, form.service, "aws4_request"]
         .into_iter()
         .fold(initial_key, |key, part| hmac(&key, part.as_bytes()).to_vec());
-    let signature = hex::encode(hmac(&key, text.as_bytes()));
+    let signature = hex::encode(hmac(&key, string_to_sign.as_bytes()));
     let authorization = format!(
         "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
         credentials.key_id

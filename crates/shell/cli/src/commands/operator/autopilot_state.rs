@@ -116,13 +116,13 @@ impl State {
             text.push_str(&list(&self.read_replicas));
         }
         text.push_str("Servers:\n");
-        self.servers.values().for_each(|server| server.write(&mut text));
+        self.servers.values().for_each(|server| server.append_details(&mut text));
         text
     }
 }
 
 impl Server {
-    fn write(&self, text: &mut String) {
+    fn append_details(&self, text: &mut String) {
         let (healthy, term, index) =
             (self.healthy.to_string(), self.last_term.to_string(), self.last_index.to_string());
         let _ = writeln!(text, "   {}", self.id);

@@ -34,7 +34,7 @@ impl Subcommand for RaftTransferLeader {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.try_client(&self.http).context("Error initializing client")?;
-        let request = client.post("/v1/operator/raft/transfer-leader").query_opt("id", &self.id);
+        let request = client.post("/v1/operator/raft/transfer-leader").query_if_set("id", &self.id);
         request.send_ok().await.map_err(|error| {
             let context = "Error transfering leadership: Failed to transfer leadership";
             Failure::new(format!("{context} {error}"))

@@ -1,6 +1,6 @@
 //! `consul peering delete`.
 
-use super::{find, require_flag};
+use super::{fetch_peering, require_flag};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -37,7 +37,7 @@ impl Subcommand for Delete {
         // The API reports success when deleting a nonexistent peering, so look the peering up first
         // to catch typos. Lookup errors are ignored, because the ACL token may allow deleting but
         // not reading.
-        let may_exist = !matches!(find(&client, name).await, Ok(None));
+        let may_exist = !matches!(fetch_peering(&client, name).await, Ok(None));
         client
             .delete(&format!("/v1/peering/{name}"))
             .send_ok()

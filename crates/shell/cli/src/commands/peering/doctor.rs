@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn prints_verdict_first_and_aligns_commands() {
-        let step = |purpose: &str, place: &str, command: &str, remark: &str| json!({"Purpose": purpose, "Place": place, "Command": command, "Remark": remark});
+        let step = |purpose: &str, location: &str, command: &str, remark: &str| json!({"Purpose": purpose, "Place": location, "Command": command, "Remark": remark});
         let diagnosis = |name: &str, verdict: &str, details: serde_json::Value| {
             json!({
                 "Name": name, "Verdict": verdict, "Summary": "so it is", "Details": details,

@@ -34,7 +34,8 @@ async fn wait_for_stream(client: &Client, name: &str, partition: &str) {
     let path = super::api_path(name);
     let poll = async {
         loop {
-            let response = client.get(&path).override_query("partition", partition).find().await;
+            let response =
+                client.get(&path).override_query("partition", partition).send_optional().await;
             let state = match &response {
                 Ok(Some(response)) => response.header(headers::STATE),
                 Ok(None) | Err(_) => None,

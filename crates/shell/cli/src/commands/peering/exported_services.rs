@@ -3,7 +3,7 @@
 use model::Peering;
 use serde_json::{Value, json};
 
-use super::{Format, find, not_found_error, parse_format, require_flag};
+use super::{Format, fetch_peering, not_found_error, parse_format, require_flag};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -41,8 +41,10 @@ impl Subcommand for ExportedServices {
         let format = parse_format(&self.format)?;
         let client = call.client(&self.http)?;
         let context = "Error reading peering";
-        let response =
-            find(&client, name).await.context(context)?.ok_or_else(|| not_found_error(name))?;
+        let response = fetch_peering(&client, name)
+            .await
+            .context(context)?
+            .ok_or_else(|| not_found_error(name))?;
         let peering: Peering = response.json().context(context)?;
         let services = &peering.stream_status.exported_services;
         Ok(match format {

@@ -82,7 +82,7 @@ impl Subcommand for Read {
         }
         let client = call.client(&self.http)?;
         let response = match self.wait.as_str() {
-            "" => super::find(&client, name)
+            "" => super::fetch_peering(&client, name)
                 .await
                 .context(READ_ERROR_CONTEXT)?
                 .ok_or_else(|| not_found_error(name))?,
@@ -93,7 +93,7 @@ impl Subcommand for Read {
             // additional fields.
             let request = client.get(&super::api_path(name)).query("details", "");
             let response = request
-                .find()
+                .send_optional()
                 .await
                 .context(READ_ERROR_CONTEXT)?
                 .ok_or_else(|| not_found_error(name))?;
@@ -115,7 +115,8 @@ impl Read {
         let started = Instant::now();
         let mut proof_request = u64::MAX;
         loop {
-            let request = client.get(&super::api_path(name)).query("verify", "true").find();
+            let request =
+                client.get(&super::api_path(name)).query("verify", "true").send_optional();
             // Allow the request time to complete, even if the timeout is nearly used up.
             let remaining = timeout.saturating_sub(started.elapsed()).max(MIN_REQUEST_TIMEOUT);
             let response = tokio::time::timeout(remaining, request).await;
@@ -144,9 +145,9 @@ const READ_ERROR_CONTEXT: &str = "Error reading peering";
 /// Returns `true` if both clusters are in sync. If the peer supports freshness verification, it
 /// must also have completed verification request number `proof_request` or a later request.
 fn is_synced(response: &Response, proof_request: u64) -> bool {
-    let is_proved = numeric_header(response, headers::VERIFY_COMPLETED)
+    let is_verified = numeric_header(response, headers::VERIFY_COMPLETED)
         .is_none_or(|proved_request| proved_request >= proof_request);
-    response.header(headers::SYNCED) == Some("true") && is_proved
+    response.header(headers::SYNCED) == Some("true") && is_verified
 }
 
 fn numeric_header(response: &Response, header: &str) -> Option<u64> {
@@ -223,8 +224,11 @@ fn format_peering(peering: &Peering) -> Result<String, Error> {
     Ok(out)
 }
 
-fn format_timestamp(at: Option<Timestamp>) -> String {
-    at.map_or_else(|| "<nil>".to_owned(), |at| GoTime::from_unix_nanos(at.0).to_string())
+fn format_timestamp(timestamp: Option<Timestamp>) -> String {
+    timestamp.map_or_else(
+        || "<nil>".to_owned(),
+        |timestamp| GoTime::from_unix_nanos(timestamp.0).to_string(),
+    )
 }
 
 #[cfg(test)]

@@ -64,7 +64,7 @@ impl Subcommand for Export {
         let read_context = &*format!("Error reading config entry exported-services/{entry_name}");
         let response = client
             .get(&format!("/v1/config/exported-services/{entry_name}"))
-            .find()
+            .send_optional()
             .await
             .context(read_context)?;
         let mut entry = match response {

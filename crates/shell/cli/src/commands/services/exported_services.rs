@@ -73,13 +73,14 @@ impl Subcommand for ExportedServices {
 fn table(rows: &[Value]) -> String {
     let text = |row: &Value, key: &str| row[key].as_str().unwrap_or_default().to_owned();
     let list = |row: &Value, key: &str| {
-        let names = row["Consumers"][key].as_array().into_iter().flatten();
-        names.filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
+        let has_tenancy = row["Consumers"][key].as_array().into_iter().flatten();
+        has_tenancy.filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
     };
     // Only clusters with tenancy support return `Partition` and `Namespace`, so show those columns
     // only if present.
-    let names = |row: &Value| ["Partition", "Namespace"].iter().any(|key| row[key].is_string());
-    let show_tenancy = rows.iter().any(names);
+    let has_tenancy =
+        |row: &Value| ["Partition", "Namespace"].iter().any(|key| row[key].is_string());
+    let show_tenancy = rows.iter().any(has_tenancy);
     let tenancy_cell = |row: &Value, key: &str| row[key].as_str().unwrap_or("default").to_owned();
     let heading = if show_tenancy {
         vec!["Service", "Partition", "Namespace", "Consumer Peers", "Consumer Partitions"]

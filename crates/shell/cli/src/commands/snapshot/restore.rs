@@ -40,7 +40,7 @@ impl Subcommand for Restore {
         let client = call.client(&self.http)?;
         let progress = call.environment.console.terminal.start("Uploading snapshot", size);
         let done_message = "The server is verifying and restoring the snapshot";
-        let request = client.put("/v1/snapshot").query_opt("node-grace", &self.node_grace);
+        let request = client.put("/v1/snapshot").query_if_set("node-grace", &self.node_grace);
         let request = request.upload(Upload { file, remaining: size, progress, done_message });
         let restored = request.send_ok().await.context("Error restoring snapshot")?;
         let report = Report::text("Restored snapshot");

@@ -50,7 +50,7 @@ impl Subcommand for Save {
         let client = call.client(&self.http)?;
         let name = match &*self.append_filename {
             "" => file_arg,
-            append_filename => extend_file_name(&client, &file_arg, append_filename).await?,
+            append_filename => append_agent_attributes(&client, &file_arg, append_filename).await?,
         };
         let file =
             with_write_context(&name, PrivateFile::create(&call.environment.resolve_path(&name)))?;
@@ -100,7 +100,7 @@ fn with_write_context<T>(name: &str, result: io::Result<T>) -> Result<T, Failure
 }
 
 /// Inserts the requested agent attributes into the file name, before the extension.
-async fn extend_file_name(
+async fn append_agent_attributes(
     client: &Client,
     file_arg: &str,
     append_filename: &str,

@@ -72,15 +72,15 @@ impl SnapshotFile {
 
 /// Copies a pipe to a temporary file, and returns the file and its size.
 fn spool_to_temp_file(pipe: &mut dyn Read) -> io::Result<(File, u64)> {
-    let mut copy = private_file::create_unlinked()?;
-    let size = io::copy(&mut pipe.take(state::MAX_ARCHIVE_BYTES + 1), &mut copy)?;
+    let mut temp_file = private_file::create_unlinked()?;
+    let size = io::copy(&mut pipe.take(state::MAX_ARCHIVE_BYTES + 1), &mut temp_file)?;
     if size > state::MAX_ARCHIVE_BYTES {
         let limit = state::MAX_ARCHIVE_BYTES;
         return Err(io::Error::other(format!(
             "the snapshot exceeds {limit} bytes; use a regular file"
         )));
     }
-    Ok((copy, size))
+    Ok((temp_file, size))
 }
 
 impl ArchiveSource for SnapshotFile {

@@ -39,7 +39,7 @@ impl CertFileNames {
         let certificate = environment.resolve_path(&self.certificate);
         let key = environment.resolve_path(&self.key);
         write_new_file(&key, &self.key, 0o600, pair.private_key.expose())?;
-        write_new_file(&certificate, &self.certificate, 0o644, &pair.cert_params).inspect_err(
+        write_new_file(&certificate, &self.certificate, 0o644, &pair.certificate).inspect_err(
             |_| {
                 // Remove the key just written; it is useless without its certificate.
                 drop(std::fs::remove_file(&key));

@@ -80,7 +80,7 @@ mod tests {
     use serde_json::json;
 
     fn run(shell: bool, args: &[&str]) -> Result<(), String> {
-        let args: Vec<String> = args.iter().map(|word| (*word).to_owned()).collect();
+        let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         let mut environment = Environment::from_process();
         environment.variables.clear();
         let handler = Handler::new(shell, &args, &environment).unwrap();

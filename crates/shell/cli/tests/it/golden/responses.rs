@@ -18,7 +18,7 @@ pub(super) fn mock_responses(
         ["members", ..] => mock_responses.push(context.recorded_response("/v1/agent/members")),
         ["info"] => mock_responses.push(MockResponse::get("/v1/agent/self", agent_stats(command))),
         ["catalog", "nodes"] => {
-            mock_responses.push(match command.flag("service") {
+            mock_responses.push(match command.flag_value("service") {
                 Some(service) => {
                     context.recorded_response(&format!("/v1/catalog/service/{service}"))
                 }
@@ -70,8 +70,8 @@ fn responses_to_writes(command: &Command) -> Vec<MockResponse> {
         (code.parse().unwrap(), body.strip_suffix(')').unwrap())
     });
     let token = json!({ "PeeringToken": expected.stdout.trim() });
-    let name = command.flag("name").unwrap_or_default();
-    let kind = command.flag("kind").unwrap_or_default();
+    let name = command.flag_value("name").unwrap_or_default();
+    let kind = command.flag_value("kind").unwrap_or_default();
     vec![
         match rejection {
             Some((code, body)) => MockResponse::new("PUT", "/v1/config", code, body),
@@ -115,9 +115,9 @@ impl ReplayContext<'_> {
         let mut requests: Vec<(usize, &Request)> = Vec::new();
         for (step_index, step) in self.recording.steps.iter().enumerate() {
             let Step::Request(request) = step else { continue };
-            let deletes = self.command.words.iter().any(|word| word == "delete");
+            let is_deletion = self.command.words.iter().any(|word| word == "delete");
             let same_chapter = request.chapter == self.command.chapter;
-            let is_usable = step_index < self.position || (same_chapter && !deletes);
+            let is_usable = step_index < self.position || (same_chapter && !is_deletion);
             if is_usable && request.agent == self.command.agent {
                 let distance =
                     step_index.abs_diff(self.position) + if same_chapter { 0 } else { 1000 };
@@ -128,7 +128,7 @@ impl ReplayContext<'_> {
         requests.into_iter().map(|(_, request)| request).collect()
     }
 
-    fn find(&self, path: &str) -> &Request {
+    fn nearest_request(&self, path: &str) -> &Request {
         let found = self
             .requests_by_distance()
             .into_iter()
@@ -137,7 +137,7 @@ impl ReplayContext<'_> {
     }
 
     fn recorded_response(&self, path: &str) -> MockResponse {
-        let request = self.find(path);
+        let request = self.nearest_request(path);
         MockResponse::new("GET", path, request.status, &request.body)
     }
 
@@ -160,7 +160,7 @@ impl ReplayContext<'_> {
     }
 
     fn peering_response(&self) -> Option<MockResponse> {
-        let name = self.command.flag("name")?;
+        let name = self.command.flag_value("name")?;
         let path = format!("/v1/peering/{name}");
         Some(match self.recorded_peering(name) {
             Some(row) => MockResponse::get(&path, row),
@@ -178,8 +178,8 @@ impl ReplayContext<'_> {
             Ok(rows) => rows.iter().map(|row| row["Name"].as_str().unwrap().to_owned()).collect(),
             Err(_) if printed.starts_with("There are no") => Vec::new(),
             Err(_) => {
-                let first = |line: &str| line.split(' ').next().unwrap().to_owned();
-                printed.lines().skip(1).map(first).collect()
+                let first_column = |line: &str| line.split(' ').next().unwrap().to_owned();
+                printed.lines().skip(1).map(first_column).collect()
             }
         };
         let rows: Vec<Value> =
@@ -203,7 +203,7 @@ impl ReplayContext<'_> {
 
     fn raft_config_response(&self, index: u64) -> MockResponse {
         let path = "/v1/operator/raft/configuration";
-        let mut configuration = self.find(path).json();
+        let mut configuration = self.nearest_request(path).json();
         configuration["Servers"][0]["LastIndex"] = json!(index);
         MockResponse::get(path, configuration)
     }

@@ -40,7 +40,7 @@ impl Command {
     }
 
     /// Returns the value of a flag written as `-name value` or `-name=value`.
-    pub(super) fn flag(&self, name: &str) -> Option<&str> {
+    pub(super) fn flag_value(&self, name: &str) -> Option<&str> {
         let dashed = format!("-{name}");
         let joined = format!("-{name}=");
         let mut words = self.words.iter();

@@ -24,22 +24,26 @@ fn sample_service() -> NodeService {
     .unwrap()
 }
 
-fn matches(expression: &str, row: &impl serde::Serialize, fields: &'static [Field]) -> bool {
+fn filter_matches(expression: &str, row: &impl serde::Serialize, fields: &'static [Field]) -> bool {
     Filter::new(expression, fields).unwrap().matches(&serde_json::to_value(row).unwrap())
 }
 
 #[test]
 fn selectors_use_json_field_names() {
-    assert!(matches("Node == `web-1` and Meta.rack == 7", &sample_node(), NODE));
-    assert!(matches(
+    assert!(filter_matches("Node == `web-1` and Meta.rack == 7", &sample_node(), NODE));
+    assert!(filter_matches(
         r#"v1 in Tags and Meta["a b"] == c and Port == 80"#,
         &sample_service(),
         NODE_SERVICE
     ));
     let row = ServiceNode::new(&sample_node(), &sample_service());
-    assert!(matches("NodeMeta.rack == 7 and ServiceConnect.Native == true", &row, SERVICE_NODE));
-    assert!(matches("ServiceProxy.Upstreams.DestinationPeer == east", &row, SERVICE_NODE));
-    assert!(!matches("ServiceName == api", &row, SERVICE_NODE));
+    assert!(filter_matches(
+        "NodeMeta.rack == 7 and ServiceConnect.Native == true",
+        &row,
+        SERVICE_NODE
+    ));
+    assert!(filter_matches("ServiceProxy.Upstreams.DestinationPeer == east", &row, SERVICE_NODE));
+    assert!(!filter_matches("ServiceName == api", &row, SERVICE_NODE));
 }
 
 #[test]
@@ -51,9 +55,13 @@ fn selectors_match_any_check_in_list() {
         service: Arc::new(sample_service()),
         checks: vec![Arc::new(check)],
     };
-    assert!(matches("Checks.Status == passing", &row, CHECK_SERVICE_NODE));
-    assert!(matches("Node.Meta.rack == 7 and Service.Kind != `x`", &row, CHECK_SERVICE_NODE));
-    assert!(!matches("Checks.Status == critical", &row, CHECK_SERVICE_NODE));
+    assert!(filter_matches("Checks.Status == passing", &row, CHECK_SERVICE_NODE));
+    assert!(filter_matches(
+        "Node.Meta.rack == 7 and Service.Kind != `x`",
+        &row,
+        CHECK_SERVICE_NODE
+    ));
+    assert!(!filter_matches("Checks.Status == critical", &row, CHECK_SERVICE_NODE));
 }
 
 #[test]

@@ -40,7 +40,7 @@ pub(crate) fn read_policy(fields: &mut Fields<'_, '_>) -> WithTenancy<Policy> {
         name: fields.text("Name"),
         description: fields.text("Description"),
         rules: fields.text("Rules"),
-        datacenters: fields.texts("Datacenters"),
+        datacenters: fields.strings("Datacenters"),
         ..Policy::new(&Tenancy::default())
     })
 }
@@ -135,7 +135,7 @@ fn read_grants(fields: &mut Fields<'_, '_>) -> Grants {
         policies: read_links(fields, "Policies"),
         service_identities: fields.objects("ServiceIdentities", |fields| ServiceIdentity {
             service_name: fields.text("ServiceName"),
-            datacenters: fields.texts("Datacenters"),
+            datacenters: fields.strings("Datacenters"),
         }),
         node_identities: fields.objects("NodeIdentities", |fields| NodeIdentity {
             node_name: fields.text("NodeName"),
@@ -145,7 +145,7 @@ fn read_grants(fields: &mut Fields<'_, '_>) -> Grants {
             template_id: fields.text("TemplateID"),
             template_name: fields.text("TemplateName"),
             template_variables: read_variables(fields, "TemplateVariables"),
-            datacenters: fields.texts("Datacenters"),
+            datacenters: fields.strings("Datacenters"),
         }),
     }
 }

@@ -17,7 +17,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> HealthCheck {
     check.output = fields.text("Output");
     check.service_id = fields.text("ServiceID");
     check.service_name = fields.text("ServiceName");
-    check.service_tags = fields.texts("ServiceTags");
+    check.service_tags = fields.strings("ServiceTags");
     check.kind = fields.text("Type");
     check.interval = fields.text("Interval");
     check.timeout = fields.text("Timeout");
@@ -40,23 +40,23 @@ fn read_definition(fields: &mut Fields<'_, '_>) -> Map<String, Value> {
     fields.ignore(&["OutputMaxSize"]);
     let mut definition = Map::new();
     for name in ["HTTP", "TLSServerName"] {
-        copy_text_if_set(&mut definition, fields, name);
+        copy_string_if_set(&mut definition, fields, name);
     }
-    copy_flag_if_set(&mut definition, fields, "TLSSkipVerify");
-    let headers = fields.text_lists("Header");
+    copy_bool_if_set(&mut definition, fields, "TLSSkipVerify");
+    let headers = fields.string_list_map("Header");
     if !headers.is_empty() {
         definition.insert("Header".to_owned(), headers.into_iter().collect());
     }
     for name in ["Method", "Body"] {
-        copy_text_if_set(&mut definition, fields, name);
+        copy_string_if_set(&mut definition, fields, name);
     }
-    copy_flag_if_set(&mut definition, fields, "DisableRedirects");
-    copy_text_if_set(&mut definition, fields, "TCP");
-    copy_flag_if_set(&mut definition, fields, "TCPUseTLS");
+    copy_bool_if_set(&mut definition, fields, "DisableRedirects");
+    copy_string_if_set(&mut definition, fields, "TCP");
+    copy_bool_if_set(&mut definition, fields, "TCPUseTLS");
     for name in ["UDP", "H2PING", "OSService"] {
-        copy_text_if_set(&mut definition, fields, name);
+        copy_string_if_set(&mut definition, fields, name);
     }
-    copy_flag_if_set(&mut definition, fields, "H2PingUseTLS");
+    copy_bool_if_set(&mut definition, fields, "H2PingUseTLS");
     for (name, go_client_name) in [
         ("Interval", "IntervalDuration"),
         ("Timeout", "TimeoutDuration"),
@@ -69,18 +69,19 @@ fn read_definition(fields: &mut Fields<'_, '_>) -> Map<String, Value> {
             definition.insert(name.to_owned(), Value::from(duration.to_string()));
         }
     }
-    let script: Vec<String> = fields.texts("ScriptArgs").iter().map(ToString::to_string).collect();
+    let script: Vec<String> =
+        fields.strings("ScriptArgs").iter().map(ToString::to_string).collect();
     if !script.is_empty() {
         definition.insert("ScriptArgs".to_owned(), Value::from(script));
     }
     for name in ["DockerContainerID", "Shell", "GRPC", "AliasNode", "AliasService", "SessionName"] {
-        copy_text_if_set(&mut definition, fields, name);
+        copy_string_if_set(&mut definition, fields, name);
     }
-    copy_flag_if_set(&mut definition, fields, "GRPCUseTLS");
+    copy_bool_if_set(&mut definition, fields, "GRPCUseTLS");
     definition
 }
 
-fn copy_text_if_set(
+fn copy_string_if_set(
     definition: &mut Map<String, Value>,
     fields: &mut Fields<'_, '_>,
     name: &'static str,
@@ -91,7 +92,7 @@ fn copy_text_if_set(
     }
 }
 
-fn copy_flag_if_set(
+fn copy_bool_if_set(
     definition: &mut Map<String, Value>,
     fields: &mut Fields<'_, '_>,
     name: &'static str,

@@ -56,7 +56,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         source: fields.text("SourceName"),
         peer: fields.text("SourcePeer"),
         destination: fields.text("DestinationName"),
-        meta: fields.text_map("Meta"),
+        meta: fields.string_map("Meta"),
         has_jwt,
         entry_fields,
         source_tenancy: (fields.text("SourcePartition"), fields.text("SourceNS")),
@@ -66,7 +66,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
 
 impl Body {
     /// Returns the source's partition and namespace, each with the body field it came from.
-    pub(crate) fn source_parts(&self) -> [(NameSource, &str); 2] {
+    pub(crate) fn source_tenancy_fields(&self) -> [(NameSource, &str); 2] {
         let (partition, namespace) = &self.source_tenancy;
         [
             (NameSource::Body("SourcePartition"), partition),
@@ -75,7 +75,7 @@ impl Body {
     }
 
     /// Returns the destination's partition and namespace, each with the body field it came from.
-    pub(crate) fn destination_parts(&self) -> [(NameSource, &str); 2] {
+    pub(crate) fn destination_tenancy_fields(&self) -> [(NameSource, &str); 2] {
         let (partition, namespace) = &self.destination_tenancy;
         [
             (NameSource::Body("DestinationPartition"), partition),

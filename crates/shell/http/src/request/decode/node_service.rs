@@ -11,10 +11,10 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {
     fields.ignore(&["PeerName", "CreateIndex", "ModifyIndex"]);
     let mut service = NodeService::new(fields.text("ID"), fields.text("Service"));
     service.kind = fields.text("Kind");
-    service.tags = fields.texts("Tags");
+    service.tags = fields.strings("Tags");
     service.address = fields.text("Address");
     service.tagged_addresses = fields.object_map("TaggedAddresses", ServiceAddress::read);
-    service.meta = Nullable::read(fields, "Meta", Fields::text_map);
+    service.meta = Nullable::read(fields, "Meta", Fields::string_map);
     (service.port, service.ports) = ServicePort::read_all(fields);
     service.socket_path = fields.text("SocketPath");
     service.weights = fields
@@ -39,8 +39,8 @@ fn read_connect(fields: &mut Fields<'_, '_>) -> Connect {
     Connect {
         native: fields.flag("Native").unwrap_or_default(),
         peer_meta: fields.nested("PeerMeta", |meta| PeerMeta {
-            sni: meta.texts("SNI"),
-            spiffe_id: meta.texts("SpiffeID"),
+            sni: meta.strings("SNI"),
+            spiffe_id: meta.strings("SpiffeID"),
             protocol: meta.text("Protocol"),
         }),
     }

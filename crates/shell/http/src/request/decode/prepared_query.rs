@@ -36,13 +36,13 @@ fn read_template(fields: &mut Fields<'_, '_>) -> QueryTemplate {
 }
 
 /// Appends to `empty` each field in `names` whose value is `[]` or `{}`.
-fn record_empty(fields: &Fields<'_, '_>, names: &[&str], empty: &mut Vec<Str>) {
+fn record_empty_fields(fields: &Fields<'_, '_>, names: &[&str], empty: &mut Vec<Str>) {
     let found = names.iter().filter(|name| fields.is_empty_collection(name));
     empty.extend(found.map(|name| Str::from(*name)));
 }
 
 fn read_service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> PreparedQueryService {
-    record_empty(fields, &["IgnoreCheckIDs", "Tags", "NodeMeta", "ServiceMeta"], empty);
+    record_empty_fields(fields, &["IgnoreCheckIDs", "Tags", "NodeMeta", "ServiceMeta"], empty);
     PreparedQueryService {
         service: fields.text("Service"),
         sameness_group: fields.text("SamenessGroup"),
@@ -50,11 +50,11 @@ fn read_service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> PreparedQu
             .nested("Failover", |nested| read_failover(nested, empty))
             .unwrap_or_default(),
         only_passing: fields.flag("OnlyPassing").unwrap_or_default(),
-        ignore_check_ids: fields.texts("IgnoreCheckIDs"),
+        ignore_check_ids: fields.strings("IgnoreCheckIDs"),
         near: fields.text("Near"),
-        tags: fields.texts("Tags"),
-        node_meta: fields.text_map("NodeMeta"),
-        service_meta: fields.text_map("ServiceMeta"),
+        tags: fields.strings("Tags"),
+        node_meta: fields.string_map("NodeMeta"),
+        service_meta: fields.string_map("ServiceMeta"),
         connect: fields.flag("Connect").unwrap_or_default(),
         peer: fields.text("Peer"),
         namespace: fields.text("Namespace"),
@@ -63,10 +63,10 @@ fn read_service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> PreparedQu
 }
 
 fn read_failover(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> Failover {
-    record_empty(fields, &["Datacenters", "Targets"], empty);
+    record_empty_fields(fields, &["Datacenters", "Targets"], empty);
     Failover {
         nearest_n: fields.number("NearestN"),
-        datacenters: fields.texts("Datacenters"),
+        datacenters: fields.strings("Datacenters"),
         targets: fields.objects("Targets", |target| FailoverTarget {
             peer: target.text("Peer"),
             datacenter: target.text("Datacenter"),

@@ -43,8 +43,8 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         lock_delay: fields.duration("LockDelay"),
         behavior: fields.text("Behavior"),
         ttl: fields.text("TTL"),
-        checks: fields.optional_texts("Checks"),
-        node_checks: fields.optional_texts("NodeChecks"),
+        checks: fields.optional_strings("Checks"),
+        node_checks: fields.optional_strings("NodeChecks"),
         service_checks: Nullable::read(fields, "ServiceChecks", |fields, name| {
             fields.objects(name, |check| ServiceCheck {
                 id: check.text("ID"),

@@ -24,7 +24,7 @@ pub(crate) fn read_namespace(fields: &mut Fields<'_, '_>) -> Namespace {
     Namespace {
         name: read_lowercase(fields, "Name"),
         description: fields.text("Description"),
-        meta: fields.text_map("Meta"),
+        meta: fields.string_map("Meta"),
         acls: fields.object("ACLs"),
         deleted_at: None,
         partition: fields.text("Partition"),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use http::StatusCode;
 use model::{Caller, Secret, Str, Tenancy, acl::fingerprint};
 use serde::Serialize;
-use server::{BeginOidc, LogIn, Proof};
+use server::{BeginOidc, LogIn, LoginCredential};
 use state::{AclCommand, Command};
 use syntax::decoder::Fields;
 
@@ -17,23 +17,23 @@ use crate::{
 
 /// `POST /v1/acl/login`: exchanges a bearer token for an ACL token.
 pub(crate) async fn log_in(call: Call) -> Result<Reply, HttpError> {
-    let read = |fields: &mut Fields<'_, '_>| Proof::Bearer {
+    let read = |fields: &mut Fields<'_, '_>| LoginCredential::Bearer {
         text: Secret::new(fields.text("BearerToken").to_string()),
-        meta: fields.text_map("Meta"),
+        meta: fields.string_map("Meta"),
     };
-    let (tenancy, method, proof) = read_body(&call, read)?;
-    issue_token(&call, LogIn { tenancy, method, proof }).await
+    let (tenancy, method, credential) = decode_login_body(&call, read)?;
+    issue_token(&call, LogIn { tenancy, method, credential }).await
 }
 
 /// `POST /v1/acl/oidc/callback`: exchanges an OIDC authorization code for an ACL token.
 pub(crate) async fn oidc_callback(call: Call) -> Result<Reply, HttpError> {
-    let read = |fields: &mut Fields<'_, '_>| Proof::Code {
+    let read = |fields: &mut Fields<'_, '_>| LoginCredential::Code {
         code: Secret::new(fields.text("Code").to_string()),
         state: fields.text("State").to_string(),
         nonce: Secret::new(fields.text("ClientNonce").to_string()),
     };
-    let (tenancy, method, proof) = read_body(&call, read)?;
-    issue_token(&call, LogIn { tenancy, method, proof }).await
+    let (tenancy, method, credential) = decode_login_body(&call, read)?;
+    issue_token(&call, LogIn { tenancy, method, credential }).await
 }
 
 /// `POST /v1/acl/oidc/auth-url`: returns the provider URL at which the user logs in.
@@ -47,10 +47,10 @@ pub(crate) async fn oidc_auth_url(call: Call) -> Result<Reply, HttpError> {
 
     let read = |fields: &mut Fields<'_, '_>| {
         let nonce = Secret::new(fields.text("ClientNonce").to_string());
-        let meta: BTreeMap<Str, Str> = fields.text_map("Meta");
+        let meta: BTreeMap<Str, Str> = fields.string_map("Meta");
         (fields.text("RedirectURI"), nonce, meta)
     };
-    let (tenancy, method, (redirect, nonce, meta)) = read_body(&call, read)?;
+    let (tenancy, method, (redirect, nonce, meta)) = decode_login_body(&call, read)?;
     let request = BeginOidc { tenancy, method, redirect, nonce, meta };
     let url = call.cluster().operate(&Caller::ANONYMOUS, request).await?;
     call.json(&AuthUrlResponse { url })
@@ -58,7 +58,7 @@ pub(crate) async fn oidc_auth_url(call: Call) -> Result<Reply, HttpError> {
 
 /// Decodes a login request body. Returns the tenancy, the auth method name, and the result of
 /// `rest`, a callback that decodes the remaining fields.
-fn read_body<T>(
+fn decode_login_body<T>(
     call: &Call,
     rest: impl FnOnce(&mut Fields<'_, '_>) -> T,
 ) -> Result<(Tenancy, Str, T), HttpError> {
@@ -69,7 +69,7 @@ fn read_body<T>(
     };
     let (partition, namespace, method, rest) =
         call.decode_body("Failed to decode request body: ", read)?;
-    let tenancy = call.scope().tenancy_with(&[BodyTenancy::new(&partition, &namespace)])?;
+    let tenancy = call.scope().tenancy_with_body(&[BodyTenancy::new(&partition, &namespace)])?;
     Ok((tenancy, method, rest))
 }
 
@@ -86,6 +86,9 @@ pub(crate) async fn log_out(call: Call) -> Result<Reply, HttpError> {
     let Some(secret) = caller_secret(&call.caller) else {
         return Err(HttpError::new(StatusCode::UNAUTHORIZED, "Supplied token does not exist"));
     };
-    call.apply_command(Command::Acl(AclCommand::Logout { secret: fingerprint(secret) })).await?;
+    call.apply_command(Command::Acl(AclCommand::Logout {
+        secret_fingerprint: fingerprint(secret),
+    }))
+    .await?;
     call.json(&true)
 }

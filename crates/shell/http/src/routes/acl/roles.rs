@@ -30,7 +30,7 @@ pub(crate) async fn list_roles(call: Call) -> Result<Reply, HttpError> {
 /// `PUT /v1/acl/role`
 pub(crate) async fn create_role(call: Call) -> Result<Reply, HttpError> {
     require_acls_enabled(&call)?;
-    put(&call, "").await
+    put_role(&call, "").await
 }
 
 /// `GET /v1/acl/role/name/NAME`
@@ -49,7 +49,7 @@ pub(crate) async fn role(call: Call) -> Result<Reply, HttpError> {
     require_acls_enabled(&call)?;
     let id = call.required_suffix("Missing role ID")?;
     match call.method {
-        Method::PUT => put(&call, &id).await,
+        Method::PUT => put_role(&call, &id).await,
         Method::DELETE => {
             let tenancy = call.tenancy()?;
             delete_object(&call, LABEL, AclCommand::RoleDelete { tenancy, id }).await
@@ -62,7 +62,7 @@ pub(crate) async fn role(call: Call) -> Result<Reply, HttpError> {
     }
 }
 
-async fn put(call: &Call, id: &str) -> Result<Reply, HttpError> {
+async fn put_role(call: &Call, id: &str) -> Result<Reply, HttpError> {
     let (role, tenancy) =
         resolve_tenancy(call, call.decode_body(DECODE_FAILED, decode::acl::read_role)?)?;
     require_same_id("Role ID", id, &role.id)?;

@@ -53,7 +53,7 @@ struct TraceStream {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    Head,
+    Header,
     Events,
     Ended,
 }
@@ -72,7 +72,7 @@ pub(super) fn stream(call: &Call, duration: Duration) -> Reply {
         started: Instant::now(),
         start_time: SystemTime::now(),
         duration,
-        stage: Stage::Head,
+        stage: Stage::Header,
         request_count: 0,
         agent,
     };
@@ -87,7 +87,7 @@ pub(super) fn stream(call: &Call, duration: Duration) -> Reply {
 impl TraceStream {
     async fn next(&mut self) -> Option<String> {
         match self.stage {
-            Stage::Head => {
+            Stage::Header => {
                 self.stage = Stage::Events;
                 Some(TRACE_HEADER.to_owned())
             }
@@ -125,7 +125,7 @@ impl TraceStream {
                     events = self.sampler.sample(now);
                 }
                 line = line => match line {
-                    Some(line) => events = self.line_events(&line),
+                    Some(line) => events = self.events_from_log_line(&line),
                     None => self.log = None,
                 }
             }
@@ -134,19 +134,19 @@ impl TraceStream {
     }
 
     /// Converts a log line to a request span or an instant event.
-    fn line_events(&mut self, line: &Arc<Line>) -> Vec<Value> {
+    fn events_from_log_line(&mut self, line: &Arc<Line>) -> Vec<Value> {
         if self.agent.authorize(&self.caller, AgentAction::ReadAgent).is_err() {
             self.log = None;
             return Vec::new();
         }
-        let at = line.timestamp.duration_since(self.start_time).unwrap_or_default();
-        let at = u64::try_from(at.as_micros()).unwrap_or(u64::MAX);
+        let timestamp = line.timestamp.duration_since(self.start_time).unwrap_or_default();
+        let timestamp = u64::try_from(timestamp.as_micros()).unwrap_or(u64::MAX);
         let fields: serde_json::Map<String, Value> =
             line.fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
         if line.message != REQUEST_MESSAGE {
             let name = format!("{}: {}", line.module, line.message);
             return vec![json!({
-                "ph": "i", "s": "t", "cat": "log", "name": name, "pid": 1, "tid": 0, "ts": at,
+                "ph": "i", "s": "t", "cat": "log", "name": name, "pid": 1, "tid": 0, "ts": timestamp,
                 "args": fields,
             })];
         }
@@ -156,12 +156,12 @@ impl TraceStream {
         // A blocking query may have started long before the trace did, so its begin event is
         // clamped to the start of the trace.
         let elapsed = fields.get("micros").and_then(Value::as_u64).unwrap_or_default();
-        let event = |phase: &str, at: u64| {
+        let event = |phase: &str, timestamp: u64| {
             json!({
                 "ph": phase, "cat": "request", "name": name, "id": self.request_count, "pid": 1, "tid": 0,
-                "ts": at, "args": { "took, µs": elapsed },
+                "ts": timestamp, "args": { "took, µs": elapsed },
             })
         };
-        vec![event("b", at.saturating_sub(elapsed)), event("e", at)]
+        vec![event("b", timestamp.saturating_sub(elapsed)), event("e", timestamp)]
     }
 }

@@ -1,7 +1,7 @@
 //! Maps Consul's `DebugConfig` field names to configuration keys. A dot denotes a nested object.
 
 /// Pairs of `DebugConfig` field name and configuration key.
-pub(super) const KEYS: &[(&str, &str)] = &[
+pub(super) const CONFIG_KEY_BY_FIELD: &[(&str, &str)] = &[
     ("ACLEnableKeyListPolicy", "acl.enable_key_list_policy"),
     ("ACLResolverSettings.ACLDefaultPolicy", "acl.default_policy"),
     ("ACLResolverSettings.ACLDownPolicy", "acl.down_policy"),

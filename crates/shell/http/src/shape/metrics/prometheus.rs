@@ -66,8 +66,9 @@ impl Exposition {
             return;
         }
         // Non-alphanumeric characters such as `.` become `_`.
-        let sign = |sign: char| if sign.is_ascii_alphanumeric() { sign } else { '_' };
-        let sanitized: String = name.chars().map(sign).collect();
+        let character =
+            |character: char| if character.is_ascii_alphanumeric() { character } else { '_' };
+        let sanitized: String = name.chars().map(character).collect();
         // Writing to a String does not fail.
         let _ = writeln!(self.text, "# HELP {sanitized} {name}\n# TYPE {sanitized} {kind}");
         self.current = (name.to_owned(), sanitized);

@@ -59,9 +59,9 @@ impl RequestScanner {
 
     /// Consumes `bytes` and returns the offsets of request-target bytes that need escaping.
     pub(super) fn scan(&mut self, bytes: &[u8]) -> Vec<usize> {
-        let (mut escape_offsets, mut at) = (Vec::new(), 0);
-        while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
-            at += match self.state {
+        let (mut escape_offsets, mut position) = (Vec::new(), 0);
+        while let Some(rest) = bytes.get(position..).filter(|rest| !rest.is_empty()) {
+            position += match self.state {
                 ScanState::Idle => {
                     let empty =
                         rest.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
@@ -76,7 +76,7 @@ impl RequestScanner {
                     let target = &rest[..end.unwrap_or(rest.len())];
                     let offsets =
                         target.iter().enumerate().filter(|(_, byte)| needs_escaping(**byte));
-                    escape_offsets.extend(offsets.map(|(offset, _)| at + offset));
+                    escape_offsets.extend(offsets.map(|(offset, _)| position + offset));
                     if let Some(end) = end {
                         self.state =
                             if rest[end] == b' ' { ScanState::Version } else { ScanState::Invalid };

@@ -90,7 +90,8 @@ async fn logs_api_and_ui_requests_with_their_endpoint() {
     let completed = lines.iter().filter(|line| line["payload"]["stage"] == "OperationComplete");
     let completed: Vec<&Value> = completed.map(|line| &line["payload"]).collect();
     let last = &completed[completed.len() - 5..];
-    let endpoints = [0, 1, 2, 3, 4].map(|at| last[at]["request"]["endpoint"].as_str().unwrap());
+    let endpoints =
+        [0, 1, 2, 3, 4].map(|index| last[index]["request"]["endpoint"].as_str().unwrap());
     let page = "/ui/dc1/kv/a/edit";
     let export = "/api/multicluster/v2/exportedservices/web";
     assert_eq!(endpoints, [export, page, "/v1/acl/token/…", &token_path, "/v1/event/list"]);

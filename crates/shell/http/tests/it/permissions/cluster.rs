@@ -50,8 +50,8 @@ impl DenyCluster {
         // With an initial management token configured, even an immediate bootstrap is rejected.
         let bootstrap = fixture.call("PUT", "/v1/acl/bootstrap", String::new(), None).await;
         assert_eq!(bootstrap.status, 403, "{bootstrap:?}");
-        fixture.eventually("/v1/catalog/nodes", "consul-version").await;
-        fixture.eventually("/v1/connect/ca/roots", "BEGIN").await;
+        fixture.wait_for_body_containing("/v1/catalog/nodes", "consul-version").await;
+        fixture.wait_for_body_containing("/v1/connect/ca/roots", "BEGIN").await;
         fixture
     }
 
@@ -65,7 +65,7 @@ impl DenyCluster {
 
     /// Sends a request from the permission table, replacing the placeholder `NEW` with a unique
     /// name derived from `number`.
-    pub(super) async fn send_row(
+    pub(super) async fn send_table_request(
         &self,
         request: &TableRequest,
         number: usize,
@@ -113,7 +113,7 @@ impl DenyCluster {
         format!("/v1/acl/token/{}", self_token.json()["AccessorID"].as_str().unwrap())
     }
 
-    async fn eventually(&self, path: &str, needle: &str) {
+    async fn wait_for_body_containing(&self, path: &str, needle: &str) {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         let mut ticker = interval(Duration::from_millis(20));
         loop {

@@ -102,7 +102,7 @@ async fn hidden_rows_are_indistinguishable_from_absent() {
     let path = "/v1/agent/health/service/name/payments?ns=*";
     let visible = fixture.call("GET", path, String::new(), Some(&reads)).await.json();
     let namespaces: Vec<&Value> =
-        visible.as_array().unwrap().iter().map(|one| &one["Service"]["Namespace"]).collect();
+        visible.as_array().unwrap().iter().map(|item| &item["Service"]["Namespace"]).collect();
     assert_eq!(namespaces.len(), 1, "{visible}");
     assert_eq!(get("/v1/peerings?partition=*", Some(&service_token)).await.json(), json!([]));
     let all = get("/v1/peerings?partition=*", Some(MANAGEMENT_TOKEN)).await.json();
@@ -156,8 +156,8 @@ async fn cached_results_are_filtered_per_caller() {
     expect_status(&fixture, 403, leaf, Value::Null, Some(&service_token)).await;
 
     let reads = |key: &str| format!("key \"{key}\" {{ policy = \"read\" }}");
-    let one = fixture.create_token("one", &reads("k/1"), json!({})).await;
-    let two = fixture.create_token("two", &reads("k/2"), json!({})).await;
+    let first_token = fixture.create_token("one", &reads("k/1"), json!({})).await;
+    let second_token = fixture.create_token("two", &reads("k/2"), json!({})).await;
     let put = async |key: &str| {
         let path = format!("/v1/kv/{key}");
         expect_status(&fixture, 200, ("PUT", &path), json!("x"), Some(MANAGEMENT_TOKEN)).await;
@@ -171,8 +171,8 @@ async fn cached_results_are_filtered_per_caller() {
     let path = "/v1/kv/k/?keys";
     let (all, unfiltered_index) = names(path, MANAGEMENT_TOKEN).await;
     assert_eq!(all, json!(["k/1", "k/2"]));
-    let (first, index) = names(path, &one).await;
-    let (second, other) = names(path, &two).await;
+    let (first, index) = names(path, &first_token).await;
+    let (second, other) = names(path, &second_token).await;
     assert_eq!((first, second), (json!(["k/1"]), json!(["k/2"])));
     assert!(
         index >= unfiltered_index && other >= unfiltered_index,
@@ -188,7 +188,8 @@ async fn cached_results_are_filtered_per_caller() {
         fixture.call("GET", "/v1/status/leader", String::new(), None).await;
         put("k/3").await;
     };
-    let (first, second, ()) = tokio::join!(names(&path, &one), names(&path, &two), change);
+    let (first, second, ()) =
+        tokio::join!(names(&path, &first_token), names(&path, &second_token), change);
     assert_eq!((first.0, second.0), (json!(["k/1"]), json!(["k/2"])));
     fixture.agent.shutdown().await;
 }

@@ -104,11 +104,13 @@ impl<'f> FrameReader<'f> {
     /// Returns the next frame's items, or `None` if no valid frame with the expected number
     /// follows.
     pub(super) fn next(&mut self) -> io::Result<Option<Items<'_>>> {
-        let (at, number) = (self.offset, self.number);
-        let Some(len) = self.valid_frame_len(at, |found| found == number)? else { return Ok(None) };
-        self.offset = at + len;
+        let (offset, number) = (self.offset, self.number);
+        let Some(len) = self.valid_frame_len(offset, |found| found == number)? else {
+            return Ok(None);
+        };
+        self.offset = offset + len;
         self.number += 1;
-        let body = self.read_at(at, len)?.unwrap_or_default();
+        let body = self.read_at(offset, len)?.unwrap_or_default();
         Ok(Some(Items(&body[HEADER_LEN..])))
     }
 
@@ -120,10 +122,10 @@ impl<'f> FrameReader<'f> {
         if self.has_only_zeros_left()? {
             return Ok(false);
         }
-        for at in self.offset + 1..end.saturating_sub(HEADER_LEN as u64 - 1) {
+        for offset in self.offset + 1..end.saturating_sub(HEADER_LEN as u64 - 1) {
             // Skip implausible frame numbers: a segment cannot hold more frames than it has bytes.
             let later = |found: u64| found > number && found - number < end;
-            if self.valid_frame_len(at, later)?.is_some() {
+            if self.valid_frame_len(offset, later)?.is_some() {
                 return Ok(true);
             }
         }
@@ -143,11 +145,11 @@ impl<'f> FrameReader<'f> {
     /// `expected`.
     fn valid_frame_len(
         &mut self,
-        at: u64,
+        offset: u64,
         expected: impl Fn(u64) -> bool,
     ) -> io::Result<Option<u64>> {
         let salt = self.salt;
-        let Some(head) = self.read_at(at, HEADER_LEN as u64)? else { return Ok(None) };
+        let Some(head) = self.read_at(offset, HEADER_LEN as u64)? else { return Ok(None) };
         let (Some(body), Some(number)) = (u32_at(head, 4), u64_at(head, 8)) else {
             return Ok(None);
         };
@@ -155,28 +157,28 @@ impl<'f> FrameReader<'f> {
             return Ok(None);
         }
         let frame_len = HEADER_LEN as u64 + u64::from(body);
-        let frame = self.read_at(at, frame_len)?;
+        let frame = self.read_at(offset, frame_len)?;
         let is_valid =
             frame.is_some_and(|frame| u32_at(frame, 0) == Some(checksum(salt, &frame[4..])));
         Ok(is_valid.then_some(frame_len))
     }
 
     /// Reads `len` bytes at `offset`, or returns `None` if the range is out of bounds.
-    fn read_at(&mut self, at: u64, len: u64) -> io::Result<Option<&[u8]>> {
-        if at.checked_add(len).is_none_or(|end| end > self.end) {
+    fn read_at(&mut self, offset: u64, len: u64) -> io::Result<Option<&[u8]>> {
+        if offset.checked_add(len).is_none_or(|end| end > self.end) {
             return Ok(None);
         }
         let block_end = self.block_offset + self.block.len() as u64;
-        if at < self.block_offset || at + len > block_end {
-            let size = len.max(READ_BLOCK_BYTES).min(self.end - at);
+        if offset < self.block_offset || offset + len > block_end {
+            let size = len.max(READ_BLOCK_BYTES).min(self.end - offset);
             self.block.resize(usize::try_from(size).map_err(|_| io::ErrorKind::OutOfMemory)?, 0);
-            self.block_offset = at;
-            if let Err(error) = self.file.read(at, &mut self.block) {
+            self.block_offset = offset;
+            if let Err(error) = self.file.read(offset, &mut self.block) {
                 self.block.clear();
                 return Err(error);
             }
         }
-        let start = (at - self.block_offset) as usize;
+        let start = (offset - self.block_offset) as usize;
         Ok(self.block.get(start..start + len as usize))
     }
 }
@@ -200,10 +202,10 @@ impl<'a> Iterator for Items<'a> {
     }
 }
 
-pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
-    bytes.get(at..at + 4)?.try_into().ok().map(u32::from_le_bytes)
+pub(super) fn u32_at(bytes: &[u8], offset: usize) -> Option<u32> {
+    bytes.get(offset..offset + 4)?.try_into().ok().map(u32::from_le_bytes)
 }
 
-pub(super) fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
-    bytes.get(at..at + 8)?.try_into().ok().map(u64::from_le_bytes)
+pub(super) fn u64_at(bytes: &[u8], offset: usize) -> Option<u64> {
+    bytes.get(offset..offset + 8)?.try_into().ok().map(u64::from_le_bytes)
 }

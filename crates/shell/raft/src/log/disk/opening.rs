@@ -86,7 +86,7 @@ pub(super) fn load(folder: &Arc<dyn LogDirectory>, name: &Path) -> Result<Option
 
 /// Detects a missing segment that held unpurged entries. Returns that segment's number and the
 /// first entry index that is still present, or `None` if no such segment is missing.
-pub(super) fn missing_segment(log: &Log) -> Option<(u64, u64)> {
+pub(super) fn find_missing_segment(log: &Log) -> Option<(u64, u64)> {
     let oldest = log.older.first().map_or(log.current.number, |oldest| oldest.number);
     let starts = log.older.iter().map(|segment| segment.entries.start);
     let first = starts.fold(log.current.entries.start, u64::min);

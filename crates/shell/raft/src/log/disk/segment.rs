@@ -128,7 +128,7 @@ impl Segment {
             return Err(SegmentError::Corrupt);
         }
         let [number, salt, first, first_frame] =
-            [16, 24, 32, 40].map(|at| u64_at(&header, at).unwrap_or_default());
+            [16, 24, 32, 40].map(|offset| u64_at(&header, offset).unwrap_or_default());
         let mut segment = Self {
             file: file.clone(),
             number,
@@ -198,7 +198,11 @@ impl Segment {
 
     /// Records an appended frame with `entries` entries that ends at offset `end`.
     pub(super) fn record_append(&mut self, entries: u64, (end, next_frame): (u64, u64)) {
-        if self.seek_points.last().is_none_or(|(_, at, _)| self.end - at >= SEEK_POINT_INTERVAL) {
+        if self
+            .seek_points
+            .last()
+            .is_none_or(|(_, offset, _)| self.end - offset >= SEEK_POINT_INTERVAL)
+        {
             self.seek_points.push((self.entries.end, self.end, self.next_frame));
         }
         self.entries.end += entries;
@@ -213,10 +217,11 @@ impl Segment {
     ) -> io::Result<bool> {
         let start = start.max(self.entries.start);
         let after = self.seek_points.partition_point(|(index, ..)| *index <= start);
-        let Some(&(mut index, at, number)) = self.seek_points.get(after.saturating_sub(1)) else {
+        let Some(&(mut index, offset, number)) = self.seek_points.get(after.saturating_sub(1))
+        else {
             return Ok(true);
         };
-        let mut frames = FrameReader::new(&*self.file, self.salt, (at, number), self.end);
+        let mut frames = FrameReader::new(&*self.file, self.salt, (offset, number), self.end);
         while index < self.entries.end {
             let damaged = || {
                 io::Error::new(

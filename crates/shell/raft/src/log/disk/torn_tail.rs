@@ -15,9 +15,9 @@ const READ_BLOCK_BYTES: usize = 256 << 10;
 pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
     let start = log.current.end;
     let mut end = start;
-    for_each_block(log, start..log.current.file.len()?, |at, block| {
+    for_each_block(log, start..log.current.file.len()?, |offset, block| {
         if let Some(last) = block.iter().rposition(|byte| *byte != 0) {
-            end = at + last as u64 + 1;
+            end = offset + last as u64 + 1;
         }
         Ok(())
     })?;
@@ -42,7 +42,7 @@ pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
 
 fn save_dropped_bytes(log: &Log, range: Range<u64>) -> io::Result<()> {
     let (file, start) = (log.folder.create(LogFileName::Dropped)?, range.start);
-    for_each_block(log, range, |at, block| file.write(at - start, block))?;
+    for_each_block(log, range, |offset, block| file.write(offset - start, block))?;
     file.sync()
 }
 
@@ -53,10 +53,10 @@ fn for_each_block(
     mut each: impl FnMut(u64, &[u8]) -> io::Result<()>,
 ) -> io::Result<()> {
     let mut block = Vec::new();
-    for at in range.clone().step_by(READ_BLOCK_BYTES) {
-        block.resize((range.end - at).min(READ_BLOCK_BYTES as u64) as usize, 0);
-        log.current.file.read(at, &mut block)?;
-        each(at, &block)?;
+    for offset in range.clone().step_by(READ_BLOCK_BYTES) {
+        block.resize((range.end - offset).min(READ_BLOCK_BYTES as u64) as usize, 0);
+        log.current.file.read(offset, &mut block)?;
+        each(offset, &block)?;
     }
     Ok(())
 }

@@ -67,15 +67,15 @@ impl Files {
         self.names.iter().map(|(name, file)| (*name, self.bytes[*file].clone())).collect()
     }
 
-    fn apply(&mut self, step: &FileOp) {
-        match step {
-            FileOp::Write(file, at, data) => {
+    fn apply(&mut self, op: &FileOp) {
+        match op {
+            FileOp::Write(file, offset, data) => {
                 let bytes = &mut self.bytes[*file];
-                let end = at + data.len();
+                let end = offset + data.len();
                 if end > bytes.len() {
                     bytes.resize(end, 0);
                 }
-                bytes[*at..end].copy_from_slice(data);
+                bytes[*offset..end].copy_from_slice(data);
             }
             FileOp::SetLen(file, length) => self.bytes[*file].resize(*length, 0),
         }
@@ -164,9 +164,9 @@ impl SimulatedDisk {
 }
 
 impl State {
-    fn apply_op(&mut self, step: FileOp) {
-        self.visible.apply(&step);
-        self.unsynced.push(step);
+    fn apply_op(&mut self, op: FileOp) {
+        self.visible.apply(&op);
+        self.unsynced.push(op);
         self.maybe_crash();
     }
 
@@ -181,20 +181,24 @@ impl State {
         }
         let mut image = self.synced.clone();
         let keeps_all = random(&mut recorder.rng_state).is_multiple_of(3);
-        for step in &self.unsynced {
-            match (random(&mut recorder.rng_state) % 4, step) {
+        for op in &self.unsynced {
+            match (random(&mut recorder.rng_state) % 4, op) {
                 // Changes of a file's length always reach the disk in order.
-                (_, FileOp::SetLen(..)) => image.apply(step),
-                _ if keeps_all => image.apply(step),
+                (_, FileOp::SetLen(..)) => image.apply(op),
+                _ if keeps_all => image.apply(op),
                 (0, _) => {}
-                (1, FileOp::Write(file, at, bytes)) => {
+                (1, FileOp::Write(file, offset, bytes)) => {
                     for (sector, part) in bytes.chunks(SECTOR).enumerate() {
                         if random(&mut recorder.rng_state).is_multiple_of(2) {
-                            image.apply(&FileOp::Write(*file, at + sector * SECTOR, part.into()));
+                            image.apply(&FileOp::Write(
+                                *file,
+                                offset + sector * SECTOR,
+                                part.into(),
+                            ));
                         }
                     }
                 }
-                _ => image.apply(step),
+                _ => image.apply(op),
             }
         }
         let acknowledged_count = recorder.acknowledged.load(Ordering::SeqCst);
@@ -311,10 +315,10 @@ impl RandomAccessFile for SimulatedFile {
         }
         let (synced, unsynced) = std::mem::take(&mut state.unsynced)
             .into_iter()
-            .partition::<Vec<FileOp>, _>(|step| step.file() == self.file);
+            .partition::<Vec<FileOp>, _>(|op| op.file() == self.file);
         state.unsynced = unsynced;
-        for step in synced {
-            state.synced.apply(&step);
+        for op in synced {
+            state.synced.apply(&op);
         }
         state.maybe_crash();
         Ok(())

@@ -8,15 +8,15 @@ use super::*;
 /// Creation time of the roots, in Unix seconds.
 const CREATED_AT_SECS: u64 = 1_700_000_000;
 
-fn root() -> pki::NewRoot {
+fn new_root() -> pki::NewRoot {
     pki::new_root("5090d317", &CaSettings::default(), CREATED_AT_SECS).unwrap()
 }
 
-fn store(root: pki::NewRoot) -> Store {
+fn store(new_root: pki::NewRoot) -> Store {
     let command = Command::CaInitialise(CaState {
         cluster_id: "5090d317".to_owned(),
-        roots: vec![root.root],
-        private_key: root.private_key,
+        roots: vec![new_root.root],
+        private_key: new_root.private_key,
         config: CaSettings::default().config,
         retired: std::collections::BTreeMap::new(),
         create_index: 0,
@@ -28,7 +28,7 @@ fn store(root: pki::NewRoot) -> Store {
 
 #[test]
 fn keeps_usable_ca_and_warns_of_expired_root() {
-    let mut store = store(root());
+    let mut store = store(new_root());
     assert_eq!(
         discard_unusable_ca(&mut store, Timestamp::from_millis(CREATED_AT_SECS * 1_000)),
         None
@@ -42,7 +42,7 @@ fn keeps_usable_ca_and_warns_of_expired_root() {
 
 #[test]
 fn discards_ca_with_mismatched_key() {
-    let mut store = store(pki::NewRoot { private_key: root().private_key, ..root() });
+    let mut store = store(pki::NewRoot { private_key: new_root().private_key, ..new_root() });
     let warning = discard_unusable_ca(&mut store, Timestamp(0)).unwrap();
     assert!(warning.ends_with("this cluster has a new CA, and peers need new tokens"), "{warning}");
     assert!(store.ca_state().is_none());

@@ -68,10 +68,10 @@ pub(crate) async fn diagnose_peerings(
     let query = query::PeeringList { partition: params.partition.clone() };
     let mut rows = peerings.replica.store().query(&query);
     let names: Vec<Str> = rows.iter().map(|row| row.peering.name.clone()).collect();
-    let mut unused = unknown_consumer_peers(peerings, &params.partition, &names);
+    let mut unknown_peers = unknown_consumer_peers(peerings, &params.partition, &names);
     if !params.name.is_empty() {
         rows.retain(|row| row.peering.name.eq_ignore_ascii_case(&params.name));
-        unused = rows.is_empty().then(|| params.name.clone()).into_iter().collect();
+        unknown_peers = rows.is_empty().then(|| params.name.clone()).into_iter().collect();
     }
     let mut diagnoses = Vec::new();
     for batch in rows.chunks(MAX_CONCURRENT_PROBES) {
@@ -81,7 +81,9 @@ pub(crate) async fn diagnose_peerings(
     }
     let store = peerings.replica.store();
     diagnoses.extend(
-        unused.iter().map(|name| diagnose_unknown_peer(&store, &params.partition, name, &names)),
+        unknown_peers
+            .iter()
+            .map(|name| diagnose_unknown_peer(&store, &params.partition, name, &names)),
     );
     Ok(diagnoses)
 }
@@ -106,8 +108,8 @@ async fn diagnose_peering(
     let probe = probe_connection(peerings, row).await;
     let store = peerings.replica.store();
     // Reload the row: the probe may have revealed that the peer terminated the peering.
-    let newest = store.peering_by_id(&row.peering.id);
-    let row = peerings.overlay().with_live_stream(newest.as_ref().unwrap_or(row));
+    let latest = store.peering_by_id(&row.peering.id);
+    let row = peerings.overlay().with_live_stream(latest.as_ref().unwrap_or(row));
     let options = peerings.replica.options();
     let addresses = peering_address_lister(options)(&store);
     diagnose(&DiagnosisInput {

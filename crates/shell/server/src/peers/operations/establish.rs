@@ -54,12 +54,12 @@ pub(crate) async fn establish(
     }
     Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
     let active = Box::pin(exchange_secret(peerings, &token)).await?;
-    let before = stored(peerings, &partition, &peer_name);
-    let peering = dialer_row(peer_name, partition, meta, token);
+    let before = stored_peering(peerings, &partition, &peer_name);
+    let peering = new_dialer_row(peer_name, partition, meta, token);
     let peer_id = peering.peering.peer_id.clone();
     let name = peering.peering.name.clone();
     let command = Command::PeeringEstablish { peering, active };
-    peerings.replica.commit(request, command).await.map_err(after_token_consumed)?;
+    peerings.replica.commit(request, command).await.map_err(into_non_retryable)?;
     tracing::info!("established the peering with {name}");
     if let Some(before) = before.filter(|before| before.peering.peer_id != peer_id) {
         peerings.streams.reset_proof(&before.peering.id);
@@ -72,7 +72,7 @@ pub(crate) async fn establish(
 
 /// Converts a retryable commit error into a non-retryable error. The peer accepts a peering token
 /// only once, so a retry after the secret exchange would fail.
-fn after_token_consumed(error: RpcError) -> RpcError {
+fn into_non_retryable(error: RpcError) -> RpcError {
     if !error.is_retry_safe() {
         return error;
     }
@@ -96,7 +96,11 @@ async fn reject_local_token(
     )))
 }
 
-fn stored(peerings: &PeeringManager, partition: &Str, name: &Str) -> Option<Arc<StoredPeering>> {
+fn stored_peering(
+    peerings: &PeeringManager,
+    partition: &Str,
+    name: &Str,
+) -> Option<Arc<StoredPeering>> {
     let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
     peerings.replica.store().query(&query)
 }
@@ -112,7 +116,7 @@ fn require_name_available(
         Ok(()) => return Ok(()),
         Err(rejection) => rejection,
     };
-    let stored = stored(peerings, partition, name);
+    let stored = stored_peering(peerings, partition, name);
     let secrets = stored.and_then(|stored| store.peering_secrets(&stored.peering.id));
     let is_unused = secrets.is_some_and(|secrets| {
         secrets.establishment.is_some() && secrets.active.is_none() && secrets.pending.is_none()
@@ -132,7 +136,7 @@ pub(super) async fn clean_up_terminated(
     partition: &Str,
     name: &Str,
 ) -> Result<(), RpcError> {
-    match stored(peerings, partition, name) {
+    match stored_peering(peerings, partition, name) {
         Some(stored) if stored.peering.state == PeeringState::Terminated => {
             peerings.remove_imported(&stored.peering.id).await
         }
@@ -149,7 +153,7 @@ fn parse_token(text: &str) -> Result<PeeringToken, RpcError> {
     Ok(token)
 }
 
-fn dialer_row(
+fn new_dialer_row(
     name: Str,
     partition: Str,
     meta: BTreeMap<Str, Str>,
@@ -188,10 +192,10 @@ mod tests {
 
     #[test]
     fn commit_error_after_exchange_is_never_retry_safe() {
-        let error = after_token_consumed(RpcError::NoLeader);
+        let error = into_non_retryable(RpcError::NoLeader);
         assert!(!error.is_retry_safe());
         assert!(error.to_string().starts_with("No cluster leader; "), "{error}");
         let unknown = RpcError::OutcomeUnknown("disk failed".into());
-        assert_eq!(after_token_consumed(unknown.clone()), unknown);
+        assert_eq!(into_non_retryable(unknown.clone()), unknown);
     }
 }

@@ -94,7 +94,7 @@ pub(crate) async fn generate_token(
     };
     Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
     let command = Command::PeeringGenerate {
-        peering: acceptor_row(&peer_name, &partition, meta),
+        peering: new_acceptor_row(&peer_name, &partition, meta),
         establishment: Secret::new(Uuid::new_v4().to_string()),
     };
     peerings.replica.commit(request, command).await?;
@@ -128,7 +128,7 @@ pub(crate) async fn generate_token(
     Ok(GeneratedToken { token: Secret::new(token.encode()), warnings })
 }
 
-fn acceptor_row(name: &Str, partition: &Str, meta: BTreeMap<Str, Str>) -> StoredPeering {
+fn new_acceptor_row(name: &Str, partition: &Str, meta: BTreeMap<Str, Str>) -> StoredPeering {
     StoredPeering {
         peering: Peering {
             id: Uuid::new_v4().to_string().into(),

@@ -65,8 +65,8 @@ impl<'d> Entry<'d> {
 
     /// Returns `true` if the first key equals the given keyword after case folding. The keyword
     /// must be lowercase ASCII.
-    pub(super) fn is_keyword(&self, word: &str) -> bool {
-        self.key().chars().map(fold_case).eq(word.chars())
+    pub(super) fn is_keyword(&self, keyword: &str) -> bool {
+        self.key().chars().map(fold_case).eq(keyword.chars())
     }
 
     /// Returns the case-folded first key, truncated to [`MAX_KEYWORD_LEN`].
@@ -82,7 +82,7 @@ impl<'d> Entry<'d> {
         }
         let (is_list_element, is_chained) = (!self.value.is_block(), false);
         let mut bodies = Vec::new();
-        for items in blocks(self.value)? {
+        for items in items_per_block(self.value)? {
             let entries = Self::from_items(items);
             match entries.iter().any(Self::is_setting) {
                 true => bodies.push(Body { label: None, entries, is_list_element, is_chained }),
@@ -95,7 +95,8 @@ impl<'d> Entry<'d> {
 
     /// Returns `true` for `key = value` where the value contains no block.
     pub(super) fn is_setting(&self) -> bool {
-        self.keys.len() == 1 && blocks(self.value).is_none_or(|blocks| blocks.is_empty())
+        self.keys.len() == 1
+            && items_per_block(self.value).is_none_or(|items_per_block| items_per_block.is_empty())
     }
 
     /// Returns the bodies of an entry whose first key is a label.
@@ -120,13 +121,13 @@ impl<'d> Entry<'d> {
         let is_list_element = !self.value.is_block();
         let body =
             |items| Body { label, entries: Self::from_items(items), is_list_element, is_chained };
-        blocks(self.value).into_iter().flatten().map(body).collect()
+        items_per_block(self.value).into_iter().flatten().map(body).collect()
     }
 }
 
 /// Returns the items of each block in `value`, or `None` if `value` is neither a block nor a list
 /// of blocks.
-fn blocks(value: &Node) -> Option<Vec<&[Item]>> {
+fn items_per_block(value: &Node) -> Option<Vec<&[Item]>> {
     let nodes = match value {
         Node::List(nodes) => nodes.as_slice(),
         single => std::slice::from_ref(single),

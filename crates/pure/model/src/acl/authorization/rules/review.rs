@@ -23,7 +23,7 @@ impl Rules {
     /// Returns at most 21 warnings for the text of a stored or newly accepted policy. Each warning
     /// is one line of ASCII, so that it can be sent in an HTTP header.
     pub fn warnings(text: &str, tenancy: &Tenancy) -> Vec<String> {
-        let parsed = match text::read(text, tenancy, Dialect::Native) {
+        let parsed = match text::parse_policy(text, tenancy, Dialect::Native) {
             Ok(parsed) => parsed,
             Err(error) => {
                 let error =
@@ -46,8 +46,8 @@ impl Rules {
     /// therefore grants nothing.
     pub fn rewrite_from_consul(original: &str) -> Option<RewrittenPolicy> {
         let tenancy = Tenancy::default();
-        let in_consul = text::read(original, &tenancy, Dialect::Consul).ok()?;
-        let native = text::read(original, &tenancy, Dialect::Native);
+        let in_consul = text::parse_policy(original, &tenancy, Dialect::Consul).ok()?;
+        let native = text::parse_policy(original, &tenancy, Dialect::Native);
         if native.is_ok_and(|native| native.statements == in_consul.statements) {
             return None;
         }

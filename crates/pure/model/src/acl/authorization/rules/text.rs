@@ -89,7 +89,7 @@ pub(super) struct Parsed {
     pub(super) has_unlabelled: bool,
 }
 
-pub(super) fn read(
+pub(super) fn parse_policy(
     text: &str,
     policy_tenancy: &Tenancy,
     dialect: Dialect,
@@ -179,24 +179,24 @@ impl Parser<'_> {
     /// Parses the rule for an unnamed resource, if the block has one.
     fn parse_unnamed_rule(
         &mut self,
-        word: &'static str,
+        keyword: &'static str,
         resource: Resource,
         entries: &[Entry<'_>],
         tenancy: &TenancyPattern,
     ) -> Result<(), RulesError> {
-        let Some(field) = self.read_field(word, entries)?.filter(|field| !field.text.is_empty())
+        let Some(field) = self.read_field(keyword, entries)?.filter(|field| !field.text.is_empty())
         else {
             return Ok(());
         };
-        let invalid = || RulesError::UnnamedLevel { rule: word, level: escaped(field.text) };
+        let invalid = || RulesError::UnnamedLevel { rule: keyword, level: escaped(field.text) };
         let policy = field.to_setting(false).ok_or_else(invalid)?;
-        check_tenancy(word, resource, policy.level, tenancy)?;
+        check_tenancy(keyword, resource, policy.level, tenancy)?;
         // Consul drops a rule for an unnamed resource if its level is not lowercase, so such a rule
         // must not grant access.
         let only_restricts = !policy.is_lower_case;
         if only_restricts {
             let (text, lower) = (field.text, field.text.to_lowercase());
-            let message = format!("{word} = {text:?} grants nothing; write {lower:?}");
+            let message = format!("{keyword} = {text:?} grants nothing; write {lower:?}");
             self.warn(field.position, message);
         }
         if !only_restricts || self.dialect == Dialect::Native {
@@ -279,28 +279,28 @@ impl Parser<'_> {
     /// meant the rule to cover all names, so this function also adds a restrict-only rule for the
     /// empty label.
     fn parse_unlabeled_rule(&mut self, kind: RuleKind<'_>, entries: &[Entry<'_>]) {
-        let word = kind.keyword;
+        let keyword = kind.keyword;
         self.parsed.has_unlabelled = true;
-        self.reject(kind.position, missing_label_message(word, kind.is_prefix));
+        self.reject(kind.position, missing_label_message(keyword, kind.is_prefix));
         // Use a scratch parser, because diagnostics from inside the block would only repeat the
         // missing-label error.
-        let mut trial = Self { parsed: Parsed::default(), ..*self };
+        let mut scratch = Self { parsed: Parsed::default(), ..*self };
         let as_in_consul = entries.iter().try_for_each(|entry| match entry.keys {
             [label] if entry.is_setting() => {
-                let statement = trial.parse_rule_body(kind, label, &[*entry])?;
-                trial.parsed.statements.push(statement);
+                let statement = scratch.parse_rule_body(kind, label, &[*entry])?;
+                scratch.parsed.statements.push(statement);
                 Ok(())
             }
             _ => entry
                 .labeled_bodies()
                 .iter()
-                .try_for_each(|body| trial.parse_named_rule(kind, body)),
+                .try_for_each(|body| scratch.parse_named_rule(kind, body)),
         });
         if as_in_consul.is_ok() {
-            self.parsed.statements.append(&mut trial.parsed.statements);
+            self.parsed.statements.append(&mut scratch.parsed.statements);
         }
         if (self.dialect == Dialect::Native || as_in_consul.is_err())
-            && let Ok(for_all) = trial.parse_rule_body(kind, &"".into(), entries)
+            && let Ok(for_all) = scratch.parse_rule_body(kind, &"".into(), entries)
         {
             self.parsed.statements.push(Statement { only_restricts: true, ..for_all });
         }
@@ -340,15 +340,11 @@ impl Parser<'_> {
     fn check_identity_rule(&mut self, word: &str, entry: Entry<'_>) {
         self.warn(entry.position, format!("{word} rules have no effect"));
         let is_valid = |entry: &Entry<'_>| {
-            let is_text = matches!((entry.keys, entry.value), ([_], Node::Text(_)));
-            is_text || !(entry.is_keyword("policy") || entry.is_keyword("intentions"))
+            let is_string = matches!((entry.keys, entry.value), ([_], Node::Text(_)));
+            is_string || !(entry.is_keyword("policy") || entry.is_keyword("intentions"))
         };
         let is_rule = |body: &Body<'_>| !body.is_list_element && body.entries.iter().all(is_valid);
-        if !entry
-            .without_first_key()
-            .bodies()
-            .is_some_and(|expect_bodies| expect_bodies.iter().all(is_rule))
-        {
+        if !entry.without_first_key().bodies().is_some_and(|bodies| bodies.iter().all(is_rule)) {
             self.reject(entry.position, format!("{word} is malformed; remove it"));
         }
     }
@@ -357,21 +353,21 @@ impl Parser<'_> {
     /// value wins.
     fn read_field<'d>(
         &mut self,
-        word: &str,
+        name: &str,
         entries: &[Entry<'d>],
     ) -> Result<Option<Field<'d>>, RulesError> {
         let mut values = Vec::new();
-        for entry in entries.iter().filter(|entry| entry.is_keyword(word)) {
+        for entry in entries.iter().filter(|entry| entry.is_keyword(name)) {
             let ([key], Node::Text(text)) = (entry.keys, entry.value) else {
                 return Err(RulesError::Syntax(format!(
-                    "{word}: expected a string such as \"read\""
+                    "{name}: expected a string such as \"read\""
                 )));
             };
             values.push((key, text.as_str(), entry.position));
         }
         let Some((key, text, position)) = values.pop() else { return Ok(None) };
         if !values.is_empty() {
-            self.warn(position, format!("{word} is set more than once; keep one"));
+            self.warn(position, format!("{name} is set more than once; keep one"));
         }
         let others =
             values.iter().filter(|(other, ..)| *other != key && self.dialect == Dialect::Native);
@@ -387,13 +383,13 @@ impl Parser<'_> {
         rule: &str,
         label: &str,
         field: &Field<'_>,
-        may_list: bool,
+        allows_list: bool,
     ) -> Result<Setting, RulesError> {
-        let setting = field.to_setting(may_list).ok_or_else(|| RulesError::Level {
+        let setting = field.to_setting(allows_list).ok_or_else(|| RulesError::Level {
             rule: rule.to_owned(),
             label: escaped(label),
             level: escaped(field.text),
-            expected: match may_list {
+            expected: match allows_list {
                 true => "read, list, write or deny",
                 false => "read, write or deny",
             },
@@ -412,9 +408,9 @@ impl Parser<'_> {
         if self.parsed.is_truncated {
             return;
         }
-        let word = sanitize_name(entry.key());
-        let hint = suggestion_suffix(&word, known().iter().map(String::as_str));
-        self.warn(entry.position, format!("unknown {kind} \"{word}\" has no effect{hint}"));
+        let key = sanitize_name(entry.key());
+        let hint = suggestion_suffix(&key, known().iter().map(String::as_str));
+        self.warn(entry.position, format!("unknown {kind} \"{key}\" has no effect{hint}"));
     }
 
     fn warn(&mut self, position: Position, message: String) {
@@ -464,8 +460,8 @@ impl Parser<'_> {
 
 impl Field<'_> {
     /// Returns the access level, if it is valid for this rule.
-    fn to_setting(&self, may_list: bool) -> Option<Setting> {
-        let is_valid = |level: &Level| may_list || *level != Level::List;
+    fn to_setting(&self, allows_list: bool) -> Option<Setting> {
+        let is_valid = |level: &Level| allows_list || *level != Level::List;
         let level = Level::parse(self.text).filter(is_valid)?;
         let level = self.cap.filter(is_valid).map_or(level, |cap| cap.most_restrictive(level));
         Some(Setting { level, is_lower_case: !self.text.contains(char::is_uppercase) })
@@ -489,9 +485,9 @@ fn add_finding(findings: &mut Vec<HclError>, position: Position, message: String
     has_capacity
 }
 
-fn missing_label_message(word: &str, is_prefix: bool) -> String {
-    let all = if is_prefix { format!(", or {word} \"\" for all names") } else { String::new() };
-    format!("{word} has no label; write {word} \"NAME\"{all} before the brace")
+fn missing_label_message(keyword: &str, is_prefix: bool) -> String {
+    let all = if is_prefix { format!(", or {keyword} \"\" for all names") } else { String::new() };
+    format!("{keyword} has no label; write {keyword} \"NAME\"{all} before the brace")
 }
 
 /// Returns all keywords that start a rule or block.
@@ -501,9 +497,11 @@ fn rule_keywords() -> Vec<String> {
     labelled.chain(UNNAMED_RESOURCES.map(|(word, _)| word.to_owned())).collect()
 }
 
-fn expect_bodies<'d>(word: &str, entry: Entry<'d>) -> Result<Vec<Body<'d>>, RulesError> {
+fn expect_bodies<'d>(keyword: &str, entry: Entry<'d>) -> Result<Vec<Body<'d>>, RulesError> {
     entry.without_first_key().bodies().ok_or_else(|| {
-        RulesError::Syntax(format!("{word}: expected a block such as {word} \"name\" {{ … }}"))
+        RulesError::Syntax(format!(
+            "{keyword}: expected a block such as {keyword} \"name\" {{ … }}"
+        ))
     })
 }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::{Restored, apply::adopt::import_consul_snapshot, consul_snapshot::kinds, query};
 
-fn restored(rows: &[(u8, Value)]) -> Restored {
+fn import_records(rows: &[(u8, Value)]) -> Restored {
     let mut state = b"\x81\xa9LastIndex\x01".to_vec();
     for (kind, row) in rows {
         state.push(*kind);
@@ -18,11 +18,11 @@ fn restored(rows: &[(u8, Value)]) -> Restored {
     import_consul_snapshot(1, &state).unwrap()
 }
 
-fn policy(name: &str, rules: &str) -> (u8, Value) {
+fn policy_record(name: &str, rules: &str) -> (u8, Value) {
     (kinds::ACL_POLICY, json!({"ID": name, "Name": name, "Rules": rules}))
 }
 
-fn token(mut fields: Value) -> (u8, Value) {
+fn token_record(mut fields: Value) -> (u8, Value) {
     (fields["AccessorID"], fields["SecretID"]) = ("accessor".into(), "secret".into());
     (kinds::ACL_TOKEN, fields)
 }
@@ -50,11 +50,11 @@ fn assert_warnings(restored: &Restored, expected: &[&str]) {
 fn policies_keep_consul_semantics() {
     let blocks = r#"key "own" { policy = "write" }
         namespace_prefix "" { key_prefix "" { policy = "write" } }"#;
-    let restored = restored(&[
-        policy("blocks", blocks),
-        policy("nameless", r#"key_prefix { policy = "write" }"#),
-        policy("comma", r#"{"key": {"comma": {"policy": "write"},}}"#),
-        token(json!({"Policies": [{"ID": "blocks"}, {"ID": "nameless"}, {"ID": "comma"}]})),
+    let restored = import_records(&[
+        policy_record("blocks", blocks),
+        policy_record("nameless", r#"key_prefix { policy = "write" }"#),
+        policy_record("comma", r#"{"key": {"comma": {"policy": "write"},}}"#),
+        token_record(json!({"Policies": [{"ID": "blocks"}, {"ID": "nameless"}, {"ID": "comma"}]})),
     ]);
     for (key, expected) in [("own", true), ("comma", true), ("policy-1", true), ("other", false)] {
         assert_eq!(may_write(&restored, Resource::Key, key), expected, "{key}");
@@ -76,12 +76,12 @@ fn warns_about_unusable_objects() {
         "ID": "q", "Name": "geo-", "Service": {"Service": "web"},
         "Template": {"Type": "name_prefix_match", "Regexp": "("},
     });
-    let restored = restored(&[
-        policy("bytes", r#"key "\xff" { policy = "deny" }"#),
+    let restored = import_records(&[
+        policy_record("bytes", r#"key "\xff" { policy = "deny" }"#),
         method("aws", "aws-iam"),
         method("other", "testing"),
         (kinds::ACL_BINDING_RULE, rule),
-        token(json!({"TemplatedPolicies": [{"TemplateName": "builtin/later"}]})),
+        token_record(json!({"TemplatedPolicies": [{"TemplateName": "builtin/later"}]})),
         (kinds::PREPARED_QUERY, query),
     ]);
     assert_warnings(
@@ -114,7 +114,7 @@ fn duplicate_identity_or_template_gains_no_datacenter() {
     ] {
         (role["ID"], role["Name"]) = ("role".into(), "role".into());
         token_fields["Roles"] = json!([{"ID": "role"}]);
-        let restored = restored(&[(kinds::ACL_ROLE, role), token(token_fields)]);
+        let restored = import_records(&[(kinds::ACL_ROLE, role), token_record(token_fields)]);
         assert_eq!(may_write(&restored, Resource::Service, "web"), expected);
         assert_warnings(
             &restored,
@@ -125,7 +125,7 @@ fn duplicate_identity_or_template_gains_no_datacenter() {
 
 #[test]
 fn skips_token_of_non_default_namespace() {
-    let restored = restored(&[token(json!({"Namespace": "team"}))]);
+    let restored = import_records(&[token_record(json!({"Namespace": "team"}))]);
     assert!(restored.store.acl_token("secret", Timestamp(0)).is_none());
     assert_warnings(&restored, &["1 tokens of other namespaces"]);
 }

@@ -29,7 +29,7 @@ fn encode_msgpack(value: &Packed) -> Vec<u8> {
     bytes
 }
 
-fn state(rows: &[(u8, Json)]) -> Vec<u8> {
+fn encode_state(rows: &[(u8, Json)]) -> Vec<u8> {
     let mut state = encode_msgpack(&to_msgpack(&json!({"LastIndex": 9})));
     for (kind, row) in rows {
         state.push(*kind);
@@ -44,13 +44,13 @@ fn state(rows: &[(u8, Json)]) -> Vec<u8> {
     state
 }
 
-fn restored(rows: &[(u8, Json)]) -> Restored {
-    import_consul_snapshot(9, &state(rows)).unwrap()
+fn import_records(rows: &[(u8, Json)]) -> Restored {
+    import_consul_snapshot(9, &encode_state(rows)).unwrap()
 }
 
 #[test]
 fn skips_and_reports_non_utf8_key() {
-    let Restored { store, warnings } = restored(&[
+    let Restored { store, warnings } = import_records(&[
         (kinds::KEY, json!({"Key": "menu/caf¤ 100%", "Value": "x"})),
         (kinds::KEY, json!({"Key": "menu/tea", "Value": "th¤"})),
     ]);
@@ -73,7 +73,7 @@ fn skips_non_utf8_catalog_names_and_repairs_other_text() {
         });
         on_node("Check", check)
     };
-    let Restored { store, warnings } = restored(&[
+    let Restored { store, warnings } = import_records(&[
         on_node("Address", json!("10.0.0.1")),
         on_node("Service", json!({"ID": "w¤b", "Service": "web"})),
         check("alive", "w¤b", ""),
@@ -99,7 +99,7 @@ fn keeps_empty_strings_in_user_maps() {
     let empty = json!({"a": "", "b": "x"});
     let headers = json!({"Add": empty, "Set": empty});
     let config = json!({"prefix": "", "nested": empty});
-    let Restored { store, warnings } = restored(&[
+    let Restored { store, warnings } = import_records(&[
         (
             kinds::CONFIG_ENTRY,
             json!({"Kind": "proxy-defaults", "Name": "global", "Mode": "", "Meta": empty, "Config": config}),
@@ -136,10 +136,10 @@ fn ca_records(intermediate: &str, config: &Json) -> Vec<(u8, Json)> {
 
 #[test]
 fn skips_and_reports_secondary_datacenter_ca() {
-    let primary = restored(&ca_records("", &json!({})));
+    let primary = import_records(&ca_records("", &json!({})));
     assert_eq!(primary.store.ca_state().unwrap().private_key.expose(), "KEY");
     assert_eq!(primary.warnings, [""; 0]);
-    let secondary = restored(&ca_records("INTERMEDIATE", &json!({})));
+    let secondary = import_records(&ca_records("INTERMEDIATE", &json!({})));
     assert!(secondary.store.ca_state().is_none());
     assert_eq!(
         secondary.warnings,
@@ -153,7 +153,7 @@ fn skips_and_reports_secondary_datacenter_ca() {
 fn reports_unreadable_ca_roots_and_config() {
     let mut rows = ca_records("", &json!({"LeafCertTTL": "soon"}));
     rows.push((kinds::CA_ROOT, json!({"ID": "cc"})));
-    let Restored { store, warnings } = restored(&rows);
+    let Restored { store, warnings } = import_records(&rows);
     assert_eq!(store.ca_state().unwrap().roots.len(), 1);
     assert_eq!(warnings[0], "skipped: the CA root cc: missing field `Name`");
     assert!(warnings[1].starts_with("changed: the CA configuration is not valid"), "{warnings:?}");
@@ -161,7 +161,7 @@ fn reports_unreadable_ca_roots_and_config() {
 
 #[test]
 fn inspection_redacts_ca_config() {
-    let state = state(&ca_records("", &json!({"PrivateKey": "hunter2"})));
+    let state = encode_state(&ca_records("", &json!({"PrivateKey": "hunter2"})));
     let meta = json!({"Version": 1, "Size": state.len()}).to_string();
     let mut records = Vec::new();
     let archive = Archive::from_parts(meta.as_bytes(), state).unwrap();

@@ -19,7 +19,7 @@ impl LastError {
         };
         let is_new = self.0.as_ref() != Some(&cause);
         self.0 = Some(cause);
-        is_new.then(|| format!("{error}; {}", remedy(error)))
+        is_new.then(|| format!("{error}; {}", suggested_fix(error)))
     }
 
     /// Records a success and returns `true` if it follows an error.
@@ -28,7 +28,7 @@ impl LastError {
     }
 }
 
-fn remedy(error: &ClientError) -> &'static str {
+fn suggested_fix(error: &ClientError) -> &'static str {
     match error {
         _ if error.api_error_kind() == Some(ApiErrorKind::MissingPermission) => {
             "grant that permission, or use a token from `consul acl token create \
@@ -59,7 +59,7 @@ mod tests {
             reason: "connection refused".to_owned(),
         };
         let mut last = LastError::default();
-        for (error, remedy) in [
+        for (error, suggested_fix) in [
             (status(503, "the agent is shutting down"), Some("see the agent's log")),
             (transport_error("/plan?index=7"), Some("-http-addr")),
             (transport_error("/plan"), None),
@@ -67,10 +67,10 @@ mod tests {
             (status(403, "ACL not found"), None),
             (status(403, "token lacks permission 'service:write'"), Some("grant that permission")),
         ] {
-            match (last.record(&error), remedy) {
-                (Some(line), Some(remedy)) => {
+            match (last.record(&error), suggested_fix) {
+                (Some(line), Some(suggested_fix)) => {
                     assert!(
-                        line.starts_with(&error.to_string()) && line.contains(remedy),
+                        line.starts_with(&error.to_string()) && line.contains(suggested_fix),
                         "{line}"
                     );
                 }

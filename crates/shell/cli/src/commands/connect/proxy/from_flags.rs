@@ -48,8 +48,8 @@ impl FlagConfig {
     }
 }
 
-/// Parses `host:port`, `:port` or `port`, with `host` as the default host.
-pub(super) fn parse_address(input: &str, host: &str) -> Result<HostPort, AddressError> {
+/// Parses `host:port`, `:port` or `port`, with `default_host` as the default host.
+pub(super) fn parse_address(input: &str, default_host: &str) -> Result<HostPort, AddressError> {
     let invalid = || AddressError::Address(input.to_owned());
     let (host_part, port) = input.rsplit_once(':').unwrap_or(("", input));
     let port = port.parse().ok().filter(|port| *port != 0).ok_or_else(invalid)?;
@@ -58,15 +58,18 @@ pub(super) fn parse_address(input: &str, host: &str) -> Result<HostPort, Address
         None if host_part.contains(':') => return Err(invalid()),
         None => host_part,
     };
-    Ok(HostPort { address: if parsed_host.is_empty() { host } else { parsed_host }.into(), port })
+    Ok(HostPort {
+        address: if parsed_host.is_empty() { default_host } else { parsed_host }.into(),
+        port,
+    })
 }
 
 /// Like [`parse_address`], but returns `None` for an empty flag.
 pub(super) fn parse_optional_address(
     input: &str,
-    host: &str,
+    default_host: &str,
 ) -> Result<Option<HostPort>, AddressError> {
-    if input.is_empty() { Ok(None) } else { parse_address(input, host).map(Some) }
+    if input.is_empty() { Ok(None) } else { parse_address(input, default_host).map(Some) }
 }
 
 /// Parses `SERVICE:port` or `SERVICE:host:port`, optionally prefixed with `peer:NAME/`.

@@ -98,13 +98,13 @@ async fn profile(uri: &Uri) -> Result<(&'static str, Vec<u8>), (StatusCode, Stri
             (BINARY_CONTENT_TYPE, profile.await.map_err(|error| error.to_string()))
         }
         Some("/goroutine" | "/threadcreate") => {
-            let (content_type, form) = match parameter("debug") {
+            let (content_type, stack_format) = match parameter("debug") {
                 None | Some("" | "0") => (BINARY_CONTENT_TYPE, StackFormat::Pprof),
                 Some(_) => (TEXT_CONTENT_TYPE, StackFormat::Text),
             };
             (
                 content_type,
-                profiles::capture_stacks("", form).await.map_err(|error| error.to_string()),
+                profiles::capture_stacks("", stack_format).await.map_err(|error| error.to_string()),
             )
         }
         Some("/heap" | "/allocs") => (BINARY_CONTENT_TYPE, heap_profile()),

@@ -95,7 +95,7 @@ impl Registration {
             false => ("pass", ""),
         };
         let path = format!("/v1/agent/check/{action}/{}", check_id(&self.id));
-        client.send(|client| client.put(&path).query_opt("note", note)).await.map(drop)
+        client.send(|client| client.put(&path).query_if_set("note", note)).await.map(drop)
     }
 }
 
