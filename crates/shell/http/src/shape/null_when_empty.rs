@@ -26,7 +26,6 @@ impl<T: Serialize> Serialize for NullWhenEmpty<'_, T> {
 /// Serializer adapter that forwards struct fields, but writes `null` for the field named
 /// `null_field`.
 struct NullFieldSerializer<S> {
-    #[serde(rename = "to")]
     inner: S,
     null_field: &'static str,
 }
