@@ -9,7 +9,7 @@
 //! | **`NAME`** above an `hcl` or `json` block | a file to create |
 //! | a `text` block below a command | the command's expected output; see `output_pattern` |
 //! | `<!-- expect … -->` below a command | additional checks on the command's result |
-//! | `<!-- drawn anew: … -->` | names and ports randomized in each run |
+//! | `<!-- randomize: … -->` | names and ports randomized in each run |
 //! | `<!-- not run -->` above a block | a block that the runner skips |
 
 use super::expectation::Expectation;
@@ -140,7 +140,7 @@ impl Page {
 
     /// Applies the directive in an HTML comment, if any.
     fn apply_comment(&mut self, comment: &str) -> Result<(), String> {
-        if let Some(names) = comment.strip_prefix("drawn anew:") {
+        if let Some(names) = comment.strip_prefix("randomize:") {
             self.names.extend(names.split_whitespace().map(str::to_owned));
         } else if let Some(conditions) = comment.strip_prefix("expect") {
             self.last_expectation_mut()?.add_conditions(conditions)?;
@@ -183,7 +183,7 @@ fn parse_exports(block: &str) -> Result<Vec<(String, String)>, String> {
 mod tests {
     use super::*;
 
-    const PAGE: &str = "# T\n<!-- drawn anew: x 81 -->\n**Terminal 1**\n\n```sh\nexport ADDR=127.0.0.1:81\n```\n\
+    const PAGE: &str = "# T\n<!-- randomize: x 81 -->\n**Terminal 1**\n\n```sh\nexport ADDR=127.0.0.1:81\n```\n\
         ## First\nWrite a file:\n\n**`a.hcl`**\n\n```hcl\nx = 1\n```\n**Terminal 2**\n```sh\necho x\n```\nIt prints:\n```text\nx\n```\n\
         <!-- expect within 3s\ncontains x\n-->\n**Terminal 1**\n```sh\nsleep 9 > nap.log 2>&1 &\n```\n<!-- not run -->\n```sh\nrm x\n```\n";
 

@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn runs_commands_with_randomized_names_and_prints_output() {
-        let page = "<!-- drawn anew: x -->\n## One\n**Terminal 1**\n```sh\nconsul hello x\n```\n```text\nhello x\n```\n\
+        let page = "<!-- randomize: x -->\n## One\n**Terminal 1**\n```sh\nconsul hello x\n```\n```text\nhello x\n```\n\
             **`f`**\n```hcl\nname = \"x\"\n```\n**Terminal 2**\n```sh\ncat f; serve-http 1\n```\n```text\nname = \"x\"\n```\n";
         let (outcome, printed) = run_page(page);
         assert_eq!(outcome.unwrap().commands, 2, "{printed}");

@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use config::{AgentTokenConfig as Configured, AgentTokenKind};
+use config::{AgentTokenConfig as TokenConfig, AgentTokenKind};
 use model::{Caller, Secret};
 use parking_lot::{RwLock, RwLockReadGuard};
 
@@ -48,7 +48,7 @@ impl Tokens {
 impl AgentTokens {
     /// Loads the configured and the persisted tokens.
     pub(crate) fn open(
-        configured: &Configured,
+        configured: &TokenConfig,
         data_dir: Option<&Path>,
     ) -> Result<Self, StartError> {
         let file =
@@ -64,7 +64,7 @@ impl AgentTokens {
 
     /// Applies a reloaded configuration. Tokens set through the API survive only if persistence is
     /// enabled.
-    pub(crate) fn reload(&self, configured: &Configured) {
+    pub(crate) fn reload(&self, configured: &TokenConfig) {
         let mut tokens = self.shared.tokens.write();
         tokens.configured.clone_from(&configured.secrets);
         if self.shared.file.is_none() {
@@ -141,10 +141,10 @@ impl Tokens {
 mod tests {
     use super::*;
 
-    fn configured(persist: bool, tokens: &[(AgentTokenKind, &str)]) -> Configured {
+    fn configured(persist: bool, tokens: &[(AgentTokenKind, &str)]) -> TokenConfig {
         let to_secret = |text: &str| Secret::new(text.to_owned());
         let secrets = tokens.iter().map(|(token, text)| (*token, to_secret(text))).collect();
-        Configured { secrets, persist }
+        TokenConfig { secrets, persist }
     }
 
     fn secret(caller: &Caller) -> Option<&str> {

@@ -24,7 +24,7 @@ These environment variables have no flag:
 | Variable | Description |
 | --- | --- |
 | `CONSUL_HTTP_AUTH` | `user:password` for a proxy in front of the agent |
-| `CONSUL_HTTP_SSL` | `true` selects HTTPS for an address without a scheme |
+| `CONSUL_HTTP_SSL` | `true` selects HTTPS, also for an `http://` address |
 | `CONSUL_HTTP_SSL_VERIFY` | `false` disables verification of the agent's certificate |
 ";
 

@@ -163,12 +163,12 @@ fn parse_certificates(pem: &[u8]) -> (Vec<CertificateDer<'static>>, usize) {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use rcgen::{CertifiedKey as Made, generate_simple_self_signed};
+    use rcgen::{CertifiedKey as GeneratedCert, generate_simple_self_signed};
 
     use super::*;
 
     fn self_signed_pair() -> (String, String) {
-        let Made { cert, signing_key } =
+        let GeneratedCert { cert, signing_key } =
             generate_simple_self_signed(vec!["a.example".to_owned()]).unwrap();
         (cert.pem(), signing_key.serialize_pem())
     }

@@ -88,7 +88,7 @@ fn read_registers(thread: Pid) -> Result<(u64, u64, UnwindRegsNative), Errno> {
 }
 
 #[cfg(target_arch = "aarch64")]
-fn registers(thread: Pid) -> Result<(u64, u64, UnwindRegsNative), Errno> {
+fn read_registers(thread: Pid) -> Result<(u64, u64, UnwindRegsNative), Errno> {
     let all = ptrace::getregs(thread)?;
     Ok((all.pc, all.sp, UnwindRegsNative::new(all.regs[30], all.sp, all.regs[29])))
 }

@@ -12,14 +12,14 @@ macro_rules! counters {
 
         /// A point-in-time copy of [`Counters`].
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-        pub struct Figures {
+        pub struct CounterSnapshot {
             $($(#[doc = $doc])+ pub $name: u64,)+
         }
 
         impl Counters {
             /// Returns the current values.
-            pub fn read(&self) -> Figures {
-                Figures { $($name: self.$name.load(Relaxed),)+ }
+            pub fn read(&self) -> CounterSnapshot {
+                CounterSnapshot { $($name: self.$name.load(Relaxed),)+ }
             }
         }
     };

@@ -60,7 +60,7 @@ mod outbound;
 mod run;
 
 pub use authorizer::{Authority, PlanOnly};
-pub use counters::{Counters, Figures};
+pub use counters::{CounterSnapshot, Counters};
 pub use limits::Limits;
 pub use run::Proxy;
 pub use settings::Settings;

@@ -65,7 +65,7 @@ pub use operation::{
 };
 pub use options::ServerOptions;
 pub use peers::operations::{
-    AskForProof, DeletePeering, Establish, ExaminePeerings, GenerateToken, GeneratedToken,
+    DeletePeering, DiagnosePeerings, Establish, GenerateToken, GeneratedToken, RequestProof,
     RetryPeering,
 };
 pub use query_engine::{Consistency, QueryResult, ReadOptions};

@@ -33,9 +33,9 @@ use crate::{
     peers::{
         PeeringManager,
         operations::{
-            AskForProof, DeletePeering, Establish, ExaminePeerings, GenerateToken, GeneratedToken,
-            RetryPeering, delete_peering, diagnose_peerings, establish, generate_token,
-            request_proof, retry_peering,
+            DeletePeering, DiagnosePeerings, Establish, GenerateToken, GeneratedToken,
+            RequestProof, RetryPeering, delete_peering, diagnose_peerings, establish,
+            generate_token, request_proof, retry_peering,
         },
     },
     replica::Replica,
@@ -102,9 +102,9 @@ operations! {
     Establish => (),
     /// Asks a peer to verify that the data imported from it is current. Returns the request's
     /// sequence number.
-    AskForProof => u64,
+    RequestProof => u64,
     /// Diagnoses peerings.
-    ExaminePeerings => Vec<Diagnosis>,
+    DiagnosePeerings => Vec<Diagnosis>,
     /// Dials a peer immediately. Returns `false` if the peering does not exist.
     RetryPeering => bool,
     /// Deletes a peering.
@@ -147,8 +147,8 @@ impl Operation {
             Self::GenerateToken(request) => peering_permission(Write, &request.partition),
             Self::Establish(request) => peering_permission(Write, &request.partition),
             // Checking the freshness of imported data requires only read access to the peering.
-            Self::AskForProof(request) => peering_permission(Read, &request.partition),
-            Self::ExaminePeerings(request) => request.required_permissions(),
+            Self::RequestProof(request) => peering_permission(Read, &request.partition),
+            Self::DiagnosePeerings(request) => request.required_permissions(),
             Self::RetryPeering(request) => peering_permission(Write, &request.partition),
             Self::DeletePeering(request) => peering_permission(Write, &request.partition),
             Self::ChangeIntention(request) => request.required_permissions(store),
@@ -205,11 +205,11 @@ impl OperationRouter {
             Operation::Establish(params) => {
                 Outcome::Establish(establish(&self.peerings, request, params).await?)
             }
-            Operation::AskForProof(params) => {
-                Outcome::AskForProof(request_proof(&self.peerings, &params))
+            Operation::RequestProof(params) => {
+                Outcome::RequestProof(request_proof(&self.peerings, &params))
             }
-            Operation::ExaminePeerings(params) => {
-                Outcome::ExaminePeerings(diagnose_peerings(&self.peerings, params).await?)
+            Operation::DiagnosePeerings(params) => {
+                Outcome::DiagnosePeerings(diagnose_peerings(&self.peerings, params).await?)
             }
             Operation::RetryPeering(params) => {
                 Outcome::RetryPeering(retry_peering(&self.peerings, params).await?)

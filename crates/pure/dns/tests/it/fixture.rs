@@ -10,7 +10,7 @@ use model::{
     peering::StoredPeering,
 };
 use serde_json::json;
-use state::{Command, Envelope, FORMAT, ImportedService, Reply as Applied, RequestId, Store};
+use state::{Command, Envelope, FORMAT, ImportedService, Reply as StoreReply, RequestId, Store};
 
 use crate::reply::{Edns, Reply, encode_query};
 
@@ -144,7 +144,7 @@ impl Fixture {
         }
     }
 
-    pub(crate) fn apply(&mut self, command: Command) -> Applied {
+    pub(crate) fn apply(&mut self, command: Command) -> StoreReply {
         let index = self.store.index().max(1) + 1;
         let envelope = Envelope {
             format: FORMAT,
@@ -153,7 +153,7 @@ impl Fixture {
             command,
         };
         let reply = self.store.apply(index, &envelope).reply;
-        assert!(!matches!(reply, Applied::Rejected(_)), "{reply:?}");
+        assert!(!matches!(reply, StoreReply::Rejected(_)), "{reply:?}");
         reply
     }
 
@@ -206,7 +206,7 @@ impl Fixture {
             },
             establishment: model::Secret::new("token".to_owned()),
         });
-        let Applied::Index(epoch) =
+        let StoreReply::Index(epoch) =
             self.apply(Command::ImportBegin { id: id.clone(), peer_id: None })
         else {
             panic!("no epoch")

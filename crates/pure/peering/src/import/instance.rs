@@ -12,7 +12,7 @@ use model::{CheckServiceNode, HealthCheck, Node, NodeService, QualifiedName, Str
 use state::MAX_IMPORT_BYTES;
 use wire::Message;
 use wire::fields::fields;
-use wire::service as sent;
+use wire::service as pb;
 
 use super::{CHECK_BYTES, INSTANCE_BYTES, ImportError, LocalNames, MAX_NAME_LEN, MAX_ROWS_BYTES};
 use crate::truncate::truncate_untrusted;
@@ -47,7 +47,7 @@ impl InstanceReader<'_> {
                 limit: MAX_IMPORT_BYTES,
             });
         }
-        let (mut node, mut service) = (None::<sent::Node>, None::<sent::NodeService>);
+        let (mut node, mut service) = (None::<pb::Node>, None::<pb::NodeService>);
         for field in fields(instance) {
             // Protobuf merges repeated occurrences of a message field.
             match field? {
@@ -63,7 +63,7 @@ impl InstanceReader<'_> {
         for field in fields(instance) {
             let (CHECKS_FIELD, bytes) = field? else { continue };
             budget = self.charge_budget(budget, CHECK_BYTES)?;
-            let check = self.convert_check(sent::HealthCheck::decode(bytes)?, &node, &service)?;
+            let check = self.convert_check(pb::HealthCheck::decode(bytes)?, &node, &service)?;
             checks.entry(check.check_id.clone()).or_insert_with(|| Arc::new(check));
         }
         let checks = checks.into_values().collect();
@@ -84,7 +84,7 @@ impl InstanceReader<'_> {
         budget.checked_sub(bytes).ok_or(ImportError::TooManyInstances { entry: self.entry, limit })
     }
 
-    fn convert_node(&self, node: sent::Node) -> Result<Node, ImportError> {
+    fn convert_node(&self, node: pb::Node) -> Result<Node, ImportError> {
         Ok(Node {
             id: node.id.into(),
             node: self.require_name(node.node, "Node.Node")?,
@@ -101,7 +101,7 @@ impl InstanceReader<'_> {
         })
     }
 
-    fn convert_service(&self, service: sent::NodeService) -> Result<NodeService, ImportError> {
+    fn convert_service(&self, service: pb::NodeService) -> Result<NodeService, ImportError> {
         let id = self.require_name(service.id, "Service.ID")?;
         if service.service.to_lowercase() != self.name.name.to_lowercase() {
             let actual = truncate_untrusted(&service.service).to_owned();
@@ -116,7 +116,7 @@ impl InstanceReader<'_> {
         row.tags = service.tags.into_iter().map(Str::from).collect();
         row.address = service.address.into();
         row.port = self.convert_port(service.port, "Service.Port")?;
-        for sent::NamedPort { name, port, default } in service.ports {
+        for pb::NamedPort { name, port, default } in service.ports {
             let port = self.convert_port(port, "Service.Ports.Port")?;
             row.ports.push(ServicePort { name: name.into(), port, default });
         }
@@ -145,7 +145,7 @@ impl InstanceReader<'_> {
 
     fn convert_check(
         &self,
-        check: sent::HealthCheck,
+        check: pb::HealthCheck,
         node: &Node,
         service: &NodeService,
     ) -> Result<HealthCheck, ImportError> {
@@ -217,8 +217,8 @@ impl InstanceReader<'_> {
 
 /// Converts an instance's weights. If they are missing or invalid, both the passing and the warning
 /// weight are 1, as in a registration without weights.
-fn weights(weights: Option<sent::Weights>) -> Weights {
-    let convert = |weights: sent::Weights| {
+fn weights(weights: Option<pb::Weights>) -> Weights {
+    let convert = |weights: pb::Weights| {
         let passing = u16::try_from(weights.passing).ok().filter(|passing| *passing > 0)?;
         Some(Weights { passing, warning: u16::try_from(weights.warning).ok()? })
     };
@@ -227,7 +227,7 @@ fn weights(weights: Option<sent::Weights>) -> Weights {
 
 /// Converts a proxy configuration, keeping only the destination service. The other fields configure
 /// the exporter's own proxies and do not apply locally.
-fn proxy(proxy: sent::ConnectProxyConfig) -> ConnectProxy {
+fn proxy(proxy: pb::ConnectProxyConfig) -> ConnectProxy {
     ConnectProxy {
         destination_service_name: proxy.destination_service_name.into(),
         destination_service_id: proxy.destination_service_id.into(),
@@ -235,7 +235,7 @@ fn proxy(proxy: sent::ConnectProxyConfig) -> ConnectProxy {
     }
 }
 
-fn connect(connect: sent::ServiceConnect) -> Connect {
+fn connect(connect: pb::ServiceConnect) -> Connect {
     let strings = |texts: Vec<String>| texts.into_iter().map(Str::from).collect();
     Connect {
         native: connect.native,

@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 use wire::peerstream::{ExportedService, ExportedServiceList};
 use wire::service::{
-    CheckServiceNode as Entry, ConnectProxyConfig, HealthCheck, Node as SentNode,
-    NodeService as SentService, PeeringServiceMeta, ServiceAddress, ServiceConnect, Weights,
+    CheckServiceNode as Entry, ConnectProxyConfig, HealthCheck, Node as WireNode,
+    NodeService as WireService, PeeringServiceMeta, ServiceAddress, ServiceConnect, Weights,
 };
 
 use super::*;
@@ -15,20 +15,20 @@ fn local_names() -> LocalNames {
 
 fn entry(node: &str, id: &str) -> Entry {
     Entry {
-        node: Some(SentNode {
+        node: Some(WireNode {
             node: node.into(),
             id: "11111111-1111-1111-1111-111111111111".into(),
             peer_name: "forged".into(),
             partition: "forged".into(),
-            ..SentNode::default()
+            ..WireNode::default()
         }),
-        service: Some(SentService {
+        service: Some(WireService {
             id: id.into(),
             service: "web".into(),
             port: 80,
             peer_name: "forged".into(),
             weights: Some(Weights { passing: 3, warning: 2 }),
-            ..SentService::default()
+            ..WireService::default()
         }),
         checks: vec![HealthCheck {
             node: node.into(),
@@ -201,11 +201,11 @@ fn validation_errors_name_the_field() {
     }
 }
 
-fn node_mut(entry: &mut Entry) -> &mut SentNode {
+fn node_mut(entry: &mut Entry) -> &mut WireNode {
     entry.node.as_mut().expect("node")
 }
 
-fn service_mut(entry: &mut Entry) -> &mut SentService {
+fn service_mut(entry: &mut Entry) -> &mut WireService {
     entry.service.as_mut().expect("service")
 }
 
@@ -308,8 +308,8 @@ fn merges_instance_split_across_fields() {
     let whole = entry("n", "w");
     let half = |service| Entry { node: None, service, checks: Vec::new() };
     let service = whole.service.clone().expect("service");
-    let id = SentService { id: service.id.clone(), ..SentService::default() };
-    let rest = SentService { id: String::new(), ..service };
+    let id = WireService { id: service.id.clone(), ..WireService::default() };
+    let rest = WireService { id: String::new(), ..service };
     let node = Entry { service: None, checks: Vec::new(), ..whole.clone() };
     let checks = Entry { node: None, service: None, ..whole.clone() };
     let encoded_parts =

@@ -16,7 +16,8 @@ use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
 use wire::peerstream::replication_message::{Open, Payload};
 use wire::peerstream::{ExportedService, ExportedServiceList, ReplicationMessage};
 use wire::transcript::{
-    DIALER_DELETES, Direction, Event as Recorded, EventKind, GENERATOR_DELETES, Phase, Transcript,
+    DIALER_DELETES, Direction, Event as RecordedEvent, EventKind, GENERATOR_DELETES, Phase,
+    Transcript,
 };
 
 use crate::catalog::{FakeCatalog, services_change};
@@ -111,7 +112,7 @@ fn assert_same_output(actual: &[Output], expected: &[Output], context: &str) {
 }
 
 /// Converts a recorded event to comparable output. Returns `None` for HTTP/2 framing events.
-fn output(replayer: &Replayer, event: &Recorded) -> Option<Output> {
+fn output(replayer: &Replayer, event: &RecordedEvent) -> Option<Output> {
     match &event.kind {
         EventKind::End => Some(Output::Signal(HALF_CLOSE)),
         EventKind::Headers { end: true, fields } => {
@@ -149,7 +150,7 @@ fn normalize_frame(mut frame: ReplicationMessage) -> Output {
 }
 
 /// Iterates over the events of the replication stream.
-fn stream_events(phase: &Phase) -> impl Iterator<Item = &Recorded> {
+fn stream_events(phase: &Phase) -> impl Iterator<Item = &RecordedEvent> {
     phase.events.iter().filter(|event| event.connection == 1 && event.stream == 1)
 }
 
@@ -286,7 +287,7 @@ impl Replayer {
     }
 }
 
-fn frames(transcript: &Transcript) -> impl Iterator<Item = (&Recorded, ReplicationMessage)> {
+fn frames(transcript: &Transcript) -> impl Iterator<Item = (&RecordedEvent, ReplicationMessage)> {
     transcript.phases.iter().flat_map(stream_events).filter_map(|event| {
         let frame = event.frame()?.expect("a recorded frame");
         Some((event, frame))

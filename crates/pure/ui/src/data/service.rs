@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{CheckServiceNode, Str, intention::Service as Called};
+use model::{CheckServiceNode, Str, intention::Service as IntentionService};
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery};
 
@@ -44,7 +44,8 @@ impl Service {
             true => export_consumers(reader, &location.tenancy).remove(name).unwrap_or_default(),
             false => BTreeSet::new(),
         };
-        let destination = Called { name: name.clone(), tenancy: location.tenancy.clone() };
+        let destination =
+            IntentionService { name: name.clone(), tenancy: location.tenancy.clone() };
         let callers = match location.peer.is_empty() {
             true => Callers::read(reader, &destination),
             false => Callers::default(),

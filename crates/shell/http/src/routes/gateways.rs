@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use model::{
     GatewayService, Scope, Str, Tenancy,
     acl::{Access, Names, Permission, Resource},
-    intention::{Intention as Written, Service, iter_intentions, sort_intentions},
+    intention::{Intention as StoredIntention, Service, iter_intentions, sort_intentions},
 };
 use state::query;
 
@@ -56,7 +56,7 @@ pub(super) async fn intentions(call: Call) -> Result<Reply, HttpError> {
     let ((services, entries), meta) = call.read(&query).await?.into_parts();
     let services: Vec<Service> = services.into_iter().map(to_destination).collect();
     let all = iter_intentions(entries.iter().map(|entry| &**entry));
-    let is_relevant = |intention: &Written<'_>| {
+    let is_relevant = |intention: &StoredIntention<'_>| {
         services.iter().any(|service| intention.matches_destination(service))
     };
     let intentions: Vec<Intention> =

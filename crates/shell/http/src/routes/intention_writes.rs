@@ -3,10 +3,10 @@
 
 use http::Method;
 use model::{
-    Caller as Asking, ConfigEntry, Tenancy,
+    Caller as AclCaller, ConfigEntry, Tenancy,
     acl::{Access, Permission, Required, Resource},
     config_entry::Source,
-    intention::{self as nouns, Caller, IntentionChange, Service, iter_intentions},
+    intention::{self as intention_model, Caller, IntentionChange, Service, iter_intentions},
 };
 use serde_json::json;
 use server::ChangeIntention;
@@ -45,7 +45,7 @@ pub(super) async fn by_source_and_destination(call: Call) -> Result<Reply, HttpE
             // Read with the agent's privileges, so that a missing intention is a 404 for any
             // caller. `intention_reply` checks the caller's permissions against the intention that
             // is found.
-            let read = call.query_as(&Asking::Agent, &query, call.read_options()?).await?;
+            let read = call.query_as(&AclCaller::Agent, &query, call.read_options()?).await?;
             let (entry, meta) = read.into_parts();
             // Match against the stored destination name, because the config entry lookup ignores
             // case, as writes do.
@@ -81,7 +81,7 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
         _ => {
             let wildcard = Tenancy::all_namespaces(&call.partition()?);
             let query = query::IntentionList { tenancy: wildcard };
-            let read = call.query_as(&Asking::Agent, &query, call.read_options()?).await?;
+            let read = call.query_as(&AclCaller::Agent, &query, call.read_options()?).await?;
             let (entries, meta) = read.into_parts();
             let intention = iter_intentions(entries.iter().map(|entry| &**entry))
                 .find(|intention| intention.has_id(id));
@@ -93,7 +93,7 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
 /// Responds with the intention if the caller may read the intentions of its source or destination.
 fn intention_reply(
     call: &Call,
-    intention: Option<&nouns::Intention<'_>>,
+    intention: Option<&intention_model::Intention<'_>>,
     meta: &Meta,
 ) -> Result<Reply, HttpError> {
     let Some(intention) = intention else {

@@ -5,7 +5,7 @@ use model::{
     Secret, Str,
     peering::{Peering, headers::VERIFY_REQUESTED},
 };
-use server::{AskForProof, DeletePeering, Establish, GenerateToken, GeneratedToken, RpcQuery};
+use server::{DeletePeering, Establish, GenerateToken, GeneratedToken, RequestProof, RpcQuery};
 use state::query;
 use syntax::decoder::Fields;
 
@@ -101,7 +101,7 @@ pub(super) async fn get_or_delete(call: Call) -> Result<Reply, HttpError> {
             }
             let peering = &stored.peering;
             let verification_id = call
-                .operate(AskForProof {
+                .operate(RequestProof {
                     partition: peering.partition.clone(),
                     peering_id: peering.id.clone(),
                 })

@@ -3,7 +3,7 @@
 
 use mesh::DefaultPolicy;
 use model::{Str, peering::Finding};
-use server::{ExaminePeerings, RetryPeering};
+use server::{DiagnosePeerings, RetryPeering};
 
 use super::intentions::default_policy;
 use crate::{call::Call, error::HttpError, response::reply::Reply};
@@ -13,7 +13,7 @@ use crate::{call::Call, error::HttpError, response::reply::Reply};
 pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
     let config = call.api.agent().config();
     let name: Str = call.path_suffix.as_str().into();
-    let request = ExaminePeerings {
+    let request = DiagnosePeerings {
         partition: call.partition()?,
         name: name.clone(),
         domain: config.dns.domain.trim_end_matches('.').into(),

@@ -110,13 +110,13 @@ fn format_timestamp(millis: u64) -> String {
 mod tests {
     use std::time::Duration;
 
-    use metrics::{Metrics as Counted, Series};
+    use metrics::{Metrics as Registry, Series};
 
     use super::*;
 
     #[test]
     fn sample_has_consul_fields() {
-        let registry = Counted::default();
+        let registry = Registry::default();
         for millis in [1, 3] {
             registry.measure(Series::http_request("GET", "/v1/kv/"), Duration::from_millis(millis));
         }

@@ -10,13 +10,13 @@ mod retry;
 
 pub use delete::DeletePeering;
 pub(crate) use delete::delete_peering;
-pub use diagnose::ExaminePeerings;
+pub use diagnose::DiagnosePeerings;
 pub(crate) use diagnose::diagnose_peerings;
 pub use establish::Establish;
 pub(crate) use establish::establish;
 pub(crate) use generate::generate_token;
 pub use generate::{GenerateToken, GeneratedToken};
-pub use proof::AskForProof;
+pub use proof::RequestProof;
 pub(crate) use proof::request_proof;
 pub use retry::RetryPeering;
 pub(crate) use retry::retry_peering;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use auth::{Attributes, ClientAuth, Jwt, Method, OidcLogin, OidcSettings};
-use http::Method as Verb;
+use http::Method as HttpMethod;
 use model::{Secret, Str, Tenancy, acl::AuthMethod};
 use raft::rt;
 use serde::{Deserialize, Serialize};
@@ -143,7 +143,8 @@ async fn exchange_code(
             ("Accept".to_owned(), "application/json".to_owned()),
         ];
         headers.extend(authorization.map(|value| ("Authorization".to_owned(), value)));
-        let fetch = FetchRequest { method: Verb::POST, url: &url, ca: &settings.ca, headers, body };
+        let fetch =
+            FetchRequest { method: HttpMethod::POST, url: &url, ca: &settings.ca, headers, body };
         let response = fetch.send(RetryPolicy::Never).await;
         let response = response.map_err(|error| format!("{display_url}: {error}"))?;
         if response.status.is_success() {

@@ -4,7 +4,7 @@ use auth::{
     Attributes, AwsIamSettings, Jwt, JwtSettings, KeySet, KeySource, KubernetesSettings, Method,
     ServiceAccount, SignedRequest, aws_error_code,
 };
-use http::{Method as Verb, StatusCode};
+use http::{Method as HttpMethod, StatusCode};
 use raft::rt;
 use serde_json::Value;
 
@@ -196,7 +196,7 @@ async fn identify_service_account(
         ]
     };
     let review = FetchRequest {
-        method: Verb::POST,
+        method: HttpMethod::POST,
         url: &format!("{host}/apis/authentication.k8s.io/v1/tokenreviews"),
         ca: &settings.ca,
         headers: headers(),
@@ -237,7 +237,7 @@ async fn identify_aws_principal(
 async fn forward_to_sts(request: SignedRequest, retry: RetryPolicy) -> Result<String, String> {
     let SignedRequest { url, headers, body } = request;
     let failed = |reason: String| format!("error making upstream request: {reason}");
-    let fetch = FetchRequest { method: Verb::POST, url: &url, ca: "", headers, body };
+    let fetch = FetchRequest { method: HttpMethod::POST, url: &url, ca: "", headers, body };
     let response = fetch.send(retry).await.map_err(failed)?;
     let text = str::from_utf8(&response.body);
     if response.status != StatusCode::OK {

@@ -27,7 +27,7 @@ const MAX_CONCURRENT_PROBES: usize = 32;
 
 /// A request to diagnose peerings.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct ExaminePeerings {
+pub struct DiagnosePeerings {
     pub partition: Str,
     /// Local name of the peering to diagnose. If empty, all peerings in the partition are
     /// diagnosed.
@@ -38,7 +38,7 @@ pub struct ExaminePeerings {
     pub default_allow: bool,
 }
 
-impl ExaminePeerings {
+impl DiagnosePeerings {
     /// Requires broad read access, because a diagnosis also reveals exports, intentions and service
     /// health.
     pub(crate) fn required_permissions(&self) -> Required {
@@ -61,7 +61,7 @@ impl ExaminePeerings {
 /// Fails if peering is disabled or there is no leader.
 pub(crate) async fn diagnose_peerings(
     peerings: &PeeringManager,
-    params: ExaminePeerings,
+    params: DiagnosePeerings,
 ) -> Result<Vec<Diagnosis>, RpcError> {
     peerings.require_peering()?;
     peerings.replica.wait_ready().await?;
@@ -102,7 +102,7 @@ fn unknown_consumer_peers(
 
 async fn diagnose_peering(
     peerings: &PeeringManager,
-    params: &ExaminePeerings,
+    params: &DiagnosePeerings,
     row: &Arc<StoredPeering>,
 ) -> Diagnosis {
     let probe = probe_connection(peerings, row).await;

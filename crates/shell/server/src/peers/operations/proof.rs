@@ -9,7 +9,7 @@ use crate::peers::PeeringManager;
 /// A request for a freshness proof: a round trip that verifies that a peer's imported data is
 /// current.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct AskForProof {
+pub struct RequestProof {
     pub partition: Str,
     /// Local ID of the peering.
     pub peering_id: Str,
@@ -18,6 +18,6 @@ pub struct AskForProof {
 /// Requests a freshness proof from the peer if a stream is running. Returns the request's sequence
 /// number. [`model::peering::LiveStatus::last_verified_request`] reaches that number when the
 /// peer's response arrives.
-pub(crate) fn request_proof(peerings: &PeeringManager, request: &AskForProof) -> u64 {
+pub(crate) fn request_proof(peerings: &PeeringManager, request: &RequestProof) -> u64 {
     peerings.streams.request_proof(&request.peering_id)
 }

@@ -1,29 +1,29 @@
 //! Tests that restoring a Consul archive reports skipped and changed rows, and imports all other
 //! rows.
 
-use rmpv::Value as Packed;
+use rmpv::Value as MsgpackValue;
 use serde_json::{Value as Json, json};
 
 use super::import_consul_snapshot;
 use crate::{Archive, Restored, consul_snapshot::kinds};
 
 /// Converts JSON to msgpack. `¤` in a string becomes the byte 0xE9, which is invalid UTF-8.
-fn to_msgpack(value: &Json) -> Packed {
+fn to_msgpack(value: &Json) -> MsgpackValue {
     match value {
-        Json::Null => Packed::Nil,
-        Json::Bool(flag) => Packed::from(*flag),
-        Json::Number(number) => Packed::from(number.as_u64().unwrap()),
+        Json::Null => MsgpackValue::Nil,
+        Json::Bool(flag) => MsgpackValue::from(*flag),
+        Json::Number(number) => MsgpackValue::from(number.as_u64().unwrap()),
         Json::String(text) => {
-            Packed::Binary(text.split('¤').map(str::as_bytes).collect::<Vec<_>>().join(&0xe9))
+            MsgpackValue::Binary(text.split('¤').map(str::as_bytes).collect::<Vec<_>>().join(&0xe9))
         }
-        Json::Array(items) => Packed::Array(items.iter().map(to_msgpack).collect()),
-        Json::Object(fields) => Packed::Map(
+        Json::Array(items) => MsgpackValue::Array(items.iter().map(to_msgpack).collect()),
+        Json::Object(fields) => MsgpackValue::Map(
             fields.iter().map(|(name, value)| (name.as_str().into(), to_msgpack(value))).collect(),
         ),
     }
 }
 
-fn encode_msgpack(value: &Packed) -> Vec<u8> {
+fn encode_msgpack(value: &MsgpackValue) -> Vec<u8> {
     let mut bytes = Vec::new();
     rmpv::encode::write_value(&mut bytes, value).unwrap();
     bytes
@@ -36,7 +36,7 @@ fn encode_state(rows: &[(u8, Json)]) -> Vec<u8> {
         state.extend(encode_msgpack(&match *kind {
             kinds::CONFIG_ENTRY => {
                 let parts = [&row["Kind"], &json!({"Entry": row})];
-                Packed::Binary(parts.map(|part| encode_msgpack(&to_msgpack(part))).concat())
+                MsgpackValue::Binary(parts.map(|part| encode_msgpack(&to_msgpack(part))).concat())
             }
             _ => to_msgpack(row),
         }));
