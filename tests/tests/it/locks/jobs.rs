@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use product_tests::agent::Agent;
+use product_tests::agent::{self, Agent};
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};

@@ -39,7 +39,7 @@ mod tests {
         assert!(!has_tombstones_up_to(&store, 1) && has_tombstones_up_to(&store, 2));
         let reaped = |store: &mut Store, index| {
             store.each_table_mut().for_each(|table| table.reap(index));
-            count(&store)
+            count(store)
         };
         assert_eq!([3, 4].map(|index| reaped(&mut store, index)), [1, 0]);
         assert_eq!(store.import_bytes.index_of(&Key::of(&["c"])), 4, "the index must not decrease");

@@ -113,7 +113,7 @@ impl ReadRequest {
     /// Converts the request to options for the cluster client. `jitter` is between 0 and 1 and
     /// extends the wait time by up to 1/16, so that blocking queries that started together do not
     /// all time out together.
-    pub(crate) fn to_read_options(&self, jitter: f64) -> ReadOptions {
+    pub(crate) fn to_read_options(self, jitter: f64) -> ReadOptions {
         ReadOptions {
             min_index: self.min_index,
             wait: self.wait + self.wait.mul_f64(jitter.clamp(0.0, 1.0) / 16.0),

@@ -145,7 +145,7 @@ macro_rules! read_named {
                     (format!("{}/{id}", $object.item_path), format!("id:{id}"))
                 };
                 let reading = format!("Error reading {} {shown:?}", $word);
-                let found = client.get(&path).find().await.context(&reading)?;
+                let found = client.get(&path).send_optional().await.context(&reading)?;
                 let Some(found) = found else {
                     let meant = if id.is_empty() { name } else { id };
                     return Err(Failure::new(format!("Error {} not found: {meant}", $word)));
