@@ -31,7 +31,10 @@ pub struct Section {
 pub static SECTIONS: &[Section] = &[
     Section { title: "General", keys: agent::KEYS },
     Section { title: "Addresses and ports", keys: addresses::KEYS },
-    Section { title: "Peering, service mesh and its CA", keys: connect::KEYS },
+    Section {
+        title: "Cluster peering, service mesh and certificate authority",
+        keys: connect::KEYS,
+    },
     Section { title: "Services, checks and configuration entries", keys: checks::KEYS },
     Section { title: "DNS", keys: dns::KEYS },
     Section { title: "HTTP API", keys: http::KEYS },

@@ -64,158 +64,220 @@ const PEER_LABELS: &[&str] = &["peer_name", "peer_id", "partition"];
 pub const GROUPS: &[Group] = &[
     Group {
         title: "Requests",
-        note: "DNS timers exclude the time spent waiting for recursors.",
+        note: "The DNS timers exclude the time spent waiting for upstream DNS servers \
+               (`recursors`).",
         metrics: &[
-            timer("api.http", "HTTP requests").with_labels(&["method", "path"]),
-            counter("rpc.query", "Queries"),
-            gauge("rpc.queries_blocking", "Blocking queries that are waiting"),
-            counter("rpc.rate_limit.exceeded", "Requests over `limits.request_limits`")
-                .with_labels(&["limit_type", "op", "mode"]),
-            timer("dns.domain_query", "DNS queries in the agent's domains"),
-            timer("dns.ptr_query", "Reverse DNS queries"),
+            timer("api.http", "Time to handle an HTTP request").with_labels(&["method", "path"]),
+            counter("rpc.query", "Number of read requests that the server has received"),
+            gauge("rpc.queries_blocking", "Number of blocking queries in progress"),
+            counter(
+                "rpc.rate_limit.exceeded",
+                "Number of requests that exceeded a rate limit in `limits.request_limits`",
+            )
+            .with_labels(&["limit_type", "op", "mode"]),
+            timer(
+                "dns.domain_query",
+                "Time to handle a DNS query for a name in `domain` or `alt_domain`",
+            ),
+            timer("dns.ptr_query", "Time to handle a reverse DNS query"),
         ],
     },
     Group {
         title: "Service lookups",
-        note: "These count HTTP requests. Unlike in Consul, they have no `service` label.",
+        note: "These metrics count service lookups made through the HTTP API. Unlike in Consul, \
+               they have no `service` label.",
         metrics: &[
-            counter("health.service.query", "Lookups at `/v1/health/service/`"),
-            counter("health.service.not-found", "Service health lookups without a result"),
-            counter("health.connect.query", "Lookups at `/v1/health/connect/`"),
-            counter("health.connect.not-found", "Mesh health lookups without a result"),
-            counter("health.ingress.query", "Lookups at `/v1/health/ingress/`"),
-            counter("health.ingress.not-found", "Ingress lookups without a result"),
-            counter("catalog.service.query", "Lookups at `/v1/catalog/service/`"),
-            counter("catalog.service.not-found", "Service catalog lookups without a result"),
-            counter("catalog.connect.query", "Lookups at `/v1/catalog/connect/`"),
-            counter("catalog.connect.not-found", "Mesh catalog lookups without a result"),
+            counter("health.service.query", "Number of requests to `/v1/health/service/`"),
+            counter(
+                "health.service.not-found",
+                "Number of requests to `/v1/health/service/` that returned no results",
+            ),
+            counter("health.connect.query", "Number of requests to `/v1/health/connect/`"),
+            counter(
+                "health.connect.not-found",
+                "Number of requests to `/v1/health/connect/` that returned no results",
+            ),
+            counter("health.ingress.query", "Number of requests to `/v1/health/ingress/`"),
+            counter(
+                "health.ingress.not-found",
+                "Number of requests to `/v1/health/ingress/` that returned no results",
+            ),
+            counter("catalog.service.query", "Number of requests to `/v1/catalog/service/`"),
+            counter(
+                "catalog.service.not-found",
+                "Number of requests to `/v1/catalog/service/` that returned no results",
+            ),
+            counter("catalog.connect.query", "Number of requests to `/v1/catalog/connect/`"),
+            counter(
+                "catalog.connect.not-found",
+                "Number of requests to `/v1/catalog/connect/` that returned no results",
+            ),
         ],
     },
     Group {
         title: "Writes",
-        note: "Each timer runs from the proposal of a command until it is applied.",
+        note: "Each timer measures the time from submitting a write to Raft until the write is \
+               applied to the state store.",
         metrics: &[
-            timer("kvs.apply", "KV writes, deletions and lock operations"),
-            timer("txn.apply", "Transactions that write"),
-            timer("catalog.register", "Catalog registrations"),
-            timer("catalog.deregister", "Catalog deregistrations"),
-            timer("session.apply", "Creating or destroying a session"),
-            timer("session_ttl.invalidate", "Expiring sessions"),
-            timer("config_entry.apply", "Writing a config entry"),
-            timer("config_entry.delete", "Deleting a config entry"),
-            timer("leader.reapTombstones", "Removing the tombstones of deleted rows"),
-            timer("acl.token.upsert", "Writing a token"),
-            timer("acl.token.delete", "Deleting a token"),
-            timer("acl.policy.upsert", "Writing a policy"),
-            timer("acl.policy.delete", "Deleting a policy"),
-            timer("acl.role.upsert", "Writing a role"),
-            timer("acl.role.delete", "Deleting a role"),
-            timer("acl.authmethod.upsert", "Writing an auth method"),
-            timer("acl.authmethod.delete", "Deleting an auth method"),
-            timer("acl.bindingrule.upsert", "Writing a binding rule"),
-            timer("acl.bindingrule.delete", "Deleting a binding rule"),
-            timer("acl.logout", "Logouts"),
+            timer("kvs.apply", "Time to complete a KV write, delete or lock operation"),
+            timer("txn.apply", "Time to complete a transaction that contains writes"),
+            timer("catalog.register", "Time to complete a catalog registration"),
+            timer("catalog.deregister", "Time to complete a catalog deregistration"),
+            timer("session.apply", "Time to create or destroy a session"),
+            timer("session_ttl.invalidate", "Time to invalidate sessions whose TTL has expired"),
+            timer("config_entry.apply", "Time to create or update a configuration entry"),
+            timer("config_entry.delete", "Time to delete a configuration entry"),
+            timer(
+                "leader.reapTombstones",
+                "Time to garbage-collect tombstones, the markers that deleted entries leave in \
+                 the state store",
+            ),
+            timer("acl.token.upsert", "Time to create or update an ACL token"),
+            timer("acl.token.delete", "Time to delete an ACL token"),
+            timer("acl.policy.upsert", "Time to create or update an ACL policy"),
+            timer("acl.policy.delete", "Time to delete an ACL policy"),
+            timer("acl.role.upsert", "Time to create or update an ACL role"),
+            timer("acl.role.delete", "Time to delete an ACL role"),
+            timer("acl.authmethod.upsert", "Time to create or update an ACL auth method"),
+            timer("acl.authmethod.delete", "Time to delete an ACL auth method"),
+            timer("acl.bindingrule.upsert", "Time to create or update an ACL binding rule"),
+            timer("acl.bindingrule.delete", "Time to delete an ACL binding rule"),
+            timer("acl.logout", "Time to complete an ACL logout"),
         ],
     },
     Group {
         title: "Raft",
         note: "",
         metrics: &[
-            counter("raft.apply", "Committed commands"),
-            timer("raft.commitTime", "Time from proposing a command until it is applied"),
-            timer("raft.leader.dispatchLog", "One append to the log, including its sync"),
-            gauge("raft.applied_index", "Index of the last applied entry"),
+            counter("raft.apply", "Number of commands committed to the Raft log"),
+            timer("raft.commitTime", "Time from submitting a command to Raft until it is applied"),
+            timer(
+                "raft.leader.dispatchLog",
+                "Time to append entries to the Raft log and sync them to disk",
+            ),
+            gauge("raft.applied_index", "Index of the last applied Raft log entry"),
             gauge("raft.last_index", "Same value as `raft.applied_index`"),
-            gauge("raft.peers", "Servers in the Raft configuration"),
+            gauge("raft.peers", "Number of servers in the Raft configuration"),
             counter("raft.state.candidate", "Incremented together with `raft.state.leader`"),
-            counter("raft.state.leader", "Times that this server became the leader"),
+            counter("raft.state.leader", "Number of times that this server has become the leader"),
             gauge("server.isLeader", "1 if this server is the leader, otherwise 0"),
             gauge("autopilot.healthy", "1 if this server is the leader, otherwise 0"),
-            gauge("autopilot.failure_tolerance", "Voters that can fail without losing quorum"),
-            gauge("members.servers", "Servers").with_labels(DC_LABELS),
-            gauge("members.clients", "Client agents; always 0").with_labels(DC_LABELS),
+            gauge(
+                "autopilot.failure_tolerance",
+                "Number of voting servers that can fail without loss of quorum",
+            ),
+            gauge("members.servers", "Number of server agents").with_labels(DC_LABELS),
+            gauge("members.clients", "Number of client agents, which is always 0")
+                .with_labels(DC_LABELS),
         ],
     },
     Group {
         title: "State machine",
-        note: "Each timer measures applying one command to the state store.",
+        note: "Each timer measures the time to apply one committed Raft command to the state \
+               store.",
         metrics: &[
-            timer("raft.fsm.apply", "All commands"),
-            timer("fsm.register", "Catalog registrations"),
-            timer("fsm.deregister", "Catalog deregistrations"),
-            timer("fsm.kvs", "KV commands").with_labels(OP_LABELS),
-            timer("fsm.session", "Session commands").with_labels(OP_LABELS),
-            timer("fsm.txn", "Transactions"),
-            timer("fsm.coordinate.batch-update", "Coordinate updates"),
-            timer("fsm.autopilot", "Autopilot configuration changes"),
-            timer("fsm.tombstone", "Tombstone removal").with_labels(OP_LABELS),
-            timer("fsm.acl.token", "Token commands").with_labels(OP_LABELS),
-            timer("fsm.acl.policy", "Policy commands").with_labels(OP_LABELS),
-            timer("fsm.acl.role", "Role commands").with_labels(OP_LABELS),
+            timer("raft.fsm.apply", "Time to apply a command of any type"),
+            timer("fsm.register", "Time to apply a catalog registration"),
+            timer("fsm.deregister", "Time to apply a catalog deregistration"),
+            timer("fsm.kvs", "Time to apply a KV operation").with_labels(OP_LABELS),
+            timer("fsm.session", "Time to apply a session operation").with_labels(OP_LABELS),
+            timer("fsm.txn", "Time to apply a transaction"),
+            timer(
+                "fsm.coordinate.batch-update",
+                "Time to apply a batch of network coordinate updates",
+            ),
+            timer("fsm.autopilot", "Time to apply an Autopilot configuration change"),
+            timer("fsm.tombstone", "Time to apply a tombstone garbage collection")
+                .with_labels(OP_LABELS),
+            timer("fsm.acl.token", "Time to apply an ACL token operation").with_labels(OP_LABELS),
+            timer("fsm.acl.policy", "Time to apply an ACL policy operation").with_labels(OP_LABELS),
+            timer("fsm.acl.role", "Time to apply an ACL role operation").with_labels(OP_LABELS),
         ],
     },
     Group {
         title: "ACLs and sessions",
         note: "",
         metrics: &[
-            timer("acl.ResolveToken", "Resolving a token that is not cached"),
-            counter("acl.token.cache_hit", "Tokens found in the cache"),
-            counter("acl.token.cache_miss", "Tokens not found in the cache"),
-            timer("session.renew", "Session renewals"),
-            gauge("session_ttl.active", "Sessions with a TTL"),
+            timer("acl.ResolveToken", "Time to resolve an ACL token that is not cached"),
+            counter("acl.token.cache_hit", "Number of ACL token cache hits"),
+            counter("acl.token.cache_miss", "Number of ACL token cache misses"),
+            timer("session.renew", "Time to renew a session"),
+            gauge("session_ttl.active", "Number of active sessions that have a TTL"),
         ],
     },
     Group {
         title: "Stored objects",
-        note: "Data imported from peers is not counted.",
+        note: "These gauges exclude data imported from peer clusters.",
         metrics: &[
-            gauge("state.nodes", "Nodes").with_labels(DC_LABELS),
-            gauge("state.services", "Distinct services").with_labels(DC_LABELS),
-            gauge("state.service_instances", "Service instances").with_labels(DC_LABELS),
+            gauge("state.nodes", "Number of registered nodes").with_labels(DC_LABELS),
+            gauge("state.services", "Number of unique services").with_labels(DC_LABELS),
+            gauge("state.service_instances", "Number of service instances").with_labels(DC_LABELS),
             gauge(
                 "state.billable_service_instances",
-                "Service instances that are billable in Consul",
+                "Number of service instances, excluding proxies, gateways and the `consul` \
+                 service",
             )
             .with_labels(DC_LABELS),
-            gauge("state.connect_instances", "Mesh service instances").with_labels(DC_KIND_LABELS),
-            gauge("state.checks", "Health checks").with_labels(DC_LABELS),
-            gauge("state.kv_entries", "KV entries").with_labels(DC_LABELS),
-            gauge("state.config_entries", "Config entries").with_labels(DC_KIND_LABELS),
-            gauge("state.peerings", "Peerings").with_labels(DC_LABELS),
+            gauge("state.connect_instances", "Number of service mesh instances of each kind")
+                .with_labels(DC_KIND_LABELS),
+            gauge("state.checks", "Number of health checks").with_labels(DC_LABELS),
+            gauge("state.kv_entries", "Number of KV entries").with_labels(DC_LABELS),
+            gauge("state.config_entries", "Number of configuration entries of each kind")
+                .with_labels(DC_KIND_LABELS),
+            gauge("state.peerings", "Number of cluster peerings").with_labels(DC_LABELS),
         ],
     },
     Group {
         title: "Peering",
-        note: "The `partition` label is present only outside the default partition.",
+        note: "The `partition` label is omitted for peerings in the default admin partition.",
         metrics: &[
             gauge("peering.healthy", "1 if the peering is `ACTIVE`, otherwise 0")
                 .with_labels(PEER_LABELS),
-            gauge("peering.exported_services", "Services exported to the peer")
+            gauge("peering.exported_services", "Number of services exported to the peer")
                 .with_labels(PEER_LABELS),
-            gauge("peering.imported_services", "Services imported from the peer")
+            gauge("peering.imported_services", "Number of services imported from the peer")
                 .with_labels(PEER_LABELS),
-            gauge("peering.reconnects", "Reconnections of the peering stream")
+            gauge("peering.reconnects", "Number of times that the peering stream has reconnected")
                 .with_labels(PEER_LABELS),
-            gauge("peering.seconds_since_proof", "Seconds since the last freshness proof, if any")
-                .with_labels(PEER_LABELS),
+            gauge(
+                "peering.seconds_since_proof",
+                "Seconds since the peer last confirmed that the imported data is current by \
+                 sending a [proof](../guides/peering.md#freshness). Not reported until the first \
+                 proof arrives.",
+            )
+            .with_labels(PEER_LABELS),
         ],
     },
     Group {
         title: "Agent",
         note: "",
         metrics: &[
-            gauge("version", "Always 1; the label is the compatible Consul version")
-                .with_labels(&["version", "pre_release"]),
-            gauge("runtime.alloc_bytes", "Resident memory"),
-            gauge("runtime.sys_bytes", "Resident memory"),
-            gauge("runtime.num_goroutines", "Live async tasks"),
-            gauge("mesh.active-root-ca.expiry", "Seconds until the active CA root expires"),
+            gauge(
+                "version",
+                "Always 1. The `version` label holds the Consul version that this agent is \
+                 compatible with.",
+            )
+            .with_labels(&["version", "pre_release"]),
+            gauge("runtime.alloc_bytes", "Resident memory of the agent process, in bytes"),
+            gauge("runtime.sys_bytes", "Same value as `runtime.alloc_bytes`"),
+            gauge(
+                "runtime.num_goroutines",
+                "Number of active asynchronous tasks, the equivalent of goroutines in Consul",
+            ),
+            gauge(
+                "mesh.active-root-ca.expiry",
+                "Seconds until the active root CA certificate expires",
+            ),
             gauge(
                 "mesh.active-signing-ca.expiry",
-                "Same value as `mesh.active-root-ca.expiry`, because the root signs leaves \
-                     directly",
+                "Same value as `mesh.active-root-ca.expiry`, because the root CA signs leaf \
+                 certificates directly",
             ),
-            gauge("agent.tls.cert.expiry", "Seconds until the first TLS certificate expires"),
+            gauge(
+                "agent.tls.cert.expiry",
+                "Seconds until the agent's TLS certificate expires. If several certificates are \
+                 configured, the gauge reports the earliest expiry.",
+            ),
         ],
     },
 ];

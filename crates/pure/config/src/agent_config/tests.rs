@@ -315,7 +315,7 @@ fn warns_once_per_key_without_effect() {
              version does not support a concurrency limit for certificate signing",
             "\"reporting.license.enabled\" is a Consul Enterprise configuration and will have no effect",
             "\"retry_join\" (a.hcl line 1) has no effect: this version does not support \
-             membership",
+             gossip-based cluster membership",
             "\"segment\" is a Consul Enterprise configuration and will have no effect",
         ]
     );

@@ -8,13 +8,17 @@ const RESOLVES_LOCALLY_REASON: &str = "this agent is a server and resolves token
 
 pub(super) const KEYS: &[Key] = &[
     key("acl.enabled", Bool, "Enables ACLs.").default("false"),
-    key("acl.default_policy", String, "Decision when no ACL rule matches: `allow` or `deny`.")
-        .default("allow"),
+    key(
+        "acl.default_policy",
+        String,
+        "Action for requests that match no ACL rule: `allow` or `deny`.",
+    )
+    .default("allow"),
     key(
         "acl.down_policy",
         String,
-        "Policy to apply when the servers are unreachable: `allow`, `deny`, `extend-cache` or \
-         `async-cache`.",
+        "Behavior when a token cannot be resolved because the servers are unreachable: `allow`, \
+         `deny`, `extend-cache` or `async-cache`.",
     )
     .default("extend-cache")
     .no_op(RESOLVES_LOCALLY_REASON),
@@ -42,29 +46,34 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "acl.tokens.initial_management",
         Secret,
-        "Secret ID of a management token, created when a server becomes leader.",
+        "Secret ID of the initial management token, which is created when a server becomes the \
+         leader.",
     ),
     key("acl.tokens.default", Secret, "Token used for requests that do not provide one.")
         .reloadable(),
     key("acl.tokens.agent", Secret, "Token used for the agent's internal operations.")
         .reloadable()
-        .no_op("a server agent has all permissions"),
+        .no_op("a server agent does not need a token for its own operations"),
     key(
         "acl.tokens.agent_recovery",
         Secret,
         "Token that grants access to this agent when the servers are unreachable.",
     )
     .reloadable(),
-    key("acl.tokens.replication", Secret, "Token used to replicate from the primary datacenter.")
-        .reloadable()
-        .unimplemented("multiple datacenters"),
+    key(
+        "acl.tokens.replication",
+        Secret,
+        "Token used to replicate data from the primary datacenter.",
+    )
+    .reloadable()
+    .unimplemented("multiple datacenters"),
     key(
         "acl.tokens.config_file_service_registration",
         Secret,
         "Token used to register services and checks defined in configuration files.",
     )
     .reloadable()
-    .no_op("a server agent has all permissions"),
+    .no_op("a server agent does not need a token for its own operations"),
     key("acl.tokens.dns", Secret, "Token used for DNS queries.").reloadable(),
     key("acl.tokens.managed_service_provider", Blocks, "Tokens of a managed service provider.")
         .enterprise("acl.tokens.managed_service_provider"),

@@ -4,8 +4,7 @@ use crate::key::Kind::{Port, String};
 use crate::key::{Key, key};
 
 /// Reason why `unix_sockets` is rejected.
-const SOCKET_PERMISSIONS_REASON: &str =
-    "the socket file would keep the process's default owner and mode";
+const SOCKET_PERMISSIONS_REASON: &str = "the agent cannot set the owner or mode of socket files";
 
 /// Creates a key whose value is one or more addresses, optionally as templates.
 const fn address_key(path: &'static str, doc: &'static str) -> Key {
@@ -13,7 +12,7 @@ const fn address_key(path: &'static str, doc: &'static str) -> Key {
 }
 
 /// Reason why gossip addresses have no effect.
-const NO_GOSSIP_REASON: &str = "a cluster is a single server, so there is no gossip";
+const NO_GOSSIP_REASON: &str = "clusters have a single server and do not use gossip";
 
 pub(super) const KEYS: &[Key] = &[
     address_key("bind_addr", "Local address to bind for traffic between agents.")
@@ -22,8 +21,8 @@ pub(super) const KEYS: &[Key] = &[
         .flags(&["bind"]),
     address_key(
         "advertise_addr",
-        "Address advertised to other agents. Defaults to `bind_addr`, or to a private address \
-         of this host if that is a wildcard.",
+        "Address advertised to other agents. Defaults to `bind_addr`. If `bind_addr` is a \
+         wildcard address, defaults to a private IP address of this host.",
     )
     .flags(&["advertise"]),
     address_key(
@@ -47,9 +46,12 @@ pub(super) const KEYS: &[Key] = &[
     address_key("serf_wan", "Address to bind for WAN gossip. Defaults to `bind_addr`.")
         .flags(&["serf-wan-bind"])
         .no_op(NO_GOSSIP_REASON),
-    address_key("client_addr", "Space-separated addresses to bind for HTTP, HTTPS, DNS and gRPC.")
-        .default("127.0.0.1")
-        .flags(&["client"]),
+    address_key(
+        "client_addr",
+        "Space-separated list of bind addresses for the HTTP, HTTPS, DNS and gRPC interfaces.",
+    )
+    .default("127.0.0.1")
+    .flags(&["client"]),
     address_key(
         "addresses.http",
         "Bind addresses for the HTTP API, overriding `client_addr`. Also accepts \
@@ -80,7 +82,8 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "ports.grpc",
         Port,
-        "gRPC port for proxies, and for peering if it is the only gRPC port; -1 disables it.",
+        "gRPC port for proxies; -1 disables it. Cluster peering also uses this port if the gRPC \
+         TLS port is disabled.",
     )
     .default("-1")
     .dev("8502")
@@ -88,7 +91,8 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "ports.grpc_tls",
         Port,
-        "gRPC TLS port, used for peering. Defaults to 8503 on servers; disabled on clients.",
+        "gRPC TLS port, used for cluster peering. Defaults to 8503 on servers, and is disabled by \
+         default on clients.",
     )
     .flags(&["grpc-tls-port"]),
     key("ports.server", Port, "Server RPC port; cannot be disabled.")
@@ -120,10 +124,10 @@ pub(super) const KEYS: &[Key] = &[
     .default("21255"),
     key("ports.expose_min_port", Port, "Lowest port assigned to exposed check paths.")
         .default("21500")
-        .unimplemented("exposed check paths"),
+        .unimplemented("exposing health checks through proxies"),
     key("ports.expose_max_port", Port, "Highest port assigned to exposed check paths.")
         .default("21755")
-        .unimplemented("exposed check paths"),
+        .unimplemented("exposing health checks through proxies"),
     key("unix_sockets.user", String, "User that owns Unix socket files.")
         .rejected(SOCKET_PERMISSIONS_REASON),
     key("unix_sockets.group", String, "Group that owns Unix socket files.")

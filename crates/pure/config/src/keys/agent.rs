@@ -7,30 +7,41 @@ use crate::key::{Key, key};
 const NO_UPDATE_CHECK_REASON: &str = "the agent never checks for updates";
 
 pub(super) const KEYS: &[Key] = &[
-    key("server", Bool, "Runs the agent as a server, which stores cluster state and takes part in leader \
-         elections.")
-        .default("false")
-        .dev("true")
-        .flags(&["server"]),
+    key(
+        "server",
+        Bool,
+        "Runs the agent as a server, which stores cluster state and takes part in leader \
+         elections.",
+    )
+    .default("false")
+    .dev("true")
+    .flags(&["server"]),
     key("bootstrap", Bool, "Allows this server to elect itself leader.")
         .default("false")
         .flags(&["bootstrap"]),
     key(
         "bootstrap_expect",
         Int,
-        "Expected number of servers. 1 is equivalent to `bootstrap`; higher values log a warning, because this server does not wait for others.",
+        "Expected number of servers in the cluster. A value of 1 is equivalent to `bootstrap`. \
+         With a higher value, the server logs a warning and starts without waiting for other \
+         servers.",
     )
     .default("0")
     .flags(&["bootstrap-expect"]),
     key(
         "data_dir",
         String,
-        "Directory for persistent agent data. Required except in dev mode, which always keeps cluster state in memory.",
+        "Directory for persistent agent data. Required except in dev mode, which always keeps \
+         cluster state in memory.",
     )
     .flags(&["data-dir"]),
-    key("datacenter", String, "Datacenter name. May contain lowercase letters, digits, `-` and `_`.")
-        .default("dc1")
-        .flags(&["datacenter"]),
+    key(
+        "datacenter",
+        String,
+        "Datacenter name. May contain lowercase letters, digits, `-` and `_`.",
+    )
+    .default("dc1")
+    .flags(&["datacenter"]),
     key(
         "primary_datacenter",
         String,
@@ -45,13 +56,14 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "node_id",
         String,
-        "Node UUID. By default, generated at random and stored in `data_dir`.",
+        "Node ID, as a UUID. By default, the agent generates a random ID and stores it in \
+         `data_dir`.",
     )
     .flags(&["node-id"]),
     key(
         "node_meta",
         StringMap,
-        "Node metadata, up to 64 pairs. The flag takes `key:value` and can be specified \
+        "Node metadata, up to 64 key/value pairs. The flag takes `key:value` and can be specified \
          multiple times.",
     )
     .flags(&["node-meta"]),
@@ -67,14 +79,14 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "leave_on_terminate",
         Bool,
-        "Leaves the cluster gracefully on SIGTERM. Defaults to true on clients and false on \
-         servers.",
+        "Makes the agent leave the cluster gracefully on SIGTERM. Defaults to true on clients and \
+         false on servers.",
     ),
     key(
         "skip_leave_on_interrupt",
         Bool,
-        "Stops on SIGINT without leaving the cluster. Defaults to false on clients and true on \
-         servers.",
+        "Makes the agent stop on SIGINT without leaving the cluster. Defaults to false on clients \
+         and true on servers.",
     ),
     key("default_query_time", Duration, "Wait time for blocking queries that do not specify one.")
         .default("300s")
@@ -91,12 +103,13 @@ pub(super) const KEYS: &[Key] = &[
         .default("false")
         .dev("true")
         .no_op(NO_UPDATE_CHECK_REASON),
-    key("version", String, "Version for which the file was written.")
-        .no_op("it is accepted only because Consul's test harness sets it"),
+    key("version", String, "Consul version for which the configuration file was written.")
+        .no_op("only Consul's test harness sets this key"),
     key("tagged_addresses", StringMap, "Additional tagged addresses to register for this node.")
         .unimplemented("tagged addresses"),
-    key("locality.region", String, "Region of this node.").unimplemented("locality"),
-    key("locality.zone", String, "Zone within the region.").unimplemented("locality"),
+    key("locality.region", String, "Region of this node.").unimplemented("locality-aware routing"),
+    key("locality.zone", String, "Availability zone of this node within its region.")
+        .unimplemented("locality-aware routing"),
     key(
         "disable_host_node_id",
         Bool,
@@ -105,24 +118,41 @@ pub(super) const KEYS: &[Key] = &[
     .default("true")
     .flags(&["disable-host-node-id"])
     .unimplemented("host-based node IDs"),
-    key("auto_reload_config", Bool, "Reloads the configuration when a configuration file or TLS file changes.")
-        .default("false")
-        .flags(&["auto-reload-config"]),
-    key("enable_debug", Bool, "Serves profiles under `/debug/pprof`. See docs/operations/profiling.md.")
-        .default("false")
-        .dev("true")
-        .reloadable(),
+    key(
+        "auto_reload_config",
+        Bool,
+        "Reloads the configuration when a configuration file or TLS file changes.",
+    )
+    .default("false")
+    .flags(&["auto-reload-config"]),
+    key(
+        "enable_debug",
+        Bool,
+        "Enables the profiling endpoints under `/debug/pprof`. See \
+         [Profiling](../operations/profiling.md).",
+    )
+    .default("false")
+    .dev("true")
+    .reloadable(),
     key("disable_remote_exec", Bool, "Disables `consul exec` on this agent.").default("true"),
     key("disable_coordinates", Bool, "Disables network coordinates and their API endpoints.")
         .default("false"),
     key("session_ttl_min", Duration, "Minimum session TTL. Defaults to 10s."),
     key("discovery_max_stale", Duration, "Maximum staleness of service discovery results.")
-        .unimplemented("stale reads"),
-    key("use_streaming_backend", Bool, "Uses streaming instead of blocking queries on client agents.")
-        .default("true")
-        .unimplemented("client agents"),
-    key("rpc.enable_streaming", Bool, "Enables the streaming endpoint for client agents. Defaults to true on servers.")
-        .unimplemented("client agents"),
+        .unimplemented("a staleness limit for service discovery"),
+    key(
+        "use_streaming_backend",
+        Bool,
+        "Uses streaming instead of blocking queries on client agents.",
+    )
+    .default("true")
+    .unimplemented("client agents"),
+    key(
+        "rpc.enable_streaming",
+        Bool,
+        "Enables the streaming endpoint for client agents. Defaults to true on servers.",
+    )
+    .unimplemented("client agents"),
     key("cache.entry_fetch_rate", Float, "Maximum fetches per second for each cache entry.")
         .reloadable()
         .unimplemented("client agents"),
@@ -133,22 +163,36 @@ pub(super) const KEYS: &[Key] = &[
     key("protocol", Int, "Agent protocol version.")
         .default("2")
         .flags(&["protocol"])
-        .unimplemented("other protocol versions"),
-    key("server_name", String, "Server name to use for TLS between agents.").unimplemented("TLS between agents"),
-    key("server_rejoin_age_max", Duration, "Maximum time a server may be offline and still rejoin the cluster.")
-        .default("168h")
-        .unimplemented("membership"),
-    key("experiments", StringList, "Experimental features to enable.").unimplemented("experiments"),
+        .unimplemented("selecting the agent protocol version"),
+    key(
+        "server_name",
+        String,
+        "Name to use instead of `node_name` in TLS connections between agents.",
+    )
+    .unimplemented("TLS between agents"),
+    key(
+        "server_rejoin_age_max",
+        Duration,
+        "Maximum time a server may be offline and still rejoin the cluster.",
+    )
+    .default("168h")
+    .unimplemented("gossip-based cluster membership"),
+    key("experiments", StringList, "Experimental features to enable.")
+        .unimplemented("experimental features"),
     key("snapshot_agent.*", Any, "Settings of the Enterprise snapshot agent.")
         .unimplemented("the snapshot agent"),
-    key("cloud.resource_id", String, "HashiCorp Cloud Platform resource ID.").unimplemented("HCP"),
-    key("cloud.client_id", String, "HashiCorp Cloud Platform client ID.").unimplemented("HCP"),
+    key("cloud.resource_id", String, "HashiCorp Cloud Platform resource ID.")
+        .unimplemented("HashiCorp Cloud Platform integration"),
+    key("cloud.client_id", String, "HashiCorp Cloud Platform client ID.")
+        .unimplemented("HashiCorp Cloud Platform integration"),
     key("cloud.client_secret", crate::key::Kind::Secret, "HashiCorp Cloud Platform client secret.")
-        .unimplemented("HCP"),
-    key("cloud.hostname", String, "HashiCorp Cloud Platform API hostname.").unimplemented("HCP"),
-    key("cloud.auth_url", String, "HashiCorp Cloud Platform authentication URL.").unimplemented("HCP"),
+        .unimplemented("HashiCorp Cloud Platform integration"),
+    key("cloud.hostname", String, "HashiCorp Cloud Platform API hostname.")
+        .unimplemented("HashiCorp Cloud Platform integration"),
+    key("cloud.auth_url", String, "HashiCorp Cloud Platform authentication URL.")
+        .unimplemented("HashiCorp Cloud Platform integration"),
     key("cloud.scada_address", String, "HashiCorp Cloud Platform SCADA broker address.")
-        .unimplemented("HCP"),
+        .unimplemented("HashiCorp Cloud Platform integration"),
     key("license_path", String, "Path to an Enterprise license file.").enterprise("license_path"),
     key("reporting.license.enabled", Bool, "Enables license utilization reporting.")
         .enterprise("reporting.license.enabled"),
@@ -160,10 +204,19 @@ pub(super) const KEYS: &[Key] = &[
     key("segment", String, "Network segment of this agent.")
         .flags(&["segment"])
         .enterprise("segment"),
-    key("segments", crate::key::Kind::Blocks, "Network segment definitions; `null` is equivalent to none.")
-        .enterprise("segments"),
-    key("audit.enabled", Bool, "Enables the audit log of API requests. See docs/operations/audit.md.").default("false"),
+    key(
+        "segments",
+        crate::key::Kind::Blocks,
+        "Network segment definitions. A value of `null` is treated as an empty list.",
+    )
+    .enterprise("segments"),
+    key(
+        "audit.enabled",
+        Bool,
+        "Enables audit logging of API requests. See [Audit log](../operations/audit.md).",
+    )
+    .default("false"),
     key("audit.rpc_enabled", Bool, "Includes RPCs between agents in the audit log.")
         .unimplemented("multi-server clusters"),
-    key("audit.sink", Any, "Audit log destinations, one block per file."),
+    key("audit.sink", Any, "Audit log destinations. Define one `sink` block for each log file."),
 ];

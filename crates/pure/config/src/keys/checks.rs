@@ -15,7 +15,8 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "config_entries.bootstrap",
         Blocks,
-        "Config entries that a new leader creates if they do not exist.",
+        "Configuration entries to create when a server becomes the leader. Existing entries are \
+         not overwritten.",
     )
     .reloadable(),
     key("check_output_max_size", Int, "Maximum size of stored check output, in bytes.")
@@ -46,18 +47,19 @@ pub(super) const KEYS: &[Key] = &[
         .unimplemented("discarding check output"),
     key("enable_agent_tls_for_checks", Bool, "Uses the agent's TLS certificate for health checks.")
         .default("false")
-        .unimplemented("TLS for checks"),
+        .unimplemented("using the agent's TLS settings for health checks"),
     key(
         "enable_central_service_config",
         Bool,
-        "Merges proxy-defaults and service-defaults config entries into service registrations.",
+        "Merges `proxy-defaults` and `service-defaults` configuration entries into service \
+         registrations.",
     )
     .default("true"),
     key(
         "watches",
         Blocks,
         "Watches that run a program or call an HTTP endpoint when data changes. See \
-         docs/guides/watches.md.",
+         [Watches](../guides/watches.md).",
     )
     .reloadable(),
 ];

@@ -4,14 +4,14 @@ use crate::key::Kind::{Any, Bool, Duration, Float, Int, Secret, String, StringLi
 use crate::key::{Key, key};
 
 /// Reason why auto-encrypt and auto-config are rejected.
-const UNENCRYPTED_REASON: &str = "traffic between agents would not be encrypted";
+const UNENCRYPTED_REASON: &str = "the agent does not support TLS between agents";
 
 pub(super) const KEYS: &[Key] = &[
     key(
         "peering.enabled",
         Bool,
-        "Enables cluster peering. If unset, peering is disabled unless the stored state \
-         contains peerings.",
+        "Enables cluster peering. If this key is not set, peering is enabled only if the cluster \
+         already has peerings.",
     )
     .dev("true"),
     key(
@@ -28,7 +28,7 @@ pub(super) const KEYS: &[Key] = &[
         "CA provider. Only `consul`, the built-in CA, is supported.",
     )
     .default("consul")
-    .no_op("only `consul` is allowed"),
+    .no_op("`consul` is the only valid value"),
     key(
         "connect.ca_config.cluster_id",
         String,
@@ -39,7 +39,7 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "connect.ca_config.private_key",
         Secret,
-        "PEM-encoded private key for the initial CA root.",
+        "PEM-encoded private key of the initial root CA certificate.",
     ),
     key(
         "connect.ca_config.root_cert",
@@ -54,17 +54,17 @@ pub(super) const KEYS: &[Key] = &[
         "Lifetime of intermediate certificates.",
     )
     .default("8760h")
-    .no_op("the CA of a primary datacenter has no intermediates"),
+    .no_op("the CA signs leaf certificates directly with its root certificate"),
     key(
         "connect.ca_config.root_cert_ttl",
         Duration,
-        "Lifetime of the initial CA root certificate.",
+        "Lifetime of the initial root CA certificate.",
     )
     .default("87600h"),
     key(
         "connect.ca_config.private_key_type",
         String,
-        "Key type of the initial CA root: `ec` (the default) or `rsa`.",
+        "Private key type of the initial root CA certificate: `ec` (the default) or `rsa`.",
     ),
     key(
         "connect.ca_config.private_key_bits",
@@ -97,14 +97,15 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "connect.test_ca_leaf_root_change_spread",
         Duration,
-        "Period over which leaf renewals are spread after a root rotation; for tests.",
+        "Time window over which leaf certificates are renewed after a root CA rotation. Intended \
+         for testing only.",
     )
-    .unimplemented("a configurable leaf renewal spread"),
+    .unimplemented("configuring the leaf certificate renewal window"),
     key(
         "default_intention_policy",
         String,
-        "Decision when no intention matches: `allow` or `deny`. If unset, connections across \
-         peers are denied.",
+        "Action for connections that match no intention: `allow` or `deny`. If this key is not \
+         set, connections from peer clusters are denied unless an intention allows them.",
     ),
     key("xds.update_max_per_second", Float, "Maximum xDS updates per second across all proxies.")
         .default("250")
@@ -125,25 +126,25 @@ pub(super) const KEYS: &[Key] = &[
     key("auto_encrypt.allow_tls", Bool, "Allows this server to issue TLS certificates to clients.")
         .rejected(UNENCRYPTED_REASON),
     key("auto_encrypt.dns_san", StringList, "Additional DNS SANs for auto-encrypt certificates.")
-        .unimplemented("automatic TLS"),
+        .unimplemented("auto-encrypt"),
     key("auto_encrypt.ip_san", StringList, "Additional IP SANs for auto-encrypt certificates.")
-        .unimplemented("automatic TLS"),
+        .unimplemented("auto-encrypt"),
     key("auto_config.enabled", Bool, "Fetches this client's configuration from the servers.")
         .rejected(UNENCRYPTED_REASON),
     key("auto_config.intro_token", Secret, "JWT that authorizes the auto-config request.")
-        .unimplemented("automatic configuration"),
+        .unimplemented("auto-config"),
     key("auto_config.intro_token_file", String, "Path to a file that contains the intro token.")
-        .unimplemented("automatic configuration"),
+        .unimplemented("auto-config"),
     key(
         "auto_config.server_addresses",
         StringList,
         "Addresses of the servers to request the configuration from.",
     )
-    .unimplemented("automatic configuration"),
+    .unimplemented("auto-config"),
     key("auto_config.dns_sans", StringList, "Additional DNS SANs for the auto-config certificate.")
-        .unimplemented("automatic configuration"),
+        .unimplemented("auto-config"),
     key("auto_config.ip_sans", StringList, "Additional IP SANs for the auto-config certificate.")
-        .unimplemented("automatic configuration"),
+        .unimplemented("auto-config"),
     key(
         "auto_config.authorization.enabled",
         Bool,
@@ -155,7 +156,7 @@ pub(super) const KEYS: &[Key] = &[
         StringMap,
         "Maps JWT claims to variables for use in assertions.",
     )
-    .unimplemented("automatic configuration"),
+    .unimplemented("auto-config"),
     key("auto_config.authorization.static.*", Any, "Settings for validating intro tokens.")
-        .unimplemented("automatic configuration"),
+        .unimplemented("auto-config"),
 ];

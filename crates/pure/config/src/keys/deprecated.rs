@@ -24,8 +24,12 @@ pub(super) const KEYS: &[Key] = &[
     key("acl_token", Secret, ALIAS_DOC).deprecated("acl.tokens.default"),
     key("acl_replication_token", Secret, ALIAS_DOC).deprecated("acl.tokens.replication"),
     key("enable_acl_replication", Bool, ALIAS_DOC).deprecated("acl.enable_token_replication"),
-    key("acl_datacenter", String, "Legacy way to set `primary_datacenter` and enable ACLs.")
-        .rejected("this legacy setting enabled ACLs; use acl { enabled = true } instead"),
+    key(
+        "acl_datacenter",
+        String,
+        "Legacy setting that sets `primary_datacenter` and enables ACLs.",
+    )
+    .rejected("this legacy setting enabled ACLs; use `acl { enabled = true }` instead"),
     key("acl_default_policy", String, ALIAS_DOC).deprecated("acl.default_policy"),
     key("acl_down_policy", String, ALIAS_DOC).deprecated("acl.down_policy"),
     key("acl_ttl", Duration, ALIAS_DOC).deprecated("acl.token_ttl"),

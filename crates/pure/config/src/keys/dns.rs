@@ -24,7 +24,7 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("sequential")
     .reloadable(),
-    key("dns_config.recursor_timeout", Duration, "Timeout for each recursor.")
+    key("dns_config.recursor_timeout", Duration, "Timeout for a query to one upstream DNS server.")
         .default("2s")
         .reloadable(),
     key(
@@ -50,9 +50,13 @@ pub(super) const KEYS: &[Key] = &[
         "TTL for service lookups, by service name. Supports `*` and `prefix*` wildcards.",
     )
     .reloadable(),
-    key("dns_config.only_passing", Bool, "Excludes instances with checks in the `warning` state.")
-        .default("false")
-        .reloadable(),
+    key(
+        "dns_config.only_passing",
+        Bool,
+        "Excludes service instances with health checks in the `warning` state from DNS results.",
+    )
+    .default("false")
+    .reloadable(),
     key(
         "dns_config.a_record_limit",
         Int,
@@ -70,7 +74,7 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "dns_config.enable_truncate",
         Bool,
-        "Sets the truncation (TC) flag when records are omitted.",
+        "Sets the truncation (TC) flag when records are omitted from a DNS response.",
     )
     .default("false")
     .reloadable(),
@@ -103,7 +107,7 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "dns_config.prefer_namespace",
         Bool,
-        "Interprets an ambiguous label as a namespace rather than a datacenter.",
+        "Interprets an ambiguous label in a DNS query as a namespace rather than a datacenter.",
     )
     .enterprise("dns_config.prefer_namespace"),
 ];

@@ -4,9 +4,9 @@ use crate::key::Kind::{Bool, Duration, Int, Secret, StringList};
 use crate::key::{Key, key};
 
 /// Name of the unimplemented feature that the gossip keys depend on.
-const MISSING_FEATURE: &str = "membership";
+const MISSING_FEATURE: &str = "gossip-based cluster membership";
 /// Reason why the CIDR allowlists are rejected.
-const UNFILTERED_GOSSIP_REASON: &str = "gossip would be accepted from every network";
+const UNFILTERED_GOSSIP_REASON: &str = "the agent cannot restrict gossip by source address";
 
 pub(super) const KEYS: &[Key] = &[
     key(

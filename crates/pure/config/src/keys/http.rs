@@ -11,10 +11,19 @@ pub(super) const KEYS: &[Key] = &[
         "Networks (CIDR) that are allowed to call write endpoints.",
     )
     .flags(&["allow-write-http-from"])
-    .rejected("writes would be accepted from any address"),
-    key("http_config.block_endpoints", StringList, "Path prefixes to block with status 403.")
-        .rejected("the endpoints would remain accessible"),
-    key("http_config.use_cache", Bool, "Allow `?cached`.").default("true"),
+    .rejected("the agent cannot restrict write requests by source address"),
+    key(
+        "http_config.block_endpoints",
+        StringList,
+        "Path prefixes of HTTP API endpoints to block. Blocked requests receive status 403.",
+    )
+    .rejected("the agent cannot block HTTP endpoints"),
+    key(
+        "http_config.use_cache",
+        Bool,
+        "Enables agent caching for requests that use the `?cached` query parameter.",
+    )
+    .default("true"),
     key("http_config.max_header_bytes", Int, "Maximum size of request headers, in bytes.")
         .unimplemented("a configurable HTTP header limit"),
     key(
@@ -23,5 +32,5 @@ pub(super) const KEYS: &[Key] = &[
         "Allows unprintable characters in URL paths.",
     )
     .default("false")
-    .unimplemented("an option to disable the path filter"),
+    .unimplemented("unprintable characters in URL paths"),
 ];

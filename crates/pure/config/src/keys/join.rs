@@ -4,7 +4,7 @@ use crate::key::Kind::{Bool, Duration, Int, StringList};
 use crate::key::{Key, key};
 
 /// Name of the unimplemented feature that the join keys depend on.
-const MISSING_FEATURE: &str = "membership";
+const MISSING_FEATURE: &str = "gossip-based cluster membership";
 
 pub(super) const KEYS: &[Key] = &[
     key(
@@ -48,7 +48,8 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "advertise_reconnect_timeout",
         Duration,
-        "Overrides `reconnect_timeout` on other agents for this client.",
+        "Time that other agents wait before removing this client after it fails. Overrides their \
+         `reconnect_timeout`.",
     )
     .unimplemented(MISSING_FEATURE),
 ];

@@ -4,12 +4,17 @@ use crate::key::Kind::{Bool, Duration, Float, Int, String};
 use crate::key::{Key, key};
 
 pub(super) const KEYS: &[Key] = &[
-    key("limits.kv_max_value_size", Int, "Maximum size of a KV value, in bytes; capped at 32 MiB.")
-        .default("524288"),
+    key(
+        "limits.kv_max_value_size",
+        Int,
+        "Maximum size of a KV value, in bytes. The effective limit never exceeds 32 MiB.",
+    )
+    .default("524288"),
     key(
         "limits.txn_max_req_len",
         Int,
-        "Maximum size of a transaction request, in bytes; capped at 32 MiB.",
+        "Maximum size of a transaction request, in bytes. The effective limit never exceeds 32 \
+         MiB.",
     )
     .default("524288"),
     key(
@@ -23,9 +28,14 @@ pub(super) const KEYS: &[Key] = &[
     key("limits.https_handshake_timeout", Duration, "TLS handshake timeout of the HTTPS API.")
         .default("5s")
         .reloadable(),
-    key("limits.request_limits.mode", String, "`disabled`, `permissive` or `enforcing`.")
-        .default("disabled")
-        .reloadable(),
+    key(
+        "limits.request_limits.mode",
+        String,
+        "Rate limiting mode: `disabled`, `permissive` (logs requests over the limit but serves \
+         them) or `enforcing` (rejects them).",
+    )
+    .default("disabled")
+    .reloadable(),
     key(
         "limits.request_limits.read_rate",
         Float,
@@ -82,25 +92,29 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "performance.leave_drain_time",
         Duration,
-        "Time that a leaving server continues to serve requests.",
+        "Time that a server continues to serve requests during a graceful leave.",
     )
     .default("5s")
     .unimplemented("multi-server clusters"),
-    key("performance.rpc_hold_timeout", Duration, "Maximum time a request waits for a leader.")
-        .default("7s"),
+    key(
+        "performance.rpc_hold_timeout",
+        Duration,
+        "Maximum time that a request waits for a leader to be elected.",
+    )
+    .default("7s"),
     key(
         "performance.grpc_keepalive_interval",
         Duration,
-        "Interval between keepalive pings on an idle gRPC connection; at least 1s.",
+        "Interval between keepalive pings on an idle gRPC connection. The minimum is 1s.",
     )
     .default("30s"),
     key(
         "performance.grpc_keepalive_timeout",
         Duration,
-        "Time to wait for a gRPC keepalive acknowledgement; at least 1s.",
+        "Time to wait for a gRPC keepalive acknowledgement. The minimum is 1s.",
     )
     .default("20s"),
     key("performance.enable_xds_load_balancing", Bool, "Balances xDS streams across servers.")
         .default("true")
-        .unimplemented("mesh"),
+        .unimplemented("xDS load balancing"),
 ];

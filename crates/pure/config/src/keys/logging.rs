@@ -4,7 +4,7 @@ use crate::key::Kind::{Bool, Duration, Int, String};
 use crate::key::{Key, key};
 
 pub(super) const KEYS: &[Key] = &[
-    key("log_level", String, "`trace`, `debug`, `info`, `warn` or `error`.")
+    key("log_level", String, "Log level: `trace`, `debug`, `info`, `warn` or `error`.")
         .default("INFO")
         .dev("DEBUG")
         .flags(&["log-level"])
@@ -13,8 +13,8 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "log_file",
         String,
-        "File to write logs to, in addition to standard output. A path with a trailing slash is \
-         the directory for `consul.log`.",
+        "File to write logs to, in addition to standard output. If the path ends with a slash, it \
+         is treated as a directory and the file name defaults to `consul.log`.",
     )
     .flags(&["log-file"]),
     key(

@@ -10,7 +10,7 @@ pub(super) const KEYS: &[Key] = &[
     key("raft_protocol", Int, "Raft protocol version.")
         .default("3")
         .flags(&["raft-protocol"])
-        .no_op("only 3 is allowed"),
+        .no_op("3 is the only valid value"),
     key("raft_snapshot_threshold", Int, "Minimum number of log entries between snapshots.")
         .default("16384")
         .reloadable()
@@ -18,12 +18,12 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "raft_snapshot_interval",
         Duration,
-        "Interval between checks for whether a snapshot is due.",
+        "Interval at which the server checks if it needs to take a snapshot.",
     )
     .default("30s")
     .reloadable()
     .unimplemented(LOG_TUNING),
-    key("raft_trailing_logs", Int, "Log entries to keep after a snapshot.")
+    key("raft_trailing_logs", Int, "Number of Raft log entries to keep after a snapshot.")
         .default("10240")
         .reloadable()
         .unimplemented(LOG_TUNING),
@@ -62,7 +62,8 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "autopilot.max_trailing_logs",
         Int,
-        "Maximum number of log entries that a server may lag before it is considered unhealthy.",
+        "Maximum number of log entries by which a server can trail the leader before it is \
+         considered unhealthy.",
     )
     .default("250"),
     key(

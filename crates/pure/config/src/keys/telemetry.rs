@@ -14,9 +14,13 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("0s"),
     key("telemetry.metrics_prefix", String, "Prefix of all metric names.").default("consul"),
-    key("telemetry.filter_default", Bool, "Allows metrics that match no `prefix_filter` rule.")
-        .default("true")
-        .reloadable(),
+    key(
+        "telemetry.filter_default",
+        Bool,
+        "Emits metrics that do not match any `prefix_filter` rule.",
+    )
+    .default("true")
+    .reloadable(),
     key(
         "telemetry.prefix_filter",
         StringList,

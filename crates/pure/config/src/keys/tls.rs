@@ -4,9 +4,9 @@ use crate::key::Kind::{Bool, String};
 use crate::key::{Key, key};
 
 /// The missing feature that the internal RPC keys depend on.
-const AGENT_TRAFFIC_FEATURE: &str = "traffic between agents (a cluster is a single server)";
+const AGENT_TRAFFIC_FEATURE: &str = "RPC between agents";
 /// The missing feature that `tls.https.verify_outgoing` depends on.
-const CHECK_TLS_FEATURE: &str = "TLS for checks";
+const CHECK_TLS_FEATURE: &str = "using the agent's TLS settings for health checks";
 /// Reason why `use_auto_cert` is rejected outside `tls.grpc`.
 const GRPC_ONLY_REASON: &str = "valid only in `tls.grpc`";
 /// Reason why `verify_server_hostname` is rejected in `tls.https` and `tls.grpc`.
@@ -26,55 +26,67 @@ macro_rules! section {
                 concat!("tls.", $name, ".ca_file"),
                 String,
                 concat!(
-                    "PEM file of trusted CA certificates ",
+                    "Path to a PEM file of trusted CA certificates. ",
                     $about,
-                    "; takes precedence over `ca_path`."
+                    ". Takes precedence over `ca_path`."
                 ),
             )),
             $most(key(
                 concat!("tls.", $name, ".ca_path"),
                 String,
-                concat!("Directory of trusted CA certificates ", $about, "."),
+                concat!("Path to a directory of trusted CA certificates. ", $about, "."),
             )),
             $most(key(
                 concat!("tls.", $name, ".cert_file"),
                 String,
-                concat!("PEM certificate, followed by its intermediates, ", $about, "."),
+                concat!(
+                    "Path to a PEM file with the agent's certificate and any intermediates. ",
+                    $about,
+                    "."
+                ),
             )),
             $most(key(
                 concat!("tls.", $name, ".key_file"),
                 String,
-                concat!("PEM private key ", $about, "."),
+                concat!("Path to the PEM-encoded private key for `cert_file`. ", $about, "."),
             )),
             $most(key(
                 concat!("tls.", $name, ".verify_incoming"),
                 Bool,
-                concat!("Requires client certificates signed by the CA ", $about, "."),
+                concat!(
+                    "Requires clients to present a certificate signed by a trusted CA. ",
+                    $about,
+                    "."
+                ),
             )),
             $outgoing(key(
                 concat!("tls.", $name, ".verify_outgoing"),
                 Bool,
-                concat!("Verifies server certificates on outgoing connections ", $about, "."),
+                concat!("Verifies server certificates on outgoing connections. ", $about, "."),
             )),
             $hostname(key(
                 concat!("tls.", $name, ".verify_server_hostname"),
                 Bool,
-                concat!("Verifies the hostname in server certificates ", $about, "."),
+                concat!("Verifies the hostname in server certificates. ", $about, "."),
             )),
             $auto(key(
                 concat!("tls.", $name, ".use_auto_cert"),
                 Bool,
-                concat!("Uses the automatic certificate, if no other is set, ", $about, "."),
+                concat!(
+                    "Uses an automatically issued certificate if `cert_file` is not set. ",
+                    $about,
+                    "."
+                ),
             )),
             $most(key(
                 concat!("tls.", $name, ".tls_min_version"),
                 String,
-                concat!("Minimum TLS version ", $about, ": `TLSv1_2` (the default) or `TLSv1_3`."),
+                concat!("Minimum TLS version: `TLSv1_2` (the default) or `TLSv1_3`. ", $about, "."),
             )),
             $most(key(
                 concat!("tls.", $name, ".tls_cipher_suites"),
                 String,
-                concat!("TLS 1.2 cipher suites ", $about, ", separated by commas."),
+                concat!("Comma-separated list of TLS 1.2 cipher suites. ", $about, "."),
             )),
         ]
     };
@@ -82,7 +94,7 @@ macro_rules! section {
 
 const DEFAULTS_KEYS: [Key; 10] = section!(
     "defaults",
-    "for all sections that do not override it",
+    "Applies to all interfaces unless overridden",
     supported,
     unimplemented_agent_traffic,
     unimplemented_agent_traffic,
@@ -90,7 +102,7 @@ const DEFAULTS_KEYS: [Key; 10] = section!(
 );
 const HTTPS_KEYS: [Key; 10] = section!(
     "https",
-    "for the HTTPS API",
+    "Applies to the HTTPS API",
     supported,
     unimplemented_check_tls,
     reject_outside_internal_rpc,
@@ -98,7 +110,8 @@ const HTTPS_KEYS: [Key; 10] = section!(
 );
 const GRPC_KEYS: [Key; 10] = section!(
     "grpc",
-    "for gRPC (except peering, which uses the cluster's certificate)",
+    "Applies to gRPC, except peering connections, which use a certificate from the cluster's \
+         CA",
     supported,
     reject_outgoing,
     reject_outside_internal_rpc,
@@ -106,7 +119,7 @@ const GRPC_KEYS: [Key; 10] = section!(
 );
 const INTERNAL_RPC_KEYS: [Key; 10] = section!(
     "internal_rpc",
-    "for traffic between agents",
+    "Applies to RPC between agents",
     unimplemented_agent_traffic,
     unimplemented_agent_traffic,
     unimplemented_agent_traffic,
@@ -118,7 +131,7 @@ const fn supported(key: Key) -> Key {
 }
 
 const fn auto_cert_no_op(key: Key) -> Key {
-    key.reloadable().no_op("the automatic certificate is always used if no other is configured")
+    key.reloadable().no_op("this behavior is always enabled")
 }
 
 const fn unimplemented_agent_traffic(key: Key) -> Key {

@@ -376,8 +376,8 @@ fn lists_all_unsupported_security_settings_without_values() {
         ),
         "these security settings are not supported by this version; remove them to start \
          without that protection: 2 errors occurred:\n\t* auto_encrypt.tls (a.hcl line 2): \
-         traffic between agents would not be encrypted\n\t* serf_lan_allowed_cidrs (a.hcl line \
-         1): gossip would be accepted from every network\n\n"
+         the agent does not support TLS between agents\n\t* serf_lan_allowed_cidrs (a.hcl line \
+         1): the agent cannot restrict gossip by source address\n\n"
     );
 }
 

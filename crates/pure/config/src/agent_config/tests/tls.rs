@@ -174,7 +174,7 @@ fn warns_about_ineffective_tls_settings() {
         "server = true data_dir = \"/d\" ca_file = \"/ca\" cert_file = \"/c\" key_file = \"/k\"
         tls { internal_rpc { verify_incoming = true verify_server_hostname = true } }";
     let (_, warnings) = build(&[], https_disabled).unwrap();
-    let no_effect = "has no effect: this version does not support traffic between agents (a cluster is a single server)";
+    let no_effect = "has no effect: this version does not support RPC between agents";
     assert_eq!(
         warnings,
         [
