@@ -15,17 +15,17 @@ Every command accepts `-help`. `consul -autocomplete-install` sets up completion
 fish, and `consul -autocomplete-uninstall` removes it.
 
 The exit status is 0 on success, 1 on an error and 127 for an unknown command. Some commands exit
-with 2 when nothing was found or access is denied.
+with status 2 in the cases noted in their descriptions.
 ";
 
 const ENVIRONMENT_SECTION: &str = "
-These environment variables have no flag:
+The following environment variables have no equivalent flag:
 
 | Variable | Description |
 | --- | --- |
-| `CONSUL_HTTP_AUTH` | `user:password` for a proxy in front of the agent |
-| `CONSUL_HTTP_SSL` | `true` selects HTTPS, also for an `http://` address |
-| `CONSUL_HTTP_SSL_VERIFY` | `false` disables verification of the agent's certificate |
+| `CONSUL_HTTP_AUTH` | HTTP basic authentication credentials for a proxy in front of the agent, in the form `user:password` |
+| `CONSUL_HTTP_SSL` | Set to `true` to use HTTPS, even if the address starts with `http://` |
+| `CONSUL_HTTP_SSL_VERIFY` | Set to `false` to disable verification of the agent's certificate |
 ";
 
 /// Renders the reference of all commands and flags as Markdown.

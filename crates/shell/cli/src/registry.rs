@@ -180,7 +180,7 @@ const AGENT_PAGE: HelpPage = HelpPage {
     path: "agent",
     synopsis: "Run an agent",
     usage: &["[options]"],
-    about: &["Start an agent and run it until it is interrupted."],
+    about: &["Start a Consul agent. The agent runs in the foreground until it is interrupted."],
 };
 
 fn agent_flags() -> Vec<FlagDoc> {

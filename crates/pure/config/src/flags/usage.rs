@@ -10,7 +10,8 @@ const NON_KEY_FLAGS: &[(&str, &str, &str)] = &[
     (
         "config-dir",
         "value",
-        "Directory to read .hcl and .json configuration files from, in alphabetical order. Can be specified multiple times.",
+        "Path to a directory of .hcl and .json configuration files, which are loaded in \
+         alphabetical order. Can be specified multiple times.",
     ),
     (
         "config-file",
@@ -71,8 +72,8 @@ pub fn flags() -> Vec<AgentFlag> {
 /// Renders the output of `consul agent -h`.
 pub fn usage() -> String {
     let mut page = String::from(
-        "Usage: consul agent [options]\n\n  Start the Consul agent and run until \
-         interrupted.\n\nCommand Options\n",
+        "Usage: consul agent [options]\n\n  Start a Consul agent. The agent runs in the \
+         foreground until it is\n  interrupted.\n\nCommand Options\n",
     );
     page.extend(flags().iter().map(|flag| format_flag(flag.name, flag.hint, &flag.text)));
     page

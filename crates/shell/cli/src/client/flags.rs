@@ -67,27 +67,28 @@ impl ClientFlags {
     }
 }
 
-const HTTP_ADDR_HELP: &str = "Address of the agent's HTTP API: host:port, http://host:port, https://host:port or \
-     unix:///path. TCP addresses may include a path prefix. Default: 127.0.0.1:8500. \
-     Environment: CONSUL_HTTP_ADDR; set CONSUL_HTTP_SSL=true to use HTTPS.";
-const TOKEN_HELP: &str = "ACL token to send with the request. If unset, the agent uses its default token. \
-     Environment: CONSUL_HTTP_TOKEN.";
-const TOKEN_FILE_HELP: &str = "Path to a file containing the ACL token. Takes precedence over -token. Environment: \
-     CONSUL_HTTP_TOKEN_FILE.";
-const CA_FILE_HELP: &str = "Path to a PEM file of CA certificates for verifying the agent. Default: the system trust \
-     store. Environment: CONSUL_CACERT.";
-const CA_PATH_HELP: &str =
-    "Path to a directory of PEM files, as an alternative to -ca-file. Environment: CONSUL_CAPATH.";
-const CLIENT_CERT_HELP: &str = "Path to a PEM client certificate, for agents that require mutual TLS. Environment: \
-     CONSUL_CLIENT_CERT.";
+const HTTP_ADDR_HELP: &str = "Address of the agent's HTTP API: host:port, http://host:port, \
+    https://host:port or unix:///path. TCP addresses may include a path prefix. Default: \
+    127.0.0.1:8500. Environment: CONSUL_HTTP_ADDR. To use HTTPS, you can also set \
+    CONSUL_HTTP_SSL=true.";
+const TOKEN_HELP: &str = "ACL token to send with the request. If unset, the agent uses its \
+    default token. Environment: CONSUL_HTTP_TOKEN.";
+const TOKEN_FILE_HELP: &str = "Path to a file containing the ACL token. Takes precedence over \
+    -token. Environment: CONSUL_HTTP_TOKEN_FILE.";
+const CA_FILE_HELP: &str = "Path to a PEM file of CA certificates used to verify the agent's TLS \
+    certificate. Default: the system trust store. Environment: CONSUL_CACERT.";
+const CA_PATH_HELP: &str = "Path to a directory of PEM-encoded CA certificates, as an alternative \
+    to -ca-file. Environment: CONSUL_CAPATH.";
+const CLIENT_CERT_HELP: &str = "Path to a PEM client certificate, for agents that require mutual \
+    TLS. Environment: CONSUL_CLIENT_CERT.";
 const CLIENT_KEY_HELP: &str =
     "Path to the PEM private key for -client-cert. Environment: CONSUL_CLIENT_KEY.";
-const TLS_SERVER_NAME_HELP: &str = "Server name to verify in the agent's certificate, if it differs from the host in the \
-     address. Environment: CONSUL_TLS_SERVER_NAME.";
-const DATACENTER_HELP: &str = "Datacenter to query. Default: the agent's datacenter.";
-const STALE_HELP: &str = "Allow any server, not just the leader, to answer reads. This is faster, but results may be \
-     stale. Has no effect on writes.";
-const NAMESPACE_HELP: &str = "Namespace to operate in. Default: the token's namespace, or `default`. Environment: \
-     CONSUL_NAMESPACE.";
-const PARTITION_HELP: &str = "Admin partition to operate in. Default: the token's partition, or `default`. Environment: \
-     CONSUL_PARTITION.";
+const TLS_SERVER_NAME_HELP: &str = "Server name to verify in the agent's certificate, if it \
+    differs from the host in -http-addr. Environment: CONSUL_TLS_SERVER_NAME.";
+const DATACENTER_HELP: &str = "Datacenter to send the request to. Default: the agent's datacenter.";
+const STALE_HELP: &str = "Allow any server, not only the leader, to serve read requests. This is \
+    faster, but the results may be stale. Has no effect on writes.";
+const NAMESPACE_HELP: &str = "Namespace to operate in. Default: the namespace of the ACL token, \
+    or the `default` namespace. Environment: CONSUL_NAMESPACE.";
+const PARTITION_HELP: &str = "Admin partition to operate in. Default: the partition of the ACL \
+    token, or the `default` partition. Environment: CONSUL_PARTITION.";

@@ -72,10 +72,11 @@ groups! {
          and users exchange that provider's credentials for an ACL token with `consul login`.";
     BINDING_RULE "acl binding-rule" "Manage ACL binding rules"
         "A binding rule determines which role, policy or identity a token receives at login \
-         through an auth method. Its selector restricts the rule to matching identities.";
+         through an auth method. The rule's selector is an expression that determines which \
+         logins the rule applies to.";
     POLICY "acl policy" "Manage ACL policies"
-        "A policy is a named set of ACL rules. Link it to a token or role to grant its \
-         permissions.";
+        "A policy is a named set of ACL rules. To grant the permissions that a policy defines, \
+         link the policy to a token or role.";
     ROLE "acl role" "Manage ACL roles"
         "A role is a named set of policies, service identities and node identities that many \
          tokens can share.";
@@ -83,6 +84,7 @@ groups! {
         "A templated policy is a built-in policy for a common use case, such as a service or a \
          node. Its rules are generated from variables, such as the service name.";
     TOKEN "acl token" "Manage ACL tokens"
-        "A token authenticates requests with its secret ID. Its permissions come from the \
-         policies, roles and identities linked to it.";
+        "Manage ACL tokens. Clients authenticate by sending a token's secret ID with each \
+         request. A token's permissions come from the policies, roles and identities linked to \
+         it.";
 }

@@ -25,8 +25,8 @@ pub(crate) const GROUP: HelpPage = HelpPage {
     ],
 };
 
-const NODE_META_HELP: &str =
-    "Filter by node metadata, as key=value. Can be repeated; a node must match all pairs.";
+const NODE_META_HELP: &str = "Filter by node metadata, in the form key=value. Can be repeated, in \
+    which case a node must match all of the pairs.";
 
 /// Adds `-node-meta` filters to a request.
 fn with_node_meta<'a>(request: Request<'a>, meta: &BTreeMap<String, String>) -> Request<'a> {

@@ -20,8 +20,8 @@ pub(crate) const GROUP: HelpPage = HelpPage {
     synopsis: "Manage config entries",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Read and write config entries. They hold cluster-wide configuration, such as the \
-         services exported to peers and the intentions between services:",
+        "Read and write config entries. Config entries hold cluster-wide configuration, such as \
+         the services exported to peers and the intentions between services:",
         "$ consul config write exports.hcl",
         "$ consul config read -kind exported-services -name default",
         "$ consul config list -kind service-intentions",

@@ -69,8 +69,8 @@ impl Subcommand for Debug {
         about: &[
             "Capture an agent's configuration, host information, cluster members and peering \
              state, then record its logs, metrics and profiles for the given duration. The \
-             results are saved in one archive for troubleshooting. It contains no secrets, but \
-             does contain names and addresses.",
+             results are saved in one archive for troubleshooting. The archive contains no \
+             secrets, but it does contain node names, service names and network addresses.",
             "$ consul debug -duration=1m",
             "$ consul debug -capture=agent -capture=peerings -duration=0s",
         ],
@@ -81,30 +81,30 @@ impl Subcommand for Debug {
         set.list(
             &mut self.capture,
             "capture",
-            "Capture only this target: agent, host, members, peerings, metrics, logs or pprof. \
-             Can be repeated. Default: all targets.",
+            "Type of data to capture: agent, host, members, peerings, metrics, logs or pprof. \
+             Can be repeated. Default: all types.",
         );
         set.duration(
             &mut self.interval,
             "interval",
-            "Interval between samples of metrics and memory profiles.",
+            "Interval at which metrics and memory profiles are captured. Default: 30s.",
         );
         set.duration(
             &mut self.duration,
             "duration",
-            "Duration for which to record logs, metrics and profiles.",
+            "Length of time to record logs, metrics and profiles. Default: 5m.",
         );
         set.switch(
             &mut self.archive,
             "archive",
-            "Pack the captured files into a .tar.gz archive. Use -archive=false to keep a \
-             directory instead.",
+            "Compress the captured files into a .tar.gz archive. Use -archive=false to leave \
+             them in a directory instead. Default: true.",
         );
         set.string(
             &mut self.output,
             "output",
             "Path of the output directory or archive, without the .tar.gz suffix. Default: \
-             consul-debug-TIME.",
+             consul-debug-TIMESTAMP.",
         );
     }
 

@@ -21,8 +21,9 @@ use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand, help_page};
 use crate::system::interrupt::Interrupt;
 
-const NO_AGENT_HINT: &str = "No agent acknowledged the job. Remote exec is disabled by default: an agent \
-    runs jobs only with disable_remote_exec = false, and only if it matches -node, -service and -tag.";
+const NO_AGENT_HINT: &str = "No agent acknowledged the job. Remote exec is disabled by default: \
+    an agent runs jobs only with disable_remote_exec = false, and only if it matches -node, \
+    -service and -tag.";
 
 pub(crate) struct Exec {
     http: ClientFlags,
@@ -55,8 +56,8 @@ impl Subcommand for Exec {
         usage: &["[options] COMMAND...", "[options] -"],
         about: &[
             "Run a command on every node whose agent allows remote execution \
-             (disable_remote_exec = false), and print the output from each. Pass - to read a \
-             script from standard input.",
+             (disable_remote_exec = false), and print each node's output. To read a script from \
+             standard input, specify - instead of a command.",
             "$ consul exec -service=web uptime",
         ],
     };
@@ -68,14 +69,16 @@ impl Subcommand for Exec {
         set.string(
             &mut self.prefix,
             "prefix",
-            "KV prefix under which the job and its results are stored.",
+            "KV prefix under which the job and its results are stored. Default: _rexec.",
         );
-        let shell = "Run the command through a shell, chosen by each agent's SHELL variable.";
+        let shell = "Run the command in a shell. Each agent uses the shell named by its SHELL \
+             environment variable. Default: true.";
         set.switch(&mut self.shell, "shell", shell);
-        let wait = "Time to wait for further responses before ending the job.";
+        let wait =
+            "Time to wait for further responses from agents before ending the job. Default: 2s.";
         set.duration(&mut self.wait, "wait", wait);
-        let replication =
-            "Time to wait for the job to replicate to all servers before notifying the agents.";
+        let replication = "Time to wait for the job to replicate to all servers before notifying \
+            the agents. Default: 200ms.";
         set.duration(&mut self.wait_for_replication, "wait-repl", replication);
         set.switch(&mut self.verbose, "verbose", "Print progress messages.");
     }

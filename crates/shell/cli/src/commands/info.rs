@@ -27,7 +27,7 @@ impl Subcommand for Info {
         path: "info",
         synopsis: "Show agent statistics for troubleshooting",
         usage: &["[options]"],
-        about: &["Print the agent's runtime statistics, grouped by subsystem. Useful for \
+        about: &["Print the agent's runtime statistics, grouped by subsystem, to help with \
              troubleshooting."],
     };
 

@@ -50,8 +50,9 @@ impl Subcommand for Keyring {
         synopsis: "Manage gossip encryption keys",
         usage: &["-list | -install KEY | -use KEY | -remove KEY"],
         about: &[
-            "List and rotate the keys that encrypt gossip traffic. To rotate, install the new \
-             key, make it the primary key with -use, and then remove the old key.",
+            "List and rotate the keys that encrypt gossip traffic. To rotate keys, add the new \
+             key with -install, make it the primary key with -use, and then delete the old key \
+             with -remove.",
             "$ consul keyring -install \"$(consul keygen)\"",
         ],
     };
@@ -62,7 +63,8 @@ impl Subcommand for Keyring {
         set.string(
             &mut self.use_key,
             "use",
-            "Make this installed key the primary key, which encrypts outgoing messages.",
+            "Make this key the primary key, which is used to encrypt outgoing messages. The key \
+             must already be installed.",
         );
         set.string(
             &mut self.remove,
@@ -72,14 +74,15 @@ impl Subcommand for Keyring {
         set.switch(
             &mut self.list,
             "list",
-            "List all installed keys and the number of agents that have each.",
+            "List all installed keys and the number of agents on which each key is installed.",
         );
         let primary = "List the primary keys in use.";
         set.switch(&mut self.list_primary, "list-primary", primary);
-        let relays =
-            "Number of other agents through which each response is also relayed, from 0 to 5.";
+        let relays = "Number of additional agents that relay each agent's response, for \
+            redundancy. Must be between 0 and 5. Default: 0.";
         set.int(&mut self.relay_factor, "relay-factor", relays);
-        let local = "With -list, omit the WAN gossip pool.";
+        let local = "List only the keys of the local datacenter, omitting the WAN gossip pool. \
+            Used with -list.";
         set.switch(&mut self.local_only, "local-only", local);
     }
 

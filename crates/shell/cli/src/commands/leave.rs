@@ -16,10 +16,8 @@ impl Subcommand for Leave {
         path: "leave",
         synopsis: "Gracefully leave the cluster and stop the agent",
         usage: &["[options]"],
-        about: &[
-            "Make the agent leave the cluster gracefully and shut down. Other members then see \
-             it as left rather than failed.",
-        ],
+        about: &["Make the agent leave the cluster gracefully and shut down. Other members then \
+             report its status as `left` instead of `failed`."],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
 

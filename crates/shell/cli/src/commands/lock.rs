@@ -81,9 +81,10 @@ impl Subcommand for Lock {
         usage: &["[options] PREFIX child..."],
         about: &[
             "Acquire a lock at PREFIX in the KV store, run the child command, and release the \
-             lock when it exits. If the lock is lost, the child and all its descendants receive \
-             SIGTERM, then SIGKILL five seconds later, and the exit code is 1. With -n greater \
-             than 1, the lock is a semaphore that allows multiple holders.",
+             lock when the child exits. If the lock is lost, the child process and all its \
+             descendants receive SIGTERM, followed by SIGKILL five seconds later, and this \
+             command exits with code 1. If -n is greater than 1, the lock acts as a semaphore \
+             that allows up to that many holders.",
             "$ consul lock jobs/backup ./backup.sh",
         ],
     };
@@ -96,12 +97,17 @@ impl Subcommand for Lock {
             "child-exit-code",
             "Exit with code 2 if the child command fails.",
         );
-        set.int(&mut self.max_holders, "n", "Maximum number of concurrent lock holders.");
+        set.int(
+            &mut self.max_holders,
+            "n",
+            "Maximum number of concurrent lock holders. Default: 1.",
+        );
         set.int(
             &mut self.monitor_retry,
             "monitor-retry",
-            "Number of consecutive errors to tolerate while monitoring the lock, retrying once \
-             per second, before it is considered lost.",
+            "Number of times to retry after consecutive errors while monitoring the lock. \
+             Retries are one second apart. If all of them fail, the lock is considered lost. \
+             Default: 3.",
         );
         set.string(
             &mut self.name,
@@ -112,12 +118,14 @@ impl Subcommand for Lock {
         set.switch(
             &mut self.shell,
             "shell",
-            "Run the child command through a shell: $SHELL, or /bin/sh if that is unset.",
+            "Run the child command in the shell named by the SHELL environment variable, or in \
+             /bin/sh if SHELL is unset. Default: true.",
         );
         set.duration(
             &mut self.timeout,
             "timeout",
-            "Maximum time to wait for the lock. By default, wait indefinitely.",
+            "Maximum time to wait to acquire the lock. By default, the command waits \
+             indefinitely.",
         );
         set.duration(&mut self.legacy_timeout, "try", "Deprecated alias for -timeout.");
         set.switch(&mut self.verbose, "verbose", "Print progress messages to standard error.");
@@ -239,8 +247,8 @@ impl Lock {
             lock.clean_up(client).await.context("Lock cleanup failed")
         };
         let is_clean = timeout(RELEASE_TIMEOUT, release).await.unwrap_or_else(|_| {
-            let text = "Lock release failed: the agent is not responding; the lock will be released \
-                 when its session expires";
+            let text = "Lock release failed: the agent is not responding; the lock will be \
+                released when its session expires";
             Err(Failure::new(text))
         });
         if outcome == Outcome::LockLost {

@@ -35,7 +35,7 @@ pub(crate) struct Login {
 impl Subcommand for Login {
     const PAGE: HelpPage = HelpPage {
         path: "login",
-        synopsis: "Log in with an auth method to obtain a token",
+        synopsis: "Log in with an auth method to obtain an ACL token",
         usage: &[
             "-method <auth method> -bearer-token-file <file> -token-sink-file <file>",
             "-type=oidc -method <auth method> -token-sink-file <file>",
@@ -67,7 +67,7 @@ impl Subcommand for Login {
         );
         let doc = "(Required) Path of the file to which the token's secret ID is written.";
         set.string(&mut self.sink, "token-sink-file", doc);
-        let doc = "Metadata to attach to the token, as key=value. Can be repeated.";
+        let doc = "Metadata to attach to the token, in the form key=value. Can be repeated.";
         set.pairs(&mut self.meta, "meta", doc);
         self.aws.bind(set);
         self.browser.bind(set);

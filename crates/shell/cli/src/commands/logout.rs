@@ -14,10 +14,10 @@ pub(crate) struct Logout {
 impl Subcommand for Logout {
     const PAGE: HelpPage = HelpPage {
         path: "logout",
-        synopsis: "Destroy a token obtained by logging in",
+        synopsis: "Destroy an ACL token created by `consul login`",
         usage: &["-token-file <file>"],
         about: &[
-            "Destroy the ACL token that this command authenticates with. The token must have \
+            "Log out by destroying the ACL token used to make this request. The token must have \
              been created by `consul login`.",
         ],
     };

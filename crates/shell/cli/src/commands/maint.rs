@@ -40,15 +40,15 @@ impl Subcommand for Maint {
         synopsis: "Enable or disable maintenance mode for a node or service",
         usage: &["[options]"],
         about: &[
-            "Put the agent's node, or one of its services, into maintenance mode. This \
-             registers a critical health check, which excludes it from DNS results and from \
-             queries for healthy instances. Maintenance mode persists across agent restarts \
+            "Put the agent's node, or one of its services, into maintenance mode. This registers \
+             a critical health check, which excludes the node or service from DNS results and \
+             from queries for healthy instances. Maintenance mode persists across agent restarts \
              until it is disabled.",
             "$ consul maint -enable -reason \"new disks\"",
             "$ consul maint -enable -service web-1",
             "$ consul maint -disable",
-            "Without -enable or -disable, list the node and services currently in maintenance \
-             mode.",
+            "If you specify neither -enable nor -disable, the command shows the current \
+             maintenance status of the node and its services.",
         ],
     };
 
@@ -64,7 +64,8 @@ impl Subcommand for Maint {
         set.string(
             &mut self.service,
             "service",
-            "ID of the service to apply the change to, instead of the whole node.",
+            "ID of the service for which to enable or disable maintenance mode. If omitted, the \
+             change applies to the entire node.",
         );
     }
 

@@ -45,8 +45,8 @@ impl Subcommand for Members {
         synopsis: "List the members of the cluster",
         usage: &["[options]"],
         about: &[
-            "List the cluster members known to this agent, including itself, with their status. \
-             Exits with code 2 if no member matches.",
+            "List the cluster members known to the agent, including the agent itself, and show \
+             the status of each. The exit code is 2 if no members match the filters.",
         ],
     };
 
@@ -56,13 +56,14 @@ impl Subcommand for Members {
         set.switch(
             &mut self.wan,
             "wan",
-            "List the WAN gossip pool, which contains the servers of all datacenters.",
+            "List the members of the WAN gossip pool, which contains the servers of all \
+             datacenters.",
         );
         set.string(
             &mut self.status,
             "status",
-            "Regular expression that a member's status must match: alive, leaving, left or \
-             failed.",
+            "Regular expression that filters members by status. The possible statuses are alive, \
+             leaving, left and failed.",
         );
         set.string(&mut self.segment, "segment", "List only the members of this network segment.");
         set.string(&mut self.filter, "filter", "Filter expression that members must match.");

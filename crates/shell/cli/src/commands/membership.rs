@@ -72,8 +72,9 @@ impl Subcommand for ForceLeave {
         synopsis: "Force a failed member into the \"left\" state",
         usage: &["[options] NODE"],
         about: &[
-            "Mark a failed member that will not return as left, so that the cluster stops \
-             trying to reconnect to it. A member that is still running rejoins automatically.",
+            "Force a failed member into the `left` state, so that the cluster stops trying to \
+             reconnect to it. Use this command for nodes that are permanently out of service. If \
+             the member's agent is still running, it rejoins the cluster automatically.",
             "$ consul force-leave old-node",
         ],
     };
@@ -82,7 +83,7 @@ impl Subcommand for ForceLeave {
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::CLIENT_PARTITION);
         set.switch(&mut self.prune, "prune", "Also remove the member from the member list.");
-        set.switch(&mut self.wan, "wan", "Apply only to the WAN gossip pool.");
+        set.switch(&mut self.wan, "wan", "Force the member to leave only the WAN gossip pool.");
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {

@@ -24,10 +24,9 @@ impl Subcommand for Monitor {
         path: "monitor",
         synopsis: "Stream an agent's logs",
         usage: &["[options]"],
-        about: &[
-            "Stream the agent's log messages until interrupted. The level is independent of the \
-             agent's configured log level, so you can see debug messages without a restart.",
-        ],
+        about: &["Stream the agent's log messages until interrupted. The -log-level flag is \
+             independent of the agent's configured log level, so you can view debug messages \
+             without restarting the agent."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
@@ -35,7 +34,7 @@ impl Subcommand for Monitor {
         set.string(
             &mut self.log_level,
             "log-level",
-            "Minimum level to show: trace, debug, info, warn or err.",
+            "Minimum log level to show: trace, debug, info, warn or err. Default: info.",
         );
         set.switch(&mut self.log_json, "log-json", "Print each log message as JSON.");
     }

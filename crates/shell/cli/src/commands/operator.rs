@@ -21,12 +21,10 @@ use crate::help::HelpPage;
 
 pub(crate) const GROUP: HelpPage = HelpPage {
     path: "operator",
-    synopsis: "Manage Raft, Autopilot and other cluster-level operations",
+    synopsis: "Manage Raft peers and Autopilot, and show cluster usage",
     usage: &["<subcommand> [options] [args]"],
-    about: &[
-        "Inspect and manage the cluster's servers. Most subcommands require `operator:read` or \
-         `operator:write` when ACLs are enabled.",
-    ],
+    about: &["Inspect and manage the cluster's servers. When ACLs are enabled, most subcommands \
+         require a token with the `operator:read` or `operator:write` permission."],
 };
 
 pub(crate) const RAFT: HelpPage = HelpPage {
@@ -44,8 +42,9 @@ pub(crate) const AUTOPILOT: HelpPage = HelpPage {
     synopsis: "Show server health and configure Autopilot",
     usage: &["<subcommand> [options]"],
     about: &[
-        "Autopilot monitors the health of the servers and removes failed ones. Show its current \
-         state, or read and change its configuration:",
+        "Autopilot monitors the health of the servers and removes failed servers from the \
+         cluster. Use these subcommands to show its current state and to read or update its \
+         configuration:",
         "$ consul operator autopilot state",
     ],
 };

@@ -42,8 +42,8 @@ pub(crate) const GROUP: HelpPage = HelpPage {
     ],
 };
 
-const NAME_HELP: &str = "(Required) Local name for the peer cluster.";
-const META_HELP: &str = "Metadata for the peering, as key=value. Can be repeated.";
+const NAME_HELP: &str = "(Required) Name that identifies the peer in the local cluster.";
+const META_HELP: &str = "Metadata for the peering, in the form key=value. Can be repeated.";
 const FORMAT_HELP: &str = "Output format: pretty (default) or json.";
 
 /// Output format.

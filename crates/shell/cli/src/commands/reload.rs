@@ -16,10 +16,9 @@ impl Subcommand for Reload {
         path: "reload",
         synopsis: "Reload the agent's configuration",
         usage: &["[options]"],
-        about: &[
-            "Make the agent reread its configuration files. Some settings cannot change without \
-             a restart; the agent logs any such changes that it did not apply.",
-        ],
+        about: &["Reload the agent's configuration files. Some settings take effect only after a \
+             restart. If any of those settings have changed, the agent logs that the changes \
+             were not applied."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {

@@ -39,7 +39,8 @@ impl Subcommand for Rtt {
             "Estimate the network round-trip time between two nodes from their network \
              coordinates. If the second node is omitted, the agent's own node is used.",
             "$ consul rtt n1 n2",
-            "With -wan, the nodes are servers in the WAN pool, written as NODE.DATACENTER.",
+            "With -wan, both nodes must be servers in the WAN gossip pool. Specify them in the \
+             form NODE.DATACENTER.",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;

@@ -22,7 +22,7 @@ pub(crate) use write::Write;
 use crate::report::Failure;
 
 const FORMAT_HELP: &str = "Output format: pretty (default) or json.";
-const SHOW_META_HELP: &str = "Also show the create and modify indexes.";
+const SHOW_META_HELP: &str = "Include the Raft create and modify indexes in the output.";
 
 /// Returns the single name argument.
 fn name_argument(args: &[String]) -> Result<&str, Failure> {

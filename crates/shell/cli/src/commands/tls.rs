@@ -41,7 +41,7 @@ pub(crate) const CERT: HelpPage = HelpPage {
     synopsis: "Create TLS certificates",
     usage: &["<subcommand> [options]"],
     about: &[
-        "Create TLS certificates signed by the CA from `consul tls ca create`:",
+        "Create TLS certificates signed by a CA that you created with `consul tls ca create`:",
         "$ consul tls cert create -server",
     ],
 };

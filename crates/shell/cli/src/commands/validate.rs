@@ -21,9 +21,9 @@ impl Subcommand for Validate {
         synopsis: "Validate agent configuration files",
         usage: &["[options] FILE_OR_DIRECTORY..."],
         about: &[
-            "Load configuration files and directories as the agent would, and report any \
-             errors. Pass the complete configuration, since a fragment is rarely valid on its \
-             own. The exit code is 0 if an agent could start with it.",
+            "Validate agent configuration files and directories without starting an agent. \
+             Specify all of the agent's configuration files, because a partial configuration is \
+             usually not valid on its own. The exit code is 0 if the configuration is valid.",
             "$ consul validate /etc/consul.d",
         ],
     };
@@ -70,8 +70,8 @@ impl Subcommand for Validate {
     }
 }
 
-const NOT_SERVER_NOTICE: &str = "This version runs only as a server: set server = true in a file, or pass -server to the \
-     agent.";
+const NOT_SERVER_NOTICE: &str = "This version runs only as a server: set server = true in a file, \
+    or pass -server to the agent.";
 
 fn valid_report(warnings: &[Warning]) -> Report {
     warnings.iter().fold(Report::text("Configuration is valid!"), |report, warning| {

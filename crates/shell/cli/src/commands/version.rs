@@ -30,8 +30,9 @@ impl Subcommand for Version {
         path: "version",
         synopsis: "Print version information",
         usage: &["[options]"],
-        about: &["Print the Consul version that this binary is compatible with, and its own \
-             Proconsul version."],
+        about: &[
+            "Print the Proconsul version and the version of Consul with which it is compatible.",
+        ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {

@@ -53,11 +53,13 @@ impl Subcommand for Watch {
     const PAGE: HelpPage = HelpPage {
         path: "watch",
         synopsis: "Run a handler whenever watched data changes",
-        usage: &["[options] [child...]"],
+        usage: &["[options] [HANDLER...]"],
         about: &[
-            "Watch data such as a key or a service, and run a handler once at the start and \
-             again after every change. The handler receives the data as JSON on standard input, \
-             and its index in CONSUL_INDEX. Without a handler, print the current data and exit.",
+            "Watch data such as a key or a service, and run a handler command once at startup \
+             and again whenever the data changes. The handler receives the data as JSON on \
+             standard input, and the Raft index of the data in the CONSUL_INDEX environment \
+             variable. If you do not specify a handler, the command prints the current data and \
+             exits.",
             "$ consul watch -type=service -service=web ./reconfigure",
         ],
     };
@@ -71,27 +73,42 @@ impl Subcommand for Watch {
             "(Required) Type of watch: key, keyprefix, services, nodes, service, checks or \
              event.",
         );
-        set.string(&mut self.key, "key", "Key to watch, for type key.");
-        set.string(&mut self.prefix, "prefix", "Key prefix to watch, for type keyprefix.");
-        set.string(&mut self.service, "service", "Service to watch, for types service and checks.");
+        set.string(&mut self.key, "key", "Key to watch. Used with -type=key.");
+        set.string(&mut self.prefix, "prefix", "Key prefix to watch. Used with -type=keyprefix.");
+        set.string(
+            &mut self.service,
+            "service",
+            "Name of the service to watch. Used with -type=service or -type=checks.",
+        );
         set.list(
             &mut self.tags,
             "tag",
-            "Include only instances with this tag, for type service. Can be repeated.",
+            "Include only service instances with this tag. Used with -type=service. Can be \
+             repeated.",
         );
         set.string(
             &mut self.passing_only,
             "passingonly",
-            "Set to true to include only instances whose checks all pass, for type service.",
+            "Set to true to include only service instances whose health checks are all passing. \
+             Used with -type=service.",
         );
         set.switch(
             &mut self.shell,
             "shell",
-            "Run the handler through a shell: $SHELL, or /bin/sh if that is unset.",
+            "Run the handler in the shell named by the SHELL environment variable, or in /bin/sh \
+             if SHELL is unset. Default: true.",
         );
-        set.string(&mut self.state, "state", "Include only checks in this state, for type checks.");
-        set.string(&mut self.name, "name", "Include only events with this name, for type event.");
-        set.string(&mut self.filter, "filter", "Filter expression that results must match.");
+        set.string(
+            &mut self.state,
+            "state",
+            "Include only health checks in this state. Used with -type=checks.",
+        );
+        set.string(
+            &mut self.name,
+            "name",
+            "Include only events with this name. Used with -type=event.",
+        );
+        set.string(&mut self.filter, "filter", "Expression used to filter the results.");
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {

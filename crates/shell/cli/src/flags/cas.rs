@@ -13,7 +13,11 @@ impl CasFlags {
     /// Registers both flags, with `doc` as the help text of `-cas`.
     pub(crate) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>, doc: &'static str) {
         set.switch(&mut self.enabled, "cas", doc);
-        set.uint(&mut self.index, "modify-index", "Expected ModifyIndex, used with -cas.");
+        set.uint(
+            &mut self.index,
+            "modify-index",
+            "ModifyIndex value to compare against in a check-and-set operation. Used with -cas.",
+        );
     }
 
     /// Adds the `cas` query parameter if `-cas` is set.

@@ -15,11 +15,13 @@ pub(crate) struct EventFilters {
 
 impl EventFilters {
     pub(crate) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        let node = "Regular expression that selects agents by node name.";
+        let node = "Regular expression that filters the target nodes by name.";
         set.string(&mut self.node, "node", node);
-        let service = "Regular expression that selects agents by the names of their services.";
+        let service = "Regular expression that limits the target nodes to those that run a \
+            service with a matching name.";
         set.string(&mut self.service, "service", service);
-        let tag = "Regular expression that selects agents by service tag. Requires -service.";
+        let tag = "Regular expression that limits the target nodes to those on which the service \
+            has a matching tag. Requires -service.";
         set.string(&mut self.tag, "tag", tag);
     }
 

@@ -79,26 +79,31 @@ struct AuthMethodFlags {
 impl AuthMethodFlags {
     fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         set.string(&mut self.name, "name", "(Required) Name of the auth method.");
-        set.string(&mut self.display_name, "display-name", "Human-readable name, shown in the UI.");
+        set.string(
+            &mut self.display_name,
+            "display-name",
+            "Human-readable name of the auth method, shown in the UI.",
+        );
         set.string(&mut self.description, "description", "Description of the auth method.");
-        let doc = "Lifetime of the tokens issued at login, such as 10m. By default they do not \
-             expire.";
+        let doc = "Lifetime of the tokens issued at login, such as 10m. By default, the tokens do \
+            not expire.";
         set.duration(&mut self.ttl, "max-token-ttl", doc);
         let doc = "Scope of the tokens issued at login: local (default) or global.";
         set.string(&mut self.locality, "token-locality", doc);
         let doc = "Template for the names of issued tokens, such as \
              ${auth_method_name}-${value.user}.";
         set.string(&mut self.token_name_format, "token-name-format", doc);
-        let doc = "Configuration of the auth method, as JSON. Use @FILE to read a file, or - to read \
-             standard input.";
+        let doc = "Configuration of the auth method, as JSON. Use @FILE to read the value from a \
+            file, or - to read it from standard input.";
         set.string(&mut self.config, "config", doc);
-        let doc = "URL of the Kubernetes API server. For type kubernetes only.";
+        let doc =
+            "URL of the Kubernetes API server. Applies only to auth methods of type kubernetes.";
         set.string(&mut self.host, "kubernetes-host", doc);
-        let doc = "PEM-encoded CA certificate that verifies the Kubernetes API server, or @FILE to \
-             read it from a file. For type kubernetes only.";
+        let doc = "PEM-encoded CA certificate used to verify the Kubernetes API server. Use @FILE \
+            to read it from a file. Applies only to auth methods of type kubernetes.";
         set.string(&mut self.ca, "kubernetes-ca-cert", doc);
-        let doc = "Service account JWT used to authenticate to the Kubernetes API server. For type \
-             kubernetes only.";
+        let doc = "Service account JWT used to authenticate to the Kubernetes API server. Applies \
+            only to auth methods of type kubernetes.";
         set.string(&mut self.jwt, "kubernetes-service-account-jwt", doc);
     }
 
@@ -155,9 +160,10 @@ impl Subcommand for AuthMethodCreate {
         synopsis: "Create an auth method",
         usage: &["-name <name> -type <type> [options]"],
         about: &[
-            "Create an auth method of type jwt, oidc, kubernetes or aws-iam. The configuration \
-             is validated immediately, which includes contacting the identity provider if a URL \
-             is configured:",
+            "Create an auth method of type jwt, oidc, kubernetes or aws-iam. The server \
+             validates the configuration when the auth method is created. If the configuration \
+             contains the URL of an identity provider, validation includes connecting to that \
+             URL.",
             "$ consul acl auth-method create -name ci -type jwt -max-token-ttl 10m -config @ci.json",
         ],
     };
@@ -204,8 +210,10 @@ impl Subcommand for AuthMethodUpdate {
         path: "acl auth-method update",
         synopsis: "Update an auth method",
         usage: &["-name <name> [options]"],
-        about: &["Update the fields given as flags and keep the others, or clear the others with \
-             -no-merge. A new -config replaces the entire existing configuration."],
+        about: &[
+            "Update an auth method. Fields that you do not specify are unchanged, unless you set \
+             -no-merge. If you specify -config, it replaces the entire existing configuration.",
+        ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
@@ -215,8 +223,7 @@ impl Subcommand for AuthMethodUpdate {
         set.switch(
             &mut self.no_merge,
             "no-merge",
-            "Clear all fields that are not given as flags, instead of keeping their current \
-             values.",
+            "Clear all fields that you do not specify, instead of keeping their current values.",
         );
     }
 

@@ -77,13 +77,14 @@ impl BindingRuleFlags {
         let doc = "Filter expression that the authenticated identity must match, such as \
              'value.team==shop'.";
         set.optional_string(&mut self.selector, "selector", "string", doc);
-        let doc = "Type of object bound to the token: service (default), node, role, policy or \
-             templated-policy.";
+        let doc = "Type of object to link to the issued token: service (default), node, role, \
+            policy or templated-policy.";
         set.optional_string(&mut self.kind, "bind-type", "string", doc);
-        let doc = "Name of the object bound to the token. Use ${…} to interpolate attributes of the \
-             authenticated identity.";
+        let doc = "Name of the role, policy or identity to link to the issued token. Use ${…} to \
+             interpolate attributes of the authenticated user or application.";
         set.string(&mut self.name, "bind-name", doc);
-        let doc = "Variable for the templated policy, as NAME=VALUE.";
+        let doc = "Variable for the templated policy, in the form NAME=VALUE. Requires \
+             -bind-type=templated-policy.";
         set.pairs(&mut self.variables, "bind-vars", doc);
     }
 
@@ -130,8 +131,9 @@ impl Subcommand for BindingRuleCreate {
         synopsis: "Create a binding rule",
         usage: &["-method <auth method> -bind-name <name> [options]"],
         about: &[
-            "Create a binding rule. When an identity that matches the selector logs in through \
-             the auth method, its token receives the given role, policy or identity:",
+            "Create a binding rule. When a user or application logs in through the auth method \
+             and matches the rule's selector, the issued token is linked to the specified role, \
+             policy, service identity or node identity.",
             "$ consul acl binding-rule create -method ci -bind-name '${value.app}' -selector \
              'value.team==shop'",
         ],
@@ -180,8 +182,10 @@ impl Subcommand for BindingRuleUpdate {
         path: "acl binding-rule update",
         synopsis: "Update a binding rule",
         usage: &["-id <id> [options]"],
-        about: &["Update the fields given as flags and keep the others, or clear the others with \
-             -no-merge."],
+        about: &[
+            "Update a binding rule. Fields that you do not specify are unchanged, unless you set \
+             -no-merge.",
+        ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
@@ -190,14 +194,13 @@ impl Subcommand for BindingRuleUpdate {
         set.string(
             &mut self.id,
             "id",
-            "(Required) ID of the binding rule, or a unique prefix of it.",
+            "(Required) ID of the binding rule. A unique ID prefix is also accepted.",
         );
         self.fields.bind(set);
         set.switch(
             &mut self.no_merge,
             "no-merge",
-            "Clear all fields that are not given as flags, instead of keeping their current \
-             values.",
+            "Clear all fields that you do not specify, instead of keeping their current values.",
         );
     }
 

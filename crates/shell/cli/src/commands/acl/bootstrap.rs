@@ -25,11 +25,13 @@ impl Subcommand for Bootstrap {
         usage: &["[options] [<secret file>]"],
         about: &[
             "Create the cluster's initial management token, which has unrestricted permissions. \
-             A cluster can be bootstrapped only once. To choose the secret ID yourself, pass a \
-             file that contains a UUID, or - to read it from standard input.",
-            "If you have lost all management tokens, write the reset index from the error \
-             message to the file acl-bootstrap-reset in the leader's data directory, then run \
-             this command again.",
+             A cluster can be bootstrapped only once. To supply your own secret ID, pass the \
+             path to a file that contains a UUID, or pass - to read the UUID from standard \
+             input.",
+            "If you have lost all management tokens, you can reset the bootstrap process. Run \
+             this command and note the reset index in its error message. Write that number to a \
+             file named acl-bootstrap-reset in the leader's data directory, then run the command \
+             again.",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;

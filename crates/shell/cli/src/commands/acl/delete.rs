@@ -27,15 +27,17 @@ macro_rules! delete_named {
                 about: &[concat!(
                     "Delete a ",
                     $word,
-                    " by name, ID or unique ID prefix. Tokens linked to it lose the permissions \
-                     it granted."
+                    " by name, ID or unique ID prefix. Tokens that are linked to it lose the \
+                     permissions that it granted."
                 )],
             };
 
             fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
                 self.http.bind(set, FlagGroups::SERVER_TENANCY);
-                set.string(&mut self.id, "id", "ID to delete, or a unique prefix of it.");
-                set.string(&mut self.name, "name", "Name to delete, as an alternative to -id.");
+                let doc = concat!("ID or unique ID prefix of the ", $word, " to delete.");
+                set.string(&mut self.id, "id", doc);
+                let doc = concat!("Name of the ", $word, " to delete, as an alternative to -id.");
+                set.string(&mut self.name, "name", doc);
             }
 
             async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
@@ -68,7 +70,7 @@ impl Subcommand for TokenDelete {
         path: "acl token delete",
         synopsis: "Delete a token",
         usage: &["-accessor-id <accessor>"],
-        about: &["Delete a token. Requests that use its secret ID are rejected from then on."],
+        about: &["Delete a token. Subsequent requests that use the token are rejected."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
@@ -76,7 +78,7 @@ impl Subcommand for TokenDelete {
         set.string(
             &mut self.accessor,
             "accessor-id",
-            "Accessor ID of the token, or a unique prefix of it.",
+            "Accessor ID of the token. A unique ID prefix is also accepted.",
         );
         set.string(&mut self.legacy_id, "id", "Deprecated alias for -accessor-id.");
     }
@@ -144,7 +146,7 @@ impl Subcommand for BindingRuleDelete {
         set.string(
             &mut self.id,
             "id",
-            "(Required) ID of the binding rule, or a unique prefix of it.",
+            "(Required) ID of the binding rule. A unique ID prefix is also accepted.",
         );
     }
 

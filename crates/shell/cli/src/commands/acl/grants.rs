@@ -26,16 +26,18 @@ pub(super) struct TemplateFlags {
     pub(super) file: String,
 }
 
-const POLICY_ID_HELP: &str = "ID of a policy to link, or a unique prefix of it. Can be repeated.";
-const POLICY_NAME_HELP: &str = "Name of a policy to link. Can be repeated.";
-const SERVICE_IDENTITY_HELP: &str =
-    "Service identity to attach, as NAME or NAME:DATACENTER,… Can be repeated.";
-const NODE_IDENTITY_HELP: &str = "Node identity to attach, as NAME:DATACENTER. Can be repeated.";
-const VAR_HELP: &str = "Variable for the templated policy, as NAME:VALUE.";
+const POLICY_ID_HELP: &str = "ID or unique ID prefix of a policy to attach. Can be repeated.";
+const POLICY_NAME_HELP: &str = "Name of a policy to attach. Can be repeated.";
+const SERVICE_IDENTITY_HELP: &str = "Service identity to attach, in the form NAME or \
+    NAME:DATACENTERS, where DATACENTERS is a comma-separated list. Can be repeated.";
+const NODE_IDENTITY_HELP: &str =
+    "Node identity to attach, in the form NAME:DATACENTER. Can be repeated.";
+const VAR_HELP: &str =
+    "Variable for the templated policy, in the form NAME:VALUE. Can be repeated.";
 pub(super) const TEMPLATE_HELP: &str =
     "Name of a templated policy to attach. Set its variables with -var.";
 pub(super) const TEMPLATE_FILE_HELP: &str =
-    "Path to a file of templated policies and their variables.";
+    "Path to a file that lists the templated policies to attach and their variables.";
 
 impl GrantFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {

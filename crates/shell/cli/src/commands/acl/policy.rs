@@ -16,10 +16,10 @@ use crate::subcommand::{Invocation, Subcommand};
 
 const NAME_HELP: &str = "Name of the policy.";
 const DESCRIPTION_HELP: &str = "Description of the policy.";
-const DATACENTER_HELP: &str = "Datacenter in which the policy applies. Can be repeated. By default it applies in all \
-     datacenters.";
-const RULES_HELP: &str =
-    "ACL rules of the policy. Use @FILE to read a file, or - to read standard input.";
+const DATACENTER_HELP: &str = "Datacenter in which the policy applies. Can be repeated. By \
+    default, the policy applies in all datacenters.";
+const RULES_HELP: &str = "ACL rules of the policy. Use @FILE to read the value from a file, or - \
+    to read it from standard input.";
 
 /// Formats a policy as text.
 pub(super) fn format_policy(policy: &Value, meta: bool) -> String {
@@ -116,14 +116,15 @@ impl Subcommand for PolicyUpdate {
         path: "acl policy update",
         synopsis: "Update a policy",
         usage: &["-name <name> [options]", "-id <id> [options]"],
-        about: &["Update the fields given as flags and keep the others, or clear the others with \
-             -no-merge. To rename a policy, select it with -id and pass the new name as -name."],
+        about: &["Update a policy. Fields that you do not specify are unchanged, unless you set \
+             -no-merge. To rename a policy, identify it with -id and specify the new name with \
+             -name."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
-        set.string(&mut self.id, "id", "ID of the policy, or a unique prefix of it.");
+        set.string(&mut self.id, "id", "ID of the policy. A unique ID prefix is also accepted.");
         set.optional_string(&mut self.name, "name", "string", NAME_HELP);
         set.optional_string(&mut self.description, "description", "string", DESCRIPTION_HELP);
         set.list(&mut self.datacenters, "valid-datacenter", DATACENTER_HELP);
@@ -131,8 +132,7 @@ impl Subcommand for PolicyUpdate {
         set.switch(
             &mut self.no_merge,
             "no-merge",
-            "Clear all fields that are not given as flags, instead of keeping their current \
-             values.",
+            "Clear all fields that you do not specify, instead of keeping their current values.",
         );
     }
 

@@ -84,7 +84,8 @@ impl Subcommand for BindingRuleList {
         path: "acl binding-rule list",
         synopsis: "List binding rules",
         usage: &["[-method <auth method>]"],
-        about: &["List all binding rules, or only those of one auth method."],
+        about: &["List all binding rules. Use -method to list only the rules of a specific auth \
+             method."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
@@ -120,14 +121,20 @@ macro_rules! read_named {
                 path: concat!("acl ", $word, " read"),
                 synopsis: concat!("Show a ", $word),
                 usage: &["-name <name>", "-id <id>"],
-                about: &[concat!("Show a ", $word, ", selected by name, ID or unique ID prefix.")],
+                about: &[concat!(
+                    "Show a ",
+                    $word,
+                    ". Identify it by name, ID or unique ID prefix."
+                )],
             };
 
             fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
                 self.http.bind(set, FlagGroups::SERVER_TENANCY);
                 self.style.bind(set);
-                set.string(&mut self.id, "id", "ID to look up, or a unique prefix of it.");
-                set.string(&mut self.name, "name", "Name to look up, as an alternative to -id.");
+                let doc = concat!("ID or unique ID prefix of the ", $word, " to read.");
+                set.string(&mut self.id, "id", doc);
+                let doc = concat!("Name of the ", $word, " to read, as an alternative to -id.");
+                set.string(&mut self.name, "name", doc);
             }
 
             async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
@@ -210,7 +217,7 @@ impl Subcommand for BindingRuleRead {
         path: "acl binding-rule read",
         synopsis: "Show a binding rule",
         usage: &["-id <id>"],
-        about: &["Show a binding rule, selected by ID or unique ID prefix."],
+        about: &["Show the details of a binding rule."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
@@ -219,7 +226,7 @@ impl Subcommand for BindingRuleRead {
         set.string(
             &mut self.id,
             "id",
-            "(Required) ID of the binding rule, or a unique prefix of it.",
+            "(Required) ID of the binding rule. A unique ID prefix is also accepted.",
         );
     }
 

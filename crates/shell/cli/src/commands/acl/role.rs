@@ -113,16 +113,20 @@ impl Subcommand for RoleUpdate {
         synopsis: "Update a role",
         usage: &["-id <id> [options]"],
         about: &[
-            "Update the fields given as flags and keep the others. Policies and identities are \
-             added to the existing ones. With -no-merge, anything not given as a flag is \
-             cleared.",
+            "Update a role. By default, fields that you do not specify are unchanged, and the \
+             policies and identities that you specify are added to the role's existing ones. \
+             With -no-merge, all unspecified fields are cleared.",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
-        set.string(&mut self.id, "id", "(Required) ID of the role, or a unique prefix of it.");
+        set.string(
+            &mut self.id,
+            "id",
+            "(Required) ID of the role. A unique ID prefix is also accepted.",
+        );
         set.string(&mut self.name, "name", "New name for the role.");
         set.string(&mut self.description, "description", "Description of the role.");
         self.grants.bind(set);
@@ -130,8 +134,7 @@ impl Subcommand for RoleUpdate {
         set.switch(
             &mut self.no_merge,
             "no-merge",
-            "Clear all fields that are not given as flags, instead of keeping their current \
-             values.",
+            "Clear all fields that you do not specify, instead of keeping their current values.",
         );
     }
 

@@ -31,15 +31,16 @@ impl Subcommand for SetAgentToken {
         usage: &["[options] <type> <token>"],
         about: &[
             "Set one of the ACL tokens that the agent uses. The token types are:",
-            "default: used for requests without a token, and as the fallback for unset types",
-            "agent: used for the agent's internal operations",
-            "recovery: grants access to this agent while the servers are unreachable",
-            "replication: used to replicate from the primary datacenter",
-            "config_file_service_registration: registers services and checks from configuration \
-             files",
-            "dns: used to answer DNS queries",
-            "The token is lost when the agent restarts, unless acl.enable_token_persistence is \
-             set.",
+            "default: Used for requests that do not include a token, and as the fallback when a \
+             more specific token is not set.",
+            "agent: Used for the agent's internal operations.",
+            "recovery: Used to access this agent while the servers are unreachable.",
+            "replication: Used to replicate data from the primary datacenter.",
+            "config_file_service_registration: Used to register the services and checks that are \
+             defined in configuration files.",
+            "dns: Used to answer DNS queries.",
+            "The token does not persist across agent restarts unless \
+             acl.enable_token_persistence is enabled.",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;

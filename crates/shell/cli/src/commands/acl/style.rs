@@ -8,7 +8,8 @@ use crate::output::go_json::Layout;
 use crate::report::{Failure, Report};
 
 const FORMAT_HELP: &str = "Output format: pretty (default) or json.";
-const META_HELP: &str = "Also show metadata: the hash and the create and modify indexes.";
+const META_HELP: &str = "Include metadata in the output: the Raft create and modify indexes and, \
+    where available, the content hash.";
 
 /// The `-format` and `-meta` flags.
 #[derive(Default)]
@@ -19,8 +20,13 @@ pub(super) struct OutputFlags {
 
 impl OutputFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.bind_with_meta_help(set, META_HELP);
+    }
+
+    /// Registers both flags, with a command-specific description of `-meta`.
+    pub(super) fn bind_with_meta_help<'a>(&'a mut self, set: &mut FlagSet<'a>, doc: &'static str) {
         set.string(&mut self.format, "format", FORMAT_HELP);
-        set.switch(&mut self.meta, "meta", META_HELP);
+        set.switch(&mut self.meta, "meta", doc);
     }
 
     /// Registers only `-format`, for commands that print no metadata.

@@ -72,7 +72,8 @@ impl Subcommand for TemplatedPolicyRead {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
-        self.style.bind(set);
+        let doc = "Include the variable schema and the ACL rule template in the output.";
+        self.style.bind_with_meta_help(set, doc);
         set.string(&mut self.name, "name", "(Required) Name of the templated policy.");
     }
 
@@ -142,9 +143,14 @@ impl Subcommand for TemplatedPolicyPreview {
         set.string(
             &mut self.file,
             "file",
-            "Path to a file with one templated policy and its variables.",
+            "Path to a file that specifies one templated policy and its variables, as an \
+             alternative to -name and -var.",
         );
-        set.list(&mut self.variables, "var", "Variable for the templated policy, as NAME:VALUE.");
+        set.list(
+            &mut self.variables,
+            "var",
+            "Variable for the templated policy, in the form NAME:VALUE. Can be repeated.",
+        );
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {

@@ -28,13 +28,17 @@ pub(super) struct TemplateUpdateFlags {
 
 impl TemplateUpdateFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        let doc = "Templated policy to add to the existing ones. Set its variables with -var.";
+        let doc = "Name of a templated policy to attach in addition to the existing templated \
+             policies. Set its variables with -var.";
         set.string(&mut self.append_name, "append-templated-policy", doc);
-        let doc = "Path to a file of templated policies to add to the existing ones.";
+        let doc = "Path to a file that lists templated policies to attach in addition to the \
+            existing templated policies.";
         set.string(&mut self.append_file, "append-templated-policy-file", doc);
-        let doc = "Templated policy that replaces all existing ones. Set its variables with -var.";
+        let doc = "Name of a templated policy to attach in place of all existing templated \
+            policies. Set its variables with -var.";
         set.string(&mut self.replace_name, "replace-templated-policy", doc);
-        let doc = "Path to a file of templated policies that replace all existing ones.";
+        let doc = "Path to a file that lists templated policies to attach in place of all existing \
+             templated policies.";
         set.string(&mut self.replace_file, "replace-templated-policy-file", doc);
     }
 
@@ -188,43 +192,122 @@ impl Subcommand for TokenUpdate {
         synopsis: "Update a token",
         usage: &["-accessor-id <accessor> [options]"],
         about: &[
-            "Update a token. Flags of the form -append-… add to its existing policies, roles or \
-             identities, while the flags without that prefix replace them. Anything not given as \
-             a flag is kept:",
+            "Update a token. Fields that you do not specify are unchanged. Flags that start with \
+             -append add to the token's existing policies, roles or identities. The \
+             corresponding flags without that prefix replace them.",
             "$ consul acl token update -accessor-id 4be56c77 -append-policy-name readers",
         ],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        const REPLACE_HELP: &str =
-            "Replace the token's existing entries of this kind. Can be repeated.";
-        const APPEND_HELP: &str =
-            "Add to the token's existing entries of this kind. Can be repeated.";
-        const MERGE_HELP: &str = "Deprecated: add to the existing entries instead of replacing them. Use the \
-             -append-… flags.";
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.style.bind(set);
         set.string(&mut self.accessor, "accessor-id", ACCESSOR_HELP);
         set.string(&mut self.legacy_id, "id", LEGACY_ID_HELP);
         set.string(&mut self.description, "description", "Description of the token.");
-        set.list(&mut self.policies.ids, "policy-id", REPLACE_HELP);
-        set.list(&mut self.policies.names, "policy-name", REPLACE_HELP);
-        set.list(&mut self.policies.added_ids, "append-policy-id", APPEND_HELP);
-        set.list(&mut self.policies.added_names, "append-policy-name", APPEND_HELP);
-        set.switch(&mut self.policies.merge, "merge-policies", MERGE_HELP);
-        set.list(&mut self.roles.ids, "role-id", REPLACE_HELP);
-        set.list(&mut self.roles.names, "role-name", REPLACE_HELP);
-        set.list(&mut self.roles.added_ids, "append-role-id", APPEND_HELP);
-        set.list(&mut self.roles.added_names, "append-role-name", APPEND_HELP);
-        set.switch(&mut self.roles.merge, "merge-roles", MERGE_HELP);
-        set.list(&mut self.services.names, "service-identity", REPLACE_HELP);
-        set.list(&mut self.services.added, "append-service-identity", APPEND_HELP);
-        set.switch(&mut self.services.merge, "merge-service-identities", MERGE_HELP);
-        set.list(&mut self.nodes.names, "node-identity", REPLACE_HELP);
-        set.list(&mut self.nodes.added, "append-node-identity", APPEND_HELP);
-        set.switch(&mut self.nodes.merge, "merge-node-identities", MERGE_HELP);
+        set.list(
+            &mut self.policies.ids,
+            "policy-id",
+            "ID or unique ID prefix of a policy to attach in place of the token's existing \
+             policies. Can be repeated.",
+        );
+        set.list(
+            &mut self.policies.names,
+            "policy-name",
+            "Name of a policy to attach in place of the token's existing policies. Can be \
+             repeated.",
+        );
+        set.list(
+            &mut self.policies.added_ids,
+            "append-policy-id",
+            "ID or unique ID prefix of a policy to attach in addition to the token's existing \
+             policies. Can be repeated.",
+        );
+        set.list(
+            &mut self.policies.added_names,
+            "append-policy-name",
+            "Name of a policy to attach in addition to the token's existing policies. Can be \
+             repeated.",
+        );
+        set.switch(
+            &mut self.policies.merge,
+            "merge-policies",
+            "Add the specified policies to the token instead of replacing its existing policies. \
+             Deprecated: use -append-policy-id or -append-policy-name.",
+        );
+        set.list(
+            &mut self.roles.ids,
+            "role-id",
+            "ID or unique ID prefix of a role to attach in place of the token's existing roles. \
+             Can be repeated.",
+        );
+        set.list(
+            &mut self.roles.names,
+            "role-name",
+            "Name of a role to attach in place of the token's existing roles. Can be repeated.",
+        );
+        set.list(
+            &mut self.roles.added_ids,
+            "append-role-id",
+            "ID or unique ID prefix of a role to attach in addition to the token's existing \
+             roles. Can be repeated.",
+        );
+        set.list(
+            &mut self.roles.added_names,
+            "append-role-name",
+            "Name of a role to attach in addition to the token's existing roles. Can be \
+             repeated.",
+        );
+        set.switch(
+            &mut self.roles.merge,
+            "merge-roles",
+            "Add the specified roles to the token instead of replacing its existing roles. \
+             Deprecated: use -append-role-id or -append-role-name.",
+        );
+        set.list(
+            &mut self.services.names,
+            "service-identity",
+            "Service identity to attach in place of the token's existing service identities. Use \
+             the form NAME or NAME:DATACENTERS, where DATACENTERS is a comma-separated list. \
+             Can be repeated.",
+        );
+        set.list(
+            &mut self.services.added,
+            "append-service-identity",
+            "Service identity to attach in addition to the token's existing service identities. \
+             Use the form NAME or NAME:DATACENTERS, where DATACENTERS is a comma-separated list. \
+             Can be repeated.",
+        );
+        set.switch(
+            &mut self.services.merge,
+            "merge-service-identities",
+            "Add the specified service identities to the token instead of replacing its existing \
+             service identities. Deprecated: use -append-service-identity.",
+        );
+        set.list(
+            &mut self.nodes.names,
+            "node-identity",
+            "Node identity to attach in place of the token's existing node identities. Use the \
+             form NAME:DATACENTER. Can be repeated.",
+        );
+        set.list(
+            &mut self.nodes.added,
+            "append-node-identity",
+            "Node identity to attach in addition to the token's existing node identities. Use \
+             the form NAME:DATACENTER. Can be repeated.",
+        );
+        set.switch(
+            &mut self.nodes.merge,
+            "merge-node-identities",
+            "Add the specified node identities to the token instead of replacing its existing \
+             node identities. Deprecated: use -append-node-identity.",
+        );
         self.templates.bind(set);
-        set.list(&mut self.variables, "var", "Variable for the templated policy, as NAME:VALUE.");
+        set.list(
+            &mut self.variables,
+            "var",
+            "Variable for the templated policy, in the form NAME:VALUE. Can be repeated.",
+        );
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {

@@ -16,7 +16,10 @@ impl Subcommand for Datacenters {
         path: "catalog datacenters",
         synopsis: "List known datacenters",
         usage: &["[options]"],
-        about: &["List all known datacenters, nearest first:", "$ consul catalog datacenters"],
+        about: &[
+            "List all known datacenters, sorted by estimated round-trip time:",
+            "$ consul catalog datacenters",
+        ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
 

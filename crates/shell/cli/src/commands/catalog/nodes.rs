@@ -31,8 +31,8 @@ impl Subcommand for Nodes {
         synopsis: "List nodes in the catalog",
         usage: &["[options]"],
         about: &[
-            "List the nodes in the catalog. With -service, list only the nodes that run that \
-             service, one line per instance:",
+            "List the nodes in the catalog. With -service, the output includes only the nodes \
+             that run the specified service, with one line per service instance.",
             "$ consul catalog nodes",
             "$ consul catalog nodes -service=web -node-meta=rack=7",
         ],
@@ -49,14 +49,14 @@ impl Subcommand for Nodes {
         set.string(
             &mut self.filter,
             "filter",
-            "Filter expression that nodes must match. Use @FILE to read a file, or - to read \
-             standard input.",
+            "Filter expression that nodes must match. Use @FILE to read the value from a file, \
+             or - to read it from standard input.",
         );
         set.string(
             &mut self.near,
             "near",
-            "Sort by estimated round-trip time from this node. Use _agent for the agent's own \
-             node.",
+            "Name of a node. The results are sorted by estimated round-trip time from that node. \
+             Specify _agent to use the node of the agent that handles the request.",
         );
         set.pairs(&mut self.node_meta, "node-meta", super::NODE_META_HELP);
         set.string(&mut self.service, "service", "List only nodes that run this service.");

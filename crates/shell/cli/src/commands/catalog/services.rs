@@ -30,7 +30,8 @@ impl Subcommand for Services {
         synopsis: "List services in the catalog",
         usage: &["[options]"],
         about: &[
-            "List the names of all services in the catalog, or of the services on one node:",
+            "List the names of the services in the catalog. Use -node to list only the services \
+             on a specific node.",
             "$ consul catalog services",
             "$ consul catalog services -node=web-1 -tags",
         ],
@@ -39,11 +40,7 @@ impl Subcommand for Services {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
-        set.string(
-            &mut self.node,
-            "node",
-            "List only the services on this node, given by name or ID.",
-        );
+        set.string(&mut self.node, "node", "Name or ID of the node whose services to list.");
         set.pairs(&mut self.node_meta, "node-meta", super::NODE_META_HELP);
         set.switch(&mut self.tags, "tags", "Show each service's tags next to its name.");
     }

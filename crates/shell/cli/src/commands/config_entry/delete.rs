@@ -26,7 +26,7 @@ impl Subcommand for Delete {
         usage: &["[options] ([-kind <config kind> -name <config name>] | [-filename <file>])"],
         about: &[
             "Delete a config entry, identified by kind and name or by the file that defines it. \
-             Deleting an entry that does not exist succeeds.",
+             The command succeeds even if the entry does not exist.",
             "$ consul config delete -kind exported-services -name default",
         ],
     };
@@ -40,7 +40,8 @@ impl Subcommand for Delete {
         );
         set.string(&mut self.kind, "kind", "Kind of the config entry.");
         set.string(&mut self.name, "name", "Name of the config entry.");
-        let doc = "Delete the entry only if its ModifyIndex equals -modify-index.";
+        let doc = "Use a check-and-set operation: delete the entry only if its current ModifyIndex \
+             matches -modify-index.";
         self.cas.bind(set, doc);
     }
 

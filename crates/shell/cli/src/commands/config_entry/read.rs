@@ -22,7 +22,7 @@ impl Subcommand for Read {
         synopsis: "Show a config entry",
         usage: &["[options] -kind <config kind> -name <config name>"],
         about: &[
-            "Print a config entry as JSON. Fails if the entry does not exist.",
+            "Print a config entry as JSON. The command fails if the entry does not exist.",
             "$ consul config read -kind exported-services -name default",
         ],
     };

@@ -36,8 +36,9 @@ impl Subcommand for Write {
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.cas.bind(
             set,
-            "Write the entry only if its ModifyIndex equals -modify-index. An index of 0 writes \
-             it only if it does not exist.",
+            "Use a check-and-set operation: write the entry only if its current ModifyIndex \
+             matches -modify-index. If -modify-index is 0, the entry is written only if it does \
+             not already exist.",
         );
     }
 

@@ -20,7 +20,7 @@ impl Subcommand for CaGetConfig {
         usage: &["[options]"],
         about: &[
             "Print the effective configuration of the service mesh CA as JSON, including \
-             defaults. You can edit the output and pass it to set-config.",
+             defaults. You can edit the output and pass it to `consul connect ca set-config`.",
             "$ consul connect ca get-config > ca.json",
         ],
     };

@@ -24,10 +24,11 @@ impl Subcommand for CaSetConfig {
         synopsis: "Update the CA configuration",
         usage: &["-config-file FILE [options]"],
         about: &[
-            "Update the configuration of the service mesh CA from a JSON or HCL file in the \
-             format that get-config prints. If the change rotates the root certificate, the old \
-             root cross-signs the new one for seven days, and peers receive the new root \
-             automatically.",
+            "Update the configuration of the service mesh CA from a JSON or HCL file. The file \
+             has the same fields as the output of `consul connect ca get-config`. If the change \
+             rotates the root certificate, the old root cross-signs the new root, and the \
+             cross-signed certificate is valid for seven days. Peer clusters receive the new root \
+             certificate automatically.",
             "$ consul connect ca set-config -config-file ca.json",
         ],
     };
@@ -42,8 +43,8 @@ impl Subcommand for CaSetConfig {
         set.switch(
             &mut self.force_without_cross_signing,
             "force-without-cross-signing",
-            "Rotate the root even if the old root cannot cross-sign the new one. Proxies reject \
-             connections until they have received the new root.",
+            "Rotate the root certificate even if the old root cannot cross-sign the new one. \
+             Connections can fail until all proxies have received the new root certificate.",
         );
     }
 

@@ -71,12 +71,13 @@ impl Subcommand for Proxy {
         synopsis: "Run the built-in sidecar proxy",
         usage: &["[options]"],
         about: &[
-            "Run the built-in sidecar proxy for a service. It accepts inbound mutual TLS \
-             connections that intentions allow, and forwards outbound connections to upstream \
-             services, including those imported from peers. When interrupted, it drains open \
-             connections before exiting. To run a sidecar that is registered with its service:",
+            "Run the built-in sidecar proxy for a service. The proxy accepts inbound mutual TLS \
+             connections and authorizes them against intentions. It also forwards outbound \
+             connections to upstream services, including services imported from peers. When \
+             interrupted, it drains open connections before exiting. To run the sidecar proxy \
+             defined in a service's registration:",
             "$ consul connect proxy -sidecar-for web",
-            "To configure the proxy with flags instead of a registration:",
+            "To configure the proxy with flags instead of a service registration:",
             "$ consul connect proxy -service web -upstream db:9191 -upstream peer:east/api:9192",
         ],
     };
@@ -86,37 +87,39 @@ impl Subcommand for Proxy {
         set.string(
             &mut self.sidecar_for,
             "sidecar-for",
-            "ID of the service instance whose registered sidecar to run. Environment: \
-             CONNECT_SIDECAR_FOR.",
+            "ID of the service instance to run the sidecar proxy for. The sidecar must already \
+             be registered with the local agent. Environment: CONNECT_SIDECAR_FOR.",
         );
         set.string(
             &mut self.proxy_id,
             "proxy-id",
-            "Service ID of the proxy's registration. Environment: CONNECT_PROXY_ID.",
+            "Service ID under which the proxy is registered with the local agent. Environment: \
+             CONNECT_PROXY_ID.",
         );
         set.string(&mut self.service, "service", "Name of the service that the proxy represents.");
         set.string(
             &mut self.service_address,
             "service-addr",
-            "Address of the local service, as host:port. Required with -listen.",
+            "Address of the local service, in the form host:port. Required with -listen.",
         );
         set.string(
             &mut self.listen,
             "listen",
-            "Address for inbound mesh connections, as host:port. If unset, the proxy handles \
-             only outbound connections.",
+            "Address for inbound mesh connections, in the form host:port. If unset, the proxy \
+             handles only outbound connections.",
         );
         set.list(
             &mut self.upstreams,
             "upstream",
-            "Upstream service and the local port to expose it on, such as db:9191, \
-             db:127.0.0.1:9191 or peer:NAME/db:9191. Use NAME.query:9191 for a prepared query. \
-             Can be repeated.",
+            "Upstream service and the local port on which the proxy listens for it, in the form \
+             SERVICE:PORT or SERVICE:ADDRESS:PORT. Use peer:PEER/SERVICE:PORT for a service \
+             imported from a peer, and NAME.query:PORT for a prepared query. Can be repeated.",
         );
         set.switch(
             &mut self.register,
             "register",
-            "Register the proxy with the agent while it runs. Requires -service and -listen.",
+            "Register the proxy with the local agent on startup, and deregister it on exit. \
+             Requires -service and -listen.",
         );
         set.string(
             &mut self.register_id,
@@ -126,9 +129,14 @@ impl Subcommand for Proxy {
         set.string(
             &mut self.pprof_address,
             "pprof-addr",
-            "Serve profiles under /debug/pprof/ on this host:port, without authentication.",
+            "Address on which to serve profiling data under /debug/pprof/, in the form \
+             host:port. The endpoint does not require authentication.",
         );
-        set.string(&mut self.log_level, "log-level", "Log level: trace, debug, info, warn or err.");
+        set.string(
+            &mut self.log_level,
+            "log-level",
+            "Log level: trace, debug, info, warn or err. Default: info.",
+        );
         set.switch(&mut self.log_json, "log-json", "Write logs as JSON.");
     }
 

@@ -25,9 +25,10 @@ impl Subcommand for Check {
         synopsis: "Check whether a connection between two services is allowed",
         usage: &["[options] SRC DST"],
         about: &[
-            "Check whether the current intentions allow SRC to connect to DST. The exit code is \
-             0 if allowed, 1 if denied, and 2 on error. Write a service in a peer cluster as \
-             peer:NAME/SERVICE.",
+            "Check whether the current intentions allow the source service SRC to connect to the \
+             destination service DST. The exit code is 0 if the connection is allowed, 1 if it \
+             is denied, and 2 if an error occurs. To specify a source service in a peer cluster, \
+             use the form peer:PEER/SERVICE.",
             "$ consul intention check web db",
             "$ consul intention check peer:east/web db",
         ],

@@ -34,15 +34,15 @@ impl Subcommand for Create {
         synopsis: "Create an intention",
         usage: &["[options] SRC DST", "[options] -file FILE..."],
         about: &[
-            "Create an intention that allows connections from SRC to DST, or denies them with \
-             -deny. With -file, each argument is a JSON file containing one intention, or - for \
-             standard input.",
+            "Create an intention that allows connections from the source service SRC to the \
+             destination service DST. To deny the connections instead, use -deny. With -file, \
+             each argument is a JSON file containing one intention, or - for standard input.",
             "$ consul intention create web db",
-            "SRC can be a service in a peer cluster. DST is always local, because each cluster \
-             authorizes connections to its own services.",
+            "SRC can be a service in a peer cluster. DST must be a service in the local cluster, \
+             because each cluster authorizes connections to its own services.",
             "$ consul intention create peer:east/web db",
-            "The command fails if an intention with the same source and destination exists. Use \
-             -replace to overwrite it; none of its fields are kept.",
+            "The command fails if an intention with the same source and destination already \
+             exists. Use -replace to overwrite the existing intention entirely.",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
@@ -54,7 +54,7 @@ impl Subcommand for Create {
         set.switch(
             &mut self.file,
             "file",
-            "Treat the arguments as JSON files to read intentions from.",
+            "Read intentions from the JSON files given as arguments.",
         );
         set.switch(
             &mut self.replace,
@@ -64,7 +64,7 @@ impl Subcommand for Create {
         set.pairs(
             &mut self.meta,
             "meta",
-            "Metadata for the intention, as key=value. Can be repeated.",
+            "Metadata for the intention, in the form key=value. Can be repeated.",
         );
     }
 

@@ -17,8 +17,8 @@ impl Subcommand for Delete {
         synopsis: "Delete an intention",
         usage: &["[options] SRC DST", "[options] ID"],
         about: &[
-            "Delete an intention, identified by its source and destination or, if it has one, \
-             by its ID:",
+            "Delete an intention. Identify it by its source service (SRC) and destination \
+             service (DST). If the intention has an ID, you can specify the ID instead.",
             "$ consul intention delete web db",
             "$ consul intention delete peer:east/web db",
         ],

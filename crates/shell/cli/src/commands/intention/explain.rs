@@ -28,9 +28,11 @@ impl Subcommand for Explain {
         synopsis: "Explain why a connection is allowed or denied",
         usage: &["[options] SRC DST"],
         about: &[
-            "Show whether SRC may connect to DST, the intention or default policy that decides \
-             this, and any other matching intentions that have no effect. The exit code is 0 if \
-             allowed, 1 if denied, and 2 on error.",
+            "Explain why a connection from the source service SRC to the destination service DST \
+             is allowed or denied. The output shows the intention or default policy that \
+             determines the result, followed by any other matching intentions that were not \
+             applied. The exit code is 0 if the connection is allowed, 1 if it is denied, and 2 \
+             if an error occurs.",
             "$ consul intention explain web db",
             "$ consul intention explain peer:east/web db",
         ],

@@ -23,8 +23,8 @@ impl Subcommand for Get {
         synopsis: "Show an intention",
         usage: &["[options] SRC DST", "[options] ID"],
         about: &[
-            "Show an intention, identified by its source and destination or, if it has one, by \
-             its ID:",
+            "Show an intention. Identify it by its source service (SRC) and destination service \
+             (DST). If the intention has an ID, you can specify the ID instead.",
             "$ consul intention get web db",
         ],
     };

@@ -18,7 +18,7 @@ impl Subcommand for List {
         path: "intention list",
         synopsis: "List all intentions",
         usage: &[""],
-        about: &["List all intentions. Exits with code 2 if there are none."],
+        about: &["List all intentions. The exit code is 2 if no intentions exist."],
     };
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {

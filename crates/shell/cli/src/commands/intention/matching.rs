@@ -22,8 +22,9 @@ impl Subcommand for Match {
         synopsis: "List the intentions that match a service",
         usage: &["[options] SRC|DST"],
         about: &[
-            "List the intentions that match a service as the destination, or as the source with \
-             -source, in order of precedence:",
+            "List the intentions that apply to a service, in order of precedence. By default, \
+             the command lists intentions whose destination matches the service. Use -source to \
+             match on the source instead.",
             "$ consul intention match db",
             "$ consul intention match -source web",
         ],
@@ -33,11 +34,11 @@ impl Subcommand for Match {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
-        set.switch(&mut self.source, "source", "Match the service as the source of connections.");
+        set.switch(&mut self.source, "source", "List intentions whose source matches the service.");
         set.switch(
             &mut self.destination,
             "destination",
-            "Match the service as the destination of connections (default).",
+            "List intentions whose destination matches the service (default).",
         );
     }
 

@@ -20,8 +20,9 @@ impl Subcommand for Delete {
         synopsis: "Delete a key, or all keys with a prefix",
         usage: &["[options] KEY_OR_PREFIX"],
         about: &[
-            "Delete a key. With -recurse, the argument is a prefix, so that foo matches foo, \
-             food and foo/bar. Deleting a key that does not exist succeeds.",
+            "Delete a key. With -recurse, delete all keys that start with the given prefix. For \
+             example, the prefix foo matches the keys foo, food and foo/bar. The command \
+             succeeds even if the key does not exist.",
             "$ consul kv delete config/limit",
         ],
     };
@@ -29,7 +30,11 @@ impl Subcommand for Delete {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
-        self.cas.bind(set, "Delete the key only if its ModifyIndex equals -modify-index.");
+        self.cas.bind(
+            set,
+            "Use a check-and-set operation: delete the key only if its current ModifyIndex \
+             matches -modify-index.",
+        );
         set.switch(
             &mut self.recurse,
             "recurse",

@@ -22,8 +22,9 @@ impl Subcommand for Export {
         synopsis: "Export keys as JSON",
         usage: &["[KEY_OR_PREFIX]"],
         about: &[
-            "Print all keys with the given prefix, or the entire store, as JSON with \
-             base64-encoded values. Use `consul kv import` to load the output.",
+            "Export the key/value pairs under the given prefix as JSON, with base64-encoded \
+             values. If you omit the prefix, the entire KV store is exported. Use `consul kv \
+             import` to load the output.",
             "$ consul kv export config/ > config.json",
         ],
     };

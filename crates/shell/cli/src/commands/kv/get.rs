@@ -37,8 +37,9 @@ impl Subcommand for Get {
         synopsis: "Read a key, or all keys with a prefix",
         usage: &["[options] [KEY_OR_PREFIX]"],
         about: &[
-            "Print the value of a key, or fail if the key does not exist. With either of the \
-             flags -recurse and -keys, the argument is a prefix; omit it to match all keys.",
+            "Print the value of a key. The command fails if the key does not exist. With \
+             -recurse or -keys, the argument is treated as a key prefix, and you can omit it to \
+             match all keys.",
             "$ consul kv get config/limit",
             "$ consul kv get -recurse config/",
         ],
@@ -51,7 +52,8 @@ impl Subcommand for Get {
         set.switch(
             &mut self.detailed,
             "detailed",
-            "Also print each key's indexes, flags and session.",
+            "Also print each key's metadata: its indexes, its flags value, and the session that \
+             holds its lock.",
         );
         set.switch(
             &mut self.keys,
@@ -66,8 +68,8 @@ impl Subcommand for Get {
         set.string(
             &mut self.separator,
             "separator",
-            "With -keys, list names only up to the first occurrence of this separator after the \
-             prefix.",
+            "Separator that limits -keys to one level of the key hierarchy. Each key name is \
+             truncated after the first separator that follows the prefix. Default: /.",
         );
     }
 

@@ -56,8 +56,9 @@ impl Subcommand for Import {
         synopsis: "Import keys from JSON",
         usage: &["[DATA]"],
         about: &[
-            "Write all keys from the output of `consul kv export` or of `GET /v1/kv/?recurse`. \
-             DATA is the JSON itself, @FILE to read a file, or - to read standard input.",
+            "Import key/value pairs from JSON produced by `consul kv export` or by the `GET \
+             /v1/kv/?recurse` endpoint. DATA can be a JSON string, @FILE to read the JSON from a \
+             file, or - to read it from standard input.",
             "$ consul kv import @config.json",
         ],
     };

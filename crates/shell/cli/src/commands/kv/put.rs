@@ -38,8 +38,9 @@ impl Subcommand for Put {
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
         self.cas.bind(
             set,
-            "Write the key only if its ModifyIndex equals -modify-index. An index of 0 writes \
-             it only if it does not exist.",
+            "Use a check-and-set operation: write the key only if its current ModifyIndex \
+             matches -modify-index. If -modify-index is 0, the key is written only if it does \
+             not already exist.",
         );
         set.uint(
             &mut self.flags,
@@ -51,12 +52,13 @@ impl Subcommand for Put {
         set.switch(
             &mut self.acquire,
             "acquire",
-            "Acquire a lock on the key for -session while writing it.",
+            "Acquire a lock on the key as part of the write. Requires -session.",
         );
         set.switch(
             &mut self.release,
             "release",
-            "Release the lock that -session holds on the key.",
+            "Release the lock on the key. Requires -session, which must identify the session \
+             that holds the lock.",
         );
     }
 

@@ -38,19 +38,21 @@ pub(super) struct AwsFlags {
 
 impl AwsFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        let doc = "Log in with a signed AWS request instead of a bearer token file. Credentials come \
-             from the flags, the environment, a web identity, ~/.aws, or the container or \
-             instance role.";
+        let doc = "Log in with a signed AWS request instead of a bearer token file. AWS \
+            credentials are read from the -aws-* flags, environment variables, a web identity \
+            token, the shared files in ~/.aws, or the IAM role of the container or EC2 instance.";
         set.switch(&mut self.auto_bearer_token, "aws-auto-bearer-token", doc);
-        let doc = "Include the path and tags of the IAM role or user, for auth methods with \
-             EnableIAMEntityDetails. Requires the iam:GetRole or iam:GetUser permission.";
+        let doc = "Allow the auth method to look up the path and tags of the IAM role or user. Use \
+             this flag if the auth method has EnableIAMEntityDetails set. Requires the \
+             iam:GetRole or iam:GetUser permission.";
         set.switch(&mut self.include_entity, "aws-include-entity", doc);
-        let doc = "URL of the STS endpoint. Default: the regional endpoint.";
+        let doc = "URL of the AWS Security Token Service (STS) endpoint. Default: the regional \
+             endpoint.";
         set.string(&mut self.endpoint, "aws-sts-endpoint", doc);
         let doc = "AWS region. Environment: AWS_REGION.";
         set.string(&mut self.region, "aws-region", doc);
-        let doc =
-            "Server ID to sign into the request. Must match the auth method's ServerIDHeaderValue.";
+        let doc = "Value of the server ID header to include in the signed AWS request. Must match \
+            the auth method's ServerIDHeaderValue.";
         set.string(&mut self.server_id, "aws-server-id-header-value", doc);
         let doc = "AWS access key ID. Environment: AWS_ACCESS_KEY_ID.";
         set.string(&mut self.key_id, "aws-access-key-id", doc);

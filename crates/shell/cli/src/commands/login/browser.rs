@@ -35,7 +35,8 @@ type CallbackParams = BTreeMap<String, String>;
 
 impl BrowserFlags {
     pub(super) fn bind<'a>(&'a mut self, set: &mut FlagSet<'a>) {
-        let doc = "With -type=oidc, the local address that receives the provider's redirect.";
+        let doc = "Local address on which to listen for the OIDC provider's callback. Used with \
+             -type=oidc. Default: localhost:8550.";
         set.string(&mut self.address, "oidc-callback-listen-addr", doc);
     }
 

@@ -19,8 +19,8 @@ impl Subcommand for AutopilotGetConfig {
         synopsis: "Show the Autopilot configuration",
         usage: &["[options]"],
         about: &[
-            "Show the Autopilot configuration: the thresholds for server health, and whether \
-             failed servers are removed automatically.",
+            "Show the current Autopilot configuration, including the server health thresholds \
+             and whether failed servers are removed automatically.",
         ],
     };
 

@@ -32,8 +32,9 @@ impl Subcommand for AutopilotSetConfig {
         synopsis: "Update the Autopilot configuration",
         usage: &["[options]"],
         about: &[
-            "Update the thresholds for server health and the automatic removal of failed \
-             servers. Settings that are not given as flags keep their current values.",
+            "Update the Autopilot configuration, which controls the server health thresholds and \
+             the automatic removal of failed servers. Settings that you do not specify are \
+             unchanged.",
             "$ consul operator autopilot set-config -min-quorum=3",
         ],
     };
@@ -42,26 +43,27 @@ impl Subcommand for AutopilotSetConfig {
         self.http.bind(set, FlagGroups::SERVER);
         let cleanup = "Automatically remove failed servers when a new server joins.";
         set.optional_switch(&mut self.cleanup_dead_servers, "cleanup-dead-servers", cleanup);
-        let trailing =
-            "Maximum number of log entries by which a healthy server may trail the leader.";
+        let trailing = "Maximum number of Raft log entries by which a server may lag behind the \
+            leader. A server that exceeds this threshold is considered unhealthy.";
         set.optional_uint(&mut self.max_trailing_logs, "max-trailing-logs", trailing);
-        let quorum =
-            "Minimum number of servers. Autopilot does not remove failed servers below this count.";
+        let quorum = "Minimum number of servers in the cluster. Autopilot does not remove a \
+            failed server if that would leave fewer servers than this.";
         set.optional_uint(&mut self.min_quorum, "min-quorum", quorum);
-        let contact = "Maximum time that a healthy server may go without contact with the leader.";
+        let contact = "Maximum time since a server's last contact with the leader. A server that \
+            exceeds this threshold is considered unhealthy.";
         set.optional_duration(&mut self.last_contact_threshold, "last-contact-threshold", contact);
         let stable = "Minimum time that a new server must be healthy before it becomes a voter.";
         let name = "server-stabilization-time";
         set.optional_duration(&mut self.server_stabilization_time, name, stable);
-        let zone =
-            "Node metadata key that holds a server's redundancy zone. Consul Enterprise setting.";
+        let zone = "Node metadata key that holds a server's redundancy zone. This is a Consul \
+             Enterprise setting.";
         set.optional_string(&mut self.redundancy_zone_tag, "redundancy-zone-tag", "string", zone);
-        let migration = "Disable automatic migration to servers that run a newer version. Consul Enterprise \
-             setting.";
+        let migration = "Disable automatic migration to servers that run a newer version. This is \
+            a Consul Enterprise setting.";
         let name = "disable-upgrade-migration";
         set.optional_switch(&mut self.disable_upgrade_migration, name, migration);
-        let version = "Node metadata key that holds a server's version for upgrade migrations. Consul \
-             Enterprise setting.";
+        let version = "Node metadata key that holds a server's version for upgrade migrations. \
+            This is a Consul Enterprise setting.";
         set.optional_string(
             &mut self.upgrade_version_tag,
             "upgrade-version-tag",

@@ -46,8 +46,8 @@ impl Subcommand for RaftListPeers {
         synopsis: "List the Raft peers",
         usage: &["[options]"],
         about: &[
-            "List the servers in the Raft configuration, showing the leader, the voters, and \
-             how far each follower trails the leader.",
+            "List the servers in the Raft peer set. The output shows which server is the leader, \
+             which servers are voters, and how far each follower lags behind the leader.",
         ],
     };
 

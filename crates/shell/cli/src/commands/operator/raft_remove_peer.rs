@@ -21,8 +21,9 @@ impl Subcommand for RaftRemovePeer {
         synopsis: "Remove a server from the Raft configuration",
         usage: &["-id ID | -address IP:PORT"],
         about: &[
-            "Remove a permanently failed server that still counts toward the Raft quorum. If \
-             the server is still listed by `consul members`, use `consul force-leave` first.",
+            "Remove a server from the Raft peer set. Use this command when a server has failed \
+             permanently but still counts toward the quorum. If the server is still listed by \
+             `consul members`, use `consul force-leave` first.",
         ],
     };
 

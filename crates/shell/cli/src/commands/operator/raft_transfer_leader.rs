@@ -28,7 +28,8 @@ impl Subcommand for RaftTransferLeader {
         set.string(
             &mut self.id,
             "id",
-            "Raft ID of the server to become leader. By default, any eligible server is chosen.",
+            "Raft ID of the server to transfer leadership to. By default, any eligible server is \
+             chosen.",
         );
     }
 

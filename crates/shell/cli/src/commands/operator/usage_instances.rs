@@ -45,7 +45,7 @@ impl Subcommand for UsageInstances {
         synopsis: "Count nodes, services and service instances",
         usage: &["[options]"],
         about: &["Show the number of nodes, services and service instances. Billable instances \
-             exclude service mesh proxies, gateways and the servers themselves."],
+             exclude service mesh proxies, gateways and the Consul servers."],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Rejected;
 
@@ -53,7 +53,7 @@ impl Subcommand for UsageInstances {
         self.http.bind(set, FlagGroups::SERVER);
         set.switch(&mut self.billable, "billable", "Show only billable service instances.");
         set.switch(&mut self.connect, "connect", "Show only service mesh instances.");
-        let all = "Include all datacenters, not just the agent's.";
+        let all = "Show usage for all datacenters instead of only the agent's datacenter.";
         set.switch(&mut self.all_datacenters, "all-datacenters", all);
     }
 

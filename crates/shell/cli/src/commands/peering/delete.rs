@@ -19,9 +19,10 @@ impl Subcommand for Delete {
         synopsis: "Delete a peering and its imported data",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "Delete a peering. Data imported from the peer is removed in the background, \
-             followed by the peering itself. Until then, the peering can still be read and shows \
-             the time of deletion.",
+            "Delete a peering. The peering is first marked for deletion. The data imported from \
+             the peer is then removed in the background, and finally the peering itself is \
+             removed. Until this process completes, you can still read the peering, and its \
+             details include the time at which it was marked for deletion.",
             "$ consul peering delete -name cluster-02",
         ],
     };

@@ -28,9 +28,10 @@ impl Subcommand for Doctor {
         synopsis: "Diagnose peering problems and suggest fixes",
         usage: &["[options]"],
         about: &[
-            "Test the connection to each peer, check the exported and imported services, and \
-             print a one-line status for each peering. Unhealthy peerings are followed by the \
-             findings and by commands to fix them.",
+            "Diagnose problems with cluster peerings. The command tests the connection to each \
+             peer, checks the exported and imported services, and prints a one-line status for \
+             each peering. For each unhealthy peering, it also describes the problems found and \
+             suggests commands to fix them.",
             "$ consul peering doctor",
             "To show the full report for one peering, even if it is healthy:",
             "$ consul peering doctor -name cluster-01",
@@ -42,7 +43,11 @@ impl Subcommand for Doctor {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::CLIENT_PARTITION);
-        set.string(&mut self.name, "name", "Diagnose only this peering. Default: all peerings.");
+        set.string(
+            &mut self.name,
+            "name",
+            "Name of the peering to diagnose. Default: all peerings.",
+        );
         set.string(&mut self.format, "format", super::FORMAT_HELP);
     }
 

@@ -24,8 +24,8 @@ impl Subcommand for ExportedServices {
         synopsis: "List the services exported to a peer",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "List the services that this cluster exports to the given peer. Fails if the \
-             peering does not exist.",
+            "List the services that this cluster exports to the given peer. The command fails if \
+             the peering does not exist.",
             "$ consul peering exported-services -name cluster-02",
         ],
     };

@@ -27,9 +27,10 @@ impl Subcommand for GenerateToken {
         synopsis: "Generate a peering token",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "Generate a single-use token that another cluster passes to `consul peering \
-             establish` to peer with this one. Generating a new token for the same name \
-             invalidates any unused one, but does not affect an active connection.",
+            "Generate a single-use peering token. To complete the peering, pass the token to \
+             `consul peering establish` in the other cluster. Generating a new token for the \
+             same peer name invalidates any previous token that has not been used, but does not \
+             affect an active peering connection.",
             "$ consul peering generate-token -name cluster-02",
             "If the other cluster cannot reach the servers at their advertised addresses, \
              specify addresses that it can reach:",
@@ -45,9 +46,9 @@ impl Subcommand for GenerateToken {
         set.string(
             &mut self.external_addresses,
             "server-external-addresses",
-            "Comma-separated host:port addresses at which the other cluster can reach this \
-             cluster's servers, such as a load balancer. They replace the servers' own addresses \
-             in the token.",
+            "Comma-separated list of host:port addresses at which the other cluster can reach \
+             this cluster's servers, such as the address of a load balancer. The token contains \
+             these addresses instead of the servers' advertised addresses.",
         );
         set.string(&mut self.format, "format", super::FORMAT_HELP);
     }

@@ -29,7 +29,8 @@ impl Subcommand for List {
         usage: &["[options]"],
         about: &[
             "List this cluster's peerings with their state and the number of imported and \
-             exported services. Peerings that the ACL token cannot read are omitted.",
+             exported services. The list includes only the peerings that your ACL token has \
+             permission to read.",
             "$ consul peering list",
             "To list the peerings of all partitions:",
             "$ consul peering list -partition '*'",

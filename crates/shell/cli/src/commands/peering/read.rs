@@ -49,11 +49,11 @@ impl Subcommand for Read {
         synopsis: "Show the details of a peering",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "Show a peering's state, peer details and stream statistics. Fails if the peering \
-             does not exist.",
+            "Show the state of a peering, details of the peer cluster, and statistics for the \
+             replication stream. The command fails if the peering does not exist.",
             "$ consul peering read -name cluster-02",
-            "With -wait=synced, wait until each cluster has received everything that the other \
-             exports, and fail if that takes longer than -timeout:",
+            "With -wait=synced, the command waits until both clusters have received all of each \
+             other's exported services. It fails if this takes longer than -timeout:",
             "$ consul peering read -name cluster-02 -wait=synced -timeout=30s",
         ],
     };
@@ -65,12 +65,13 @@ impl Subcommand for Read {
         set.string(
             &mut self.wait,
             "wait",
-            "Condition to wait for before printing. The only supported value is synced.",
+            "Condition to wait for before showing the peering. The only supported value is \
+             synced.",
         );
         set.duration(
             &mut self.timeout,
             "timeout",
-            "Maximum time to wait with -wait. Default: 30s.",
+            "Maximum time to wait for the -wait condition. Default: 30s.",
         );
     }
 

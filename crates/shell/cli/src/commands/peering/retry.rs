@@ -19,8 +19,9 @@ impl Subcommand for Retry {
         synopsis: "Reconnect to a peer immediately",
         usage: &["[options] -name <peer name>"],
         about: &[
-            "Dial the peer immediately. After a failed connection the server backs off for up \
-             to 64 seconds before retrying; use this after a fix to skip the backoff.",
+            "Retry the connection to a peer immediately. After a connection attempt fails, the \
+             server normally waits up to 64 seconds before it tries again. Run this command \
+             after you fix the cause of the failure to reconnect without waiting.",
             "$ consul peering retry -name cluster-01",
             "If the connection still fails, the command prints the reason and exits with an \
              error.",

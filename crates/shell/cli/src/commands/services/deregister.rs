@@ -22,7 +22,7 @@ impl Subcommand for Deregister {
         usage: &["[options] [FILE...]"],
         about: &[
             "Deregister a service by ID, or all services defined in the given files. Run this \
-             against the agent on which the services were registered.",
+             command against the agent with which the services were registered.",
             "$ consul services deregister -id web-1",
             "$ consul services deregister web.hcl",
         ],

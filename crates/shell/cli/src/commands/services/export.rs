@@ -32,7 +32,7 @@ impl Subcommand for Export {
         usage: &["[options] -name <service name> -consumer-peers <other cluster name>"],
         about: &[
             "Make a service available to other clusters or partitions by adding it to the \
-             exported-services config entry. Existing exports are kept.",
+             exported-services config entry. Existing exports are not affected.",
             "$ consul services export -name=web -consumer-peers=cluster-02",
         ],
     };
@@ -268,7 +268,8 @@ mod tests {
 
     #[test]
     fn success_names_peers_and_partitions() {
-        let both = "Successfully exported service \"web\" to cluster peers \"a,b\" and to partitions \"p\"";
+        let both = "Successfully exported service \"web\" to cluster peers \"a,b\" and to \
+            partitions \"p\"";
         assert_eq!(export("web", "a,b", "p").success_message(), both);
         let partitions = "Successfully exported service \"web\" to partitions \"p\"";
         assert_eq!(export("web", "", "p").success_message(), partitions);

@@ -36,8 +36,9 @@ impl Subcommand for ExportedServices {
         synopsis: "List exported services",
         usage: &["[options]"],
         about: &[
-            "List the services that this cluster exports, and their consumers. Wildcards are \
-             expanded to the matching services.",
+            "List the services that this cluster exports, and the peers and partitions that each \
+             service is exported to. Wildcards in the exported-services config entry are \
+             expanded to the services that they match.",
             "$ consul services exported-services",
         ],
     };

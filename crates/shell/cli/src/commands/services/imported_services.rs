@@ -36,8 +36,8 @@ impl Subcommand for ImportedServices {
         synopsis: "List services imported from peers",
         usage: &["[options]"],
         about: &[
-            "List the services that this cluster imports, and the peer or partition that each \
-             comes from.",
+            "List the services that this cluster imports, and the peer or partition that exports \
+             each service.",
             "$ consul services imported-services",
         ],
     };

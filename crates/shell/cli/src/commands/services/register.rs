@@ -31,9 +31,10 @@ impl Subcommand for Register {
         synopsis: "Register services on the local agent",
         usage: &["[options] [FILE...]"],
         about: &[
-            "Register a service described by flags, or all services defined in the given files, \
-             on the local agent. The files use the agent's configuration format. If they define \
-             exactly one service, flags are merged into it; otherwise the flags are ignored.",
+            "Register services with the local agent. You can define a single service with flags, \
+             or pass one or more service definition files in the agent's configuration format. \
+             If the files define exactly one service, the flag values are merged into its \
+             definition. If they define several services, the service flags are ignored.",
             "$ consul services register -name web -port 8080",
             "$ consul services register web.hcl db.json",
         ],
@@ -55,17 +56,21 @@ impl Subcommand for Register {
             "socket",
             "Path of the Unix socket that the service listens on, instead of an address and port.",
         );
-        set.pairs(&mut self.meta, "meta", "Service metadata, as key=value. Can be repeated.");
+        set.pairs(
+            &mut self.meta,
+            "meta",
+            "Service metadata, in the form key=value. Can be repeated.",
+        );
         set.list(&mut self.tags, "tag", "Tag to add to the service. Can be repeated.");
         set.pairs(
             &mut self.tagged_addresses,
             "tagged-address",
-            "Additional tagged address, as name=host:port. Can be repeated.",
+            "Tagged address of the service, in the form name=host:port. Can be repeated.",
         );
         set.string(
             &mut self.kind,
             "kind",
-            "Kind of service, for proxies and gateways, such as mesh-gateway.",
+            "Kind of the service, such as mesh-gateway. Set this only for proxies and gateways.",
         );
     }
 

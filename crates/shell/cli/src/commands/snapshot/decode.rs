@@ -21,8 +21,8 @@ impl Subcommand for Decode {
         synopsis: "Print the contents of a snapshot as JSON",
         usage: &["FILE"],
         about: &[
-            "Print each record in a snapshot file as one line of JSON. Records that contain \
-             secrets are listed without their data.",
+            "Print each record in a snapshot file as one line of JSON. For records that contain \
+             secrets, the record's data is omitted.",
             "$ consul snapshot decode backup.snap | jq 'select(.Type == \"kv\")'",
         ],
     };

@@ -47,9 +47,10 @@ impl Subcommand for Inspect {
             "kvdetails",
             "Also show the space used by KV data, grouped by key prefix.",
         );
-        let doc = "With -kvdetails, the number of key segments to group by. Default: 2.";
+        let doc = "Number of key path segments by which to group KV data. Used with -kvdetails. \
+             Default: 2.";
         set.int(&mut self.depth, "kvdepth", doc);
-        let doc = "With -kvdetails, include only keys with this prefix.";
+        let doc = "Include only keys with this prefix in the KV breakdown. Used with -kvdetails.";
         set.string(&mut self.filter, "kvfilter", doc);
         set.string(&mut self.format, "format", "Output format: pretty (default) or json.");
     }

@@ -30,8 +30,9 @@ impl Subcommand for Restore {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::SERVER);
-        let doc = "Time to keep restored nodes whose agents have not joined this cluster, such as \
-             72h. Default: 24h.";
+        let doc = "Grace period for the agents of restored nodes to join this cluster, such as \
+            72h. Nodes whose agents have not joined by the end of this period are removed from \
+            the catalog. Default: 24h.";
         set.string(&mut self.node_grace, "node-grace", doc);
     }
 

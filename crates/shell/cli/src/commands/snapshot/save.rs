@@ -30,7 +30,8 @@ impl Subcommand for Save {
         about: &[
             "Save a point-in-time snapshot of the cluster state to a file that only its owner \
              can read. An existing file is replaced only after the new snapshot is complete and \
-             verified. A named pipe or device is written to directly.",
+             verified. If FILE is a named pipe or a device, the snapshot is written to it \
+             directly.",
             "$ consul snapshot save backup.snap",
             "With -stale, any server can provide the snapshot, even if the cluster has no \
              leader.",
@@ -40,8 +41,8 @@ impl Subcommand for Save {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::SERVER);
-        let doc = "Comma-separated agent attributes to append to the file name: version, dc, node, \
-             status.";
+        let doc = "Comma-separated list of agent attributes to append to the file name. Valid \
+            values are version, dc, node and status.";
         set.string(&mut self.append_filename, "append-filename", doc);
     }
 

@@ -21,10 +21,10 @@ pub(super) struct TenancyFlags {
 impl TenancyFlags {
     /// Registers the flags that apply to level `N`.
     pub(super) fn bind<'a, N: TenancyLevel>(&'a mut self, set: &mut FlagSet<'a>) {
-        set.string(&mut self.name, "name", "(Required) Name of the partition or namespace.");
-        set.string(&mut self.description, "description", "Human-readable description.");
+        set.string(&mut self.name, "name", N::NAME_HELP);
+        set.string(&mut self.description, "description", N::DESCRIPTION_HELP);
         if N::HAS_META {
-            let doc = "Metadata for the namespace, as key=value. Can be repeated.";
+            let doc = "Metadata for the namespace, in the form key=value. Can be repeated.";
             set.pairs(&mut self.meta, "meta", doc);
         }
         set.string(&mut self.format, "format", super::FORMAT_HELP);

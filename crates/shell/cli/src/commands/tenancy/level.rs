@@ -15,6 +15,10 @@ pub(crate) trait TenancyLevel: Default + 'static {
     const FLAG_GROUPS: FlagGroups;
     /// `true` if objects at this level have metadata.
     const HAS_META: bool;
+    /// Help text of the `-name` flag.
+    const NAME_HELP: &'static str;
+    /// Help text of the `-description` flag.
+    const DESCRIPTION_HELP: &'static str;
 
     /// Help page of the command group.
     const GROUP: HelpPage;
@@ -42,6 +46,8 @@ macro_rules! noun {
             const LIST_PATH: &'static str = concat!("/v1/", $word, "s");
             const FLAG_GROUPS: FlagGroups = $groups;
             const HAS_META: bool = $meta;
+            const NAME_HELP: &'static str = concat!("(Required) Name of the ", $word, ".");
+            const DESCRIPTION_HELP: &'static str = concat!("Description of the ", $word, ".");
 
             const GROUP: HelpPage = HelpPage {
                 path: $word,
@@ -61,7 +67,7 @@ macro_rules! noun {
                 about: &[concat!(
                     "Create a ",
                     $word,
-                    ". Fails if one with the same name already exists."
+                    ". The command fails if the name is already in use."
                 )],
             };
             const DELETE: HelpPage = HelpPage {
@@ -78,7 +84,11 @@ macro_rules! noun {
                 path: concat!($word, " list"),
                 synopsis: concat!("List all ", $word, "s"),
                 usage: &[""],
-                about: &[concat!("List the ", $word, "s that the ACL token is allowed to read.")],
+                about: &[concat!(
+                    "List the ",
+                    $word,
+                    "s that your ACL token has permission to read."
+                )],
             };
             const READ: HelpPage = HelpPage {
                 path: concat!($word, " read"),
@@ -91,9 +101,9 @@ macro_rules! noun {
                 synopsis: concat!("Update a ", $word),
                 usage: &[concat!("-name <", $word, " name> [options]")],
                 about: &[concat!(
-                    "Replace the description and other attributes of an existing ",
+                    "Update an existing ",
                     $word,
-                    "."
+                    ". The values that you specify replace its current attributes."
                 )],
             };
             const WRITE: HelpPage = HelpPage {
@@ -103,8 +113,8 @@ macro_rules! noun {
                 about: &[concat!(
                     "Create or update a ",
                     $word,
-                    " from its full definition. The argument is the path to an HCL or JSON \
-                     file, or - for standard input."
+                    " from a definition file. The argument is the path to an HCL or JSON file, \
+                     or - for standard input."
                 )],
             };
         }

@@ -29,7 +29,8 @@ impl<N: TenancyLevel> Subcommand for Update<N> {
             set.switch(
                 &mut self.merge_meta,
                 "merge-meta",
-                "Merge -meta into the existing metadata instead of replacing it.",
+                "Merge the -meta values into the namespace's existing metadata instead of \
+                 replacing it.",
             );
         }
     }

@@ -37,10 +37,10 @@ impl Subcommand for CaCreate {
         synopsis: "Create a CA for agent certificates",
         usage: &["[options]"],
         about: &[
-            "Create a certificate authority (CA) as two files in the current directory. \
-             Distribute the certificate, DOMAIN-agent-ca.pem, to agents and clients, and keep \
-             the private key, DOMAIN-agent-ca-key.pem, secret. Existing files are never \
-             overwritten.",
+            "Create a certificate authority (CA). The command writes the CA certificate to \
+             DOMAIN-agent-ca.pem and its private key to DOMAIN-agent-ca-key.pem in the current \
+             directory. Distribute the certificate to agents and clients, and keep the private \
+             key secret. Existing files are never overwritten.",
             "$ consul tls ca create",
         ],
     };
@@ -55,12 +55,14 @@ impl Subcommand for CaCreate {
         set.switch(
             &mut self.name_constraint,
             "name-constraint",
-            "Add name constraints that limit the CA to localhost, -domain, and any -additional-name-constraint.",
+            "Add X.509 name constraints, so that the CA can issue certificates only for \
+             localhost and for the domains specified by -domain and -additional-name-constraint.",
         );
         set.list(
             &mut self.additional_constraints,
             "additional-name-constraint",
-            "Additional domain to permit with -name-constraint. Can be repeated.",
+            "Additional DNS domain for which the CA may issue certificates. Used with \
+             -name-constraint. Can be repeated.",
         );
         set.string(
             &mut self.cluster_id,

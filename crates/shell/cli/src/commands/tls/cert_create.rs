@@ -17,8 +17,9 @@ use crate::subcommand::{Invocation, Subcommand};
 /// Maximum number of certificates with the same base name in a directory.
 const MAX_CERT_FILES: u32 = 10_000;
 
-const SERVER_CERT_WARNING: &str = "==> WARNING: anyone with a server certificate and its key can act as a server and read \
-     all\n    cluster state. Keep them on servers only, and protect them like the CA key.";
+const SERVER_CERT_WARNING: &str = "==> WARNING: anyone with a server certificate and its key can \
+    act as a server and read all\n    cluster state. Keep them on servers only, and protect them \
+    like the CA key.";
 
 pub(crate) struct CertCreate {
     ca: String,
@@ -58,12 +59,13 @@ impl Subcommand for CertCreate {
         synopsis: "Create a certificate for a server, client agent or the CLI",
         usage: &["-server|-client|-cli [options]"],
         about: &[
-            "Create a certificate and private key, signed by the CA from `consul tls ca \
-             create`. They are written to the current directory with the next free number, for \
-             example DATACENTER-server-DOMAIN-0.pem and DATACENTER-server-DOMAIN-0-key.pem.",
+            "Create a certificate and private key, using a CA that you created with `consul tls \
+             ca create`. Both files are written to the current directory. Their names include a \
+             sequence number so that existing files are not overwritten, for example \
+             DATACENTER-server-DOMAIN-0.pem and DATACENTER-server-DOMAIN-0-key.pem.",
             "$ consul tls cert create -server -additional-dnsname consul.example.com",
-            "Then reference the files in the agent's configuration:",
-            "$ tls { https { cert_file = \"…-0.pem\" key_file = \"…-0-key.pem\" } }",
+            "To use the certificate for the HTTPS API, set tls.https.cert_file and \
+             tls.https.key_file in the agent's configuration to the paths of the two files.",
         ],
     };
 
@@ -80,7 +82,8 @@ impl Subcommand for CertCreate {
         set.string(
             &mut self.node,
             "node",
-            "With -server, the node name to add as the DNS name NODE.server.DATACENTER.DOMAIN.",
+            "Node name of the server. Adds the DNS name NODE.server.DATACENTER.DOMAIN to the \
+             certificate. Used with -server.",
         );
         set.int(
             &mut self.days,
@@ -90,22 +93,24 @@ impl Subcommand for CertCreate {
         set.string(
             &mut self.datacenter,
             "dc",
-            "Datacenter to use in the certificate's names. Default: dc1.",
+            "Datacenter to use in the certificate's DNS names. Default: dc1.",
         );
         set.string(
             &mut self.domain,
             "domain",
-            "DNS domain to use in the certificate's names. Default: consul.",
+            "Consul domain to use in the certificate's DNS names. Default: consul.",
         );
         set.list(
             &mut self.dns_names,
             "additional-dnsname",
-            "DNS name to include in addition to localhost. Can be repeated.",
+            "DNS name to add to the certificate's subject alternative names, in addition to \
+             localhost. Can be repeated.",
         );
         set.list(
             &mut self.addresses,
             "additional-ipaddress",
-            "IP address to include in addition to 127.0.0.1. Can be repeated.",
+            "IP address to add to the certificate's subject alternative names, in addition to \
+             127.0.0.1. Can be repeated.",
         );
     }
 
