@@ -9,8 +9,8 @@ pub const USAGE: &str = "\
 usage: cargo xtask bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5] [--seconds=3] [--size=1]
        cargo xtask profile CASE NAME=PATH [--seconds=3]";
 
-/// Name that marks a binary on the command line as Envoy rather than `consul`. Envoy runs only the
-/// `calls` case.
+/// Reserved name that identifies a binary on the command line as Envoy rather than `consul`. Envoy
+/// runs only the `calls` case.
 pub const ENVOY_SUBJECT: &str = "envoy";
 
 /// Maximum `--seconds`, so that a typo cannot start a run that takes days.

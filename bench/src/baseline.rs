@@ -30,8 +30,8 @@ pub fn fixed_request(bytes: usize) -> Vec<u8> {
     encode_request("GET", &format!("/fixed/{bytes}"), "")
 }
 
-/// Returns a blocking request for a response of `bytes` bytes. The baseline server responds once it
-/// has woken its readers more than `seen` times. See [`wake_request`].
+/// Returns a blocking request for a response of `bytes` bytes. The baseline server responds once
+/// its wakeup count exceeds `seen`. See [`wake_request`].
 pub fn blocking_request(bytes: usize, seen: usize) -> Vec<u8> {
     encode_request("GET", &format!("/waiting/{bytes}/{seen}"), "")
 }

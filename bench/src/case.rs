@@ -1,4 +1,4 @@
-//! The benchmark cases, in execution order.
+//! The list of benchmark cases, in execution order.
 
 /// A benchmark case. Each case starts servers of one binary, applies load, verifies the results and
 /// stops the servers.

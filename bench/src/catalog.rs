@@ -11,8 +11,8 @@ use crate::server::Server;
 /// Number of concurrent clients used to populate a server.
 pub const CONCURRENCY: usize = 25;
 
-/// Returns the catalog registration for instance `number` of `service`. The instance has a passing
-/// check and runs on the node with the same number. `change` is stored in the service metadata.
+/// Returns the catalog registration for instance `number` of `service`, on node `number` and with a
+/// passing check. `change` is stored in the service metadata.
 pub fn registration_body(service: &str, number: usize, change: &str) -> String {
     let address = format!("10.0.{}.{}", number / 250, number % 250 + 1);
     json!({
@@ -103,7 +103,7 @@ pub async fn put_keys(
     max_duration(join_all((0..CONCURRENCY).map(put)).await)
 }
 
-/// Sends a write and returns its latency.
+/// Sends a write request and returns its latency.
 async fn timed_write(connection: &mut Connection, request: &[u8]) -> Result<Duration, String> {
     let start = Instant::now();
     connection.exchange_with_timeout(request).await?.ensure_success()?;

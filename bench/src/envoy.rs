@@ -1,4 +1,5 @@
-//! Static configurations and service certificates for two Envoys that act as a sidecar pair.
+//! Generates static configurations and service certificates for two Envoy proxies that act as a
+//! sidecar pair.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -59,7 +59,7 @@ impl Target {
     }
 }
 
-/// The directories and processes of a run. Both are cleaned up on drop.
+/// Benchmark harness. Owns the directories and processes of a run and cleans them up on drop.
 #[derive(Debug)]
 pub struct Harness {
     /// Duration of each load phase.
@@ -103,8 +103,8 @@ impl Harness {
         })
     }
 
-    /// Returns `true` if the load phases are too short for a meaningful measurement. The cases then
-    /// use small data sets and serve only as a smoke test.
+    /// Returns `true` if this run is a smoke test: the load phases are too short for meaningful
+    /// measurements, so the cases use small data sets.
     pub fn is_smoke_test(&self) -> bool {
         self.window < SMOKE_TEST_WINDOW
     }

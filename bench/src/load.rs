@@ -19,8 +19,8 @@ use tokio::task::JoinSet;
 
 use crate::statistics::percentile;
 
-/// The behavior of one load-generating client. It produces the requests for one connection and
-/// validates the responses.
+/// A load-generating client, which produces the requests for one connection and validates the
+/// responses.
 pub trait Job: Send + 'static {
     /// Returns the bytes of the next request.
     fn request(&mut self) -> &[u8];

@@ -1,8 +1,8 @@
-//! The metrics, in table order, and their performance goals.
+//! Metric definitions, in table order, and their performance goals.
 
 use crate::case::Case;
 
-/// A value that a case reports.
+/// Definition of a metric that a benchmark case reports.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Metric {
     pub case: Case,
@@ -33,17 +33,17 @@ impl Metric {
 pub enum Goal {
     /// No goal; the metric is informational.
     None,
-    /// At least this multiple of the other binary's value.
+    /// Met if the value is at least this factor times the other binary's value.
     AtLeast(f64),
-    /// At most this multiple of the other binary's value.
+    /// Met if the value is at most this factor times the other binary's value.
     AtMost(f64),
-    /// Met if the value is at least the first factor times the other binary's value. Also met if
-    /// the value is at least the second factor times the baseline server's value.
+    /// Met if the value is at least the first factor times the other binary's value, or at least
+    /// the second factor times the baseline server's.
     AtLeastOrNearBaseline(f64, f64),
-    /// Met if the value is at most the first factor times the other binary's value. Also met if the
-    /// value is at most the second factor times the baseline server's value.
+    /// Met if the value is at most the first factor times the other binary's value, or at most the
+    /// second factor times the baseline server's.
     AtMostOrNearBaseline(f64, f64),
-    /// At most this absolute value.
+    /// Met if the value is at most this absolute limit.
     AtMostAbsolute(f64),
 }
 
@@ -108,8 +108,8 @@ const fn metric(case: Case, id: &'static str, label: &'static str, goal: Goal) -
     Metric { case, id, label, goal }
 }
 
-/// Defines a metric whose value grows with `--size`. The goal is to be no higher than the other
-/// binary's value at any size.
+/// Defines a metric that scales with `--size`. Its goal is a value no higher than the other
+/// binary's at every size.
 const fn scaling_metric(case: Case, id: &'static str, label: &'static str) -> Metric {
     metric(case, id, label, Goal::AtMost(1.0))
 }

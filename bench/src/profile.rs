@@ -1,4 +1,4 @@
-//! `cargo xtask profile CASE`: CPU profile of the servers while a case runs.
+//! `cargo xtask profile CASE`: captures a CPU profile of the servers while a case runs.
 
 mod stacks;
 
@@ -13,7 +13,7 @@ use crate::arguments::BenchPlan;
 use crate::harness::{Harness, Target};
 use crate::{cases, rounds, sampler};
 
-/// Number of functions listed by self time.
+/// Maximum number of functions listed in the self-time ranking.
 const MAX_LISTED_FUNCTIONS: usize = 30;
 
 /// Runs the plan's case once and returns a report for each of its servers. Folded stacks are

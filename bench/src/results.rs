@@ -18,7 +18,7 @@ pub struct Results {
 }
 
 impl Results {
-    /// Creates empty results with one column for each binary named on the command line.
+    /// Creates empty results with one column for each binary, plus one for the baseline server.
     pub fn new(subjects: impl Iterator<Item = String>) -> Self {
         let columns = subjects.chain(std::iter::once("limit".to_owned())).collect();
         Self { columns, ..Self::default() }

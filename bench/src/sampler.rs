@@ -16,7 +16,7 @@ const SAMPLE_FREQUENCY_HZ: &str = "299";
 /// Value of `perf --call-graph`. It selects DWARF unwinding from 16 KiB stack copies, because
 /// release builds have no frame pointers.
 const CALL_GRAPH_MODE: &str = "dwarf,16384";
-/// Time allowed for perf to write its data.
+/// Timeout for `perf` to flush its output.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A profiler attached to one server.

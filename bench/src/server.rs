@@ -15,13 +15,13 @@ use crate::load::{Connection, encode_request};
 use crate::sampler::Sampler;
 use crate::usage;
 
-/// Interval between attempts at the first write.
+/// Retry interval while waiting for the first acknowledged write.
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
-/// Initial timeout of one attempt at the first write. A write that arrives before the election may
-/// be held for seconds afterwards, whereas a retry succeeds immediately.
+/// Initial per-attempt timeout for the first write. A write that arrives before the leader election
+/// may block for seconds after it, whereas a retry succeeds immediately.
 const INITIAL_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
-/// Criterion for an idle server: the observation period, and the fraction of one CPU core that the
-/// server must stay below during that period.
+/// Idle threshold, as (observation period, fraction of one CPU core). A server is idle if its usage
+/// stays below that fraction for the period.
 const IDLE_THRESHOLD: (Duration, f64) = (Duration::from_millis(250), 0.1);
 
 /// A successful response with its body parsed.
@@ -118,7 +118,7 @@ impl Server {
         reply.ensure_success()
     }
 
-    /// Sends a request that must return 200.
+    /// Sends a request and parses its JSON response. Any status other than 200 is an error.
     pub async fn request_json(
         &self,
         method: &str,

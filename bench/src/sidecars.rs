@@ -18,7 +18,7 @@ use crate::load::Connection;
 use crate::server::Server;
 use crate::usage;
 
-/// Interval between attempts at the first call.
+/// Retry interval while waiting for the first successful call.
 const RETRY_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A service and its sidecar pair. All are stopped on drop.

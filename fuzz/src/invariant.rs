@@ -1,7 +1,7 @@
 //! Invariants and input helpers shared by the targets.
 
-/// Number of bytes of fixed text allowed in any output. Each input byte may add up to
-/// `MAX_EXPANSION` further bytes, to allow for escaping.
+/// Constant term of the output size limit, in bytes. Each input byte raises the limit by
+/// `MAX_EXPANSION` bytes, to allow for escaping.
 const FIXED_OVERHEAD: usize = 1_024;
 const MAX_EXPANSION: usize = 16;
 

@@ -10,7 +10,7 @@ pub struct Target {
     pub name: &'static str,
     /// Entry point, which panics if the input violates an invariant.
     pub run: fn(&[u8]),
-    /// Number of mutations that the replay test tries.
+    /// Number of mutated inputs that the replay test runs.
     pub mutations: u32,
     /// Tokens that the mutator may insert.
     pub dictionary: &'static [&'static str],

@@ -7,7 +7,7 @@ pub mod go_duration;
 pub mod go_time;
 pub mod hcl;
 
-// Names, tokens, definitions.
+// Names, tokens and definitions.
 pub mod acl_rules;
 pub mod agent_definition;
 pub mod config_entry;

@@ -13,14 +13,13 @@ use rustix::time::{ClockId, clock_gettime};
 /// Length of the short inputs, in bytes. The long inputs are [`LENGTH_FACTOR`] times as long.
 const SHORT_INPUT_LEN: usize = 4 << 10;
 const LENGTH_FACTOR: usize = 8;
-/// Maximum ratio of the run time on a long input to the run time on a short input. A linear parser
-/// has a ratio of about [`LENGTH_FACTOR`], plus noise and cache effects. A quadratic parser has the
-/// square of that ratio.
+/// Maximum ratio of the run time on a long input to that on a short input. The ratio is about
+/// [`LENGTH_FACTOR`] for a linear parser, plus noise and cache effects, and its square for a
+/// quadratic parser.
 const MAX_SLOWDOWN: u32 = 20;
-/// Run time below which an input always passes, regardless of how the time grows with the input
-/// length.
+/// Run time below which an input is never reported as superlinear.
 const NEGLIGIBLE_TIME: Duration = Duration::from_millis(400);
-/// Number of measurements before an input counts as too slow.
+/// Maximum number of measurements before an input is reported as superlinear.
 const MAX_ATTEMPTS: u32 = 3;
 /// Number of corpus fragments tested per target. Override it with `FUZZ_PIECES=500 cargo test -p
 /// fuzz --test growth`.
@@ -37,10 +36,10 @@ fn measure_cpu_time(run: fn(&[u8]), input: &[u8]) -> Duration {
     now() - start
 }
 
-/// Returns a description of the timings if run time grows superlinearly from `short` to `long`,
-/// which must be [`LENGTH_FACTOR`] times as long.
+/// Detects superlinear growth in run time from `short` to `long`, and returns a description of the
+/// timings if found. `long` must be [`LENGTH_FACTOR`] times as long as `short`.
 fn detect_superlinear_growth(run: fn(&[u8]), short: &[u8], long: &[u8]) -> Option<String> {
-    // Noise only adds time, so one passing attempt is enough.
+    // Noise can only increase the measured time, so one passing attempt is enough.
     let mut text = None;
     for _ in 0..MAX_ATTEMPTS {
         let long_time = measure_cpu_time(run, long);
@@ -116,7 +115,7 @@ fn detects_quadratic_parser() {
     assert_eq!(detect_superlinear_growth(linear, &short, &long), None);
 }
 
-/// Builds a JSON body that contains the same key in `count` different letter-case spellings.
+/// Builds a JSON body that contains `count` case variants of the same key.
 fn key_case_variants(count: usize) -> Vec<u8> {
     let mut body = String::from("{");
     for number in 0..count {

@@ -23,8 +23,8 @@ use fuzz::{
 const MAX_CORPUS_BYTES: usize = 1_500_000;
 
 thread_local! {
-    /// `true` while this thread runs a fuzz target. The panic hook stays silent for such panics,
-    /// because the test reports them itself.
+    /// `true` while this thread runs a fuzz target. The panic hook then prints nothing, because the
+    /// test reports the panic itself.
     static IN_TARGET: Cell<bool> = const { Cell::new(false) };
 }
 

@@ -17,7 +17,7 @@ const MANAGEMENT_TOKEN: &str = "5b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9";
 /// Executable names of the browser, in search order.
 const BROWSERS: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "chrome"];
 
-/// The paths of Chromium and of the directory with the browser test scripts.
+/// Browser test runner, holding the paths of Chromium and the test script directory.
 #[derive(Debug, Clone)]
 pub struct Browser {
     chromium: PathBuf,

@@ -42,7 +42,8 @@ pub fn check<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Result<usiz
     Ok(scripts.len())
 }
 
-/// Returns the files to lint, sorted by language.
+/// Returns the scripts to lint with their languages, sorted by language. Skips the files in
+/// `EXEMPT_FILES`.
 fn select_scripts<'a>(files: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(Language, &'a str)> {
     let files = files.filter(|(path, _)| !EXEMPT_FILES.lines().any(|exempt| exempt == *path));
     let mut scripts: Vec<_> =

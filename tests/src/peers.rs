@@ -8,7 +8,7 @@ use crate::agent::{Agent, AgentSpec};
 use crate::poll::{self, WAIT_TIMEOUT};
 use crate::scratch::Scratch;
 
-/// A single-server cluster and the name under which it refers to its peer.
+/// A single-server cluster with the local name of its peering.
 #[derive(Debug)]
 pub struct Cluster {
     pub agent: Agent,

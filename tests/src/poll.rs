@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-/// Default timeout for operations that are quick on an idle machine. It is generous enough for a
-/// slow, busy machine and only elapses on failure.
+/// Default timeout for operations that are normally fast. It is long enough for a slow, busy
+/// machine, so it elapses only when a test fails.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -11,14 +11,14 @@ use crate::random::Random;
 /// take a port between allocation and use.
 const CANDIDATE_PORTS: Range<u16> = 12_000..31_000;
 
-/// Acceptable upper bounds for the port range. If the ephemeral range starts within these bounds,
-/// `CANDIDATE_PORTS` is cut off there and still contains enough ports.
+/// Valid upper bounds for the port range. `CANDIDATE_PORTS` is truncated at the start of the
+/// ephemeral range only if that start lies within these bounds, so that enough ports remain.
 const USABLE_RANGE_ENDS: Range<u16> = 14_000..CANDIDATE_PORTS.end;
 
 /// Ports reserved for the data directories of earlier releases (`tests/data/released`).
 pub const RELEASE_DATA_PORTS: Range<u16> = 23_100..23_300;
 
-/// Ports reserved because the peerings in the sample Consul snapshot archives dial them.
+/// Reserved ports that the peerings in the sample Consul snapshots dial.
 pub const ARCHIVE_PORTS: [u16; 2] = [30_405, 24_505];
 
 /// Ports that test agents advertise so that their responses match those recorded from Consul.
@@ -51,8 +51,8 @@ pub fn free_port() -> u16 {
     free_ports(1)[0]
 }
 
-/// Returns the part of `CANDIDATE_PORTS` below the system's ephemeral port range. Returns all of
-/// `CANDIDATE_PORTS` if too few ports would remain.
+/// Returns the subrange of `CANDIDATE_PORTS` below the system's ephemeral port range, or all of
+/// `CANDIDATE_PORTS` if that subrange is too small.
 fn range_below_ephemeral(ephemeral: &str) -> Range<u16> {
     let first_ephemeral = ephemeral
         .split_whitespace()

@@ -22,8 +22,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `command` in a process group of its own; standard output and error are appended to
-    /// `log`.
+    /// Spawns `command` in a new process group, appending its stdout and stderr to `log`.
     pub(crate) fn start(
         name: &str,
         mut command: Command,
@@ -75,7 +74,7 @@ impl Process {
         self.child.wait().map(drop)
     }
 
-    /// Waits for the process to exit, up to a timeout.
+    /// Waits up to `timeout` for the process to exit.
     pub fn wait(&mut self, timeout: Duration) -> Result<ExitStatus, String> {
         let outcome = poll::until(timeout, || self.exit_status().ok_or(()));
         outcome.map_err(|()| format!("{} is still running after {timeout:?}", self.name))

@@ -78,8 +78,8 @@ fn apt_command() -> Command {
     apt
 }
 
-/// An external executable. If the executable was unpacked from a Debian package, this also holds
-/// the directory of its shared libraries.
+/// An external executable, with its shared library directory if it was unpacked from a Debian
+/// package.
 #[derive(Debug, Clone)]
 pub(crate) struct Program {
     program: PathBuf,

@@ -53,7 +53,7 @@ impl Scratch {
         self.reaper().keep_dir()
     }
 
-    /// Preserves the directory and the processes after the run.
+    /// Keeps the directory and leaves the processes running after the run ends.
     pub fn keep_all(&self) -> io::Result<()> {
         self.reaper().keep_all()
     }

@@ -5,12 +5,12 @@ use std::process::Command;
 
 use product_tests::project::root;
 
-/// Benchmarks the named binaries and prints a table.
+/// Benchmarks the given binaries and prints a table of results.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     run_bench_package(&[], args)
 }
 
-/// Profiles one case on one binary.
+/// Profiles a single benchmark case against a single binary.
 pub(crate) fn profile(args: &[String]) -> Result<(), String> {
     run_bench_package(&["profile"], args)
 }

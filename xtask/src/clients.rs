@@ -1,4 +1,4 @@
-//! `cargo xtask clients`: tests with published Consul clients.
+//! `cargo xtask clients`: runs compatibility tests with published Consul clients.
 
 use product_tests::binary::{self, Build};
 use product_tests::clients::prepare;

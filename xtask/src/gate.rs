@@ -109,7 +109,7 @@ pub(crate) fn lint() -> Result<(), String> {
     })
 }
 
-/// Runs the checks that do not modify the sources.
+/// Runs the static checks, without modifying the sources.
 pub(crate) fn verify() -> Result<(), String> {
     check_sources()?;
     let docs = ["doc", "--workspace", "--no-deps"];

@@ -1,5 +1,5 @@
-//! `cargo xtask <command>`: the project's development tasks. They need Rust, a C compiler, git and,
-//! for the demo, curl; `browser` reports its own prerequisites.
+//! `cargo xtask <command>`: the project's development tasks. They require Rust, a C compiler and
+//! git. The demo also requires curl, and `browser` reports any additional prerequisites.
 #![allow(
     clippy::print_stdout,
     clippy::print_stderr,

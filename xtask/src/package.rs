@@ -65,7 +65,7 @@ fn parse_binary_argument(args: &[String]) -> Result<Option<PathBuf>, String> {
     }
 }
 
-/// Returns the manual page, which the binary itself prints.
+/// Generates the man page by running the binary.
 fn generate_manual(binary: &Path) -> Result<Vec<u8>, String> {
     let path = binary.canonicalize().map_err(|e| format!("{}: {e}", binary.display()))?;
     let output = Command::new(path).arg("-manual").output();

@@ -1,5 +1,5 @@
 //! `cargo xtask soak`: runs two peered clusters under churn and checks for resource growth and
-//! leaks. Ctrl-C prints the report so far.
+//! leaks. Ctrl-C stops the run and prints a partial report.
 
 use std::path::PathBuf;
 use std::sync::Arc;

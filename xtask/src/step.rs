@@ -10,7 +10,7 @@ pub(crate) fn print_heading(title: &str) {
     println!("\n== {title}");
 }
 
-/// Runs `work` under a heading and prints how long it took, also if it fails.
+/// Runs `work` under a heading and prints the elapsed time, even if it fails.
 pub(crate) fn run_timed<T>(
     title: &str,
     work: impl FnOnce() -> Result<T, String>,

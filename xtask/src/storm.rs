@@ -1,6 +1,6 @@
-//! `cargo xtask storm`: a crash loop. Kills a server with SIGKILL while it handles writes, and
-//! checks its first responses after the restart. Runs with a single server or with two peered
-//! servers.
+//! `cargo xtask storm`: the crash-loop test. Repeatedly kills a server with SIGKILL while it
+//! handles writes, and checks its first responses after each restart. Runs with a single server or
+//! with two peered servers.
 
 use product_tests::binary::{self, Build};
 use product_tests::random::Random;
@@ -18,9 +18,9 @@ struct Options {
     seed: Option<u64>,
 }
 
-/// Runs the crash loop. Fails on data loss or if peers do not converge. A long run also fails if it
-/// never took a snapshot or never killed a server during a full sync, because it then missed those
-/// cases.
+/// Runs the crash-loop test. Fails on data loss or if peers do not converge. A long run also fails
+/// for insufficient coverage if it never took a snapshot or never killed a server during a full
+/// sync.
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let options = parse(args)?;
     let seed = options.seed.unwrap_or_else(Random::fresh_seed);

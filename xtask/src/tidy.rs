@@ -1,5 +1,5 @@
-//! Project-specific lints. Each rule is a function from files to findings, with a test that shows
-//! it can fail.
+//! Project-specific lints. Each rule is a function that maps source files to findings, and has a
+//! test that triggers a violation.
 
 mod citations;
 mod comment_width;
@@ -32,7 +32,7 @@ use std::fmt;
 struct Finding {
     /// Path relative to the workspace root, followed by `:line` if known.
     location: String,
-    /// The problem and its fix.
+    /// Description of the problem and how to fix it.
     text: String,
 }
 

@@ -25,8 +25,8 @@ pub(super) async fn serve_connections(
     listener: TcpListener,
     log: Arc<CommitLog>,
 ) -> io::Result<()> {
-    // Counts how often readers have been woken. A blocked request completes when the count exceeds
-    // the value in its path.
+    // Number of wakeups so far. A blocked request completes once this exceeds the count in its
+    // path.
     let wakeups = Arc::new(watch::Sender::new(0_usize));
     let relay = Relay::default();
     loop {

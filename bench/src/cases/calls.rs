@@ -1,5 +1,5 @@
-//! Requests through a pair of sidecars: first 64 clients with small responses, then one client with
-//! large responses.
+//! Measures requests through a pair of sidecars: first 64 clients with small responses, then one
+//! client with large responses.
 
 use super::{Measurements, cpu_per_response, to_millis};
 use crate::baseline;

@@ -1,4 +1,4 @@
-//! A and SRV queries over UDP for a service with three instances.
+//! Measures A and SRV queries over UDP for a service with three instances.
 
 use super::{Measurements, cpu_per_response};
 use crate::catalog::{instance_port, register_instances};

@@ -1,5 +1,6 @@
-//! Cost of config entry operations at scale. Each unit of `--size` adds 100 services with one
-//! intention each, 50 exported service names, and 50 intention sources for one popular service.
+//! Measures the cost of config entry operations at scale. Each unit of `--size` adds 100 services
+//! with one intention each, 50 exported service names, and 50 intention sources for a single
+//! service.
 
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
@@ -14,7 +15,7 @@ use crate::server::Server;
 const DESTINATIONS: usize = 100;
 const EXPORTS: usize = 50;
 const SOURCES: usize = 50;
-/// Name of the one service that has many sources.
+/// Name of the destination service that has many intention sources.
 const POPULAR_SERVICE: &str = "popular";
 
 const DENIED: ExpectedBody = ExpectedBody::Exactly(r#"{"Allowed":false}"#);

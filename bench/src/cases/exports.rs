@@ -65,9 +65,9 @@ impl PeeredClusters {
         Ok(pair)
     }
 
-    /// Returns the median CPU time of the exporter and of the importer, in microseconds, for a
-    /// write after which the service has `instances` instances. Each measurement includes 250 ms of
-    /// idle time.
+    /// Measures a write that leaves the service with `instances` instances. Returns the median CPU
+    /// time of the exporter and of the importer, in microseconds. Each measurement includes 250 ms
+    /// of idle time.
     async fn measure_change_cost(
         &self,
         path: &str,
@@ -84,8 +84,8 @@ impl PeeredClusters {
                 .ensure_success()?;
             self.wait_until_idle().await?;
             let mut after = self.cpu_times()?;
-            // A server that is waiting for its disk also looks idle. If the change had not reached
-            // the importer yet, wait and read the CPU times again.
+            // A server blocked on disk I/O also appears idle. If the change has not reached the
+            // importer yet, wait and read the CPU times again.
             if !self.wait_for_instances(&name, instances).await? {
                 self.wait_until_idle().await?;
                 after = self.cpu_times()?;

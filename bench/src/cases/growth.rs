@@ -1,5 +1,5 @@
-//! Cost of single queries and writes with 1,000 instances per unit of `--size`, all exported to a
-//! peer.
+//! Measures the cost of individual queries and writes with 1,000 instances per unit of `--size`,
+//! all exported to a peer.
 
 use tokio::time::sleep;
 
@@ -14,7 +14,7 @@ use crate::load::encode_request;
 const SERVICES: usize = 50;
 const INSTANCES: usize = 20;
 
-/// The queries to measure, as a metric ID paired with the request path and expected response body.
+/// Queries to measure, as (metric ID, (request path, expected response body)).
 const QUERIES: [(&str, (&str, ExpectedBody)); 3] = [
     ("critical", ("/v1/health/state/critical", Exactly("[]"))),
     ("nodes", ("/v1/internal/ui/nodes", Containing("\"own-49-19\""))),

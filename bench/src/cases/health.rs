@@ -1,6 +1,6 @@
-//! 64 clients read the health of a service with 20 instances. They first request uncompressed
-//! responses and then gzip, as Go clients do. The first response and every 256th response are
-//! parsed. All other responses are checked only by length and index.
+//! Measures health reads: 64 clients read a service with 20 instances, first uncompressed and then
+//! with gzip, as Go clients do. The first response and every 256th are parsed; the rest are checked
+//! only by length and index.
 
 use std::io::{Read, Write};
 

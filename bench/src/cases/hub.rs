@@ -1,5 +1,5 @@
-//! Cost of adding an instance on a cluster that exports 2,000 services of five instances each to
-//! several peers. There is one peer per unit of `--size`, up to 50.
+//! Measures the cost of adding an instance to a cluster that exports 2,000 services of five
+//! instances each to several peers. There is one peer per unit of `--size`, up to 50.
 
 use std::time::Instant;
 
@@ -20,7 +20,7 @@ const SMOKE_TEST_SERVICES: usize = 10;
 const INSTANCES: usize = 5;
 /// Maximum number of peers. Each peer is a separate process that imports all instances.
 const MAX_PEERS: usize = 50;
-/// Health endpoint from which the peers read the service to which the benchmark adds instances.
+/// Health endpoint that the peers query for the service that gains instances.
 const HEALTH_PATH: &str = "/v1/health/service/service-0?peer=exporting";
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {

@@ -1,4 +1,4 @@
-//! Memory and CPU usage of an idle server.
+//! Measures the memory and CPU usage of an idle server.
 
 use super::Measurements;
 use crate::harness::{Harness, Target};

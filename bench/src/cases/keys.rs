@@ -1,5 +1,5 @@
-//! Cost of listing, memory and restart with many keys. Each unit of `--size` adds 10,000 keys of
-//! 100 bytes under one prefix, and 1,000 individually deleted keys.
+//! Measures key listing cost, memory usage and restart time with many keys. Each unit of `--size`
+//! adds 10,000 keys with 100-byte values under one prefix, and 1,000 individually deleted keys.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -17,7 +17,7 @@ const VALUE_BYTES: usize = 100;
 /// Number of keys in one transaction.
 const KEYS_PER_TXN: usize = 50;
 
-/// The queries to measure, as a metric ID paired with the request path and expected response body.
+/// Queries to measure, as (metric ID, (request path, expected response body)).
 const QUERIES: [(&str, (&str, ExpectedBody)); 2] = [
     ("deleted", ("/v1/kv/gone/?keys", Exactly(r#"["gone/but-one"]"#))),
     ("folders", ("/v1/kv/?keys&separator=/", Exactly(r#"["first","folder/","gone/"]"#))),
@@ -56,7 +56,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     }
 }
 
-/// Sets or deletes `keys` keys under a prefix.
+/// Applies the transaction `verb` (set or delete) to `keys` keys under `prefix`.
 async fn apply_to_keys(
     server: &Server,
     verb: &str,

@@ -1,5 +1,5 @@
-//! 64 clients write keys and then read them. Every write has a distinct value. Afterwards each
-//! client's last value must be stored, and the index must have grown by at least the number of
+//! Measures KV writes and reads: 64 clients write distinct values and then read them. Afterwards,
+//! each client's last value must be stored, and the index must have grown by at least the number of
 //! writes.
 
 use base64::Engine;

@@ -1,5 +1,5 @@
-//! Lock handover between two sessions: the time from the holder's release until the waiting session
-//! acquires the lock.
+//! Measures lock handover between two sessions: the time from the holder's release until the
+//! waiting session acquires the lock.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use crate::baseline;
 use crate::harness::{Harness, Target};
 use crate::load::{Connection, encode_request};
 
-/// Number of handovers. The median is reported.
+/// Number of lock handovers to measure. The median is reported.
 const HANDOVERS: usize = 21;
 /// Delay that gives the waiting session's query time to start blocking.
 const BLOCK_DELAY: Duration = Duration::from_millis(20);

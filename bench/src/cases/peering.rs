@@ -1,4 +1,4 @@
-//! Peers two clusters of the same binary and measures three times: until the peering is `ACTIVE` on
+//! Peers two clusters of the same binary and measures the time until the peering is `ACTIVE` on
 //! both sides, until all services are imported, and until a blocking query on the importer returns
 //! a change.
 
@@ -142,9 +142,9 @@ pub(super) async fn export_all_services_to(
     exporting.request_json("PUT", "/v1/config", &entry.to_string()).await.map(drop)
 }
 
-/// Returns the time from exporting the services until the importer serves all instances. The time
-/// includes polling, which is the same for every binary. Each service is read every few
-/// milliseconds until it has all its instances.
+/// Returns the time from exporting the services until the importer serves all their instances. Each
+/// service is polled every few milliseconds; this overhead is included and is the same for every
+/// binary.
 async fn measure_sync(
     exporting: &Server,
     importing: &Server,

@@ -1,5 +1,5 @@
-//! 2,000 blocking queries watch a service with 20 instances. After another instance is registered,
-//! every query must return 21 instances at a higher index.
+//! Measures the wakeup of 2,000 blocking queries that watch a service with 20 instances. After
+//! another instance is registered, every query must return 21 instances at a higher index.
 
 use std::time::Instant;
 

@@ -1,5 +1,5 @@
-//! 64 concurrent clients register instances in the catalog. Each client uses a separate service and
-//! node. Afterwards, every service must have as many instances as were acknowledged.
+//! Measures catalog registrations: 64 concurrent clients register instances, each with its own
+//! service and node. Afterwards, every service must have as many instances as were acknowledged.
 
 use serde_json::json;
 

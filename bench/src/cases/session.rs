@@ -1,5 +1,5 @@
-//! 64 clients alternately create and destroy a session. Afterwards exactly the undestroyed sessions
-//! must exist.
+//! Measures session operations: 64 clients each alternate between creating and destroying a
+//! session. Afterwards, exactly the sessions that were not destroyed must exist.
 
 use super::{Measurements, measure_load};
 use crate::catalog::expect_rows;

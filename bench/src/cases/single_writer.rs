@@ -1,4 +1,5 @@
-//! One client writes small values sequentially, so that writes cannot be batched.
+//! Measures a single client that writes small values sequentially, so that writes cannot be
+//! batched.
 
 use super::kv::{KvWriter, VALUE_BYTES};
 use super::{Measurements, measure_load};

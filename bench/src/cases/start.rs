@@ -1,4 +1,5 @@
-//! Time from process start to the first acknowledged write, with an empty data directory.
+//! Measures the time from process start to the first acknowledged write, with an empty data
+//! directory.
 
 use super::{Measurements, to_millis};
 use crate::harness::{Harness, Target};

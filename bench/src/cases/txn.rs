@@ -1,4 +1,5 @@
-//! 16 clients each write 64 keys per transaction. Afterwards all keys must exist.
+//! Measures KV transactions: 16 clients each write 64 keys per transaction. Afterwards, all keys
+//! must exist.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -12,8 +12,8 @@ use super::dns_query::DnsQuery;
 
 const MAX_DATAGRAM_BYTES: usize = 4096;
 
-/// Sends queries from `clients` sockets for `window`. With `echo`, each response must equal its
-/// query.
+/// Sends queries from `clients` sockets for `window`. If `echo` is `true`, each response must equal
+/// its query.
 pub async fn run_dns_load(
     port: u16,
     query: &DnsQuery,

@@ -5,8 +5,8 @@ use std::error::Error;
 const FILES: [&str; 5] =
     ["common.proto", "status.proto", "service.proto", "peering.proto", "peerstream.proto"];
 
-/// Messages that contain a secret. `Debug` is not derived for them, but implemented with redaction
-/// in `src/secrecy.rs`.
+/// Names of the messages that contain a secret. Their `Debug` is not derived; `src/secrecy.rs`
+/// implements it with redaction.
 const SECRET: [&str; 4] = [
     ".hashicorp.consul.internal.peerstream.ReplicationMessage.Open",
     ".hashicorp.consul.internal.peerstream.ExchangeSecretRequest",

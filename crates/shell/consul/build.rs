@@ -5,7 +5,8 @@ use std::process::Command;
 
 fn main() {
     let git_log_args = ["log", "-1", "--abbrev=8", "--format=%h %cd", "--date=format-local:%FT%TZ"];
-    // Sources unpacked inside an unrelated repository must not pick up its commit.
+    // Check that this file is tracked, so that sources unpacked inside an unrelated repository do
+    // not report that repository's commit.
     let commit =
         run_git(&["ls-files", "--error-unmatch", "build.rs"]).and_then(|_| run_git(&git_log_args));
     println!("cargo::rustc-env=BUILD_COMMIT={}", commit.unwrap_or_default());

@@ -32,7 +32,7 @@ pub const DICTIONARY: &[&str] = &[
     "\n",
 ];
 
-/// One flag of each supported type.
+/// Parsed flag values, with one flag of each supported type.
 #[derive(Debug, Default, PartialEq)]
 struct FlagValues {
     name: String,

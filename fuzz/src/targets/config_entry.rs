@@ -34,10 +34,11 @@ pub const DICTIONARY: &[&str] = &[
     "null",
 ];
 
-/// Checks that a valid entry round-trips through the Raft log and JSON, and that normalization is
-/// idempotent.
+/// Checks that a valid config entry round-trips through its Raft log encoding and through JSON, and
+/// that normalization is idempotent.
 ///
 /// # Panics
+///
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = invariant::as_utf8(data) else { return };

@@ -44,10 +44,11 @@ pub const DICTIONARY: &[&str] = &[
     "encrypt = \"",
 ];
 
-/// Checks that parse errors are one line each, with a position, and that building the configuration
-/// is deterministic.
+/// Checks that each parse error is a single line with a source position, and that building the
+/// configuration is deterministic.
 ///
 /// # Panics
+///
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = invariant::as_utf8(data) else { return };

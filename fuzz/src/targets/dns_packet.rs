@@ -54,7 +54,7 @@ pub const DICTIONARY: &[&str] = &[
 /// Maximum size of a UDP message without EDNS, in bytes (RFC 1035 section 4.2.1).
 const MAX_PLAIN_UDP_BYTES: usize = 512;
 
-/// The default DNS settings, and a variant with every relevant option set.
+/// The DNS configurations under test: the defaults, and one with every relevant option set.
 static SETTINGS: LazyLock<[Arc<DnsConfig>; 2]> = LazyLock::new(|| {
     let fragments = [
         "",

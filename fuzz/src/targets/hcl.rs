@@ -31,10 +31,11 @@ pub const DICTIONARY: &[&str] = &[
     "\r\n",
 ];
 
-/// Checks that a parsed value keeps its shape when reparsed from JSON, and that error positions lie
-/// within the input.
+/// Checks that a parsed value, once serialized to JSON, parses identically with the HCL parser and
+/// `serde_json`, and that error positions lie within the input.
 ///
 /// # Panics
+///
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some(text) = invariant::as_utf8(data) else { return };

@@ -57,8 +57,8 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// Asserts that `error` does not echo any long string value from `body`. To rule out coincidences,
-/// the body is parsed again with those strings masked. A string that also occurs in the second
+/// Asserts that `error` does not echo any long string value from `body`. To avoid false positives,
+/// the body is parsed again with those strings masked: a string that also occurs in the second
 /// error is part of the fixed message text.
 fn assert_no_leaked_strings(kind: BodyKind, body: &[u8], error: &str) {
     let Ok(value) = serde_json::from_slice::<Value>(body) else { return };

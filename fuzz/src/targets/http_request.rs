@@ -1,7 +1,8 @@
-//! Fuzzes complete HTTP requests against an in-memory agent (`http_api::HttpApi`), covering every
-//! endpoint without external side effects.
+//! Fuzzes complete HTTP requests against an in-memory agent (`http_api::HttpApi`). Covers every
+//! endpoint that has no external side effects.
 //!
-//! The input resembles HTTP: a line with method and path, headers, a blank line and a body.
+//! The input resembles HTTP: a line with the method and path, then headers, a blank line and a
+//! body.
 
 use std::{
     sync::{Mutex, PoisonError},
@@ -166,8 +167,8 @@ impl DevAgent {
         self.runtime.block_on(self.agent.shutdown());
     }
 
-    /// Returns the status, content type, redirect location and body. The body is empty for
-    /// streaming or compressed responses.
+    /// Sends `request` to the agent and returns the response's status, content type, redirect
+    /// location and body. The body is empty for streaming or compressed responses.
     fn send(&mut self, request: Request<Full<Bytes>>) -> (StatusCode, String, String, Bytes) {
         self.requests_served += 1;
         let response = self.runtime.block_on(async {

@@ -28,9 +28,10 @@ pub const DICTIONARY: &[&str] = &[
     "\"Weights\":{\"Passing\":1,\"Warning\":1}",
 ];
 
-/// Checks that a parsed file round-trips and that its file name cannot escape the directory.
+/// Checks that a parsed record round-trips and that its file name does not allow path traversal.
 ///
 /// # Panics
+///
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     for kind in RecordKind::ALL {

@@ -23,15 +23,16 @@ pub const DICTIONARY: &[&str] = super::grpc_message::DICTIONARY;
 /// Maximum number of bytes that a peering link may buffer for its peer.
 const MAX_BACKLOG_BYTES: usize = 256 << 20;
 
-/// Exclusive upper bound of the event tags that denote a received frame. A tag below this value is
-/// followed by a length-prefixed frame.
+/// Exclusive upper bound of the event tags that mean "receive a frame". Such a tag is followed by a
+/// length-prefixed frame.
 pub const FRAME_TAG_END: u8 = 200;
 
 /// Checks that no frame is sent after the stream ends, that buffering is bounded, that imports
-/// leave local catalog data unchanged, and that sent frames can be decoded. An odd first input byte
-/// selects the dialer role, and an even first byte selects the acceptor role.
+/// leave local catalog data unchanged, and that sent frames can be decoded. The first input byte
+/// selects the role: dialer if odd, acceptor if even.
 ///
 /// # Panics
+///
 /// Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
     let Some((first, events)) = data.split_first() else { return };
@@ -56,7 +57,7 @@ pub fn run(data: &[u8]) {
     invariant::assert_bounded("a rejection", text.len(), data);
 }
 
-/// One end of a peer stream, together with the state store into which it imports.
+/// Test driver for one end of a peer stream and the state store that receives its imports.
 struct Driver {
     link: Link,
     store: Store,
@@ -177,7 +178,7 @@ fn next_byte(input: &mut &[u8]) -> u8 {
     *next_byte
 }
 
-/// Builds a notification of changed exports. Each bit of `bits` selects one kind of change.
+/// Builds an `ExportsChanged` event in which each bit of `bits` selects one kind of change.
 fn exports_changed_from_bits(bits: u8) -> ExportsChanged {
     let bit = |number: u8| bits & 1 << number != 0;
     let names = [("web", 0), ("db", 1), ("nobody", 2)];

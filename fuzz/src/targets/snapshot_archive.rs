@@ -1,6 +1,6 @@
-//! Fuzzes Consul snapshot archives (`state::Archive`). The input is tried both as a whole archive
-//! and as the records within an archive. Without the second form, mutated records would fail the
-//! archive's checksums and never be decoded.
+//! Fuzzes Consul snapshot archives (`state::Archive`). Each input is parsed both as a whole archive
+//! and as an archive's record stream. The latter bypasses the checksums, which would otherwise
+//! reject mutated records before decoding.
 
 use state::{Archive, Restored, Store};
 

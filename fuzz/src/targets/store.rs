@@ -1,5 +1,5 @@
-//! State store fixture for the targets: a recorded store with rows in every table, plus some extra
-//! services.
+//! State store fixture for the fuzz targets: a store loaded from a recorded snapshot with rows in
+//! every table, plus some extra services.
 
 use std::sync::LazyLock;
 
@@ -14,7 +14,7 @@ use state::{
 const RECORDED_SNAPSHOT: &[u8] =
     include_bytes!("../../../crates/pure/state/tests/data/release-0.1/snapshot.msgpack");
 
-/// ID of the recorded peering for which this store is the acceptor.
+/// ID of the fixture's peering in which the local cluster is the acceptor.
 pub(super) const ACCEPTOR_PEERING_ID: &str = "1b7d6ac2-94b3-4a35-9b34-2a2b2ff9f0c1";
 /// Peer name of the peering identified by `ACCEPTOR_PEERING_ID`.
 pub(super) const PEER_NAME: &str = "beta";
@@ -65,7 +65,7 @@ static STORE: LazyLock<Store> = LazyLock::new(|| {
     store
 });
 
-/// Returns a copy of the fixture.
+/// Returns a copy of the fixture store.
 pub(super) fn store() -> Store {
     STORE.clone()
 }

@@ -43,7 +43,7 @@ impl StepContext<'_> {
     }
 }
 
-/// A kind of load that a worker generates.
+/// A workload: one kind of operation that a worker thread performs repeatedly.
 pub(super) trait Workload: Send {
     fn name(&self) -> &'static str;
 

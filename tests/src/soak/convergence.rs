@@ -8,8 +8,8 @@ use crate::agent::Agent;
 use crate::mirror;
 use crate::poll::{self, WAIT_TIMEOUT};
 
-/// Waits until each cluster has imported what the other exports and both report the peering as
-/// synced. Returns the time taken. The error shows the first difference.
+/// Waits until each cluster has imported the other's exports and both report the peering as synced,
+/// and returns the elapsed time. On timeout, the error contains the first difference.
 pub(super) fn wait_for_convergence(clusters: [(&Agent, &Side); 2]) -> Result<Duration, String> {
     let started = Instant::now();
     let [left, right] = clusters;

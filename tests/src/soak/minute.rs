@@ -6,14 +6,14 @@ use std::time::Duration;
 use super::sample::Sample;
 use super::tally::Counts;
 
-/// Measurements for one minute of churn, or for the final partial minute.
+/// Measurements for one minute of the soak test. The last interval may be shorter.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MinuteStats {
-    /// Time since the churn started.
+    /// Time from the start of the workloads to the end of this interval.
     pub end: Duration,
     /// Resource usage of each server.
     pub sides: [Sample; 2],
-    /// Number of operations performed since the previous row of the table.
+    /// Operation counts since the previous row of the table.
     pub counts: Counts,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::minute::{MinuteStats, TABLE_HEADER, to_mib};
 
-/// Duration of churn after which the baseline memory usage is measured.
+/// Warm-up period under load, after which the baseline memory usage is measured.
 const WARM_UP: Duration = Duration::from_secs(5 * 60);
 /// Minimum run length for enforcing the memory growth limit.
 const MIN_RUN_FOR_MEMORY_CHECK: Duration = Duration::from_secs(10 * 60);
@@ -18,22 +18,22 @@ const SIDE_NAMES: [&str; 2] = ["left", "right"];
 /// Resource usage of an idle server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct IdleUsage {
-    /// Open file descriptors.
+    /// Number of open file descriptors.
     pub open_files: u64,
-    /// Live runtime tasks.
+    /// Number of live Tokio tasks.
     pub tasks: u64,
 }
 
-/// Results of the checks after the churn.
+/// Results of the checks that run after the workloads stop.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FinalState {
-    /// Resource usage of each server after all data created by the workloads was removed.
+    /// Idle resource usage of each server after the workloads' data has been removed.
     pub idle: [IdleUsage; 2],
-    /// Summary of the open files of each server that leaked descriptors.
+    /// Summaries of open files, one for each server that leaked file descriptors.
     pub leaked_files: Vec<String>,
     /// Differences between one side's exports and the other's imports.
     pub differences: Vec<String>,
-    /// Acknowledged KV writes and deletions that were lost.
+    /// Descriptions of acknowledged KV writes and deletions that were lost.
     pub lost_writes: Vec<String>,
 }
 
@@ -41,13 +41,13 @@ pub struct FinalState {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     pub seed: u64,
-    /// One row per minute of churn.
+    /// Per-minute measurements taken while the workloads run.
     pub minutes: Vec<MinuteStats>,
-    /// Idle usage of each server before the churn.
+    /// Idle resource usage of each server before the workloads start.
     pub baseline: [IdleUsage; 2],
     /// Results of the final checks, or `None` if the run was interrupted.
     pub final_state: Option<FinalState>,
-    /// Occurrence counts of unexpected responses, by message.
+    /// Number of unexpected responses, by error message.
     pub errors: BTreeMap<String, u64>,
     /// Panic messages from the server logs.
     pub panics: Vec<String>,
@@ -56,7 +56,8 @@ pub struct Report {
 /// Outcome of one pass/fail criterion.
 struct Finding {
     text: String,
-    /// The pass/fail result, or `None` if the finding is only informational.
+    /// `Some(true)` if the criterion passed, `Some(false)` if it failed, or `None` if the finding
+    /// is only informational.
     passed: Option<bool>,
 }
 

@@ -1,4 +1,5 @@
-//! Drives a soak run: measures the idle servers, runs the churn, then measures them idle again.
+//! Runs the soak test: measures the idle servers, runs the workloads, then measures the idle
+//! servers again.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -28,8 +29,8 @@ struct ServerPair {
     scratch: Scratch,
 }
 
-/// Runs the soak test and writes each table row to `out` as it is measured. Returns an error only
-/// if the run could not complete. The returned report shows if the run passed.
+/// Runs the soak test, writing each table row to `out` as it is measured. Returns an error only if
+/// the run could not complete; failed checks are recorded in the report.
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let pair = ServerPair::start(settings)?;
     let mut report = Report { seed: settings.seed, ..Report::default() };
@@ -44,8 +45,8 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let workers = pool.finish()?;
     let before = sampled?;
     if let Some(last) = report.minutes.last_mut() {
-        // Count again now that the workers have stopped, to include operations that finished after
-        // the last sample. On a slow machine, all operations may finish that late.
+        // Update the counts after the workers stop, to include operations that finished after the
+        // last sample. On a slow machine, this may be all of them.
         last.counts = tally.counts().since(before);
     }
     report.errors = tally.errors();

@@ -14,10 +14,10 @@ pub struct Sample {
     pub resident: u64,
     /// Anonymous resident memory, in bytes.
     pub anonymous: u64,
-    /// Open file descriptors.
+    /// Number of open file descriptors.
     pub open_files: u64,
     pub threads: u64,
-    /// Live runtime tasks.
+    /// Number of live Tokio tasks.
     pub tasks: u64,
     /// Size of the Raft log, in bytes.
     pub log_bytes: u64,

@@ -1,5 +1,5 @@
-//! One of the soak test's two clusters. Each has a single server with DNS enabled, two peering
-//! names and a set of permanent services.
+//! One of the soak test's two clusters: a single server with DNS enabled, a permanent and a
+//! short-lived peering, and a set of permanent services.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,14 +12,14 @@ use crate::poll::{self, WAIT_TIMEOUT};
 use crate::scratch::Scratch;
 use crate::{http, ports};
 
-/// Number of permanent services, and of instances per service.
+/// Size of the permanent catalog, as (services, instances per service).
 pub(super) const BASE_SIZE: (u64, u64) = (20, 3);
 
 /// Parameters of a soak run.
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub binary: PathBuf,
-    /// Duration of the churn.
+    /// Time for which the workloads run.
     pub duration: Duration,
     /// Random seed for the workloads. The seed determines each worker's operations, but not how the
     /// workers interleave.
@@ -28,7 +28,7 @@ pub struct Settings {
     pub stop: StopSignal,
 }
 
-/// Ports and peering names through which workers access one cluster.
+/// Client handle for one of the two clusters, holding its ports and peering names.
 #[derive(Debug, Clone)]
 pub(super) struct Side {
     pub(super) node: &'static str,

@@ -10,13 +10,13 @@ const MAX_DISTINCT_ERRORS: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Counter {
-    /// Acknowledged writes.
+    /// An acknowledged write.
     Write,
-    /// Completed reads.
+    /// A completed read.
     Read,
-    /// Connections aborted or left half-open.
+    /// A connection that was aborted or left half-open.
     AbortedConnection,
-    /// Peerings created and deleted.
+    /// A peering that was created and then deleted.
     Peering,
 }
 
@@ -31,15 +31,15 @@ pub(super) struct Tally {
 /// Values of the operation and error counters at one point in time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Acknowledged writes.
+    /// Number of acknowledged writes.
     pub writes: u64,
-    /// Completed reads.
+    /// Number of completed reads.
     pub reads: u64,
-    /// Connections aborted or left half-open.
+    /// Number of connections aborted or left half-open.
     pub aborted_connections: u64,
-    /// Peerings created and deleted.
+    /// Number of peerings created and then deleted.
     pub peerings: u64,
-    /// Unexpected or missing responses.
+    /// Number of unexpected or missing responses.
     pub errors: u64,
 }
 

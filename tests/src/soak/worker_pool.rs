@@ -1,4 +1,4 @@
-//! Runs each workload on its own thread for the duration of the churn.
+//! Runs each workload on its own thread until the pool is stopped.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -18,11 +18,11 @@ const BAD_CLIENTS_PER_CLUSTER: u64 = 3;
 
 type Worker = Box<dyn Workload>;
 
-/// The running worker threads.
+/// A pool of threads that each run one workload.
 pub(super) struct WorkerPool {
     stop: StopSignal,
     threads: Vec<JoinHandle<Worker>>,
-    /// The KV workload of each cluster. These handles give access to the write ledgers after the
+    /// The KV workload of each cluster, retained so that its ledger can be checked after the
     /// workers stop.
     pub(super) keys: Vec<KvWorkload>,
 }

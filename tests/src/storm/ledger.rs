@@ -1,12 +1,12 @@
-//! Tracks the writes to each key, service or node: the last acknowledged write and any later writes
-//! that were not acknowledged.
+//! Records the last acknowledged write and any later unacknowledged writes for each key, service or
+//! node.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::view::View;
 
-/// Kind of object that a name in the ledger identifies. Each object is modified by only one writer.
+/// Kind of object that a ledger entry refers to. Each object is modified by only one writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Table {
     /// KV entries, by key.
@@ -15,18 +15,19 @@ pub enum Table {
     Services,
     /// Catalog-only nodes with one service each, by node name.
     Nodes,
-    /// Instances of many services on catalog-only nodes, by instance ID.
+    /// Instances of the exported services, registered on catalog-only nodes, by instance ID.
     ExportedInstances,
 }
 
-/// The value of a key, service or node, identified by the write that produced it.
+/// The content of a key, service or node, identified by the sequence number of the write that
+/// produced it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Content {
     #[default]
     Absent,
     /// The value of the write with this sequence number.
     Write(u64),
-    /// A value that no writer produced.
+    /// A corrupt value that matches no write.
     Corrupt,
 }
 
@@ -79,7 +80,7 @@ impl Ledger {
         })
     }
 
-    /// Returns a name in `table` that has an unacknowledged write.
+    /// Returns the name of an entry in `table` that has an unacknowledged write, if any.
     pub(super) fn find_in_flight(&self, table: Table) -> Option<&str> {
         let mut records = self.0.iter().filter(|((entry_table, _), _)| *entry_table == table);
         records.find(|(_, record)| !record.in_flight.is_empty()).map(|((_, name), _)| name.as_str())
@@ -126,7 +127,8 @@ impl fmt::Display for Loss {
     }
 }
 
-/// Returns every entry of `view` whose value is not allowed by the writers' ledgers.
+/// Returns the losses in `view`: entries whose value matches neither the last acknowledged write
+/// nor an in-flight write in `ledgers`.
 pub fn find_losses(ledgers: &[&Ledger], view: &View) -> Vec<Loss> {
     let absent = Record::default();
     let mut records: BTreeMap<&str, &Record> =

@@ -7,8 +7,8 @@ use crate::mirror;
 use crate::peers::exported_services_entry;
 use crate::poll::{self, WAIT_TIMEOUT};
 
-/// Names of the two servers. Each name is both a node name and a peer name. The first server
-/// exports most of the services.
+/// Names of the two servers, used as both node names and peer names. The first server exports most
+/// of the services.
 pub(super) const SERVER_NAMES: [&str; 2] = ["alpha", "beta"];
 
 /// Both servers, in the order of [`SERVER_NAMES`].
@@ -84,8 +84,8 @@ impl ServerPair<'_> {
         Ok(response.header("X-Consul-Peer-Freshness") == Some("verified"))
     }
 
-    /// Waits until each side's imports match the other's services. The error shows the first
-    /// difference and the peering status.
+    /// Waits until each server has imported the other's services. On timeout, the error contains
+    /// the first difference and the peering status.
     pub(super) fn wait_for_convergence(&self) -> Result<(), String> {
         poll::until(WAIT_TIMEOUT, || self.check_converged()).map_err(|error| {
             let describe = |side: usize| match self.0[side].request("GET", &peering_path(side), "")

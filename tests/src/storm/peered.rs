@@ -19,15 +19,14 @@ use crate::scratch::{Scratch, dir_size};
 
 /// Default number of exported services. Each service has five instances.
 pub const DEFAULT_SERVICE_COUNT: u64 = 200;
-/// Number of writers on the exporter and on the importer.
+/// Number of writers for the exporter and the importer, respectively.
 const WRITER_COUNTS: [u64; 2] = [8, 2];
-/// Ratio of the number of services that the main exporter exports to the number that the other
-/// server exports.
+/// Ratio of the first server's exported service count to the second server's.
 const EXPORT_RATIO: u64 = 10;
 /// Number of rounds between progress lines.
 const PROGRESS_INTERVAL: u32 = 10;
-/// Maximum number of acknowledged writes in a round. At this count the kill happens even if the
-/// importer has not yet imported the planned number of services.
+/// Maximum number of acknowledged writes per round. Reaching it triggers the kill even if the
+/// target number of imported services has not been reached.
 const MAX_WRITES_BEFORE_KILL: u64 = 2_000;
 
 /// State of the peered crash test between rounds. A server killed in one round stays stopped until
@@ -42,7 +41,7 @@ pub struct PeeredStorm {
     syncs: SyncStats,
     /// Names of the services each side exports.
     exports: [Vec<String>; 2],
-    /// `true` while neither side has deleted the peering.
+    /// `true` if the peering exists on both sides.
     connected: bool,
 }
 
@@ -56,8 +55,8 @@ enum SyncTrigger {
     Reexport { immediately: bool },
     /// The peering is deleted on both sides and re-established.
     RecreatePeering,
-    /// One server deletes the peering and starts removing its imports. This variant does not start
-    /// a sync.
+    /// One server deletes the peering and starts removing its imports. Unlike the other triggers,
+    /// this does not start a sync.
     DeletePeering,
 }
 
@@ -65,9 +64,9 @@ enum SyncTrigger {
 #[derive(Debug, Clone, Copy)]
 struct RoundPlan {
     trigger: SyncTrigger,
-    /// `true` if the round waits for convergence before triggering the sync.
+    /// `true` if the round waits for the servers to converge before it triggers the sync.
     converge_first: bool,
-    /// Server to kill: 0 for the exporter, 1 for the importer, 2 for both.
+    /// Servers to kill: 0 for the exporter, 1 for the importer, 2 for both.
     victims: usize,
     /// Number of acknowledged writes that triggers the kill.
     kill_after_writes: u64,
@@ -210,12 +209,12 @@ impl PeeredStorm {
         }
     }
 
-    /// Checks once that the servers have converged. The error describes the first difference.
+    /// Checks for convergence once, without waiting. The error describes the first difference.
     pub fn check_converged(&self) -> Result<(), String> {
         self.pair()?.check_converged()
     }
 
-    /// Returns the first server, if it is running.
+    /// Returns the exporter (the first server), if it is running.
     pub fn exporter(&self) -> Option<&Agent> {
         self.agents[0].as_ref()
     }

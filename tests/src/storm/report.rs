@@ -1,4 +1,4 @@
-//! Results of a crash-recovery run.
+//! Report of a crash-recovery test run.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,13 +11,13 @@ use super::write::WriteKind;
 use super::writer::Writer;
 use crate::scratch::Scratch;
 
-/// Minimum run length, in rounds, at which a run is required to include a snapshot and, if peered,
-/// a kill during a full sync.
+/// Minimum number of rounds at which a run must include a snapshot and, if peered, a kill during a
+/// full sync.
 const MIN_ROUNDS_FOR_COVERAGE: u32 = 50;
 /// Maximum number of losses printed per round.
 const MAX_PRINTED_LOSSES: usize = 50;
 
-/// Statistics of one run.
+/// Report of one crash test run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     pub seed: u64,
@@ -31,7 +31,8 @@ pub struct Report {
     /// Number of keys, services and nodes that lost an acknowledged write or held a value that was
     /// never written.
     pub lost: u64,
-    /// Number of restarts after which the first responses showed a lost write.
+    /// Number of restarts after which an acknowledged write was missing from the agent's first
+    /// responses.
     pub restarts_with_losses: u32,
     /// Number of rounds in which the set of snapshots on disk changed.
     pub snapshot_rounds: u32,
@@ -49,8 +50,9 @@ impl Report {
         self.acknowledged.values().sum()
     }
 
-    /// Fails if a write was lost or the peers diverged. A long run also fails if it wrote no
-    /// snapshot or, when peered, never killed a server during a full sync.
+    /// Returns an error if a write was lost or the peers diverged. A run of at least
+    /// `MIN_ROUNDS_FOR_COVERAGE` rounds also fails if it wrote no snapshot or, when peered, never
+    /// killed a server during a full sync.
     pub fn verdict(&self) -> Result<(), String> {
         let Self { seed, rounds, lost, .. } = self;
         if *lost > 0 {
@@ -113,7 +115,7 @@ impl Report {
         }
     }
 
-    /// Updates the snapshot counters from each side's state before and after a round.
+    /// Updates the snapshot counters by comparing each server's snapshots before and after a round.
     pub(super) fn record_snapshots<const N: usize>(&mut self, sides: [(Snapshots, Snapshots); N]) {
         let changed = sides.iter().any(|(before, after)| before.complete != after.complete);
         self.snapshot_rounds += u32::from(changed);

@@ -38,7 +38,7 @@ pub struct Storm {
     report: Report,
 }
 
-/// Condition that triggers a round's kill.
+/// Point in a round at which the agent is killed.
 #[derive(Debug, Clone, Copy)]
 struct KillPoint {
     /// Number of acknowledged writes that triggers the kill.
@@ -55,8 +55,8 @@ impl KillPoint {
     }
 }
 
-/// Runs all rounds and a final verification, writing progress and lost writes to `out`. Returns an
-/// error only if the run could not complete. Lost writes are counted in the report.
+/// Runs all rounds and a final verification, logging progress and lost writes to `out`. Returns an
+/// error only if the run could not complete; lost writes are counted in the report.
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     let mut storm = Storm::new(settings)?;
     for round in 1..=settings.rounds {
@@ -105,7 +105,7 @@ impl Storm {
         Ok(())
     }
 
-    /// Starts the agent, verifies its first responses and kills it.
+    /// Starts the agent, checks its first responses for lost writes, and kills it.
     pub fn verify(&mut self, out: &mut dyn Write) -> Result<(), String> {
         self.start_and_verify(out).map(drop)
     }

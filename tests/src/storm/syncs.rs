@@ -1,16 +1,16 @@
-//! Statistics of a peered crash test: the phase of the sync in which each kill happened, and how
-//! often the servers converged.
+//! Statistics of a peered crash test: kills by sync phase, and the number of times the servers
+//! converged.
 
 use std::time::Duration;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SyncStats {
-    /// Number of rounds that killed the exporter, the importer, and both servers, in that order.
+    /// Number of kills of the exporter, the importer, and both servers, in that order.
     pub kills: [u32; 3],
     /// Number of kills that happened while the importer had only some of the services.
     pub partial_import: u32,
-    /// Number of kills that happened after a restarted server had received data from its peer, but
-    /// before it had verified that the data was current.
+    /// Number of kills during a resync: after a restarted server had received data from its peer,
+    /// but before it had verified that the data was current.
     pub resync: u32,
     /// Number of kills that happened after one server had deleted the peering.
     pub deletions: u32,

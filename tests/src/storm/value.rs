@@ -10,7 +10,8 @@ pub(super) const MAX_VALUE_LEN: u64 = 60_000;
 /// this prefix.
 const SEQUENCE_PREFIX_LEN: usize = 10;
 
-/// Returns the value for write `number`: `SEQUENCE_PREFIX_LEN` to `MAX_VALUE_LEN` bytes of text.
+/// Generates the value for write `number`, between `SEQUENCE_PREFIX_LEN` and `MAX_VALUE_LEN` bytes
+/// of text.
 pub(super) fn for_write(number: u64) -> String {
     let mut random = Random::seeded(number);
     let limit =

@@ -17,7 +17,7 @@ use crate::{http, log};
 
 /// Service name of all instances registered with the agent under test.
 pub(super) const LOCAL_SERVICE: &str = "storm-local";
-/// Service name of the instances on catalog-only nodes.
+/// Name of the service whose instances are registered on external (catalog-only) nodes.
 pub(super) const EXTERNAL_SERVICE: &str = "storm-foreign";
 /// Name prefix of the exported services.
 pub(super) const EXPORTED_SERVICE_PREFIX: &str = "storm-shared-";
@@ -30,10 +30,10 @@ const LOCAL_HEALTH_PATH: &str = "/v1/health/service/storm-local";
 const EXTERNAL_HEALTH_PATH: &str = "/v1/health/service/storm-foreign";
 const CATALOG_PATH: &str = "/v1/catalog/services";
 
-/// The entries of one kind (keys, services, nodes or instances) found in one response.
+/// A view of one table (keys, services, nodes or instances), parsed from a single response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
-    /// Request path.
+    /// Path of the request that produced this view.
     pub source: &'static str,
     pub table: Table,
     /// Stored value of each key, service or node. A name that is not in the map was absent from the
@@ -46,8 +46,8 @@ impl View {
         self.contents.get(name).copied().unwrap_or_default()
     }
 
-    /// Returns `true` if this response shows the final outcome of unacknowledged writes. Views of
-    /// agent services do not, because anti-entropy may still change the catalog.
+    /// Returns `true` if this view shows the final outcome of unacknowledged writes. This is not
+    /// the case for agent services, which anti-entropy may still sync to the catalog.
     pub(super) fn is_definitive(&self) -> bool {
         matches!(
             (self.source, self.table),
@@ -172,8 +172,8 @@ fn parse_instances(response: &Value) -> Option<BTreeMap<String, Content>> {
     response.as_array()?.iter().map(row).collect()
 }
 
-/// Extracts the stored values from the catalog's service list. The list contains only service names
-/// and tags, so each instance carries its write's sequence number in a `name=number` tag.
+/// Extracts each instance's write sequence number from the catalog's service list. The list
+/// contains only service names and tags, so the number is stored in a `name=number` tag.
 fn parse_tags(
     response: &Value,
     matches_name: impl Fn(&str) -> bool,

@@ -28,7 +28,7 @@ pub(super) struct Writer {
     /// Sequence number of the latest write.
     last_write: u64,
     pub(super) ledger: Ledger,
-    /// Acknowledged writes by kind.
+    /// Number of acknowledged writes, by kind.
     pub(super) acknowledged: BTreeMap<WriteKind, u64>,
     pub(super) rejected: u64,
     pub(super) first_rejection: Option<String>,
@@ -106,8 +106,8 @@ impl Writer {
     fn next_write(&mut self) -> WriteRequest {
         self.last_write += 1;
         let last_write = self.last_write;
-        // Re-register services with an unacknowledged write first, so that no service's state stays
-        // unknown for more than one round.
+        // First re-register any service that has an unacknowledged write, so that its state is
+        // unknown for at most one round.
         if let Some(name) = self.ledger.find_in_flight(Table::Services).map(str::to_owned) {
             return WriteRequest::register(name, last_write);
         }
@@ -163,7 +163,7 @@ impl Writer {
         format!("storm-{kind}-{}-{}", self.number, self.random.below(count))
     }
 
-    /// Returns a name that is written only once and must survive all later rounds.
+    /// Returns a unique name. It is written only once, so its value must survive all later rounds.
     fn unique_name(&self, kind: &str) -> String {
         format!("storm-{kind}-{}-once-{}", self.number, self.last_write)
     }

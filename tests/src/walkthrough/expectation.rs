@@ -27,8 +27,8 @@ use super::shell::Output;
 /// All expectations for one command.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Expectation {
-    /// Time for which the command is retried until it meets the expectations. With `None`, the
-    /// command runs only once.
+    /// Maximum time to retry the command until it meets the expectations, or `None` to run it only
+    /// once.
     pub(super) retry_timeout: Option<Duration>,
     exit_code: i32,
     conditions: Vec<Condition>,
@@ -36,8 +36,8 @@ pub(super) struct Expectation {
 
 #[derive(Debug, Clone, PartialEq)]
 enum Condition {
-    /// The output shown in the walkthrough document. It is matched against stdout, or against
-    /// stderr if stdout is blank.
+    /// The output must match the output shown in the walkthrough document. It is read from stdout,
+    /// or from stderr if stdout is blank.
     DocumentedOutput(String),
     Contains(String),
     Lacks(String),

@@ -24,8 +24,8 @@ fn normalized_lines(text: &str) -> Vec<String> {
     text.lines().map(collapse_whitespace).filter(|line| !line.is_empty()).collect()
 }
 
-/// Matches `items` against a pattern with wildcards. On a mismatch only the most recent wildcard is
-/// extended, since backtracking further cannot find a new match.
+/// Returns `true` if `items` matches a pattern with wildcards. On a mismatch, backtracks only to
+/// the most recent wildcard, because earlier ones cannot produce a new match.
 fn wildcard_match<P, I>(
     pattern: &[P],
     items: &[I],

@@ -56,7 +56,7 @@ pub(super) enum Action {
 /// The label and directives found in the text before a code block.
 #[derive(Debug, Default)]
 struct Preamble {
-    /// The last non-blank line of text.
+    /// The last non-blank line before the code block.
     label: String,
     skipped: bool,
 }

@@ -42,7 +42,7 @@ pub struct Failure {
     /// Heading of the section that failed. Empty if the run failed before the first section.
     pub section: String,
     pub reason: String,
-    /// Preserved log directory. The caller is responsible for removing it.
+    /// Path of the preserved log directory, which the caller must remove.
     pub logs: Option<PathBuf>,
 }
 
@@ -235,7 +235,7 @@ impl<'a> Runner<'a> {
     }
 }
 
-/// Creates a directory containing `consul` and `serve-http`.
+/// Creates a directory with a `consul` symlink and a `serve-http` wrapper script.
 fn create_bin_dir(dir: &Path, settings: &Settings) -> std::io::Result<()> {
     std::fs::create_dir(dir)?;
     symlink(&settings.consul, dir.join("consul"))?;

@@ -1,5 +1,5 @@
-//! Conditions that the replay waits for before certain steps. At the same steps, the script that
-//! recorded Consul waited for the other cluster to catch up.
+//! Conditions that the replay waits for before certain steps. They mirror the points at which the
+//! recording script waited for the other cluster to catch up.
 
 use product_tests::poll::{self, WAIT_TIMEOUT};
 
@@ -7,7 +7,7 @@ use crate::names::NameSet;
 use crate::pair::ClusterPair;
 use crate::step::Cluster;
 
-/// A condition on an endpoint's JSON that must hold before a step runs.
+/// A condition that an endpoint's JSON response must satisfy before a step runs.
 pub(crate) struct Barrier {
     before_step: &'static str,
     cluster: Cluster,
@@ -17,7 +17,7 @@ pub(crate) struct Barrier {
 
 enum Condition {
     Contains(&'static str),
-    /// The JSON lacks the first string and contains the second.
+    /// The response must not contain the first string and must contain the second.
     Lacks(&'static str, &'static str),
 }
 

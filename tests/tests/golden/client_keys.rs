@@ -12,8 +12,8 @@ const DEBUG_CONFIG_KEYS: [&str; 2] = ["SerfAdvertiseAddrLAN", "GRPCPort"];
 /// Sections of the `consul info` statistics that are compared with the recording.
 const STATS_SECTIONS: [&str; 2] = ["agent", "consul"];
 
-/// If `request` is for `/v1/agent/self`, removes the fields that are not compared from both the
-/// recorded and the actual response.
+/// Removes the fields that are not compared from the recorded and actual responses to
+/// `/v1/agent/self`. Does nothing for other requests.
 pub(crate) fn retain_client_keys(request: &Request, golden: &mut Value, actual: &mut Value) {
     if matches!(request, Request::Http { path, .. } if path == "/v1/agent/self") {
         for value in [golden, actual] {

@@ -182,7 +182,7 @@ fn compare_texts(
     compare_lines(location, &masked_golden, &masked_actual, differences);
 }
 
-/// Compares line by line after skipping the common prefix and suffix.
+/// Compares two texts line by line, skipping their common leading and trailing lines.
 fn compare_lines(location: &str, golden: &str, actual: &str, differences: &mut Vec<Difference>) {
     let (golden, actual): (Vec<&str>, Vec<&str>) =
         (golden.split('\n').collect(), actual.split('\n').collect());

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::names::NameSet;
 
-/// Location and nature of a difference.
+/// A difference between the recorded and the actual response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Difference {
     /// The part of the response that differs, such as `status`, `header x-cache`,

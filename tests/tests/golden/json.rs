@@ -5,8 +5,8 @@ use serde_json::Value;
 use crate::difference::Difference;
 use crate::mask::Normalizer;
 
-/// Keys whose values vary between runs, so that only their JSON types are compared. Examples are
-/// Raft indexes, hashes, serial numbers and network coordinates.
+/// Keys whose values vary between runs, such as Raft indexes, hashes, serial numbers and network
+/// coordinates. They are compared by JSON type rather than by value.
 const VOLATILE_KEYS: [&str; 15] = [
     "CreateIndex",
     "ModifyIndex",

@@ -46,7 +46,7 @@ const FIXED_NODE_IDS: [&str; 2] =
 /// Maps the ports and working directory of a test run to those in the recording.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Normalizer {
-    /// Recorded port for each actual port.
+    /// Map from actual ports to recorded ports.
     pub(crate) ports: BTreeMap<u16, u16>,
     /// Directory that appears as `DIR` in the recordings.
     pub(crate) dir: Option<String>,

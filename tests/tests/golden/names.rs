@@ -30,9 +30,9 @@ const PORT_REPLACEMENTS: [(&str, &str); 5] =
 /// A set of service, node and peer names with which the scenario was recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NameSet {
-    /// The names recorded in `golden/1.22`.
+    /// Name set of the recording in `golden/1.22`.
     A,
-    /// The alternate names recorded in `golden/1.22-names-b`.
+    /// Name set of the recording in `golden/1.22-names-b`.
     B,
 }
 
@@ -45,8 +45,8 @@ impl NameSet {
         }
     }
 
-    /// Returns the port number to which the offsets of `cluster`'s ports were added in the
-    /// recording.
+    /// Returns the base port of `cluster` in the recording. Each agent port is at a fixed offset
+    /// from it.
     pub(crate) fn base_port(self, cluster: crate::step::Cluster) -> u16 {
         use crate::step::Cluster;
         match (self, cluster) {

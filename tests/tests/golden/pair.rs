@@ -16,7 +16,8 @@ use crate::names::NameSet;
 use crate::step::{Cluster, Request, Response};
 use crate::{data, dns};
 
-/// Agent ports: configuration key and offset from the cluster's base port in the recording.
+/// Configuration key of each agent port, with its offset from the cluster's base port in the
+/// recording.
 const PORT_OFFSETS: [(&str, u16); 7] = [
     ("http", 500),
     ("grpc", 502),

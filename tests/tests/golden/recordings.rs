@@ -11,8 +11,8 @@ use crate::mask::Normalizer;
 use crate::names::NameSet;
 use crate::step::{Cluster, Request, Response, Step};
 
-/// Steps that are expected to differ between the two recordings. The first step prints sorted tags
-/// within one table cell. The second step queries the tag `v1`, which is named `blue` in set B.
+/// Steps that are expected to differ between the two recordings. The first prints sorted tags
+/// within one table cell. The second queries the tag `v1`, which is named `blue` in set B.
 const EXPECTED_DIFFERING_STEPS: [&str; 2] = [
     "02 alpha $ consul catalog services -tags",
     "05 beta $ dig v1.backend-service.service.cluster-01.peer.consul SRV",
@@ -61,7 +61,7 @@ fn sorted_response(response: &Response) -> Response {
     }
 }
 
-/// If `text` is JSON, sorts every array in it. Otherwise, sorts the lines of `text`.
+/// Sorts every array in `text` if it is JSON, or its lines otherwise.
 fn sorted_text(text: &str) -> String {
     if let Ok(mut value) = serde_json::from_str::<Value>(text) {
         sort_arrays(&mut value);

@@ -12,11 +12,11 @@ use crate::step::{Request, Response, Step};
 use crate::table::KnownDifferences;
 use crate::{barrier, token};
 
-/// Time for which a read is retried until it reflects the latest change.
+/// Maximum time to retry a read until it reflects the latest change.
 const READ_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Timeout for the whole replay, so that a hung agent does not cause a separate timeout at every
-/// step. The value is below the ten-minute TTL of the scenario's health checks.
+/// Timeout for the whole replay, so that a hung agent does not time out separately at every step.
+/// It is shorter than the ten-minute TTL of the scenario's health checks.
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(500);
 
 /// Result of one step.
@@ -72,7 +72,7 @@ impl Replayer<'_> {
         let request = substitute_tokens(&step.request, &self.tokens);
         let retry_timeout = if step.is_repeatable() { READ_RETRY_TIMEOUT } else { Duration::ZERO };
         let mut last = (None, Vec::new());
-        // Ignore the poll result and report the last attempt, even if that attempt still differs.
+        // Ignore a poll timeout: the last attempt is reported whether or not it matches.
         let _ = poll::until(retry_timeout, || {
             last = self.attempt(step, &request);
             if self.table.unlisted(&step.id, &last.1).is_empty() { Ok(()) } else { Err(()) }

@@ -13,12 +13,12 @@ const MAX_SHOWN_DIFFERENCES: usize = 12;
 /// Result of a complete replay.
 #[derive(Debug)]
 pub(crate) struct Report {
-    /// Number of identical steps and total steps, by chapter.
+    /// Counts of (identical, total) steps, by chapter.
     chapters: BTreeMap<String, (usize, usize)>,
     /// Number of steps with only known differences.
     known_differing: usize,
-    /// ID and formatted differences of each step that has differences not listed in
-    /// `differences.md`.
+    /// Steps with differences not listed in `differences.md`, as pairs of step ID and formatted
+    /// differences.
     differing: Vec<(String, Vec<String>)>,
     /// Differences that are listed in `differences.md` but did not occur.
     stale: Vec<String>,

@@ -41,7 +41,7 @@ pub(crate) enum Response {
     Http { status: u16, headers: BTreeMap<String, String>, body: String },
     /// Exit code and verbatim output of a command.
     Command { exit: i32, stdout: String, stderr: String },
-    /// A DNS message.
+    /// A DNS response.
     Dig(Reply),
 }
 

@@ -3,7 +3,8 @@
 
 use crate::difference::Difference;
 
-/// A step pattern and the locations at which it is known to differ.
+/// A row of the known-differences table: a step ID pattern and the response locations that are
+/// expected to differ.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Row {
     step: String,
@@ -40,7 +41,7 @@ impl KnownDifferences {
         Ok(Self { rows, occurred: Vec::new() })
     }
 
-    /// Returns those `differences` of `step` that are not listed in the table.
+    /// Filters the `differences` of `step` to those not listed in the table.
     pub(crate) fn unlisted<'a>(
         &self,
         step: &str,

@@ -1,5 +1,5 @@
-//! Admission of incoming peering calls by the acceptor, and the resources that unauthenticated
-//! callers may consume.
+//! Tests of the acceptor's admission control for peering RPCs, including resource limits for
+//! unauthenticated callers.
 
 use std::time::{Duration, Instant};
 
@@ -198,7 +198,7 @@ async fn idle_clients_do_not_block_shutdown() {
     let idle_call =
         tokio::spawn(async move { idle_client.stream_resources(idle_body).await.map(drop) });
     // The request body is first polled when the idle call is sent. A response to a later call on
-    // the same connection shows that the server has received the idle call.
+    // the same connection then proves that the server has received the idle call.
     polled_rx.await.unwrap();
     let mut probe_client = client;
     probe_client.exchange_secret(ExchangeSecretRequest::default()).await.unwrap_err();

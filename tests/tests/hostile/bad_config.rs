@@ -1,5 +1,5 @@
-//! An agent with invalid configuration exits with a one-line error that gives the position in the
-//! file.
+//! Tests that an agent with invalid configuration exits with a one-line error that includes the
+//! position in the file.
 
 use std::fs;
 

@@ -207,8 +207,8 @@ fn rejects_undecodable_paths() {
     subject.assert_untouched();
 }
 
-/// Returns the sorted entries of `dir`, excluding the data directory `data`. Also asserts that all
-/// service and check files are inside `data`.
+/// Returns the sorted entry names of `dir`, excluding the data directory `data`. Also asserts that
+/// all service and check files are inside `data`.
 fn files_outside_data_dir(dir: &Path, data: &Path) -> Vec<String> {
     let outside = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
     let mut outside: Vec<String> =

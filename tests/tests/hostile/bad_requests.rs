@@ -1,4 +1,4 @@
-//! Invalid requests and commands get a one-line error and change no state.
+//! Tests that invalid requests and commands are rejected with a one-line error and change no state.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use product_tests::http;
 use crate::sockets::send_raw_request;
 use crate::subject::SeededAgent;
 
-/// Method, path and error prefix of each endpoint that takes a JSON body.
+/// Endpoints that take a JSON body, as (method, path, expected error prefix).
 const JSON_ENDPOINTS: [(&str, &str, &str); 13] = [
     ("PUT", "/v1/agent/service/register", "Request decode failed: "),
     ("PUT", "/v1/agent/check/register", "Request decode failed: "),

@@ -24,8 +24,8 @@ pub(crate) struct Canary {
 }
 
 impl Canary {
-    /// Starts the background thread. After a restart, `keys` holds the keys that were acknowledged
-    /// before the restart.
+    /// Starts the background thread. `keys` holds the keys acknowledged before a server restart, if
+    /// any.
     pub(crate) fn start(exporter: &Cluster, importer: &Cluster, keys: Vec<String>) -> Self {
         let first_round = keys.len();
         let endpoints = Endpoints {

@@ -1,4 +1,4 @@
-//! Acceptors whose certificate does not match their peering token.
+//! Tests with acceptors whose certificate does not match their peering token.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,5 +1,5 @@
-//! Tests with a peer that exports excessive amounts of data, or reuses names from the local cluster
-//! or another peer.
+//! Tests with a peer that exports excessive amounts of data or uses names that collide with local
+//! or other peers' names.
 
 use wire::peerstream::ExportedServiceList;
 use wire::service::HealthCheck;
@@ -167,7 +167,7 @@ async fn rejects_imports_beyond_per_peer_quota() {
     );
     guarded.wait_for_trouble("mallory", "ACTIVE", expected);
     guarded.delete_peering("mallory");
-    // The memory limit allows for the rows, a copy of them during a snapshot, and Raft log and
-    // allocator overhead.
+    // The memory limit accounts for the imported rows, a copy of them during a snapshot, and
+    // overhead from the Raft log and the allocator.
     guarded.assert_untouched(2_048);
 }

@@ -1,4 +1,4 @@
-//! Data directories that are unusable, damaged or owned by another process.
+//! Tests of data directories that are unusable, corrupt or in use by another process.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

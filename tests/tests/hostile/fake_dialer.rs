@@ -1,4 +1,4 @@
-//! A test-driven dialer that connects over TLS to the address and server name in a peering token.
+//! A mock dialer that connects over TLS using the address and server name in a peering token.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Full-disk behavior, simulated with a file size limit that is later lifted.
+//! Tests of behavior on a full disk, simulated with a file size limit that is later removed.
 
 use std::process::Command;
 

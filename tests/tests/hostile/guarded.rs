@@ -1,5 +1,5 @@
-//! Fixture for hostile-peer tests: a cluster with local data and a well-behaved peer, neither of
-//! which another peer may affect.
+//! Fixture for hostile-peer tests: a cluster with local data and a well-behaved peer. A hostile
+//! peer must not affect either.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -123,8 +123,8 @@ impl GuardedCluster {
         names.map(|name| name.unwrap_or_default().to_owned()).collect()
     }
 
-    /// Waits until `consul peering read` shows `state`, and its `Trouble` field (the peering's last
-    /// error) contains `expected`.
+    /// Waits until `consul peering read` reports `state` and a last error (the `Trouble` field)
+    /// that contains `expected`.
     pub(crate) fn wait_for_trouble(&self, name: &str, state: &str, expected: &str) {
         let read = || {
             let output = self.alpha.agent.cli(&["peering", "read", "-name", name])?;

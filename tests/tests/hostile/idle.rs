@@ -1,4 +1,4 @@
-//! Thousands of clients that connect and send nothing, or only part of a request.
+//! Tests with thousands of clients that connect and then send nothing or only part of a request.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -102,7 +102,7 @@ fn connection_limit_is_per_client_address() {
 }
 
 /// The log must identify the client that reached the connection limit, so that an operator can find
-/// that client.
+/// it.
 #[test]
 fn logs_client_at_connection_limit_and_serves_local_cli() {
     const REQUEST: &[u8] =
@@ -114,7 +114,7 @@ fn logs_client_at_connection_limit_and_serves_local_cli() {
         let mut first = [0];
         stream.read_exact(&mut first).map(|()| stream)
     };
-    // The last connection from the setup may take a moment to close.
+    // Closing the last connection used during setup may take a moment.
     let mut connections = Vec::new();
     poll::until(WAIT_TIMEOUT, || {
         while connections.len() < MAX_CONNS_PER_CLIENT {
@@ -139,8 +139,8 @@ fn logs_client_at_connection_limit_and_serves_local_cli() {
     subject.assert_untouched();
 }
 
-/// The test uses fifty source addresses so that no client exceeds the per-client connection limit.
-/// The agent starts with the usual soft limit of 1024 open files.
+/// Uses fifty source addresses so that no client exceeds the per-client connection limit. The agent
+/// starts with the common soft limit of 1024 open files.
 #[test]
 fn ten_thousand_partial_heads_use_bounded_memory() {
     let file_limit = raise_open_file_limit();

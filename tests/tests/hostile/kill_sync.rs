@@ -1,5 +1,5 @@
-//! SIGKILL of either side during a sync: acknowledged imports persist, the sync completes, and
-//! other peerings are unaffected.
+//! Tests that kill either side with SIGKILL during a sync. Acknowledged imports must persist, the
+//! sync must complete, and other peerings must be unaffected.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -33,8 +33,7 @@ fn register_services(cluster: &Cluster, names: &[String]) {
     }
 }
 
-/// Starts a real server with the node name "gamma". Each cluster names the peering after the other
-/// cluster's node.
+/// Starts a real server with the node name "gamma" and "alpha" as its peer name.
 fn start_gamma(guarded: &GuardedCluster, binary: &Path) -> Cluster {
     Cluster::start(&guarded.scratch, binary, "gamma", "alpha")
 }
@@ -63,8 +62,8 @@ fn imported_names(cluster: &Cluster, peer: &str) -> BTreeSet<String> {
     services.as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
 }
 
-/// Returns the names of the imported services at a moment when the sync is only partly complete. If
-/// the sync completes before it is observed, triggers another sync.
+/// Waits until a sync is partially complete and returns the names of the services imported so far.
+/// Triggers another sync if this one completes before it is observed.
 fn wait_for_partial_sync(
     exporter: &Cluster,
     importer: &Cluster,

@@ -52,7 +52,8 @@ fn rejects_oversized_body_with_limit_in_error() {
     assert_eq!(services.as_object().map(serde_json::Map::len), Some(1));
 }
 
-/// `kv_max_value_size` can raise the body size limit up to the maximum size of a Raft entry.
+/// `kv_max_value_size` can raise the body size limit, but not beyond the maximum size of a Raft
+/// entry.
 #[test]
 fn kv_max_value_size_raises_the_limit() {
     let subject =
@@ -100,7 +101,7 @@ fn does_not_buffer_endless_body() {
     subject.assert_memory_bounded(24);
 }
 
-/// The error is sent based on `Content-Length`, before the body arrives.
+/// The request is rejected based on its `Content-Length`, before the body arrives.
 #[test]
 fn rejects_oversized_content_length_immediately() {
     let subject = SeededAgent::start("announced");

@@ -1,4 +1,4 @@
-//! Data directory files that are truncated, damaged or missing after SIGKILL.
+//! Tests of data directory files that are truncated, corrupt or missing after SIGKILL.
 
 use std::fs;
 

@@ -22,7 +22,7 @@ mod lost_files;
 mod ports;
 mod request_heads;
 
-// Peering tests: mock peers and a cluster that they must not disturb.
+// Fixtures for the peering tests: mock peers and the cluster under test.
 mod canary;
 mod fake_acceptor;
 mod fake_dialer;

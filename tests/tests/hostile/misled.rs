@@ -1,5 +1,5 @@
-//! Tests with acceptors that reject the dialer, send invalid data or change their address. The
-//! tests check which address the dialer tries next and which status the dialer reports.
+//! Tests of the dialer's address selection and status reporting when the acceptor rejects it, sends
+//! invalid data or changes address.
 
 use tonic::{Code, Status};
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
@@ -17,7 +17,7 @@ async fn deleting_peering_while_stream_opens_sends_terminated() {
     let mut acceptor = guarded.start_gamma_acceptor().await;
     let pending = acceptor.next_stream().await;
     guarded.delete_peering("gamma");
-    // The pending stream is abandoned, and a new stream delivers `Terminated`.
+    // The dialer abandons the pending stream and sends `Terminated` on a new one.
     drop(pending);
     let mut session = acceptor.next_stream().await.accept();
     loop {

@@ -11,7 +11,7 @@ use crate::startup_errors::startup_error;
 use crate::subject::{SeededAgent, dump_state};
 use crate::{consul_binary, tls_files};
 
-/// An agent spec with every listener enabled.
+/// An agent spec with every listener enabled, together with the HTTPS, DNS and gRPC ports.
 struct AllListeners {
     spec: AgentSpec,
     https: u16,

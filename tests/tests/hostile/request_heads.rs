@@ -1,4 +1,4 @@
-//! Endless, malformed and incomplete HTTP request heads.
+//! Tests of unterminated, malformed and incomplete HTTP request heads.
 
 use std::io::Write;
 use std::thread;
@@ -6,8 +6,8 @@ use std::thread;
 use crate::sockets::{connect, flood, send_raw_request};
 use crate::subject::{SeededAgent, probe_read};
 
-/// Maximum number of bytes to send in an endless request head. This is far above the server's size
-/// limit for request heads.
+/// Maximum number of bytes sent when simulating an unterminated request head. This is far above the
+/// server's size limit.
 const FLOOD_BYTES: u64 = 256 << 20;
 
 #[test]
@@ -41,7 +41,7 @@ fn rejects_endless_request_head() {
             sent < FLOOD_BYTES / 8,
             "{description}, repeated endlessly: the server accepted {sent} bytes"
         );
-        // A client that keeps sending may only see the connection close.
+        // A client that is still sending may see the connection close without a response.
         assert!(
             response.is_empty() || response.starts_with("HTTP/1.1 4"),
             "{description}: {response}"

@@ -15,8 +15,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(crate) type Frame = Result<ReplicationMessage, Status>;
 
-/// A peer stream that a test drives manually. It never sends ACKs automatically. The only automatic
-/// heartbeats are those sent with upserts.
+/// A peer stream driven manually by a test. It sends no ACKs on its own, and sends heartbeats only
+/// along with upserts.
 #[derive(Debug)]
 pub(crate) struct PeerStreamSession {
     pub(crate) outbound: mpsc::Sender<Frame>,

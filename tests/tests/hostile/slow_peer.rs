@@ -130,7 +130,8 @@ async fn applies_backpressure_to_peer_that_never_reads() {
     }
     assert!(sent < FRAME_COUNT, "the server read all {FRAME_COUNT} frames without backpressure");
     assert!(guarded.memory_growth() <= 64, "memory grew by {} MiB", guarded.memory_growth());
-    // The stream resumes once the peer reads. The last 80 frames may still be queued for sending.
+    // The stream resumes once the peer starts reading. The last 80 frames may still be in the send
+    // queue.
     let last = format!("{:08x}", sent - 1);
     let rejection = mallory.wait_for_ack(&last).await.expect("refused");
     assert!(rejection.message.contains("unsupported operation"), "{rejection:?}");

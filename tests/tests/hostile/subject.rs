@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::{consul_binary, memory};
 
-/// Endpoints that together expose everything a client can store.
+/// Endpoints that together return all state that a client can write.
 const STATE_PATHS: [&str; 12] = [
     "/v1/kv/?recurse",
     "/v1/catalog/nodes",
@@ -26,7 +26,7 @@ const STATE_PATHS: [&str; 12] = [
     "/v1/agent/checks",
 ];
 
-/// Response of each state endpoint, by path.
+/// Map from the path of each state endpoint to its response.
 pub(crate) type StateDump = BTreeMap<&'static str, Value>;
 
 /// An agent seeded with one object of each kind.
@@ -133,7 +133,7 @@ pub(crate) fn is_concise_error(message: &str) -> bool {
     well_formed && printable && !message.is_empty() && message.len() < 1_000
 }
 
-/// Reads all state endpoints.
+/// Captures the agent's state by reading every endpoint in `STATE_PATHS`.
 pub(crate) fn dump_state(agent: &Agent) -> StateDump {
     let read = |path| match agent.request("GET", path, "") {
         Ok(response) if matches!(response.status, 200 | 404) => (path, response.json()),
@@ -197,7 +197,7 @@ fn wait_for_catalog_sync(agent: &Agent) {
     services_result.unwrap_or_else(|error| panic!("{error}"));
 }
 
-/// Checks that an unrelated client's read succeeds.
+/// Checks that a read by another client succeeds.
 pub(crate) fn probe_read(port: u16) -> Result<(), String> {
     let response = http::request(port, "GET", "/v1/kv/ours/1?raw", "")?;
     if response.status == 200 {

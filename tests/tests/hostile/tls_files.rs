@@ -1,4 +1,4 @@
-//! A self-signed certificate for the HTTPS API.
+//! Generates a self-signed certificate for the HTTPS API.
 
 use product_tests::scratch::Scratch;
 use rcgen::{CertificateParams, KeyPair};

@@ -1,4 +1,5 @@
-//! Invalid peering tokens get a one-line error, create no peering and are never logged.
+//! Tests that invalid peering tokens are rejected with a one-line error, create no peering and are
+//! never logged.
 
 use model::{PeeringToken, Secret};
 use product_tests::peers::Cluster;

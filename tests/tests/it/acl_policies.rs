@@ -22,7 +22,7 @@ const MANAGEMENT_TOKEN: &str = "aaaaaaaa-0000-0000-0000-00000000000a";
 /// Maximum number of permission checks in one authorization request.
 const MAX_PROBES: usize = 64;
 
-/// Returns the permission checks made for each token, as `resource:access name`.
+/// Returns the permission checks to run for each token, formatted as `resource:access name`.
 fn permission_probes() -> Vec<String> {
     let mut probes = Vec::new();
     let mut add = |resources: &[&str], accesses: &[&str], names: &[&str]| {
@@ -44,7 +44,7 @@ fn permission_probes() -> Vec<String> {
     probes
 }
 
-/// Two servers: the first with the `deny` default policy and the second with `allow`.
+/// A pair of servers with the default ACL policies `deny` and `allow`, respectively.
 struct AclServers([Agent; 2]);
 
 impl AclServers {

@@ -1,5 +1,5 @@
-//! Cross-cluster service calls through both sidecars to a real backend. A denied call must never
-//! reach the backend.
+//! Tests cross-cluster service calls through both sidecars to a real backend. A denied call must
+//! never reach the backend.
 
 mod default_deny;
 mod idle_connections;
@@ -93,7 +93,7 @@ struct MeshFixture {
     alpha: Cluster,
     beta: Cluster,
     backend: Backend,
-    /// Local port of `web`'s upstream listener for `db`.
+    /// Local port on which `web`'s sidecar listens for its `db` upstream.
     upstream_port: u16,
     /// Public port of `db`'s sidecar.
     public_port: u16,

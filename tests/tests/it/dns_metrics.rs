@@ -1,4 +1,4 @@
-//! DNS queries are counted under Consul's metric names.
+//! Tests that DNS queries are counted under Consul's metric names.
 
 use std::net::UdpSocket;
 

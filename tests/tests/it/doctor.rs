@@ -118,7 +118,7 @@ fn doctor_diagnoses_each_peering_fault() {
     // Wait for a failed dial. Otherwise, the acceptor could be running again before the dialer's
     // first attempt.
     wait_for_log(&beta, "failed to connect to peer");
-    // Once the acceptor is back, `retry` skips the backoff.
+    // After the acceptor restarts, `retry` redials without waiting for the backoff.
     alpha = restart_cluster(&scratch, alpha);
     wait_for_output(&beta, &["retry", "-name", "cluster-a"], 0, &["cluster-a is connected"]);
     wait_for_log(&beta, "peer cluster-a reconnected after ");

@@ -1,4 +1,4 @@
-//! `consul exec` with remote exec enabled and disabled.
+//! Tests `consul exec` with remote exec enabled and disabled.
 
 use std::process::Output;
 

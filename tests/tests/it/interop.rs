@@ -49,7 +49,7 @@ enum Implementation {
     Consul,
 }
 
-/// The implementation on each side of a peering.
+/// Assignment of an implementation (Consul or Proconsul) to the acceptor and the dialer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Pairing {
     acceptor: Implementation,
@@ -91,7 +91,7 @@ impl Implementation {
     }
 }
 
-/// A pair of running clusters.
+/// The running acceptor and dialer clusters of a scenario.
 #[derive(Debug)]
 struct Clusters {
     pair: Pairing,
@@ -109,7 +109,7 @@ impl Clusters {
         [(&self.acceptor, &self.dialer), (&self.dialer, &self.acceptor)]
     }
 
-    /// Returns each cluster that runs Proconsul, with its peer.
+    /// Returns a (cluster, peer) pair for each cluster that runs Proconsul.
     fn proconsul_sides(&self) -> Vec<(&Cluster, &Cluster)> {
         let implementations = [self.pair.acceptor, self.pair.dialer];
         let both = self.both_directions().into_iter().zip(implementations);

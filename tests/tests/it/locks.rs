@@ -1,4 +1,4 @@
-//! `consul lock` against a real agent, as a mutex and as a semaphore.
+//! Tests `consul lock` against a real agent, both as a mutex and as a semaphore.
 
 mod jobs;
 

@@ -17,16 +17,16 @@ use serde_json::{Value, json};
 
 use grammar::Corpus;
 
-/// The login decisions that Consul or Proconsul made for a corpus of test cases.
+/// Login decisions made by Consul or Proconsul for each test case in a corpus.
 #[derive(Debug, Default)]
 struct Decisions {
     /// One string per selector, with one digit per claim set: `1` if the selector matched and `0`
     /// if not. The string is empty if the binding rule was rejected.
     selectors: Vec<String>,
-    /// One list per pair of bind type and bind name. Each list holds the name that was bound for
-    /// each claim set, or an empty string if nothing was bound.
+    /// Bound names, with one list per (bind type, bind name) pair and one entry per claim set. An
+    /// entry is empty if nothing was bound.
     names: Vec<Vec<String>>,
-    /// One entry per JWT test case, which is `true` if the login succeeded.
+    /// Login result of each JWT test case: `true` if the login succeeded.
     tokens: Vec<bool>,
 }
 
@@ -73,9 +73,9 @@ fn parse_recording(text: &str) -> (Corpus, Decisions) {
     (corpus, consul)
 }
 
-/// Returns `true` if Proconsul is allowed to reject a match that Consul accepts. This applies to a
-/// regular expression or empty string compared with a missing claim, a string that is not UTF-8,
-/// and a number that Consul rounds.
+/// Returns `true` if Proconsul may reject a match that Consul accepts. The exempt cases are: a
+/// regular expression or empty string compared with a missing claim, a non-UTF-8 string, and a
+/// number that Consul rounds.
 fn may_be_stricter(selector: &str, claims: &Value) -> bool {
     ["matches", "\"\"", "``", "\\xff"].iter().any(|part| selector.contains(part))
         || has_huge_number(claims)
@@ -110,8 +110,9 @@ fn find_differences(corpus: &Corpus, consul: &Decisions) -> Vec<String> {
         for (claims_index, claims) in corpus.claims.iter().enumerate() {
             let (actual, expected) =
                 (&actual.names[index][claims_index], &consul.names[index][claims_index]);
-            // Proconsul may bind nothing in cases where Consul folds the Kelvin sign or the dotted
-            // capital I to ASCII, evaluates a HIL expression, or rounds a huge number.
+            // Proconsul is allowed to bind nothing where Consul folds the Kelvin sign or the dotted
+            // capital I to ASCII, evaluates a HIL (HashiCorp Interpolation Language) expression, or
+            // rounds a large number.
             let is_exempt = claims.to_string().contains(['\u{212a}', '\u{130}'])
                 || name.1.contains('"')
                 || has_huge_number(claims);
@@ -140,8 +141,8 @@ fn assert_no_differences(corpus: &Corpus, consul: &Decisions) {
 #[test]
 fn never_more_permissive_than_recorded_consul() {
     let (corpus, consul) = parse_recording(&fs::read_to_string(sample_path()).unwrap());
-    // The sample is only useful if it has enough selectors with mixed results, rejected selectors
-    // and valid tokens.
+    // The recording is useful only if it has enough valid tokens, rejected selectors, and selectors
+    // that match some claim sets but not others.
     let is_discriminating = |matches: &&String| matches.contains('0') && matches.contains('1');
     assert!(consul.selectors.iter().filter(is_discriminating).count() >= 100);
     assert!(consul.selectors.iter().filter(|matches| matches.is_empty()).count() >= 30);

@@ -1,4 +1,5 @@
-//! `consul peering doctor` on the importer reports an exported service that is too large to send.
+//! Tests that `consul peering doctor` on the importer reports an exported service that is too large
+//! to send.
 
 use product_tests::peers::{self, Cluster};
 use product_tests::poll::{self, WAIT_TIMEOUT};

@@ -20,8 +20,7 @@ use serde_json::{Value, json};
 const RECORDING_PATH: &str = "crates/pure/syntax/tests/data/regexps.jsonl";
 const PATTERN_COUNT: usize = 800;
 const SUBJECT_COUNT: usize = 150;
-/// Maximum number of matching input strings recorded per pattern. The same limit applies to
-/// non-matching strings.
+/// Maximum number of matching input strings, and of non-matching ones, recorded per pattern.
 const SUBJECTS_PER_OUTCOME: usize = 3;
 
 /// Characters from which the input strings are generated. `/` and `.` are excluded because the

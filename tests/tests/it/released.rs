@@ -20,7 +20,7 @@ use fixed_ports::{PortLock, Side};
 const FORMAT_1: &str = "1-3a3cf76";
 const FORMAT_2: &str = "2-c70ea10";
 
-/// Maximum time for an agent to sync its services and fetch the configuration of its proxies.
+/// Maximum time for an agent to sync its services and fetch its proxy configurations.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
@@ -143,8 +143,7 @@ impl ReleaseSample {
         Cluster { agent, peer: side.peer_name() }
     }
 
-    /// Polls both clusters until their responses differ from the recorded responses in exactly the
-    /// `expected` ways.
+    /// Polls both clusters until the differences from the recorded responses equal `expected`.
     fn wait_for_differences(&self, clusters: [&Cluster; 2], expected: &[&str], context: &str) {
         let result = poll::until(SETTLE_TIMEOUT, || match self.find_differences(clusters) {
             found if found == expected => Ok(()),

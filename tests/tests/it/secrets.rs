@@ -1,4 +1,4 @@
-//! Request secrets never reach the log, even at trace level.
+//! Tests that secrets in requests are never logged, even at trace level.
 
 use product_tests::agent::{Agent, AgentSpec};
 use product_tests::poll::WAIT_TIMEOUT;

@@ -1,4 +1,4 @@
-//! `consul snapshot` against real agents: a restored cluster resumes its peerings.
+//! Tests `consul snapshot` against real agents. A restored cluster must resume its peerings.
 
 use product_tests::agent::{Agent, AgentSpec};
 use product_tests::peers::{self, Cluster};

@@ -54,8 +54,7 @@ fn record() {
     let sources = PathBuf::from(read_env_var("RELEASE_SOURCES"));
     let [first, second] =
         [(); 2].map(|()| collect_surface(&consul_binary(), &sources, &Surface::default()));
-    // Keep only the features observed in both runs. A feature observed in only one run depends on
-    // timing.
+    // Keep only the facts observed in both runs, because the others depend on timing.
     let stable = first.without(&first.without(&second));
     let path = data_dir().join(read_env_var("RELEASE_NAME")).with_extension("tsv");
     std::fs::write(path, stable.to_string()).unwrap();

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::step;
 
-/// One test binary.
+/// A compiled test binary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Suite {
     /// The package directory relative to the workspace root, such as `crates/pure/model`.

@@ -14,7 +14,8 @@ use crate::{demo, step};
 pub(super) enum Selection {
     /// The test binaries that are not in [`SLOW_SUITES`].
     Quick,
-    /// All test binaries, plus the browser and client tests if their tools are installed.
+    /// All test binaries, plus the browser and client tests if the tools that they require are
+    /// installed.
     Full { browser: bool, clients: bool },
 }
 
@@ -30,14 +31,15 @@ const SLOW_SUITES: &[&str] = &[
     "fuzz growth",
 ];
 
-/// Test threads per core. Many tests wait for a timer or another process most of the time.
+/// Number of test threads per core. Greater than one because many tests mostly wait for timers or
+/// other processes.
 const THREADS_PER_CORE: usize = 2;
 
 fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Returns the number of jobs that run at once.
+/// Returns the maximum number of concurrent jobs.
 pub(super) fn concurrency() -> usize {
     (cores() + 1).min(6)
 }

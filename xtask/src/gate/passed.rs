@@ -1,4 +1,5 @@
-//! Records which build of each test binary has passed, so that `--quick` can skip it.
+//! Records the last passing build of each test binary, so that `--quick` can skip unchanged
+//! binaries.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

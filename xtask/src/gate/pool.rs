@@ -1,4 +1,4 @@
-//! Runs test jobs concurrently, each with its output in a log file of its own.
+//! Runs test jobs concurrently, writing each job's output to a separate log file.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::time::Instant;
 use super::passed::PassRecord;
 use crate::step;
 
-/// A test binary, or another program that passes by exiting with 0.
+/// A test job: a test binary or another command that signals success with exit code 0.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) name: String,

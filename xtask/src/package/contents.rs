@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::tarball::{self, Member};
 
-/// Source path, installed path relative to `/`, and path in the tarball.
+/// Packaged files, as (source path, installed path relative to `/`, path in the tarball).
 const FILES: &[(&str, &str, &str)] = &[
     (
         "packaging/linux/consul.service",
@@ -39,7 +39,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("CHANGELOG.md", "usr/share/doc/proconsul/CHANGELOG.md", "CHANGELOG.md"),
 ];
 
-/// The files of both archives.
+/// The files to include in the `.deb` and the `.tar.gz`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Contents {
     /// Files of the `.deb`, relative to `/`.
@@ -78,7 +78,7 @@ impl Contents {
     }
 }
 
-/// Reads a project file.
+/// Reads the file `name`, relative to the project directory `root`.
 pub(super) fn read(root: &Path, name: &str) -> Result<Vec<u8>, String> {
     std::fs::read(root.join(name)).map_err(|e| format!("{name}: {e}"))
 }

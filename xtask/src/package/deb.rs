@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::release::Release;
 use super::tarball::{self, Member};
 
-/// The scripts that dpkg runs, below `packaging/debian/`.
+/// The maintainer scripts in `packaging/debian/`, which dpkg runs.
 pub(super) const MAINTAINER_SCRIPTS: [&str; 3] = ["postinst", "prerm", "postrm"];
 
 /// Template of the control file.

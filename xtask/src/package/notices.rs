@@ -14,7 +14,7 @@ const LICENCE_FILE_PREFIXES: [&str; 6] =
 /// Maps each licence text to the packages that use it.
 type LicenceTexts = BTreeMap<String, BTreeSet<String>>;
 
-/// Builds one document that contains each licence text once.
+/// Builds the third-party licence notices, listing each distinct licence text once.
 pub(super) fn collect(machine: &str) -> Result<String, String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
@@ -67,7 +67,7 @@ fn linked_packages<'a>(metadata: &'a Value, program: &str) -> Vec<&'a Value> {
 struct Package {
     name: String,
     version: String,
-    /// An SPDX expression.
+    /// The licence, as an SPDX expression.
     licence: String,
     repository: String,
     files: Vec<String>,

@@ -22,7 +22,8 @@ impl Member {
     }
 }
 
-/// Writes the members sorted by path, each with the modification time `date` (Unix seconds).
+/// Writes a `.tar.gz` archive of `members`, sorted by path. `date` (Unix seconds) is the
+/// modification time of every entry.
 pub(super) fn write(members: &[Member], date: u64) -> io::Result<Vec<u8>> {
     // Omit the file name and timestamp from the gzip header, so that the output is reproducible.
     let compressed = GzBuilder::new().write(Vec::new(), Compression::default());
@@ -43,7 +44,7 @@ pub(super) fn write(members: &[Member], date: u64) -> io::Result<Vec<u8>> {
     archive.into_inner()?.finish()
 }
 
-/// Compresses one file as Debian requires for manual pages.
+/// Gzips `bytes` at maximum compression, as Debian requires for man pages.
 pub(super) fn gzip(bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut encoder = GzBuilder::new().write(Vec::new(), Compression::best());
     encoder.write_all(bytes)?;

@@ -2,12 +2,12 @@
 
 use super::mask::literal_end;
 
-/// A run of line comments on consecutive lines.
+/// A block of consecutive line comments.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Comment {
-    /// First line number, 1-based.
+    /// The 1-based line number at which the comment starts.
     line: usize,
-    /// The text without slashes, with line breaks preserved.
+    /// The comment text without the leading slashes, with line breaks preserved.
     pub(super) text: String,
 }
 

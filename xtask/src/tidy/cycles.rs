@@ -38,7 +38,7 @@ fn is_test_file(path: &str) -> bool {
         || path.split_once("/src/").is_some_and(|(_, rest)| rest.contains("tests/"))
 }
 
-/// Reads one crate's imports between top-level modules.
+/// Collects the imports between a crate's top-level modules.
 fn collect_imports(sources: &[(&str, String)]) -> Imports {
     let modules: BTreeSet<String> =
         sources.iter().filter_map(|(path, _)| top_level_module(path)).collect();
@@ -64,7 +64,7 @@ fn top_level_module(path: &str) -> Option<String> {
     (!["lib", "main", "bin"].contains(&first)).then(|| first.to_owned())
 }
 
-/// Returns the module depth of a file below the crate root.
+/// Returns a file's module nesting depth relative to the crate root.
 fn module_depth(path: &str) -> usize {
     path.trim_end_matches(".rs").trim_end_matches("/mod").split('/').count()
 }

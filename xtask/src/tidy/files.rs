@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-/// One text file of the project.
+/// A text file in the repository.
 #[derive(Debug, Clone)]
 pub(crate) struct SourceFile {
     /// Path relative to the workspace root, with `/` as the separator.
@@ -22,7 +22,7 @@ impl SourceFile {
         self.path.ends_with(".rs")
     }
 
-    /// Returns `true` if the file is under this directory.
+    /// Returns `true` if the file is under the directory `folder`.
     pub(super) fn is_in(&self, folder: &str) -> bool {
         self.path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
     }
@@ -36,13 +36,13 @@ impl SourceFile {
             || self.path.rsplit('/').next().is_some_and(|name| name.starts_with("test_"))
     }
 
-    /// Returns `true` for non-test Rust code under `crates/`.
+    /// Returns `true` for production code: non-test Rust files under `crates/`.
     pub(super) fn is_product(&self) -> bool {
         self.is_rust() && self.path.starts_with("crates/") && !self.is_test()
     }
 }
 
-/// Reads every tracked or new file that is text.
+/// Reads all tracked text files, and untracked ones that are not ignored.
 pub(crate) fn read_all(root: &Path) -> Result<Vec<SourceFile>, String> {
     let output = Command::new("git")
         .args(["-c", "safe.directory=*", "ls-files", "-z", "--cached", "--others"])

@@ -12,7 +12,7 @@ const MAX_LINES: usize = 600;
 /// Files that may exceed `MAX_LINES`, as pairs of path and reason.
 pub(super) const ALLOWED: &[(&str, &str)] = &[];
 
-/// Line count statistics of the product's files.
+/// Line count statistics of the production source files.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Summary {
     median: usize,

@@ -1,7 +1,7 @@
-//! Blanks out comments and literals in Rust source, so that other rules search only code. Byte
+//! Blanks out comments and literals in Rust source, so that lint rules match only code. Byte
 //! offsets and line breaks are preserved.
 
-/// Blanks comments, strings and character literals.
+/// Replaces comments, string literals and character literals with blanks.
 pub(crate) fn mask(source: &str) -> String {
     let bytes = source.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
@@ -102,7 +102,8 @@ fn char_end(bytes: &[u8], position: usize) -> Option<usize> {
     (text.chars().count() == 1).then_some(position + 1 + close + 1)
 }
 
-/// Returns the byte ranges of items under `#[cfg(test)]` in masked source.
+/// Returns the byte ranges of `#[cfg(test)]` items in source whose comments and literals have been
+/// blanked out.
 pub(super) fn test_ranges(masked: &str) -> Vec<std::ops::Range<usize>> {
     let mut ranges = Vec::new();
     let mut from = 0;
@@ -115,7 +116,7 @@ pub(super) fn test_ranges(masked: &str) -> Vec<std::ops::Range<usize>> {
     ranges
 }
 
-/// Blanks out the items under `#[cfg(test)]` in masked source, preserving byte offsets and line
+/// Blanks out `#[cfg(test)]` items in the output of [`mask`], preserving byte offsets and line
 /// breaks.
 pub(super) fn without_tests(masked: &str) -> String {
     let mut bytes = masked.as_bytes().to_vec();

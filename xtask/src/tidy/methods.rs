@@ -22,7 +22,7 @@ struct Block<'a> {
     methods: usize,
 }
 
-/// The files that define each name.
+/// Index from each type name to the files that define it.
 #[derive(Default)]
 struct Definitions<'a>(BTreeMap<&'a str, Vec<&'a str>>);
 

@@ -1,10 +1,10 @@
-//! Rejects bare `tokio::spawn` in product code, so that every task is joined.
+//! Rejects bare `tokio::spawn` in production code, so that every task is joined.
 
 use super::Finding;
 use super::files::SourceFile;
 use super::mask::{line_of, mask, without_tests};
 
-/// Files that may call `tokio::spawn`, each with its reason.
+/// Files that may call `tokio::spawn`, as pairs of path and reason.
 const ALLOWED: &[(&str, &str)] = &[
     ("crates/shell/raft/src/rt.rs", "the runtime wrapper; callers keep the handle or a task set"),
     ("crates/shell/cli/src/client/request.rs", "a command's own runtime ends with the command"),

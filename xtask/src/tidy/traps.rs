@@ -25,7 +25,7 @@ const PAGES: [Page; 2] = [
 ];
 const CLASSES: [&str; 4] = ["test", "later:", "by hand:", "out of scope:"];
 
-/// A row of the table.
+/// A row in a table of known pitfalls (traps).
 struct Row<'a> {
     location: String,
     id: &'a str,

@@ -33,8 +33,8 @@ impl Attributes {
         Filter::new(selector, self.fields).map(drop)
     }
 
-    /// Replaces the value of every `${…}` variable with the string `fake`, so that templates can be
-    /// validated without a real login.
+    /// Replaces the value of every `${…}` variable with the placeholder `fake`, so that templates
+    /// can be validated without a real login.
     pub(super) fn with_placeholder_values(mut self) -> Self {
         self.values.values_mut().for_each(|value| "fake".clone_into(value));
         self

@@ -316,9 +316,9 @@ fn has_prefix_ignoring_case(name: &str, prefix: &str) -> bool {
 fn is_aws_host(service: &str, host: &str) -> bool {
     let Some(rest) = host.strip_suffix(".amazonaws.com") else { return false };
     let (name, region) = rest.split_once('.').unwrap_or((rest, ""));
-    // A region name starts with an area such as `eu-` or `eusc-`. Checking this rejects hosts like
-    // `sts.s3.amazonaws.com` and `sts.s3-us-west-2.amazonaws.com`. Those hosts address an S3 bucket
-    // named `sts`, not the STS service.
+    // A region name starts with a geographic prefix such as `eu-` or `eusc-`. Checking for it
+    // rejects hosts like `sts.s3.amazonaws.com` and `sts.s3-us-west-2.amazonaws.com`, which address
+    // an S3 bucket named `sts` rather than the STS service.
     let is_area =
         |area: &str| (2..=4).contains(&area.len()) && area.chars().all(|c| c.is_ascii_lowercase());
     let is_region = rest == name

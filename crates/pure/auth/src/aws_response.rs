@@ -80,11 +80,11 @@ pub fn parse_aws_entity(identity: &str) -> Result<(&'static str, String), Invali
 /// Temporary credentials issued by STS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AwsSessionKeys {
-    /// The `AccessKeyId` element.
+    /// Access key ID, from the `AccessKeyId` element.
     pub key_id: String,
-    /// The `SecretAccessKey` element.
+    /// Secret access key, from the `SecretAccessKey` element.
     pub secret: Secret<String>,
-    /// The `SessionToken` element.
+    /// Session token, from the `SessionToken` element.
     pub session_token: Secret<String>,
 }
 

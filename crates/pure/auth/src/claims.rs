@@ -118,8 +118,8 @@ impl Leeways {
         if now.saturating_add(skew) < not_before {
             return invalid("token not valid yet (nbf)");
         }
-        // `now` is rounded down to whole seconds, so the token has already expired if both values
-        // are equal.
+        // `now` is rounded down to whole seconds, so the token has already expired if the two
+        // values are equal.
         if now.saturating_sub(skew) >= expires {
             return invalid("token is expired (exp)");
         }
@@ -229,7 +229,7 @@ const fn describe_type(value: &Value) -> &'static str {
 mod tests {
     use super::*;
 
-    /// acl/A-56
+    /// Covers trap acl/A-56.
     #[test]
     fn validates_time_claims_with_one_minute_skew() {
         let check = |claims: Value| Leeways::default().check_time_claims(&claims, 10_000);

@@ -1,5 +1,5 @@
-//! `OIDCClientAssertion`: authenticating to a provider with a signed JWT instead of a client secret
-//! (`private_key_jwt`, RFC 7523).
+//! Client authentication to an OIDC provider with a signed JWT instead of a client secret
+//! (`OIDCClientAssertion`; `private_key_jwt`, RFC 7523).
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ const LIFETIME_SECS: i64 = 300;
 /// The settings of `OIDCClientAssertion`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientAssertion {
-    /// An RSA private key in PEM.
+    /// PEM-encoded RSA private key.
     pub key: Secret<String>,
     audience: Vec<Str>,
 }

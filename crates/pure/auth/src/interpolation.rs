@@ -57,7 +57,7 @@ pub(super) fn substitute(
 mod tests {
     use super::*;
 
-    /// acl/A-52
+    /// Covers trap acl/A-52.
     #[test]
     fn interpolates_lowercased_values() {
         let values = BTreeMap::from([("value.name".to_owned(), "Web".to_owned())]);

@@ -18,15 +18,14 @@ use syntax::decoder::Fields;
 pub const SUPPORTED_ALGORITHMS: [&str; 10] =
     ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA"];
 
-/// Maximum time by which the `nbf` claim may lie in the future when the auth method uses OIDC
-/// discovery, in seconds.
+/// Leeway for an `nbf` claim in the future when the auth method uses OIDC discovery, in seconds.
 const DISCOVERY_NBF_LEEWAY_SECS: i64 = 300;
 
 /// Google's OIDC discovery URL. Tokens from Google may omit the `https://` scheme in their issuer
 /// claim.
 const GOOGLE_DISCOVERY_URL: &str = "https://accounts.google.com";
 
-/// Registered claims (RFC 7519, 4.1) that decide whether a token is valid.
+/// Registered claims (RFC 7519, 4.1) that determine whether a token is valid.
 const VALIDATED_CLAIMS: [&str; 5] = ["iss", "aud", "exp", "nbf", "iat"];
 
 /// A parsed JSON Web Token.
@@ -231,8 +230,9 @@ impl JwtSettings {
     }
 }
 
-/// Rejects a token that spells a validated claim in another letter case. Go's JSON decoder treats
-/// `EXP` as `exp`, so Consul may enforce a claim that Proconsul would otherwise skip.
+/// Rejects a token that contains a validated claim whose name differs only in case. Go's JSON
+/// decoder treats `EXP` as `exp`, so Consul may enforce a claim that Proconsul would otherwise
+/// skip.
 fn reject_claim_case_variants(claims: &Value) -> Result<(), String> {
     let mut keys = claims.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
     let is_variant = |key: &&str| {
@@ -291,7 +291,7 @@ mod tests {
         assert!(Jwt::parse(&without_alg).unwrap_err().contains("algorithm"));
     }
 
-    /// acl/A-51
+    /// Covers trap acl/A-51.
     #[test]
     fn unbound_audience_is_accepted_only_with_discovery() {
         let claims = json!({"iss": "https://idp", "aud": "other", "iat": 1_000, "exp": 1_060});

@@ -62,7 +62,7 @@ impl KubernetesSettings {
 }
 
 impl ServiceAccount {
-    /// Builds the TokenReview request for a caller's bearer token.
+    /// Builds the body of the TokenReview request for a caller's bearer token.
     pub fn token_review_request(bearer: &str) -> Value {
         json!({
             "kind": "TokenReview",
@@ -100,7 +100,7 @@ impl ServiceAccount {
         Ok(Self { namespace: namespace.to_owned(), name: name.to_owned(), uid })
     }
 
-    /// Applies the service name annotation of `account`, if present.
+    /// Replaces the name with the service name annotation of `account`, if present.
     #[must_use]
     pub fn with_annotated_name(self, account: &Value) -> Self {
         match account["metadata"]["annotations"][SERVICE_NAME_ANNOTATION].as_str() {

@@ -83,8 +83,8 @@ impl Method {
         }
     }
 
-    /// Parses like [`Self::parse`], with additional checks for an auth method that is being
-    /// written. Stored auth methods skip these checks, because the mistakes that they detect break
+    /// Parses like [`Self::parse`], with the additional checks that apply when an auth method is
+    /// written. Stored auth methods skip these checks, because the errors that they detect affect
     /// only some logins.
     pub fn parse_strict(method: &AuthMethod) -> Result<Self, InvalidObject> {
         let parsed = Self::parse(method)?;

@@ -29,7 +29,7 @@ const LOGIN_TIMEOUT_SECS: i64 = 600;
 /// Maximum length of a provider's error message when it is returned to the caller, in characters.
 const MAX_ERROR_CHARS: usize = 400;
 
-/// `client_assertion_type` of a JWT (RFC 7523, 2.2).
+/// Value of `client_assertion_type` for a JWT assertion (RFC 7523, 2.2).
 const JWT_BEARER_ASSERTION_TYPE: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 
 /// Client authentication method for the token request.
@@ -52,7 +52,7 @@ pub struct OidcSettings {
     pub provider: Str,
     /// PEM CA certificates for the provider. If empty, the system roots are used.
     pub ca: Str,
-    /// The `OIDCClientID` setting.
+    /// OAuth client ID, from `OIDCClientID`.
     pub client_id: Str,
     /// Settings for client authentication with a signed JWT. If present, they are used instead of
     /// the client secret.
@@ -64,10 +64,10 @@ pub struct OidcSettings {
     acr_values: Vec<Str>,
 }
 
-/// A login in progress.
+/// State of an OIDC login in progress, encoded in the `state` parameter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OidcLogin {
-    /// The redirect URI.
+    /// Redirect URI to which the provider returns the browser.
     pub redirect: Str,
     /// Caller-supplied metadata describing the token.
     pub meta: BTreeMap<Str, Str>,
@@ -311,7 +311,7 @@ fn encode_form(fields: &[(&str, &str)]) -> String {
     pairs.collect::<Vec<_>>().join("&")
 }
 
-/// Form-encodes like Go's `url.QueryEscape`.
+/// Form-encodes `text` like Go's `url.QueryEscape`.
 fn query_escape(text: &str) -> String {
     const ESCAPED: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -362,7 +362,7 @@ mod tests {
         }
     }
 
-    /// acl/A-54
+    /// Covers trap acl/A-54.
     #[test]
     fn accepts_only_allowed_redirect_uris() {
         let settings = settings();

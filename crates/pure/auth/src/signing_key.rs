@@ -25,7 +25,7 @@ pub enum SigningKey {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySet {
     keys: Vec<(Option<String>, SigningKey)>,
-    /// Signature algorithms that the provider announces and that Proconsul supports.
+    /// Signature algorithms that the provider advertises and Proconsul supports.
     pub algorithms: Vec<String>,
 }
 

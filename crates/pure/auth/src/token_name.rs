@@ -1,4 +1,4 @@
-//! `TokenNameFormat`: the template for the names of tokens that logins create.
+//! Rendering and validation of `TokenNameFormat`, the name template for tokens created by a login.
 
 use super::{Attributes, interpolation::substitute};
 use model::{

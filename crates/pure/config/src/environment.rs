@@ -14,14 +14,14 @@ pub struct Environment {
     /// Host addresses in interface order, used by address templates and advertise address
     /// detection.
     pub interfaces: Vec<Interface>,
-    /// `true` for the placeholder host that is used to validate a configuration offline. Address
-    /// templates then do not have to match any address.
+    /// `true` for the placeholder environment used to validate a configuration offline. Address
+    /// templates are then not required to match an address.
     pub is_example: bool,
 }
 
 impl Environment {
-    /// Returns a placeholder host on which every default resolves, for validating a configuration
-    /// offline.
+    /// Returns a placeholder environment in which every default setting resolves, for validating a
+    /// configuration offline.
     pub fn example() -> Self {
         let interface = |ip: IpAddr| Interface {
             name: "eth0".to_owned(),

@@ -32,7 +32,7 @@ pub enum ConfigError {
     Duration {
         key: String,
         text: String,
-        /// Parse error, in Go's wording.
+        /// Cause of the error, with the same message as in Go.
         cause: String,
         origin: Origin,
     },
@@ -44,7 +44,7 @@ pub enum ConfigError {
     /// A required port is disabled.
     #[error("{flag} must be greater than zero")]
     PortRequired {
-        /// Flag name used in Consul's message.
+        /// Flag name as it appears in Consul's error message.
         flag: &'static str,
     },
     #[error("{key} cannot be {value}. Must be greater than or equal to zero")]
@@ -221,7 +221,7 @@ pub struct RejectedSetting {
     pub origin: Origin,
 }
 
-/// Omits the value, which may be a secret.
+/// Formats the key, its origin and the consequence, but omits the value, which may be a secret.
 impl fmt::Display for RejectedSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({}): {}", self.key, self.origin, self.consequence)

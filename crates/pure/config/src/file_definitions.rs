@@ -98,8 +98,8 @@ fn decode_check(raw: &Value, agent_partition: &str) -> Result<CheckDefinition, S
     Ok(check)
 }
 
-/// Decodes a config entry. If entries of its kind cannot be written in this version, returns the
-/// kind as the inner `Err`.
+/// Decodes a config entry. If this version does not support writing its kind, returns the kind as
+/// the inner `Err`.
 fn decode_config_entry(
     raw: &Value,
     agent_partition: &str,

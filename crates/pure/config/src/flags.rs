@@ -49,7 +49,7 @@ pub enum SourceRef {
     Hcl(String),
 }
 
-/// Redacts HCL fragments, which may contain secrets.
+/// Formats the source, redacting HCL fragments, which may contain secrets.
 impl fmt::Debug for SourceRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -141,7 +141,7 @@ enum Flag {
     ConfigDir,
     ConfigFormat,
     Hcl,
-    /// A key from the table and the flag name that selected it.
+    /// A flag that sets a configuration key. Holds the key and the flag's name.
     Setting(&'static Key, &'static str),
 }
 

@@ -12,7 +12,8 @@ pub enum Format {
     Json,
 }
 
-/// An error loading a configuration file, worded as in Consul. The caller prints it after `==> `.
+/// An error from loading a configuration file, with the same message as in Consul. The caller
+/// prints it after `==> `.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
     /// A `-config-file` whose extension is neither `.hcl` nor `.json`.
@@ -60,7 +61,8 @@ impl Format {
             .ok_or_else(|| FileError::UnknownExtension { path: path.to_owned() })
     }
 
-    /// Returns the format of a file found in a directory. An unknown extension is only a warning.
+    /// Returns the format of a file found in a configuration directory. An unknown extension yields
+    /// a warning rather than an error.
     pub fn for_directory_entry(path: &str, forced: Option<Self>) -> Result<Self, Warning> {
         Self::detect(path, forced).ok_or_else(|| Warning::SkippedFile { path: path.to_owned() })
     }

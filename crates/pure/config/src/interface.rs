@@ -14,7 +14,7 @@ pub struct Interface {
     /// Network prefix length, in bits.
     pub prefix: u8,
     pub flags: InterfaceFlags,
-    /// `true` if a default route uses this interface.
+    /// `true` if the host's default route goes through this interface.
     pub has_default_route: bool,
 }
 
@@ -62,7 +62,7 @@ pub fn suggest_addresses(requested: IpAddr, interfaces: &[Interface]) -> Vec<IpA
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AdvertiseSelection<'m> {
     pub(crate) chosen: &'m Interface,
-    /// Other plausible candidates.
+    /// Other candidate addresses, reported in a warning.
     pub(crate) others: Vec<&'m Interface>,
 }
 

@@ -1,4 +1,4 @@
-//! A row of the key table: a setting's name, type, default and support status.
+//! The definition of a configuration key: its name, type, default and support status.
 
 /// The definition of one agent setting.
 ///
@@ -21,10 +21,11 @@ pub struct Key {
     pub flags: &'static [&'static str],
     /// `true` if the value may contain address templates.
     pub templated: bool,
-    /// Path of the key that receives this key's value, or empty. A deprecated key forwards to its
-    /// replacement, and a singular key such as `service` forwards to its list.
+    /// Path of the key to which this key's value is forwarded; empty if there is none. A deprecated
+    /// key forwards to its replacement, and a singular key such as `service` forwards to the
+    /// corresponding list key.
     pub forwards_to: &'static str,
-    /// One sentence for the reference page and the help text.
+    /// One-sentence description for the reference page and the help text.
     pub doc: &'static str,
 }
 
@@ -49,7 +50,7 @@ pub enum Kind {
     StringMap,
     /// Arbitrary JSON. Objects from multiple sources are merged by key.
     Any,
-    /// A list of raw objects; later sources append to it.
+    /// A list of unvalidated objects; later sources append to it.
     Blocks,
 }
 
@@ -61,17 +62,18 @@ pub enum Kind {
 pub enum Support {
     /// Fully supported.
     Supported,
-    /// The setting is validated and accepted without a warning, but is not needed in Proconsul.
-    /// Holds the reason.
+    /// The setting is validated and accepted without a warning, but has no effect because Proconsul
+    /// does not need it. Holds the reason.
     NoOp(&'static str),
     /// The setting's feature is not implemented, so the setting is ignored with a warning. Holds
     /// the name of the missing feature.
     Unimplemented(&'static str),
-    /// Enabling the setting is an error. For an unimplemented security setting, holds the
-    /// consequence of ignoring it. For a setting in the wrong section, holds an explanation of
-    /// where it is valid.
+    /// Enabling the setting is an error. Holds the explanation for the error message: the
+    /// consequence of ignoring an unimplemented security setting, or the section where a misplaced
+    /// setting is valid.
     Rejected(&'static str),
-    /// Accepted with Consul's Enterprise-only warning. Holds the name used in the warning.
+    /// A Consul Enterprise setting, accepted with the same warning as in Consul. Holds the key name
+    /// to use in the warning.
     Enterprise(&'static str),
     /// A deprecated alias of the key in `forwards_to`; accepted with a warning.
     Deprecated,

@@ -60,7 +60,7 @@ pub fn find(path: &str) -> Option<&'static Key> {
 /// Result of looking up a name within a section.
 #[derive(Debug)]
 pub(crate) enum Child {
-    /// A setting.
+    /// A key that holds a value.
     Leaf(&'static Key),
     /// A nested section, with its canonical path.
     Section(&'static str),

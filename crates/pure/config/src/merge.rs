@@ -48,8 +48,8 @@ pub fn assemble(
     Ok((settings, warnings))
 }
 
-/// Splits the flags into those that set a top-level list and all other flags. As in Consul, a flag
-/// that sets a list inside a section goes in the second group.
+/// Splits the flags into those that set a top-level list and all others. As in Consul, flags that
+/// set a nested list belong to the second group.
 fn split_list_flags(flags: Source) -> (Source, Source) {
     let (lists, values) = flags
         .settings
@@ -61,7 +61,7 @@ fn split_list_flags(flags: Source) -> (Source, Source) {
     )
 }
 
-/// Omits the contents, which may contain secrets.
+/// Formats the name and format, but omits the contents, which may contain secrets.
 impl fmt::Debug for SourceText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({:?})", self.name, self.format)

@@ -51,8 +51,8 @@ const NON_FORWARDABLE: &[Network] = &[
     v6([0xfe80, 0, 0, 0, 0, 0, 0, 0], 10),
 ];
 
-/// IPv4 ranges from which an advertise address is preferably chosen: private and link-local
-/// networks, and two ranges used in test environments.
+/// IPv4 ranges preferred for the advertise address: private and link-local networks, and two ranges
+/// used in test environments.
 const PRIVATE: &[Network] = &[
     v4([10, 0, 0, 0], 8),
     v4([100, 64, 0, 0], 10),
@@ -113,8 +113,8 @@ impl Network {
         !NON_FORWARDABLE.iter().any(|local| local.contains(self.host()))
     }
 
-    /// Returns `true` if the address is in the special-purpose registry, which includes private
-    /// networks.
+    /// Returns `true` if the address is in a special-purpose range (RFC 6890). Private networks
+    /// count as special-purpose.
     pub(crate) fn is_special(self) -> bool {
         SPECIAL_PURPOSE.iter().any(|special| special.contains(self.host()))
     }

@@ -81,7 +81,7 @@ pub(crate) fn is_enabled(settings: &Settings, key: &str) -> bool {
     settings.bool(key).unwrap_or(false)
 }
 
-/// Validates every duration and port, including those of keys without effect, as Consul does.
+/// Validates every duration and port. As in Consul, this includes keys that have no effect.
 pub(crate) fn check_durations_and_ports(settings: &Settings) -> Result<(), ConfigError> {
     for setting in settings.iter() {
         match setting.key.kind {

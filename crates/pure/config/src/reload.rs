@@ -6,13 +6,12 @@ use std::fmt;
 use crate::agent_config::AgentConfig;
 use crate::key::{Key, Support};
 
-/// A changed key that takes effect only after a restart. Its `Display` output is the warning to
-/// log.
+/// Warning for a changed key that takes effect only after a restart.
 #[derive(Debug, Clone, Copy)]
 pub struct NeedsRestart(pub &'static Key);
 
-/// Returns the keys that differ between the two configurations and are not reloadable. Keys without
-/// effect are skipped.
+/// Returns the changed keys that require a restart because they are not reloadable. Keys that have
+/// no effect are skipped.
 pub fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<NeedsRestart> {
     let settings = old.settings.iter().chain(new.settings.iter());
     let paths: BTreeSet<(&str, &'static str)> =

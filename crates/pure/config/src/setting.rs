@@ -26,7 +26,7 @@ pub enum Origin {
     Default,
     /// The dev mode default from the key table.
     DevDefault,
-    /// A command-line flag, named without the dash.
+    /// A command-line flag. Holds its name without the dash.
     Flag(&'static str),
     /// A configuration file or `-hcl` fragment.
     Text {
@@ -69,7 +69,7 @@ impl PartialEq for Setting {
     }
 }
 
-/// Redacts values that may be secrets.
+/// Formats the setting, redacting a value that may be a secret.
 impl fmt::Debug for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.key.is_secret() {

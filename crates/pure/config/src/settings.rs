@@ -65,8 +65,8 @@ impl Settings {
 
     /// Returns the effective value for display, or null for an unknown key.
     ///
-    /// Durations are formatted as in Go, potential secrets become `hidden`, and unset keys yield
-    /// their type's zero value.
+    /// Durations are formatted as in Go, potential secrets are replaced by `hidden`, and unset keys
+    /// yield their type's zero value.
     pub fn display_value(&self, path: &str) -> Value {
         let Some(key) = keys::find(path) else { return Value::Null };
         if key.is_secret() {
@@ -147,7 +147,7 @@ impl PartialEq for Settings {
     }
 }
 
-/// Redacts values that may be secrets.
+/// Formats the settings, redacting values that may be secrets.
 impl fmt::Debug for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.by_path.values()).finish()

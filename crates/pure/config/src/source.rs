@@ -99,7 +99,7 @@ fn parse_root(text: &str, format: Format) -> Result<(Map<String, Value>, KeyPosi
     }
 }
 
-/// Walks a parsed document, matching it against the key table.
+/// A visitor that matches a parsed document against the key table, collecting settings and errors.
 struct Reader {
     name: Arc<str>,
     settings: Vec<Setting>,

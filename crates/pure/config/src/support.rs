@@ -11,8 +11,8 @@ use crate::settings::Settings;
 use crate::value;
 use crate::warning::Warning;
 
-/// Returns a warning for each explicitly set key that has no effect, or an error listing all
-/// unenforceable security settings.
+/// Checks for unsupported settings. Returns a warning for each explicitly set key that has no
+/// effect, or an error that lists all unenforceable security settings.
 pub(crate) fn check(settings: &Settings) -> Result<Vec<Warning>, ConfigError> {
     let mut warnings = Vec::new();
     let mut rejected = Vec::new();
@@ -50,7 +50,8 @@ pub(crate) fn check(settings: &Settings) -> Result<Vec<Warning>, ConfigError> {
     if rejected.is_empty() { Ok(warnings) } else { Err(ConfigError::Rejected(rejected)) }
 }
 
-/// Returns `true` if the value differs from the default behavior.
+/// Returns `true` if the value differs from the key's default or, if there is no default, if the
+/// value enables something.
 fn differs_from_default(setting: &Setting) -> bool {
     match default_value(setting.key) {
         Some(default) if setting.key.kind == Kind::Duration => {
@@ -61,8 +62,8 @@ fn differs_from_default(setting: &Setting) -> bool {
     }
 }
 
-/// Returns `true` if the value enables something: `true`, any number, or a non-empty string, list
-/// or object.
+/// Returns `true` if the value counts as set: `true`, any number, or a non-empty string, list or
+/// object.
 fn is_set(value: &Value) -> bool {
     match value {
         Value::Null => false,

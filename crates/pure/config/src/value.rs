@@ -7,10 +7,10 @@ use syntax::strconv::parse_bool;
 use crate::blocks;
 use crate::key::Kind;
 
-/// A value of the wrong type for its key.
+/// Error for a value whose type does not match its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TypeMismatch {
-    /// Expected type, with its article ("a string").
+    /// Expected type, with its indefinite article ("a string").
     pub(crate) expected: &'static str,
     /// Actual type, with its indefinite article ("a number").
     pub(crate) found: &'static str,
@@ -65,7 +65,7 @@ fn to_int(value: &Value) -> Option<i64> {
     }
 }
 
-/// Converts a float that is integral and within the exactly representable range.
+/// Converts a float to an integer if it has no fractional part and its magnitude is at most 2^53.
 fn exact_int(number: f64) -> Option<i64> {
     const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
     (number.fract() == 0.0 && number.abs() <= MAX_EXACT).then_some(number as i64)

@@ -1,4 +1,4 @@
-//! Warnings about settings that are accepted but questionable.
+//! Warnings about settings that are accepted but deprecated, ineffective or risky.
 
 use std::fmt;
 
@@ -26,7 +26,7 @@ pub enum Warning {
     ObsoleteKey { key: &'static str },
     /// A Consul Enterprise key.
     Enterprise {
-        /// Name used in Consul's warning.
+        /// Key name as it appears in Consul's warning.
         key: &'static str,
     },
     /// A key for an unimplemented feature.
@@ -72,14 +72,15 @@ pub enum Warning {
     },
     /// `audit.enabled` is set, but there is no sink.
     AuditWithoutSink,
-    /// `enable_script_checks = true`: anyone who can register a check can run programs.
+    /// `enable_script_checks = true`, which lets any client that can register a check run programs
+    /// on this host.
     RemoteScripts,
     /// A deprecated name for a TLS version.
     DeprecatedTlsVersion { old: String, new: &'static str },
     /// Unsupported cipher suites were ignored.
     CipherSuitesIgnored {
         key: &'static str,
-        /// Names of the ignored cipher suites, comma-separated.
+        /// Names of the ignored cipher suites, separated by commas.
         suites: String,
     },
     /// TLS is configured for the HTTPS API, but that listener is disabled.

@@ -54,8 +54,8 @@ impl<'a> AddressCandidates<'a> {
         }
     }
 
-    /// Returns the address for a record type, or an empty string. Family-specific tags take
-    /// precedence over the main address.
+    /// Returns the address to use for a record type, or an empty string if there is none. Addresses
+    /// tagged for an IP family take precedence over the main address.
     fn choose(&self, kind: RecordType) -> &'a str {
         let order = match kind {
             RecordType::A => [self.ipv4, self.main, ""],
@@ -105,7 +105,7 @@ pub(crate) fn instance_endpoint(
     }
     let host = Host::parse(service_address)?;
     match &host {
-        // A CNAME to the queried name would loop.
+        // A CNAME that points to the queried name would create a loop.
         Host::Name(name) if name.eq_ignore_case(question) => {
             is_node_address().filter(|endpoint| matches!(endpoint.host, Host::Ip(_)))
         }

@@ -36,9 +36,9 @@ pub struct AnswerContext {
 /// Request to execute a prepared query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PreparedQueryCall<'n> {
-    /// Partition of the query.
+    /// Partition of the prepared query.
     pub partition: &'n str,
-    /// Name or ID of the query.
+    /// Name or ID of the prepared query.
     pub name: &'n str,
     /// Address from the EDNS Client Subnet option, if the resolver sent that option.
     pub subnet: Option<IpAddr>,
@@ -79,7 +79,7 @@ pub(crate) struct Question<'a> {
     /// The zone name in the letter case that the client used. Names in the answer end with this
     /// suffix.
     pub(crate) client_zone: &'a DomainName,
-    /// The zone as configured.
+    /// The zone name as configured.
     pub(crate) zone: &'a DomainName,
     /// Number of CNAMEs that may still be followed.
     pub(crate) remaining_cnames: u8,

@@ -19,9 +19,9 @@ pub enum Cluster {
     /// The name specifies no datacenter or peer, so it refers to the local datacenter.
     #[default]
     Local,
-    /// A named datacenter.
+    /// The datacenter with this name.
     Datacenter(String),
-    /// The data imported from a named peer.
+    /// The cluster peer with this name.
     Peer(String),
 }
 

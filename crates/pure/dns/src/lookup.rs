@@ -1,4 +1,4 @@
-//! Catalog queries behind DNS lookups.
+//! Catalog queries used to answer DNS lookups.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -12,14 +12,14 @@ use state::{
 
 use crate::source::{Lookup, Source};
 
-/// Read-only view of the catalog that runs its queries on a [`Source`].
+/// Read-only view of the catalog, backed by a [`Source`].
 #[derive(Clone, Copy)]
 pub(crate) struct Catalog<'a> {
     source: &'a dyn Source,
     only_passing: bool,
 }
 
-/// Selects service instances. The store matches names and tags case-insensitively.
+/// Criteria for selecting service instances. The store matches names and tags case-insensitively.
 pub(crate) struct InstanceSelector<'a> {
     pub(crate) scope: &'a Scope,
     pub(crate) namespace: &'a str,
@@ -31,7 +31,7 @@ pub(crate) struct InstanceSelector<'a> {
     pub(crate) ingress: bool,
 }
 
-/// The node or service that has an IP address.
+/// The node or service that an IP address belongs to.
 pub(crate) enum AddressOwner {
     Node(Str),
     Service { name: Str, namespace: Str },
@@ -71,8 +71,8 @@ impl<'a> Catalog<'a> {
         !self.instances(selector).is_empty()
     }
 
-    /// Returns the matching instances. The query uses lowercase names, so that questions differing
-    /// only in case share a result.
+    /// Returns the matching instances. Names are lowercased in the store query, so that questions
+    /// differing only in case share a result.
     fn instances(&self, selector: &InstanceSelector<'_>) -> Vec<CheckServiceNode> {
         let (scope, namespace) = (selector.scope.clone(), selector.namespace.into());
         let service = selector.service.to_lowercase().into();
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
     use state::Store;
 
-    /// Records the queries that it receives.
+    /// Mock source that records the queries it receives.
     #[derive(Default)]
     struct Recorder(RefCell<Vec<String>>);
 
@@ -153,7 +153,7 @@ mod tests {
         }
     }
 
-    /// Some resolvers randomize letter case to make answers harder to forge.
+    /// Some resolvers randomize the letter case of queries to resist spoofing (DNS 0x20).
     #[test]
     fn store_query_is_independent_of_name_case() {
         let queries = Recorder::default();

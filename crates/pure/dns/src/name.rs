@@ -10,7 +10,7 @@ use crate::location::{Cluster, Location};
 /// case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ParsedName {
-    /// Instances of a service, optionally filtered by tag.
+    /// Lookup of a service's instances, optionally filtered by tag.
     Service {
         name: String,
         /// Restricts the result to instances with this tag.
@@ -20,20 +20,21 @@ pub enum ParsedName {
         port: Option<String>,
         location: Location,
     },
-    /// Instances that accept mesh connections for a service. A peer suffix is parsed but ignored.
+    /// Lookup of the instances that accept mesh connections for a service. A peer suffix is parsed
+    /// but ignored.
     Connect {
         name: String,
         /// Partition, namespace and datacenter of the lookup. The cluster is never a peer.
         location: Location,
     },
-    /// The virtual IP of a service.
+    /// Lookup of a service's virtual IP.
     Virtual {
         name: String,
         /// Partition, namespace and cluster of the lookup. The cluster is local or a peer, never a
         /// named datacenter.
         location: Location,
     },
-    /// Ingress gateways that expose a service.
+    /// Lookup of the ingress gateways that expose a service.
     Ingress {
         name: String,
         /// Partition, namespace and datacenter of the lookup. The cluster is never a peer.
@@ -102,7 +103,7 @@ impl ParsedName {
 
 /// One candidate split of a name around a keyword.
 struct NameSplit<'l> {
-    /// Labels to the left of the keyword.
+    /// Labels to the left of the lookup keyword.
     parts: &'l [&'l str],
     kind: LookupKind,
     /// Labels to the right of the keyword.
@@ -130,7 +131,7 @@ pub fn parse(labels: &[&str], srv: bool) -> Option<ParsedName> {
 fn candidate_splits<'l>(labels: &'l [&'l str], srv: bool) -> impl Iterator<Item = NameSplit<'l>> {
     let protocol = labels.iter().rposition(|label| srv && label.starts_with('_'));
     let kind = |index: usize| labels.get(index).and_then(|label| LookupKind::parse(label));
-    // The `service` keyword is implied after the `_protocol` label only if it is not already there.
+    // Imply the `service` keyword after the `_protocol` label unless the name already has it there.
     let implicit =
         protocol.map(|index| index + 1).filter(|index| kind(*index) != Some(LookupKind::Service));
     (0..=labels.len()).rev().flat_map(move |index| {

@@ -18,7 +18,7 @@ pub enum RecordType {
     Soa,
     Srv,
     Txt,
-    /// Any other type, by number.
+    /// Any other record type, identified by its numeric code.
     Other(u16),
 }
 
@@ -37,7 +37,7 @@ impl RecordType {
         (Self::Any, 255),
     ];
 
-    /// Converts a numeric type code.
+    /// Returns the record type for a numeric type code.
     pub fn from_number(number: u16) -> Self {
         let entry = Self::TYPE_CODES.iter().find(|(_, entry)| *entry == number);
         entry.map_or(Self::Other(number), |(kind, _)| *kind)
@@ -68,19 +68,19 @@ impl RecordType {
 /// Type-specific data of a record (RDATA).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecordData {
-    /// A or AAAA, depending on the address family.
+    /// A or AAAA record data, depending on the address family.
     Address(IpAddr),
-    /// CNAME with its target.
+    /// CNAME record data: the canonical name.
     Cname(DomainName),
-    /// NS: a name server of the zone.
+    /// NS record data: a name server of the zone.
     NameServer(DomainName),
-    /// PTR with its target.
+    /// PTR record data: the name that the address maps to.
     Ptr(DomainName),
-    /// SOA: the zone's start of authority.
+    /// SOA (start of authority) record data.
     Soa(Authority),
-    /// SRV (RFC 2782).
+    /// SRV record data (RFC 2782).
     Srv(Service),
-    /// TXT. Split into strings of at most 255 bytes when encoded.
+    /// TXT record data. The text is split into strings of at most 255 bytes when encoded.
     Txt(String),
 }
 

@@ -13,7 +13,7 @@ pub enum ReplyKind {
     Answer,
     /// An error reply. Another recursor may succeed.
     Failed,
-    /// Not a reply to this query.
+    /// A packet that is not a reply to this query.
     Unrelated,
 }
 
@@ -33,7 +33,8 @@ impl std::fmt::Debug for RecursorQuery {
 }
 
 impl RecursorQuery {
-    /// Copies the client's packet, from which `request` was decoded, with a new ID.
+    /// Builds a forwarded query by copying the client's packet and replacing its message ID.
+    /// `request` is the decoded form of `packet`.
     pub fn forward(packet: &[u8], request: &Request, id: u16) -> Self {
         let mut packet = packet.to_vec();
         set_id(&mut packet, id);

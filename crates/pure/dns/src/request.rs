@@ -7,9 +7,9 @@ use crate::{DomainName, RecordType};
 /// Transport of a query and its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
-    /// A single datagram.
+    /// UDP, with one message per datagram.
     Udp,
-    /// A stream, with messages of up to 64 KiB.
+    /// TCP, with length-prefixed messages of up to 64 KiB.
     Tcp,
 }
 
@@ -18,9 +18,9 @@ pub enum Transport {
 pub struct Request {
     /// Message ID chosen by the client.
     pub id: u16,
-    /// The RD flag.
+    /// The Recursion Desired (RD) flag.
     pub recursion_desired: bool,
-    /// The CD flag.
+    /// The Checking Disabled (CD) flag.
     pub checking_disabled: bool,
     /// Queried name, in the client's letter case.
     pub name: DomainName,
@@ -43,8 +43,8 @@ pub struct Edns {
     pub subnet: Option<Subnet>,
 }
 
-/// An EDNS Client Subnet option (RFC 7871). The response echoes the option, with scope 0 if the
-/// answer is valid for all clients.
+/// An EDNS Client Subnet option (RFC 7871). The response echoes the option, with a scope prefix
+/// length of 0 if the answer is valid for all clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subnet {
     /// Network address.

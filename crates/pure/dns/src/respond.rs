@@ -1,4 +1,4 @@
-//! Entry point: turns a packet into a reply, or into a request for recursion.
+//! Entry point that turns a query packet into a reply or a request for recursion.
 
 use std::cell::{Cell, RefCell};
 
@@ -21,9 +21,9 @@ const TYPE_DS: u16 = 43;
 /// The listener's next action for a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Send this encoded response to the client.
+    /// Instructs the listener to send this encoded response to the client.
     Reply(Vec<u8>),
-    /// Send no reply.
+    /// Instructs the listener to drop the packet without a reply.
     Ignore,
     /// The name is outside the served zones: forward the packet to a recursor.
     Forward(Box<Request>),
@@ -41,8 +41,8 @@ pub struct PendingAnswer {
     pub names: Vec<DomainName>,
     /// Address record type to request from the recursors.
     pub kind: RecordType,
-    /// Time and shuffle seed of the first pass. The second pass must reuse the seed, or it would
-    /// select instances whose host names were not resolved.
+    /// Time and shuffle seed used in the first pass. The second pass must reuse the seed; otherwise
+    /// it could select instances whose host names were not resolved.
     pub context: AnswerContext,
 }
 
@@ -75,8 +75,9 @@ impl<'a> Responder<'a> {
         Self { execute, ..self }
     }
 
-    /// Makes the responder reply with SERVFAIL, except to NS and SOA questions, if the source sets
-    /// `token_is_valid` to `false` during the lookup.
+    /// Sets the flag through which the source reports an invalid ACL token. If the source sets
+    /// `token_is_valid` to `false` during a lookup, the responder replies with SERVFAIL, except to
+    /// NS and SOA questions.
     #[must_use]
     pub const fn with_token_validity(self, token_is_valid: &'a Cell<bool>) -> Self {
         Self { token_is_valid: Some(token_is_valid), ..self }

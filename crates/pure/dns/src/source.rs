@@ -15,7 +15,7 @@ pub trait Lookup<Q: StoreQuery> {
     fn lookup(&self, query: &Q) -> Q::Rows;
 }
 
-/// Catalog data for a [`crate::Responder`]: a [`Store`], or a client of the cluster.
+/// Source of catalog data for a [`crate::Responder`]: a [`Store`] or a cluster client.
 pub trait Source:
     Lookup<ServiceQuery>
     + Lookup<IngressInstances>

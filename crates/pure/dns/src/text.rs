@@ -35,7 +35,7 @@ fn encode_pair(key: &str, value: &str) -> String {
 mod tests {
     use super::*;
 
-    /// The examples of RFC 1464 section 2.
+    /// Uses the examples from RFC 1464 section 2.
     #[test]
     fn keys_are_quoted() {
         assert_eq!(encode_pair("color", "blue"), "color=blue");

@@ -11,10 +11,11 @@ use crate::{
 
 /// Datagram size that every client accepts, in bytes (RFC 1035 section 4.2.1).
 const MIN_UDP_SIZE: usize = 512;
-/// Maximum size of a UDP response, in bytes: 65,535 minus the largest IP and UDP headers.
+/// Maximum size of a UDP response, in bytes: 65,535 minus the maximum size of the IP and UDP
+/// headers.
 const MAX_UDP_SIZE: usize = 65_535 - 68;
-/// Number of bytes left unused in a datagram. The value matches Consul's, so that both fit the same
-/// number of records in a response.
+/// Number of bytes reserved in each UDP response. Matches Consul, so that responses hold the same
+/// number of records.
 const UDP_RESERVED_BYTES: usize = 8;
 /// Maximum size of a TCP response, in bytes: 65,535 minus a DNS header.
 const MAX_TCP_SIZE: usize = 65_535 - 12;
@@ -141,7 +142,8 @@ impl Truncator<'_> {
         usize::from(!partial.answers.is_empty() && self.fits(&partial))
     }
 
-    /// Returns a draft with all CNAMEs, the first `count` other answers, and their glue.
+    /// Returns a copy of the draft with all CNAMEs, the first `count` non-CNAME answers, and their
+    /// glue records.
     fn truncated_to(&self, count: usize) -> Draft {
         let mut remaining = count;
         let mut should_keep = |record: &&Record| {

@@ -1,4 +1,4 @@
-//! TTLs of records.
+//! Computes record TTLs from the DNS configuration.
 
 use std::time::Duration;
 

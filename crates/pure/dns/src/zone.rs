@@ -1,4 +1,5 @@
-//! Classifies a name as belonging to `domain` or `alt_domain`, as a reverse lookup, or as external.
+//! Classifies a queried name as part of a served zone (`domain` or `alt_domain`), a reverse lookup,
+//! or an external name.
 
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ pub struct Zone {
     arpa: DomainName,
 }
 
-/// The zone that a name belongs to.
+/// Classification of a queried name: in a served zone, a reverse lookup, or external.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum NameClass<'n> {
     /// The name is in a served zone. `labels` are the labels before the zone suffix, `client_zone`
@@ -41,7 +42,7 @@ pub(crate) enum NameClass<'n> {
     Zone { labels: Vec<&'n [u8]>, client_zone: DomainName, zone: &'n DomainName },
     /// A reverse lookup, with the labels to the left of `arpa`.
     Reverse(Vec<&'n [u8]>),
-    /// Outside all served zones.
+    /// The name is outside all served zones.
     External,
 }
 

@@ -10,10 +10,10 @@ use crate::{rule::Rule, trust::Trust};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub enum DefaultPolicy {
-    /// The explicit `default_intention_policy` setting.
+    /// Policy set explicitly by `default_intention_policy`.
     #[serde(rename = "Set")]
     Explicit(bool),
-    /// Derived from the ACL default policy; `true` if ACLs are disabled.
+    /// Policy derived from the ACL default policy; `true` if ACLs are disabled.
     Implied(bool),
 }
 
@@ -30,8 +30,7 @@ impl DefaultPolicy {
 #[serde(rename_all = "PascalCase")]
 pub struct Decision {
     pub allowed: bool,
-    /// One-line explanation of the decision. Uses Consul's wording for the cases that Consul also
-    /// has.
+    /// One-line explanation of the decision, in Consul's wording where an equivalent exists.
     pub reason: String,
     /// Index of the matching rule; `None` if no rule matched.
     pub rule: Option<usize>,
@@ -51,8 +50,8 @@ pub fn decide(rules: &[Rule], caller: &Caller, default: DefaultPolicy) -> Decisi
     decide_any(rules, std::slice::from_ref(caller), default)
 }
 
-/// Authorizes a caller that may have several names, one for each peering with its cluster. The
-/// first rule that matches any of the names applies.
+/// Authorizes a caller that may have several identities, one for each peering with its cluster. The
+/// first rule that matches any of them applies.
 fn decide_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decision {
     let matches_caller = |rule: &Rule| names.iter().any(|caller| rule.matches_caller(caller));
     if let Some(index) = rules.iter().position(matches_caller) {

@@ -1,5 +1,5 @@
-//! Authorization of service-to-service calls for the HTTP API and the CLI. Unlike proxies, these
-//! read the intentions directly and not from a proxy plan.
+//! Authorization of service-to-service calls for the HTTP API and the CLI, which read intentions
+//! from the store rather than from a proxy plan.
 
 use std::sync::Arc;
 
@@ -58,10 +58,10 @@ impl InboundPolicy {
     }
 }
 
-/// Reads the [`InboundPolicy`] of a service.
+/// Query for the [`InboundPolicy`] of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CallersQuery {
-    /// The destination of the calls.
+    /// Destination service whose inbound policy is read.
     pub service: Service,
 }
 
@@ -84,8 +84,8 @@ impl Query for CallersQuery {
         true
     }
 
-    /// Returns 0, because the rows that the policy is built from are watched individually and
-    /// already count against the cache budget.
+    /// Returns 0, because the policy's underlying rows are watched individually and already count
+    /// against the cache budget.
     fn row_count(_: &Self::Output) -> usize {
         0
     }

@@ -1,4 +1,5 @@
-//! The configuration of one proxy, apart from its leaf certificate and key.
+//! The proxy plan: the complete configuration of one proxy, except for its leaf certificate and
+//! key.
 
 use std::time::Duration;
 
@@ -115,7 +116,7 @@ pub enum UpstreamError {
     #[error("the prepared query returned no healthy instance with a sidecar")]
     #[serde(rename = "EmptyQuery")]
     EmptyQueryResult,
-    /// ACLs hide some instances, and no visible instance is usable.
+    /// Some instances were filtered by ACLs, and none of the remaining ones is usable.
     #[error(
         "its instances are filtered by ACLs: the proxy's token needs service:read on the \
          service and its sidecar, and node:read on their nodes"

@@ -60,8 +60,8 @@ pub enum ProxyRef {
     Inline(Sidecar),
 }
 
-/// Reason that a proxy's plan cannot be built yet. The query still watches the relevant rows, so a
-/// blocking query wakes up when the cause may have been resolved.
+/// Reason that a proxy's plan cannot be built yet. The relevant rows are still watched, so a
+/// blocking query wakes up when they change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum PlanError {
     /// No service has this ID, or it is not a proxy.
@@ -102,17 +102,18 @@ impl Query for PlanQuery {
         true
     }
 
-    /// Returns 0, because the rows that the plan is built from are watched individually and already
-    /// count against the cache budget.
+    /// Returns 0, because the plan's underlying rows are watched individually and already count
+    /// against the cache budget.
     fn row_count(_: &Self::Output) -> usize {
         0
     }
 }
 
-/// Builds the plan of a proxy. Instances that the reader's ACLs hide are omitted. Intentions and
-/// roots are not filtered, because `service:write` on the proxy's service grants access to them.
+/// Builds the plan of a proxy. Upstream instances are filtered by the reader's ACLs. Intentions and
+/// CA roots are not filtered, because `service:write` on the proxy's service grants access to them.
 ///
 /// # Errors
+///
 /// Fails if the proxy is not registered, the cluster has no CA, or the token lacks permission.
 pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     let (sidecar, warnings) = match &query.proxy {
@@ -278,8 +279,8 @@ fn resolve_query_endpoints(
         query: spec.name.clone(),
         limit: 0,
         connect: true,
-        // Sorting by IP address without giving an address disables sorting by distance. A plan's
-        // endpoints are unordered, and network coordinate updates must not invalidate the plan.
+        // Using `NEAR_IP` without a source address disables sorting by distance. A plan's endpoints
+        // are unordered, and network coordinate updates must not invalidate the plan.
         near: NEAR_IP.into(),
         agent: Str::default(),
         address: None,
@@ -321,8 +322,8 @@ fn add_peer_trust(
     let bundle = read_peer_bundle(reader, &spec.tenancy.partition, &spec.peer)?;
     // Normalize the peer name, which users may write in any case.
     spec.peer = bundle.peer_name.clone();
-    // A peer with the same name in another partition must not replace the CA roots that are used to
-    // verify inbound callers.
+    // A same-named peer in another partition must not replace the CA roots used to verify inbound
+    // callers.
     if **trust.peers.entry(spec.peer.clone()).or_insert_with(|| Arc::clone(&bundle)) != *bundle {
         return Err(UpstreamError::UnknownPeer);
     }
@@ -396,7 +397,7 @@ fn local_identity(
 }
 
 /// Returns the SNI and SPIFFE IDs that the exporter sent for an imported instance. Returns `None`
-/// if either is missing, because the instance could not be verified.
+/// if either is missing, because the instance's certificate cannot be verified without them.
 fn imported_identity(meta: &PeerMeta) -> Option<(Str, Vec<Str>)> {
     let sni = meta.sni.first()?.clone();
     (!meta.spiffe_id.is_empty()).then(|| (sni, meta.spiffe_id.clone()))

@@ -1,4 +1,4 @@
-//! A proxy's own configuration: its service, listen address and upstreams.
+//! Static configuration of a sidecar proxy: its service, listen address and upstreams.
 
 use std::{fmt, time::Duration};
 
@@ -264,7 +264,7 @@ fn application(proxy: &ConnectProxy) -> ApplicationAddress {
     })
 }
 
-/// Returns the first non-empty string, or an empty one.
+/// Returns the first non-empty string in `texts`, or an empty string if there is none.
 fn first_non_empty(texts: &[&Str]) -> Str {
     let found = texts.iter().find(|text| !text.is_empty()).or_else(|| texts.last());
     found.map(|text| Str::clone(text)).unwrap_or_default()
@@ -274,14 +274,15 @@ fn config_str(config: &Map<String, Value>, key: &str) -> Str {
     config.get(key).and_then(Value::as_str).unwrap_or_default().into()
 }
 
-/// Reads a number, which may also be given as a string.
+/// Reads a number from the proxy config. Numeric strings are also accepted.
 fn config_number<N: TryFrom<u64>>(config: &Map<String, Value>, key: &str) -> Option<N> {
     let value = config.get(key)?;
     let number = value.as_u64().or_else(|| value.as_str()?.trim().parse().ok())?;
     N::try_from(number).ok()
 }
 
-/// Reads a duration in milliseconds, returning `default` if it is absent or zero.
+/// Reads a duration in milliseconds from the proxy config, returning `default` if it is absent or
+/// zero.
 fn config_millis(config: &Map<String, Value>, key: &str, default: Duration) -> Duration {
     config_number(config, key).filter(|millis| *millis != 0).map_or(default, Duration::from_millis)
 }

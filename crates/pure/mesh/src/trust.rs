@@ -1,5 +1,5 @@
 //! Maps certificates to the clusters that issued them. A caller belongs to the cluster whose CA
-//! roots verify its certificate. A peer's claim to a trust domain is not enough.
+//! roots verify its certificate; a matching trust domain alone is not sufficient.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,15 +42,15 @@ pub enum IdentityError {
         "trust domain {trust_domain:?}, partition {partition:?}, belongs neither to this cluster nor to a peer that the service is exported to"
     )]
     UnknownTrustDomain {
-        /// Host of the URI.
+        /// Trust domain from the SPIFFE URI.
         trust_domain: Str,
-        /// Partition in the URI.
+        /// Partition from the SPIFFE URI.
         partition: Str,
     },
     /// Peers with unrelated roots claim the same trust domain.
     #[error("trust domain {trust_domain:?} is claimed by several peers: {}", peers.join(", "))]
     AmbiguousTrustDomain {
-        /// Host of the URI.
+        /// Trust domain from the SPIFFE URI.
         trust_domain: Str,
         /// Local names of the claiming peers.
         peers: Vec<String>,
@@ -146,7 +146,7 @@ impl Trust {
     }
 }
 
-/// Returns the peer's partition that its services are exported from.
+/// Returns the partition from which the peer exports its services.
 fn exported_partition(bundle: &TrustBundle) -> &str {
     if bundle.exported_partition.is_empty() { DEFAULT } else { &bundle.exported_partition }
 }

@@ -41,14 +41,14 @@ pub use settings::AclSettings;
 pub use template::{TEMPLATES, Template, TemplateVariables, TemplatedPolicy};
 pub use token::{MAX_TOKEN_NAME_LEN, MIN_TOKEN_TTL, REDACTED, Token};
 
-/// A validation error for an ACL object. The message follows Consul's wording, which clients match
-/// on.
+/// A validation error for an ACL object. The message matches Consul's, because clients depend on
+/// the wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct InvalidObject(pub String);
 
 impl InvalidObject {
-    /// Returns `Err` with the given reason.
+    /// Returns a validation error with the given reason.
     pub fn err<T>(reason: impl Into<String>) -> Result<T, Self> {
         Err(Self(reason.into()))
     }

@@ -14,9 +14,10 @@ pub struct AutopilotConfig {
     /// Maximum time without leader contact before a server is unhealthy.
     #[serde(with = "duration_text")]
     pub last_contact_threshold: GoDuration,
-    /// Maximum number of Raft log entries a healthy server may trail by.
+    /// Maximum number of Raft log entries that a server may lag behind the leader and still be
+    /// healthy.
     pub max_trailing_logs: u64,
-    /// Minimum number of servers that cleanup must leave in place.
+    /// Minimum number of servers that must remain after dead server cleanup.
     pub min_quorum: u64,
     /// Time a new server must stay healthy before it becomes a voter.
     #[serde(with = "duration_text")]

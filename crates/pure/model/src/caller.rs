@@ -1,5 +1,5 @@
 //! The originator of a request. Every query, command and operation carries a [`Caller`], so that
-//! authorization is decided in one place.
+//! authorization is centralized.
 
 use serde::{Deserialize, Serialize};
 

@@ -195,8 +195,8 @@ impl ConfigEntry {
     }
 }
 
-/// Reads `Meta`. Ignores `CreateIndex`, `ModifyIndex` and `Hash`, because clients may send them
-/// back unchanged.
+/// Reads `Meta`. Ignores `CreateIndex`, `ModifyIndex` and `Hash`, which clients may echo from an
+/// earlier read.
 fn read_meta(fields: &mut Fields<'_, '_>) -> BTreeMap<Str, Str> {
     fields.ignore(&["CreateIndex", "ModifyIndex", "Hash"]);
     fields.string_map("Meta")

@@ -38,7 +38,7 @@ pub struct CaRoot {
     /// PEM intermediates that must accompany a leaf certificate. Serialized as `null` when empty.
     #[serde(default, with = "shape::null_when_empty_list")]
     pub intermediate_certs: Vec<String>,
-    /// Set on the root that signs new leaf certificates.
+    /// `true` for the root that signs new leaf certificates.
     pub active: bool,
     /// Key algorithm: `ec` or `rsa`.
     pub private_key_type: String,
@@ -79,7 +79,7 @@ pub struct CaState {
     /// Time at which each inactive root stopped signing, keyed by [`CaRoot::id`].
     #[serde(default)]
     pub retired: BTreeMap<String, Timestamp>,
-    /// Raft index at initialization.
+    /// Raft index at which the CA was initialized.
     #[serde(default)]
     pub create_index: u64,
 }
@@ -88,7 +88,7 @@ pub struct CaState {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaConfiguration {
     pub config: BTreeMap<Str, Value>,
-    /// Raft index at the CA's initialization.
+    /// Raft index at which the CA was initialized.
     pub create_index: u64,
     /// Raft index of the last modification.
     pub modify_index: u64,

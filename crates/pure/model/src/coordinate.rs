@@ -29,8 +29,7 @@ pub struct Coordinate {
     pub height: f64,
 }
 
-/// A float that is serialized to JSON as Go does it, with whole numbers written as `0` rather than
-/// `0.0`.
+/// A float that is serialized to JSON in Go's format: `0` rather than `0.0` for whole numbers.
 struct GoFloat(f64);
 
 impl Serialize for GoFloat {
@@ -52,7 +51,7 @@ fn numbers<S: Serializer>(numbers: &[f64], serializer: S) -> Result<S::Ok, S::Er
 }
 
 impl Default for Coordinate {
-    /// Returns the coordinate of a node without any measurements.
+    /// Returns the initial coordinate of a node, before any round-trip measurements.
     fn default() -> Self {
         Self { vec: vec![0.0; DIMENSIONS], error: 1.5, adjustment: 0.0, height: 1e-5 }
     }
@@ -67,7 +66,7 @@ impl PartialEq for Coordinate {
 
 impl Eq for Coordinate {}
 
-/// An unusable coordinate. The messages match Consul's.
+/// A coordinate validation error. The messages match Consul's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidCoordinate {
     /// A component is infinite or NaN.

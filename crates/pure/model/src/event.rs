@@ -49,7 +49,7 @@ pub struct UserEvent {
 pub enum EventError {
     #[error("User event missing name")]
     MissingName,
-    /// A tag filter without a service filter.
+    /// A tag filter is set without a service filter.
     #[error("Cannot provide tag filter without service filter")]
     TagWithoutService,
     /// A filter is not a valid regular expression.
@@ -73,7 +73,7 @@ pub enum EventError {
 
 /// Memory limit for compiling the three filters of an event, in bytes.
 const MAX_PATTERN_BYTES: usize = 1 << 20;
-/// Maximum work for matching the filters against an agent's services, in steps.
+/// Maximum number of steps for matching the filters against an agent's services.
 const MAX_MATCH_STEPS: u64 = 10_000_000;
 
 /// The compiled filters of an event.
@@ -129,8 +129,8 @@ impl UserEvent {
         (number >> 64) as u64 ^ number as u64
     }
 
-    /// Returns two sizes in bytes, computed as in Consul. The first covers the event name and the
-    /// MessagePack body. The second covers the full gossip message.
+    /// Returns `(payload_size, message_size)` in bytes, computed as in Consul. The former covers
+    /// the event name and MessagePack body, the latter the full gossip message.
     fn encoded_sizes(&self) -> (usize, usize) {
         let text = |text: &str| match text.len() {
             short @ 0..32 => 1 + short,

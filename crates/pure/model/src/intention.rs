@@ -62,8 +62,8 @@ impl Service {
 }
 
 impl Caller {
-    /// Builds the caller that an intention source refers to. A local source without a partition or
-    /// namespace inherits them from `entry_tenancy`.
+    /// Builds the caller that an intention source refers to. For a local source, an empty partition
+    /// or namespace defaults to that of `entry_tenancy`.
     pub fn from_source(source: &Source, entry_tenancy: &EntryTenancy) -> Self {
         #[cfg(test)]
         callers_made::increment();
@@ -125,8 +125,8 @@ pub fn find_match<'e>(
     };
     let mut matching = intentions.iter().filter(is_match);
     let first = matching.next()?;
-    // Two matching intentions have the same precedence only if their names differ in letter case
-    // alone. The denying intention wins such a tie.
+    // Two matching intentions have equal precedence only if their names differ solely in case. The
+    // deny intention wins the tie.
     let mut tied = matching.take_while(|other| other.source.precedence == first.source.precedence);
     Some(*tied.find(|other| first.allows() && !other.allows()).unwrap_or(first))
 }

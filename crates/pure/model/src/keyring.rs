@@ -4,7 +4,7 @@ use base64::{DecodeError, Engine, engine::general_purpose::STANDARD};
 
 use crate::Secret;
 
-/// A key of 16, 24 or 32 bytes.
+/// A gossip encryption key of 16, 24 or 32 bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GossipKey(Secret<Vec<u8>>);
 

@@ -1,4 +1,5 @@
-//! A collection that serializes as it was written: `null` if absent, `[]` or `{}` if empty.
+//! A collection that preserves Go's distinction between `null` and an empty `[]` or `{}` when
+//! serialized.
 
 use std::ops::{Deref, DerefMut};
 

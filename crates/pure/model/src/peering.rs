@@ -40,13 +40,13 @@ pub enum PeeringState {
     /// A token was generated, but the peer has not connected yet.
     #[default]
     Pending,
-    /// This side is dialing and has no stream yet.
+    /// This cluster is the dialer and has not yet opened a stream.
     Establishing,
     /// The stream is up and a message arrived within the last three heartbeat intervals. This state
     /// is computed on read and never stored.
     Active,
-    /// The stream broke or stopped receiving messages. This state is computed on read and never
-    /// stored.
+    /// The stream disconnected or stopped receiving messages. This state is computed on read and
+    /// never stored.
     Failing,
     /// The peering was deleted locally, and its imported data is being removed.
     Deleting,
@@ -92,15 +92,15 @@ pub struct Peering {
     /// Partition of the peering. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// Time of local deletion.
+    /// Time at which the peering was deleted in this cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_at: Option<Timestamp>,
-    /// User metadata, limited by [`crate::catalog::validate_meta`].
+    /// User-defined metadata, validated by [`crate::catalog::validate_meta`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub meta: BTreeMap<Str, Str>,
     #[serde(default)]
     pub state: PeeringState,
-    /// The peer's UUID of the peering. Set only on the dialer.
+    /// ID of the peering in the peer's cluster. Set only on the dialer.
     #[serde(rename = "PeerID", default, skip_serializing_if = "str::is_empty")]
     pub peer_id: Str,
     /// The peer's CA roots.
@@ -161,9 +161,9 @@ pub struct StreamStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredPeering {
     pub peering: Peering,
-    /// The `ManualServerAddresses` from the peering token. If the list is non-empty, only these
-    /// addresses are dialed, because operators supply them when the acceptor's discovered addresses
-    /// are unreachable.
+    /// The `ManualServerAddresses` from the peering token. Operators supply them when the
+    /// acceptor's discovered addresses are unreachable. If non-empty, only these addresses are
+    /// dialed.
     #[serde(default)]
     pub manual_addresses: Vec<Str>,
     /// Live stream status, which the leader fills in when the peering is read. It is never stored.
@@ -214,7 +214,7 @@ pub struct TrustBundle {
     /// The local partition.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub partition: Str,
-    /// All roots, active and inactive.
+    /// The peer's PEM-encoded CA roots, including inactive ones.
     #[serde(rename = "RootPEMs")]
     pub root_pems: Vec<String>,
     /// The peer's partition.

@@ -35,7 +35,7 @@ pub struct PreparedQuery {
     /// Name used in DNS, or the name prefix of a template. May be empty.
     #[serde(default)]
     pub name: Str,
-    /// Session that the query's lifetime is bound to, or empty.
+    /// ID of the session whose invalidation deletes the query. Empty if there is none.
     #[serde(default)]
     pub session: Str,
     /// ACL token used for execution. If empty, the caller's token is used.
@@ -49,9 +49,8 @@ pub struct PreparedQuery {
     /// Partition of the query. Omitted from JSON if it is `default`.
     #[serde(default = "default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
-    /// JSON names of the lists and maps in `service` that the client wrote as empty rather than
-    /// omitting them. The API returns those fields as `[]` or `{}` instead of `null`. This list has
-    /// no other effect.
+    /// JSON names of the lists and maps in `service` that the client explicitly set to empty. Used
+    /// only to serialize those fields as `[]` or `{}` instead of `null`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub empty_fields: Vec<Str>,
     /// Raft index at creation.
@@ -77,7 +76,7 @@ pub struct QueryTemplate {
     pub remove_empty_tags: bool,
 }
 
-/// Selects the service instances that a prepared query returns.
+/// Criteria that select the service instances returned by a prepared query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PreparedQueryService {
@@ -103,7 +102,7 @@ pub struct PreparedQueryService {
     /// Required service metadata.
     #[serde(with = "shape::null_when_empty")]
     pub service_meta: BTreeMap<Str, Str>,
-    /// Returns the service's mesh-capable instances: proxies and Connect-native instances.
+    /// Selects the service's mesh-capable instances: proxies and Connect-native instances.
     pub connect: bool,
     /// Peer that the service is imported from. Empty for a local service.
     pub peer: Str,
@@ -119,7 +118,7 @@ pub struct PreparedQueryService {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Failover {
-    /// Number of other datacenters to try, nearest first.
+    /// Number of nearest remote datacenters to try, in order of distance.
     pub nearest_n: i64,
     /// Datacenters to try, in order.
     #[serde(with = "shape::null_when_empty_list")]

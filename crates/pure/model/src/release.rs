@@ -19,16 +19,18 @@ pub struct Build {
 static BUILD: OnceLock<Build> = OnceLock::new();
 
 impl Build {
-    /// Consul's defaults for a build without version control information.
+    /// Placeholder for builds without version control information. The values match Consul's
+    /// defaults.
     pub const UNKNOWN: Self = Self { revision: "", date: "1970-01-01T00:00:01Z" };
 
-    /// Sets the build information for this process. `main` calls this function. Only the binary
-    /// crate embeds the commit, so a new commit does not force the libraries to be rebuilt.
+    /// Sets the process-wide build information. Called from `main`: only the binary crate embeds
+    /// the commit, so that a new commit does not rebuild the libraries.
     pub fn install(self) {
         BUILD.get_or_init(|| self);
     }
 
-    /// Returns the installed value, or [`Self::UNKNOWN`].
+    /// Returns the build information set by [`Self::install`], or [`Self::UNKNOWN`] if none was
+    /// set.
     pub fn current() -> Self {
         BUILD.get().copied().unwrap_or(Self::UNKNOWN)
     }

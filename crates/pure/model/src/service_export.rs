@@ -13,8 +13,8 @@ use crate::{
     shape,
 };
 
-/// `Meta` key and value that mark an `exported-services` entry as generated. If an operator adds
-/// this pair to a hand-written entry, the entry is generated from the v2 resources from then on.
+/// `Meta` key and value that mark an `exported-services` entry as generated. Adding this pair to a
+/// hand-written entry causes it to be generated from the v2 resources.
 const MANAGED_BY_META: (&str, &str) =
     ("managed-by-controller", "consul.io/exported-services-v1-compat");
 

@@ -1,6 +1,7 @@
-//! A peer's list of exported services. Used to prune imported services when replaying Raft logs of
-//! earlier releases, which recorded the full list. Live streams track their lists in the `peering`
-//! crate.
+//! A peer's list of exported services.
+//!
+//! Earlier releases recorded the full list in the Raft log, and replaying such a log uses it to
+//! prune imported services. Live streams track their lists in the `peering` crate.
 
 use std::collections::{BTreeMap, BTreeSet};
 

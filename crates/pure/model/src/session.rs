@@ -15,14 +15,14 @@ const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
 /// Maximum session TTL.
 const MAX_TTL: GoDuration = GoDuration::from_secs(24 * 60 * 60);
 
-/// The action applied to a session's keys when it is invalidated.
+/// The action applied to the keys locked by a session when the session is invalidated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Behavior {
-    /// Releases the locks and keeps the keys.
+    /// Releases the session's locks without deleting the keys.
     #[default]
     Release,
-    /// Deletes the keys.
+    /// Deletes the keys locked by the session.
     Delete,
 }
 
@@ -37,7 +37,7 @@ impl Behavior {
     }
 }
 
-/// A session.
+/// A session, which holds KV locks and is tied to a node's health checks or a TTL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Session {
@@ -61,7 +61,7 @@ pub struct Session {
     /// Checks of service instances on the node.
     #[serde(default)]
     pub service_checks: Nullable<Vec<ServiceCheck>>,
-    /// IDs of node checks, in the legacy field used by clients written for Consul releases before
+    /// IDs of node checks. This legacy field is used by clients written for Consul versions before
     /// 1.7.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<Str>,
@@ -85,7 +85,7 @@ pub struct Session {
 pub struct ServiceCheck {
     #[serde(rename = "ID")]
     pub id: Str,
-    /// Defaults to the session's namespace.
+    /// Namespace of the check. Defaults to the session's namespace.
     #[serde(default)]
     pub namespace: Str,
 }
@@ -130,9 +130,8 @@ impl Session {
         Err(TtlError::OutOfRange { ttl, min_ttl })
     }
 
-    /// Returns the time for which the session's keys cannot be reacquired after the session is
-    /// invalidated, capped at one minute. The delay gives the former lock holder time to notice the
-    /// loss and stop.
+    /// Returns the lock delay, capped at one minute. After the session is invalidated, its locks
+    /// cannot be reacquired for this long, which gives the former holder time to notice and stop.
     pub fn lock_delay(&self) -> Duration {
         Duration::from_nanos(self.lock_delay).min(MAX_LOCK_DELAY)
     }

@@ -1,6 +1,6 @@
 //! Deterministic shuffling, so that the same query and seed give the same order.
 
-/// A SplitMix64 generator. Every seed, including 0, gives a good sequence.
+/// A SplitMix64 pseudorandom number generator. Any seed is valid, including 0.
 #[derive(Clone, Debug)]
 pub struct SplitMix64(u64);
 

@@ -10,7 +10,7 @@ use syntax::{duration::GoDuration, gotime};
 
 use crate::Timestamp;
 
-/// A Go duration string such as `15s`.
+/// Serializes a duration as a Go duration string, such as `15s`.
 pub(crate) mod duration_text {
     use super::*;
 
@@ -28,7 +28,7 @@ pub(crate) mod duration_text {
     }
 }
 
-/// A number of nanoseconds.
+/// Serializes a duration as nanoseconds.
 pub(super) mod nanoseconds {
     use super::*;
 
@@ -46,7 +46,7 @@ pub(super) mod nanoseconds {
     }
 }
 
-/// An optional number of nanoseconds.
+/// Serializes an optional duration as nanoseconds.
 pub(super) mod optional_nanoseconds {
     use super::*;
 
@@ -64,7 +64,7 @@ pub(super) mod optional_nanoseconds {
     }
 }
 
-/// An optional RFC 3339 string.
+/// Serializes an optional timestamp as an RFC 3339 string.
 pub(super) mod optional_time_text {
     use super::*;
 

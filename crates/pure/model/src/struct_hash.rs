@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value};
 
-/// The running hash of a struct.
+/// Incremental hasher for the fields of a struct.
 pub(crate) struct StructHash {
     /// Hash of the fields so far.
     pub(crate) hash: u64,
@@ -70,7 +70,7 @@ fn hash_ordered_pair(first: u64, second: u64) -> u64 {
     fnv(&bytes)
 }
 
-/// FNV-1 (multiply, then XOR), 64 bits.
+/// Computes the 64-bit FNV-1 hash (not FNV-1a) of `bytes`.
 fn fnv(bytes: &[u8]) -> u64 {
     const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
     const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;

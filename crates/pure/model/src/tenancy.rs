@@ -52,8 +52,8 @@ impl fmt::Display for Tenancy {
     }
 }
 
-/// The origin of catalog rows, consisting of a partition and either the local cluster or one peer.
-/// Every catalog key starts with its scope, so imported rows never collide with local rows.
+/// The origin of catalog rows: a partition and either the local cluster or a peer. Every catalog
+/// key starts with its scope, so imported rows never collide with local ones.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Scope {
     pub partition: Str,

@@ -8,9 +8,9 @@ const RESOURCE_EXHAUSTED: i32 = 8;
 /// Number of consecutive "not the leader" failures that are retried after the initial delay, before
 /// the delay starts to grow. Each retry dials the peer's next address.
 const FAST_RETRIES: u32 = 5;
-/// Initial delay after reaching a follower, in milliseconds.
+/// Initial retry delay after dialing a server that is not the leader, in milliseconds.
 const FOLLOWER_DELAY_MS: u64 = 8;
-/// Maximum delay after reaching a follower, in milliseconds.
+/// Maximum retry delay after dialing a server that is not the leader, in milliseconds.
 const MAX_FOLLOWER_DELAY_MS: u64 = 8_192;
 /// Delay after a `RESOURCE_EXHAUSTED` status, in milliseconds.
 const EXHAUSTED_DELAY_MS: u64 = 8_192;

@@ -7,7 +7,7 @@ pub enum Code {
     Unknown = 2,
     /// The peer violated the protocol.
     InvalidArgument = 3,
-    /// The peer sent more than was requested.
+    /// The peer sent more data than the importer can buffer.
     ResourceExhausted = 8,
     /// The stream was superseded by a newer stream of the same peering.
     Aborted = 10,

@@ -21,18 +21,18 @@ pub use report::peering_command;
 
 use report::Report;
 
-/// Inputs for diagnosing one peering.
+/// Stored state, probe result and local settings from which a peering is diagnosed.
 #[derive(Clone, Debug)]
 pub struct DiagnosisInput<'a> {
     pub store: &'a Store,
-    /// The peering as returned by reads, including its stream status.
+    /// The peering to diagnose, including its live stream status.
     pub row: &'a StoredPeering,
     /// Result of probing the connection.
     pub probe: ConnectionProbe,
     /// Problems with the server addresses that this cluster puts in its peering tokens.
     pub address_problems: Vec<String>,
-    /// Name under which the suggested commands register this cluster at the peer. It is the name of
-    /// the local datacenter.
+    /// Peer name that the suggested commands assign to this cluster on the remote side. Equal to
+    /// the local datacenter name.
     pub local_name: &'a str,
     /// Local DNS domain, without a trailing dot.
     pub domain: &'a str,
@@ -55,7 +55,6 @@ pub enum ConnectionProbe {
     AwaitingDialer,
 }
 
-/// Diagnoses a peering.
 pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let peering = &input.row.peering;
     let reader = Reader::new(input.store);
@@ -119,7 +118,8 @@ struct ReportContext<'a> {
     exported: &'a [ServiceHealth],
 }
 
-/// Diagnoses a peer name that matches no peering, listing any services exported to it.
+/// Builds the diagnosis for a peer name that matches no peering, listing any services exported to
+/// that name.
 pub fn diagnose_unknown_peer(
     store: &Store,
     partition: &Str,

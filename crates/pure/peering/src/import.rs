@@ -102,7 +102,7 @@ pub fn decode_upsert(
     })
 }
 
-/// Decodes a message that is stored as a single Raft log entry. Oversized input is rejected before
+/// Decodes a message that must fit in a single Raft log entry. Oversized input is rejected before
 /// decoding.
 fn decode_bounded<M: Message + Default>(bytes: &[u8]) -> Result<M, ImportError> {
     if bytes.len() > MAX_IMPORT_BYTES {
@@ -111,7 +111,7 @@ fn decode_bounded<M: Message + Default>(bytes: &[u8]) -> Result<M, ImportError> 
     Ok(M::decode(bytes)?)
 }
 
-/// Estimates the memory used by an instance's catalog rows, in bytes, not counting string contents.
+/// Estimates the memory used by an instance's catalog rows, in bytes, excluding string contents.
 /// The decoded rows are larger than their wire encoding.
 pub(crate) fn instance_cost(instance: &CheckServiceNode) -> usize {
     INSTANCE_BYTES + instance.checks.len() * CHECK_BYTES
@@ -155,7 +155,7 @@ pub fn decode_service(
     Ok(ImportedService { namespace, name, instances, from: None, until: None })
 }
 
-/// Iterates over the values of a message's repeated field 1.
+/// Iterates over the encoded entries of the repeated protobuf field with number 1.
 fn repeated_entries(payload: &[u8]) -> impl Iterator<Item = Result<&[u8], ImportError>> {
     fields(payload).filter_map(|field| match field {
         Ok((ENTRIES_FIELD, content)) => Some(Ok(content)),

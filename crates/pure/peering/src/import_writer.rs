@@ -32,7 +32,7 @@ use crate::{Code, Event, ImportRequest, Ticket, WriteAttempt, WriteError};
 
 use narrowing::Narrowing;
 
-/// The peering and stream that an [`ImportWriter`] writes for.
+/// Configuration of an [`ImportWriter`], identifying its peering and stream.
 #[derive(Clone, Debug)]
 pub struct ImportWriterOptions {
     /// Local ID of the peering.
@@ -50,11 +50,12 @@ pub struct ImportWriterOptions {
 /// An action for the caller to perform.
 #[derive(Clone, Debug)]
 pub enum ImportStep {
-    /// Commit this command and report the result to [`ImportWriter::on_write_result`].
+    /// Instructs the caller to commit this command and report the result to
+    /// [`ImportWriter::on_write_result`].
     Write(Box<WriteAttempt>),
-    /// Pass this event to the link.
+    /// Instructs the caller to pass this event to the link.
     Notify(Event),
-    /// End the stream. The next stream resends all resources.
+    /// Instructs the caller to end the stream. The next stream resends all resources.
     End { code: Code, message: String },
 }
 
@@ -84,8 +85,8 @@ struct Batch {
     commands: VecDeque<PlannedCommand>,
 }
 
-/// A Raft command that is waiting to be written. If `narrowed` is set, that smaller equivalent of
-/// `full` is tried first.
+/// A Raft command that is waiting to be written. If `narrowed` is set, it holds an equivalent of
+/// `full` with only the changed nodes, and is tried first.
 #[derive(Debug)]
 struct PlannedCommand {
     narrowed: Option<Command>,
@@ -165,9 +166,9 @@ impl ImportWriter {
             Err(WriteError::Rejected(ApplyError::StaleEpoch | ApplyError::UnknownPeering(_))) => {
                 self.on_stale_epoch(store);
             }
-            // A narrowed command writes only the changed nodes, and the rows that it replaces still
-            // count against the peer's size budget. The full command may therefore fit although the
-            // narrowed one did not.
+            // A diff writes only the changed nodes, but the rows that it replaces still count
+            // against the peer's size budget. The full command may therefore fit even though the
+            // diff did not.
             Err(WriteError::Rejected(ApplyError::PeerTooLarge { .. })) if batch.is_narrowed() => {
                 batch.fall_back_to_full();
             }
@@ -296,12 +297,13 @@ impl ImportWriter {
 }
 
 impl Batch {
-    /// Returns `true` if the batch's next command writes only the changed nodes of a service.
+    /// Returns `true` if the batch's next command is a diff that writes only the changed nodes of a
+    /// service.
     fn is_narrowed(&self) -> bool {
         self.commands.front().is_some_and(|planned| planned.narrowed.is_some())
     }
 
-    /// Falls back from the narrowed command to the full one.
+    /// Discards the diff of the next command, so that the full command is written instead.
     fn fall_back_to_full(&mut self) {
         if let Some(planned) = self.commands.front_mut() {
             planned.narrowed = None;

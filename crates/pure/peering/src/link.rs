@@ -75,7 +75,7 @@ pub struct LinkOptions {
     pub partition: Str,
 }
 
-/// State of one replication stream. See the module documentation.
+/// Sans-I/O state machine for one replication stream. See the module documentation.
 #[derive(Debug)]
 pub struct Link {
     /// Peer ID that the dialer expects in subscriptions; `None` on an acceptor.

@@ -8,7 +8,8 @@ use model::{QualifiedName, Str, catalog::SIDECAR_SUFFIX, tenancy::DEFAULT};
 /// that are already lowercased with [`QualifiedName::case_folded`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerList {
-    /// Occurrence count of each entry. A name stays listed until its last occurrence is removed.
+    /// Number of occurrences of each entry. A name stays listed until its last occurrence is
+    /// removed.
     entries: OrdMap<Entry, u32>,
 }
 

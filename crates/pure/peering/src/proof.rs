@@ -11,8 +11,8 @@ use wire::peerstream::replication_message::Proof;
 
 use crate::{PeerList, Resource, pruning::Pruning};
 
-/// Maximum number of services without instances that are tracked. Such services use no storage, so
-/// no other limit bounds how many of them a peer can send.
+/// Maximum number of tracked services that have no instances. Such services use no storage, so no
+/// other limit bounds how many of them a peer can send.
 const MAX_EMPTY_SERVICES: usize = 65_536;
 
 /// Digest of one resource, or the XOR of several.
@@ -105,7 +105,7 @@ pub(crate) fn build_proof(index: u64, digest: Digest, request_number: u64) -> Pr
 pub(crate) enum ProofKey {
     /// A service or synthetic proxy, identified by its lowercased name.
     Service(QualifiedName),
-    /// A resource type of which a stream has only one resource, such as the trust bundle.
+    /// A resource type that has a single instance per stream, such as the trust bundle.
     Singleton(Resource),
 }
 
@@ -155,8 +155,8 @@ impl ImportedDigests {
         }
     }
 
-    /// Records a committed list and drops the digests of services that are neither listed nor
-    /// proxies of a listed service.
+    /// Records a committed service list and drops the digests of all services except the listed
+    /// ones and their proxies.
     pub(crate) fn apply_list(&mut self, list: &PeerList) {
         for name in self.pruning.advance(list).unwrap_or_else(|| self.all_names(list)) {
             let key = ProofKey::Service(name.clone());

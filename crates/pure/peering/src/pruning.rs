@@ -38,8 +38,8 @@ impl Pruning {
         }
     }
 
-    /// Switches to the next list and returns the names that it may add or remove, or `None` if any
-    /// name may be affected.
+    /// Replaces the current service list and returns the names that the new list may add or remove,
+    /// or `None` if any name may be affected.
     pub(crate) fn advance(&mut self, list: &PeerList) -> Option<BTreeSet<QualifiedName>> {
         let mut names = std::mem::take(&mut self.unlisted);
         let previous = self.list.replace(list.clone())?;

@@ -13,7 +13,7 @@ pub const ACTIVE_WINDOW_MS: u64 = 45_000;
 pub struct StreamRecord {
     /// `true` if a stream is open.
     pub connected: bool,
-    /// Status of the current stream, or else the last one.
+    /// Status of the current stream, or of the most recent one if disconnected.
     pub link: Option<LinkStatus>,
     /// The latest freshness proof, which confirmed that the imported rows were current. It may come
     /// from an earlier stream.
@@ -31,7 +31,7 @@ pub struct StreamRecord {
     pub established_streams: u64,
 }
 
-/// Connection event raised by the peer's first frame on a new stream.
+/// Event emitted when the peer's first frame arrives on a new stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectEvent {
     /// The peer connected with no preceding outage.

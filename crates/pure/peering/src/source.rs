@@ -27,7 +27,7 @@ pub trait ExportSource {
     /// is disabled.
     fn is_proxied(&self, service: &str) -> bool;
 
-    /// Returns the local instances of `service` with their service and node checks.
+    /// Returns the local instances of `service`, including their service and node checks.
     fn instances(&self, service: &str) -> Vec<CheckServiceNode>;
 
     /// Returns the partition's mesh gateways, or `None` if they are not known yet. No synthetic

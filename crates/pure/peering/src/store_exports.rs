@@ -11,7 +11,7 @@ use crate::{ClusterIdentity, ExportSource, ExportsChanged, ServiceName};
 /// it whenever the stream can send.
 #[derive(Clone, Debug)]
 pub struct StoreExports<'s> {
-    /// Store snapshot to read from.
+    /// Snapshot of the state store that exports are read from.
     pub store: Arc<Store>,
     pub datacenter: &'s Str,
     /// Partition of the peering.
@@ -33,7 +33,8 @@ impl StoreExports<'_> {
         QualifiedName { namespace, name }
     }
 
-    /// Converts exported names to their wire form.
+    /// Converts exported names to their wire form, omitting names that would be ambiguous on the
+    /// wire. Returns no names while exports are suspended.
     fn wire_names(&self, names: Vec<QualifiedName>) -> Vec<Str> {
         if self.suspended {
             return Vec::new();
@@ -120,8 +121,8 @@ impl ExportsChanged {
         }
     }
 
-    /// Marks everything that `store` exports as changed, for a stream that has missed change
-    /// notifications.
+    /// Builds a notification that marks all exports as changed. Used to resynchronize a stream that
+    /// has missed change notifications.
     pub fn everything(store: &Store, partition: &str, peer_name: &str) -> Self {
         let names = Reader::new(store).exports_to(partition, peer_name);
         let folded = names.iter().map(QualifiedName::case_folded).collect();

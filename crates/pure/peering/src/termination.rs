@@ -16,7 +16,8 @@ pub struct Termination {
 }
 
 impl Termination {
-    /// Creates the state for local peering `id` and the stream's import `epoch`.
+    /// Creates the retry state for terminating the peering with local ID `id`. `epoch` is the
+    /// stream's import epoch.
     pub const fn new(id: Str, epoch: u64) -> Self {
         Self { command: Command::PeeringTerminate { id, epoch: Some(epoch) }, failures: 0 }
     }

@@ -1,8 +1,9 @@
 //! Applies committed commands to the store.
 //!
-//! [`dispatch`] dispatches each command to a function in the module of its domain. These functions write
-//! through a [`Transaction`], and call each other for cascades: deleting a node deletes its checks,
-//! which invalidates sessions, which releases locks. Imports between the modules are acyclic.
+//! [`dispatch`] routes each command to a handler in the corresponding module. Handlers write
+//! through a [`Transaction`] and call each other to cascade changes: deleting a node deletes its
+//! checks, which invalidates sessions, which releases locks. Imports between the modules are
+//! acyclic.
 
 mod acl;
 mod adopt;
@@ -100,7 +101,7 @@ impl Store {
 }
 
 impl Command {
-    /// Returns `true` if the command can only be rejected before its first write.
+    /// Returns `true` if the command performs all validation before its first write.
     ///
     /// Such a command needs no copy of the store for rollback. Without that copy, the copy-on-write
     /// tree nodes of a table are cloned once per batch instead of once per command.

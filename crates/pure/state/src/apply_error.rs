@@ -34,7 +34,7 @@ pub enum ApplyError {
          again"
     )]
     TenancyDeleting {
-        /// `partition` or `namespace`.
+        /// Type of tenancy: `partition` or `namespace`.
         #[serde(rename = "noun")]
         kind: Str,
         name: Str,
@@ -42,7 +42,7 @@ pub enum ApplyError {
     /// The partition or namespace to create already exists.
     #[error("{kind} \"{name}\" already exists")]
     TenancyExists {
-        /// `partition` or `namespace`.
+        /// Type of tenancy: `partition` or `namespace`.
         #[serde(rename = "noun")]
         kind: Str,
         name: Str,
@@ -50,7 +50,7 @@ pub enum ApplyError {
     /// The default partition or namespace cannot be changed or deleted.
     #[error("the {0} \"default\" is built in and cannot be changed or deleted")]
     TenancyBuiltin(Str),
-    /// Invalid partition or namespace name.
+    /// The partition or namespace name is invalid.
     #[error("{0}")]
     TenancyName(String),
     /// An import would exceed the per-peer size limit.
@@ -82,14 +82,14 @@ pub enum ApplyError {
         "cannot create peering with name: \"{0}\"; there is an existing peering expecting to be dialed"
     )]
     IsAcceptor(Str),
-    /// A wrong, used or superseded establishment secret.
+    /// The establishment secret is wrong, already used or superseded.
     #[error("invalid peering establishment secret")]
     #[serde(rename = "EstablishmentSecret")]
     InvalidEstablishmentSecret,
     #[error("invalid peering stream secret")]
     #[serde(rename = "StreamSecret")]
     InvalidStreamSecret,
-    /// An import from a superseded stream, or for a deleted peering.
+    /// The import comes from a superseded stream or belongs to a deleted peering.
     #[error(
         "import rejected: a newer stream has started for this peering, or the peering was deleted"
     )]
@@ -126,10 +126,10 @@ pub enum ApplyError {
     /// The archive to restore is incomplete or unreadable.
     #[error("nothing was restored: {0}")]
     Restore(String),
-    /// Invalid manual virtual IPs for a service.
+    /// The manual virtual IPs given for a service are invalid.
     #[error(transparent)]
     VirtualAddress(#[from] VirtualAddressError),
-    /// An invalid `ExportedServices` resource of the v2 API.
+    /// An `ExportedServices` resource of the v2 API is invalid.
     #[error("{0}")]
     ServiceExport(String),
     /// A config entry change conflicts with another entry.
@@ -142,7 +142,7 @@ fn join_txn_errors(errors: &[TxnError]) -> String {
     all.collect::<Vec<_>>().join("; ")
 }
 
-/// Rejects an ACL command with this message.
+/// Returns an ACL conflict error with the given message.
 pub(crate) fn acl_conflict<T>(text: impl Into<String>) -> Result<T, ApplyError> {
     Err(ApplyError::Acl(AclApplyError::Conflict(text.into())))
 }

@@ -1,5 +1,5 @@
 //! Apply versions, which number the revisions of the command set and its behavior. A server stops
-//! when it meets an unknown command, so a command is proposed only after all servers support its
+//! if it encounters an unknown command, so a command is proposed only once all servers support its
 //! version.
 
 use crate::{Command, Store};

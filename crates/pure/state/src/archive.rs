@@ -127,7 +127,7 @@ impl Archive {
             return import_consul_snapshot(self.meta.index, &*self.state);
         }
         let store = read_store(&*self.state)?;
-        // A newer archive may have rows that this release would drop.
+        // An archive from a newer release may contain rows that this release would drop.
         if store.apply_version() > APPLY_VERSION {
             return Err(ArchiveError::NewerRelease);
         }

@@ -1,12 +1,12 @@
-//! Finds stored discovery chains that do not compile. For example, Consul or an earlier release may
-//! have accepted a chain that exceeds this release's limits.
+//! Finds stored discovery chains that fail to compile, for example because Consul or an earlier
+//! release accepted a chain that exceeds this release's limits.
 
 use model::{mesh::config_graph::find_broken_chains, sanitize_name};
 
 use crate::Store;
 
-/// Returns one ASCII line per broken chain, in all namespaces. Compiles every chain, so call it
-/// only at startup or after a restore.
+/// Returns a one-line ASCII warning for each discovery chain that fails to compile, in all
+/// namespaces. Compiles every chain, so call it only at startup or after a restore.
 pub fn chain_warnings(store: &Store) -> Vec<String> {
     let broken = find_broken_chains(&store.config).into_iter();
     let warnings = broken.map(|(service, problem)| {

@@ -34,8 +34,8 @@ pub enum Command {
     Register(Registration),
     /// Removes a check, an instance or a node. An unknown target is not an error.
     Deregister(Deregistration),
-    /// Writes a key. With `cas`, only if the stored `ModifyIndex` matches (0: only if the key does
-    /// not exist).
+    /// Writes a key. If `cas` is set, writes only if it matches the stored `ModifyIndex`; 0
+    /// requires that the key does not exist.
     KvPut {
         /// The KV entry to write. Its `CreateIndex` and `ModifyIndex` are ignored.
         entry: KvEntry,
@@ -43,7 +43,7 @@ pub enum Command {
         #[serde(default)]
         cas: Option<u64>,
     },
-    /// Deletes a key, or with `recurse` every key that begins with it.
+    /// Deletes a key or, if `recurse` is set, every key with that prefix.
     KvDelete {
         tenancy: Tenancy,
         key: Str,
@@ -64,8 +64,8 @@ pub enum Command {
     /// Writes a key and unlocks it. Replies `Bool(false)` if the entry's session does not hold the
     /// lock.
     KvRelease {
-        /// The KV entry to write, with the session that releases the lock. Its `CreateIndex` and
-        /// `ModifyIndex` are ignored.
+        /// The KV entry to write, including the session that releases the lock. Its `CreateIndex`
+        /// and `ModifyIndex` are ignored.
         entry: KvEntry,
     },
     /// Creates a session. The proposer must have generated a unique session ID.
@@ -188,7 +188,7 @@ pub enum Command {
     PeeringExchange {
         /// Local peering ID.
         id: Str,
-        /// The token's secret as the dialer presented it.
+        /// The establishment secret presented by the dialer.
         establishment: Secret<String>,
         /// Newly issued stream secret.
         pending: Secret<String>,
@@ -199,7 +199,7 @@ pub enum Command {
     PeeringPromote {
         /// Local peering ID.
         id: Str,
-        /// The secret as the stream presented it.
+        /// The secret presented by the dialer when it opened the stream.
         pending: Secret<String>,
         /// Partition and datacenter reported by the dialer.
         remote: RemoteInfo,
@@ -275,8 +275,8 @@ pub enum Command {
         /// that is too large for a log entry.
         services: Vec<ImportedService>,
     },
-    /// Removes imported services, and their proxies, that are not on the peer's export list. Occurs
-    /// only in logs of earlier releases; services are now removed by name.
+    /// Removes imported services that are not on the peer's export list, along with their proxies.
+    /// Found only in logs written by earlier releases; services are now removed by name.
     RetainImported {
         /// Local peering ID.
         id: Str,
@@ -344,8 +344,8 @@ const fn node_grace() -> u64 {
 }
 
 impl Command {
-    /// Returns `true` if applying takes microseconds regardless of store size. Other commands may
-    /// touch many rows even when small.
+    /// Returns `true` if the command takes only microseconds to apply, regardless of the store's
+    /// size. Other commands may touch many rows even if the command itself is small.
     #[must_use]
     pub const fn is_cheap(&self) -> bool {
         matches!(
@@ -358,8 +358,8 @@ impl Command {
     }
 }
 
-/// Instances of one imported service, rewritten to the local peer and partition names. Holds the
-/// whole service, or one part if it exceeds a log entry.
+/// Instances of one imported service, with their peer and partition names rewritten to the local
+/// ones. Holds the whole service, or one part of a service that is too large for a log entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ImportedService {
     #[serde(default = "default_name")]

@@ -1,4 +1,5 @@
-//! Log encoding of commands: a versioned envelope in named msgpack.
+//! Encoding of commands in the Raft log: a versioned envelope, serialized as msgpack with field
+//! names.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ pub const FORMAT: u16 = 1;
 /// Initial size of the encoding buffer, in bytes. Most commands fit.
 const INITIAL_CAPACITY: usize = 1024;
 
-/// Identifies a write across retries: a command with a known id is not applied again.
+/// Idempotency key of a write, shared by all its retries. A command whose ID has already been seen
+/// is not applied again.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
@@ -25,15 +27,15 @@ pub struct RequestId(pub u64, pub u64);
 pub struct Envelope {
     /// The [`FORMAT`] version of the release that wrote the envelope.
     pub format: u16,
-    /// Log time, in milliseconds since the Unix epoch. It comes from a monotonic clock and does not
-    /// follow steps of the wall clock.
+    /// Log time, in milliseconds since the Unix epoch. It comes from a monotonic clock and is
+    /// unaffected by wall-clock adjustments.
     pub now: u64,
     /// ID for deduplicating retries. It is generated once per client request.
     pub request_id: RequestId,
     pub command: Command,
 }
 
-/// The stored form of an [`Envelope`], with the command borrowed or owned.
+/// Serialized form of an [`Envelope`], generic over a borrowed or owned command.
 #[derive(Serialize, Deserialize)]
 struct StoredEnvelope<C> {
     format: u16,
@@ -72,10 +74,11 @@ impl Envelope {
         self.encode_with_wall_clock(None)
     }
 
-    /// Like [`Self::encode`], with the leader's wall clock (milliseconds since the Unix epoch) if
-    /// that differs from the log time.
+    /// Like [`Self::encode`], but also records the leader's wall clock (milliseconds since the Unix
+    /// epoch) if it differs from the log time.
     ///
     /// # Errors
+    ///
     /// See [`Self::encode`].
     pub fn encode_with_wall_clock(
         &self,

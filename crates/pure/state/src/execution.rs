@@ -27,8 +27,7 @@ pub struct ExecuteRequest {
     pub limit: usize,
     /// If `true`, returns mesh-capable instances regardless of the query's setting.
     pub connect: bool,
-    /// Name of the node by whose proximity the results are sorted. If not empty, it overrides the
-    /// query's `Near`.
+    /// Node to sort the results by distance from. If not empty, it overrides the query's `Near`.
     pub near: Str,
     /// Node name of the agent that received the request.
     pub agent: Str,
@@ -141,7 +140,7 @@ impl Reader<'_> {
                 break;
             }
         }
-        // There is always at least the primary target.
+        // The primary target is always tried, so `tried` is never `None`.
         let (Target { scope, namespace, .. }, nodes) = tried.ok_or(QueryLookupError::Unknown)?;
         let (service, ttl) = (query.service.service.clone(), query.dns.ttl.clone());
         Ok(Executed { service, namespace, nodes, ttl, scope, failovers })

@@ -44,7 +44,7 @@ fn is_default(name: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Consumers {
-    /// Peers, sorted.
+    /// Names of the consuming peers, sorted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub peers: BTreeSet<Str>,
     /// Partitions of this cluster, sorted.

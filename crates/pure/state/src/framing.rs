@@ -107,7 +107,7 @@ impl<'r> ValueReader<'r> {
             0xa0..=0xbf => Content::Bytes(u64::from(marker & 31)),
             0xc1 => return Err(ErrorKind::InvalidData.into()),
             0xc4..=0xc6 | 0xd9..=0xdb => Content::Bytes(length),
-            // An extension has one byte for its type.
+            // An extension value has one additional byte that holds its type.
             0xc7..=0xc9 => Content::Bytes(length + 1),
             0xd4..=0xd8 => Content::Bytes((1 << (marker - 0xd4)) + 1),
             0xca => Content::Bytes(4),

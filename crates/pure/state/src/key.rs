@@ -1,5 +1,5 @@
-//! Row keys: tuples of strings in an order-preserving encoding, so that a range of rows is a range
-//! of bytes.
+//! Row keys: tuples of strings in an order-preserving encoding, so that keys can be compared and
+//! range-scanned as bytes.
 
 use std::{fmt, sync::Arc};
 
@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 const PART_TERMINATOR: [u8; 2] = [0, 1];
 const ESCAPED_NUL: [u8; 2] = [0, 0xff];
 
-/// A tuple of strings. Parts are terminated, so `("a", "bc")` and `("ab", "c")` are different keys.
+/// A row key: a tuple of strings. Each part has a terminator, so `("a", "bc")` and `("ab", "c")`
+/// are different keys.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Key(#[serde(with = "serde_bytes_arc")] Arc<[u8]>);
 
@@ -94,7 +95,7 @@ impl Key {
         Some(Self(bytes.into()))
     }
 
-    /// Returns the key of the first `count` parts, or `None` if there are fewer.
+    /// Returns the key truncated to its first `count` parts, or `None` if it has fewer.
     pub(crate) fn head(&self, count: usize) -> Option<Self> {
         let mut offset = 0;
         for _ in 0..count {
@@ -110,7 +111,7 @@ impl Key {
         Some(Self(self.0.get(..offset)?.into()))
     }
 
-    /// Returns the longest common byte prefix of both keys.
+    /// Returns the longest common byte prefix of the two keys.
     pub(crate) fn common_prefix(&self, other: &Self) -> Self {
         let shared_length =
             self.0.iter().zip(&*other.0).take_while(|(one, other)| one == other).count();

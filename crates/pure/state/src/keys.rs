@@ -141,7 +141,7 @@ pub(crate) fn instance_key(
     Key::of(&[&scope.partition, &scope.peer, namespace, &fold_case(name), node, id])
 }
 
-/// Returns the index prefix of the instances of a kind.
+/// Returns the `services_by_kind` prefix of all instances of the given kind.
 pub(crate) fn kind_prefix(scope: &Scope, kind: &str) -> Key {
     Key::of(&[&scope.partition, &scope.peer, kind])
 }

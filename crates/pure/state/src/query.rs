@@ -67,8 +67,8 @@ use crate::{Dependency, Reader, Store};
 pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     type Output: Clone + Debug + PartialEq + Send + Sync + 'static;
 
-    /// `true` if [`Self::run`] reads the status of peering streams. A cached result then expires
-    /// when that status changes.
+    /// `true` if [`Self::run`] reads the status of peering streams, in which case a status change
+    /// invalidates cached results.
     const READS_STREAMS: bool = false;
 
     /// `true` if callers with equal ACL rules share one filtered result. Such a query is always run
@@ -78,22 +78,22 @@ pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// Computes the result, which must hold only data that the reader's permissions allow.
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output;
 
-    /// Returns the permissions without which the query is denied.
+    /// Returns the permissions required to run the query.
     fn required_permissions(&self, key_list: KeyListPolicy) -> Required;
 
     /// Returns `true` if results are filtered by ACLs. Otherwise every caller with the required
     /// permissions gets the unfiltered result.
     fn is_filtered(&self) -> bool;
 
-    /// Returns `true` if the result is cached even for non-blocking reads. Caching is not
-    /// worthwhile for a lookup that is as fast as the cache. Blocking reads always use the cache.
+    /// Returns `true` if the result is cached even for non-blocking reads. Queries that are as
+    /// cheap as a cache lookup should return `false`. Blocking reads always use the cache.
     fn is_cacheable(&self) -> bool;
 
     /// Returns the approximate size of a result, in rows, which is charged to the cache's budget.
     fn row_count(output: &Self::Output) -> usize;
 
-    /// Returns `true` if `authorizer` certainly may read all of the unfiltered output, so that the
-    /// query need not run again with filtering. May return `false` when unsure.
+    /// Returns `true` if `authorizer` is known to allow reading the entire unfiltered output, so
+    /// that the query need not run again with filtering. False negatives are allowed.
     fn is_fully_visible(&self, _output: &Self::Output, _authorizer: &Authorizer) -> bool {
         false
     }
@@ -114,18 +114,18 @@ pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     }
 }
 
-/// A query that needs nothing but the store.
+/// A query whose result depends only on the store.
 pub trait StoreQuery: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     type Rows: Rows;
 
     /// See [`Query::is_cacheable`].
     const CACHEABLE: bool;
 
-    /// Reads the rows regardless of ACLs.
+    /// Reads the rows without ACL filtering.
     fn read(&self, reader: &Reader<'_>) -> Self::Rows;
 
-    /// Returns the permissions without which the query is denied. Most lists need none and are
-    /// filtered.
+    /// Returns the permissions required to run the query. Most list queries require none, because
+    /// their results are filtered instead.
     fn permissions(&self, key_list: KeyListPolicy) -> Required;
 
     /// Returns the ACL filter that is applied to the result once the required permissions have been
@@ -177,7 +177,8 @@ impl<Q: StoreQuery> Query for Q {
 
 /// The result of a [`StoreQuery`]. Its rows are shared with the store.
 pub trait Rows: Clone + Debug + PartialEq + Send + Sync + 'static {
-    /// Returns the result for a reader that lacks the required permissions. It reveals nothing.
+    /// Returns the placeholder result for a reader that lacks the required permissions. It contains
+    /// no stored data.
     fn denied() -> Self;
 
     /// Returns the number of rows.
@@ -214,10 +215,11 @@ impl Rows for BTreeMap<model::Str, Vec<model::Str>> {
     }
 }
 
-/// The setting `acl.enable_key_list_policy`.
+/// Value of the `acl.enable_key_list_policy` setting, which controls whether listing keys requires
+/// `key:list`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyListPolicy {
-    /// Listing a prefix needs no permission; the keys are filtered.
+    /// Listing a prefix requires no permission; the returned keys are filtered by ACLs.
     Disabled,
     /// Listing a prefix requires `key:list` on that prefix. The keys are filtered as well.
     Enabled,
@@ -228,7 +230,8 @@ pub trait LeaderView {
     /// Returns the leader's wall clock time.
     fn now(&self) -> Timestamp;
 
-    /// Returns the peering with the state and freshness of its stream. Takes constant time.
+    /// Returns a copy of the peering with its stream's current state and data freshness filled in.
+    /// Runs in constant time.
     fn with_live_state(&self, row: &StoredPeering) -> StoredPeering;
 
     /// Like [`Self::with_live_state`], but also fills in `StreamStatus`, including the lists of
@@ -237,7 +240,7 @@ pub trait LeaderView {
 }
 
 impl Store {
-    /// Runs a query regardless of ACLs.
+    /// Runs a query without ACL filtering.
     pub fn query<Q: StoreQuery>(&self, query: &Q) -> Q::Rows {
         query.read(&Reader::new(self))
     }

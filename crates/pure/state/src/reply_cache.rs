@@ -17,7 +17,7 @@ pub(crate) const MAX_REPLIES: usize = 16_384;
 /// Maximum total size of the cached replies, in approximate bytes.
 pub(crate) const MAX_BYTES: usize = 2 << 20;
 
-/// Maximum size of a cached transaction result, in approximate bytes.
+/// Approximate maximum size of a cached transaction result, in bytes.
 const MAX_REPLY_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub(crate) struct CachedReply {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplyCache {
-    /// Replies by log index, and thus oldest first.
+    /// Replies ordered by log index, oldest first.
     by_index: OrdMap<u64, CachedReply>,
     index_of: OrdMap<RequestId, u64>,
     bytes: usize,

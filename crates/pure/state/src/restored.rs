@@ -1,5 +1,5 @@
-//! The result and errors of reading a snapshot archive, and the encoding of a restored store in the
-//! Raft log.
+//! Result and error types for reading a snapshot archive, and the encoding of a restored store in
+//! the Raft log.
 
 use std::io::{self, Read};
 
@@ -42,7 +42,7 @@ pub enum ArchiveError {
     /// The archive has an unsupported format version.
     #[error("the archive has format {0}, which this release cannot read")]
     UnsupportedVersion(u64),
-    /// Written by a newer release.
+    /// The archive was written by a newer release.
     #[error("the archive was written by a newer release: restore it with that release")]
     NewerRelease,
 }

@@ -1,9 +1,9 @@
-//! The query for the instances of a service.
+//! Query for the instances of a service.
 
 use model::{Scope, Str};
 use serde::{Deserialize, Serialize};
 
-/// Selects the instances of a service.
+/// Query for the instances of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ServiceQuery {
     /// The local catalog, or one imported from a peer.

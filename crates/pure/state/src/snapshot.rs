@@ -1,5 +1,5 @@
-//! Serialization of the store: named msgpack, with tables as lists of rows in key order. Rows are
-//! streamed, so a snapshot needs no memory beyond the store.
+//! Serializes the store as msgpack with field names, with each table as a list of rows in key
+//! order. Rows are streamed, so writing a snapshot needs no memory beyond the store itself.
 
 mod rows;
 
@@ -22,7 +22,7 @@ pub enum SnapshotError {
     /// The data is corrupt or not a snapshot.
     #[error("snapshot cannot be read: {0}")]
     Damaged(String),
-    /// Written by a newer release.
+    /// The snapshot was written by a newer release.
     #[error(
         "snapshot uses format {found}, but this release supports up to {FORMAT}; run the newer release"
     )]

@@ -1,14 +1,17 @@
-//! Byte streams that can be read more than once, so that an archive is never held in memory.
+//! Reopenable byte streams, which allow several passes over an archive without holding it in
+//! memory.
 
 use std::io::{self, Read, Seek, SeekFrom};
 
-/// The bytes of an archive, or of one of its members. They are read in several passes.
+/// A reopenable source of the bytes of an archive or archive member, for reading in multiple
+/// passes.
 pub trait ArchiveSource {
-    /// Returns a reader positioned at the first byte. The caller stops using any reader returned
-    /// earlier.
+    /// Returns a reader positioned at the first byte. The caller must stop using any reader
+    /// returned earlier.
     ///
     /// # Errors
-    /// Returns the errors of the underlying storage.
+    ///
+    /// Returns any error from the underlying storage.
     fn open(&self) -> io::Result<Box<dyn Read + '_>>;
 }
 
@@ -18,7 +21,7 @@ impl ArchiveSource for Vec<u8> {
     }
 }
 
-/// A reader that can seek only to its start, by opening its source again.
+/// A reader that supports seeking only to the start, which it implements by reopening its source.
 pub(crate) struct Rewindable<'s> {
     source: &'s dyn ArchiveSource,
     reader: Box<dyn Read + 's>,

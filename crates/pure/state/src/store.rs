@@ -1,7 +1,8 @@
-//! The replicated state: all tables at one Raft index.
+//! The replicated state: all tables as of one Raft index.
 //!
-//! A [`Store`] is persistent in the functional sense: cloning shares all rows, and a write copies
-//! only the paths that it changes. Readers hold an `Arc` to one version and never take a lock.
+//! A [`Store`] is a persistent (immutable, structurally shared) data structure: cloning shares all
+//! rows, and a write copies only the tree paths that it changes. Readers hold an `Arc` to one
+//! version and never take a lock.
 
 use crate::{
     Reply, RequestId, TableId,
@@ -13,12 +14,12 @@ use crate::{
 
 macro_rules! store {
     ($($(#[$key:meta])* $table:ident: $id:ident of $row:ty,)*) => {
-        /// All tables at one index.
+        /// The replicated state: all tables as of one Raft index.
         #[derive(Clone, Debug)]
         pub struct Store {
             /// Index of the last applied command.
             pub(crate) index: u64,
-            /// Index of the last archive restore. No query result has a lower index.
+            /// Index of the last snapshot restore. No query result has a lower index.
             pub(crate) base: u64,
             /// Offset added to log indexes to keep them monotonic across restores.
             pub(crate) shift: u64,
@@ -28,7 +29,7 @@ macro_rules! store {
             /// The cluster's apply version. Only commands introduced up to this version may be
             /// proposed.
             pub(crate) apply_version: u32,
-            /// Recent replies, so that a retried write is applied once.
+            /// Cache of recent replies, used to deduplicate retried writes.
             pub(crate) replies: ReplyCache,
             /// Lookup index over the `config` table. It is rebuilt on load and is not part of
             /// snapshots.
@@ -56,7 +57,8 @@ macro_rules! store {
                 [$(&self.$table as &dyn AnyTable),*].into_iter()
             }
 
-            /// Returns `true` if no table was written since one store was cloned from the other.
+            /// Returns `true` if both stores share all their tables, that is, no table was written
+            /// since one store was cloned from the other.
             pub(crate) fn has_tables_of(&self, other: &Self) -> bool {
                 $(self.$table.is_same(&other.$table))&&*
             }
@@ -76,7 +78,7 @@ impl Store {
         self.index
     }
 
-    /// Returns the index of the last archive restore, or 0 if there was none. Store versions from
+    /// Returns the index of the last snapshot restore, or 0 if there was none. Store versions from
     /// before and after a restore have unrelated contents.
     pub const fn restored_at(&self) -> u64 {
         self.base

@@ -1,5 +1,5 @@
-//! A table: rows in key order, tombstones of deleted rows, and the index floor left by reaped
-//! tombstones.
+//! An ordered table of rows. It also tracks tombstones of deleted rows and an index floor, which
+//! replaces reaped tombstones.
 
 mod blocks;
 
@@ -47,8 +47,8 @@ impl<V> Clone for Row<V> {
     }
 }
 
-/// Rows of one type. Cloning copies a single pointer, because a store has about fifty tables and is
-/// cloned for most commands.
+/// A table of rows of one type. Cloning copies only a pointer, which matters because a store has
+/// about fifty tables and is cloned for most commands.
 #[derive(Debug)]
 pub(crate) struct Table<V>(Arc<Contents<V>>);
 
@@ -63,7 +63,7 @@ pub(crate) struct Contents<V> {
     pub(crate) tombstones: OrdMap<Key, u64>,
     /// The highest index of any reaped tombstone.
     pub(crate) floor: u64,
-    /// Highest change index per block of keys, for rows and tombstones.
+    /// Highest Raft index of any row or tombstone in each block of keys.
     blocks: Blocks,
 }
 
@@ -124,7 +124,7 @@ impl<V> Table<V> {
 }
 
 impl<V> Contents<V> {
-    /// Returns `true` if the table has never had a row.
+    /// Returns `true` if the table has never contained a row.
     pub(crate) fn is_unused(&self) -> bool {
         self.rows.is_empty() && self.tombstones.is_empty() && self.floor == 0
     }
@@ -134,8 +134,8 @@ impl<V> Contents<V> {
         self.max_index_below(&Key::of(&[]))
     }
 
-    /// Returns the highest Raft index of a write or deletion under `prefix`, but at least the
-    /// table's `floor`. Scans the rows of at most two blocks.
+    /// Returns the highest Raft index of a write or deletion under `prefix`, or the table's `floor`
+    /// if that is higher. Scans the rows of at most two blocks.
     pub(crate) fn max_index_below(&self, prefix: &Key) -> u64 {
         let mut newest = self.covering_tombstone(prefix).unwrap_or(0).max(self.floor);
         let (mut first, mut last) = (None, None);
@@ -155,7 +155,8 @@ impl<V> Contents<V> {
         newest
     }
 
-    /// Yields the rows, then the tombstones, in the key range `from..until`.
+    /// Yields the key and Raft index of each row, then of each tombstone, in the range
+    /// `from..until`.
     fn changes(&self, from: &Key, until: Option<&Key>) -> impl Iterator<Item = (&Key, u64)> {
         let range = (Bound::Included(from), until.map_or(Bound::Unbounded, Bound::Excluded));
         let rows = self.rows.range::<_, Key>(range).map(|(key, row)| (key, row.index));
@@ -210,8 +211,8 @@ impl<V> Contents<V> {
         self.rows.get_prev(key).map(|(key, row)| (key, &row.value))
     }
 
-    /// Yields the first key of each group under `prefix`, where a group shares its first `parts`
-    /// key parts. The cost is proportional to the number of groups, not rows.
+    /// Groups the keys under `prefix` by their first `parts` components, and yields the first key
+    /// of each group. The cost is proportional to the number of groups, not rows.
     pub(crate) fn groups<'a, 'p>(
         &'a self,
         prefix: &'p Key,
@@ -225,9 +226,9 @@ impl<V> Contents<V> {
         })
     }
 
-    /// Returns the highest Raft index of a deletion under `prefix`, but at least the table's
-    /// `floor`. If there are too many tombstones to scan, live rows are included too, so the result
-    /// may be higher.
+    /// Returns the highest Raft index of a deletion under `prefix`, or the table's `floor` if that
+    /// is higher. If there are too many tombstones to scan, live rows are included too, so the
+    /// result may be an overestimate.
     pub(crate) fn max_deletion_index_below(&self, prefix: &Key) -> u64 {
         let above = self.covering_tombstone(prefix).unwrap_or(0).max(self.floor);
         let mut below = self.tombstones_below(prefix).map(|(_, index)| *index);
@@ -264,8 +265,8 @@ impl<V> Contents<V> {
         newest
     }
 
-    /// Returns the Raft index of the last write or deletion of `key`, but at least the table's
-    /// `floor`. The result never decreases over time.
+    /// Returns the Raft index of the last write or deletion of `key`, or the table's `floor` if
+    /// that is higher. The result never decreases.
     pub(crate) fn index_of(&self, key: &Key) -> u64 {
         let row = self.rows.get(key).map(|row| row.index);
         row.or_else(|| self.covering_tombstone(key)).unwrap_or(0).max(self.floor)
@@ -287,15 +288,15 @@ impl<V> Contents<V> {
         Some(row.value)
     }
 
-    /// Removes a row and records a single tombstone at the prefix `group`. Use this only for
-    /// secondary indexes that queries read by that prefix.
+    /// Removes a row and records its tombstone at the prefix `group` instead of at its key. Use
+    /// this only for secondary indexes that queries read by that prefix.
     pub(crate) fn remove_from_group(&mut self, index: u64, key: &Key, group: &Key) {
         if self.rows.remove(key).is_some() {
             self.add_tombstone(index, group);
         }
     }
 
-    /// Removes a row without a tombstone. For tables that no query reads.
+    /// Removes a row without recording a tombstone. Use this only for tables that no query reads.
     pub(crate) fn remove_untracked(&mut self, key: &Key) {
         // Check first, because `OrdMap::remove` copies shared tree nodes even when the key is
         // absent.

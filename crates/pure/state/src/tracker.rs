@@ -13,21 +13,22 @@ use crate::{
     table::{Row, Table},
 };
 
-/// Number of dependencies above which a query watches whole tables instead.
+/// Maximum number of individual dependencies. A query that exceeds it watches whole tables instead.
 const MAX_DEPENDENCIES: usize = 1_000;
 
-/// A row or range that a query read. It is triggered by a changed key that equals `key` (if
-/// `exact`) or starts with it.
+/// A row or key range that a query read. A change triggers the dependency if the changed key equals
+/// `key` or, unless `exact` is set, starts with it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Dependency {
     pub table: TableId,
     /// A row's key, or the prefix of a range.
     pub key: Key,
-    /// `true` for a single row, `false` for all rows under `key`.
+    /// If `true`, the dependency is the single row at `key`; otherwise it is all rows with `key` as
+    /// their prefix.
     pub exact: bool,
 }
 
-/// A row that a command wrote or deleted.
+/// Identifies a row that a command wrote or deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Touched {
     pub table: TableId,
@@ -90,7 +91,7 @@ impl<'s> Reader<'s> {
         required.check(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission)).err()
     }
 
-    /// Returns the version being read.
+    /// Returns the version of the store being read.
     pub const fn store(&self) -> &'s Store {
         self.store
     }
@@ -164,7 +165,7 @@ fn widen_to_tables(dependencies: &mut Vec<Dependency>) {
 mod tests {
     use super::*;
 
-    /// Returns the dependencies after reading `rows` rows `times` times each.
+    /// Reads each of `rows` rows `times` times and returns the recorded dependencies.
     fn dependencies(rows: usize, times: usize) -> Vec<Dependency> {
         let store = Store::default();
         let reader = Reader::new(&store);

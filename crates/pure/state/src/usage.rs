@@ -17,16 +17,16 @@ const MESH_KINDS: [&str; 6] = [
 ];
 const CONNECT_NATIVE: &str = "connect-native";
 
-/// Numbers of objects in the local cluster. Objects imported from peers are not counted.
+/// Counts of the objects in the local cluster, excluding those imported from peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub nodes: usize,
-    /// Distinct service names.
+    /// Number of distinct service names.
     pub services: usize,
     pub service_instances: usize,
-    /// Instances other than proxies, gateways and the `consul` service.
+    /// Number of instances other than proxies, gateways and the `consul` service.
     pub billable_service_instances: usize,
-    /// Mesh instances by kind. Every kind has an entry.
+    /// Number of mesh instances of each kind. Every kind has an entry.
     pub mesh_instances: BTreeMap<&'static str, usize>,
     pub checks: usize,
     pub kv_entries: usize,
@@ -36,7 +36,7 @@ pub struct Usage {
 }
 
 impl Store {
-    /// Computes the counts. Scans every instance.
+    /// Computes the usage counts by scanning every service instance.
     pub fn usage(&self) -> Usage {
         let mut usage = Usage {
             kv_entries: self.kv.rows.len(),

@@ -36,8 +36,8 @@ enum Typing {
     Weak,
 }
 
-/// A cursor over the keys of one object. Each accessor method takes a field name in Consul's
-/// CamelCase spelling, and matches it against the keys ignoring case and underscores.
+/// A cursor over the keys of one object. Each accessor takes a field name in Consul's CamelCase
+/// spelling and matches keys ignoring case and underscores.
 #[derive(Debug)]
 pub struct Fields<'a, 'p> {
     path: String,
@@ -52,8 +52,8 @@ pub struct Fields<'a, 'p> {
 /// Initial capacity of the list of requested field names, large enough for most objects.
 const TYPICAL_KEY_COUNT: usize = 16;
 
-/// Maximum number of problems that get a spelling suggestion. Untrusted input may contain a huge
-/// number of unknown keys.
+/// Maximum number of errors that include a spelling suggestion. Bounds the work on untrusted input
+/// with many unknown keys.
 const MAX_SUGGESTIONS: usize = 20;
 
 fn normalize_key(key: &str) -> impl Iterator<Item = char> + '_ {
@@ -131,8 +131,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         self.requested.push(name);
         let mut found: Option<(&'a str, &'a Value)> = None;
         let (path, problems) = (&self.path, &mut *self.problems);
-        // Use a single pass, because untrusted input may repeat one key in a huge number of
-        // spellings.
+        // Use a single pass, because untrusted input may contain many spellings of the same key.
         self.remaining.retain(|&(key, value)| {
             if !is_spelling_of(key, name) {
                 return true;
@@ -165,8 +164,8 @@ impl<'a, 'p> Fields<'a, 'p> {
         (!value.is_null()).then_some((path, value))
     }
 
-    /// Returns the conversion result `converted` unchanged. If the conversion failed (`None`),
-    /// records a type mismatch at `path`.
+    /// Records a type mismatch at `path` if `converted` is `None`, and returns `converted`
+    /// unchanged.
     fn record_if_mismatch<T>(
         &mut self,
         expected: &'static str,
@@ -298,7 +297,7 @@ impl<'a, 'p> Fields<'a, 'p> {
         items.into_iter().map(|(path, value)| self.string_at(&path, value)).collect()
     }
 
-    /// Returns the entries of an object with user-defined keys, each with its path. Repeated HCL1
+    /// Returns the entries of an object with user-defined keys, each with its path. Repeated HCL
     /// blocks are merged.
     fn take_map_entries(&mut self, name: &'static str) -> Vec<(&'a str, String, &'a Value)> {
         let Some((path, value)) = self.take(name) else { return Vec::new() };
@@ -383,10 +382,10 @@ impl<'a, 'p> Fields<'a, 'p> {
         items.into_iter().map(|(path, value)| self.read(&path, value, &mut read)).collect()
     }
 
-    /// Records a problem if the value of the key `name` is `""`.
+    /// Records an error if the value of the key `name` is `""`.
     ///
-    /// This is meant for settings that hold a limit, where an empty string would otherwise be
-    /// decoded as "no limit". Call this method first, because reading a key consumes it.
+    /// Use this for limits, where an empty string would otherwise be decoded as "no limit". Call it
+    /// before reading the key, because reading consumes the key.
     pub fn reject_empty(&mut self, name: &str) {
         for (key, value) in &self.remaining {
             if value.as_str() == Some("") && is_spelling_of(key, name) {
@@ -446,7 +445,7 @@ pub fn decode<'a, T>(
     problems.into_iter().next().map_or(Ok(result), Err)
 }
 
-/// Like [`decode`], but returns all problems instead of the first.
+/// Like [`decode`], but returns all errors instead of only the first.
 pub fn problems<'a, T>(
     value: &'a Value,
     read: impl FnOnce(&mut Fields<'a, '_>) -> T,

@@ -49,7 +49,8 @@ impl GoDuration {
     }
 }
 
-/// A duration parse error. Messages match Go's, because clients print and match on them.
+/// A duration parse error. The messages match Go's, because clients display them and depend on the
+/// wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DurationError {
     /// Malformed input, or a value that exceeds about 292 years.

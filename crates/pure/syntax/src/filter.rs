@@ -30,7 +30,7 @@ pub const MAX_DEPTH: usize = 100;
 pub const MAX_PATTERNS: usize = 32;
 /// Memory budget for compiling all patterns of an expression, in bytes.
 pub const MAX_PATTERN_BYTES: usize = 2 << 20;
-/// Maximum work of [`Filter::matches`], in steps (see [`Budget`]).
+/// Maximum number of steps for [`Filter::matches`] (see [`Budget`]).
 pub const MAX_SELECTOR_STEPS: u64 = 5_000_000;
 
 /// A compiled filter expression, type-checked against a row schema.
@@ -71,10 +71,10 @@ impl Filter {
         Self::compile(text, row, Compiler::new(Dialect::Go, MAX_PATTERN_BYTES))
     }
 
-    /// Compiles an expression like [`Self::new`], for a filter that makes no access decisions.
+    /// Compiles an expression like [`Self::new`], for filters that are not used for access control.
     ///
-    /// Regular expressions may use the wider [`Dialect::GoOrRust`] syntax. Together they may use
-    /// `pattern_bytes` bytes of memory.
+    /// Regular expressions may use the wider [`Dialect::GoOrRust`] syntax, and share a memory
+    /// budget of `pattern_bytes` bytes.
     pub fn for_listing(
         text: &str,
         row: &'static [Field],

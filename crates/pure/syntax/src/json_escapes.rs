@@ -1,13 +1,13 @@
-//! Escapes in JSON strings that Go accepts and `serde_json` does not.
+//! Handling of JSON string escapes that Go accepts but `serde_json` rejects.
 
 use std::borrow::Cow;
 
 /// Length of `\uXXXX`, in bytes.
 const ESCAPE_LEN: usize = 6;
 
-/// Replaces each escaped lone surrogate with `\ufffd`, as Go's decoder does. Lone surrogates come
-/// from programs that truncate UTF-16 strings. The replacement has the same length, so error
-/// positions stay correct.
+/// Replaces each escaped lone surrogate with `\ufffd`, as Go's decoder does. Lone surrogates are
+/// produced by programs that truncate UTF-16 strings. The replacement has the same length, which
+/// preserves error positions.
 pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
     let (mut result, mut pos) = (Cow::Borrowed(json), 0);
     while let Some(offset) = json.as_bytes().iter().skip(pos).position(|byte| *byte == b'\\') {

@@ -9,8 +9,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::pattern::{Budget, Pattern, PatternError};
 
-/// Maximum work of one match, in steps (see [`Budget`]). The limit is needed because matching
-/// blocks the thread that serves the request.
+/// Maximum number of steps per match (see [`Budget`]). Needed because matching blocks the thread
+/// that serves the request.
 pub const MAX_STEPS: u64 = 1_000_000;
 
 /// A regular expression that is compiled on first use and then cached. Equality compares the source

@@ -1,4 +1,4 @@
-//! The format in which Consul reports several errors at once.
+//! Formatting of multiple errors as one message, in Consul's list format.
 
 use std::fmt::Display;
 

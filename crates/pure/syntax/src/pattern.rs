@@ -18,11 +18,11 @@ pub use error::PatternError;
 const MAX_LENGTH: usize = 64 * 1024;
 /// Maximum size of the automaton of one pattern, in bytes.
 const MAX_AUTOMATON_BYTES: usize = 1 << 20;
-/// Maximum product of a compiled pattern's size, in bytes, and its number of capture groups. The
-/// product estimates the memory of a search, which stores the positions of all groups for every
-/// automaton state.
+/// Maximum product of a compiled pattern's size, in bytes, and its number of capture groups. This
+/// estimates the memory used by a search, which stores all group positions for every automaton
+/// state.
 const MAX_CAPTURE_BYTES: usize = 16 << 20;
-/// Size of the cache of a pattern's lazy DFA, in bytes.
+/// Capacity of each pattern's lazy DFA cache, in bytes.
 const DFA_CACHE_BYTES: usize = 256 * 1024;
 /// Maximum nesting depth of groups and repetitions. Go allows 1,000 levels, but that depth would
 /// overflow the stack in the recursive regex compiler.
@@ -38,7 +38,7 @@ pub enum Dialect {
     GoOrRust,
 }
 
-/// Compiles the patterns of one request under a shared memory budget.
+/// A pattern compiler with a memory budget shared by all patterns of one request.
 #[derive(Debug)]
 pub struct Compiler {
     dialect: Dialect,
@@ -73,9 +73,10 @@ impl Compiler {
         Self { dialect, memory: Budget::new(max_bytes as u64) }
     }
 
-    /// Compiles a pattern for match tests only, without capture groups.
+    /// Compiles a pattern without capture groups, for use with [`Pattern::is_match`].
     ///
     /// # Errors
+    ///
     /// Fails if the pattern is invalid or exceeds the remaining budget.
     pub fn compile(&mut self, text: &str) -> Result<Pattern, PatternError> {
         self.build(text, WhichCaptures::Implicit)
@@ -143,7 +144,7 @@ impl Pattern {
         self.max_active_states.saturating_mul(text.len() as u64 + 1)
     }
 
-    /// Returns an upper bound on the steps that [`Self::groups`] takes, including the copying of
+    /// Returns an upper bound on the steps taken by [`Self::groups`], including those for copying
     /// capture positions.
     pub const fn cost_of_groups(&self, text: &str) -> u64 {
         self.cost(text).saturating_mul(1 + self.groups as u64 / 8)

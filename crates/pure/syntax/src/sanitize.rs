@@ -1,6 +1,6 @@
 //! Escaping and truncation of untrusted input quoted in error messages.
 
-/// Maximum number of characters kept from a name.
+/// Maximum length of a name before it is truncated, in characters.
 const MAX_CHARS: usize = 100;
 
 /// Escapes control characters in `name` and truncates it if it is long.

@@ -11,7 +11,7 @@
 
 use std::fmt::{self, Display};
 
-/// Input that is not valid in a supported encoding.
+/// An error for input that is not valid in any supported encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EncodingError {
     /// One-based line number.

@@ -1,5 +1,5 @@
-//! Detects leading or trailing whitespace in values. Proconsul preserves such whitespace, as Consul
-//! does. The whitespace is hard to spot, so errors and warnings point it out.
+//! Detection of leading or trailing whitespace in values. Like Consul, Proconsul preserves such
+//! whitespace, but reports it in errors and warnings because it is hard to spot.
 
 use serde_json::{Map, Value};
 

@@ -48,8 +48,8 @@ pub static CONTENT_SECURITY_POLICY: LazyLock<String> = LazyLock::new(|| {
     )
 });
 
-/// The JavaScript modules, in the order in which they are concatenated into `live.js`. A module may
-/// import only functions from a later module, because function declarations are hoisted.
+/// The JavaScript modules, in the order in which they are concatenated into `live.js`. From a later
+/// module, a module may import only functions, because only function declarations are hoisted.
 const SCRIPTS: [&str; 11] = [
     include_str!("../assets/script/elements.js"),
     include_str!("../assets/script/clock.js"),

@@ -16,14 +16,14 @@ pub(crate) struct Commands {
 
 impl HtmlSafe for Commands {}
 
-/// A piece of a displayed command. It is either static text or a value that follows a form field.
+/// A fragment of a displayed command: either static text or a value bound to a form field.
 #[derive(Clone, Debug)]
 struct Fragment {
     text: String,
     /// Name of the form value that the client-side script substitutes for this fragment as the user
     /// types. It is a form field name, `body`, `flags`, `call` or `file`, or empty for static text.
     binding: &'static str,
-    /// `true` if the value is quoted for a configuration file instead of a shell.
+    /// `true` if the value is quoted for a configuration file rather than for a shell.
     is_in_file: bool,
 }
 
@@ -33,13 +33,13 @@ impl Commands {
         Self::default().add_command(text)
     }
 
-    /// Adds another command.
+    /// Adds a command to the panel.
     pub(crate) fn add_command(mut self, text: impl Into<String>) -> Self {
         self.blocks.push(vec![Fragment { text: text.into(), binding: "", is_in_file: false }]);
         self
     }
 
-    /// Appends static text to the last command.
+    /// Appends static text to the last command in the panel.
     pub(crate) fn append(self, text: impl Into<String>) -> Self {
         self.append_bound("", text)
     }

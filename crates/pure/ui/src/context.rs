@@ -25,9 +25,9 @@ use crate::{
 pub(crate) struct RenderContext<'a> {
     pub(crate) shell: &'a Shell,
     pub(crate) data: &'a PageData,
-    /// Current time, from which relative times such as `4 s ago` are computed. It is `None` when
-    /// rendering live updates. The browser then fills in the relative times, so the passing of time
-    /// alone causes no update.
+    /// Current time, used to compute relative times such as `4 s ago`. `None` when rendering live
+    /// updates: the browser fills in relative times, so elapsed time alone does not trigger an
+    /// update.
     pub(crate) now: Option<Timestamp>,
     /// Hash that identifies this version of the page; see [`crate::Parts::fingerprint`].
     pub(crate) fingerprint: &'a str,
@@ -44,12 +44,12 @@ impl RenderContext<'_> {
         self.data.permissions.missing_permission.get(&action).map(ToString::to_string)
     }
 
-    /// Returns the URL of a page about the local cluster.
+    /// Returns the URL of a page that shows local cluster data.
     pub(crate) fn href(&self, path: &str) -> String {
         self.href_in_peer("", path)
     }
 
-    /// Returns the URL of a page about data imported from `peer`.
+    /// Returns the URL of a page that shows data imported from `peer`.
     pub(crate) fn href_in_peer(&self, peer: &str, path: &str) -> String {
         format!("{}{}{path}", self.shell.base, self.location().prefix(peer))
     }
@@ -76,7 +76,7 @@ impl RenderContext<'_> {
         Safe(&asset::STYLE)
     }
 
-    /// Returns the URL of an asset, including its content hash.
+    /// Returns the URL of an asset, with the content hash in the file name.
     pub(crate) fn asset(&self, name: &str) -> String {
         format!("{}assets/{}", self.shell.base, asset::hashed_name(name))
     }
@@ -127,21 +127,21 @@ impl RenderContext<'_> {
         self.location().flags(TenancyLevel::Partition)
     }
 
-    /// Formats the time since `at`: `4 s`.
+    /// Formats the time elapsed since `at`, such as `4 s`.
     pub(crate) const fn age(&self, at: &Timestamp) -> Age {
         Age { at: *at, now: self.now, with_ago_suffix: false }
     }
 
-    /// Formats the time since `at` for use in a sentence: `4 s ago`.
+    /// Formats the time elapsed since `at` with an "ago" suffix, such as `4 s ago`.
     pub(crate) const fn ago(&self, at: &Timestamp) -> Age {
         Age { at: *at, now: self.now, with_ago_suffix: true }
     }
 
     /// Returns the URL of the page's live update stream.
     ///
-    /// The URL is empty for an error page and for a page that reports an invalid token. In the
-    /// second case, updates would be rendered for an anonymous user and would immediately remove
-    /// the notice about the token.
+    /// Returns an empty string for an error page and for a page that reports an invalid token. In
+    /// the latter case, updates would be rendered for an anonymous user and would immediately
+    /// remove the invalid-token notice.
     pub(crate) fn updates_url(&self) -> String {
         let has_invalid_token = self.shell.visitor == UserIdentity::InvalidToken;
         if has_invalid_token || matches!(self.data.body, Body::Error { .. }) {
@@ -182,8 +182,8 @@ impl RenderContext<'_> {
         }
     }
 
-    /// Returns `true` if the user lacks read access to a resource type that the page displays. In
-    /// that case an empty list does not mean that no objects exist.
+    /// Returns `true` if the user lacks read access to a resource type that the page displays. An
+    /// empty list may then be the result of ACL filtering.
     pub(crate) const fn lacks_read_access(&self) -> bool {
         !self.data.permissions.missing_reads.is_empty()
     }
@@ -224,7 +224,7 @@ impl RenderContext<'_> {
         self.data.peers.iter().filter(is_failing).count()
     }
 
-    /// Returns the time at which the page's data was read.
+    /// Returns the time of day at which the page's data was read.
     pub(crate) const fn clock(&self) -> TimeOfDay {
         TimeOfDay(self.data.now)
     }

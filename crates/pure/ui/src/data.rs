@@ -1,4 +1,4 @@
-//! The data behind each page, independent of HTML.
+//! Data models for the UI pages, independent of their HTML rendering.
 //!
 //! A page is read through a single store [`Reader`], so it can be watched and shared between
 //! clients like any other query result.
@@ -52,7 +52,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PageData {
     pub page: Page,
-    /// Time of the read.
+    /// Time at which the data was read.
     pub now: Timestamp,
     /// All peers of the partition, sorted by name. Every page needs them to show the age of
     /// imported data.
@@ -91,8 +91,8 @@ pub enum Body {
     },
 }
 
-/// Estimated cost of caching a page's data, measured in store rows. A page displays a few hundred
-/// rows, but its data may contain more.
+/// Estimated cache cost of a page's data, in store rows. A page displays a few hundred rows, but
+/// its data may contain more.
 const PAGE_ROW_COUNT: usize = 1_000;
 
 /// Page queries run only on the local server and are never sent over RPC.

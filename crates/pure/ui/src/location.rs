@@ -94,9 +94,10 @@ impl PageLocation {
 /// The tenancy level that an API request or a command addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TenancyLevel {
-    /// An object that belongs to a whole partition, or whose name already includes its namespace.
+    /// Partition level, for an object that is partition-wide or whose name already includes its
+    /// namespace.
     Partition,
-    /// An object in one namespace.
+    /// Namespace level, for an object that belongs to one namespace.
     Namespace,
 }
 

@@ -26,7 +26,7 @@ pub struct Page {
     pub dialog: Option<Dialog>,
 }
 
-/// The subject of a page.
+/// The type of a page, with the parameters that identify its object.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PageKind {
     Peers,

@@ -2,7 +2,7 @@
 
 use model::Str;
 
-/// Information about the agent that serves a page and the user who views it.
+/// Per-request rendering settings: the serving agent's configuration and the user's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shell {
     pub datacenter: Str,
@@ -14,7 +14,7 @@ pub struct Shell {
     /// The state of `peering.enabled`.
     pub peering: FeatureState,
     pub visitor: UserIdentity,
-    /// The decision for calls that no intention matches.
+    /// Default policy for calls that match no intention.
     pub intention_policy: IntentionPolicy,
 }
 
@@ -23,8 +23,8 @@ pub struct Shell {
 pub struct IntentionPolicy {
     /// `true` if local callers are allowed.
     pub allows_local: bool,
-    /// `true` if calls are allowed by default from any peer that the destination service is
-    /// exported to.
+    /// `true` if calls from peers are allowed by default, provided that the destination service is
+    /// exported to them.
     pub allows_peers: bool,
 }
 
@@ -42,7 +42,8 @@ pub enum UserIdentity {
         /// The token's accessor ID.
         accessor: Str,
     },
-    /// The token was deleted or has expired. The page is rendered as for an anonymous user.
+    /// The request's token was deleted or has expired. The page is rendered as it would be for an
+    /// anonymous user.
     InvalidToken,
 }
 

@@ -34,8 +34,8 @@ pub(crate) fn element_id(kind: &str, names: &[&str]) -> String {
 }
 
 /// Returns `true` if a browser would request this path unchanged. Browsers resolve `.` and `..`
-/// segments even when encoded, so a request for the key `../peering/east` would reach another
-/// endpoint.
+/// segments even when they are percent-encoded, so a request for the key `../peering/east` would
+/// reach a different endpoint.
 pub(crate) fn is_normalized(key: &str) -> bool {
     !key.split('/').any(|part| matches!(part, "." | ".."))
 }

@@ -97,7 +97,7 @@ impl PageData {
     }
 }
 
-/// Joins strings with commas.
+/// Joins strings with `, ` as the separator.
 fn joined<'s>(values: impl IntoIterator<Item = &'s Str>) -> String {
     values.into_iter().map(|value| &**value).collect::<Vec<_>>().join(", ")
 }

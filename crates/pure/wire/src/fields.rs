@@ -49,8 +49,8 @@ impl<'a> Iterator for Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Reads the next field and returns its number and content. The content is `None` for a numeric
-    /// field. Returns `None` if the field is malformed.
+    /// Reads the next field and returns its number and, if it is length-delimited, its content.
+    /// Returns `None` if the field is malformed.
     fn field(&mut self) -> Option<(u32, Option<&'a [u8]>)> {
         let key = u32::try_from(self.varint()?).ok()?;
         let number = key >> 3;

@@ -1,5 +1,4 @@
-//! The `Status` message, which carries the error when a peer rejects a replicated resource (a
-//! NACK).
+//! The `Status` message, which carries the error when a peer rejects (NACKs) a replicated resource.
 // Generated code; see `proto/status.proto` for documentation.
 #![allow(unreachable_pub, unused_qualifications, clippy::all)]
 

@@ -29,7 +29,7 @@ pub struct Transcript {
     pub phases: Vec<Phase>,
 }
 
-/// The events that followed one step of the recorded scenario.
+/// One step of the recorded scenario and the events that it caused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Phase {
     /// Start time, in milliseconds since the start of the recording.
@@ -53,10 +53,10 @@ pub struct Event {
     pub kind: EventKind,
 }
 
-/// Sender and receiver of an event.
+/// Direction in which an event was sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// Sent by the dialer, which used the peering token.
+    /// Sent by the dialer, which established the peering with the token.
     DialerToAcceptor,
     /// Sent by the acceptor, which generated the peering token.
     AcceptorToDialer,
@@ -90,7 +90,7 @@ pub enum EventKind {
 }
 
 impl Transcript {
-    /// Parses a recording. An error names the first invalid line.
+    /// Parses a recording. On failure, the error identifies the first invalid line.
     pub fn parse(text: &str) -> Result<Self, TranscriptError> {
         parse::transcript(text)
     }

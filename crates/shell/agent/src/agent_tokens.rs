@@ -18,7 +18,7 @@ use crate::{StartError, storage::small_file};
 
 const TOKENS_FILE: &str = "acl-tokens.json";
 
-/// The agent's tokens. Clones share them.
+/// The agent's ACL tokens. Clones share the same tokens.
 #[derive(Clone, Debug)]
 pub struct AgentTokens {
     shared: Arc<Shared>,

@@ -17,10 +17,10 @@ pub enum StartError {
         /// The setting that names the address.
         setting: &'static str,
         ip: IpAddr,
-        /// Host addresses that could be used instead.
+        /// This host's addresses, which could be used instead.
         has: Vec<IpAddr>,
     },
-    /// A port or socket that cannot be bound.
+    /// A port or socket cannot be bound.
     #[error("failed to listen for {name} on {address}: {cause}; choose another with {setting}")]
     Bind {
         /// The protocol of the listener.
@@ -41,7 +41,7 @@ pub enum StartError {
     /// gRPC is configured on a Unix socket, which is unsupported.
     #[error("gRPC cannot listen on {address}: only IP addresses are supported")]
     UnixGrpc { address: String },
-    /// `data_dir` names a file.
+    /// `data_dir` is not a directory.
     #[error("data_dir {path:?} is not a directory")]
     NotDirectory { path: PathBuf },
     /// Another agent has locked the data directory.
@@ -63,13 +63,13 @@ pub enum StartError {
         /// empty if unknown.
         process: String,
     },
-    /// The data directory cannot be used.
+    /// The data directory cannot be accessed or written.
     #[error(
         "data directory: {}: {cause}; check the disk's free space and the permissions of data_dir",
         path.display()
     )]
     Data { path: PathBuf, cause: io::Error },
-    /// The file `node-id` is damaged.
+    /// The `node-id` file is corrupt.
     #[error(
         "{path:?} does not contain a UUID; restore it from a backup, set node_id to the old ID, or remove it and deregister the old node after startup"
     )]

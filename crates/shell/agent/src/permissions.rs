@@ -17,25 +17,26 @@ use crate::{Agent, local::has_server_id};
 /// An agent-local action that requires a permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AgentAction<'a> {
-    /// Read the agent's configuration, metrics or log.
+    /// Reading the agent's configuration, metrics or log.
     ReadAgent,
-    /// Reload, join, leave or set agent tokens.
+    /// Reloading, joining, leaving, or setting agent tokens.
     WriteAgent,
-    /// Read host information or the cluster's servers.
+    /// Reading host information or listing the cluster's servers.
     ReadOperator,
-    /// Force a member to leave.
+    /// Forcing a member to leave.
     ForceLeave,
-    /// Change node maintenance or node-level checks.
+    /// Changing node maintenance mode or node-level checks.
     WriteNode,
-    /// Read a service, by namespace and name.
+    /// Reading a service. The fields are the service's namespace and name.
     ReadService(&'a str, &'a str),
-    /// Change a service, its checks and its certificate, by its namespace and name.
+    /// Modifying a service, its checks or its certificate. The fields are the service's namespace
+    /// and name.
     WriteService(&'a str, &'a str),
-    /// Fire a user event with the given name.
+    /// Firing a user event with the given name.
     FireEvent(&'a str),
-    /// List the gossip keys.
+    /// Listing the gossip keys.
     ReadKeyring,
-    /// Modify the gossip keys.
+    /// Modifying the gossip keys.
     WriteKeyring,
 }
 
@@ -49,7 +50,7 @@ impl Agent {
         self.cluster().require(caller, &action.required_permission(&node.partition, &node.node))
     }
 
-    /// Returns the ACL checks for changes to this node's services and health checks.
+    /// Returns the authorizer for changes to this node's services and health checks.
     pub const fn registration_acl(&self) -> RegistrationAcl<'_> {
         RegistrationAcl { agent: self }
     }

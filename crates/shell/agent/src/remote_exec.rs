@@ -38,7 +38,7 @@ pub(crate) enum ExecError {
     SessionEnded,
 }
 
-/// Writer of this agent's results for one job.
+/// Writes this agent's results for one job to the KV store.
 struct JobReporter<'a> {
     agent: &'a Agent,
     /// The agent token, used for all KV access because the event carries no token.

@@ -41,7 +41,7 @@ impl MetricNames {
         self.join_if_allowed([&self.prefix, &self.host, name])
     }
 
-    /// Returns the gauges that pass the filter, with full names.
+    /// Applies the prefix filter to `gauges` and expands their names to full metric names.
     fn qualify(&self, gauges: Vec<Gauge>) -> Vec<Gauge> {
         let qualify = |gauge: Gauge| Some(Gauge { name: self.gauge_name(&gauge.name)?, ..gauge });
         gauges.into_iter().filter_map(qualify).collect()

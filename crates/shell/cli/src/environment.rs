@@ -17,7 +17,7 @@ pub struct Environment {
 }
 
 impl std::fmt::Debug for Environment {
-    /// Omits the variables, which may contain a token.
+    /// Formats the environment without its variables, which may contain a token.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Environment").field("directory", &self.directory).finish_non_exhaustive()
     }

@@ -177,8 +177,9 @@ impl<'a> FlagSet<'a> {
     /// Sets the bound variables from `argv` and returns the remaining positional arguments.
     ///
     /// # Errors
-    /// Fails on the first invalid argument, in the wording of Go's `flag` package. Earlier flags
-    /// remain set.
+    ///
+    /// Fails on the first invalid argument, with the same message as Go's `flag` package. Earlier
+    /// flags remain set.
     pub fn parse(&mut self, argv: Vec<String>) -> Result<Vec<String>, FlagError> {
         let mut line = CommandLine::new(&argv);
         while let Some(parsed) = line.next_flag()? {

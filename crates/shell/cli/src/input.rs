@@ -7,7 +7,7 @@ use syntax::text::{self, EncodingError};
 
 use crate::environment::Environment;
 
-/// An error reading command input.
+/// An error from reading command input.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub(crate) enum InputError {
     #[error("Failed to read file: open {path}: {reason}")]
@@ -26,7 +26,6 @@ pub(crate) enum InputError {
     NoPath,
 }
 
-/// Reads a file.
 pub(crate) fn read_file(environment: &Environment, path: &str) -> Result<Vec<u8>, InputError> {
     std::fs::read(environment.resolve_path(path)).map_err(|error| InputError::File {
         path: path.to_owned(),

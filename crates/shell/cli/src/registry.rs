@@ -194,7 +194,7 @@ fn agent_flags() -> Vec<FlagDoc> {
     config::flags().into_iter().map(to_flag_doc).collect()
 }
 
-/// The action for `consul -v`.
+/// The action that `consul -v` runs to print the version.
 pub(crate) const VERSION_ACTION: Action = CommandEntry::action_for::<Version>();
 
 /// Consul commands that are not implemented yet, listed so that they are not reported as typos.

@@ -37,14 +37,15 @@ impl Report {
         Self::lines([text])
     }
 
-    /// Outputs raw bytes and a newline.
+    /// Creates a report that prints raw bytes followed by a newline.
     pub fn bytes(bytes: &[u8]) -> Self {
         let mut data = bytes.to_vec();
         data.push(b'\n');
         Self { data, ..Self::default() }
     }
 
-    /// Outputs one line per item, escaping control characters and newlines.
+    /// Creates a report that prints each item on its own line, escaping control characters and
+    /// newlines.
     pub fn lines<T: AsRef<str>>(lines: impl IntoIterator<Item = T>) -> Self {
         Self::raw_lines(lines.into_iter().map(|line| terminal::escape_line(line.as_ref())))
     }
@@ -54,7 +55,7 @@ impl Report {
         Self::raw_lines(blocks.into_iter().map(|block| terminal::escape_block(block.as_ref())))
     }
 
-    /// Outputs one unescaped line per item.
+    /// Creates a report that prints each item on its own line, without escaping.
     pub(crate) fn raw_lines<T: AsRef<str>>(lines: impl IntoIterator<Item = T>) -> Self {
         let mut report = Self::default();
         for line in lines {
@@ -64,18 +65,18 @@ impl Report {
         report
     }
 
-    /// Outputs JSON and a newline.
+    /// Creates a report that prints `value` as JSON, followed by a newline.
     pub fn json(value: &Value, layout: Layout) -> Self {
         Self::text(go_json::to_text(value, layout))
     }
 
-    /// Adds a line for stderr.
+    /// Adds a line to be printed to stderr.
     pub fn notice(mut self, notice: impl Into<String>) -> Self {
         self.notices.push(notice.into());
         self
     }
 
-    /// Adds a line for stderr for each warning.
+    /// Adds each warning as a notice, to be printed to stderr.
     pub(crate) fn warnings<'a>(self, warnings: impl Iterator<Item = &'a str>) -> Self {
         warnings.fold(self, |report, warning| report.notice(format!("Warning: {warning}")))
     }
@@ -127,11 +128,11 @@ impl<T, E: std::fmt::Display> ResultExt<T> for Result<T, E> {
     }
 }
 
-/// Standard output and standard error.
+/// The output streams of a command: stdout, stderr and the progress line.
 pub struct Console {
     out: Box<dyn Write>,
     err: Box<dyn Write>,
-    /// The error that ended writing to stdout, if any.
+    /// The first error from writing to stdout, if any. Nothing more is written after it.
     stdout_error: Option<io::ErrorKind>,
     /// Destination of progress output.
     pub(crate) terminal: Terminal,

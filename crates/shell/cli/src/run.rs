@@ -129,7 +129,7 @@ fn help_text(entry: &CommandEntry) -> String {
 /// apply anywhere before `--`.
 struct CommandLine {
     entry: Option<&'static CommandEntry>,
-    /// Leading arguments that could name a command.
+    /// Leading arguments that may form the command name.
     words: Vec<String>,
     /// Arguments after the command name.
     rest: Vec<String>,
@@ -167,7 +167,7 @@ impl CommandLine {
     }
 }
 
-/// Returns the paths of all commands, for completeness checks.
+/// Returns the paths of all registered commands, so that tests can check that none is missed.
 #[must_use]
 pub fn command_paths() -> Vec<&'static str> {
     ENTRIES.iter().map(|entry| entry.page.path).collect()

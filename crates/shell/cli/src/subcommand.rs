@@ -15,7 +15,7 @@ use crate::help::{self, HelpPage};
 use crate::report::{Failure, Report};
 use syntax::flags::FlagError;
 
-/// A subcommand's handling of positional arguments.
+/// Policy for handling a subcommand's positional arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PositionalArgs {
     /// Positional arguments are passed to the subcommand.
@@ -28,7 +28,7 @@ pub(crate) enum PositionalArgs {
 
 /// An executable command, as opposed to a command group.
 pub(crate) trait Subcommand: Default + 'static {
-    /// Help text.
+    /// The command's help page.
     const PAGE: HelpPage;
     /// Handling of positional arguments.
     const ARGUMENTS: PositionalArgs = PositionalArgs::Ignored;
@@ -87,14 +87,15 @@ pub(crate) enum EntryKind {
     Group,
     /// An executable subcommand.
     Subcommand(Action),
-    /// A command that the binary runs itself, with functions that return its help page and flags.
+    /// A command implemented outside this crate, with functions that return its help page and
+    /// flags.
     External(fn() -> String, fn() -> Vec<FlagDoc>),
 }
 
 /// A type-erased subcommand.
 #[derive(Clone, Copy)]
 pub(crate) struct Action {
-    /// Returns the flags, for the help page.
+    /// Function that returns the flag documentation for the help page.
     pub(crate) flags: fn() -> Vec<FlagDoc>,
     /// Parses the arguments after the command name and runs the subcommand.
     pub(crate) run: for<'a> fn(Vec<String>, &'a mut Environment) -> CommandFuture<'a>,

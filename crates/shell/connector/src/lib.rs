@@ -3,10 +3,11 @@
 //! [`connect`] opens a TCP connection with Happy Eyeballs. [`proxy`] selects the forward proxy for
 //! a URL and opens `CONNECT` tunnels through it.
 //!
-//! TLS and HTTP stay with the callers, whose requirements conflict. Health checks negotiate HTTP/2,
-//! tolerate malformed headers and disable session resumption. Auth methods trust a CA of their own
-//! and refuse redirects away from HTTPS. The CLI reuses one connection, also over Unix sockets.
-//! Each caller also words its own errors, which are part of its output.
+//! TLS and HTTP are left to the callers, because their requirements conflict. Health checks
+//! negotiate HTTP/2, tolerate malformed headers and disable session resumption. Auth methods trust
+//! a custom CA and reject redirects away from HTTPS. The CLI reuses one connection and also
+//! supports Unix sockets. Each caller also formats its own errors, because they are part of its
+//! output.
 
 mod once;
 mod tcp;

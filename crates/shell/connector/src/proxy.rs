@@ -1,4 +1,4 @@
-//! The forward proxy named by `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
+//! Forward proxy support, configured by `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
 
 use std::{env, error::Error, net::IpAddr, sync::OnceLock};
 
@@ -40,9 +40,11 @@ pub fn for_target(uri: &Uri, proxies: &Matcher) -> Option<Intercept> {
     if is_loopback { None } else { proxies.intercept(uri) }
 }
 
-/// Turns `stream`, a connection to `proxy`, into a `CONNECT` tunnel to the host of `target`.
+/// Opens a `CONNECT` tunnel to the host of `target` over `stream`, an existing connection to
+/// `proxy`.
 ///
 /// # Errors
+///
 /// Fails if the proxy rejects the tunnel or closes the connection.
 pub async fn tunnel(
     stream: TcpStream,

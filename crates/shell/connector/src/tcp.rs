@@ -9,7 +9,7 @@ use tokio::{
     time::sleep,
 };
 
-/// Delay before a concurrent connection attempt to the next address is started.
+/// Delay before starting a concurrent connection attempt to the next address.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Resolves `target` and connects to the first of its addresses that accepts a connection.

@@ -14,7 +14,7 @@ use crate::{
     service_manager::ServiceManager,
 };
 
-/// The requested kind of shutdown.
+/// The way in which the agent shuts down.
 enum ShutdownMode {
     /// Leave the cluster gracefully, then exit with code 0.
     Leave,
@@ -110,8 +110,8 @@ async fn serve(
     }
     match mode {
         ShutdownMode::Leave => 0,
-        // Exit with 0 under a service manager, because it would otherwise record the stop that it
-        // requested as a failure.
+        // Exit with 0 under a service manager, which would otherwise record a requested stop as a
+        // failure.
         ShutdownMode::Immediate => i32::from(!manager.is_present()),
     }
 }

@@ -1,5 +1,5 @@
-//! Agent output other than the log. The startup banner is omitted with JSON logging, so that stdout
-//! holds only JSON.
+//! Console output of the agent, other than its log. The startup banner is omitted with JSON
+//! logging, so that stdout contains only JSON.
 //!
 //! Write errors are ignored: a closed pipe or a full disk must not stop the agent.
 

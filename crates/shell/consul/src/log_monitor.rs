@@ -16,7 +16,7 @@ use crate::noisy_crates::{RAFT_CRATE, WARN_ONLY_CRATES};
 /// A layer that publishes events to the log feed.
 pub(crate) struct MonitorLayer(pub(crate) LogFeed);
 
-/// A filter that follows the level currently requested by subscribers.
+/// A filter that enables events up to the most verbose level requested by monitor subscribers.
 pub(crate) struct MonitorFilter(pub(crate) LogFeed);
 
 impl<S: Subscriber> Layer<S> for MonitorLayer {

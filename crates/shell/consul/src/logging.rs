@@ -15,7 +15,7 @@ use tracing_subscriber::{
     Layer, Registry, filter::Targets, layer::SubscriberExt, reload, util::SubscriberInitExt,
 };
 
-/// An error opening the log file.
+/// An error from opening the log file.
 #[derive(Debug, thiserror::Error)]
 #[error("log_file {path}: {cause}")]
 pub(crate) struct LogError {

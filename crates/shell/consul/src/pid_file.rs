@@ -6,7 +6,7 @@ use std::{fs, io, path::PathBuf};
 #[derive(Debug)]
 pub(crate) struct PidFile(PathBuf);
 
-/// An error writing the PID file.
+/// An error from writing the PID file.
 #[derive(Debug, thiserror::Error)]
 #[error("pid_file {path}: {cause}")]
 pub(crate) struct PidFileError {

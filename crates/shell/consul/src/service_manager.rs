@@ -1,5 +1,5 @@
-//! Service manager notifications (`sd_notify`). A systemd unit with `Type=notify`, as installed by
-//! the packages, kills an agent that never reports readiness.
+//! Service manager notifications (`sd_notify`). The packaged systemd unit uses `Type=notify`, so
+//! systemd kills an agent that never reports readiness.
 
 use std::{
     env,

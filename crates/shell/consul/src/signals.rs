@@ -1,4 +1,4 @@
-//! Handles signals whose default action would needlessly terminate the process.
+//! Handles signals that terminate a process by default but do not terminate Consul.
 
 use std::sync::{Arc, atomic::AtomicBool};
 
@@ -7,13 +7,13 @@ use signal_hook::{
     flag,
 };
 
-/// Signals that do not terminate a Go program, so operators may send them to any `consul` process.
-/// An agent dumps its metrics on SIGUSR1. Handling SIGXFSZ turns exceeding the file size limit into
-/// an ordinary I/O error.
+/// Signals that do not terminate a Go program. Operators may rely on that, so they must not
+/// terminate any `consul` process either. An agent dumps its metrics on SIGUSR1. With SIGXFSZ
+/// handled, exceeding the file size limit is an ordinary I/O error.
 const HARMLESS_SIGNALS: [i32; 8] =
     [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGXFSZ];
 
-/// Installs no-op handlers for the harmless signals. Child processes are unaffected.
+/// Installs no-op handlers for the signals in `HARMLESS_SIGNALS`. Child processes are unaffected.
 pub(crate) fn ignore_harmless() {
     for signal in HARMLESS_SIGNALS {
         // The flag is never read; only the handler matters. If registration fails, the default

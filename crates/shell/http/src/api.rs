@@ -118,7 +118,7 @@ impl HttpApi {
         self.shared.wait_limits
     }
 
-    /// Returns the record of recent `?cached` queries.
+    /// Returns the tracker of recent `?cached` queries.
     pub(crate) fn cached_queries(&self) -> &CachedQueries {
         &self.shared.cached_queries
     }

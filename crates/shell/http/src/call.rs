@@ -111,7 +111,7 @@ impl Call {
         self.scope().tenancy()
     }
 
-    /// Returns the path suffix, or a 400 error with the message `missing` if it is empty.
+    /// Returns the path suffix. If it is empty, returns a 400 error with `missing` as the message.
     pub(crate) fn required_suffix(&self, missing: &str) -> Result<Str, HttpError> {
         if self.path_suffix.is_empty() {
             Err(HttpError::bad_request(missing))

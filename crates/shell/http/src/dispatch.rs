@@ -44,9 +44,9 @@ const UNKNOWN_NON_API_PATH: &str =
 pub(crate) enum Dispatched {
     /// The response is already complete.
     Done(Reply),
-    /// The web UI is rendering a page.
+    /// A pending web UI page response.
     Page(Pin<Box<dyn Future<Output = Reply> + Send>>),
-    /// An endpoint's handler is running.
+    /// A pending response from an endpoint's handler.
     Running { endpoint: &'static Endpoint, method: Method, started: Instant, future: HandlerFuture },
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct Endpoint {
 /// The kind of request body, which determines its size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BodyType {
-    /// One JSON object, or nothing.
+    /// A single JSON object, or an empty body.
     Object,
     /// A KV value.
     Value,

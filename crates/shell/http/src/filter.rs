@@ -27,14 +27,14 @@ impl Call {
         Box::pin(run::filter_rows(expression, fields, rows)).await
     }
 
-    /// Returns a cache key made of the filter and format parameters. For the same result, equal
-    /// keys yield equal bodies.
+    /// Returns a cache key built from the filter and format parameters. Requests with the same key
+    /// and query result have identical response bodies.
     pub(crate) fn format_cache_key(&self) -> String {
         let mut key = String::new();
         for name in ["filter", "passing", "node-meta", "pretty"] {
             for value in self.params.all(name) {
-                // Escape the separator by doubling it, so that a value cannot imitate another
-                // parameter.
+                // Escape the separator by doubling it, so that a value cannot be mistaken for
+                // another parameter.
                 key.extend(["&", name, "=", &value.replace('&', "&&")]);
             }
         }

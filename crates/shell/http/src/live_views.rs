@@ -25,7 +25,7 @@ pub(crate) struct LiveViews {
     streams: StreamQuota,
 }
 
-/// One version of a page's content.
+/// A cached query result for a UI page, with its lazily rendered parts.
 #[derive(Debug)]
 pub(crate) struct LiveView {
     result: Arc<CachedResult<PageData>>,

@@ -104,7 +104,7 @@ pub fn parse_options(
 pub struct WaitTimes {
     /// The wait time if the request has no `?wait`.
     pub default: std::time::Duration,
-    /// The maximum wait time, before up to 1/16 of jitter is added.
+    /// The maximum wait time, excluding jitter of up to 1/16 of the wait time.
     pub max: std::time::Duration,
 }
 

@@ -93,7 +93,7 @@ pub(crate) fn endpoint_path(path: &str) -> &'static str {
 /// All endpoints of the HTTP API.
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
     open!("/", [GET, HEAD], root::redirect_to_ui),
-    // ACLs
+    // ACL endpoints
     open!("/v1/acl/bootstrap", [PUT], acl::bootstrap),
     open!("/v1/acl/login", [POST], acl::log_in),
     open!("/v1/acl/logout", [POST], acl::log_out),
@@ -123,7 +123,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/acl/templated-policy/preview/", [POST], acl::preview),
     endpoint!("/v1/internal/acl/authorize", [POST], acl::authorize),
     endpoint!("/v1/agent/token/", [PUT], agent::set_token),
-    // The agent
+    // Agent endpoints
     endpoint!("/v1/agent/self", [GET], agent::agent_self),
     endpoint!("/v1/agent/host", [GET], agent::host_info),
     open!("/v1/agent/version", [GET], agent::version),
@@ -155,7 +155,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/agent/connect/ca/leaf/", [GET], leaf::leaf),
     endpoint!("/v1/agent/connect/plan", [POST], plan::get_unregistered),
     endpoint!("/v1/agent/connect/plan/", [GET], plan::get_registered),
-    // The catalog, config entries and health
+    // Catalog, config entry and health endpoints
     endpoint!("/v1/catalog/register", [PUT], catalog::register),
     endpoint!("/v1/catalog/deregister", [PUT], catalog::deregister),
     open!("/v1/catalog/datacenters", [GET], catalog::datacenters),
@@ -188,7 +188,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/internal/federation-states", [GET], federation::list),
     endpoint!("/v1/internal/federation-states/mesh-gateways", [GET], federation::gateways),
     endpoint!("/v1/internal/federation-state/", [GET], federation::get),
-    // The service mesh
+    // Service mesh endpoints
     open!("/v1/connect/ca/roots", [GET], ca::roots),
     endpoint!("/v1/connect/ca/configuration", [GET, PUT], ca::configuration),
     endpoint!("/v1/connect/intentions", [GET, POST], intentions::list_or_create),
@@ -250,10 +250,10 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/operator/autopilot/health", [GET], autopilot::health),
     endpoint!("/v1/operator/autopilot/state", [GET], autopilot::state),
     endpoint!("/v1/operator/keyring", [GET, POST, PUT, DELETE], keyring::keyring),
-    // Events
+    // User event endpoints
     endpoint!("/v1/event/fire/", [PUT], event::fire),
     endpoint!("/v1/event/list", [GET], event::list),
-    // Profiling
+    // Profiling endpoints
     open!("/debug/pprof/", [GET, POST], debug::profile),
 ];
 

@@ -1,4 +1,4 @@
-//! Connection handling below the API: the accept loop and the adapters around hyper.
+//! The transport layer: the accept loop and the connection adapters for hyper.
 
 pub(crate) mod h2_reset;
 pub(crate) mod lenient_uri;

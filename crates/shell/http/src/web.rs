@@ -19,7 +19,7 @@ use crate::{
 pub(crate) struct UiRequest {
     api: HttpApi,
     method: Method,
-    /// Path relative to the content path, still percent-encoded.
+    /// Request path relative to `ui_config.content_path`, not percent-decoded.
     path: String,
     /// Raw query string.
     query: String,

@@ -10,7 +10,7 @@ use tracing::{
 
 use crate::{Line, module};
 
-/// Converts an event to a log line, timestamped now.
+/// Converts an event to a log line, using the current time as its timestamp.
 pub fn line_from_event(event: &Event<'_>) -> Line {
     let metadata = event.metadata();
     let mut line = Line {

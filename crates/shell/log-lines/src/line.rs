@@ -14,7 +14,7 @@ pub struct Line {
     /// Logger name, such as `agent.dns`.
     pub module: String,
     pub message: String,
-    /// Structured fields, in recording order.
+    /// Structured fields, in the order in which they were recorded.
     pub fields: Vec<(&'static str, Value)>,
 }
 
@@ -57,7 +57,7 @@ impl Line {
     }
 }
 
-/// Returns `true` if a value needs no quoting.
+/// Returns `true` if a field value can be printed without quotes in the text format.
 fn needs_no_quotes(value: &str) -> bool {
     !value.is_empty() && value.chars().all(|c| ('-'..='~').contains(&c))
 }

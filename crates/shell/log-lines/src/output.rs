@@ -33,7 +33,7 @@ impl<S: Subscriber> Layer<S> for OutputLayer {
         let line = if self.json { line.to_json() } else { line.to_text() };
         for writer in self.writers.lock().iter_mut() {
             // Ignore write errors. A full disk or closed pipe must not stop the process, and there
-            // is nowhere left to report the error.
+            // is nowhere else to report the error.
             let _ = writer.write_all(line.as_bytes()).and_then(|()| writer.flush());
         }
     }

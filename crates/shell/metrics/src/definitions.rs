@@ -1,12 +1,13 @@
-//! The list of metrics that an agent emits, from which `docs/reference/metrics.md` is generated.
+//! Definitions of the metrics that an agent emits, from which `docs/reference/metrics.md` is
+//! generated.
 //!
-//! The code that emits a metric does not use this list, but spells out the metric's name. An HTTP
-//! API test checks that the list matches the metrics of running agents.
+//! Code that emits a metric uses a literal name instead of this list. An HTTP API test checks that
+//! the list matches the metrics of running agents.
 
-/// The way in which a metric's values are aggregated.
+/// The type of a metric, which determines how its values are aggregated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricType {
-    /// A number of events.
+    /// A count of events.
     Counter,
     /// A distribution of durations, in milliseconds.
     Timer,
@@ -17,23 +18,23 @@ pub enum MetricType {
 /// Documentation of one metric.
 #[derive(Clone, Copy, Debug)]
 pub struct Definition {
-    /// Name without the configured prefix and the host name.
+    /// Metric name, without the configured prefix or the host name.
     pub name: &'static str,
     pub kind: MetricType,
-    /// Names of all labels that its series can have.
+    /// Names of all labels that the metric's series can have.
     pub labels: &'static [&'static str],
     /// Description of the metric, as one line of Markdown.
     pub description: &'static str,
 }
 
-/// A section of the reference page.
+/// A group of related metrics, rendered as one section of the reference page.
 #[derive(Clone, Copy, Debug)]
 pub struct Group {
     /// Heading of the section.
     pub title: &'static str,
-    /// Markdown that applies to the whole group; may be empty.
+    /// Markdown note about the whole group; may be empty.
     pub note: &'static str,
-    /// Rows of the section's table.
+    /// Metrics listed in this section.
     pub metrics: &'static [Definition],
 }
 
@@ -60,7 +61,8 @@ const DC_LABELS: &[&str] = &["datacenter"];
 const DC_KIND_LABELS: &[&str] = &["datacenter", "kind"];
 const PEER_LABELS: &[&str] = &["peer_name", "peer_id", "partition"];
 
-/// All metrics except the `process_*` metrics of the Prometheus format.
+/// Definitions of all metrics, grouped by section. Excludes the Prometheus-only `process_*`
+/// metrics.
 pub const GROUPS: &[Group] = &[
     Group {
         title: "Requests",

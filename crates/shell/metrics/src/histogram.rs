@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// Mantissa bits that select a bucket, giving 64 buckets per power of two. A bucket is at most 1.6
-/// % wide, and integers below 128 are exact.
+/// Number of mantissa bits that select a bucket, giving 64 buckets per power of two. A bucket's
+/// relative width is at most 1.6 %, and integers below 128 are exact.
 const BUCKET_BITS: u32 = 6;
 /// Number of explicit mantissa bits of an [`f64`].
 const FRACTION_BITS: u32 = f64::MANTISSA_DIGITS - 1;

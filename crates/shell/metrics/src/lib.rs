@@ -89,7 +89,8 @@ impl SeriesState {
     /// preceding interval.
     fn advance(&mut self, interval: u64) {
         // A measurement that is one interval old comes from a delayed thread and counts toward the
-        // current interval. An older one means that the wall clock was stepped back, so roll over.
+        // current interval. An older one means that the wall clock was stepped back, so start a new
+        // interval.
         if interval > self.interval || interval + 1 < self.interval {
             let finished = std::mem::take(&mut self.current);
             self.past.merge(&finished);

@@ -18,7 +18,7 @@ pub enum CertificateError {
     /// characters.
     #[error("the first PEM block is {0:?}; expected \"CERTIFICATE\"")]
     UnexpectedBlock(String),
-    /// The block's bytes are not the DER of an X.509 certificate.
+    /// The block does not contain a DER-encoded X.509 certificate.
     #[error("not an X.509 certificate: {0}")]
     Malformed(String),
     /// The certificate is followed by other bytes in the same block.
@@ -48,7 +48,7 @@ pub struct CertificateInfo {
     pub private_key_bits: u32,
 }
 
-/// Extracts the reported fields from the first certificate in `pem`.
+/// Parses the first certificate in `pem` and extracts the fields that the API reports.
 pub fn describe_certificate(pem: &str) -> Result<CertificateInfo, CertificateError> {
     let der = first_certificate(pem)?;
     let certificate = parse(&der)?;
@@ -81,7 +81,7 @@ pub(crate) fn first_certificate(pem: &str) -> Result<Vec<u8>, CertificateError> 
     Ok(block.contents)
 }
 
-/// Parses exactly one certificate.
+/// Parses a single DER-encoded certificate, rejecting trailing bytes.
 pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
     let (rest, certificate) = parse_x509_certificate(der).map_err(|error| {
         let cause = x509_parser::error::X509Error::from(error).to_string();

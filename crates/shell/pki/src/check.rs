@@ -107,8 +107,8 @@ mod tests {
 
     #[test]
     fn rejects_trailing_bytes() {
-        // The certificate's last line is a complete base64 group, so four more characters add three
-        // bytes.
+        // The certificate's last line ends on a base64 group boundary, so appending four characters
+        // adds three trailing bytes.
         let longer = CONSUL_ROOT.replace("\n-----END", "\nAAAA\n-----END");
         assert_eq!(
             error_message(&[&longer]),

@@ -1,10 +1,10 @@
-//! Digests and random numbers in the forms that Consul certificates use.
+//! Certificate fingerprints, key identifiers and random values, in the formats that Consul uses.
 
 use std::fmt::Write;
 
 use aws_lc_rs::{digest, error::Unspecified, rand};
 
-/// Formats bytes as colon-separated lowercase hex, as the API prints identifiers.
+/// Formats bytes as colon-separated lowercase hex, the format of identifiers in the API.
 pub(crate) fn to_colon_hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len() * 3);
     for (position, byte) in bytes.iter().enumerate() {

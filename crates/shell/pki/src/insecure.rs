@@ -1,4 +1,4 @@
-//! TLS without certificate verification, for operators who opt in.
+//! Opt-in TLS client configuration that skips certificate verification.
 
 use std::sync::Arc;
 

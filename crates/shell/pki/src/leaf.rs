@@ -18,7 +18,7 @@ use crate::{
     validity,
 };
 
-/// A server's certificate and its key.
+/// A server's leaf certificate and its private key.
 #[derive(Clone, Debug)]
 pub struct ServerLeaf {
     /// The leaf certificate followed by any intermediates, in PEM format with a trailing newline.
@@ -33,7 +33,7 @@ pub struct ServerLeaf {
     pub root_id: String,
     /// The serial number as hex pairs joined by colons.
     pub serial_hex: String,
-    /// Start of validity, backdated by one minute.
+    /// Start of the validity period, backdated by one minute.
     pub not_before: Timestamp,
     pub not_after: Timestamp,
 }

@@ -27,18 +27,18 @@ mod validity;
 mod cert_info;
 mod name_constraints;
 
-// Issuance.
+// Certificate issuance.
 mod cross_sign;
 mod leaf;
 mod root;
 mod root_key;
 
-// Verification and peering TLS.
+// Certificate verification and peering TLS.
 mod check;
 pub mod insecure;
 mod tls;
 
-// Service mesh.
+// Service mesh certificates and mutual TLS.
 mod service_leaf;
 mod service_tls;
 
@@ -49,7 +49,7 @@ mod listener;
 mod operator;
 mod server_verifier;
 
-// External identity providers.
+// HTTPS and JWT support for external identity providers.
 mod https_client;
 mod jwt_key;
 

@@ -1,4 +1,5 @@
-//! TLS for the HTTPS and gRPC listeners, whose certificates the operator may configure.
+//! TLS configuration for the HTTPS and gRPC listeners, optionally with operator-provided
+//! certificates.
 
 use std::{fmt, sync::Arc};
 

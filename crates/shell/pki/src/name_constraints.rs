@@ -106,8 +106,8 @@ fn strip_uri_constraints_if(
     }
 }
 
-/// Returns the reason, if any, why this root could never verify a service certificate in
-/// `trust_domain`.
+/// Returns the reason why this root cannot verify any service certificate in `trust_domain`, or
+/// `None` if it is usable.
 pub(crate) fn unusable_reason(anchor: &TrustAnchor<'_>, trust_domain: &str) -> Option<String> {
     let reason = match NameConstraints::parse(anchor.name_constraints.as_deref()?) {
         None => "its name constraints are malformed; reissue it".to_owned(),

@@ -33,7 +33,7 @@ pub enum OperatorError {
     NoTrustAnchor,
 }
 
-/// A certificate and its intermediates.
+/// An operator-provided certificate chain: a leaf certificate and its intermediates.
 #[derive(Clone, Debug)]
 pub struct OperatorChain {
     chain: Vec<CertificateDer<'static>>,

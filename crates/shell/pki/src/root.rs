@@ -1,4 +1,5 @@
-//! The cluster's CA roots: generated and self-signed, or provided by the operator.
+//! Creation of the cluster's CA roots, either by generating a self-signed root or by importing an
+//! operator-provided one.
 
 use std::time::Duration;
 
@@ -24,14 +25,14 @@ use crate::{
     validity,
 };
 
-/// The name that Consul gives its root.
+/// The root's display name, the same as in Consul.
 const ROOT_NAME: &str = "Consul CA Primary Cert";
 
 /// A newly created root and its private key.
 #[derive(Clone, Debug)]
 pub struct NewRoot {
-    /// The root as the API reports it. It is marked active and has no intermediates, and its create
-    /// and modify indexes are 0.
+    /// The root in its API representation: active, without intermediates, and with create and
+    /// modify indexes of 0.
     pub root: CaRoot,
     /// PEM-encoded private key.
     pub private_key: Secret<String>,
@@ -60,7 +61,7 @@ pub enum RootError {
     /// TLS clients would reject the certificate as a trust anchor.
     #[error("the root certificate is unusable: {0}")]
     Unusable(String),
-    /// The imported root failed a trial signing, so it cannot issue certificates that chain to it.
+    /// A test signature with the imported root failed, so the root cannot issue valid certificates.
     #[error("the root certificate cannot be used for signing: {0}")]
     CannotSign(#[from] SignError),
     /// The certificate is not a CA, or its key usage does not permit signing certificates.
@@ -76,9 +77,9 @@ pub enum RootError {
          time is {now}"
     )]
     OutsideValidityPeriod {
-        /// Start of validity, in Unix seconds.
+        /// Start of the validity period, in Unix seconds.
         from: i64,
-        /// End of validity, in Unix seconds.
+        /// End of the validity period, in Unix seconds.
         until: i64,
         now: u64,
     },

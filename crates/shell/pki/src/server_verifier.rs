@@ -20,10 +20,11 @@ use rustls::{
 
 use crate::cert_info;
 
-/// Configures a client to trust `certificates`.
+/// Configures a TLS client to trust `certificates`.
 ///
 /// # Errors
-/// Fails if none of them is usable.
+///
+/// Fails if none of the certificates is usable.
 pub fn trust_certificates(
     builder: ConfigBuilder<ClientConfig, WantsVerifier>,
     certificates: Vec<CertificateDer<'static>>,

@@ -30,7 +30,7 @@ const CSR_LABEL: &str = "CERTIFICATE REQUEST";
 pub struct NewServiceKey {
     /// The certificate signing request, in PKCS#10 PEM format with a trailing newline.
     pub csr_pem: String,
-    /// P-256 key in SEC 1 PEM, as in Consul's responses.
+    /// The P-256 private key, in SEC 1 PEM format as in Consul's responses.
     pub private_key: Secret<String>,
 }
 
@@ -44,7 +44,8 @@ pub struct ServiceCsr {
     public_key_der: Vec<u8>,
 }
 
-/// A service's certificate. The private key stays with the requester.
+/// A signed service leaf certificate. It does not include the private key, which never leaves the
+/// requester.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceLeaf {
     /// The leaf certificate followed by any intermediates, in PEM format with a trailing newline.
@@ -55,12 +56,12 @@ pub struct ServiceLeaf {
     pub root_id: String,
     /// The serial number as hex pairs joined by colons.
     pub serial_hex: String,
-    /// Start of validity, backdated by one minute.
+    /// Start of the validity period, backdated by one minute.
     pub not_before: Timestamp,
     pub not_after: Timestamp,
 }
 
-/// An error in a CSR, always caused by the requester.
+/// An invalid CSR. These errors are always caused by the requester.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CsrError {
     /// The CSR is malformed or its signature is invalid.

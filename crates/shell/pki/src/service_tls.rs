@@ -35,7 +35,7 @@ use crate::{
     tls::{self, TlsError},
 };
 
-/// A service's certificate with its key, ready for handshakes.
+/// A service's TLS identity: its certificate chain and private key.
 #[derive(Clone)]
 pub struct ServiceIdentity {
     certified: Arc<CertifiedKey>,
@@ -189,7 +189,7 @@ pub fn describe_handshake_error(error: &io::Error) -> String {
     }
 }
 
-/// A verifier for the services of one cluster.
+/// A client certificate verifier for the services of a single cluster.
 #[derive(Debug)]
 struct ClusterVerifier {
     trust_domain: Str,

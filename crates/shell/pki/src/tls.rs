@@ -65,8 +65,8 @@ impl PeeringCertificate {
         Self::default()
     }
 
-    /// Presents `leaf` in future handshakes; established connections are unaffected. On error, the
-    /// previous certificate is kept.
+    /// Installs `leaf` as the certificate for future handshakes. Established connections are
+    /// unaffected. On error, the previous certificate stays in use.
     pub fn replace(&self, leaf: &ServerLeaf) -> Result<(), TlsError> {
         let key = PrivateKeyDer::from_pem_slice(leaf.private_key.expose().as_bytes())
             .map_err(|_| TlsError::Key)?;

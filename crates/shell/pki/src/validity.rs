@@ -8,7 +8,7 @@ use rcgen::CertificateParams;
 /// `peering/T-45`).
 const BACKDATE_SECONDS: u64 = 60;
 
-/// The last second that an X.509 date can express: the end of the year 9999.
+/// The latest Unix time that an X.509 date can represent: the end of the year 9999.
 const MAX_UNIX_SECONDS: u64 = 253_402_300_799;
 
 /// Sets the validity period to start one minute before `now` (Unix seconds) and to last for

@@ -83,10 +83,10 @@ fn report_attached() {
     let _ = io::stdout().write_all(b"\n").and_then(|()| io::stdout().flush());
 }
 
-/// Samples a CPU profile.
+/// Collects a CPU profile of the process `agent`.
 ///
-/// Calls `on_attached` once ptrace permission is confirmed. `wait_for_sample` waits for the next sample and
-/// returns `false` if the profile was cancelled.
+/// Calls `on_attached` once ptrace permission is confirmed. `wait_for_sample` blocks until the next
+/// sample is due and returns `false` if the profile was cancelled.
 fn sample_cpu_profile(
     agent: u32,
     duration: Duration,
@@ -95,8 +95,8 @@ fn sample_cpu_profile(
 ) -> Result<Vec<u8>, String> {
     let mut process = open_agent_process(agent)?;
     let agent_exited = |_| "the agent has exited".to_owned();
-    // Test for ptrace permission on one thread. Choose a thread that is not in uninterruptible
-    // sleep, because a thread in that state cannot be stopped.
+    // Check for ptrace permission on one thread. Skip threads in uninterruptible sleep, which
+    // cannot be stopped.
     let mut threads = thread_ids(agent).map_err(agent_exited)?.into_iter();
     let probe =
         threads.find(|thread| thread_state(agent, *thread).is_some_and(|state| state != 'D'));
@@ -106,7 +106,7 @@ fn sample_cpu_profile(
     on_attached();
     let (from, start) = (SystemTime::now(), Instant::now());
     let on_cpu_time = |thread| thread_cpu_time(agent, thread).map(|time| time.on_cpu);
-    // The CPU time of each thread that has already been attributed to a stack.
+    // CPU time already attributed to a stack, by thread.
     let mut attributed: HashMap<i32, Duration> = HashMap::new();
     for thread in thread_ids(agent).map_err(agent_exited)? {
         attributed.insert(thread, on_cpu_time(thread).unwrap_or_default());
@@ -120,9 +120,8 @@ fn sample_cpu_profile(
             if thread_state(agent, thread) != Some('R') {
                 continue;
             }
-            // Skip the sample on error. At this point, EPERM means that another observer is tracing
-            // the thread, or that the Yama security module currently allows only that other
-            // observer to trace the agent.
+            // Skip the sample on error. EPERM here means that another observer is tracing the
+            // thread or currently holds the Yama ptrace permission.
             let Ok(mut stack) = process.capture_stack(thread) else { continue };
             if stacks.len() >= MAX_STACKS {
                 stack.truncate(1);
@@ -238,8 +237,8 @@ fn format_stacks(threads: Vec<(String, Vec<Frame>)>, tasks: &str) -> String {
     text + tasks
 }
 
-/// Reads addresses from stdin, separated by `+` as in `0x12+0x34`, and resolves them to function
-/// names.
+/// Resolves addresses read from stdin to function names. The addresses are separated by `+`, as in
+/// `0x12+0x34`.
 fn symbolize(agent: u32) -> Result<Vec<u8>, String> {
     let mut input = String::new();
     io::stdin().read_to_string(&mut input).map_err(|error| error.to_string())?;

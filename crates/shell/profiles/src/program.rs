@@ -49,8 +49,8 @@ struct SymbolTable {
 }
 
 impl ElfObject {
-    /// Loads the executable objects of a process with their unwind tables, skipping unreadable
-    /// ones.
+    /// Loads the ELF objects with executable mappings in a process, and their unwind tables. Skips
+    /// unreadable objects.
     pub(crate) fn load_all(process: u32, memory: &File) -> io::Result<Vec<(Self, UnwindTables)>> {
         let maps = fs::read_to_string(format!("/proc/{process}/maps"))?;
         let mut files: BTreeMap<&str, Vec<Mapping>> = BTreeMap::new();
@@ -167,7 +167,8 @@ fn parse_maps_line(line: &str) -> Option<(&str, Mapping)> {
     Some((path, Mapping { range, offset: hex(offset)?, is_executable }))
 }
 
-/// Computes the load bias, if `segment` is the executable segment behind this mapping.
+/// Computes the load bias, or returns `None` unless `segment` is the executable segment that backs
+/// `mapped`.
 fn load_bias(segment: &ProgramHeader, mapped: &Mapping) -> Option<u64> {
     let is_executable = segment.p_type == abi::PT_LOAD && segment.p_flags & abi::PF_X != 0;
     let segment_end = segment.p_offset + segment.p_filesz;
@@ -177,10 +178,10 @@ fn load_bias(segment: &ProgramHeader, mapped: &Mapping) -> Option<u64> {
         .then(|| mapped.range.start.wrapping_add(distance).wrapping_sub(segment.p_vaddr))
 }
 
-/// An ELF section; empty if the file lacks it.
+/// An ELF section's address range and contents. Both are `None` if the file has no such section.
 #[derive(Default)]
 struct Section {
-    /// Address range as stated in the file.
+    /// Virtual address range in the ELF file, without the load bias.
     range: Option<Range<u64>>,
     bytes: Option<Vec<u8>>,
 }

@@ -14,13 +14,14 @@ use crate::observer::OBSERVER_ARGV0;
 
 /// Path to this executable, valid even if the file was replaced.
 const SELF_EXE: &str = "/proc/self/exe";
-/// Allows one CPU profile at a time; concurrent ones would record each other's sampling.
+/// Limits CPU profiles to one at a time, because concurrent profiles would record each other's
+/// sampling overhead.
 static CPU_PROFILE_LOCK: Semaphore = Semaphore::const_new(1);
 /// Serializes one-shot observers (stack dumps and symbolization), because each uses tens of
 /// megabytes and runs for half a second. A CPU profile also holds this lock until its observer has
 /// attached.
 static OBSERVER_LOCK: Semaphore = Semaphore::const_new(1);
-/// Running observers, newest last.
+/// PIDs of the running observers, newest last.
 static OBSERVERS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
 /// An error capturing a profile.
@@ -47,10 +48,11 @@ pub enum StackFormat {
     Text,
 }
 
-/// Grants an observer permission to trace this process until dropped.
+/// Guard that grants an observer permission to trace this process until dropped.
 ///
-/// The Yama security module lets a process name only one tracer, so the most recently started
-/// observer gets the permission. Other children of the agent, such as check scripts, never get it.
+/// The Yama security module allows a process to designate only one tracer, so the most recently
+/// started observer gets the permission. Other children of the agent, such as check scripts, never
+/// get it.
 struct PtracePermission(Option<Pid>);
 
 impl PtracePermission {
@@ -85,15 +87,14 @@ async fn lock_observer() -> Result<SemaphorePermit<'static>, ProfileError> {
 /// Captures a CPU profile of this process for the given duration. Dropping the future cancels it.
 pub async fn capture_cpu_profile(duration: Duration) -> Result<Vec<u8>, ProfileError> {
     let _permit = CPU_PROFILE_LOCK.try_acquire().map_err(|_| ProfileError::Busy)?;
-    // Only the most recently started observer has ptrace permission. Hold the lock until this
-    // observer has attached, so that no other observer takes the permission during startup. An
-    // observer that starts later only causes this profile to skip some samples.
+    // Only the most recently started observer has ptrace permission, so hold the lock until this
+    // one has attached. After that, a newer observer only causes this profile to skip some samples.
     let startup_permit = lock_observer().await?;
     run_observer(&["cpu", &duration.as_secs_f64().to_string()], None, Some(startup_permit)).await
 }
 
-/// Dumps the stacks of all threads. `tasks` adds task counts, as lines such as `tasks;HTTP
-/// connections 12`.
+/// Captures a stack dump of all threads. `tasks` holds task counts to include, as lines such as
+/// `tasks;HTTP connections 12`.
 pub async fn capture_stacks(tasks: &str, format: StackFormat) -> Result<Vec<u8>, ProfileError> {
     let _permit = lock_observer().await?;
     run_observer(
@@ -112,7 +113,7 @@ pub async fn symbolize(addresses: &str) -> Result<Vec<u8>, ProfileError> {
 }
 
 /// Runs an observer process and returns its output. `startup_permit` is released when the observer
-/// writes its first byte, the signal that it has attached.
+/// signals that it has attached by writing its first byte.
 async fn run_observer(
     args: &[&str],
     input: Option<&str>,

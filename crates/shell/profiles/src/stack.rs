@@ -25,7 +25,7 @@ pub(crate) struct ThreadSnapshot {
     stack: Vec<u8>,
 }
 
-/// Keeps a thread stopped until dropped.
+/// Guard that keeps a thread stopped until dropped.
 struct StoppedThread {
     thread: Pid,
     /// A signal intercepted while stopping, to be delivered on detach.

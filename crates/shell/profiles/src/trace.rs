@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::threads::{CpuTime, thread_cpu_time, thread_ids, thread_name};
 
-/// Samples the CPU time of this process's threads.
+/// A sampler of the CPU time of this process's threads.
 #[derive(Debug, Default)]
 pub struct ThreadSampler {
     cpu_times: HashMap<i32, CpuTime>,

@@ -39,8 +39,8 @@ pub(crate) struct HandshakePermit {
     clients: Arc<ClientLimiter>,
     address: IpAddr,
     id: u64,
-    /// Token that is cancelled when this handshake is evicted to make way for a newer handshake
-    /// from the same client.
+    /// Cancellation token that fires when this handshake is evicted by a newer handshake from the
+    /// same client.
     pub(crate) evicted: CancellationToken,
 }
 

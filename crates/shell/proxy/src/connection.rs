@@ -27,7 +27,7 @@ impl Transmit for MeshStream {
     }
 }
 
-/// The reason why a connection ended.
+/// The reason for closing a connection.
 #[derive(Debug)]
 pub(crate) enum CloseReason {
     /// Both ends of the connection closed cleanly.
@@ -47,7 +47,7 @@ pub(crate) struct ConnectionContext {
     pub(crate) limits: Limits,
     /// Tracks all tasks, so that shutdown can wait for them.
     pub(crate) tasks: TaskTracker,
-    /// Token that is cancelled to terminate all remaining connections.
+    /// Cancellation token that terminates all remaining connections.
     pub(crate) force_close: CancellationToken,
     pub(crate) suspension: Suspension,
 }

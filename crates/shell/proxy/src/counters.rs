@@ -28,11 +28,11 @@ macro_rules! counters {
 counters! {
     /// Inbound connections relayed to the application.
     inbound_connections,
-    /// Bytes from downstream clients to the application.
+    /// Bytes relayed from downstream clients to the application.
     inbound_bytes_received,
-    /// Bytes from the application to downstream clients.
+    /// Bytes relayed from the application to downstream clients.
     inbound_bytes_sent,
-    /// Authenticated connections that were denied.
+    /// Authenticated connections that were denied authorization.
     denials,
     /// Connections closed because their authorization was revoked.
     cut,
@@ -42,9 +42,9 @@ counters! {
     failed_applications,
     /// Outbound connections that reached an upstream instance.
     outbound_connections,
-    /// Bytes from the application to upstreams.
+    /// Bytes relayed from the application to upstreams.
     outbound_bytes_sent,
-    /// Bytes from upstreams to the application.
+    /// Bytes relayed from upstreams to the application.
     outbound_bytes_received,
     /// Failed attempts to connect to an upstream instance.
     failed_dials,

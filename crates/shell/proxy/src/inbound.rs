@@ -35,11 +35,11 @@ struct InboundPolicy {
     tls: Arc<ServerConfig>,
 }
 
-/// Maximum time for an intention change that the [`Authority`] already applies to reach the proxy's
-/// plan.
+/// Maximum delay before an intention change that the [`Authority`] already enforces appears in the
+/// proxy's plan.
 const MAX_PLAN_LAG: Duration = Duration::from_secs(90);
 
-/// The reason why an inbound handshake failed.
+/// The reason for an inbound handshake failure.
 #[derive(Debug)]
 enum HandshakeFailure {
     /// The client disconnected before the handshake completed, as TCP health checks do.

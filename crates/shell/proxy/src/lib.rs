@@ -27,7 +27,7 @@
 //! # drop(settings); }
 //! ```
 
-// Inputs.
+// Proxy configuration and authorization.
 mod authorizer;
 mod limits;
 mod settings;
@@ -47,7 +47,7 @@ mod read_ahead;
 
 mod relay;
 
-// Connections.
+// Connection handling.
 mod clients;
 mod connection;
 mod listener;

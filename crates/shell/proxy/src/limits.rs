@@ -10,17 +10,17 @@ pub struct Limits {
     pub max_handshakes: usize,
     /// Maximum number of open connections per client address. Further connections are rejected.
     pub max_connections: usize,
-    /// Timeout for an authorization decision from the authority.
+    /// Timeout for an authorization decision from the [`crate::Authority`].
     pub authorize_timeout: Duration,
-    /// Time for which an upstream instance is avoided after a failed connection attempt. During
-    /// that time, the instance is tried only if no other instance is left.
+    /// Time for which an upstream instance is ejected after a failed connection attempt. An ejected
+    /// instance is tried only as a last resort.
     pub ejection_time: Duration,
     /// Maximum number of instances tried per outbound connection.
     pub max_dial_attempts: usize,
     /// Grace period for open connections on shutdown or suspension.
     pub drain_timeout: Duration,
-    /// Maximum time spent, after one end of a connection fails, on delivering the data that it
-    /// already sent to the other end.
+    /// Maximum time spent flushing already received data to the other end after one end of a
+    /// connection fails.
     pub linger_timeout: Duration,
 }
 

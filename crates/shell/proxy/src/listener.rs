@@ -116,7 +116,7 @@ async fn handle_accept_error(error: &io::Error, addr: &impl Display, description
     }
 }
 
-/// Binds the first usable address that the host resolves to.
+/// Binds a TCP listener to the first usable address that the host name resolves to.
 async fn bind_tcp(addr: &HostPort) -> io::Result<TcpListener> {
     let listen = |address: SocketAddr| {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;

@@ -23,7 +23,7 @@ struct State {
 }
 
 impl ThrottledLog {
-    /// Logs a warning unless one was logged within the last second.
+    /// Logs a warning, unless this category has already logged one within the last second.
     pub(crate) fn warn(&self, text: fmt::Arguments<'_>) {
         match self.try_acquire() {
             Some(0) => tracing::warn!("{text}"),

@@ -3,7 +3,7 @@
 /// Length of a record's header, in bytes: type, version, and the length of the payload.
 const HEADER_LEN: u8 = 5;
 
-/// The position in a stream of TLS records.
+/// Tracks the current position within a stream of TLS records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RecordTracker {
     /// Number of bytes of the current record header that have been seen so far.

@@ -25,7 +25,7 @@ pub(crate) struct ByteCounters<'c> {
     pub(crate) decrypted: &'c AtomicU64,
 }
 
-/// An abnormal end of a relayed connection.
+/// An error that terminated a relayed connection.
 #[derive(Debug)]
 pub(crate) struct RelayError {
     pub(crate) error: io::Error,
@@ -107,7 +107,7 @@ where
 }
 
 impl Direction {
-    /// Delivers the data that the failed stream `from` has already sent to `to`.
+    /// Flushes the data already received from the failed stream `from` to `to`.
     ///
     /// Data arriving from `to` is discarded in the meantime, because its remote end may not start
     /// reading until it has finished writing.

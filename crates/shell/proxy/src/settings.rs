@@ -9,7 +9,7 @@ use pki::ServiceIdentity;
 /// that the plan never contains the private key.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Listeners, upstreams, intentions and trust bundles.
+    /// The computed proxy configuration: listeners, upstreams, intentions and trust bundles.
     pub plan: Arc<Plan>,
     /// The service's certificate and key.
     pub identity: ServiceIdentity,

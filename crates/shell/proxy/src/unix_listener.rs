@@ -1,4 +1,4 @@
-//! A listening Unix socket that owns its file.
+//! A Unix socket listener that removes its socket file on drop.
 
 use std::{
     fs::{self, Permissions},
@@ -31,8 +31,8 @@ impl SocketFile {
         }
         let socket = UnixSocket::new_stream()?;
         socket.bind(path)?;
-        // Set the mode before listening, so that no client can connect while the permissions are
-        // wider.
+        // Set the mode before listening, so that no client can connect while the default
+        // permissions still apply.
         if let Some(mode) = mode {
             fs::set_permissions(path, mode)?;
         }

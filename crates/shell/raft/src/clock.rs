@@ -1,9 +1,9 @@
-//! The server's two clocks.
+//! The server's two clocks: steady time and wall time.
 //!
 //! Steady time measures durations. It is initialized from the system clock, is monotonic, and keeps
 //! advancing while the system is suspended.
 //!
-//! Wall time is steady time plus all steps of the system clock since initialization. All
+//! Wall time is steady time plus all step adjustments of the system clock since initialization. All
 //! user-visible times are wall time.
 
 use std::{
@@ -31,7 +31,7 @@ pub struct Clock {
     initial_suspend_time: Duration,
     /// Wall clock minus system uptime at creation, in milliseconds.
     boot_time: i64,
-    /// Sum of the wall clock's steps since creation, in milliseconds.
+    /// Sum of all step adjustments to the wall clock since this clock was created, in milliseconds.
     offset: AtomicI64,
 }
 

@@ -8,7 +8,8 @@ use crate::{log::LogStore, machine::StateMachine, rt, types::TypeConfig};
 /// Time to wait for a requested snapshot before requesting it again.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs until Raft stops. A snapshot that fails to be written is retried after `retry_after`.
+/// Runs the compaction loop until Raft stops. A failed snapshot write is retried after
+/// `retry_after`.
 pub(crate) async fn run(
     raft: openraft::Raft<TypeConfig, StateMachine>,
     log: LogStore,

@@ -4,7 +4,7 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use state::EnvelopeError;
 
-/// Failure to open the Raft data. Messages name the file and the fix.
+/// Error opening the Raft log or snapshots. Each message names the file and suggests a fix.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// Another process has locked the data directory.
@@ -26,7 +26,7 @@ pub enum OpenError {
         .path.display()
     )]
     Io {
-        /// The failed operation, as a verb.
+        /// The operation that failed, as a verb such as "read".
         action: &'static str,
         path: PathBuf,
         source: io::Error,
@@ -36,7 +36,7 @@ pub enum OpenError {
     Start(String),
 }
 
-/// A write that failed or whose outcome is unknown.
+/// Error for a write that failed or whose outcome is unknown.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProposeError {
     /// The command exceeds the maximum entry size. Nothing was written.
@@ -93,7 +93,7 @@ pub enum NotReady {
     NoLeader,
     #[error("this server is not the leader; the leader is {leader}")]
     NotLeader { leader: String },
-    /// The log or the store failed.
+    /// The log or the state machine has failed.
     #[error("{reason}")]
     Failed { reason: Arc<str> },
     #[error("this server is shutting down")]

@@ -82,7 +82,7 @@ pub(crate) struct LogCounters {
     pub(crate) entries: AtomicU64,
 }
 
-/// Size of the entries not yet covered by a snapshot, in bytes.
+/// Tracks the total size of the entries not yet covered by a snapshot, in bytes.
 #[derive(Debug)]
 struct UnsnapshottedSize {
     bytes: AtomicU64,
@@ -131,8 +131,8 @@ impl LogStore {
         &self.shared.counters
     }
 
-    /// Waits until the entries not covered by a snapshot reach `limit` bytes, then resets the
-    /// count.
+    /// Waits until the total size of the entries not covered by a snapshot reaches `limit` bytes,
+    /// then resets that total.
     pub(crate) async fn wait_for_growth(&self, limit: u64) {
         let growth = &self.shared.growth;
         growth.limit.store(limit, Ordering::SeqCst);
@@ -338,7 +338,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         self.send(Job::Append { entries, flushed: FlushCallback::new(callback) })?;
         // The runtime schedules the Raft task right after each proposer, so entries would be
-        // appended one at a time. Yield, so that other proposals accumulate into a batch during the
+        // appended one at a time. Yield to let other proposals accumulate into a batch during the
         // disk write.
         rt::yield_now().await;
         Ok(())

@@ -15,7 +15,7 @@ use openraft::{
 
 use crate::{snapshot::SnapshotData, types::TypeConfig};
 
-/// A network without other servers.
+/// Stub Raft network for a single-server cluster. Every RPC fails as unreachable.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StubNetwork;
 

@@ -9,9 +9,9 @@ use crate::propose::MAX_COMMAND_BYTES;
 /// Location of the log and snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Storage {
-    /// In memory, with nothing on disk.
+    /// Data is held in memory, and nothing is written to disk.
     Memory,
-    /// In `raft/` under this data directory, which is created if missing.
+    /// Data is stored in `raft/` under this data directory, which is created if missing.
     Directory(PathBuf),
 }
 

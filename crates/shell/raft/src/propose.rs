@@ -1,5 +1,5 @@
-//! Proposals: a command is timestamped, waits for in-flight capacity, and is submitted to Raft
-//! until it is applied or rejected.
+//! Proposes commands. Each command is timestamped, waits for in-flight capacity, and is then
+//! submitted to Raft, with retries, until it is applied or rejected.
 
 use std::{sync::Arc, time::Duration};
 
@@ -28,7 +28,7 @@ pub const MAX_COMMAND_BYTES: usize = (512 << 10) + COMMAND_OVERHEAD_BYTES;
 /// Allowance for the parts of a command other than the KV value, in bytes.
 pub const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 
-/// Minimum size that a queued proposal counts for, in bytes, to cover the memory of its task and
+/// Minimum size charged for a queued proposal, in bytes, to account for the memory of its task and
 /// channel. With the default queue limit of 64 MiB, at most 65,536 proposals can be queued.
 const MIN_QUEUED_BYTES: u32 = 1 << 10;
 
@@ -113,7 +113,8 @@ impl Proposer {
         }
     }
 
-    /// Acquires in-flight capacity for `size` bytes, queueing for it unless the queue is also full.
+    /// Acquires in-flight capacity for `size` bytes. Waits in the queue if none is available, and
+    /// fails if the queue is also full.
     async fn acquire(&self, size: usize) -> Result<OwnedSemaphorePermit, ProposeError> {
         let size = u32::try_from(size).unwrap_or(u32::MAX);
         let permits = size.min(self.in_flight_capacity);
@@ -186,8 +187,8 @@ impl Proposer {
     }
 
     /// Handles Raft's request to forward a write to the leader. Fails with `NotLeader` if another
-    /// server is the leader. Right after an election the leader may be unknown or be this server;
-    /// in that case returns `Ok` until `deadline`, so that the write is retried.
+    /// server is the leader. Right after an election, the leader may be unknown or may be this
+    /// server. In that case this returns `Ok` until `deadline`, so that the write is retried.
     fn handle_redirect(
         &self,
         to: ForwardToLeader<TypeConfig>,
@@ -216,8 +217,8 @@ impl Proposer {
     }
 }
 
-/// Converts an error that guarantees that nothing was written into `Unconfirmed`. Used after this
-/// server has discarded the entry: the entry may have been replicated first, so another leader can
+/// Converts an error that claims nothing was written into `Unconfirmed`. Used when this server has
+/// discarded the entry, because the entry may already have been replicated and another leader could
 /// still commit it.
 fn into_unconfirmed(error: ProposeError) -> ProposeError {
     match error {

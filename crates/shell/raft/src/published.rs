@@ -15,7 +15,7 @@ use crate::{
 /// Maximum number of batches that a subscriber may lag before it must rescan.
 const MAX_LAG_BATCHES: usize = 256;
 
-/// A committed batch of commands.
+/// A batch of commands that has been committed and applied.
 #[derive(Debug)]
 pub struct CommittedBatch {
     /// The store after the batch.
@@ -24,10 +24,10 @@ pub struct CommittedBatch {
     pub touched: Vec<Touched>,
 }
 
-/// An event from a [`Subscription`].
+/// An event delivered by a [`Subscription`].
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// The next batch.
+    /// The next committed batch of commands.
     Batch(Arc<CommittedBatch>),
     /// Batches were missed or the store was replaced; reload everything from `Consensus::store`.
     Rescan,
@@ -48,8 +48,8 @@ impl Subscription {
     }
 }
 
-/// Subscribers that share a table filter. Subscribers are grouped so that a batch wakes only those
-/// that it concerns; waking all of them would cost more than applying a single write.
+/// A group of subscribers that share a table filter. Grouping lets a batch wake only the
+/// subscribers that it affects; waking all of them would cost more than applying a single write.
 struct SubscriberGroup {
     /// Table filter; `None` matches all tables.
     tables: Option<&'static [TableId]>,
@@ -131,8 +131,8 @@ impl Publisher {
         }
     }
 
-    /// Publishes an unrelated store version, such as one restored from a snapshot. Wakes all
-    /// blocking queries and makes all subscribers rescan.
+    /// Publishes a store version that does not derive from the current one, such as one restored
+    /// from a snapshot. Wakes all blocking queries and makes all subscribers rescan.
     pub(crate) fn replace(&self, version: StoreVersion) {
         self.swap(version);
         self.watchers.fire_all();

@@ -17,23 +17,23 @@ use crate::rt::{CancellableSleep, Worker};
 
 /// Number of bytes truncated from a deleted file in one step. Equal to the size of a log segment.
 const CHUNK_BYTES: u64 = 8 << 20;
-/// Delay after each step.
+/// Delay after freeing each chunk of a file.
 const STEP_DELAY: Duration = Duration::from_millis(10);
 /// Maximum number of files per batch that are freed gradually. Further files are closed
 /// immediately, so that a backlog of deleted files cannot fill the disk.
 const MAX_THROTTLED_FILES: usize = 256;
 
-/// An open handle to a deleted file.
+/// An open handle to a deleted file whose disk space can be freed incrementally.
 pub(crate) trait Reclaimable: Sized + Send + 'static {
     /// Frees part of the file and returns the remainder, if any.
     fn free_chunk(self) -> Option<Self>;
 }
 
-/// Frees deleted files on a lazily started thread. After drop, the remaining files are freed
-/// without delays.
+/// Frees deleted files gradually on a lazily started thread. Once the reclaimer is dropped, the
+/// remaining files are freed without delay.
 #[derive(Debug)]
 pub(crate) struct Reclaimer<T> {
-    /// `None` if the thread could not be spawned.
+    /// The background thread, started on first use. Holds `None` if it could not be spawned.
     worker: OnceLock<Option<Worker<T>>>,
     pause: Arc<CancellableSleep>,
 }
@@ -57,7 +57,7 @@ impl<T: Reclaimable> Reclaimer<T> {
         }
     }
 
-    /// Returns `true` if any file has been submitted.
+    /// Returns `true` if any file has been queued for freeing.
     #[cfg(test)]
     pub(crate) fn has_started(&self) -> bool {
         self.worker.get().is_some()
@@ -144,7 +144,7 @@ mod tests {
         assert_eq!(fs::metadata(&backup).unwrap().len(), 2 * CHUNK_BYTES);
     }
 
-    /// Reports the name of the thread that frees it.
+    /// Test double for a deleted file that reports the name of the thread that frees it.
     struct ThreadReporter(mpsc::SyncSender<Option<String>>);
 
     impl Reclaimable for ThreadReporter {

@@ -28,7 +28,7 @@ pub mod channel {
     };
 }
 
-/// Runs a future in a task.
+/// Spawns a future as a task.
 pub fn spawn<F>(future: F) -> Task<F::Output>
 where
     F: Future + Send + 'static,

@@ -34,7 +34,7 @@ pub(crate) enum SnapshotData {
 /// Shared handle to this server's snapshots.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshots {
-    /// `None` if everything is in memory.
+    /// Directory that holds the snapshot files, or `None` if snapshots are held in memory.
     directory: Option<Arc<Path>>,
     retained: Arc<Mutex<RetainedSnapshots>>,
     reclaimer: Arc<Reclaimer<UnlinkedFile>>,
@@ -48,7 +48,7 @@ struct RetainedSnapshots {
 }
 
 impl Snapshots {
-    /// Creates an empty set that never writes to disk.
+    /// Creates an empty snapshot store that never writes to disk.
     pub(crate) fn in_memory() -> Self {
         Self { directory: None, retained: Arc::default(), reclaimer: Arc::default() }
     }
@@ -120,7 +120,7 @@ impl Snapshots {
         }
     }
 
-    /// Returns `true` if the latest snapshot is at the index of `version`.
+    /// Returns `true` if the latest snapshot has the same log index as `version`.
     pub(crate) fn is_current(&self, version: &StoreVersion) -> bool {
         let newest = self.newest().and_then(|(meta, _)| meta.last_log_id);
         newest.map(|id| id.index) == version.applied.map(|id| id.index)

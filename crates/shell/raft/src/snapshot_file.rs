@@ -123,12 +123,12 @@ fn checksum(header: &[u8], body: &Hasher) -> u32 {
     hasher.finalize()
 }
 
-/// Reads a file that [`write`] wrote.
+/// Reads a snapshot file written by [`write`].
 pub(crate) fn read(path: &Path) -> Result<StoreVersion, ReadError> {
     parse(&mut File::open(path)?)
 }
 
-/// Reads a version from the content of a file.
+/// Decodes a store version from the contents of a snapshot file.
 pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<StoreVersion, ReadError> {
     let length = from.seek(SeekFrom::End(0))?;
     let found = length.checked_sub(HEADER_LEN as u64).ok_or(ReadError::NotASnapshot)?;
@@ -163,7 +163,7 @@ pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<StoreVersion, ReadE
     Ok(StoreVersion { store, applied: meta.last_log_id, membership: meta.last_membership })
 }
 
-/// Consumes four bytes of a header whose length was already checked.
+/// Consumes a big-endian `u32` from a header whose length has already been checked.
 fn take_u32(numbers: &mut &[u8]) -> u32 {
     let Some((number, rest)) = numbers.split_first_chunk() else { return 0 };
     *numbers = rest;

@@ -122,7 +122,7 @@ pub(crate) async fn start_with_storage(
     Ok(running)
 }
 
-/// An opened log and snapshots that are consistent with each other.
+/// An open log and its snapshots, verified to be consistent with each other.
 pub(crate) struct OpenedStorage {
     disk: DiskLog,
     snapshots: Snapshots,

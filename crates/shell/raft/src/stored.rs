@@ -15,8 +15,8 @@ use crate::types::{EncodedCommand, Entry, LogId, SnapshotMeta, StoredMembership,
 /// Format version, the first byte that [`encode`] writes.
 const FORMAT_VERSION: u8 = 1;
 
-/// Maximum nesting depth, so that corrupt data cannot overflow the stack. Valid records nest five
-/// deep.
+/// Maximum nesting depth, so that corrupt data cannot overflow the stack. Valid records are nested
+/// five levels deep.
 const MAX_DEPTH: usize = 100;
 
 /// Error decoding a stored record. The message never quotes the input, because the input may
@@ -41,7 +41,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     bytes
 }
 
-/// Decodes a value that [`encode`] wrote.
+/// Decodes a value written by [`encode`].
 pub(crate) fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, RecordDecodeError> {
     match bytes.split_first() {
         Some((&FORMAT_VERSION, rest)) => {
@@ -155,7 +155,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> Vec<u8> {
     encode(&StoredEntry { id: (&entry.log_id).into(), payload })
 }
 
-/// Decodes an entry that [`encode_entry`] wrote.
+/// Decodes an entry written by [`encode_entry`].
 pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, RecordDecodeError> {
     let StoredEntry { id, payload } = decode(bytes)?;
     let payload = match payload {

@@ -39,7 +39,7 @@ struct TableWatches {
     prefixes: BTreeMap<usize, HashMap<Box<[u8]>, Waiters>>,
 }
 
-/// The registrations on one key, by id.
+/// The registrations waiting on one key, by registration ID.
 type Waiters = BTreeMap<u64, Arc<Signal>>;
 
 #[derive(Default)]
@@ -56,8 +56,8 @@ impl Signal {
 }
 
 impl Watchers {
-    /// Registers for a change of any of these rows or ranges. A registration fires at most once;
-    /// register again to keep waiting.
+    /// Registers a watch on these rows and ranges. A registration fires at most once; register
+    /// again to keep waiting.
     pub fn register(&self, dependencies: &[Dependency]) -> Registration {
         let id = self.inner.next_id.fetch_add(1, Ordering::Relaxed);
         let signal = Arc::new(Signal::default());
@@ -123,7 +123,7 @@ impl Watchers {
 }
 
 impl TableWatches {
-    /// Moves the registrations that a change of `key` triggers into `woken`. They are removed from
+    /// Moves the registrations triggered by a change to `key` into `woken`. They are removed from
     /// the table because a registration fires only once.
     fn take_triggered(&mut self, key: &[u8], woken: &mut Vec<Waiters>) {
         woken.extend(self.rows.remove(key));
@@ -167,7 +167,7 @@ fn wake(woken: impl IntoIterator<Item = Waiters>) {
     }
 }
 
-/// One reader's registration for changes. Dropping it unregisters the reader.
+/// A reader's watch on a set of rows and ranges. Dropping it unregisters the watch.
 pub struct Registration {
     id: u64,
     signal: Arc<Signal>,

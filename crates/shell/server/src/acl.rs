@@ -1,15 +1,16 @@
-//! Access control on the server: resolving tokens, and writing ACL objects.
+//! Server-side access control: token resolution and ACL object writes.
 //!
-//! [`AclResolver`] is on the path of every request and only reads. The writers run on the leader,
-//! as operations, because they draw IDs and secrets or call identity providers, none of which the
-//! deterministic state store may do:
+//! [`AclResolver`] runs for every request and is read-only. The writers run as operations on the
+//! leader, because they generate IDs and secrets or call identity providers, which the
+//! deterministic state store must not do:
 //!
 //! - [`TokenWriter`] creates, updates and clones tokens, and bootstraps the first one.
 //! - [`AclObjectWriter`] validates and writes policies, roles, auth methods and binding rules.
 //! - [`LoginManager`] verifies a credential with its auth method and issues a token for it.
 //! - [`maintenance`] is the leader task that writes built-in objects and deletes expired tokens.
 //!
-//! Nothing invalidates the resolver explicitly: it watches the rows that the writers commit.
+//! The resolver needs no explicit invalidation, because it watches the rows that the writers
+//! commit.
 
 mod identities;
 mod identity;

@@ -1,10 +1,11 @@
-//! Saving and restoring archives. They are streams, not [`crate::Operation`]s, because an archive
-//! is too large to be passed around as a value.
+//! Snapshot save and restore. Both are streamed instead of run as [`crate::Operation`]s, because an
+//! archive is too large to pass by value.
 //!
 //! [`SnapshotSaver`] serializes one immutable version of the store while writes continue.
-//! [`SnapshotRestorer`] spools an upload to disk, validates it, and sends the decoded state through
-//! the log in parts; a last command swaps it in atomically. Afterwards it registers this server
-//! again, reissues its certificate and resets the peering streams, whose secrets were replaced.
+//! [`SnapshotRestorer`] spools an upload to disk, validates it, and replicates the decoded state
+//! through the log in parts; a final command swaps it in atomically. The restorer then re-registers
+//! this server, reissues its certificate and resets the peering streams, whose secrets were
+//! replaced.
 
 mod download;
 mod restore;

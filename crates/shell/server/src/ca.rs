@@ -32,7 +32,7 @@ pub use rotation::SetCa;
 /// Interval between renewal checks. Polling is needed because renewal follows the wall clock, which
 /// can jump after a suspend or an adjustment.
 const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Remaining validity of the active root below which a warning is logged, in nanoseconds.
+/// Threshold for the expiry warning: the remaining validity of the active root, in nanoseconds.
 const ROOT_EXPIRY_WARNING_NANOS: i64 = 30 * 86_400 * 1_000_000_000;
 
 /// The Connect CA of this cluster, and the certificate that this server presents to peers.

@@ -1,14 +1,15 @@
-//! The interface through which an agent's HTTP API, DNS server and background tasks use the
-//! cluster. Peering streams do not pass here; they end in the server.
+//! The interface through which an agent's HTTP API, DNS server and background tasks access the
+//! cluster. Peering streams bypass it and terminate in the server.
 //!
-//! A request is a query, a command (one log entry) or an operation (work on the leader that ends
-//! in a command). Each names its [`Caller`]. [`ClusterClient`] resolves the caller's token and
-//! checks the permissions that the request declares, so the components behind it check none.
-//! Writes first wait for a ready leader, because their permissions depend on current rows.
+//! A request is a query, a command (one log entry) or an operation (work on the leader that ends in
+//! a command). Each carries its [`Caller`]. [`ClusterClient`] resolves the caller's token and
+//! checks the permissions that the request declares, so the components behind it perform no
+//! authorization. Writes first wait for a ready leader, because their permissions depend on current
+//! rows.
 //!
-//! A write gets its request ID here, where it enters the cluster, and is applied once under that
-//! ID however often it is sent. This makes the client the place for forwarding and retries. Its
-//! only backend is the server in the same process, [`LocalBackend`].
+//! The client assigns each write a request ID, and the write is applied once under that ID however
+//! often it is sent. Forwarding and retries therefore belong in the client. Its only backend is the
+//! in-process server, [`LocalBackend`].
 
 mod transact;
 
@@ -47,7 +48,7 @@ pub struct ClusterClient {
     local: Arc<LocalBackend>,
 }
 
-/// The components of the server in this process that serve requests.
+/// The in-process server components that handle requests.
 #[derive(Debug)]
 pub(crate) struct LocalBackend {
     pub(crate) replica: Replica,
@@ -203,9 +204,11 @@ impl ClusterClient {
         O::outcome(outcome).ok_or_else(mismatch)
     }
 
-    /// Checks the caller's permissions, for access to agent-local state.
+    /// Checks that the caller has the `required` permissions. Used to authorize access to
+    /// agent-local state.
     ///
     /// # Errors
+    ///
     /// [`RpcError::PermissionDenied`] if the caller lacks a permission.
     pub fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
         self.local.acl.resolve(caller)?.authorize(caller, required)
@@ -301,8 +304,9 @@ impl ClusterClient {
     /// Saves a snapshot archive.
     ///
     /// # Errors
+    ///
     /// [`RpcError::PermissionDenied`] without `acl:write`, or [`RpcError::NoLeader`] unless the
-    /// request is stale.
+    /// request allows a stale read.
     pub async fn save_archive(
         &self,
         caller: &Caller,

@@ -1,8 +1,9 @@
-//! The error of every request to the cluster.
+//! The error type for cluster requests.
 //!
-//! Variants are chosen by what the caller can do next, and the type is serializable, so that a
-//! forwarding agent can decide on a retry without reading the message. HTTP and gRPC each map the
-//! variants to statuses. Messages reach users unchanged, and clients of Consul match on some.
+//! Each variant corresponds to a way in which the caller can react. The type is serializable, so
+//! that a forwarding agent can decide whether to retry without parsing the message. HTTP and gRPC
+//! each map the variants to status codes. Messages reach users unchanged, and Consul clients match
+//! on some of them.
 
 use std::fmt::Display;
 
@@ -10,7 +11,7 @@ use raft::{NotReady, ProposeError};
 use serde::{Deserialize, Serialize};
 use state::ApplyError;
 
-/// A request that failed, or whose outcome is unknown.
+/// The error returned when a request fails or its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum RpcError {
     /// No leader became ready within `rpc_hold_timeout`. Retry later.
@@ -41,7 +42,7 @@ pub enum RpcError {
     /// A concurrent write interfered. Read the current state before trying again.
     #[error("{0}")]
     Conflict(String),
-    /// The request exceeds a size limit, and succeeds only if it is made smaller.
+    /// The request exceeds a size limit. Retry only with a smaller request.
     #[error("{0}")]
     TooLarge(String),
     /// The request was rejected by a rate limit or a full write queue. Retry with backoff.
@@ -59,7 +60,7 @@ pub enum RpcError {
     /// consumed its peering token.
     #[error("{0}")]
     PeerUnreachable(String),
-    /// A bug or a local fault that needs an operator.
+    /// An internal error: a bug, or a local fault that requires operator intervention.
     #[error("{0}")]
     Internal(String),
 }

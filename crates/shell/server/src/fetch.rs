@@ -1,5 +1,6 @@
-//! The HTTP client for identity providers, Kubernetes and AWS: small responses, the environment's
-//! forward proxy, redirects of GET requests, and optional retries.
+//! HTTP client for identity providers, Kubernetes and AWS. It limits response size, uses the
+//! forward proxy configured in the environment, follows redirects for GET requests, and optionally
+//! retries.
 
 mod proxy;
 mod redirect;
@@ -108,8 +109,8 @@ impl<'f> FetchRequest<'f> {
         }
     }
 
-    /// Makes one attempt. Only GET follows redirects, so that signed requests and tokens in a body
-    /// are never sent to another URL.
+    /// Sends the request without retrying. Only GET follows redirects, so that signed requests and
+    /// tokens in a body are never sent to another URL.
     async fn send_with_redirects(
         &self,
         proxy_for: ProxySelector<'_>,

@@ -1,5 +1,5 @@
-//! Checks that the certificate and key of an `inline-certificate` entry match. The store does no
-//! cryptography, so this runs before the entry is committed.
+//! Checks that the certificate and key of an `inline-certificate` entry match. The store performs
+//! no cryptography, so this runs before the entry is committed.
 
 use model::ConfigEntry;
 use pki::{OperatorChain, OperatorError};

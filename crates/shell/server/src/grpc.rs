@@ -1,4 +1,4 @@
-//! The gRPC services of a server, ready for a listener.
+//! Routes for the server's gRPC services.
 
 mod first_message;
 

@@ -1,6 +1,6 @@
-//! State that must exist before a leader is reported. Scripts and service managers assume that the
-//! management token, the autopilot configuration and the CA are usable as soon as a leader is
-//! reported.
+//! Initial state that must exist before a leader is reported to clients. Scripts and service
+//! managers assume that the management token, the autopilot configuration and the CA are usable as
+//! soon as a leader is reported.
 
 use std::sync::Arc;
 
@@ -15,13 +15,13 @@ use crate::{
     replica::Replica,
 };
 
-/// Writes the rows that a new or restored cluster needs, and reports when they exist.
+/// Writes the initial rows of a new or restored cluster, and signals when they exist.
 #[derive(Debug)]
 pub(crate) struct InitialState {
     replica: Replica,
     membership: Membership,
     ca: Arc<CaManager>,
-    /// Cancelled once the first leader has attempted to write the initial state.
+    /// Signal that is cancelled once the first leader has attempted to write the initial state.
     initialized: CancellationToken,
 }
 
@@ -39,7 +39,7 @@ impl InitialState {
     /// exists or an attempt to write it has finished. A failed attempt counts, because an unusable
     /// CA configuration must not make the whole server look unavailable.
     pub(crate) fn is_initialized(&self) -> bool {
-        // The store is checked too, so that a client that has seen the CA also sees a leader.
+        // Also check the store, so that a client that has seen the CA also sees a leader.
         self.initialized.is_cancelled() || self.has_initial_state()
     }
 

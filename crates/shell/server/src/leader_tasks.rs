@@ -2,12 +2,13 @@
 //! expiry, dialing peers, and cleanup of deleted peerings, partitions, namespaces and restored
 //! nodes whose agents do not rejoin.
 //!
-//! [`LeaderTasks`] follows Raft's leadership signal. When this server has won an election and
+//! [`LeaderTasks`] watches Raft's leadership signal. When this server has won an election and
 //! applied all earlier entries, it writes the initial state and starts every task with a new
-//! [`Term`]. Losing leadership ends that term. Tasks hand nothing over to the next leader: each
-//! derives its work from the store, so it can be interrupted at any point.
+//! [`Term`]. Losing leadership ends that term. Tasks pass no state to the next leader: each derives
+//! its work from the store, so it can be interrupted at any point.
 //!
-//! Tasks of a component are methods of that component; those without state are modules below.
+//! A task that belongs to a component is a method of that component; stateless tasks live in
+//! submodules.
 
 mod acl_warnings;
 mod awaited_nodes;
@@ -37,7 +38,7 @@ use chain_warnings::log_chain_warnings;
 use tenancy::purge_deleted_tenancies;
 use tombstones::reap_tombstones;
 
-/// Starts the background work of the leader at the beginning of each term.
+/// Spawns the leader's background tasks at the start of each term.
 #[derive(Debug)]
 pub(crate) struct LeaderTasks {
     pub(crate) replica: Replica,
@@ -126,8 +127,8 @@ impl LeaderTasks {
         });
     }
 
-    /// Runs a task for one term. A task that panics is restarted, because its absence would go
-    /// unnoticed until, say, a certificate expires.
+    /// Spawns a task for the duration of one term. A task that panics is restarted, because the
+    /// failure would otherwise go unnoticed until, for example, a certificate expires.
     fn spawn_for_term<F>(
         self: &Arc<Self>,
         term: &Term,

@@ -1,8 +1,10 @@
-//! A Consul server: the replicated store, and everything that the leader does with it.
+//! The Consul-compatible server: the replicated store and the leader's request handling and
+//! background tasks.
 //!
 //! Agents send queries, commands and operations through a [`ClusterClient`], which authorizes them.
-//! Peered clusters connect through [`Server::grpc_routes`]. [`Server`] only builds the components
-//! below and stops them; each owns its state and is given the ones that it uses.
+//! Peered clusters connect through [`Server::grpc_routes`]. [`Server`] only constructs and stops
+//! the components below; each component owns its state and receives its dependencies at
+//! construction.
 //!
 //! | Component | Owns | Uses, besides `Replica` |
 //! |---|---|---|
@@ -16,9 +18,9 @@
 //! | `InitialState` | readiness after the first election | `Membership`, `CaManager` |
 //! | `SnapshotSaver`, `SnapshotRestorer` | limits on concurrency | `InitialState`, `PeeringManager` |
 //!
-//! Two types call into them: `OperationRouter` on behalf of a request, and `LeaderTasks` for the
-//! length of a term. Components write only through `Replica`, which never forwards. Failures of all
-//! kinds are reported as [`RpcError`].
+//! Two types drive the components: `OperationRouter` for each request, and `LeaderTasks` for the
+//! duration of a term. Components write only through `Replica`, which never forwards. All failures
+//! are reported as [`RpcError`].
 
 // Wiring and entry points.
 mod cluster_client;
@@ -44,7 +46,7 @@ mod peers;
 mod sessions;
 mod status;
 
-// Shared by the components.
+// Modules shared by all components.
 mod command_metrics;
 mod error;
 mod fetch;

@@ -50,7 +50,7 @@ pub use intention::ChangeIntention;
 pub use prepared_query::SetPreparedQuery;
 pub use servers::{RemoveServer, TransferLeadership};
 
-/// The request for one kind of [`Operation`].
+/// A request type that corresponds to one [`Operation`] variant.
 pub trait Operate: Into<Operation> {
     /// The result of the operation.
     type Outcome;

@@ -1,4 +1,4 @@
-//! The options with which a server is started.
+//! Server startup options.
 
 use std::{
     collections::BTreeMap,
@@ -38,13 +38,13 @@ pub struct ServerOptions {
     pub peering_listeners: Vec<SocketAddr>,
     /// Directory for the Raft log and snapshots; `None` keeps them in memory.
     pub data_dir: Option<PathBuf>,
-    /// The larger of the KV value and transaction size limits, in bytes.
+    /// Larger of the size limits for KV values and transactions, in bytes.
     pub max_value_bytes: usize,
     /// `session_ttl_min`: the minimum TTL of a session.
     pub session_ttl_min: Duration,
-    /// The cluster's UUID, if the operator has chosen it.
+    /// Cluster UUID, if configured by the operator.
     pub cluster_id: Option<String>,
-    /// The CA's settings for a new cluster.
+    /// Initial CA settings of a new cluster.
     pub ca: CaSettings,
     pub acl: AclSettings,
     /// Initial autopilot configuration of a new cluster.
@@ -55,7 +55,7 @@ pub struct ServerOptions {
     /// `performance.rpc_hold_timeout`: how long a read, an operation or a command waits for a
     /// leader.
     pub rpc_hold_timeout: Duration,
-    /// Compatible Consul version, such as `1.22.0`. Clients parse it.
+    /// Consul version with which this server is compatible, such as `1.22.0`. Clients parse it.
     pub version: &'static str,
     /// The agent's metrics registry, which the server also records to.
     pub metrics: Arc<Metrics>,
@@ -68,7 +68,8 @@ impl ServerOptions {
         tagged.and_then(|wan| wan.parse().ok()).unwrap_or(self.advertise)
     }
 
-    /// Returns this server's `ip:port` as in `status/leader`, with brackets around IPv6.
+    /// Returns this server's `ip:port` as reported by `status/leader`. An IPv6 address is enclosed
+    /// in brackets.
     pub fn server_address(&self) -> String {
         SocketAddr::new(self.advertise, self.server_port).to_string()
     }

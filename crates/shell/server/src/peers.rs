@@ -53,7 +53,7 @@ pub(crate) use acceptor::PeerStreamHandler;
 pub(crate) use overlay::StreamOverlay;
 pub(crate) use streams::StreamWatch;
 
-/// The peerings of this cluster and their streams. Clones share the streams.
+/// Manages this cluster's peerings and their streams. Clones share the stream registry.
 #[derive(Clone, Debug)]
 pub(crate) struct PeeringManager {
     replica: Replica,
@@ -72,7 +72,7 @@ impl PeeringManager {
         StreamOverlay::new(self.replica.clone(), Arc::clone(&self.streams))
     }
 
-    /// The leader task: dials peers and cleans up after deleted peerings until the term ends.
+    /// Leader task: dials peers and cleans up deleted peerings until the term ends.
     pub(crate) async fn reconcile(&self, term: &Term) {
         reconcile::reconcile_peerings(self, term).await;
     }
@@ -95,8 +95,8 @@ impl PeeringManager {
         }
     }
 
-    /// Returns `true` if peering is enabled, or if the setting is absent and the store has
-    /// peerings.
+    /// Returns `true` if peering is enabled. If the setting is absent, peering is enabled when the
+    /// store contains peerings.
     pub(crate) fn peering_enabled(&self) -> bool {
         match self.replica.options().peering {
             PeeringEnabled::On => true,

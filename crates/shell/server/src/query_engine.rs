@@ -1,7 +1,7 @@
-//! Runs queries against the local store: caching, blocking and ACL filtering.
+//! Query execution against the local store, with caching, blocking and ACL filtering.
 //!
-//! Callers are authorized before they get here. Waiting is not generic, so it is compiled once
-//! rather than for each type of query; the generic steps are synchronous and short.
+//! Callers must already be authorized. The wait loop is not generic, so it is compiled once rather
+//! than for each query type; the generic steps are short and synchronous.
 
 use std::{
     sync::{
@@ -40,7 +40,7 @@ pub enum Consistency {
 /// The blocking and consistency parameters of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct ReadOptions {
-    /// Block until the result's index exceeds this; 0 does not block.
+    /// Index that the result must exceed before the query returns; 0 disables blocking.
     pub min_index: u64,
     /// Maximum time to block.
     pub wait: Duration,
@@ -62,7 +62,7 @@ pub struct QueryResult<T> {
     /// Index to pass to the next blocking query; never 0. The index also increases when the
     /// caller's permissions change.
     pub index: u64,
-    /// True if the cluster has a leader.
+    /// `true` if the cluster has a leader.
     pub known_leader: bool,
     /// Time since the responding server last heard from the leader.
     pub last_contact: Duration,
@@ -75,7 +75,7 @@ pub struct QueryResult<T> {
     pub filtered_by_acls: bool,
 }
 
-/// A callback that looks up the current result of a blocking query and returns that result's watch.
+/// A callback that looks up the current result of a blocking query and returns its watch.
 pub(crate) type PollResult<'q> = dyn FnMut() -> Option<Arc<ResultWatch>> + Send + 'q;
 
 /// Runs queries against the local store, with caching, blocking and ACL filtering.
@@ -186,7 +186,7 @@ impl QueryEngine {
         }
     }
 
-    /// Reduces an unfiltered result to the part that `identity` may read.
+    /// Filters a result by the ACLs of `identity`.
     pub(crate) fn filter<Q: Query>(
         &self,
         query: &Q,
@@ -198,7 +198,7 @@ impl QueryEngine {
         QueryResult { result, index: read.index.max(identity.index()), filtered_by_acls, ..read }
     }
 
-    /// Returns the part of `all` that `identity` may read, and whether anything was removed.
+    /// Filters `all` by the ACLs of `identity`, and also returns whether anything was removed.
     /// Callers that may read everything keep sharing the unfiltered result and its encodings.
     fn filter_for_identity<Q: Query>(
         &self,
@@ -221,8 +221,8 @@ impl QueryEngine {
         if !query.is_fully_visible(all.value(), authorizer) {
             let (value, is_filtered) = self.run_restricted(query, authorizer);
             let value = Q::with_stream_status(&value, &self.overlay).unwrap_or(value);
-            // The restricted run may have read a newer store, in which a row of `all` that the
-            // caller may not see has been deleted. So even if the run filtered nothing, `all` is
+            // The filtered query may have read a newer store, from which a row of `all` that is
+            // hidden from the caller has been deleted. So even if nothing was filtered, `all` is
             // safe to return only if the two values are equal.
             if is_filtered || value != *all.value() {
                 return (all.filtered(value), is_filtered);
@@ -242,8 +242,8 @@ impl QueryEngine {
     }
 }
 
-/// A guard that counts one blocked reader until it is dropped, so that cancelled queries are also
-/// subtracted.
+/// A guard that counts a blocked reader and decrements the count on drop, including when the query
+/// is cancelled.
 struct BlockedReaderGuard<'e>(&'e AtomicU64);
 
 impl<'e> BlockedReaderGuard<'e> {

@@ -1,13 +1,13 @@
-//! This server's copy of the replicated state, and the local path by which it is changed.
+//! The local replica of the state, and the path for committing to it.
 //!
-//! [`Replica`] is the one dependency that every component of the server shares. It reads the newest
-//! store, waits for leadership, and commits commands through the local Raft node. It checks no ACLs
-//! and never forwards: a leader task or a peering stream that outlives its term must fail instead
-//! of writing through the next leader. Forwarding belongs in [`crate::ClusterClient`].
+//! [`Replica`] is the only dependency that all server components share. It reads the latest store,
+//! waits for leadership, and commits commands through the local Raft node. It checks no ACLs and
+//! never forwards: a leader task or a peering stream that outlives its term must fail instead of
+//! writing through the next leader. Forwarding belongs in [`crate::ClusterClient`].
 //!
-//! A commit waits up to `rpc_hold_timeout` until this server leads and has applied all earlier
-//! entries, and again until the cluster has agreed on the command's version. The store remembers
-//! replies by request ID, so a command that is committed twice under one ID is applied once.
+//! A commit waits up to `rpc_hold_timeout` until this server is the leader and has applied all
+//! earlier entries, and again until the cluster has agreed on the command's version. The store
+//! caches replies by request ID, so a command that is committed twice under one ID is applied once.
 
 use std::sync::{
     Arc,
@@ -82,7 +82,8 @@ impl Replica {
             Box::pin(self.wait_for_apply_version(command.since())).await;
         }
         let (name, start) = (metric_name(&command), rt::now());
-        // Boxed because a command is large, and this future is embedded in every caller's.
+        // Boxed because commands are large and this future is embedded in the future of every
+        // caller.
         let reply = Box::pin(self.consensus().propose(request, command)).await;
         let elapsed = rt::now().saturating_duration_since(start);
         if reply.is_ok() {
@@ -95,8 +96,8 @@ impl Replica {
         Ok(reply?.into_result()?)
     }
 
-    /// Waits up to `rpc_hold_timeout` for the cluster to agree on this apply version, which a new
-    /// cluster does shortly after its first election.
+    /// Waits up to `rpc_hold_timeout` for the cluster's apply version to reach `version`. A new
+    /// cluster agrees on its apply version shortly after its first election.
     async fn wait_for_apply_version(&self, version: u32) {
         let mut changes = self.consensus().subscribe();
         let agreed = async {

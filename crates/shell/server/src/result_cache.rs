@@ -1,7 +1,7 @@
-//! Shares results between equal queries. A result is computed once and served until something that
-//! it read changes, and all blocking readers of a query wait on one watch registration.
+//! Query result cache. A result is computed once and shared by equal queries until one of its
+//! dependencies changes. All blocking readers of a query wait on one watch registration.
 //!
-//! This is the only place where the type of a query or a result is erased.
+//! This is the only module that erases the type of a query or a result.
 
 mod cached_result;
 mod filtered_results;
@@ -37,7 +37,7 @@ const MAX_ENCODED_BYTES: usize = 128 * 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct ResultCache {
     entries: Mutex<Entries>,
-    /// One permit per byte of cached encodings.
+    /// Memory budget for cached encodings, with one permit per byte.
     encoding_budget: Arc<Semaphore>,
 }
 
@@ -67,10 +67,10 @@ struct Entry {
 /// instead of repeating the work.
 type Slot<T> = Mutex<Option<Arc<CachedResult<T>>>>;
 
-/// A [`Slot`] for the output type of the query under which it is stored.
+/// A type-erased [`Slot`]. Its concrete type is determined by the query under which it is stored.
 type AnySlot = dyn Any + Send + Sync;
 
-/// A query of any type as a map key. A lookup borrows the query; only an insertion clones it.
+/// A type-erased query used as a map key. Lookups borrow the query; only insertions clone it.
 trait Key: Any + Debug + Send + Sync {
     fn equals(&self, other: &dyn Key) -> bool;
     fn hash_into(&self, hasher: &mut dyn Hasher);

@@ -1,4 +1,4 @@
-//! Builds the components of a server, connects them, and shuts them down.
+//! Construction, wiring and shutdown of the server's components.
 
 use std::sync::Arc;
 
@@ -153,9 +153,10 @@ impl Server {
         self.replica.consensus().has_new_log()
     }
 
-    /// Waits until this server leads and has applied every acknowledged write.
+    /// Waits until this server is the leader and has applied every acknowledged write.
     ///
     /// # Errors
+    ///
     /// [`RpcError::NoLeader`] after [`ServerOptions::rpc_hold_timeout`].
     pub async fn wait_ready(&self) -> Result<(), RpcError> {
         self.replica.wait_ready().await
@@ -186,7 +187,8 @@ impl Server {
         self.queries.cached_result(query)
     }
 
-    /// Ends streams with peers, so that listeners can drain.
+    /// Signals the server's tasks to stop, which closes peering streams so that listeners can
+    /// drain.
     pub fn stop_streams(&self) {
         self.tasks.stop();
     }

@@ -36,13 +36,13 @@ pub struct ServerStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerHealth {
     pub server: ServerStatus,
-    /// Compatible Consul version.
+    /// Consul version with which the server is compatible.
     pub version: Str,
     /// Metadata of the server's node.
     pub meta: BTreeMap<Str, Str>,
     /// Set if the server has had recent contact with the leader and its log is not far behind.
     pub is_healthy: bool,
-    /// Time of the last change of health.
+    /// Time at which the server's health last changed.
     pub stable_since: Timestamp,
     /// Time since the last contact with the leader.
     pub last_contact: Duration,

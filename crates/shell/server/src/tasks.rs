@@ -57,8 +57,7 @@ impl Term {
         (Self { token: token.clone(), tasks: tasks.clone() }, token.drop_guard())
     }
 
-    /// Returns a token that is cancelled when leadership is lost, and can also be cancelled
-    /// earlier.
+    /// Returns a child cancellation token that is cancelled when leadership is lost.
     pub(crate) fn child_token(&self) -> CancellationToken {
         self.token.child_token()
     }

@@ -22,8 +22,8 @@ impl ConfigEntryWorkload {
         Self { side: side.clone(), random: Random::seeded(seed) }
     }
 
-    /// Replaces the exported services with either the wildcard `*`, or all permanent services plus
-    /// a random subset of the frequently changing `flap-N` services.
+    /// Replaces the exported services with either the wildcard `*` or all permanent services plus a
+    /// random subset of the `flap-N` services, which change frequently.
     fn change_exports(&mut self) -> Result<(), String> {
         if self.random.below(3) == 0 {
             return self.side.export(&[("*".to_owned(), self.random.below(2) == 0)]);

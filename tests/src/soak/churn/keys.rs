@@ -14,7 +14,7 @@ use crate::random::Random;
 use crate::soak::side::Side;
 use crate::storm::{Content, Ledger, Loss, Table, View, find_losses};
 
-/// Request path that lists all of the soak's keys.
+/// Request path that lists all keys written by the soak test.
 const LIST_PATH: &str = "/v1/kv/soak/?recurse";
 
 const KEY_COUNT: u64 = 200;

@@ -11,7 +11,7 @@ use crate::random::Random;
 use crate::soak::side::Side;
 use crate::soak::tally::Counter;
 
-/// Maximum lifetime of the second peering.
+/// Maximum lifetime of the short-lived peering.
 const MAX_LIFETIME: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
@@ -30,7 +30,8 @@ impl PeeringWorkload {
     }
 
     /// Deletes the short-lived peering in both clusters, starting with the cluster at index
-    /// `first`. A random choice decides if the second deletion waits for the first to complete.
+    /// `first`. Randomly chooses whether to wait for the first deletion to complete before starting
+    /// the second.
     fn delete_on_both_sides(
         &mut self,
         context: StepContext<'_>,

@@ -22,7 +22,8 @@ impl BlockingQueryWorkload {
         Self { side: side.clone(), random: Random::seeded(seed) }
     }
 
-    /// Picks a random path with a query string, so that `&index=` can be appended.
+    /// Picks a random request path. It always has a query string, so that `&index=` can be
+    /// appended.
     fn random_path(&mut self) -> String {
         let (number, peer) = (self.random.below(catalog::SERVICE_COUNT), self.side.peer);
         match self.random.below(9) {

@@ -1,4 +1,4 @@
-//! Ten thousand connections from one address that never start a handshake must not lock out other
+//! Tests that 10,000 connections from one address that never start a handshake do not block other
 //! callers.
 
 use std::net::{Ipv4Addr, TcpStream};

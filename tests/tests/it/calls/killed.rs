@@ -1,4 +1,4 @@
-//! A connection broken by a killed sidecar must end with a reset, not a clean EOF.
+//! Tests that killing a sidecar ends its connections with a reset rather than a clean EOF.
 
 use std::io::{ErrorKind, Read};
 

@@ -1,4 +1,4 @@
-//! No call fails while both clusters rotate their CA roots.
+//! Tests that no service call fails while both clusters rotate their CA roots.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

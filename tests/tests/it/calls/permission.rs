@@ -1,4 +1,5 @@
-//! Calls succeed only while an intention allows them, including while either agent is down.
+//! Tests that service calls succeed only while an intention allows them, even when either agent is
+//! down.
 
 use product_tests::peers::Cluster;
 use product_tests::poll::{self, WAIT_TIMEOUT};

@@ -1,4 +1,4 @@
-//! `consul connect proxy -pprof-addr` serves profiles of the proxy.
+//! Tests that `consul connect proxy -pprof-addr` serves the proxy's profiles.
 
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;

@@ -7,7 +7,7 @@ use product_tests::agent::Agent;
 use product_tests::random::Random;
 use serde_json::{Value, json};
 
-/// The random IP network and base port from which this run's addresses and ports are derived.
+/// Catalog fixture whose addresses and ports are derived from a random IP network and base port.
 #[derive(Debug, Clone)]
 pub(super) struct Catalog {
     network: u8,
@@ -48,8 +48,8 @@ const INSTANCES: &[Instance] = &[
     Instance("inner-node", "n1.node.consul", "on-inner", "", &[], "passing", [1, 1]),
 ];
 
-/// Returns the offset of an instance's port from the base port. The expectation tables refer to the
-/// port as `{port OFFSET}`.
+/// Returns the offset of an instance's port from the base port. The tables of expected responses
+/// refer to the port as `{port OFFSET}`.
 fn port_offset(service: &str, node: &str) -> u16 {
     match (service, node) {
         ("web", "n1") => 1,

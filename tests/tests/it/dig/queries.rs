@@ -1,4 +1,4 @@
-//! DNS lookups of a prepared query that fails over to peers.
+//! Tests DNS lookups of a prepared query that fails over to peers.
 
 use product_tests::peers::Cluster;
 use product_tests::poll::{self, WAIT_TIMEOUT};
@@ -49,7 +49,8 @@ fn query_prefers_local_then_first_live_peer() {
     wait_for_ports(&local, &["8081"]);
     assert!(local.dig("web.query.consul A").answer[0].starts_with("web.query.consul. 7 IN A "));
 
-    // The dead peer's imported instances are still stored and passing, but must be skipped.
+    // The killed peer's imported instances are still stored and passing, but failover must skip
+    // them.
     east.agent.process.kill().unwrap();
     wait_for_ports(&local, &["8082"]);
 

@@ -30,7 +30,8 @@ dns_config {
     let catalog = Catalog::randomized();
     catalog.register(&resolver.agent);
     resolver.assert_table(&catalog, include_str!("alternative.table"));
-    // This query is not in the table of expectations because it times out against Consul.
+    // This query is omitted from the table of expected responses because it times out against
+    // Consul.
     assert_eq!(resolver.dig("web.service.dc2.alt A").status, "NXDOMAIN");
 }
 

@@ -1,11 +1,11 @@
-//! Response size limits and truncation.
+//! Tests of DNS response size limits and truncation.
 
 use product_tests::scratch::Scratch;
 
 use super::{Resolver, catalog::Catalog, skip_without_dig};
 
-/// A DNS query and its expected number of answer records. `answers` is `None` if the response
-/// should contain as many records as fit in the datagram.
+/// A test case for DNS response sizes. `answers` is the expected number of answer records, or
+/// `None` for as many as fit in the datagram.
 struct SizeCase {
     question: &'static str,
     answers: Option<usize>,
@@ -43,7 +43,7 @@ fn start_with_many_instances(scratch: &Scratch, extra_hcl: &str) -> Resolver {
 }
 
 /// Runs each query in `sizes` and checks the size and record count of its response. If `truncated`
-/// is `true`, incomplete responses must have the TC flag set.
+/// is `true`, responses that omit records must have the TC flag set.
 fn assert_sizes(resolver: &Resolver, sizes: &[SizeCase], truncated: bool) {
     for SizeCase { question, answers, max_bytes } in sizes {
         let reply = resolver.dig(&format!("many.service.consul {question}"));
@@ -52,7 +52,7 @@ fn assert_sizes(resolver: &Resolver, sizes: &[SizeCase], truncated: bool) {
         assert!(reply.size <= *max_bytes, "{question}: {} bytes", reply.size);
         match answers {
             Some(expected) => assert_eq!(count, *expected, "{question}"),
-            // The response must be full, with no space for another record.
+            // The response must be within 100 bytes of the size limit, too full for another record.
             None => assert!(count < 60 && reply.size + 100 > *max_bytes, "{question}: {count}"),
         }
         let flags = if truncated && count < 60 { "qr aa tc rd" } else { "qr aa rd" };

@@ -1,4 +1,4 @@
-//! DNS names with partitions and namespaces. These tests do not apply to Consul CE.
+//! Tests of DNS names with partitions and namespaces. They do not apply to Consul CE.
 
 use product_tests::agent::Agent;
 use product_tests::poll::{self, WAIT_TIMEOUT};

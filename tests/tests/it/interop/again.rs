@@ -1,5 +1,5 @@
-//! Tests that reuse a peer name: after the peering was terminated, for a different cluster, and
-//! with the acceptor and dialer swapped.
+//! Tests of reusing a peer name after termination, for a different cluster, and with the acceptor
+//! and dialer roles swapped.
 
 use product_tests::scratch::Scratch;
 

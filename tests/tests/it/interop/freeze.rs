@@ -1,5 +1,6 @@
-//! A server frozen with SIGSTOP keeps its connections open but sends nothing. Its peer must report
-//! the failure, keep serving imported data, and recover after SIGCONT.
+//! Tests peering with a server suspended by SIGSTOP, which keeps its connections open but sends
+//! nothing. Its peer must report the failure, keep serving imported data, and recover after
+//! SIGCONT.
 
 use product_tests::http::HttpReply;
 use product_tests::poll::{self, WAIT_TIMEOUT};
@@ -13,7 +14,7 @@ const MAX_HEALTHY_AGE_MS: u64 = 20_000;
 
 for_each_pair!(scenario);
 
-/// Freezes the acceptor. Covers peering/I-9.
+/// Suspends the acceptor with SIGSTOP and checks the dialer's behavior. Covers peering/I-9.
 fn scenario(pair: Pairing) {
     let Some(clusters) = pair.start("freeze") else { return };
     clusters.connect();
@@ -33,8 +34,8 @@ fn scenario(pair: Pairing) {
 
     frozen.agent.process.send_signal("STOP").unwrap();
     if pair == Pairing::BOTH_PROCONSUL {
-        // The data is unchanged, but a frozen peer cannot confirm that the imported data is
-        // current. Retry, because a confirmation sent before the freeze may still be in flight.
+        // The data is unchanged, but a suspended peer cannot confirm that it is current. Retry,
+        // because a confirmation sent before SIGSTOP may still be in flight.
         let check_not_synced = || {
             watcher.wait_synced("2s").err().ok_or("reported as synced although the peer is frozen")
         };

@@ -23,8 +23,8 @@ fn migrates_acceptor_from_consul_snapshot() {
     scenario(|acceptor, dialer| (acceptor, dialer));
 }
 
-/// Migrates one of two peered Consul clusters to Proconsul. `roles` takes the acceptor and the
-/// dialer, and returns the cluster to migrate followed by the cluster that stays on Consul.
+/// Migrates one of two peered Consul clusters to Proconsul. `roles` maps (acceptor, dialer) to
+/// (cluster to migrate, cluster that stays on Consul).
 fn scenario(roles: fn(Cluster, Cluster) -> (Cluster, Cluster)) {
     let Some(oracle) = Implementation::Consul.binary() else { return };
     let scratch = Scratch::new("moved-in").unwrap();

@@ -1,5 +1,5 @@
-//! The acceptor rotates its CA root while the dialer is down. The dialer must reconnect although it
-//! trusts only the old root, and then import the new root.
+//! Tests CA root rotation on the acceptor while the dialer is down. The dialer, which trusts only
+//! the old root, must reconnect and then import the new root.
 
 use super::{Clusters, Pairing};
 use crate::peers::connect_with_retry;

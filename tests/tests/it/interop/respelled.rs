@@ -1,4 +1,4 @@
-//! A peer can still reach a service after the letter case of the exported service name changes.
+//! Tests that a peer can still reach an exported service after the case of its name changes.
 
 use serde_json::json;
 

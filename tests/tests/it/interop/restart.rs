@@ -1,5 +1,5 @@
-//! Kills each server with SIGKILL while both clusters accept writes. Each cluster must then import
-//! exactly what the other exports.
+//! Crash recovery test: kills each server with SIGKILL while both clusters accept writes. Each
+//! cluster must then import exactly what the other exports.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 

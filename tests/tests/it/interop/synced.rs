@@ -1,4 +1,4 @@
-//! Once `consul peering read -wait=synced` succeeds, all data is visible without further waiting.
+//! Tests that all data is visible as soon as `consul peering read -wait=synced` succeeds.
 
 use super::Pairing;
 use super::mirror::assert_converged;

@@ -1,5 +1,5 @@
-//! Basic peering lifecycle: a service is exported in each direction, changes health, is unexported,
-//! and is removed when either side deletes the peering.
+//! Tests the basic peering lifecycle: a service is exported in each direction, changes health, is
+//! unexported, and is removed when either side deletes the peering.
 
 use super::{Clusters, Pairing};
 use crate::peers::Cluster;

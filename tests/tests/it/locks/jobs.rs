@@ -55,8 +55,8 @@ fn all_job_processes_end_however_lock_exits() {
         }
         let status = holder.wait(WAIT_TIMEOUT).unwrap();
         for pid in processes {
-            // If `consul lock` exited normally, it has released the lock, so the job must already
-            // have ended.
+            // A normal exit of `consul lock` means that the lock was released, so the job must
+            // already have ended.
             assert!(status.code().is_none() || !is_running(pid), "{cause}: {}", holder.log());
             wait_for_exit(pid, cause);
         }

@@ -3,12 +3,12 @@
 use product_tests::random::Random;
 use serde_json::{Map, Value, json};
 
-/// Names that exist as both a role and a policy.
+/// Names for which both a role and a policy exist.
 pub(super) const EXISTING_NAMES: [&str; 4] = ["web", "team-web", "team-", "42"];
 /// An existing policy with a slash in its name.
 pub(super) const NESTED_POLICY: &str = "team/web";
 
-/// One hour in nanoseconds, the only leeway format that Consul accepts.
+/// One hour in nanoseconds. Consul accepts a leeway only as a number of nanoseconds.
 const HOUR_NANOS: i64 = 3_600_000_000_000;
 
 /// The generated test cases on which Proconsul and Consul are compared.
@@ -16,7 +16,7 @@ const HOUR_NANOS: i64 = 3_600_000_000_000;
 pub(super) struct Corpus {
     pub(super) claims: Vec<Value>,
     pub(super) selectors: Vec<String>,
-    /// Bind type and bind name.
+    /// Pairs of bind type and bind name.
     pub(super) names: Vec<(String, String)>,
     /// JWT test cases, as JSON objects. `method` is an index into [`token_method_configs`].
     /// `claims` holds the claims, with times as offsets from now in seconds. `is_odd` is `true` if

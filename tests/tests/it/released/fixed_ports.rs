@@ -1,5 +1,5 @@
-//! Runs the sample data of earlier releases on the original ports. The ports must stay the same
-//! because each cluster has stored its peer's address.
+//! Runs agents on the sample data of earlier releases, using the original ports because each
+//! cluster has stored its peer's address.
 
 use std::fs::File;
 use std::ops::Range;
@@ -13,7 +13,7 @@ use product_tests::ports::RELEASE_DATA_PORTS;
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
-/// One of the two clusters.
+/// Identifies one of the two clusters in the sample data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
     A,
@@ -87,9 +87,9 @@ impl PortLock {
     }
 }
 
-/// Redirects a TCP check to the agent's HTTP port, so that the check contacts no other process. A
-/// loopback host is kept. A check for a loopback address on which the agent does not listen
-/// therefore still fails, as it did in the recording.
+/// Redirects a TCP check to the agent's HTTP port, so that it contacts no other process. A loopback
+/// host is preserved, so a check against an address on which the agent does not listen still fails,
+/// as in the recording.
 fn redirect_tcp_check(check: &mut Value, port: u16) {
     if let Some(address) = check["ChkType"].get_mut("TCP") {
         let host = address.as_str().and_then(|address| address.split(':').next());

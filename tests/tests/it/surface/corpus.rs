@@ -1,5 +1,5 @@
-//! Runs a fixed list of HTTP requests and CLI commands against a build. Records which of them the
-//! build accepts and which fields it returns.
+//! Runs a fixed list (the corpus) of HTTP requests and CLI commands against a binary, and records
+//! which ones it accepts and which fields it returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,8 +14,7 @@ use serde_json::Value;
 use super::data_dir;
 use super::facts::{self, Surface};
 
-/// Total time for which `GET` requests are retried while a response lacks an expected field or
-/// header.
+/// Total time budget for retrying `GET` requests whose responses lack an expected field or header.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 const MANAGEMENT_TOKEN: &str = "5a3b1e00-0000-4000-8000-0000000000aa";
@@ -94,8 +93,8 @@ impl<'a> CorpusRunner<'a> {
         }
     }
 
-    /// Runs the request or command on one corpus line. Returns the observed response fields,
-    /// headers and metric names, or an empty set if the build rejects the line.
+    /// Runs the request or command on one line of the corpus. Returns the observed response fields,
+    /// headers and metric names, or an empty set if the binary rejects it.
     fn run_line(&mut self, line: &str) -> BTreeSet<String> {
         let line = self.variables.iter().fold(line.to_owned(), |line, (name, value)| {
             line.replace(&format!("{{{{{name}}}}}"), value)

@@ -1,4 +1,4 @@
-//! Collects the declared surface of a build: commands and flags from its help, settings from its
+//! Collects a build's public interface: commands and flags from its help, settings from its
 //! generated reference, and routes from its route table.
 
 use std::path::Path;
@@ -47,8 +47,8 @@ pub(super) fn collect_settings(sources: &Path, surface: &mut Surface) {
     }
 }
 
-/// Returns the HTTP paths in the source of the route table. The caller asks a running agent for the
-/// methods of each path.
+/// Extracts the HTTP paths from the route table's source file. The caller gets the allowed methods
+/// of each path from a running agent.
 pub(super) fn read_routes(sources: &Path) -> Vec<String> {
     let table = std::fs::read_to_string(sources.join("crates/shell/http/src/routes.rs")).unwrap();
     let literals = table.split('"').skip(1).step_by(2);

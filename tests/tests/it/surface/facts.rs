@@ -1,5 +1,5 @@
-//! The public surface of a release, represented as a set of facts such as "this command has this
-//! flag", and the file format that stores the facts.
+//! The public interface ("surface") of a release as a set of facts, such as the flags of each
+//! command, and its file format.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,9 +7,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
-/// Map from a subject, such as a command or route, to the facts recorded about it, such as its
-/// flags. The file format has one line per subject, with the subject and its facts separated by
-/// tabs.
+/// The public interface of a release: a map from each subject, such as a command or route, to its
+/// recorded facts, such as flags. It is stored as one tab-separated line per subject.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Surface(BTreeMap<String, BTreeSet<String>>);
 

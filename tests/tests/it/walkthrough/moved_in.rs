@@ -70,7 +70,7 @@ fn assert_passes_after_restore(archive: &Archive) {
         (" dc1 dc2 ", " dc2 "),
         ("datacenter = \"dc1\"", &format!("datacenter = {:?}", archive.datacenter)),
         ("## Register a service on each side\n", &migration_section),
-        // The snapshot has services that the page does not show.
+        // The snapshot contains services that the walkthrough's expected output does not list.
         (
             "```text\nbackend-service\nbackend-service-sidecar-proxy\nconsul\n```",
             "```text\n…\nbackend-service\nbackend-service-sidecar-proxy\nconsul\n…\n```",

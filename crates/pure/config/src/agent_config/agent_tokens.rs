@@ -7,14 +7,14 @@ use model::Secret;
 use crate::read::is_enabled;
 use crate::settings::Settings;
 
-/// The purpose of an agent token.
+/// The kind of an agent token, which determines what the agent uses it for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AgentTokenKind {
     /// Used for HTTP requests and DNS queries that carry no token.
     Default,
     /// Used for the agent's internal operations.
     Agent,
-    /// Grants operator access even when no server is reachable.
+    /// Grants operator access to the local agent even when no server is reachable.
     AgentRecovery,
     /// Used for replication from the primary datacenter.
     Replication,

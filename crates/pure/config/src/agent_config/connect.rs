@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use crate::error::ConfigError;
 use crate::settings::Settings;
 
-/// The value of `default_intention_policy`.
+/// The decision for connections that match no intention, set by `default_intention_policy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IntentionPolicy {
     /// Allows connections that match no intention.
@@ -15,10 +15,10 @@ pub enum IntentionPolicy {
     Deny,
 }
 
-/// `connect`: the service mesh.
+/// Service mesh settings from the `connect` section.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConnectConfig {
-    /// `connect.enabled`; true by default.
+    /// `connect.enabled`: enables the service mesh; `true` by default.
     pub enabled: bool,
     /// `connect.ca_config.cluster_id`: UUID of the trust domain. If unset, a random UUID is
     /// generated.

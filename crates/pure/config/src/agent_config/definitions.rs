@@ -31,11 +31,11 @@ pub struct Definitions {
 #[derive(Clone)]
 pub struct Definition {
     pub object: Map<String, Value>,
-    /// Source file and the position where its definitions begin.
+    /// The source file, and the position of the key that contains this definition.
     pub origin: Origin,
 }
 
-/// Shows only the origin, because a definition may contain tokens.
+/// Formats only the origin, because a definition may contain tokens.
 impl fmt::Debug for Definition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Definition").field("origin", &self.origin).finish_non_exhaustive()
@@ -79,7 +79,7 @@ fn definitions_at(settings: &Settings, path: &str) -> Vec<Definition> {
     blocks.map(|(object, origin)| Definition { object, origin }).collect()
 }
 
-/// Shows only counts, because definitions may contain tokens.
+/// Formats only the counts, because definitions may contain tokens.
 impl fmt::Debug for Definitions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Definitions")

@@ -19,7 +19,7 @@ pub struct DnsConfig {
     /// `recursors`, deduplicated and in configured order. The port defaults to 53.
     pub recursors: Vec<SocketAddr>,
     pub recursor_strategy: RecursorStrategy,
-    /// `recursor_timeout`; 2 s by default.
+    /// `recursor_timeout`: timeout of a query to a recursor; 2 s by default.
     pub recursor_timeout: Duration,
     /// `node_ttl`: TTL of node lookups; 0 s by default.
     pub node_ttl: Duration,
@@ -54,13 +54,13 @@ pub enum RecursorStrategy {
 /// SOA record timers, in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Soa {
-    /// `soa.refresh`; 3600 by default.
+    /// `soa.refresh`: zone refresh interval, in seconds; 3600 by default.
     pub refresh: u32,
-    /// `soa.retry`; 600 by default.
+    /// `soa.retry`: retry interval after a failed refresh, in seconds; 600 by default.
     pub retry: u32,
-    /// `soa.expire`; 86400 by default.
+    /// `soa.expire`: zone expiry time, in seconds; 86400 by default.
     pub expire: u32,
-    /// `soa.min_ttl`; 0 by default.
+    /// `soa.min_ttl`: TTL for negative responses, in seconds; 0 by default.
     pub min_ttl: u32,
 }
 

@@ -12,7 +12,7 @@ use crate::warning::Warning;
 pub struct GossipKeys {
     /// `encrypt`: the key that seeds the keyring.
     pub initial_key: Option<GossipKey>,
-    /// `disable_keyring_file`: does not persist the keyring.
+    /// `disable_keyring_file`: keeps the keyring in memory instead of persisting it.
     pub in_memory: bool,
 }
 

@@ -1,4 +1,4 @@
-//! `limits`, `performance` and leave-on-signal settings.
+//! The `limits` and `performance` sections, and the settings for leaving the cluster on a signal.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const MAX_VALUE_SIZE: u64 = 32 << 20;
 /// Default minimum session TTL.
 const DEFAULT_SESSION_TTL_MIN: Duration = Duration::from_secs(10);
 
-/// `limits`: request size (in bytes), handshake, connection and rate limits.
+/// `limits`: limits on request size (in bytes), handshake time, connections and request rate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
     /// `limits.kv_max_value_size`: maximum size of a KV value, in bytes; 512 KiB by default and at
@@ -22,9 +22,10 @@ pub struct Limits {
     /// `limits.txn_max_req_len`: maximum size of a transaction request, in bytes; at least
     /// `kv_max_value_size` and at most 32 MiB.
     pub txn_max_req_len: u64,
-    /// `session_ttl_min`; 10 s by default.
+    /// `session_ttl_min`: minimum TTL of a session; 10 s by default.
     pub session_ttl_min: Duration,
-    /// `limits.https_handshake_timeout`; 5 s by default. Zero disables the timeout.
+    /// `limits.https_handshake_timeout`: TLS handshake timeout for HTTPS connections; 5 s by
+    /// default. Zero disables the timeout.
     pub https_handshake_timeout: Duration,
     /// `limits.http_max_conns_per_client`: maximum number of HTTP and HTTPS connections per client;
     /// 200 by default. A configured value below 1 means unlimited.

@@ -17,9 +17,9 @@ const LOG_FILE_MODE: u32 = 0o640;
 /// Logging configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogConfig {
-    /// `log_level`; INFO by default, DEBUG in dev mode.
+    /// `log_level`: minimum level to log; INFO by default, DEBUG in dev mode.
     pub level: LogLevel,
-    /// `log_json`: JSON lines instead of text.
+    /// `log_json`: writes JSON lines instead of text.
     pub json: bool,
     /// `log_file`, written in addition to standard output.
     pub file: Option<LogFile>,
@@ -41,14 +41,14 @@ pub struct LogFile {
     pub mode: u32,
 }
 
-/// Consul's five log levels.
+/// A log level. The five levels are the same as in Consul.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogLevel {
     Trace,
     Debug,
     Info,
     Warn,
-    /// Configured as `error` or `err`.
+    /// Errors only; configured as `error` or `err`.
     Error,
 }
 

@@ -110,7 +110,7 @@ fn meta_pair_error(key: &str, value: &str) -> Option<&'static str> {
 /// The node ID and its source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeId {
-    /// Set through `node_id`; used as is.
+    /// An ID set through `node_id`, which is used unchanged.
     Configured(String),
     /// A randomly generated ID, used only if `data_dir` does not already store a node ID.
     Generated(String),

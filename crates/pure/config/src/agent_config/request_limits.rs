@@ -17,7 +17,7 @@ pub enum RequestLimitMode {
 /// Rate limits from `limits.request_limits`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct RequestLimits {
-    /// `mode`; `disabled` by default.
+    /// `mode`: the enforcement mode; `disabled` by default.
     pub mode: RequestLimitMode,
     /// `read_rate`: maximum reads per second; `None` for no limit.
     pub read_rate: Option<f64>,

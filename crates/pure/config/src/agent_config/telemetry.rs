@@ -30,9 +30,9 @@ pub struct TelemetryConfig {
 /// Allows or blocks metrics by name. The longest matching prefix wins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetricFilter {
-    /// Decision for metrics that match no rule.
+    /// `true` to allow metrics that match no rule.
     allow_by_default: bool,
-    /// Filter rules, as pairs of a metric name prefix and `true` to allow or `false` to block.
+    /// Filter rules as `(prefix, allow)` pairs, where `allow` is `false` for a block rule.
     rules: Vec<(String, bool)>,
 }
 

@@ -68,7 +68,7 @@ pub enum TlsVersion {
     V1_3,
 }
 
-/// The two dotted paths under which a TLS setting can be configured: in a specific section, and in
+/// The two dotted paths of a TLS setting: one in a specific section, and its fallback in
 /// `tls.defaults`.
 #[derive(Clone, Copy)]
 struct KeyPaths {
@@ -76,7 +76,7 @@ struct KeyPaths {
     default: &'static str,
 }
 
-/// The name of a section and the paths of its keys.
+/// The dotted key paths of one `tls` section, together with the section's name.
 struct SectionKeys {
     section: &'static str,
     ca_file: KeyPaths,

@@ -6,7 +6,7 @@ use super::cluster::ClusterAddresses;
 use super::listeners::{ListenAddr, Listeners};
 use crate::error::AddressError;
 
-/// Fails on the first address that two listeners share.
+/// Checks that no two listeners share an address, and reports the first conflict.
 pub(super) fn check(listeners: &Listeners, cluster: &ClusterAddresses) -> Result<(), AddressError> {
     let advertised = [
         ("RPC Advertise", Some(cluster.rpc_advertise)),

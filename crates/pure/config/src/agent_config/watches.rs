@@ -1,4 +1,4 @@
-//! `watches`: watches that the agent runs itself.
+//! `watches`: watches defined in the agent's configuration.
 
 use crate::error::ConfigError;
 use crate::settings::Settings;

@@ -1,4 +1,4 @@
-//! Command-line errors, worded as in Consul.
+//! Command-line errors, with the same messages as in Consul.
 
 use std::num::{IntErrorKind, ParseIntError};
 
@@ -19,7 +19,7 @@ pub enum ArgsError {
 }
 
 impl ArgsError {
-    /// Returns the line that the agent prints after `==> `.
+    /// Returns the startup error message that the agent prints after `==> `.
     pub fn startup_line(&self) -> String {
         match self {
             Self::Flag(error) => format!("error parsing flags: {error}"),

@@ -12,7 +12,7 @@ const fn address_key(path: &'static str, doc: &'static str) -> Key {
     key(path, String, doc).templated()
 }
 
-/// Reason why gossip addresses have no effect.
+/// Reason why the gossip address settings have no effect.
 const NO_GOSSIP_REASON: &str = "a cluster is a single server, so there is no gossip";
 
 pub(super) const KEYS: &[Key] = &[

@@ -3,7 +3,7 @@
 use crate::key::Kind::{Bool, Duration, Int, StringList};
 use crate::key::{Key, key};
 
-/// Name of the unimplemented feature that the join keys depend on.
+/// Name of the unimplemented feature that the cluster join keys depend on.
 const MISSING_FEATURE: &str = "membership";
 
 pub(super) const KEYS: &[Key] = &[

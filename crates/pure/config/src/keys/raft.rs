@@ -3,7 +3,7 @@
 use crate::key::Kind::{Bool, Duration, Int, String};
 use crate::key::{Key, key};
 
-/// The missing feature that the Raft log keys depend on.
+/// Name of the unimplemented feature that the Raft log keys depend on.
 const LOG_TUNING: &str = "Raft log tuning";
 
 pub(super) const KEYS: &[Key] = &[

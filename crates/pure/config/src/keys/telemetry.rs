@@ -3,7 +3,7 @@
 use crate::key::Kind::{Bool, Duration, Secret, String, StringList};
 use crate::key::{Key, key};
 
-/// The missing feature that the unimplemented keys depend on.
+/// Name of the unimplemented feature that some telemetry keys depend on.
 const MISSING_FEATURE: &str = "this telemetry option";
 
 pub(super) const KEYS: &[Key] = &[

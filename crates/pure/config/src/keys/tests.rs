@@ -1,4 +1,4 @@
-//! Invariants of the key table.
+//! Tests of the key table's invariants.
 
 use super::{Child, all, find, lookup_child};
 use crate::key::Support;

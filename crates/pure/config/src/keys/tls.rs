@@ -3,9 +3,9 @@
 use crate::key::Kind::{Bool, String};
 use crate::key::{Key, key};
 
-/// The missing feature that the internal RPC keys depend on.
+/// Name of the unimplemented feature that the internal RPC keys depend on.
 const AGENT_TRAFFIC_FEATURE: &str = "traffic between agents (a cluster is a single server)";
-/// The missing feature that `tls.https.verify_outgoing` depends on.
+/// Name of the unimplemented feature that `tls.https.verify_outgoing` depends on.
 const CHECK_TLS_FEATURE: &str = "TLS for checks";
 /// Reason why `use_auto_cert` is rejected outside `tls.grpc`.
 const GRPC_ONLY_REASON: &str = "valid only in `tls.grpc`";
@@ -16,9 +16,9 @@ const NO_OUTGOING_REASON: &str = "the gRPC listener makes no outgoing connection
 
 /// Defines the ten keys of a `tls` section.
 ///
-/// `$about` is inserted into each description. `$outgoing`, `$hostname` and `$auto` set the support
-/// status of `verify_outgoing`, `verify_server_hostname` and `use_auto_cert` respectively. `$most`
-/// sets the support status of the other seven keys.
+/// `$about` is inserted into each description. `$outgoing`, `$hostname` and `$auto` are functions
+/// that set the support status of `verify_outgoing`, `verify_server_hostname` and `use_auto_cert`
+/// respectively. `$most` does the same for the remaining seven keys.
 macro_rules! section {
     ($name:literal, $about:literal, $most:ident, $outgoing:ident, $hostname:ident, $auto:ident) => {
         [

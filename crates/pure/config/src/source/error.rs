@@ -7,7 +7,7 @@ use syntax::{
     multierror::format_errors,
 };
 
-/// An invalid configuration source. Displays as `failed to parse server.hcl: …`.
+/// An error in a configuration source. Displays as `failed to parse server.hcl: …`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("failed to parse {source_name}: {problem}")]
 pub struct SourceError {
@@ -35,14 +35,14 @@ pub enum KeyProblem {
         path: String,
         /// Source position, if known.
         position: Option<Position>,
-        /// A valid key to suggest, at most two edits away from the unknown key.
+        /// The most similar valid key, if one is within an edit distance of two.
         suggestion: Option<String>,
     },
     /// The value has the wrong type for the key.
     WrongType {
         /// Dotted path of the key.
         path: String,
-        /// Expected type, with its article ("a string").
+        /// Expected type, with its indefinite article ("a string").
         expected: &'static str,
         /// Actual type, with its indefinite article ("a number").
         found: &'static str,

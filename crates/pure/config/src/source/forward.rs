@@ -10,7 +10,8 @@ use crate::warning::Warning;
 
 /// Rewrites settings to their canonical keys, with a warning for each deprecated key.
 ///
-/// If a source sets both the old and the new key, the new one wins; lists are concatenated.
+/// If a source sets both the old and the new key, the new key takes precedence, except that lists
+/// are concatenated.
 pub(super) fn canonicalize(settings: Vec<Setting>) -> Source {
     let (forwarded, mut current): (Vec<Setting>, Vec<Setting>) =
         settings.into_iter().partition(|setting| !setting.key.forwards_to.is_empty());

@@ -278,8 +278,8 @@ const FLAGS: &[&str] = &[
     "up",
 ];
 
-/// Returns `true` if the interface has all of the listed interface flags, or its address has any of
-/// the listed address flags. Existing templates rely on these semantics.
+/// Returns `true` if the interface has all the listed interface flags, or if its address has any of
+/// the listed address flags. Existing templates rely on this asymmetry.
 fn has_flags(iface: &Interface, flags: &[&str]) -> bool {
     let interface_flag = |flag: &&str| match *flag {
         "broadcast" => Some(iface.flags.broadcast),

@@ -1,4 +1,4 @@
-//! Tests with templates as used in public configurations.
+//! Tests of address templates taken from publicly available configurations.
 
 use proptest::prelude::*;
 

@@ -12,7 +12,7 @@ const INITIAL_BACKOFF: Duration = Duration::from_secs(5);
 /// Maximum delay after a failure.
 const MAX_BACKOFF: Duration = Duration::from_secs(180);
 
-/// The index and result of a watch's previous query.
+/// Detects changes in a watch's results by tracking the index and result of the previous query.
 #[derive(Debug, Default)]
 pub struct ChangeTracker {
     /// Blocking query index; 0 makes the next query return immediately.
@@ -31,8 +31,8 @@ impl ChangeTracker {
         self.index = 0;
     }
 
-    /// Records a query result and returns it if the handler should run. That is the case if the
-    /// result has changed or, for an event watch, if the index has changed.
+    /// Records a query result, and returns it if the handler should run: when the result has
+    /// changed or, for an event watch, when the index has changed.
     pub fn observe(&mut self, query: &WatchQuery, index: u64, result: Value) -> Option<Value> {
         let result = query.drop_seen_events(result, self.index);
         if !query.has_ordered_index() {

@@ -8,13 +8,13 @@ use super::{HttpHandler, Parameters, WatchError, WatchHandler, WatchQuery};
 /// A watch run by the agent: a query and its handler.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Watch {
-    /// `type`: a watch type accepted by [`WatchQuery::new`].
+    /// `type`: the watch type, as accepted by [`WatchQuery::new`].
     pub kind: String,
-    /// `datacenter`; empty for the local datacenter.
+    /// `datacenter`: the datacenter to query; empty for the local datacenter.
     pub datacenter: String,
-    /// `token`; empty for the agent's default token.
+    /// `token`: ACL token for the query; empty to use the agent's default token.
     pub token: Secret<String>,
-    /// `stale`: allows any server to serve the query.
+    /// `stale`: allows stale reads from any server.
     pub stale: bool,
     pub query: WatchQuery,
     pub handler: WatchHandler,
@@ -58,7 +58,7 @@ impl Watch {
     }
 }
 
-/// The fields of an entry that have not been consumed yet.
+/// The fields of a `watches` entry that have not been parsed yet.
 struct RawFields(Map<String, Value>);
 
 impl RawFields {

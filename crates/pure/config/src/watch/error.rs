@@ -3,15 +3,15 @@
 /// The supported watch types, formatted for messages.
 const SUPPORTED_TYPES: &str = "key, keyprefix, services, nodes, service, checks and event";
 
-/// An invalid watch definition.
+/// An error in a watch definition.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WatchError {
     #[error("Watch type must be specified; valid types are {types}", types = SUPPORTED_TYPES)]
     MissingType,
     #[error("Unsupported watch type: {0}; valid types are {types}", types = SUPPORTED_TYPES)]
     Unsupported(String),
-    /// The watch type, such as `connect_leaf`, is available only to API clients and cannot be used
-    /// in the agent's configuration or the CLI.
+    /// The watch type, such as `connect_leaf`, is reserved for API clients and cannot be used in
+    /// the agent's configuration or the CLI.
     #[error("Watch type {0} is not allowed in agent config; valid types are {types}", types = SUPPORTED_TYPES)]
     ReservedType(String),
     /// A required parameter is missing.
@@ -20,7 +20,7 @@ pub enum WatchError {
     /// A `checks` watch sets both `service` and `state`.
     #[error("Cannot specify service and state; set only one of them")]
     ServiceAndState,
-    /// Parameters that the watch type does not support.
+    /// The watch has parameters that its type does not support.
     #[error("Invalid parameters: [{}]; type {kind} takes {}", given.join(" "), allowed.join(", "))]
     InvalidParameters {
         /// The unsupported parameters.

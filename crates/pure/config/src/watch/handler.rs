@@ -28,11 +28,11 @@ pub enum WatchHandler {
 /// Configuration of an HTTP handler.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpHandler {
-    /// `path`: the full URL, which may contain a password.
+    /// `path`: the handler's full URL, which may contain a password.
     pub url: Secret<String>,
-    /// `method`; `POST` by default.
+    /// `method`: the HTTP request method; `POST` by default.
     pub method: String,
-    /// `timeout`; 10 s by default.
+    /// `timeout`: the request timeout; 10 s by default.
     pub timeout: Duration,
     /// `header`: request header values by name.
     pub header: Secret<BTreeMap<String, Vec<String>>>,

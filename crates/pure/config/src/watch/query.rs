@@ -23,14 +23,14 @@ pub struct Parameters<'a> {
     pub name: &'a str,
     /// Filter expression.
     pub filter: &'a str,
-    /// Allows any server to serve the query.
+    /// `true` to allow stale reads from any server.
     pub stale: bool,
 }
 
-/// The HTTP API request behind a watch.
+/// The HTTP API request that implements a watch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchQuery {
-    /// Endpoint path; ends in `/` if `name` is appended.
+    /// Endpoint path. It ends in `/` if `name` is to be appended.
     pub endpoint: &'static str,
     /// Key, prefix, service name or check state to append to `endpoint`; not percent-encoded.
     pub name: String,
@@ -39,7 +39,7 @@ pub struct WatchQuery {
     response_kind: ResponseKind,
 }
 
-/// Shape of the response, which determines its post-processing.
+/// The type of a watch's response, which determines how it is converted for the handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ResponseKind {
     /// A response that is passed to the handler unchanged.
@@ -51,7 +51,7 @@ enum ResponseKind {
     /// Service instances with their checks.
     Instances,
     Checks,
-    /// User events; those already delivered are dropped.
+    /// A list of user events. Events that were already delivered are dropped.
     Events,
 }
 
@@ -158,8 +158,8 @@ impl WatchQuery {
         self.response_kind != ResponseKind::Events
     }
 
-    /// Drops events up to and including the event whose index is `index`. Results of other watch
-    /// types are returned unchanged.
+    /// Drops events up to and including the one with index `index`. Results of other watch types
+    /// are returned unchanged.
     pub(super) fn drop_seen_events(&self, result: Value, index: u64) -> Value {
         match (self.response_kind, result) {
             (ResponseKind::Events, Value::Array(mut events)) => {

@@ -1,5 +1,5 @@
-//! Fills in fields that the HTTP API omits when they are zero. Consul's watch handlers always
-//! receive them, because Consul serializes the structs of its Go client.
+//! Fills in fields that the HTTP API omits when they have zero values. Consul always passes these
+//! fields to watch handlers, because it serializes the structs of its Go client.
 
 use serde_json::{Map, Value, json};
 

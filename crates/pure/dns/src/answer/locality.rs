@@ -1,6 +1,6 @@
 //! Converts between the locality suffix of a DNS name (namespace, partition, datacenter or peer)
-//! and a catalog scope. Names in answers are qualified so that querying this agent for them finds
-//! the same node or service.
+//! and a catalog scope. Names in answers are qualified so that they resolve to the same node or
+//! service on this agent.
 
 use std::net::IpAddr;
 
@@ -22,7 +22,7 @@ pub(super) struct Locality {
 }
 
 impl Locality {
-    /// Returns the default namespace of a local partition.
+    /// Creates a locality for the default namespace of a local partition.
     pub(super) fn local(partition: &str) -> Self {
         Self { scope: Scope::local(partition), namespace: DEFAULT.into() }
     }

@@ -6,8 +6,8 @@ use super::{Answerer, locality::Locality};
 use crate::{DomainName, Draft, Rcode, RecordData, RecordType, lookup::AddressOwner};
 
 impl Answerer<'_> {
-    /// Returns a PTR record for the node or service that has the address `ip`. Returns `None` if no
-    /// node or service in the agent's partition has that address.
+    /// Answers a reverse lookup with a PTR record for the node or service whose address is `ip`.
+    /// Returns `None` if there is no match in the agent's partition.
     pub(crate) fn answer_reverse(
         &self,
         name: &DomainName,

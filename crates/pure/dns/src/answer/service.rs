@@ -14,7 +14,8 @@ use crate::{
 };
 
 impl Answerer<'_> {
-    /// Returns the healthy instances of a service, or `None` if there are none.
+    /// Answers a `service` lookup with records for the healthy instances. Returns `None` if there
+    /// are none.
     pub(super) fn answer_service(
         &self,
         question: &Question<'_>,
@@ -27,8 +28,8 @@ impl Answerer<'_> {
         self.answer_instances(question, &locality, &locality.selector(name, tag, false), port)
     }
 
-    /// Returns the healthy instances that accept mesh connections for a service, or `None` if there
-    /// are none.
+    /// Answers a `connect` lookup with records for the healthy instances that accept mesh
+    /// connections for the service. Returns `None` if there are none.
     pub(super) fn answer_connect(
         &self,
         question: &Question<'_>,
@@ -39,7 +40,8 @@ impl Answerer<'_> {
         self.answer_instances(question, &locality, &locality.selector(name, None, true), None)
     }
 
-    /// Returns the healthy ingress gateways that expose a service, or `None` if there are none.
+    /// Answers an `ingress` lookup with records for the healthy ingress gateways that expose the
+    /// service. Returns `None` if there are none.
     pub(super) fn answer_ingress(
         &self,
         question: &Question<'_>,
@@ -199,15 +201,15 @@ impl Answerer<'_> {
     }
 }
 
-/// Sets the instance's port to its port named `name`. Returns `None` if the instance has no such
-/// port.
+/// Replaces the instance's port with the named port `name`. Returns `None` if the instance has no
+/// such port.
 fn with_named_port(mut instance: CheckServiceNode, name: &str) -> Option<CheckServiceNode> {
     let named = instance.service.port_named(name)?.clone();
     if !named.default {
         let service = Arc::make_mut(&mut instance.service);
         service.port = named.port;
-        // The port in a tagged address maps only the default port. For any other named port, use
-        // that port in the tagged addresses too.
+        // A tagged address only translates the default port. For any other named port, overwrite
+        // the port in the tagged addresses as well.
         for address in service.tagged_addresses.values_mut() {
             address.port = named.port;
         }

@@ -20,17 +20,18 @@ pub enum PacketRejection {
     /// Drop the packet. It is too short or is itself a response, and replying could cause a loop
     /// between two servers.
     Drop,
-    /// Reply with an error.
+    /// Reply with a header-only error response.
     Reply {
         /// Message ID chosen by the client.
         id: u16,
         /// The client's four-bit opcode.
         opcode: u8,
-        /// The RD flag.
+        /// The query's Recursion Desired (RD) flag.
         recursion_desired: bool,
-        /// The client's AD (0x20) and CD (0x10) flags, as bits of the fourth header byte.
+        /// The query's AD (0x20) and CD (0x10) flags, in their positions within the fourth header
+        /// byte.
         dnssec: u8,
-        /// FORMERR or NOTIMP.
+        /// Response code of the error reply: FORMERR or NOTIMP.
         rcode: Rcode,
     },
 }

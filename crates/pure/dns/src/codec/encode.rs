@@ -15,7 +15,7 @@ const MIN_UDP_SIZE: u16 = 512;
 const TYPE_OPT: u16 = 41;
 /// EDNS option code of Client Subnet (RFC 7871).
 const OPTION_CLIENT_SUBNET: u16 = 8;
-/// EDNS option code of Extended DNS Error (RFC 8914), and its info code "Other".
+/// EDNS option code of Extended DNS Error (RFC 8914).
 const OPTION_EXTENDED_ERROR: u16 = 15;
 const INFO_CODE_OTHER: u16 = 0;
 /// Offset of the question's name in a message, right after the header.
@@ -124,7 +124,7 @@ fn write_record<'n>(
     record: &'n Record,
     compression: Compression,
 ) {
-    // Fast path: most records are owned by the question's name, which is at a fixed offset.
+    // Fast path: the owner name of most records is the queried name, which is at a fixed offset.
     if compression == Compression::On && record.name == request.name && record.name.wire_len() > 1 {
         writer.write_pointer(QUESTION_NAME_OFFSET);
     } else {

@@ -1,5 +1,5 @@
-//! Reproduces a `dig` transcript of imported services, recorded against Consul 1.22, down to the
-//! response sizes.
+//! Golden test that checks lookups of imported services, including response sizes, against a `dig`
+//! transcript recorded from Consul 1.22.
 
 use dns::{RecordType, Transport};
 

@@ -1,4 +1,4 @@
-//! Builds client queries, and decodes replies with `hickory_proto` into `dig`-style text.
+//! Test helpers that encode queries and decode replies into `dig`-style text using `hickory_proto`.
 
 use std::net::IpAddr;
 

@@ -132,7 +132,7 @@ fn srv_targets_include_partition_and_resolve() {
     }
     let texts = fixture.query("web.service.dev.ns.team.ap.consul", Srv).additionals();
     assert_eq!(texts[1], "n4.node.team.ap.dc1.dc.consul. 0 IN TXT \"k=v\"");
-    // An SRV target of the `addr` form does not include the partition.
+    // An SRV target of the form `<hex>.addr…` does not include the partition.
     fixture.register_in("team", "default", &Instance::new("n3", "10.0.0.3", "own", "10.1.0.3"));
     let with_address = fixture.query("own.service.team.ap.consul", Srv);
     assert_eq!(with_address.values(), ["1 1 8080 0a010003.addr.dc1.consul."]);

@@ -1,4 +1,4 @@
-//! Contents of a plan, and the changes that invalidate it.
+//! Tests of a proxy plan's contents and of the changes that invalidate it.
 
 use mesh::{ApplicationAddress, Plan, PlanError, Upstream, UpstreamError};
 use serde_json::{Value, json};

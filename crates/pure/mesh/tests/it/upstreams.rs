@@ -10,7 +10,8 @@ use crate::cluster::{Cluster, plan_query};
 const WEB_WRITE_RULE: &str = r#"service "web" { policy = "write" }"#;
 const SERVICES_READ_RULE: &str = r#"service_prefix "" { policy = "read" }"#;
 
-/// Registers the sidecar of `web`, and sidecars of `db` on `node-2` (port 2) and `node-3` (port 3).
+/// Builds a cluster with a sidecar for `web`, and sidecars for `db` on `node-2` (port 2) and
+/// `node-3` (port 3).
 fn cluster(mut proxy: Value) -> Cluster {
     let mut cluster = Cluster::new();
     proxy["DestinationServiceName"] = json!("web");

@@ -63,22 +63,22 @@ pub enum Resource {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Access {
     Read,
-    /// Listing by prefix. Applies only to keys.
+    /// Permission to list by prefix. Applies only to keys.
     List,
-    /// Modification and deletion.
+    /// Permission to modify and delete.
     Write,
 }
 
 /// The resource names that a permission covers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Names {
-    /// The resource is unnamed, like `operator`.
+    /// The resource has no name, as with `operator`.
     Unnamed,
     /// A single name.
     One(Str),
     /// All names with this prefix.
     Prefix(Str),
-    /// At least one name, no matter which.
+    /// At least one name.
     Any,
     /// Every possible name.
     Every,

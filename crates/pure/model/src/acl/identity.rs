@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{InvalidObject, TemplatedPolicy, grants::GrantOwner, name::is_valid_identity_name};
 use crate::Str;
 
-/// Grants the permissions needed by a service and its sidecar proxy.
+/// A service identity, which grants the permissions needed by a service and its sidecar proxy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceIdentity {
@@ -15,7 +15,7 @@ pub struct ServiceIdentity {
     pub datacenters: Vec<Str>,
 }
 
-/// Grants the permissions an agent needs for its node.
+/// A node identity, which grants the permissions an agent needs for its node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeIdentity {

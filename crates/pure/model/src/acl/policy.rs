@@ -41,9 +41,9 @@ impl Policy {
         applies_in(&self.datacenters, datacenter)
     }
 
-    /// Returns `true` if the policy lists `datacenter` only with different letter case. Consul does
-    /// not apply the policy in that datacenter. In Proconsul the policy then grants nothing, but
-    /// its denials still apply.
+    /// Returns `true` if the policy's datacenter list matches `datacenter` only case-insensitively.
+    /// Consul ignores such a policy in that datacenter. Proconsul applies its denials but grants
+    /// nothing.
     pub fn only_restricts_in(&self, datacenter: &str) -> bool {
         !self.applies_in(datacenter)
             && self.datacenters.iter().any(|name| name.eq_ignore_ascii_case(datacenter))
@@ -85,7 +85,7 @@ impl Policy {
         if has_builtin_name { Ok(()) } else { validate_policy_name(&self.name) }
     }
 
-    /// Recomputes the content hash.
+    /// Returns the policy with its content hash recomputed.
     #[must_use]
     pub fn with_hash(mut self) -> Self {
         let inputs = [&*self.name, &*self.description, &*self.rules].into_iter();

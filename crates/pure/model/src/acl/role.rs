@@ -39,7 +39,7 @@ impl Role {
         Ok(self)
     }
 
-    /// Recomputes the content hash.
+    /// Returns the role with its content hash recomputed.
     #[must_use]
     pub fn with_hash(mut self) -> Self {
         let inputs = [&*self.name, &*self.description].into_iter();

@@ -1,4 +1,4 @@
-//! Renders HCL rules for built-in and templated policies.
+//! HCL rendering of the rules of built-in and templated policies.
 
 use std::fmt::Write;
 

@@ -10,7 +10,8 @@ pub struct AclSettings {
     pub default_policy: DefaultPolicy,
     /// `enable_key_list_policy`: listing keys requires the `list` permission.
     pub key_list_policy: bool,
-    /// `down_policy`: the behavior while no server is reachable. Servers only report it.
+    /// The `down_policy` setting, which applies when no server is reachable. Servers report it but
+    /// do not act on it.
     pub down_policy: String,
     /// `tokens.initial_management`: secret of a management token that exists regardless of ACL
     /// bootstrap.

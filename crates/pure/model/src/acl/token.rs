@@ -18,8 +18,8 @@ pub const MIN_TOKEN_TTL: GoDuration = GoDuration::from_secs(60);
 /// Maximum length of a token's name, in characters.
 pub const MAX_TOKEN_NAME_LEN: usize = 256;
 
-/// An ACL token. Serializing it as JSON fails, so that callers must explicitly expose or redact the
-/// secret.
+/// An ACL token. JSON serialization deliberately fails, which forces callers to expose or redact
+/// the secret explicitly.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
     /// Public UUID, used for administration and in logs.
@@ -41,7 +41,7 @@ pub struct Token {
     /// Name of the auth method that issued the token. Empty if it was not created by a login.
     #[serde(default)]
     pub auth_method: Str,
-    /// Time from which the token is treated as deleted.
+    /// Expiration time, after which the token is treated as deleted.
     #[serde(default)]
     pub expiration_time: Option<Timestamp>,
     #[serde(default)]
@@ -86,7 +86,7 @@ impl Token {
         self.expiration_time.is_some_and(|expiration| expiration <= now)
     }
 
-    /// Returns the owner kind used when validating the token's grants.
+    /// Returns the [`GrantOwner`] used to validate the token's grants.
     pub const fn owner_kind(&self) -> GrantOwner {
         if self.local { GrantOwner::LocalToken } else { GrantOwner::Token }
     }
@@ -155,7 +155,7 @@ impl Token {
         Self { secret_id: Secret::new(REDACTED.to_owned()), ..self.clone() }
     }
 
-    /// Recomputes the content hash, which does not cover the secret.
+    /// Returns the token with its content hash recomputed. The hash does not cover the secret.
     #[must_use]
     pub fn with_hash(mut self) -> Self {
         let roles = self.roles.iter().flat_map(|role| ["role", &*role.id]);

@@ -22,10 +22,10 @@ pub struct AgentService {
     #[serde(rename = "ID")]
     pub id: Str,
     pub service: Str,
-    /// Serialized as `[]` when empty.
+    /// Service tags. Serialized as `[]` when empty.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub tags: Vec<Str>,
-    /// Serialized as `{}` when empty, unlike in the catalog.
+    /// Service metadata. Serialized as `{}` when empty, unlike in the catalog.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub meta: BTreeMap<Str, Str>,
     #[serde(default)]
@@ -51,17 +51,17 @@ pub struct AgentService {
     pub tagged_addresses: BTreeMap<Str, ServiceAddress>,
     #[serde(default)]
     pub weights: Weights,
-    /// Allows external writers to change the tags in the catalog.
+    /// Allows the tags to be changed directly in the catalog, without the agent reverting them.
     #[serde(default)]
     pub enable_tag_override: bool,
     /// Hash of the other fields, for `?hash=` blocking queries. Set only when reading a single
     /// service.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub content_hash: Str,
-    /// Present only for proxies and gateways.
+    /// Proxy configuration. Present only for proxies and gateways.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proxy: Option<AgentProxy>,
-    /// Present only for Connect-native instances.
+    /// Connect settings. Present only for Connect-native instances.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connect: Option<AgentConnect>,
     /// Namespace of the instance. Omitted from JSON if it is `default`.

@@ -1,4 +1,4 @@
-//! Check definitions, as given in a service's `Check` and `Checks`, in `check/register`, or in a
+//! Check definitions, from a service's `Check` and `Checks` fields, a `check/register` request or a
 //! `check` block.
 
 use std::collections::BTreeMap;
@@ -38,17 +38,17 @@ pub struct CheckDefinition {
     pub body: Secret<String>,
     /// Treats a redirect as the final response instead of following it.
     pub disable_redirects: bool,
-    /// `host:port` to connect to.
+    /// Address (`host:port`) that a TCP check connects to.
     pub tcp: Str,
     pub tcp_use_tls: bool,
-    /// `host:port` to send a datagram to.
+    /// Address (`host:port`) that a UDP check sends a datagram to.
     pub udp: Str,
-    /// `host:port[/service]` of a gRPC health service.
+    /// Target of a gRPC check, as `host:port[/service]`.
     pub grpc: Str,
     pub grpc_use_tls: bool,
-    /// `host:port` to ping over HTTP/2.
+    /// Address (`host:port`) that an H2PING check pings over HTTP/2.
     pub h2ping: Str,
-    /// Defaults to `true` when `h2ping` is set.
+    /// Enables TLS for an H2PING check. Defaults to `true` when `h2ping` is set.
     pub h2ping_use_tls: bool,
     /// ID of the Docker container in which the script runs.
     pub docker_container_id: Str,
@@ -66,16 +66,16 @@ pub struct CheckDefinition {
     pub tls_skip_verify: bool,
     /// Time between runs.
     pub interval: GoDuration,
-    /// Maximum duration of a run. Zero selects the default for the check type.
+    /// Timeout for one execution of the check. Zero selects the default for the check type.
     pub timeout: GoDuration,
     /// Time without an update after which the check becomes critical.
     pub ttl: GoDuration,
-    /// Consecutive successes required to become passing.
+    /// Number of consecutive successes after which the check becomes passing.
     pub success_before_passing: i64,
-    /// Consecutive failures required to become warning. Zero means the same as
-    /// [`Self::failures_before_critical`].
+    /// Number of consecutive failures after which the check enters the warning state. Zero defaults
+    /// to [`Self::failures_before_critical`].
     pub failures_before_warning: i64,
-    /// Consecutive failures required to become critical.
+    /// Number of consecutive failures after which the check becomes critical.
     pub failures_before_critical: i64,
     /// Time that the check may stay critical before its service is deregistered. Zero disables
     /// deregistration.

@@ -9,25 +9,25 @@ use super::CheckDefinition;
 /// The type of a check, as reported in `HealthCheck.Type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckKind {
-    /// Calls a gRPC health service.
+    /// A gRPC check, which calls the gRPC health service.
     Grpc,
-    /// Sends an HTTP request.
+    /// An HTTP check, which sends a request to a URL.
     Http,
-    /// Updated externally; becomes critical if the TTL elapses without an update.
+    /// A TTL check, which is updated externally and becomes critical if its TTL expires.
     Ttl,
-    /// Opens a TCP connection.
+    /// A TCP check, which opens a connection.
     Tcp,
-    /// Sends a datagram.
+    /// A UDP check, which sends a datagram.
     Udp,
-    /// Mirrors the health of another service or node.
+    /// An alias check, which mirrors the health of another service or node.
     Alias,
-    /// Runs a program in a container.
+    /// A Docker check, which runs a command in a container.
     Docker,
-    /// Runs a program.
+    /// A script check, which runs an external command.
     Script,
-    /// Pings over HTTP/2.
+    /// An H2PING check, which sends an HTTP/2 ping.
     H2Ping,
-    /// Queries the operating system's service manager.
+    /// An OS service check, which queries the operating system's service manager.
     OsService,
 }
 

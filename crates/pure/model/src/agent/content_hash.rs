@@ -1,4 +1,4 @@
-//! Computes `ContentHash`, which clients pass back in `?hash=` blocking queries.
+//! Computation of `ContentHash`, which clients use in `?hash=` blocking queries.
 
 use std::collections::BTreeMap;
 

@@ -8,7 +8,7 @@ use syntax::multierror::format_errors;
 pub struct MultiError(Vec<String>);
 
 impl MultiError {
-    /// Returns `Err` with all `problems`, or `Ok` if there are none.
+    /// Returns an error containing all `problems`, or `Ok` if there are none.
     pub(super) fn check(problems: Vec<String>) -> Result<(), Self> {
         if problems.is_empty() { Ok(()) } else { Err(Self(problems)) }
     }

@@ -35,11 +35,11 @@ pub struct ServiceDefinition {
     /// All embedded checks: the `Check` field if it is non-empty, followed by the elements of
     /// `Checks`.
     pub checks: Vec<CheckDefinition>,
-    /// DNS weights, not yet range-checked.
+    /// DNS weights, not yet validated.
     pub weights: Option<RawWeights>,
     /// ACL token used for registration. Empty if none was given.
     pub token: Secret<String>,
-    /// Allows external writers to change the tags in the catalog.
+    /// Allows the tags to be changed directly in the catalog, without the agent reverting them.
     pub enable_tag_override: bool,
     /// Overrides the node's locality.
     pub locality: Option<Locality>,
@@ -51,19 +51,19 @@ pub struct ServiceDefinition {
     pub namespace: Str,
 }
 
-/// DNS weights before their range is checked.
+/// DNS weights that have not been validated yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct RawWeights {
-    /// Weight while passing, 1 to 65535.
+    /// Weight while the instance's health is `passing`, from 1 to 65535.
     pub passing: i64,
-    /// Weight while warning, 0 to 65535.
+    /// Weight while the instance's health is `warning`, from 0 to 65535.
     pub warning: i64,
 }
 
 /// The `Connect` object of a service definition, which holds its service mesh settings.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ConnectDefinition {
-    /// The service is Connect-native and handles mTLS itself.
+    /// `true` if the service is Connect-native and handles mTLS itself.
     pub native: bool,
     /// Sidecar proxy to register alongside the instance.
     pub sidecar_service: Option<Box<ServiceDefinition>>,

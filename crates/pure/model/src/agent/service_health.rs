@@ -26,8 +26,8 @@ fn word<S: serde::Serializer>(status: &CheckStatus, serializer: S) -> Result<S::
 }
 
 impl AgentServiceHealth {
-    /// Builds the health of `service` from `checks`. The caller must pass the node's checks as well
-    /// as the instance's checks.
+    /// Builds the health status of `service` from `checks`, which must include both node and
+    /// instance checks.
     pub fn new<'a>(service: AgentService, checks: impl Iterator<Item = &'a HealthCheck>) -> Self {
         let checks: Vec<&HealthCheck> = checks.collect();
         Self {

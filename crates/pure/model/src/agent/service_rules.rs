@@ -95,7 +95,7 @@ impl ServiceDefinition {
         self.validate_sidecar()
     }
 
-    /// Runs the validation shared with direct catalog registration.
+    /// Validates the fields that a direct catalog registration also validates.
     fn validate_row(&self) -> Result<(), MultiError> {
         let mut problems: Vec<String> =
             self.locality.iter().filter_map(Locality::problem).map(str::to_owned).collect();

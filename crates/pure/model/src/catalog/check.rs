@@ -89,16 +89,16 @@ pub struct HealthCheck {
     /// Time between runs, as a Go duration. Empty for checks that are not periodic.
     #[serde(default)]
     pub interval: Str,
-    /// Maximum duration of a run, as a Go duration.
+    /// Timeout for one execution of the check, as a Go duration.
     #[serde(default)]
     pub timeout: Str,
-    /// Port on which a proxy exposes the checked path.
+    /// Port on which a proxy exposes the check's endpoint.
     #[serde(default)]
     pub exposed_port: u16,
     /// The peer that the check was imported from.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub peer_name: Str,
-    /// Definition for an external monitor to run. `{}` for checks run by agents.
+    /// Check definition for an external monitor. `{}` for checks run by agents.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub definition: Map<String, Value>,
     /// Partition of the check. Omitted from JSON if it is `default`.

@@ -12,25 +12,25 @@ const RESERVED_PREFIX: &str = "consul-";
 /// An invalid metadata map.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetaError {
-    /// More than 64 pairs.
+    /// The metadata has more than 64 pairs.
     #[error("Node metadata cannot contain more than {MAX_PAIRS} key/value pairs")]
     TooManyPairs,
     #[error("Couldn't load metadata pair ('', '{0}'): Key cannot be blank")]
     BlankKey(String),
-    /// A character outside `[A-Za-z0-9_-]`.
+    /// A key contains a character outside `[A-Za-z0-9_-]`.
     #[error("Couldn't load metadata pair ('{0}', '{1}'): Key contains invalid characters")]
     InvalidKeyCharacters(String, String),
-    /// A key of more than 128 bytes.
+    /// A key exceeds 128 bytes.
     #[error(
         "Couldn't load metadata pair ('{0}', '{1}'): Key is too long (limit: {MAX_KEY_LEN} characters)"
     )]
     KeyTooLong(String, String),
-    /// A key that begins with `consul-`.
+    /// A key starts with the reserved prefix `consul-`.
     #[error(
         "Couldn't load metadata pair ('{0}', '{1}'): Key prefix '{RESERVED_PREFIX}' is reserved for internal use"
     )]
     ReservedPrefix(String, String),
-    /// A value of more than 512 bytes.
+    /// A value exceeds 512 bytes.
     #[error(
         "Couldn't load metadata pair ('{0}', '{1}'): Value is too long (limit: {MAX_VALUE_LEN} characters)"
     )]

@@ -31,7 +31,7 @@ pub struct Node {
     /// Additional addresses, keyed by a tag such as `lan`, `lan_ipv4`, `wan` or `wan_ipv4`.
     #[serde(default)]
     pub tagged_addresses: Nullable<BTreeMap<Str, Str>>,
-    /// User metadata, limited by [`super::validate_meta`].
+    /// User-defined metadata, validated by [`super::validate_meta`].
     #[serde(default)]
     pub meta: Nullable<BTreeMap<Str, Str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]

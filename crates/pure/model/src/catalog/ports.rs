@@ -15,18 +15,18 @@ pub struct ServicePort {
     pub name: Str,
     /// TCP port, never 0.
     pub port: u16,
-    /// Marks the port that clients use if they do not specify a port name. Exactly one entry must
-    /// be the default.
+    /// `true` for the port that clients use when they do not specify a port name. Exactly one entry
+    /// must be the default.
     pub default: bool,
 }
 
 /// An invalid list of named ports.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PortsError {
-    /// An entry whose name is empty or blank.
+    /// An entry's name is empty or blank.
     #[error("Ports.Name cannot be empty")]
     EmptyName,
-    /// An entry without a port number.
+    /// An entry has no port number.
     #[error("Ports.Port must be non-zero")]
     ZeroPort,
     /// Two entries have the same name. The error holds the first 64 characters of the name.

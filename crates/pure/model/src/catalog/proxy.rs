@@ -63,7 +63,7 @@ pub struct ConnectProxy {
     pub expose: Expose,
 }
 
-/// Selects the mesh gateways that carry traffic to other clusters.
+/// Mesh gateway configuration, which selects the gateways that carry traffic to other clusters.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct MeshGatewayMode {
@@ -87,7 +87,7 @@ pub struct Expose {
     pub paths: Vec<ExposePath>,
 }
 
-/// One path of [`Expose`].
+/// An HTTP path that a proxy serves without mTLS. See [`Expose`].
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ExposePath {
@@ -99,7 +99,7 @@ pub struct ExposePath {
     /// Port on which the local service serves the path.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub local_path_port: u16,
-    /// `http` or `http2`.
+    /// Protocol of the exposed path: `http` or `http2`.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub protocol: Str,
 }
@@ -108,13 +108,13 @@ pub struct ExposePath {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Upstream {
-    /// `service` or `prepared_query`.
+    /// Type of the destination: `service` or `prepared_query`.
     #[serde(default)]
     pub destination_type: Str,
-    /// Defaults to the namespace of the calling service.
+    /// Namespace of the upstream service. Defaults to the namespace of the calling service.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub destination_namespace: Str,
-    /// Defaults to the partition of the calling service.
+    /// Partition of the upstream service. Defaults to the partition of the calling service.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub destination_partition: Str,
     /// The peer from which the upstream service is imported.
@@ -145,7 +145,7 @@ pub struct Upstream {
     /// Mesh gateway mode for this upstream.
     #[serde(default)]
     pub mesh_gateway: MeshGatewayMode,
-    /// Set if the upstream is defined only by config entries. Never stored.
+    /// `true` if the upstream is defined only by config entries. Never stored.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub centrally_configured: bool,
 }
@@ -154,15 +154,15 @@ pub struct Upstream {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Connect {
-    /// The instance is Connect-native and handles mTLS itself.
+    /// `true` if the instance is Connect-native and handles mTLS itself.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub native: bool,
-    /// Present only on instances imported from a peer.
+    /// Peering metadata. Present only on instances imported from a peer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_meta: Option<PeerMeta>,
 }
 
-/// Details that a peer supplies for dialing an imported instance. They include the SNI to send and
+/// Connection details that a peer supplies for an imported instance, including the SNI to send and
 /// the identities that the peer's gateway or instance may present.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

@@ -33,10 +33,10 @@ pub struct AccessLogs {
     /// Log file path, for the `file` sink.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub path: Str,
-    /// Format of a log line as a JSON object.
+    /// Format string for JSON access logs.
     #[serde(rename = "JSONFormat", skip_serializing_if = "str::is_empty")]
     pub json_format: Str,
-    /// Format of a log line as plain text.
+    /// Format string for plain-text access logs.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub text_format: Str,
 }

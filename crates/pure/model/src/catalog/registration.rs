@@ -13,7 +13,7 @@ pub struct Registration {
     /// The node to register. If `skip_node_update` is set and the node already exists, only the
     /// node's name is used.
     pub node: Node,
-    /// Leaves an existing node unchanged.
+    /// Skips updating the node if it already exists.
     #[serde(default)]
     pub skip_node_update: bool,
     #[serde(default)]
@@ -39,7 +39,7 @@ pub struct Deregistration {
     pub check_id: Str,
 }
 
-/// An invalid registration.
+/// A validation error in a catalog registration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistrationError {
     #[error("Must provide node")]
@@ -53,7 +53,7 @@ pub enum RegistrationError {
     /// The instance's locality has a zone but no region.
     #[error("1 error occurred:\n\t* {0}\n\n")]
     Locality(&'static str),
-    /// An instance without a name.
+    /// The instance has an ID but no service name.
     #[error("Must provide service name (Service.Service) when service ID is provided")]
     MissingServiceName,
     /// A check refers to a different node.

@@ -6,7 +6,7 @@ use crate::Str;
 /// A check ID that clients may not register at an agent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReservedCheckId {
-    /// `serfHealth`, on which sessions depend by default.
+    /// The ID is `serfHealth`, the liveness check that sessions depend on by default.
     #[error("check ID {0:?} is reserved for the node's liveness check; choose another ID")]
     Liveness(Str),
     /// `_node_maintenance`, or an ID that starts with `_service_maintenance`.

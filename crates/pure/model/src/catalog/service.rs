@@ -52,7 +52,7 @@ impl ServiceAddress {
     }
 }
 
-/// DNS SRV weights by health.
+/// Weights of an instance in DNS SRV records, by health status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Weights {
@@ -94,7 +94,7 @@ pub struct NodeService {
         deserialize_with = "shape::null_is_default"
     )]
     pub tagged_addresses: BTreeMap<Str, ServiceAddress>,
-    /// User metadata, limited by [`super::validate_meta`].
+    /// User-defined metadata, validated by [`super::validate_meta`].
     #[serde(default)]
     pub meta: Nullable<BTreeMap<Str, Str>>,
     /// TCP port, or 0 if there is none. If `ports` is non-empty, this field holds the default port
@@ -114,7 +114,7 @@ pub struct NodeService {
     /// DNS weights.
     #[serde(default)]
     pub weights: Weights,
-    /// Allows external writers to change the tags in the catalog.
+    /// Allows the tags to be changed directly in the catalog, without the agent reverting them.
     #[serde(default)]
     pub enable_tag_override: bool,
     /// Overrides the node's locality.

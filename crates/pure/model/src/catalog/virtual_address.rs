@@ -73,7 +73,7 @@ impl VirtualAddress {
     /// Number of virtual IPs available for allocation.
     pub const POOL_SIZE: u32 = u32::from_be_bytes([15, 255, 255, 254]) - 1;
 
-    /// Returns the allocated address.
+    /// Returns the automatically allocated virtual IP.
     pub const fn address(&self) -> Ipv4Addr {
         Ipv4Addr::from_bits(VIRTUAL_IP_BASE.saturating_add(self.number))
     }

@@ -14,7 +14,7 @@ use crate::{Nullable, Str, shape::is_zero};
 const CERTIFICATE_KINDS: [&str; 2] = ["inline-certificate", "file-system-certificate"];
 
 entry! {
-    /// An API gateway. The entry's name is the gateway's service name.
+    /// An `api-gateway` config entry. The entry's name is the gateway's service name.
     pub struct ApiGateway {
         listeners: Nullable<Vec<ApiGatewayListener>> as "Listeners",
         /// Reconciliation status, written by the servers.
@@ -30,7 +30,7 @@ settings! {
         /// Hostname to match. Empty matches any host.
         hostname: Str as "Hostname",
         port: i64 as "Port",
-        /// `http` or `tcp`.
+        /// Listener protocol: `http` or `tcp`.
         protocol: Str as "Protocol",
         tls: ApiGatewayTls as "TLS",
         /// Policy that takes precedence over route settings.
@@ -51,7 +51,7 @@ settings! {
         cipher_suites: Nullable<Vec<Str>> as "CipherSuites",
     }
 
-    /// Requirements on requests to a listener.
+    /// Authentication policy for requests to a listener.
     pub struct ApiGatewayPolicy {
         /// JWT authentication requirements.
         jwt: Option<GatewayJwt> as "JWT" unless "is_zero",

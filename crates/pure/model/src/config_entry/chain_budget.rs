@@ -1,21 +1,23 @@
-//! Limits how much discovery chain compilation the validation of one write may perform, because
-//! other writes are blocked during validation. The limits determine which writes are rejected, so
-//! changing them requires a new apply version of the state machine.
+//! A budget for the discovery chain compilation needed to validate one write. It exists because
+//! validation blocks other writes.
+//!
+//! The limits determine which writes are rejected, so changing them requires a new apply version of
+//! the state machine.
 
 use std::cell::Cell;
 
 use super::validation::{InvalidEntry, reject};
 
-/// Size up to which a chain does not count against the budget, so that any number of ordinary
-/// chains may reference a service. A chain's size is its number of services, failover targets,
+/// Maximum size of a chain that is exempt from the budget, so that any number of ordinary chains
+/// may reference a service. A chain's size is its total number of services, failover targets,
 /// redirects and nested splits.
 const FREE_CHAIN_SIZE: usize = 200;
 
-/// Budget for one write. Each compiled chain consumes the part of its size that exceeds
-/// `FREE_CHAIN_SIZE`. The budget is large enough to compile a chain of maximum size several times.
+/// Budget for one write. Each compiled chain is charged for its size in excess of
+/// `FREE_CHAIN_SIZE`. The budget suffices to compile a maximum-size chain several times.
 const MAX_EXCESS_SIZE: usize = 60_000;
 
-/// Tracks the cost of the large chains compiled so far.
+/// A work budget that tracks the cost of the large chains compiled so far.
 #[derive(Debug, Default)]
 pub struct ChainBudget(Cell<usize>);
 

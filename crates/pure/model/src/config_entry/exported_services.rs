@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{Str, shape, tenancy::DEFAULT};
 
-/// The exports of one partition. The entry is named after its partition, so a partition has at most
-/// one such entry.
+/// An `exported-services` config entry, which lists the exports of one partition. It is named after
+/// the partition, so each partition has at most one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ExportedServices {

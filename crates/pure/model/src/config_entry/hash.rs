@@ -1,4 +1,5 @@
-//! Serialization of config entries. The JSON form includes a content hash before the indexes.
+//! Serialization and content hashing of config entries. In JSON, the hash precedes the Raft
+//! indexes.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error};
 use serde_json::{Value, value};

@@ -48,9 +48,9 @@ settings! {
         weight: i64 as "Weight",
         filters: HttpFilters as "Filters",
         response_filters: HttpResponseFilters as "ResponseFilters",
-        /// Defaults to the route's namespace.
+        /// Namespace of the service. Defaults to the route's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// Defaults to the route's partition.
+        /// Partition of the service. Defaults to the route's partition.
         partition: Str as "Partition" unless "is_zero",
     }
 }

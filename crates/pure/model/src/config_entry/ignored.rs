@@ -1,5 +1,5 @@
-//! Settings of config entries and proxy registrations that are stored, but that neither the server
-//! nor the built-in proxy applies.
+//! Detection of config entry and proxy registration settings that are stored but ignored by both
+//! the server and the built-in proxy.
 
 use serde_json::Value;
 

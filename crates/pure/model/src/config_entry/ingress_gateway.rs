@@ -19,7 +19,7 @@ use crate::{Nullable, Str, shape::is_zero};
 const WILDCARD: &str = "*";
 
 entry! {
-    /// An ingress gateway. The entry's name is the gateway's service name.
+    /// An `ingress-gateway` config entry. The entry's name is the gateway's service name.
     pub struct IngressGateway {
         /// Default TLS settings for all listeners.
         tls: GatewayTls as "TLS",
@@ -43,7 +43,7 @@ settings! {
     /// A listener of an ingress gateway.
     pub struct IngressListener {
         port: i64 as "Port",
-        /// `tcp`, `http`, `http2` or `grpc`.
+        /// Listener protocol: `tcp`, `http`, `http2` or `grpc`.
         protocol: Str as "Protocol",
         /// Overrides the gateway's TLS settings.
         tls: Option<GatewayTls> as "TLS" unless "is_zero",
@@ -70,9 +70,9 @@ settings! {
         /// Outlier detection settings.
         passive_health_check: Option<PassiveHealthCheck> as "PassiveHealthCheck" unless "is_zero",
         meta: BTreeMap<Str, Str> as "Meta" unless "is_zero",
-        /// Defaults to the gateway's namespace.
+        /// Namespace of the service. Defaults to the gateway's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// Defaults to the gateway's partition.
+        /// Partition of the service. Defaults to the gateway's partition.
         partition: Str as "Partition" unless "is_zero",
     }
 }

@@ -23,8 +23,8 @@ entry! {
     }
 }
 
-/// A private key. As in Consul, it is returned to anyone who may read the entry, but `Debug`
-/// redacts it to keep it out of logs.
+/// A private key. As in Consul, the API returns it to any token that can read the entry, but
+/// `Debug` output redacts it.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PrivateKey(Str);

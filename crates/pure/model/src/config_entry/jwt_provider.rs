@@ -19,7 +19,7 @@ use crate::{Str, shape::is_zero};
 const DEFAULT_CLOCK_SKEW_SECS: i64 = 30;
 
 entry! {
-    /// A `jwt-provider` entry.
+    /// A `jwt-provider` config entry, which describes a JWT issuer and how to verify its tokens.
     pub struct JwtIssuer {
         /// Keys that verify token signatures.
         key_set: Option<JsonWebKeySet> as "JSONWebKeySet" unless "is_zero",
@@ -30,7 +30,7 @@ entry! {
         /// Request locations to search for a token. Defaults to the `Authorization` header and the
         /// `access_token` parameter.
         locations: Vec<JwtLocation> as "Locations" unless "is_zero",
-        /// Forwards the verified token to the service.
+        /// Settings for forwarding the verified token to the service.
         forwarding: Option<JwtForwarding> as "Forwarding" unless "is_zero",
         /// Tolerated clock skew, in seconds.
         clock_skew_seconds: i64 as "ClockSkewSeconds" unless "is_zero",
@@ -68,7 +68,7 @@ settings! {
         pad_forward_payload_header: bool as "PadForwardPayloadHeader",
     }
 
-    /// Cache of verified tokens.
+    /// Settings for the cache of verified tokens.
     pub struct JwtCache {
         /// Maximum number of cached tokens. Zero disables the cache.
         size: i64 as "Size" unless "is_zero",

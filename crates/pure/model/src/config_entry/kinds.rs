@@ -32,7 +32,7 @@ macro_rules! is_shared {
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:literal: $entry:ident of a $home:ident, guarded as $resource:ident,)*) => {
-        /// The kinds that this build stores.
+        /// Names of all supported config entry kinds.
         pub const KINDS: [&str; [$($kind),*].len()] = [$($kind),*];
 
         /// A config entry of any kind. In JSON, `Kind` comes first and `Hash`
@@ -115,8 +115,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// Reads the fields of an entry of `kind`. Returns `None` if the kind is not in the
-            /// table.
+            /// Decodes an entry of the given `kind`. Returns `None` if the kind is not supported.
             pub(super) fn read(
                 kind: &str,
                 fields: &mut Fields<'_, '_>,

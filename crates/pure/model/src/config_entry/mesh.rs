@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{Str, shape};
 
-/// Mesh-wide settings of a partition.
+/// The `mesh` config entry, which holds the mesh-wide settings of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Mesh {

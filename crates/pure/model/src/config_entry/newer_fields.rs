@@ -47,8 +47,8 @@ const NEWER_FIELDS: &[(&str, &[&str], &[&str])] = &[
 const OUTLIER_DETECTION_FIELDS: &[&str] =
     &["Consecutive5xx", "ConsecutiveGatewayFailure", "EnforcingConsecutiveGatewayFailure"];
 
-/// Unsupported fields whose zero value means "not set". All other unsupported fields are pointers
-/// in Go, so for them even `0` or `{"Enabled": false}` counts as set.
+/// Unsupported fields whose zero value means "not set". The others are pointers in Go, so even `0`
+/// or `{"Enabled": false}` counts as set.
 const UNSET_WHEN_ZERO: [&str; 3] = ["TLS", "ExtProc", "Invert"];
 
 /// Strips the unsupported fields from `entry`, reporting a problem for each one that is set.

@@ -18,7 +18,8 @@ pub fn required_to_read(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
     match kind {
         // Every proxy needs these entries.
         ProxyDefaults::KIND | Mesh::KIND | SAMENESS_GROUP => Required::Nothing,
-        // Reading requires `service:read` on the gateway, while writing is guarded by `mesh`.
+        // Reading requires `service:read` on the gateway, whereas writing is governed by the `mesh`
+        // permission.
         ApiGateway::KIND | BOUND_GATEWAY | IngressGateway::KIND | TerminatingGateway::KIND => {
             Permission::named(Resource::Service, Access::Read, tenancy, name)
         }

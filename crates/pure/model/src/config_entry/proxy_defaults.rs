@@ -27,7 +27,8 @@ const SOCKET_DIR_KEY: &str = "envoy_hcp_metrics_bind_socket_dir";
 /// portable 104-byte limit on socket paths.
 const MAX_SOCKET_DIR_LEN: usize = 70;
 
-/// Defaults for all proxies of a partition, unless overridden per service.
+/// The `proxy-defaults` config entry, which sets defaults for all proxies in a partition. They can
+/// be overridden per service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxyDefaults {

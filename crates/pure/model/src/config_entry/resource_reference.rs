@@ -8,11 +8,11 @@ settings! {
     pub struct ResourceReference {
         kind: Str as "Kind",
         name: Str as "Name",
-        /// A section such as a gateway listener. Empty refers to the whole entry.
+        /// Section of the entry, such as a gateway listener. Empty refers to the whole entry.
         section_name: Str as "SectionName",
-        /// Defaults to the partition of the referring entry.
+        /// Partition of the referenced entry. Defaults to the partition of the referring entry.
         partition: Str as "Partition" unless "is_zero",
-        /// Defaults to the namespace of the referring entry.
+        /// Namespace of the referenced entry. Defaults to the namespace of the referring entry.
         namespace: Str as "Namespace" unless "is_zero",
     }
 }

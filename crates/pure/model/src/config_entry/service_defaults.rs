@@ -31,7 +31,8 @@ pub fn is_http_like(protocol: &str) -> bool {
     matches!(protocol, "http" | "http2" | "grpc")
 }
 
-/// Defaults for a service's instances and their inbound and outbound traffic.
+/// A `service-defaults` config entry, which sets defaults for a service's instances and their
+/// inbound and outbound traffic.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceDefaults {
@@ -40,7 +41,7 @@ pub struct ServiceDefaults {
     pub protocol: Str,
     #[serde(flatten)]
     pub proxy: ProxySettings,
-    /// SNI to use when connecting to the service outside the mesh.
+    /// SNI to use when connecting to a service outside the mesh.
     #[serde(rename = "ExternalSNI", skip_serializing_if = "str::is_empty")]
     pub external_sni: Str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -57,7 +58,7 @@ pub struct ServiceDefaults {
     /// Timeout for HTTP requests to the local service, in milliseconds. Zero selects the default.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub local_request_timeout_ms: i64,
-    /// Balancing of connections across proxy threads: `""` or `exact_balance`.
+    /// Strategy for balancing inbound connections across proxy threads: `""` or `exact_balance`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub balance_inbound_connections: Str,
     /// Rate limits. As in Consul Community Edition, validation rejects an entry that sets this

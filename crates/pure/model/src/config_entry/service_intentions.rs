@@ -24,7 +24,7 @@ use super::{
 };
 use crate::Str;
 
-/// The intentions of one destination.
+/// A `service-intentions` config entry, which holds the intentions of one destination service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceIntentions {

@@ -29,7 +29,8 @@ use super::{
 };
 use crate::{Str, shape, stored_times::duration_text};
 
-/// Subsets, redirects, failover and load balancing of one service.
+/// A `service-resolver` config entry, which defines a service's subsets, redirects, failover and
+/// load balancing.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceResolver {
@@ -117,7 +118,7 @@ impl ServiceResolver {
         self.load_balancer.as_ref().map_or(Ok(()), LoadBalancer::validate)
     }
 
-    /// Returns `true` if the resolver has no settings and is therefore equivalent to no resolver.
+    /// Returns `true` if the resolver has no settings, which is equivalent to having no resolver.
     pub(crate) fn is_default(&self) -> bool {
         let Self { name, meta, tenancy, create_index, modify_index, .. } = self.clone();
         *self == Self { name, meta, tenancy, create_index, modify_index, ..Self::default() }
@@ -127,9 +128,8 @@ impl ServiceResolver {
         self.subsets.contains_key(name)
     }
 
-    /// Returns `true` if `subset` names a subset of this resolver's service that the resolver does
-    /// not define. An empty `service` means this resolver's service. Always returns `false` for
-    /// other services.
+    /// Returns `true` if `service` is this resolver's service and `subset` is non-empty and
+    /// undefined. An empty `service` means this resolver's service.
     fn lacks_subset(&self, service: &str, subset: &str) -> bool {
         let is_this_service = service.is_empty() || service == &*self.name;
         !subset.is_empty() && is_this_service && !self.has_subset(subset)

@@ -30,7 +30,7 @@ const RETRY_CONDITIONS: [&str; 12] = [
 ];
 
 entry! {
-    /// The L7 routes of one service.
+    /// A `service-router` config entry, which defines the L7 routes of a service.
     pub struct ServiceRouter {
         /// Routes, in evaluation order. The first matching route wins, and unmatched requests go to
         /// the router's own service.
@@ -96,15 +96,15 @@ settings! {
         /// Total time allowed for a request, including retries. Zero selects the default.
         #[serde(with = "duration_text")]
         request_timeout: GoDuration as "RequestTimeout" unless "is_zero",
-        /// Maximum time without activity. Zero selects the default.
+        /// Idle timeout for requests. Zero selects the default.
         #[serde(with = "duration_text")]
         idle_timeout: GoDuration as "IdleTimeout" unless "is_zero",
-        /// Defaults to the router's service.
+        /// Destination service. Defaults to the router's service.
         service: Str as "Service" unless "is_zero",
         service_subset: Str as "ServiceSubset" unless "is_zero",
-        /// Defaults to the router's namespace.
+        /// Namespace of the destination service. Defaults to the router's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// Defaults to the router's partition.
+        /// Partition of the destination service. Defaults to the router's partition.
         partition: Str as "Partition" unless "is_zero",
         /// Replacement for the matched part of the path.
         prefix_rewrite: Str as "PrefixRewrite" unless "is_zero",

@@ -17,7 +17,7 @@ use crate::{
 };
 
 entry! {
-    /// The traffic splits of one service.
+    /// A `service-splitter` config entry, which splits a service's traffic by weight.
     pub struct ServiceSplitter {
         /// Weighted destinations. Their weights must sum to 100.
         #[serde(with = "null_when_empty_list")]
@@ -26,16 +26,16 @@ entry! {
 }
 
 settings! {
-    /// A weighted destination.
+    /// A destination and its share of the traffic.
     pub struct ServiceSplit {
         /// Share of the traffic, in percent.
         weight: Weight as "Weight",
-        /// Defaults to the splitter's service.
+        /// Destination service. Defaults to the splitter's service.
         service: Str as "Service" unless "is_zero",
         service_subset: Str as "ServiceSubset" unless "is_zero",
-        /// Defaults to the splitter's namespace.
+        /// Namespace of the destination service. Defaults to the splitter's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// Defaults to the splitter's partition.
+        /// Partition of the destination service. Defaults to the splitter's partition.
         partition: Str as "Partition" unless "is_zero",
         request_headers: Option<HeaderModifiers> as "RequestHeaders" unless "is_zero",
         response_headers: Option<HeaderModifiers> as "ResponseHeaders" unless "is_zero",

@@ -67,7 +67,7 @@ impl Part for PassiveHealthCheck {
     }
 }
 
-/// Declares nested objects of config entries.
+/// Declares structs for the nested objects of config entries.
 macro_rules! settings {
     ($(
         $(#[$about:meta])*

@@ -22,13 +22,13 @@ pub struct Condition {
     /// Condition type: `Accepted`, `Bound`, `Conflicted` or `ResolvedRefs`.
     #[serde(rename = "Type")]
     pub kind: Str,
-    /// `True` if the condition holds, otherwise `False`.
+    /// Status of the condition: `True` or `False`.
     pub status: Str,
     /// Machine-readable reason.
     pub reason: Str,
     /// Human-readable explanation.
     pub message: Str,
-    /// The listener or parent gateway that the condition concerns. An empty name means the entry
+    /// The listener or parent gateway that the condition applies to. An empty name means the entry
     /// itself.
     pub resource: ResourceReference,
     /// Time at which the condition last changed.

@@ -24,9 +24,9 @@ settings! {
     /// The backend service of a TCP route.
     pub struct TcpService {
         name: Str as "Name",
-        /// Defaults to the route's namespace.
+        /// Namespace of the service. Defaults to the route's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// Defaults to the route's partition.
+        /// Partition of the service. Defaults to the route's partition.
         partition: Str as "Partition" unless "is_zero",
     }
 }

@@ -10,9 +10,9 @@ use super::{
 use crate::{Nullable, Str, shape::is_zero};
 
 entry! {
-    /// A terminating gateway. The entry's name is the gateway's service name.
+    /// A `terminating-gateway` config entry. The entry's name is the gateway's service name.
     pub struct TerminatingGateway {
-        /// Linked services, without duplicates.
+        /// External services linked to the gateway. Duplicates are not allowed.
         services: Nullable<Vec<LinkedService>> as "Services",
     }
 }
@@ -32,9 +32,9 @@ settings! {
         sni: Str as "SNI" unless "is_zero",
         /// Keeps the original `Host` header of requests.
         disable_auto_host_rewrite: bool as "DisableAutoHostRewrite" unless "is_zero",
-        /// Defaults to the gateway's namespace.
+        /// Namespace of the service. Defaults to the gateway's namespace.
         namespace: Str as "Namespace" unless "is_zero",
-        /// Defaults to the gateway's partition.
+        /// Partition of the service. Defaults to the gateway's partition.
         partition: Str as "Partition" unless "is_zero",
     }
 }

@@ -5,7 +5,7 @@ use thiserror::Error;
 /// A known kind that cannot be written. Displays as Consul's error message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum UnwritableKind {
-    /// Written only by servers, for API gateways.
+    /// An API gateway's bindings, which only servers may write.
     #[error("Permission denied: only writeable by controller")]
     BoundApiGateway,
     /// Per-IP request rate limits. Enterprise only.

@@ -16,8 +16,8 @@ pub(super) const MAX_META_VALUE_LEN: usize = 512;
 #[error("{0}")]
 pub struct InvalidEntry(pub String);
 
-/// Returns `Err` with the given message. The message may quote user input, so control characters
-/// are escaped. Newlines and tabs are kept, because error lists use them for formatting.
+/// Returns a validation error with the given message. Control characters are escaped because the
+/// message may quote user input, except for the newlines and tabs that format error lists.
 pub(crate) fn reject<T>(reason: impl Into<String>) -> Result<T, InvalidEntry> {
     let mut reason = reason.into();
     let needs_escape = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
@@ -29,7 +29,7 @@ pub(crate) fn reject<T>(reason: impl Into<String>) -> Result<T, InvalidEntry> {
     Err(InvalidEntry(reason))
 }
 
-/// Returns `Err` listing all `reasons`, or `Ok` if there are none.
+/// Returns an error listing all `reasons`, or `Ok` if there are none.
 pub(crate) fn reject_all(reasons: &[String]) -> Result<(), InvalidEntry> {
     if reasons.is_empty() { Ok(()) } else { reject(format_errors(reasons)) }
 }

@@ -12,8 +12,8 @@ use syntax::{
 
 use crate::{Secret, Str, stored_times::duration_text};
 
-/// Placeholder returned instead of an operator-supplied private key. Writing it back keeps the
-/// stored key.
+/// Placeholder returned instead of an operator-supplied private key. Submitting it in an update
+/// keeps the stored key.
 pub const KEY_PLACEHOLDER: &str = "(kept)";
 
 /// Config key whose value the API returns as the provider's `State`, as in Consul. The built-in CA
@@ -59,9 +59,9 @@ pub struct CaSettings {
     /// `RootCertTTL`: lifetime of a generated root.
     #[serde(with = "duration_text")]
     pub root_cert_ttl: GoDuration,
-    /// `PrivateKeyType` and `PrivateKeyBits` of a generated key.
+    /// Algorithm and size of a generated key, from `PrivateKeyType` and `PrivateKeyBits`.
     pub key_kind: CaKeyKind,
-    /// `PrivateKey`: an operator-supplied PEM key, or [`KEY_PLACEHOLDER`].
+    /// The `PrivateKey` setting: an operator-supplied PEM key, or [`KEY_PLACEHOLDER`].
     pub private_key: Option<Secret<String>>,
     /// `RootCert`: the PEM certificate for the operator-supplied key.
     pub root_cert: Option<String>,
@@ -73,15 +73,15 @@ pub struct CaSettings {
 /// Rate or concurrency limit for signing leaf certificates.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum SigningLimit {
-    /// Unlimited.
+    /// No limit on signing.
     None,
-    /// Maximum rate, in evenly spaced signatures per second.
+    /// Maximum number of signatures per second. Signatures are evenly spaced.
     PerSecond(f64),
     /// Maximum number of concurrent signing operations.
     Concurrent(u32),
 }
 
-/// Invalid CA settings.
+/// A validation error in the CA settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CaSettingsError {
     /// An unknown key or a type mismatch.
@@ -165,8 +165,8 @@ impl CaSettings {
             // These keys appear in older configurations. They have no effect on the CA, in Consul
             // or in Proconsul.
             fields.ignore(&["RotationPeriod", "SkipValidate", PROVIDER_STATE_KEY]);
-            // These two settings are read only to validate their types. `signing_limit` later takes
-            // their values from `config`.
+            // These two settings are read only for type checking. `signing_limit` reads their
+            // values from `config` later.
             let _: (f64, u32) =
                 (fields.number(MAX_PER_SECOND_KEY), fields.number(MAX_CONCURRENT_KEY));
             let Self { leaf_cert_ttl, intermediate_cert_ttl, root_cert_ttl, key_kind, .. } =

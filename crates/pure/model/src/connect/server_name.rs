@@ -13,9 +13,8 @@ pub fn service_sni(id: &ServiceId) -> String {
     }
 }
 
-/// Returns the SNI with which a peer reaches an exported service. `peer` is the name that the
-/// exporting cluster uses for the importing cluster. The importing cluster does not compute this
-/// SNI but receives it with each imported instance.
+/// Returns the SNI that a peer uses to reach an exported service. `peer` is the exporting cluster's
+/// name for the importing cluster, which receives this SNI with each imported instance.
 pub fn peered_sni(name: &str, tenancy: &Tenancy, peer: &str, trust_domain: &str) -> String {
     let Tenancy { partition, namespace } = tenancy;
     format!("{name}.{namespace}.{partition}.{peer}.external.{trust_domain}")

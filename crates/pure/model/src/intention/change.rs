@@ -1,4 +1,4 @@
-//! Applies a change of a single intention to its `service-intentions` entry.
+//! Changes to a single intention, applied to its `service-intentions` entry.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub enum IntentionChange {
     Update {
         /// Partition in which to look up the UUID.
         partition: Str,
-        /// Must match the stored destination.
+        /// Destination of the intention. Must match the stored destination.
         destination: Service,
         /// The new source and its action. The timestamps in the source are ignored.
         source: Source,
@@ -33,7 +33,7 @@ pub enum IntentionChange {
         destination: Service,
         /// The source and its action.
         source: Source,
-        /// Metadata of the config entry, as sent back by the client. It must be empty or equal the
+        /// Metadata of the config entry, as echoed by the client. It must be empty or equal the
         /// stored metadata.
         meta: BTreeMap<Str, Str>,
     },
@@ -62,7 +62,7 @@ pub enum IntentionError {
     /// An update refers to a UUID that no intention has.
     #[error("Cannot modify non-existent intention: '{0}'")]
     UpdateNotFound(Str),
-    /// A delete refers to a UUID that no intention has.
+    /// No intention has the UUID to delete.
     #[error("Cannot delete non-existent intention: {0:?}")]
     DeleteNotFound(Str),
     /// The destination of an intention is immutable.

@@ -1,20 +1,21 @@
-//! An index, by destination, of the intentions that allow traffic from a peer's services. The index
-//! avoids scanning all intentions once for each of thousands of exported services.
+//! An index of the intentions that allow traffic from a peer's services, keyed by destination. It
+//! avoids a full scan of the intentions for each exported service.
 
 use std::collections::BTreeMap;
 
 use super::{Intention, Service, WILDCARD, iter_intentions, sort_intentions};
 use crate::ConfigEntry;
 
-/// The intentions of one peer that allow all traffic or have L7 permissions.
+/// An index of the intentions from one peer that allow all traffic or have L7 permissions.
 #[derive(Debug)]
 pub struct PeerIntentions<'e> {
-    /// Keyed by lowercased destination name, which may be `*`.
+    /// Intentions keyed by lowercased destination name, which may be `*`.
     by_destination: BTreeMap<String, Vec<Intention<'e>>>,
 }
 
 impl<'e> PeerIntentions<'e> {
-    /// Indexes the intentions in `entries` whose source is `peer`.
+    /// Indexes the intentions in `entries` that have a source in `peer` and either allow all
+    /// traffic or have L7 permissions.
     pub fn new(entries: impl IntoIterator<Item = &'e ConfigEntry>, peer: &str) -> Self {
         let is_allowing = |intention: &Intention<'e>| {
             *intention.source.peer == *peer

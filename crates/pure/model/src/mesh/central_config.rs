@@ -89,7 +89,8 @@ impl Defaults<'_> {
         config
     }
 
-    /// Returns the extensions of `proxy-defaults`, followed by those of `service-defaults`.
+    /// Returns the Envoy extensions of `proxy-defaults`, followed by those of `service-defaults`,
+    /// without their version constraints.
     fn extensions(&self) -> Vec<EnvoyExtension> {
         let global = self.global.into_iter().flat_map(|global| &global.envoy_extensions);
         let service_extensions = self

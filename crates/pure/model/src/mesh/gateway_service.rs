@@ -44,7 +44,7 @@ pub struct GatewayService {
     /// SNI to send to the external service.
     #[serde(rename = "SNI", skip_serializing_if = "str::is_empty")]
     pub sni: Str,
-    /// Set if the row was expanded from a wildcard.
+    /// `true` if the row was expanded from a wildcard.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub from_wildcard: bool,
     /// Kind of the linked service. The value is `service` if the service is in the catalog, or

@@ -89,7 +89,7 @@ pub struct Step {
     pub location: String,
     /// The command or configuration line.
     pub command: String,
-    /// Optional explanation of what the command does.
+    /// Optional explanation of the command.
     pub remark: String,
 }
 

@@ -19,7 +19,7 @@ pub enum Finding {
     Unreachable { address: Str, reason: String },
     /// The hostname does not resolve, or the address is invalid.
     NoSuchHost { address: Str, reason: String },
-    /// The peer's certificate is not yet valid by the local clock.
+    /// The peer's certificate is not yet valid according to the local clock.
     #[serde(rename = "ClocksDiffer")]
     ClockSkew {
         address: Str,
@@ -28,7 +28,7 @@ pub enum Finding {
         #[serde(rename = "Here")]
         local_time: Timestamp,
     },
-    /// The peer's certificate has expired by the local clock.
+    /// The peer's certificate has expired according to the local clock.
     #[serde(rename = "CertificateEnded")]
     CertificateExpired {
         address: Str,
@@ -46,7 +46,7 @@ pub enum Finding {
     /// The server does not implement the peering protocol.
     #[serde(rename = "NoPeerThere")]
     PeeringUnsupported { address: Str, reason: String },
-    /// The peer no longer has this peering.
+    /// The peer no longer has a record of this peering.
     #[serde(rename = "Forgotten")]
     UnknownToPeer { address: Str },
     /// Another cluster has taken over this peering by using a newer peering token.
@@ -54,13 +54,13 @@ pub enum Finding {
     /// The peer rejected the stream for a reason that no other variant covers.
     #[serde(rename = "Refused")]
     StreamRejected { address: Str, reason: String },
-    /// The stream failed to start or broke immediately.
+    /// The stream failed to start or disconnected immediately.
     #[serde(rename = "Lost")]
     StreamLost { address: Str, reason: String },
-    /// The dialer was connected before but is now disconnected.
+    /// The dialer was previously connected but has disconnected.
     #[serde(rename = "Away")]
     DialerDisconnected,
-    /// The stream is up but no messages arrive.
+    /// The stream is connected, but no messages are being received.
     #[serde(rename = "Silent")]
     StreamSilent,
     /// The locally generated token has not been used.
@@ -132,7 +132,7 @@ pub struct UnhealthyService {
     pub instances: Vec<UnhealthyInstance>,
 }
 
-/// A critical instance.
+/// A service instance whose health is critical.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct UnhealthyInstance {
@@ -147,6 +147,6 @@ pub struct UnhealthyInstance {
 #[serde(rename_all = "PascalCase")]
 pub struct FailingCheck {
     pub name: Str,
-    /// First line of the last output, or empty.
+    /// First line of the most recent check output. Empty if there is none.
     pub output: String,
 }

@@ -13,19 +13,18 @@ use crate::Timestamp;
 pub struct LiveStatus {
     /// Freshness of the imported rows. `None` until the first message arrives.
     pub freshness: Option<Freshness>,
-    /// The previous freshness proof. It applies to rows that were read before the latest proof
-    /// arrived.
+    /// The previous freshness proof, which applies to rows read before the latest proof arrived.
     #[serde(rename = "proved_before")]
     pub previous_proof: Option<Freshness>,
-    /// Highest verification request number that the latest freshness proof on this stream covers.
-    /// `None` if the peer sends no freshness proofs.
+    /// Sequence number of the last verification request covered by a freshness proof on this
+    /// stream. `None` if the peer does not send freshness proofs.
     #[serde(rename = "answered")]
     pub last_verified_request: Option<u64>,
     /// `true` if the stream is up, the peer has acknowledged all exports, and every service that
     /// the peer exports has been imported.
     pub synced: bool,
-    /// Last error of the peering. It describes either the last stream failure or the last resource
-    /// rejected by either side. A stream failure is cleared when the peer responds again.
+    /// The most recent error: a stream failure, or a resource rejected by either side. A stream
+    /// failure is cleared once the peer responds again.
     pub trouble: Option<String>,
     /// Start of the current outage, as observed by this server.
     #[serde(default)]
@@ -39,8 +38,8 @@ pub struct LiveStatus {
 /// Freshness of imported rows. Times are from the leader's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Freshness {
-    /// A message arrived from the peer, but no freshness proof did. A message does not confirm that
-    /// any row is current. Consul peers never provide more than this.
+    /// The peer has sent a message but no freshness proof, so the rows are not known to be current.
+    /// Consul peers never send proofs.
     #[serde(rename = "Heard")]
     Unverified {
         /// Time of the last message.
@@ -51,7 +50,7 @@ pub enum Freshness {
     Verified {
         /// Time of the last freshness proof.
         at: Timestamp,
-        /// Index of the peer's state store at which the imported rows were confirmed to match.
+        /// The peer's state store index at which the imported rows were confirmed to be current.
         index: u64,
     },
 }

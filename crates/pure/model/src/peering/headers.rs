@@ -3,25 +3,26 @@
 /// State of the peering, such as `ACTIVE` or `FAILING`.
 pub const STATE: &str = "x-consul-peer-state";
 
-/// Header that defines the meaning of [`AGE`]. With the value `verified`, the age is the time since
-/// the peer last confirmed that the imported data is current. With `heard`, the age is only the
-/// time since the peer's last message.
+/// Header that specifies how to interpret [`AGE`]. `verified` means the time since the peer last
+/// confirmed that the imported data is current. `heard` means only the time since the peer's last
+/// message.
 pub const FRESHNESS: &str = "x-consul-peer-freshness";
 
-/// Age of the data, in milliseconds.
+/// Header that carries the age of the imported data, in milliseconds.
 pub const AGE: &str = "x-consul-peer-age-ms";
 
-/// Index of the peer's state store that the latest freshness proof covers.
+/// Header that carries the peer's state store index as of the latest freshness proof.
 pub const INDEX: &str = "x-consul-peer-index";
 
-/// Last error of the peering, either a stream failure or a rejected resource.
+/// Header that carries the peering's last error, either a stream failure or a rejected resource.
 pub const TROUBLE: &str = "x-consul-peer-trouble";
 
 /// Sequence number of the verification request that the `?verify` parameter triggered.
 pub const VERIFY_REQUESTED: &str = "x-consul-peer-asked";
 
-/// Highest verification request number that the peer has responded to.
+/// Header that carries the sequence number of the last verification request completed by the peer.
 pub const VERIFY_COMPLETED: &str = "x-consul-peer-answered";
 
-/// `true` if each side has received everything the other exports, otherwise `false`.
+/// Header that is `true` if each side has received all of the other's exports, and `false`
+/// otherwise.
 pub const SYNCED: &str = "x-consul-peer-synced";

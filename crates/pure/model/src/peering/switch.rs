@@ -3,11 +3,11 @@
 /// Value of `peering.enabled`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeeringEnabled {
-    /// The setting is absent. Peering is disabled, unless the state store already has peerings. In
-    /// that case peering is enabled with a warning.
+    /// The setting is absent. Peering is enabled, with a warning, only if the state store already
+    /// has peerings.
     Unset,
-    /// `peering { enabled = true }`, or dev mode.
+    /// Peering is enabled by `peering { enabled = true }` or by dev mode.
     On,
-    /// `peering { enabled = false }`: disabled regardless of existing peerings.
+    /// Peering is disabled by `peering { enabled = false }`, even if peerings exist.
     Off,
 }

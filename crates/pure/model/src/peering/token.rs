@@ -18,9 +18,9 @@ pub struct PeeringToken {
     pub server_addresses: Vec<String>,
     /// TLS server name.
     pub server_name: String,
-    /// The acceptor's UUID of the peering.
+    /// ID of the peering in the acceptor's cluster.
     pub peer_id: String,
-    /// Single-use secret for the secret exchange.
+    /// Single-use establishment secret, which the dialer exchanges for a stream secret.
     pub establishment_secret: Secret<String>,
     /// The acceptor's partition and datacenter. Absent in tokens from Consul 1.13.
     pub remote: Option<TokenRemoteInfo>,
@@ -40,7 +40,7 @@ pub struct TokenRemoteInfo {
 /// An invalid peering token. Messages never include the secret or the encoded token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// The input starts like a token but is corrupted.
+    /// The input has the prefix of a peering token but is not valid base64.
     #[error(
         "failed to decode token: illegal base64 data at input byte {0}: the token is truncated or corrupted; copy the whole token again"
     )]
@@ -50,7 +50,7 @@ pub enum TokenError {
         "failed to decode token: illegal base64 data at input byte {0}: unexpected end of input; copy the whole token again"
     )]
     Truncated(usize),
-    /// The input includes quotes from a shell command or web page.
+    /// The input is enclosed in quotes, typically copied from a shell command or web page.
     #[error(
         "failed to decode token: illegal base64 data at input byte {0}: the token is in quotes; remove them"
     )]
@@ -60,7 +60,7 @@ pub enum TokenError {
         "failed to decode token: illegal base64 data at input byte {0}: this looks like a file name; to read the token from the file, prefix the name with @"
     )]
     FileName(usize),
-    /// The input is unrelated text, such as a placeholder from a guide.
+    /// The input is not a token at all, for example a placeholder copied from documentation.
     #[error(
         "failed to decode token: illegal base64 data at input byte {0}: this is not a peering token; generate one with `consul peering generate-token` in the other cluster"
     )]

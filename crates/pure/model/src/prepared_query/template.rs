@@ -13,8 +13,8 @@ const NAME_PREFIX_MATCH: &str = "name_prefix_match";
 /// needed because each expression can expand to the whole requested name, which is untrusted input.
 const MAX_RENDERED_BYTES: usize = 64 * 1024;
 
-/// Maximum length of the name that a template is executed for, in bytes. The limit bounds the cost
-/// of matching the template's pattern against this untrusted input.
+/// Maximum length of a name matched against a template, in bytes. Bounds the cost of running the
+/// template's regular expression on untrusted input.
 const MAX_NAME_BYTES: usize = 1024;
 
 /// An error rendering a template. Where Consul has the same error, the message starts with Consul's

@@ -4,7 +4,7 @@ use model::{Str, peering::Finding};
 
 /// Prefix of the error for a peering that is unknown to the acceptor.
 const UNKNOWN_PEER_ERROR: &str = "initial subscription for unknown PeerID";
-/// Error for a wrong or superseded stream secret.
+/// Error returned for an invalid or superseded stream secret.
 const INVALID_SECRET_ERROR: &str = "invalid peering stream secret";
 /// Error returned when the acceptor has no secret for the peering.
 const NO_SECRET_ERROR: &str = "peering must be re-established";

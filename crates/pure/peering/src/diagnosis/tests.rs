@@ -1,5 +1,5 @@
-//! Checks that each fault is named in the summary and that the suggested commands can be pasted
-//! into a shell.
+//! Tests that each fault is named in the summary and that the suggested commands can be pasted into
+//! a shell.
 
 use std::sync::Arc;
 

@@ -47,7 +47,8 @@ pub(super) fn service(service: &model::NodeService) -> NodeService {
     }
 }
 
-/// Converts only the addresses, port and weights of an instance.
+/// Converts only the addresses, port and weights of an instance. The virtual IP is omitted from the
+/// tagged addresses.
 pub(super) fn endpoint_fields(service: &model::NodeService) -> NodeService {
     let tagged_addresses = service
         .tagged_addresses

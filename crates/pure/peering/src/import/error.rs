@@ -78,7 +78,7 @@ pub enum ImportError {
         entry: usize,
         /// Service name in the resource ID.
         expected: String,
-        /// Service name in the instance.
+        /// Service name found in the instance.
         actual: String,
     },
     /// A check refers to a different node or instance than the one it was sent with.
@@ -88,11 +88,11 @@ pub enum ImportError {
     )]
     CheckOwnerMismatch {
         entry: usize,
-        /// `Node` or `ServiceID`.
+        /// Name of the mismatched field: `Node` or `ServiceID`.
         field: &'static str,
-        /// Value in the instance.
+        /// Value of the field in the service instance.
         expected: String,
-        /// Value in the check.
+        /// Value of the field in the health check.
         actual: String,
     },
     /// The service list contains an empty name.
@@ -105,7 +105,7 @@ pub enum ImportError {
     /// The address list is empty or contains an empty address.
     #[error("Addresses must contain at least one address, and none may be empty")]
     NoAddresses,
-    /// Server addresses were sent to the acceptor, which never dials.
+    /// The acceptor received server addresses, which only a dialer accepts.
     #[error("Cannot switch peering dialing mode from false to true")]
     DialingMode,
 }

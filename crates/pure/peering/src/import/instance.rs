@@ -17,7 +17,7 @@ use wire::service as pb;
 use super::{CHECK_BYTES, INSTANCE_BYTES, ImportError, LocalNames, MAX_NAME_LEN, MAX_ROWS_BYTES};
 use crate::truncate::truncate_untrusted;
 
-/// Protobuf field numbers of `CheckServiceNode`.
+/// Protobuf field number of `CheckServiceNode.Node`.
 const NODE_FIELD: u32 = 1;
 const SERVICE_FIELD: u32 = 2;
 const CHECKS_FIELD: u32 = 3;

@@ -12,9 +12,9 @@ use state::{Command, ImportedService, ServiceQuery, Store};
 
 use crate::import::qualified_name;
 
-/// Limits the stale rows that narrowed (partial) imports may accumulate. Once they have replaced
-/// more than `1 / MAX_REPLACED_DIVISOR` of a service's bytes, the service is written in full again.
-/// Until then, the replaced rows still count against the peer's size budget.
+/// Bounds the stale rows that partial imports may accumulate. Once they have replaced more than `1
+/// / MAX_REPLACED_DIVISOR` of a service's bytes, the service is written in full again. Until then,
+/// the replaced rows still count against the peer's size budget.
 const MAX_REPLACED_DIVISOR: usize = 4;
 
 /// Reduces the service updates of one stream to the nodes that changed. The first update of each
@@ -88,7 +88,8 @@ impl Narrowing {
         changes
     }
 
-    /// Records that `service` is written in full, and resets its count of replaced bytes.
+    /// Resets the byte counters for `service` after a write of the whole service. A partial write
+    /// discards them.
     fn record_full_write(&mut self, service: &ImportedService) {
         if is_whole_service(service) {
             let bytes = approximate_size(&service.instances);
@@ -101,7 +102,7 @@ impl Narrowing {
 
 /// Returns `true` if `service` has instances and is not one part of a split service.
 ///
-/// Only such services are tracked for narrowing. Each part of a split service is charged to the
+/// Only such services are diffed against the store. Each part of a split service is charged to the
 /// peer's size budget separately, and a removal is not charged at all.
 fn is_whole_service(service: &ImportedService) -> bool {
     service.from.is_none() && service.until.is_none() && !service.instances.is_empty()

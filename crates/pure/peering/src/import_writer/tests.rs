@@ -18,7 +18,7 @@ struct Fixture {
 /// Simplified form of an [`ImportStep`], for assertions.
 #[derive(Clone, Debug, PartialEq)]
 enum Observed {
-    /// Names of the services in a command.
+    /// A write command, represented by the names of its services.
     Write(Vec<String>),
     Reported(u64, Result<(), String>),
     Deleted,
@@ -256,7 +256,7 @@ fn writes_service_in_full_after_a_rejection() {
     assert_eq!(fixture.step(), expected_write(&["api"]));
     fixture.on_write_result(Err(too_large_error()));
     assert_eq!(fixture.step(), expected_rejection(1, &too_large_error()));
-    // The service is unchanged, so a narrowed command would be empty.
+    // The service is unchanged, so its diff would be empty.
     fixture.enqueue_service("web", &nodes);
     assert_eq!(fixture.step(), expected_write(&["web"]));
     fixture.on_write_result(Ok(()));

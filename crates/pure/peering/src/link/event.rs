@@ -34,7 +34,7 @@ pub enum Event {
         /// number or a higher one.
         number: u64,
     },
-    /// The peering was deleted locally: notify the peer and end the stream.
+    /// The peering was deleted locally. The link notifies the peer and ends the stream.
     LocalDelete,
     /// The peer closed its side of the stream. An acceptor sees this as a half-close, and a dialer
     /// as gRPC status OK. There is no event for a stream error; the caller just drops the link.
@@ -43,8 +43,9 @@ pub enum Event {
     Timer,
 }
 
-/// Notification of the exports that the link must read again. Reporting too much only costs time,
-/// because unchanged payloads are not resent. Reporting too little leaves the peer with stale data.
+/// Describes which exported resources may have changed and must be re-read. False positives only
+/// cost time, because unchanged payloads are not resent. False negatives leave the peer with stale
+/// data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExportsChanged {
     /// Store index up to which all changes have been reported.
@@ -62,25 +63,27 @@ pub struct ExportsChanged {
     /// payload is unchanged, because the peer may meanwhile have moved the instance to another
     /// service.
     pub membership_changed: BTreeSet<Str>,
-    /// The mesh gateways changed.
+    /// `true` if the mesh gateways changed.
     pub gateways: bool,
-    /// The CA roots changed.
+    /// `true` if the CA roots changed.
     pub bundle: bool,
-    /// The server addresses changed.
+    /// `true` if the server addresses changed.
     pub addresses: bool,
 }
 
 /// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Write this import request to the store, in ticket order, and report the result with
-    /// [`Event::Imported`].
+    /// Instructs the caller to write this import request to the store, in ticket order, and report
+    /// the result with [`Event::Imported`].
     Import(Ticket, ImportRequest),
-    /// The peer deleted the peering: mark it terminated. The stream then drains.
+    /// The peer deleted the peering, so the caller must mark it as terminated. The stream then
+    /// drains.
     Terminated,
-    /// Close the sending side (dialer only). Emitted after the last frame was polled.
+    /// Instructs the dialer to close its sending side. Emitted after the last frame has been
+    /// polled.
     HalfClose,
-    /// End the stream with this error and report the peering as failing.
+    /// Instructs the caller to end the stream with this error and report the peering as failing.
     Fail { code: Code, message: String },
     /// The stream ended cleanly. An acceptor should return gRPC status OK, and a dialer should
     /// close the connection.

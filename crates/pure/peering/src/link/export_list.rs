@@ -18,9 +18,9 @@ const MAX_STALE_NAMES: usize = 4_096;
 #[derive(Debug, Default)]
 pub(super) struct ExportList {
     names: OrdSet<Str>,
-    /// `names`, keyed by the lowercase form that change notifications use.
+    /// Index of `names` by lowercase name, which is the form used in change notifications.
     by_lowercase: BTreeMap<Str, Str>,
-    /// Lowercase names to re-read.
+    /// Lowercase names of the services whose export status must be read again.
     stale: BTreeSet<Str>,
     all_stale: bool,
 }
@@ -51,7 +51,7 @@ impl ExportList {
         self.all_stale || !self.stale.is_empty()
     }
 
-    /// Marks these lowercase names as stale.
+    /// Marks the given lowercase service names as stale, so that the next refresh re-reads them.
     pub(super) fn invalidate(&mut self, names: BTreeSet<Str>) {
         self.stale.extend(names);
         if self.all_stale || self.stale.len() > MAX_STALE_NAMES {
@@ -93,11 +93,11 @@ impl ExportList {
     }
 }
 
-/// Deduplicates exported names by their lowercase form.
+/// Indexes exported names by their lowercase form, dropping duplicates and proxy names.
 ///
 /// Catalogs are case-insensitive, so the peer treats two spellings as one service, and withdrawing
-/// one spelling would remove both. Names ending in `-sidecar-proxy` are dropped. Exporting such a
-/// name as a service would overwrite the peer's synthetic proxy with an empty instance list.
+/// one spelling would remove both. Names ending in `-sidecar-proxy` are dropped because exporting
+/// such a name as a service would overwrite the peer's synthetic proxy with an empty instance list.
 fn by_lowercase(names: Vec<Str>) -> BTreeMap<Str, Str> {
     let mut by_lowercase = BTreeMap::new();
     for name in names {

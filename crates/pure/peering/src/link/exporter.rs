@@ -44,7 +44,7 @@ pub(super) struct Exporter {
     reported_oversized: Vec<Oversized>,
     /// Highest sequence number among the peer's requests for a freshness proof.
     last_proof_request: u64,
-    /// Store index up to which all changes are queued, in flight or sent.
+    /// Store index up to which every change has been queued or sent.
     index: u64,
     last_nonce: u64,
     queue: Queue,
@@ -361,8 +361,8 @@ impl Exporter {
         self.queue_refreshed(refresh, source);
     }
 
-    /// Stops tracking a name that is no longer exported. Nothing is sent for the service itself,
-    /// because the next list removes it.
+    /// Stops tracking a service that is no longer exported. No update is sent for the service
+    /// itself, because the next service list removes it from the peer.
     fn unlist(&mut self, name: &Str) {
         if self.sent.remove(&ResourceKey::Service(name.clone())) {
             // The service may have been sent after the last service list. The next list could then
@@ -502,7 +502,7 @@ impl ResourcePayload {
             nonce: format!("{nonce:08x}"),
             resource_url: url.clone(),
             resource_id: self.id,
-            // An empty message still carries its type URL (`peering/T-32`).
+            // The type URL is set even if the payload is empty (`peering/T-32`).
             resource: Some(Any { type_url: url, value: self.value }),
             operation: Operation::Upsert as i32,
         }

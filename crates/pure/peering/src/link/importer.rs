@@ -21,7 +21,8 @@ use crate::{Code, ImportError, ImportRequest, PeerList, Resource};
 
 /// Number of pending imports at which the caller should stop reading.
 const PAUSE_THRESHOLD_IMPORTS: usize = 256;
-/// Size of pending imports and acknowledgements at which the caller should stop reading, in bytes.
+/// Total size of pending imports and acknowledgements, in bytes, at which the caller should stop
+/// reading.
 const PAUSE_THRESHOLD_BYTES: usize = 8 * 1024 * 1024;
 
 /// Number of unsent acknowledgements at which the caller should stop reading. The value is far
@@ -32,7 +33,7 @@ const PAUSE_THRESHOLD_ACKS: usize = 16 * 1024;
 /// limit exceeds the pause threshold by more than the largest frame, so it is reached only if the
 /// caller ignores backpressure.
 const MAX_BACKLOG_BYTES: usize = 256 * 1024 * 1024;
-/// Number of pending imports and acknowledgements at which the stream is failed.
+/// Maximum number of pending imports and acknowledgements before the stream fails.
 const MAX_PENDING: usize = 64 * 1024;
 
 /// Fixed overhead charged per pending response or acknowledgement, in bytes.
@@ -45,8 +46,8 @@ const MAX_TRACKED_PROXIES: usize = 65_536;
 /// Maximum number of rejected resources that are tracked. With a well-behaved peer, only a few
 /// resources are ever rejected.
 const MAX_TRACKED_REJECTED: usize = 1_024;
-/// Maximum number of entries in the set of services that were received although they were not on
-/// the peer's service list.
+/// Maximum number of tracked services that were received but are missing from the peer's service
+/// list.
 const MAX_TRACKED_UNLISTED: usize = 1_024;
 
 /// Maximum length of a response nonce, in bytes. The length is limited because the nonce is echoed
@@ -72,7 +73,7 @@ pub(super) struct Importer {
     listed: Option<PeerList>,
     /// Resources that were rejected and have not been imported since.
     rejected: BTreeSet<ProofKey>,
-    /// Services received although the latest list did not name them.
+    /// Services that the peer sent but that are missing from its latest service list.
     unlisted: BTreeSet<QualifiedName>,
     pending: VecDeque<PendingResponse>,
     acks: VecDeque<Request>,
@@ -91,7 +92,7 @@ pub(super) struct Rejection {
 struct PendingResponse {
     ticket: Ticket,
     resource: Option<Resource>,
-    /// Resource URL and ID as sent by the peer, truncated.
+    /// Resource URL from the peer's response. Like `id`, it is truncated to a bounded length.
     url: String,
     id: String,
     nonce: String,
@@ -138,7 +139,8 @@ impl Importer {
         self.backlog_bytes = 0;
     }
 
-    /// Records that the peer is Proconsul, which sends proxies before its first list.
+    /// Records that the peer sends its synthetic proxies before its first service list, as
+    /// Proconsul does.
     pub(super) const fn expect_proxies_first(&mut self) {
         self.proxies_come_first = true;
     }
@@ -242,13 +244,14 @@ impl Importer {
             || self.listed.as_ref().is_none_or(|listed| listed.contains(&name))
     }
 
-    /// Returns a request to remove stale proxies from an earlier stream, if `request` is the first
-    /// service list of a Proconsul peer. Until that list arrives, records each proxy received.
+    /// Returns a request to remove stale proxies left by an earlier stream, if `request` is the
+    /// first service list of a Proconsul peer. Until that list arrives, records each proxy
+    /// received.
     ///
     /// A peer withdraws only proxies that it sent on the current stream, and service lists never
-    /// name proxies. A proxy may therefore have been withdrawn unnoticed while the peer was
-    /// disconnected. If a listed service's proxy has not arrived before the first list, the service
-    /// no longer has a proxy.
+    /// include proxies, so a proxy removed while the peer was disconnected would go unnoticed. If a
+    /// listed service's proxy has not arrived before the first list, the service no longer has a
+    /// proxy.
     fn stale_proxy_removal(&mut self, request: &ImportRequest) -> Option<ImportRequest> {
         match request {
             ImportRequest::Service(service) if service.name.ends_with(SIDECAR_SUFFIX) => {
@@ -401,7 +404,7 @@ impl Importer {
     }
 }
 
-/// Returns the key and digest under which a response's resource counts towards freshness proofs, or
+/// Returns the key and digest that a response contributes to freshness proof verification, or
 /// `None` for an unknown resource type.
 fn proof_entry(response: &Response) -> Option<(ProofKey, Digest)> {
     let resource = Resource::from_url(&response.resource_url)?;

@@ -1,5 +1,4 @@
-//! Encoding of the heartbeat field that lists the resources that are too large to send to the
-//! importer.
+//! Encoding of the heartbeat field that lists resources too large to send to the importer.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +10,8 @@ use crate::truncate::truncate_untrusted;
 /// Maximum number of resources written to or read from one heartbeat.
 const MAX_REPORTED: usize = 16;
 
-/// Converts the oversized resources and their sizes to the list sent in a heartbeat.
+/// Converts the oversized resources and their sizes to the list sent in a heartbeat, bounding the
+/// entry count and name length.
 pub(super) fn to_wire(too_large: &BTreeMap<Str, usize>) -> Vec<Oversized> {
     let entries = too_large.iter().take(MAX_REPORTED);
     entries

@@ -19,7 +19,7 @@ pub struct NackRecord {
 /// exports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerifiedProof {
-    /// Time on the link's clock, in milliseconds.
+    /// Time of verification on the link's clock, in milliseconds.
     pub at: u64,
     /// Index of the peer's state store up to which the imported data is known to be current.
     pub index: u64,
@@ -46,19 +46,18 @@ pub struct LinkStatus {
     pub last_ack: Option<u64>,
     /// `true` if the peer sends freshness proofs. Proconsul does; Consul does not.
     pub supports_proofs: bool,
-    /// The last freshness proof that was verified on this stream. Always `None` if the peer runs
-    /// Consul.
+    /// The last freshness proof verified on this stream. Always `None` for a Consul peer.
     pub verified: Option<VerifiedProof>,
     /// `true` if the peer's last heartbeat carried no freshness proof. If the peer supports proofs,
     /// this means that it still has data to deliver.
     pub proof_withheld: bool,
-    /// `true` if received resources are waiting to be committed.
+    /// `true` if received resources have not been committed yet.
     pub importing: bool,
     /// `true` if the peer's list and every service on it have been imported.
     pub received_all: bool,
     /// `true` if all exports as of `notified_index` were sent and acknowledged.
     pub sent_all: bool,
-    /// Local store index up to which changes were reported to this stream.
+    /// Local store index of the latest change notification that this stream has received.
     pub notified_index: u64,
     /// The last NACK from the peer. It is cleared when the peer has acknowledged all exports.
     pub last_nack: Option<NackRecord>,

@@ -89,7 +89,7 @@ mod tests {
         assert!(timers.take_heartbeat(16_003));
         assert!(!timers.take_heartbeat(16_004));
         assert_eq!(timers.next_deadline(), 31_000);
-        // After a suspension, only one heartbeat is due.
+        // Heartbeats missed while the process was suspended are coalesced into one.
         assert!(timers.take_heartbeat(90_000));
         assert_eq!(timers.next_deadline(), 105_000);
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::queue::ResourceKey;
 
-/// Maximum number of unacknowledged responses.
+/// Maximum number of unacknowledged responses in the send window.
 pub(super) const MAX_IN_FLIGHT_FRAMES: usize = 32;
 
 /// Maximum total size of unacknowledged responses, in bytes. A larger response may be sent when the

@@ -8,7 +8,7 @@ use model::catalog::ServiceAddress;
 use model::{CheckServiceNode, HealthCheck, Node, NodeService, Str};
 use peering::{ClusterIdentity, ExportSource, ExportsChanged};
 
-/// The exportable data of one cluster.
+/// In-memory export source holding one cluster's services, gateways, CA roots and server addresses.
 #[derive(Clone, Debug)]
 pub(crate) struct FakeCatalog {
     pub(crate) datacenter: &'static str,
@@ -83,7 +83,7 @@ impl FakeCatalog {
         list_change(service)
     }
 
-    /// Gives the service a synthetic proxy.
+    /// Adds the service to the mesh, so that it is exported with a synthetic proxy.
     pub(crate) fn add_to_mesh(&mut self, service: &str) -> ExportsChanged {
         self.mesh_services.insert(service.into());
         list_change(service)
@@ -130,14 +130,14 @@ impl FakeCatalog {
     }
 }
 
-/// Builds a notification that the services in `names` changed and, if `list` is set, that the whole
-/// list may have changed.
+/// Builds a change notification for the services in `names`. If `list` is set, it also invalidates
+/// the whole service list.
 pub(crate) fn services_change(list: bool, names: &[&str]) -> ExportsChanged {
     let names = names.iter().map(|name| Str::from(*name)).collect();
     ExportsChanged { list, names, ..ExportsChanged::default() }
 }
 
-/// Builds a notification that only `service` may have been exported or unexported.
+/// Builds a change notification for the export status of a single service.
 pub(crate) fn list_change(service: &str) -> ExportsChanged {
     ExportsChanged {
         list_names: [service.to_lowercase().into()].into(),

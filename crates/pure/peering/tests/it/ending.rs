@@ -123,7 +123,7 @@ fn draining_times_out() {
 fn dead_connection_times_out_on_both_sides() {
     let mut sim = synced_simulation();
     sim.run_until(40_000);
-    // The last heartbeats arrived at 30.02 s.
+    // The last heartbeats arrived at t = 30.02 s.
     sim.partitioned = true;
     sim.run_until(150_019);
     assert_eq!((&sim.dialer.end, &sim.acceptor.end), (&None, &None));
@@ -132,7 +132,7 @@ fn dead_connection_times_out_on_both_sides() {
     assert_eq!((&sim.dialer.end, &sim.acceptor.end), (&timeout, &timeout));
 }
 
-/// Only heartbeats reset the receive timeout; data frames do not. peering/T-8
+/// Only heartbeats reset the receive timeout; data frames do not (`peering/T-8`).
 #[test]
 fn only_heartbeats_keep_a_stream_alive() {
     let mut link = acceptor_link(0);

@@ -213,7 +213,7 @@ fn a_flapping_service_costs_one_frame_per_round_trip() {
     assert_eq!(sim.dialer.statuses("web"), [("web-1".into(), "warning".into())]);
 }
 
-/// With a peer that never ACKs, the window fills up but heartbeats are still sent. peering/T-8
+/// If the peer never ACKs, the send window fills up but heartbeats are still sent (`peering/T-8`).
 #[test]
 fn heartbeats_and_acks_bypass_full_window() {
     let mut catalog = FakeCatalog::new("west");

@@ -1,4 +1,4 @@
-//! Tests of links against each other, against scripted peers, and against recordings of Consul
+//! Integration tests that run links against each other, scripted peers, and recordings of Consul
 //! servers.
 
 mod catalog;

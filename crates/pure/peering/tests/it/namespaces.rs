@@ -14,7 +14,7 @@ use crate::simulation::Simulation;
 
 const TEAM_WEB: &str = "default/team/web";
 
-/// Builds a catalog that exports `web` from the namespaces `default` and `team`, with the same
+/// Builds a catalog that exports `web` from the `default` and `team` namespaces, with the same
 /// instance ID in both. Only the service in `team` has a proxy.
 fn catalog() -> FakeCatalog {
     let mut catalog = FakeCatalog::new("west");

@@ -1,4 +1,4 @@
-//! Tests that an exporter that cannot build a freshness proof still responds to requests for one,
+//! Tests that an exporter still responds to freshness proof requests when it cannot build a proof,
 //! and that it reports oversized resources.
 
 use model::NodeService;

@@ -115,7 +115,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A link that is driven by random steps, together with its clock and export source.
+/// Harness that applies random operations to a link, with its own clock and export source.
 struct RandomWalk {
     link: Link,
     catalog: FakeCatalog,
@@ -129,8 +129,8 @@ impl RandomWalk {
         match step {
             Step::Frame(frame) => self.link.handle(Event::Frame(frame), self.now),
             Step::ChangeExports(change) => {
-                // The catalog changes with the event, sometimes in ways that the event does not
-                // report.
+                // Mutate the catalog along with the event, sometimes in ways that the event does
+                // not report.
                 for name in &change.names {
                     if !self.catalog.exported.remove(name) {
                         self.catalog.export(name, 1);
@@ -231,7 +231,7 @@ fn a_flood_of_large_responses_ends_the_stream() {
     assert!(failed_with_resource_exhausted(&mut link));
 }
 
-/// The queue of NACKs for rejected responses is bounded too.
+/// The queue of unsent NACKs is bounded.
 #[test]
 fn a_flood_of_bad_responses_ends_the_stream() {
     let mut link = acceptor_link(0);

@@ -87,7 +87,7 @@ fn debug_output_omits_stream_secret() {
     assert!(!format!("{role:?} {:?}", link(role.clone(), 0)).contains("hunter2"));
 }
 
-/// Each violation ends the stream with InvalidArgument. peering/I-30
+/// Each violation ends the stream with `InvalidArgument` (`peering/I-30`).
 #[test]
 fn invalid_subscriptions_end_the_stream() {
     let from_other_peer = frame(Payload::Request(Request {
@@ -325,7 +325,7 @@ fn acks_preserve_response_order() {
     // The list's import finishes first, but its ACK waits for the import of the service that was
     // received earlier.
     link.handle(Event::Imported { ticket: tickets[1], result: Ok(()) }, 2);
-    // Only the first result for a ticket counts.
+    // Duplicate results for a ticket are ignored.
     link.handle(Event::Imported { ticket: tickets[1], result: Err("late".into()) }, 2);
     assert!(requests(drain_frames(&mut link)).is_empty());
     assert!(link.status().imported.display_names().is_empty());

@@ -183,7 +183,7 @@ impl Simulation {
         panic!("the simulation did not settle");
     }
 
-    /// Runs one round at the current time. Returns `true` if there was progress.
+    /// Steps both sides once at the current virtual time. Returns `true` if progress was made.
     fn run_round(&mut self) -> bool {
         let Self { now, latency, partitioned, dialer, acceptor } = self;
         let arrival_time = *now + *latency;
@@ -193,7 +193,8 @@ impl Simulation {
     }
 }
 
-/// Lets `side` receive, send and perform its effects. Returns `true` if there was progress.
+/// Advances `side` by receiving frames, sending frames and executing effects. Returns `true` if
+/// progress was made.
 fn step_side(
     side: &mut Side,
     other: &mut Side,

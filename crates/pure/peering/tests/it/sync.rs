@@ -62,7 +62,7 @@ fn proxy_points_at_mesh_gateway() {
     assert_eq!(&*row.service.kind, "connect-proxy");
     assert_eq!(&*row.service.tagged_addresses["wan"].address, "203.0.113.7");
     let meta = row.service.connect.peer_meta.as_ref().expect("peer meta");
-    // The SNI contains the exporter's name for the importer, not the reverse.
+    // The SNI contains the name under which the exporter knows the importer.
     assert_eq!(&*meta.sni[0], "web.default.default.cluster-02.external.west.consul");
 }
 
@@ -125,13 +125,14 @@ fn unexporting_empties_the_proxy_and_shortens_the_list() {
     assert!(sim.acceptor.link.status().exported.is_empty());
 }
 
-/// A service that changes while being unexported must not be sent after the list. peering/T-13
+/// A service that changes while being unexported must not be sent after the service list that omits
+/// it (`peering/T-13`).
 #[test]
 fn service_is_never_sent_after_list_that_omits_it() {
     let mut sim = synced_simulation();
     let before = sim.acceptor.sent.len();
-    // The service is unexported while the first change is still in flight and the second change is
-    // waiting for the ACK of the first.
+    // Unexport the service while the first change is in flight and the second is waiting for its
+    // ACK.
     sim.change_acceptor_exports(|catalog| catalog.set_status("web", 1, "warning"));
     sim.run_until(1_001);
     sim.change_acceptor_exports(|catalog| catalog.set_status("web", 1, "critical"));
@@ -182,7 +183,7 @@ fn proxies_wait_until_gateways_are_known() {
     sim.run_until(1_000);
     assert!(!sim.acceptor.sent_ids(0).contains(&"web-sidecar-proxy".to_owned()));
 
-    // With gateways known to be empty, the proxy is sent without instances.
+    // Once the gateway list is known to be empty, the proxy is sent without instances.
     sim.change_acceptor_exports(|catalog| {
         catalog.gateways = Some(Vec::new());
         ExportsChanged { gateways: true, ..ExportsChanged::default() }
@@ -242,7 +243,8 @@ fn replicates_new_roots_and_server_addresses() {
     assert_eq!(sim.acceptor.sent_ids(before), ["roots", "server-addrs"]);
     assert_eq!(sim.dialer.bundle.as_ref().expect("bundle").root_pems.len(), 2);
 
-    // Empty roots or addresses are never sent, because the peer could then no longer connect.
+    // Empty CA roots or server addresses are never sent, because they would prevent the peer from
+    // reconnecting.
     let before = sim.acceptor.sent.len();
     sim.change_acceptor_exports(|catalog| {
         catalog.roots.clear();

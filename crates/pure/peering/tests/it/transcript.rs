@@ -249,7 +249,7 @@ impl Replayer {
                         self.link.handle(event, self.now);
                     }
                     Effect::HalfClose => output.push(Output::Signal(HALF_CLOSE)),
-                    // A Consul dialer sends nothing after the stream has ended.
+                    // A Consul dialer sends nothing once the stream has ended.
                     Effect::Ended if self.side == ReplayRole::Dialer => {}
                     Effect::Ended => output.push(Output::Signal(END_OF_STREAM)),
                     Effect::Terminated => {}
@@ -259,8 +259,7 @@ impl Replayer {
         }
     }
 
-    /// Repeats the action that the recorder took at the start of the phase, if it affected the
-    /// replayed cluster.
+    /// Replays the action that started the recorded phase, if it affected the replayed cluster.
     fn repeat_recorded_action(&mut self, phase: &Phase) -> Option<Event> {
         let is_exporter = self.side == ReplayRole::Acceptor;
         let change: ExportsChanged = match phase.title.as_str() {

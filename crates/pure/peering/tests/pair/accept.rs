@@ -18,8 +18,8 @@ use crate::wire_model::Packet;
 const TARPIT_MS: u64 = 250;
 
 impl Simulation {
-    /// Advances incoming calls that have not become streams yet. Returns `true` if there was
-    /// progress.
+    /// Advances incoming calls whose streams are not yet established. Returns `true` if progress
+    /// was made.
     pub(crate) fn advance_incoming_calls(&mut self, side: usize) -> bool {
         let mut progressed = false;
         for number in self.connections.keys().copied().collect::<Vec<_>>() {

@@ -1,5 +1,4 @@
-//! Injected defects, which the randomized scenarios must detect. This validates the simulation
-//! itself.
+//! Tests the simulation itself by injecting defects that the randomized scenarios must detect.
 
 use crate::scenario::{DEFAULT_STEPS, Scenario};
 use crate::simulation::{Defect, Simulation};

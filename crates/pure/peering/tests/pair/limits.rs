@@ -65,8 +65,8 @@ fn silent_peering_fails_after_45_s_and_redials_after_120_s() {
     assert_eq!(sim.check_invariants(), Ok(()));
 }
 
-/// In a one-way partition, the side that still receives frames stays active until the other side
-/// times out.
+/// In a one-way network partition, the side that still receives frames stays active until the other
+/// side times out.
 #[test]
 fn one_way_partition_fails_on_receiving_side() {
     for receiver in [0, 1] {

@@ -58,7 +58,7 @@ impl Operator {
     }
 }
 
-/// Returns the side's single peering.
+/// Returns the only peering stored on `side`, if any.
 fn row(sim: &Simulation, side: usize) -> Option<Arc<StoredPeering>> {
     sim.sides[side].store.all_peerings().into_iter().next()
 }
@@ -119,7 +119,7 @@ impl Simulation {
         }
         let reachable = self.net.partitioned == [false; 2]
             && self.sides.iter().all(|side| side.process.is_some());
-        // Sometimes the token is never used.
+        // Simulate an operator who occasionally leaves the token unused.
         if !reachable || self.rng.one_in(10) {
             return;
         }
@@ -130,7 +130,7 @@ impl Simulation {
         if let Reply::Rejected(_) = self.sides[acceptor].apply(command, now) {
             return;
         }
-        // Sometimes the response to the secret exchange is lost.
+        // Simulate the occasional loss of the secret exchange response.
         if self.rng.one_in(10) {
             return;
         }

@@ -26,7 +26,7 @@ pub(crate) struct Process {
     pub(crate) needs_reconcile: bool,
 }
 
-/// An incoming call that has not become a stream yet.
+/// An incoming gRPC call whose replication stream is not yet established.
 pub(crate) enum IncomingCall {
     Promoting(Str),
     Beginning(Str),

@@ -27,7 +27,7 @@ impl StreamEnd {
     }
 }
 
-/// One side of a running stream.
+/// Driver for one side of a running replication stream.
 pub(crate) struct Pump {
     pub(crate) link: Link,
     pub(crate) id: Str,

@@ -21,7 +21,7 @@ pub(crate) const DEFAULT_STEPS: u64 = 32;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scenario {
     pub(crate) steps: u64,
-    /// Defect to inject halfway through.
+    /// Defect to inject halfway through the scenario.
     pub(crate) defect: Option<Defect>,
 }
 
@@ -138,7 +138,7 @@ impl Simulation {
     }
 
     fn mutate_exports(&mut self, side: usize) {
-        // Make it likely that a service changes just as it is unexported.
+        // Increase the chance that a service changes at the same time as it is unexported.
         for _ in 0..self.rng.below(4) {
             self.mutate_catalog(side);
         }
@@ -181,8 +181,8 @@ fn random_node(rng: &mut SplitMix64, partition: &str, datacenter: &str) -> Node 
     serde_json::from_value(node).expect("a node")
 }
 
-/// Picks a random instance ID. Some IDs differ only in case. The ID `shared` is used for every
-/// service, so that instances move between services.
+/// Picks a random instance ID. Some IDs differ only in letter case. All services can use the ID
+/// `shared`, which makes an instance move between services.
 fn random_instance_id(rng: &mut SplitMix64, service: &str) -> Str {
     match rng.below(8) {
         0 => "shared".into(),

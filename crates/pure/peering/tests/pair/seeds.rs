@@ -9,14 +9,14 @@
 use crate::scenario::{DEFAULT_STEPS, Scenario};
 use crate::simulation::Simulation;
 
-/// Number of seeds for each of the four tests, which run in parallel.
+/// Number of seeds run by each of the four parallel tests.
 const SEEDS_PER_TEST: u64 = 500;
 
 fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|text| text.parse().ok())
 }
 
-/// Runs one quarter of the seeds.
+/// Runs the scenario for one of the four shards of the seed range, selected by `quarter` (0 to 3).
 fn run_seeds(quarter: u64) {
     let count = env_number("PAIR_SEEDS").map_or(SEEDS_PER_TEST, |seeds| seeds.div_ceil(4));
     for seed in (0..count).map(|number| number * 4 + quarter) {

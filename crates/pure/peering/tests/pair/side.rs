@@ -24,7 +24,8 @@ pub(crate) struct Side {
     /// Commands from local clients, replayed to check that imports leave local rows untouched.
     pub(crate) local_write: Vec<Command>,
     request_count: u64,
-    /// Injected defect: the first service that is unexported stays exported.
+    /// If `true`, injects a defect: the exporter keeps exporting the first service that is
+    /// unexported.
     pub(crate) skip_unexport: bool,
     stale_export: Option<QualifiedName>,
 }
@@ -186,7 +187,6 @@ impl ExportSource for StaleExports<'_> {
     }
 }
 
-/// Parses a command from JSON.
 pub(crate) fn parse_command(command: serde_json::Value) -> Command {
     let text = command.to_string();
     serde_json::from_value(command).unwrap_or_else(|error| panic!("{error}: {text}"))

@@ -13,7 +13,7 @@ use crate::rng::SplitMix64;
 use crate::side::Side;
 use crate::wire_model::{Connection, Direction, Network, Packet};
 
-/// Limits of a link's send window, in frames and bytes.
+/// Maximum number of frames in a link's send window.
 const WINDOW_FRAMES: usize = 32;
 const WINDOW_BYTES: usize = 1024 * 1024;
 
@@ -24,7 +24,7 @@ pub(crate) enum Defect {
     DropUpdate,
     /// The service list overtakes service updates that are still in flight.
     ListFirst,
-    /// An unexported service stays exported.
+    /// The exporter keeps exporting a service after it was unexported.
     SkipUnexport,
 }
 
@@ -44,10 +44,9 @@ pub(crate) struct Simulation {
     /// Time of the last event other than a heartbeat.
     pub(crate) last_activity: u64,
     pub(crate) defect: Option<Defect>,
-    /// If `false`, freshness proofs are stripped from heartbeats, so that heartbeats are empty as
-    /// in Consul.
+    /// If `false`, freshness proofs are stripped from heartbeats to mimic Consul.
     pub(crate) with_proofs: bool,
-    /// If set to `n`, one import in `n` fails for lack of a quorum.
+    /// If `Some(n)`, each import fails with probability 1/n, simulating a loss of quorum.
     pub(crate) import_failure_odds: Option<u64>,
     /// Largest backlog of resources that a heartbeat was queued behind, as (frames, bytes).
     pub(crate) peak_heartbeat_backlog: (usize, usize),

@@ -10,7 +10,7 @@ use crate::simulation::Simulation;
 use crate::wire_model::Packet;
 
 impl Simulation {
-    /// Runs one round. Returns `true` if there was progress.
+    /// Runs one simulation step at the current virtual time. Returns `true` if progress was made.
     pub(crate) fn run_round(&mut self) -> bool {
         let mut progressed = self.run_operator();
         for side in [0, 1] {
@@ -101,7 +101,7 @@ impl Simulation {
         }
     }
 
-    /// Flushes one stream and handles one of its events. Returns `true` if there was progress.
+    /// Flushes one stream and handles one of its events. Returns `true` if progress was made.
     fn pump_stream(&mut self, side: usize, wire: u32) -> bool {
         let mut pump = match self.process(side).and_then(|process| process.pumps.remove(&wire)) {
             Some(pump) if !pump.terminating => pump,

@@ -14,7 +14,7 @@ pub(crate) enum Packet {
     Frame(ReplicationMessage),
     /// A dialer's half-close, or an acceptor's status OK.
     Eof,
-    /// A reset, or a gRPC status with this code.
+    /// A stream reset or gRPC error, with its status code.
     Error(i32),
 }
 
@@ -24,7 +24,7 @@ impl Packet {
         matches!(frame.payload, Some(Payload::Heartbeat(_)))
     }
 
-    /// Returns the encoded size if the packet is a resource.
+    /// Returns the encoded size in bytes if the packet is a `Response` frame.
     fn resource_bytes(&self) -> Option<usize> {
         match self {
             Self::Frame(ReplicationMessage { payload: Some(Payload::Response(response)) }) => {

@@ -1,4 +1,5 @@
-//! ACL objects accepted by an earlier release still apply on log replay, and produce warnings.
+//! Tests that ACL objects accepted by an earlier release still apply on log replay and produce
+//! warnings.
 
 use model::Namespace;
 use serde_json::{Value, from_value, json};

@@ -1,5 +1,5 @@
 //! Converts a Consul snapshot into a store. Rows keep their Raft indexes, so that clients of the
-//! old cluster continue uninterrupted.
+//! old cluster can continue uninterrupted.
 
 mod acl;
 mod autopilot;

@@ -1,4 +1,4 @@
-//! Writes the CA state: one row that holds all roots.
+//! Writes the CA state, which is stored as a single row that holds all roots.
 
 use model::connect::CaState;
 

@@ -1,4 +1,4 @@
-//! The commands that write and delete config entries.
+//! Handlers for the commands that write and delete config entries.
 
 use model::{ConfigEntry, Str, Tenancy};
 

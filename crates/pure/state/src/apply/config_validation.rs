@@ -35,8 +35,8 @@ pub(super) fn check_config_change(
     if store.apply_version >= GATEWAY_STATUS_VERSION {
         result = result.and_then(|()| check_ingress(before, after, tenancy, kind, name));
     }
-    // Report an exhausted budget first. When the budget runs out, validation cannot compile a
-    // discovery chain and mistakes it for one that was already broken.
+    // Report an exhausted budget first. Once the budget runs out, discovery chains fail to compile,
+    // and validation would mistake them for chains that were already invalid.
     spent.check().and(result).map_err(|InvalidEntry(problem)| ApplyError::ConfigEntry(problem))
 }
 
@@ -95,7 +95,7 @@ impl Entries for Table<ConfigEntry> {
 
     fn entries(&self, kind: &str) -> Vec<&ConfigEntry> {
         let everywhere = Key::of(&[]);
-        // The kind follows the namespace in the key, so scan once per namespace.
+        // Keys are ordered by namespace before kind, so scan each namespace separately.
         let namespaces = self.groups(&everywhere, 2).filter_map(|key| key.parts_exact::<4>());
         let mut found = Vec::new();
         for [partition, namespace, ..] in namespaces {

@@ -71,8 +71,8 @@ pub(super) fn retain_imported(
     Ok(Reply::Done)
 }
 
-/// Replaces a service's instances. Writes precede removals, so that a node keeps its row when its
-/// only instance changes ID.
+/// Replaces a service's instances. New instances are written before old ones are removed, so that a
+/// node keeps its row when its only instance changes ID.
 fn replace_service(
     tx: &mut Transaction<'_>,
     scope: &Scope,

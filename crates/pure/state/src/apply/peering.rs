@@ -211,7 +211,8 @@ pub(super) fn terminate(tx: &mut Transaction<'_>, id: &Str, epoch: Option<u64>) 
     Reply::Bool(true)
 }
 
-/// Removes the secrets and import epoch, so that no stream can open or import.
+/// Removes a peering's secrets and import epoch, so that no new stream can be opened and existing
+/// streams can no longer import data.
 fn revoke_stream(tx: &mut Transaction<'_>, id: &Str) {
     tx.remove(|store| &mut store.secrets, &Key::of(&[id]));
     tx.remove(|store| &mut store.imports, &Key::of(&[id]));

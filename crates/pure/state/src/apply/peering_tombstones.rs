@@ -15,8 +15,8 @@ const MAX_TOMBSTONES: usize = 1_024;
 
 /// Records a tombstone for a peering that is about to be removed.
 ///
-/// An acceptor records a tombstone even if the peer terminated the peering. The reason is that an
-/// earlier dialer, since replaced by another cluster with a newer token, may still try to connect.
+/// An acceptor records a tombstone even if the peer terminated the peering, because a previous
+/// dialer, since replaced by another cluster with a newer token, may still try to connect.
 pub(super) fn create(tx: &mut Transaction<'_>, row: &StoredPeering) {
     if tx.store.apply_version < PEERING_TOMBSTONES_VERSION {
         return;
@@ -32,8 +32,8 @@ pub(super) fn create(tx: &mut Transaction<'_>, row: &StoredPeering) {
     };
     let mut row = StoredPeering {
         peering: Peering {
-            // Use the log's clock instead of the wall clock, because the retention period is
-            // measured on the log's clock.
+            // Use log time instead of the wall clock, because the retention period is measured in
+            // log time.
             deleted_at: Some(Timestamp::from_millis(tx.store.now)),
             meta: Default::default(),
             ..row.peering.clone()
@@ -48,7 +48,7 @@ pub(super) fn create(tx: &mut Transaction<'_>, row: &StoredPeering) {
     tx.put(|store| &mut store.farewells, id, PeeringTombstone { row, secret });
 }
 
-/// Removes expired tombstones, and the oldest ones while the table is full.
+/// Removes expired tombstones, then evicts the oldest ones until the table is below its size limit.
 fn prune(tx: &mut Transaction<'_>) {
     loop {
         let rows = &tx.store.farewells.rows;

@@ -1,5 +1,5 @@
-//! Restores an archive. Its parts are replicated through the log, and a final command replaces the
-//! whole store on every server.
+//! Restores a snapshot. The archive is replicated through the log in parts, and a final command
+//! replaces the whole store on every server.
 
 use model::{
     Scope, Secret, Str, Tenancy,

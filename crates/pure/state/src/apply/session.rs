@@ -1,5 +1,5 @@
-//! Creates and invalidates sessions. Invalidation happens in the same command as its cause, so a
-//! lock is never observed without its holder.
+//! Creates and invalidates sessions. A session is invalidated by the same command that causes the
+//! invalidation, so a lock never outlives its session.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -84,8 +84,8 @@ pub(super) fn invalidate_check_sessions(
     detach_from_check(tx, scope, node, check, invalidate_session);
 }
 
-/// Removes the link between `check` and each session that depends on it, and calls `on_session` with the
-/// key of each such session.
+/// Unlinks `check` from every session that depends on it, calling `on_session` with each session's
+/// key.
 fn detach_from_check(
     tx: &mut Transaction<'_>,
     scope: &Scope,

@@ -201,8 +201,8 @@ impl Store {
     }
 }
 
-/// Checks that a row may be written. `is_marked` is `Some(true)` if the stored row is being
-/// deleted, and `None` if there is no row.
+/// Checks that a partition or namespace may be written. `is_marked` is `Some(true)` if the stored
+/// row is marked for deletion, and `None` if there is no row.
 fn check_put(
     type_name: &str,
     name: &str,

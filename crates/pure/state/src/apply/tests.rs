@@ -1,4 +1,4 @@
-//! Tests of command application, and shared fixtures.
+//! Tests for applying commands, and the fixtures that they share.
 
 mod acl;
 mod autopilot;
@@ -239,8 +239,8 @@ fn import_is_diffed_and_isolated_from_local_rows() {
     assert_eq!(instances(&store, Scope::default(), "web").len(), 1);
 }
 
-/// Older Consul releases send a node's checks along with each instance, instead of merging all
-/// checks into one.
+/// Older Consul releases send a node's checks with each instance instead of merging them into a
+/// single check.
 #[test]
 fn removes_imported_node_check_no_longer_sent() {
     let mut store = Store::default();

@@ -115,8 +115,8 @@ mod tests {
         Partition { description: description.into(), ..Partition::builtin() }
     }
 
-    /// Writes a partition at `index`. Returns the stored row's indexes, and `true` if watchers are
-    /// woken.
+    /// Writes a partition at `index`. Returns the stored row's create and modify indexes, and
+    /// whether the write wakes blocking queries.
     fn put(store: &mut Store, index: u64, description: &str) -> ((u64, u64), bool) {
         store.index = index;
         let key = Key::of(&["p"]);

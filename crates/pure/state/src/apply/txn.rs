@@ -8,9 +8,9 @@ use model::{TxnError, TxnOperation, TxnResult};
 use super::{session, transaction::Transaction};
 use crate::{ApplyError, Reply, Store, reply_cache::row_bytes};
 
-/// Maximum approximate size of a transaction's results, in bytes, not counting the largest
-/// operation. A single operation may thus return as much as a standalone request, but a transaction
-/// cannot multiply that amount.
+/// Approximate size limit for a transaction's results, in bytes, excluding the result of its
+/// largest operation. A single operation can therefore return as much as a standalone request, but
+/// a transaction cannot multiply that amount.
 const MAX_EXTRA_RESULT_BYTES: usize = 16 << 20;
 const RESULTS_TOO_LARGE: &str = "the transaction results exceed 16 MiB, not counting the largest operation; read large key \
      trees in separate requests";

@@ -1,4 +1,4 @@
-//! Errors of ACL commands.
+//! Errors returned when applying ACL commands.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,11 +16,11 @@ pub enum AclApplyError {
     /// The ACL system is already bootstrapped. Holds the reset index.
     #[error("Permission denied: ACL bootstrap no longer allowed (reset index: {0})")]
     Bootstrapped(u64),
-    /// A logout with a token that was not created by a login.
+    /// The token used to log out was not created by a login.
     #[error("Permission denied: token wasn't created via login")]
     #[serde(rename = "NoLogin")]
     NotLoginToken,
-    /// A login that would grant no permissions.
+    /// The login would grant no permissions.
     #[error("Permission denied")]
     #[serde(rename = "NoRights")]
     NoPermissions,

@@ -79,7 +79,7 @@ impl Archive {
 
     fn each_consul_record(&self, visit: &mut dyn FnMut(Record)) -> Result<(), ArchiveError> {
         let mut records = Records::open(&*self.state)?;
-        // Consul counts the header toward the first row's size.
+        // As in Consul, the size of the first record includes the file header.
         let mut header = records.header_size;
         while let Some((kind, encoded)) = records.read_next()? {
             let value = consul_snapshot::decode(encoded)?;

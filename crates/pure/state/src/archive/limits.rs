@@ -1,11 +1,12 @@
-//! Size limits for restoring an archive. The limits are absolute sizes rather than compression
-//! ratios, because legitimate data can be highly compressible.
+//! Size limits for restoring an archive. They are absolute sizes, not compression ratios, because
+//! legitimate data can be highly compressible.
 
-/// Maximum size of `state.bin`, in bytes. A server needs about as much memory for the rows.
+/// Maximum size of `state.bin`, in bytes. Holding the decoded rows takes roughly the same amount of
+/// memory.
 pub const MAX_STATE_BYTES: u64 = 8 << 30;
 
-/// Maximum size of an archive, in bytes, both compressed and uncompressed. It leaves space for a
-/// `state.bin` of `MAX_STATE_BYTES` that does not compress at all.
+/// Maximum size of an archive in bytes, whether compressed or uncompressed. Large enough for an
+/// incompressible `state.bin` of `MAX_STATE_BYTES`.
 pub const MAX_ARCHIVE_BYTES: u64 = 9 << 30;
 
 /// Maximum size of `meta.json` and of `SHA256SUMS`, in bytes.

@@ -8,7 +8,7 @@ use crate::{
     framing::ValueReader, tables::tables,
 };
 
-/// Size at which a batch of rows is decoded, in bytes.
+/// Number of encoded bytes to buffer before decoding a batch of rows.
 const BATCH_BYTES: usize = 256 << 10;
 
 macro_rules! table_names {
@@ -64,7 +64,8 @@ fn each_table_record(
                 remaining -= 1;
                 count += 1;
             }
-            // Loading a store also derives rows of other tables, so filter by table.
+            // Loading a store also populates derived tables, so visit only the records of the
+            // requested table.
             decode_batch(table, count, &rows)?.each_record(|record| {
                 if record.kind == table {
                     visit(record);

@@ -1,4 +1,4 @@
-//! Writing, reading and restoring archives, and rejecting invalid ones.
+//! Tests for writing, reading and restoring archives, and for rejecting invalid ones.
 
 use std::io::{Read, Write};
 
@@ -54,7 +54,7 @@ fn restore(store: &mut Store, index: u64, from: &Store, size: usize) -> Reply {
     apply(store, index + u64::from(parts), last)
 }
 
-/// Packs files as the `tar` command would.
+/// Packs files into a gzipped tar archive, with trailing padding like that of the `tar` command.
 fn pack_files(files: &[(&str, &[u8])]) -> Vec<u8> {
     let mut to = GzEncoder::new(Vec::new(), Compression::default());
     for (name, content) in files {
@@ -188,7 +188,7 @@ fn highly_compressible_data_are_restored() {
 
 #[test]
 fn inspection_streams_rows() {
-    /// Counts the bytes that have been read in the current pass.
+    /// An archive source that counts the bytes read in the current pass.
     struct CountingSource(Vec<u8>, std::rc::Rc<std::cell::Cell<usize>>);
     impl Read for &CountingSource {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

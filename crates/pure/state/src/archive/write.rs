@@ -1,4 +1,4 @@
-//! Writes a version of the store as an archive, row by row.
+//! Writes a point-in-time copy of the store as an archive, row by row.
 
 use std::io::{self, Write};
 
@@ -9,7 +9,8 @@ use super::{
 };
 use crate::{Store, TableId, table::Table};
 
-/// A version of the store whose size and checksum are known, ready to be written as an archive.
+/// A point-in-time copy of the store with its precomputed size and checksum, ready to be written as
+/// an archive.
 pub struct PreparedArchive {
     store: Store,
     meta: ArchiveMeta,
@@ -17,11 +18,12 @@ pub struct PreparedArchive {
 }
 
 impl Store {
-    /// Computes the size and checksum for an archive taken at `now` (milliseconds since the Unix
-    /// epoch) in `term`. This takes a pass over all rows, because a tar member's size precedes its
-    /// content.
+    /// Computes the size and checksum of an archive taken at time `now` (milliseconds since the
+    /// Unix epoch) in Raft term `term`. This requires an extra pass over all rows, because a tar
+    /// member's size precedes its content.
     ///
     /// # Errors
+    ///
     /// Fails only if a row cannot be serialized.
     pub fn prepare_archive(&self, term: u64, now: u64) -> io::Result<PreparedArchive> {
         let mut store = self.clone();

@@ -171,7 +171,8 @@ impl<'b> Value<'b> {
         if self.is_binary() { None } else { self.convert_to_json(false) }
     }
 
-    /// Converts recursively. Inside free-form settings (`is_free_form`), `null` is preserved.
+    /// Recursively converts the value to JSON. `null` is preserved only inside free-form settings
+    /// (`is_free_form`).
     fn convert_to_json(&self, is_free_form: bool) -> Option<serde_json::Value> {
         Some(match self {
             Self::Nil if is_free_form => serde_json::Value::Null,

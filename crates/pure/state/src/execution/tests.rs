@@ -1,4 +1,4 @@
-//! Results of prepared query execution.
+//! Tests for the results of executing prepared queries.
 
 use serde_json::{Value, json};
 

@@ -27,16 +27,16 @@ pub struct Affected {
     pub services: BTreeSet<QualifiedName>,
     /// The subset of [`Self::services`] that gained or lost an instance.
     pub membership_changed: BTreeSet<QualifiedName>,
-    /// The mesh gateways changed.
+    /// `true` if the mesh gateways changed.
     pub gateways: bool,
-    /// The local CA roots changed.
+    /// `true` if the local CA roots changed.
     pub roots: bool,
-    /// The server addresses changed.
+    /// `true` if the server addresses changed.
     pub addresses: bool,
 }
 
 impl Affected {
-    /// Marks everything as affected, for a new or lagging stream.
+    /// Creates a value that marks every resource as affected, for a new or lagging stream.
     pub fn everything(services: BTreeSet<QualifiedName>) -> Self {
         Self {
             export_list: true,
@@ -48,7 +48,8 @@ impl Affected {
         }
     }
 
-    /// Computes the effects of `touched`. `store` must be the version after those changes.
+    /// Computes the exported resources that the `touched` rows affect. `store` must already contain
+    /// those changes.
     pub fn from_touched(store: &Store, partition: &str, touched: &[Touched]) -> Self {
         let mut affected = Self::default();
         for row in touched {
@@ -85,7 +86,8 @@ impl Affected {
                     self.add_instance(service);
                 }
             }
-            // A name appeared, disappeared or changed case, which changes the expansion of `*`.
+            // A service name was added, removed or changed case, which affects the expansion of
+            // `*`.
             TableId::ServiceNames => self.listing_changed.extend(service_from_key(&touched.key)),
             TableId::ServicesByName => {
                 self.add_name(part(2), part(3));

@@ -1,4 +1,4 @@
-//! Splits msgpack into tokens. Nothing here is generic, so it is compiled once.
+//! Msgpack tokenizer. It is not generic, so it is compiled only once.
 
 use std::borrow::Cow;
 use std::io::{self, Read};

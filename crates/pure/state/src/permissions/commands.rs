@@ -261,7 +261,8 @@ pub(super) fn check_write_permissions(
     Required::All(required)
 }
 
-/// Requires write access to the service or to the node; `node:write` covers everything on the node.
+/// Returns the permissions required to deregister: write access to either the service or the node,
+/// because `node:write` covers everything on the node.
 fn deregister_permissions(deregistration: &Deregistration, store: &Store) -> Required {
     let Deregistration { scope, node, namespace, service_id, check_id } = deregistration;
     let node_write = node_write_permission(scope, node);

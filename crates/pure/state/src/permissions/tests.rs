@@ -1,4 +1,5 @@
-//! Permissions required for writes, including on every name that a write overwrites.
+//! Tests for the permissions that writes require, including those on every name that a write
+//! overwrites.
 
 use model::{
     Caller, HealthCheck, Namespace, Node, NodeService, Scope, Str, Tenancy, TxnOperation,
@@ -30,7 +31,8 @@ fn store_with_service(service: &str) -> Store {
     store
 }
 
-/// Returns `true` if write access to these names permits the command.
+/// Returns `true` if write access to the nodes and services in `writable` is sufficient for the
+/// command.
 fn is_allowed(writable: &[&str], command: &Command, store: &Store) -> bool {
     let allows = |permission: &Permission| match &permission.names {
         Names::One(name) => {

@@ -97,8 +97,8 @@ pub enum TxnVisibility {
 }
 
 impl Store {
-    /// Returns whether `authorizer` may see the row that the operation reads. If the row is hidden,
-    /// the result depends only on the request, so that it does not reveal whether the row exists.
+    /// Determines whether `authorizer` may see the row that the operation reads. For a hidden row,
+    /// the result depends only on the request, so it does not reveal whether the row exists.
     pub fn txn_visibility(
         &self,
         operation: &TxnOperation,

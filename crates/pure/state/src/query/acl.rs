@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::{AclFilter, Filter, KeyListPolicy, StoreQuery};
 use crate::{Key, Reader, keys::acl_key};
 
-/// All policies, sorted by name.
+/// Query for all policies, sorted by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PolicyList {
     pub tenancy: Tenancy,
@@ -44,7 +44,7 @@ impl StoreQuery for PolicyList {
     }
 }
 
-/// One policy, by ID.
+/// Query for a policy by ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PolicyGet {
     pub tenancy: Tenancy,
@@ -69,7 +69,7 @@ impl StoreQuery for PolicyGet {
     }
 }
 
-/// One policy, by name.
+/// Query for a policy by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PolicyGetByName {
     pub tenancy: Tenancy,
@@ -94,7 +94,7 @@ impl StoreQuery for PolicyGetByName {
     }
 }
 
-/// Roles, sorted by name.
+/// Query for roles, sorted by name and optionally limited to those linked to one policy.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RoleList {
     pub tenancy: Tenancy,
@@ -120,7 +120,7 @@ impl StoreQuery for RoleList {
     }
 }
 
-/// One role, by ID.
+/// Query for a role by ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RoleGet {
     pub tenancy: Tenancy,
@@ -145,7 +145,7 @@ impl StoreQuery for RoleGet {
     }
 }
 
-/// One role, by name.
+/// Query for a role by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RoleGetByName {
     pub tenancy: Tenancy,
@@ -170,7 +170,7 @@ impl StoreQuery for RoleGetByName {
     }
 }
 
-/// The tokens that match a filter.
+/// Query for the tokens that match a filter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TokenList {
     pub tenancy: Tenancy,
@@ -195,7 +195,7 @@ impl StoreQuery for TokenList {
     }
 }
 
-/// One token, by accessor ID.
+/// Query for a token by accessor ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TokenGet {
     pub tenancy: Tenancy,
@@ -220,7 +220,7 @@ impl StoreQuery for TokenGet {
     }
 }
 
-/// The token with a given secret. Knowing the secret is sufficient authorization.
+/// Query for a token by its secret. Knowing the secret is sufficient authorization.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TokenGetSelf {
     /// The [`fingerprint`] of the secret.
@@ -249,7 +249,7 @@ impl StoreQuery for TokenGetSelf {
     }
 }
 
-/// One token with its effective policies and roles.
+/// Query for a token with its effective policies and roles.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TokenGetExpanded {
     pub tenancy: Tenancy,
@@ -276,7 +276,7 @@ impl StoreQuery for TokenGetExpanded {
     }
 }
 
-/// All auth methods.
+/// Query for all auth methods.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AuthMethodList {
     pub tenancy: Tenancy,
@@ -300,7 +300,7 @@ impl StoreQuery for AuthMethodList {
     }
 }
 
-/// One auth method, by name.
+/// Query for an auth method by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AuthMethodGet {
     pub tenancy: Tenancy,
@@ -356,7 +356,7 @@ impl StoreQuery for BindingRuleList {
     }
 }
 
-/// One binding rule, by ID.
+/// Query for a binding rule by ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BindingRuleGet {
     pub tenancy: Tenancy,
@@ -381,16 +381,17 @@ impl StoreQuery for BindingRuleGet {
     }
 }
 
-/// Criteria of a [`TokenList`]. An empty field matches every token.
+/// Filter criteria for a [`TokenList`] query. An empty field matches every token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TokenFilter {
-    /// ID of a linked policy.
+    /// If not empty, matches tokens linked to the policy with this ID.
     pub policy: Str,
-    /// ID of a linked role.
+    /// If not empty, matches tokens linked to the role with this ID.
     pub role: Str,
-    /// The auth method that issued the token.
+    /// If not empty, matches tokens issued by this auth method.
     pub auth_method: Str,
-    /// Service name in a service identity or templated policy.
+    /// If not empty, matches tokens that name this service in a service identity or templated
+    /// policy.
     pub service: Str,
 }
 

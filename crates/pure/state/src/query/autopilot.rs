@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{Filter, KeyListPolicy, StoreQuery};
 use crate::{Key, Reader};
 
-/// The autopilot configuration; `None` until the first leader has written it.
+/// Query for the autopilot configuration. Returns `None` until the first leader has written it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AutopilotGet;
 

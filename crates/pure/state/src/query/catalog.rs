@@ -17,7 +17,7 @@ use crate::{Reader, ServiceQuery};
 /// A node and its service instances.
 pub type NodeWithServices = (Arc<Node>, Vec<Arc<NodeService>>);
 
-/// All nodes.
+/// Query for all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeList {
     pub scope: Scope,
@@ -41,7 +41,7 @@ impl StoreQuery for NodeList {
     }
 }
 
-/// Nodes restored from a snapshot whose agents have not joined yet.
+/// Query for the nodes restored from a snapshot whose agents have not joined yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AwaitedNodes {
     pub partition: Str,
@@ -65,7 +65,7 @@ impl StoreQuery for AwaitedNodes {
     }
 }
 
-/// Service names, each with the tags of its instances.
+/// Query for all service names, each with the tags of its instances.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ServiceList {
     pub scope: Scope,
@@ -90,7 +90,7 @@ impl StoreQuery for ServiceList {
     }
 }
 
-/// A node and its instances.
+/// Query for a node and its service instances.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeServices {
     pub scope: Scope,
@@ -120,7 +120,8 @@ impl StoreQuery for NodeServices {
     }
 }
 
-/// Like [`NodeServices`], but falls back to the only node whose ID starts with `node`.
+/// Like [`NodeServices`], but if no node has the name `node`, looks it up as a unique node ID
+/// prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeServicesByNameOrId {
     pub scope: Scope,
@@ -151,7 +152,7 @@ impl StoreQuery for NodeServicesByNameOrId {
     }
 }
 
-/// All instances, ordered by node name and service ID.
+/// Query for all service instances, ordered by node name and service ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct InstanceList {
     pub scope: Scope,
@@ -201,7 +202,7 @@ impl StoreQuery for ServiceQuery {
     }
 }
 
-/// All instances of a kind such as `mesh-gateway`.
+/// Query for all instances of a service kind, such as `mesh-gateway`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct InstancesOfKind {
     pub scope: Scope,
@@ -226,7 +227,7 @@ impl StoreQuery for InstancesOfKind {
     }
 }
 
-/// All instances imported from one peer; `None` if there is no such peering.
+/// Query for all instances imported from one peer. Returns `None` if there is no such peering.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ImportedInstances {
     pub partition: Str,
@@ -256,7 +257,7 @@ impl StoreQuery for ImportedInstances {
     }
 }
 
-/// The checks of a node and of its instances.
+/// Query for the checks of a node and of its service instances.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeChecks {
     pub scope: Scope,
@@ -282,7 +283,7 @@ impl StoreQuery for NodeChecks {
     }
 }
 
-/// The checks of the instances of a service.
+/// Query for the checks of a service's instances.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ServiceChecks {
     pub scope: Scope,
@@ -308,7 +309,7 @@ impl StoreQuery for ServiceChecks {
     }
 }
 
-/// Checks by status. Node checks appear in every namespace.
+/// Query for the checks with a given status. Node checks appear in every namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ChecksInState {
     pub scope: Scope,
@@ -341,7 +342,8 @@ impl AclFilter<'_> {
         Some((node, self.retain_visible(services)))
     }
 
-    /// Keeps the services that have a visible instance, with the tags of those instances only.
+    /// Filters a service list by ACLs, keeping only the services that have a visible instance and
+    /// only the tags of visible instances.
     fn filter_service_names(
         &self,
         ServiceList { scope, namespace }: &ServiceList,

@@ -21,7 +21,7 @@ use crate::{
     keys::{config_key, config_prefix, service_export_key},
 };
 
-/// One config entry.
+/// Query for a config entry by kind and name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ConfigEntryGet {
     pub tenancy: Tenancy,
@@ -47,7 +47,7 @@ impl StoreQuery for ConfigEntryGet {
     }
 }
 
-/// All config entries of a kind.
+/// Query for all config entries of a kind.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ConfigEntryList {
     pub tenancy: Tenancy,
@@ -72,8 +72,8 @@ impl StoreQuery for ConfigEntryList {
     }
 }
 
-/// All `service-intentions` entries. An intention is visible to callers who may read its source or
-/// its destination.
+/// Query for all `service-intentions` entries. An intention is visible to callers who may read its
+/// source or its destination.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IntentionList {
     pub tenancy: Tenancy,
@@ -99,7 +99,8 @@ impl StoreQuery for IntentionList {
     }
 }
 
-/// Like [`IntentionList`], but only the entries for these destinations and for `*`.
+/// Like [`IntentionList`], but returns only the entries whose destination is one of `services` or
+/// `*`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IntentionsTo {
     pub services: Vec<Service>,
@@ -125,7 +126,7 @@ impl StoreQuery for IntentionsTo {
     }
 }
 
-/// The services that a partition exports, with their consumers.
+/// Query for the services that a partition exports, with their consumers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ExportedServices {
     pub partition: Str,
@@ -149,7 +150,7 @@ impl StoreQuery for ExportedServices {
     }
 }
 
-/// The services that a partition exports to one peer.
+/// Query for the services that a partition exports to one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ExportedToPeer {
     pub partition: Str,
@@ -178,7 +179,7 @@ impl StoreQuery for ExportedToPeer {
     }
 }
 
-/// `ExportedServices` resources of the v2 API.
+/// Query for `ExportedServices` resources of the v2 API.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ServiceExportList {
     pub tenancy: Tenancy,

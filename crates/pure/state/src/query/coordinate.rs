@@ -14,7 +14,7 @@ use crate::{
     keys::{coordinate_key, scope_prefix},
 };
 
-/// The coordinates of all nodes.
+/// Query for the coordinates of all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CoordinateList {
     pub partition: Str,
@@ -40,7 +40,7 @@ impl StoreQuery for CoordinateList {
     }
 }
 
-/// The coordinates of a node, one per network segment.
+/// Query for the coordinates of a node, one per network segment.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeCoordinates {
     pub partition: Str,

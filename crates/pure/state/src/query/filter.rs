@@ -10,7 +10,7 @@ use crate::Reader;
 
 type FilterFn<Q> = fn(&Q, <Q as StoreQuery>::Rows, &AclFilter<'_>) -> <Q as StoreQuery>::Rows;
 
-/// The rule by which a query's result is reduced to the part that a token may read.
+/// ACL filter that removes from a query's result the data that a token may not read.
 #[derive(Debug)]
 pub struct Filter<Q: StoreQuery> {
     apply: Option<FilterFn<Q>>,
@@ -18,13 +18,12 @@ pub struct Filter<Q: StoreQuery> {
 }
 
 impl<Q: StoreQuery> Filter<Q> {
-    /// Creates a filter that changes nothing, for a query whose required permissions cover the
-    /// entire result.
+    /// Creates a no-op filter, for a query whose required permissions cover the entire result.
     pub(super) fn none() -> Self {
         Self { apply: None, keeps_all: |_, _| false }
     }
 
-    /// Removes or redacts rows with `apply`.
+    /// Creates a filter that removes or redacts rows by calling `apply`.
     pub(super) fn with(apply: FilterFn<Q>) -> Self {
         Self { apply: Some(apply), keeps_all: |_, _| false }
     }
@@ -59,7 +58,8 @@ impl<Q: StoreQuery> Filter<Q> {
         }
     }
 
-    /// Returns `true` only if [`Self::apply`] would certainly change nothing.
+    /// Returns `true` if [`Self::apply`] is known to leave `rows` unchanged. False negatives are
+    /// allowed.
     pub(super) fn keeps_all(&self, rows: &Q::Rows, authorizer: &Authorizer) -> bool {
         (self.keeps_all)(rows, authorizer)
     }

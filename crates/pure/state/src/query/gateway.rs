@@ -21,7 +21,7 @@ use crate::{
     keys::{name_prefix, namespace_prefix, service_key_from_name_index},
 };
 
-/// The services linked to a gateway.
+/// Query for the services linked to a gateway.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct GatewayServices {
     pub tenancy: Tenancy,
@@ -48,7 +48,7 @@ impl StoreQuery for GatewayServices {
     }
 }
 
-/// The services linked to any gateway of a partition, grouped by gateway.
+/// Query for the services linked to each gateway of a partition, grouped by gateway.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AllGatewayServices {
     pub partition: Str,
@@ -74,7 +74,7 @@ impl StoreQuery for AllGatewayServices {
     }
 }
 
-/// The instances of the ingress gateways that route to a service.
+/// Query for the instances of the ingress gateways that route to a service.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IngressInstances {
     pub tenancy: Tenancy,

@@ -17,7 +17,7 @@ use crate::{
     keys::{kv_key, kv_prefix},
 };
 
-/// One key.
+/// Query for a single KV entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KvGet {
     pub tenancy: Tenancy,
@@ -42,7 +42,7 @@ impl StoreQuery for KvGet {
     }
 }
 
-/// All entries under a prefix, in key order.
+/// Query for all KV entries under a prefix, in key order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KvList {
     pub tenancy: Tenancy,
@@ -67,7 +67,7 @@ impl StoreQuery for KvList {
     }
 }
 
-/// Keys and folders directly below a prefix.
+/// Query for the keys and folders directly below a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KvListKeys {
     pub tenancy: Tenancy,
@@ -105,8 +105,8 @@ fn list_permission(key_list: KeyListPolicy, tenancy: &Tenancy, prefix: &Str) -> 
     }
 }
 
-/// Maximum number of keys in a folder that are skipped one at a time. After that, the listing seeks
-/// past the folder; a seek costs about as much as this many steps.
+/// Maximum number of keys in a folder to skip by iterating before seeking past the folder instead.
+/// A seek costs about as much as this many iterator steps.
 const MAX_STEPS_BEFORE_SEEK: usize = 20;
 
 /// A key or a folder in a listing.

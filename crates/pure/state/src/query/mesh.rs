@@ -48,7 +48,7 @@ impl Rows for Result<Chain, ChainError> {
     }
 }
 
-/// The virtual IPs of a service, which need not have instances.
+/// Query for the virtual IPs of a service. The service need not have any instances.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct VirtualAddressGet {
     pub scope: Scope,
@@ -75,7 +75,8 @@ impl StoreQuery for VirtualAddressGet {
     }
 }
 
-/// The result of `Q`, with `proxy-defaults` and `service-defaults` merged into each proxy.
+/// Query that wraps `Q` and merges `proxy-defaults` and `service-defaults` into each proxy in its
+/// result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct MergeCentralConfig<Q>(pub Q);
 
@@ -109,7 +110,7 @@ impl<Q: StoreQuery<Rows: ServiceRows>> StoreQuery for MergeCentralConfig<Q> {
     }
 }
 
-/// A result that contains service instances.
+/// A query result that contains service instances.
 pub trait ServiceRows {
     fn services_mut(&mut self) -> impl Iterator<Item = &mut Arc<NodeService>>;
 }

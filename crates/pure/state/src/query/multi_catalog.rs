@@ -94,7 +94,7 @@ impl Query for CatalogOverview {
     }
 }
 
-/// The instances imported from all peers of a partition.
+/// Query for the instances imported from all peers of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AllImportedInstances {
     pub partition: Str,
@@ -132,7 +132,7 @@ impl Query for AllImportedInstances {
 /// The tables that a [`CatalogDump`] reads, and therefore blocks on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum CatalogTables {
-    /// Only [`CatalogRows::instances`].
+    /// Only the tables needed for [`CatalogRows::instances`].
     Instances,
     All,
 }

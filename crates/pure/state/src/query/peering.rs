@@ -20,7 +20,7 @@ use crate::{
     keys::{peering_key, scope_prefix},
 };
 
-/// One peering.
+/// Query for a peering by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PeeringGet {
     pub partition: Str,
@@ -50,7 +50,7 @@ impl StoreQuery for PeeringGet {
     }
 }
 
-/// The peerings of a partition.
+/// Query for the peerings of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PeeringList {
     /// Partition to list. If it is [`ALL_PARTITIONS`], peerings that the caller may not read are
@@ -130,7 +130,7 @@ impl Query for PeerState {
     }
 }
 
-/// A peer's CA roots.
+/// Query for a peer's trust bundle (its CA roots).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TrustBundleGet {
     pub partition: Str,
@@ -155,7 +155,7 @@ impl StoreQuery for TrustBundleGet {
     }
 }
 
-/// The public CA roots; `None` until the CA is initialized.
+/// Query for the public CA roots. Returns `None` until the CA is initialized.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CaRootsGet;
 
@@ -177,7 +177,7 @@ impl StoreQuery for CaRootsGet {
     }
 }
 
-/// The CA configuration; `None` until the CA is initialized.
+/// Query for the CA configuration. Returns `None` until the CA is initialized.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CaConfigurationGet;
 
@@ -229,10 +229,10 @@ impl Reader<'_> {
     }
 }
 
-/// Reads for leader tasks. They record no dependencies for blocking queries, and return secrets
-/// that no API exposes.
+/// Read accessors for leader tasks. They record no dependencies for blocking queries, and may
+/// return secrets that no API exposes.
 impl Store {
-    /// Returns the CA, including its private key.
+    /// Returns the CA state, including its private key.
     pub fn ca_state(&self) -> Option<Arc<CaState>> {
         self.ca.get(&Key::of(&[])).cloned()
     }
@@ -252,7 +252,7 @@ impl Store {
         self.peerings.rows.values().map(|row| row.value.clone()).collect()
     }
 
-    /// Looks a peering up by its local ID.
+    /// Looks up a peering by its local ID.
     pub fn peering_by_id(&self, id: &str) -> Option<Arc<StoredPeering>> {
         self.peerings.get(self.peerings_by_id.get(&Key::of(&[id]))?).cloned()
     }

@@ -18,7 +18,7 @@ use crate::{
     keys::{query_key, query_name_key},
 };
 
-/// One prepared query, by ID.
+/// Query for a prepared query by ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PreparedQueryGet {
     pub partition: Str,
@@ -48,7 +48,7 @@ impl StoreQuery for PreparedQueryGet {
     }
 }
 
-/// The prepared query that a name or ID resolves to, rendered if it is a template.
+/// Query that resolves a name or ID to a prepared query, rendering it if it is a template.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PreparedQueryResolve {
     pub partition: Str,
@@ -78,7 +78,7 @@ impl StoreQuery for PreparedQueryResolve {
     }
 }
 
-/// All prepared queries.
+/// Query for all prepared queries in a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PreparedQueryList {
     pub partition: Str,

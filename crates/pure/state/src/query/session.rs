@@ -11,7 +11,7 @@ use crate::{
     keys::{node_sessions_prefix, session_key, session_key_from_node_index, session_prefix},
 };
 
-/// One session.
+/// Query for a session by ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SessionGet {
     pub tenancy: Tenancy,
@@ -38,7 +38,7 @@ impl StoreQuery for SessionGet {
     }
 }
 
-/// All sessions.
+/// Query for all sessions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SessionList {
     pub tenancy: Tenancy,
@@ -63,7 +63,7 @@ impl StoreQuery for SessionList {
     }
 }
 
-/// The sessions of a node.
+/// Query for the sessions of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeSessions {
     pub tenancy: Tenancy,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{AclFilter, Filter, KeyListPolicy, StoreQuery};
 use crate::{Key, Reader};
 
-/// One partition.
+/// Query for a partition by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PartitionGet {
     pub name: Str,
@@ -38,7 +38,7 @@ impl StoreQuery for PartitionGet {
     }
 }
 
-/// All partitions, sorted by name.
+/// Query for all partitions, sorted by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PartitionList;
 
@@ -64,7 +64,7 @@ impl StoreQuery for PartitionList {
     }
 }
 
-/// One namespace.
+/// Query for a namespace by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NamespaceGet {
     pub tenancy: Tenancy,
@@ -90,7 +90,7 @@ impl StoreQuery for NamespaceGet {
     }
 }
 
-/// All namespaces of a partition, sorted by name.
+/// Query for all namespaces of a partition, sorted by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NamespaceList {
     pub partition: Str,

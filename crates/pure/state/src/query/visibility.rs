@@ -1,4 +1,4 @@
-//! The ACL rule that makes each type of row visible.
+//! ACL visibility rules for each row type.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use model::{
     acl::{Access::Read, Authorizer, Names, Permission, Resource},
 };
 
-/// A row that is returned only to tokens that may read it.
+/// A row type that is subject to ACL filtering.
 pub trait AclVisible {
     fn is_visible_to(&self, authorizer: &Authorizer) -> bool;
 }

@@ -1,4 +1,5 @@
-//! The reply cache is bounded in age, count and bytes, and retried writes change nothing.
+//! Tests that the reply cache is bounded by age, count and size, and that retried writes have no
+//! effect.
 
 use model::{KvEntry, Tenancy};
 use proptest::prelude::*;

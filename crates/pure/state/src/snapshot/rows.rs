@@ -37,7 +37,8 @@ pub(super) fn read_tombstones<'de, D: Deserializer<'de>>(
     deserializer.deserialize_seq(MapVisitor(|tombstone: (Key, u64)| tombstone, PhantomData))
 }
 
-/// Collects a sequence into a map. The function converts each item to a key-value pair.
+/// Serde visitor that collects a sequence into a map, using `F` to convert each item to a key-value
+/// pair.
 struct MapVisitor<F, T>(F, PhantomData<T>);
 
 impl<'de, F, T, V> Visitor<'de> for MapVisitor<F, T>

@@ -29,7 +29,7 @@ impl Block {
     }
 }
 
-/// Blocks by their first key. The first block starts before all keys.
+/// Blocks, indexed by their first key. The first block starts before all keys.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Blocks(OrdMap<Key, Block>);
 
@@ -51,8 +51,8 @@ impl Blocks {
         self.0.len()
     }
 
-    /// Records a change. Returns the bounds of the key's block if it must be recounted
-    /// ([`Self::recount`]).
+    /// Records a change to `key`. If the key's block now needs [`Self::recount`], returns that
+    /// block's bounds.
     pub(super) fn record_change(&mut self, key: &Key, index: u64) -> Option<(Key, Option<Key>)> {
         let (first, block) = match self.0.get_prev(key) {
             Some((first, block)) => (first.clone(), *block),

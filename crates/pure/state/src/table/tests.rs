@@ -1,4 +1,4 @@
-//! Compares range indexes with a full scan.
+//! Tests that the Raft index computed for a key range matches the result of a full scan.
 
 use proptest::prelude::*;
 

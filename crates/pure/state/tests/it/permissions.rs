@@ -18,11 +18,12 @@ enum Senders {
     Anonymous,
     /// A token with these ACL rules may send the sample commands.
     WithRules(&'static str),
-    /// Only servers; no token is sufficient.
+    /// Only servers may propose the command; no token is sufficient.
     Servers,
 }
 
-/// Command names with their permitted senders. `Acl` covers several commands: see [`senders`].
+/// Command names and the callers allowed to propose them. `Acl` covers several commands; see
+/// [`senders`].
 const COMMAND_SENDERS: &[(&str, Senders)] = &[
     (
         "Register",

@@ -32,7 +32,7 @@ fn release_dirs() -> Vec<PathBuf> {
     directories
 }
 
-/// Returns the file name of a sample.
+/// Returns the file name of the fixture for a sample command.
 fn name(position: usize, command: &Command) -> String {
     format!("{position:02}-{}.msgpack", command.name())
 }

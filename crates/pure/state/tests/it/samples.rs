@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reply, RequestId, Store};
 
-/// Substring of every secret in the samples.
+/// Marker string contained in every secret in the samples.
 pub(crate) const SECRET: &str = "hunter2";
 
 const ID: &str = "1b7d6ac2-94b3-4a35-9b34-2a2b2ff9f0c1";
@@ -169,7 +169,8 @@ fn imported_service() -> Value {
     })
 }
 
-/// Returns every form of every command, in an order that fills nearly every table.
+/// Returns a sample of every form of every command, ordered so that applying them populates nearly
+/// every table.
 pub(crate) fn commands() -> Vec<Command> {
     let register = json!({
         "scope": {"partition": "default", "peer": ""}, "node": node(), "skip_node_update": false,
@@ -292,7 +293,7 @@ pub(crate) fn command(sample: &Value) -> Command {
     serde_json::from_value(sample.clone()).unwrap_or_else(|error| panic!("{error}: {sample}"))
 }
 
-/// Wraps a command as the log entry at this position.
+/// Wraps a command in the envelope for the log entry at `position`.
 pub(crate) fn envelope(position: usize, command: Command) -> Envelope {
     let position = position as u64;
     Envelope {

@@ -30,10 +30,10 @@ pub enum Problem {
     #[error("\"{}\": {cause}", escaped(.path))]
     Duration {
         path: String,
-        /// The parse error. Its message has Go's wording, because clients match on that text.
+        /// The parse error. Its message matches Go's, because clients depend on the wording.
         cause: DurationError,
     },
-    /// One field is given under two spellings, with different values.
+    /// A field is set under two spellings with different values.
     #[error(
         "\"{}\" and \"{}\" are the same setting, and are set to different values",
         escaped(.first),
@@ -45,7 +45,7 @@ pub enum Problem {
     Unsupported { path: String },
 }
 
-/// Formats `path` as a message prefix.
+/// Formats `path` as a quoted prefix for an error message. Returns an empty string for the root.
 fn named(path: &str) -> String {
     if path.is_empty() { String::new() } else { format!("\"{}\" ", escaped(path)) }
 }
@@ -56,7 +56,7 @@ fn proposed(suggestion: &Option<&str>) -> String {
 }
 
 impl Problem {
-    /// Creates a type mismatch for the value at `path`.
+    /// Creates a type mismatch error for the value at `path`.
     pub fn type_mismatch(path: &str, expected: &'static str, value: &Value) -> Self {
         let got = match value {
             Value::Null => "null",
@@ -69,8 +69,8 @@ impl Problem {
         Self::TypeMismatch { path: path.to_owned(), expected, got: got.into() }
     }
 
-    /// Creates a type mismatch for a value that is not a valid `N`. A numeric value is included in
-    /// the message, since it cannot be a secret.
+    /// Creates a type mismatch error for a value that is not a valid `N`. A numeric value is
+    /// included in the message, since it cannot be a secret.
     pub(crate) fn invalid_number<N: FromStr>(path: &str, value: &Value) -> Self {
         match (Self::type_mismatch(path, describe_number::<N>(), value), value) {
             (Self::TypeMismatch { path, expected, .. }, Value::Number(number)) => {

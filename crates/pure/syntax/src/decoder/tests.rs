@@ -18,8 +18,8 @@ const PROBES: [(&str, Probe); 8] = [
     ("objects", |fields| format!("{:?}", fields.objects("X", |x| x.text("A")))),
 ];
 
-/// Runs every probe on `value`, and returns the names and results of the successful probes as a
-/// comma-separated list.
+/// Runs every probe on `value` and returns a comma-separated list of the names and results of those
+/// that succeed.
 fn describe_successful_probes(
     value: &Value,
     read: impl Fn(&Value, Probe) -> Option<String>,

@@ -1,4 +1,5 @@
-//! Type-checks an expression against the row schema and converts its operands to typed values.
+//! Type checking of an expression against the row schema, and conversion of its operands to typed
+//! values.
 
 use super::{
     Field, Kind, MAX_PATTERNS, Problem,

@@ -2,7 +2,8 @@
 
 use super::{MAX_DEPTH, MAX_LENGTH, MAX_PATTERNS};
 
-/// An invalid filter expression. The message starts with Consul's prefix, which clients match on.
+/// An invalid filter expression. The message starts with Consul's prefix, because clients depend on
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Failed to create boolean expression evaluator: {0}")]
 pub struct FilterError(#[from] pub Problem);

@@ -1,4 +1,4 @@
-//! Evaluates a compiled expression against a row.
+//! Evaluation of a compiled expression against a row.
 
 use serde_json::Value;
 

@@ -31,7 +31,7 @@ pub(super) struct Operator {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OperatorKind {
     Equal,
-    /// `in`, or `contains` with the operands swapped.
+    /// The `in` operator, or `contains` with its operands swapped.
     In,
     IsEmpty,
     Matches,

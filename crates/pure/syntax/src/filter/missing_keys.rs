@@ -1,7 +1,7 @@
 //! Stricter handling of missing map keys, for expressions that grant access.
 //!
-//! go-bexpr evaluates `map.key matches "…"` and `map.key != ""` to true when the map lacks the key.
-//! In a binding rule that would admit every client that leaves the claim out.
+//! go-bexpr evaluates `map.key matches "…"` and `map.key != ""` to `true` when the key is missing.
+//! In a binding rule, this would admit every client that omits the claim.
 
 use serde_json::{Value, json};
 
@@ -13,11 +13,11 @@ use super::{
 use crate::pattern::Budget;
 
 impl Filter {
-    /// Returns a stricter version of this filter.
+    /// Returns a filter that handles missing map keys more strictly.
     ///
-    /// If a key is missing from a top-level map of strings, a comparison on that key can contribute
-    /// to a match only if the comparison would also do so for an empty string. The returned filter
-    /// never accepts a row that `self` rejects.
+    /// A comparison on a key that is missing from a top-level string map can contribute to a match
+    /// only if it would also do so for an empty string. The returned filter never accepts a row
+    /// that `self` rejects.
     #[must_use]
     pub fn with_strict_missing_keys(mut self) -> Self {
         self.predicate = self.predicate.map(|predicate| add_presence_guards(predicate, true));
@@ -25,11 +25,11 @@ impl Filter {
     }
 }
 
-/// Adds checks for the presence of map keys to the comparisons in `predicate`.
+/// Adds key presence checks to the map comparisons in `predicate`.
 ///
 /// `positive` is `true` if the predicate is nested in an even number of `not` operators. The checks
-/// must only make the whole expression stricter. A missing key therefore forces a positive
-/// comparison to false and a negated comparison to true.
+/// must only make the expression stricter, so a missing key forces a positive comparison to `false`
+/// and a negated one to `true`.
 fn add_presence_guards(predicate: Predicate, positive: bool) -> Predicate {
     let restrict_all = |predicates: Vec<Predicate>| -> Vec<Predicate> {
         predicates.into_iter().map(|predicate| add_presence_guards(predicate, positive)).collect()
@@ -54,8 +54,8 @@ fn add_presence_guards(predicate: Predicate, positive: bool) -> Predicate {
     }
 }
 
-/// Returns a key presence check for `comparison`, if a missing map key would contribute to a match
-/// while an empty string would not.
+/// Returns a key presence check for `comparison`, or `None` if none is needed. A check is needed if
+/// a missing map key would contribute to a match but an empty string would not.
 ///
 /// The check is `"key" in field` if `positive` is `true`, and `"key" not in field` otherwise.
 fn presence_guard(comparison: &Comparison, positive: bool) -> Option<Comparison> {

@@ -8,7 +8,7 @@ pub enum FlagError {
     #[error("flag provided but not defined: -{name}{}", suggestion_suffix(.suggestion))]
     Undefined {
         name: String,
-        /// A similarly spelled flag.
+        /// Name of a known flag with a similar spelling.
         suggestion: Option<String>,
     },
     /// The flag requires a value but is the last argument.
@@ -25,7 +25,7 @@ pub enum FlagError {
     Value {
         name: String,
         value: String,
-        /// Cause, such as `parse error` or `value out of range`.
+        /// Cause of the failure, such as `parse error` or `value out of range`.
         reason: String,
     },
 }

@@ -16,7 +16,7 @@ impl Position {
     }
 }
 
-/// A cursor that holds the remaining input and the line and column at which that input starts.
+/// A cursor over the input that tracks the current line and column.
 #[derive(Clone, Debug)]
 pub(super) struct Cursor<'a> {
     rest: &'a str,

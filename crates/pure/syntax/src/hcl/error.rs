@@ -9,7 +9,7 @@ pub struct HclError {
     /// One-based column, in characters.
     pub column: usize,
     pub message: String,
-    /// The kind of error, for callers that handle some kinds specially.
+    /// Error kind, which lets callers handle specific errors.
     pub kind: HclErrorKind,
 }
 

@@ -1,4 +1,4 @@
-//! Folds parsed items into an object: blocks become lists of objects, and labels become nested
+//! Folding of parsed items into an object: blocks become lists of objects, and labels become nested
 //! keys.
 
 use serde_json::{Map, Value, map::Entry};

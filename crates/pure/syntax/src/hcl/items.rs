@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use super::{HclError, Position};
 
-/// Maximum number of keys (including labels) of one item. JSON objects that are nested deeper are
-/// not flattened into labels. Flattening copies the outer keys into every inner item, so the limit
-/// bounds memory use.
+/// Maximum number of keys (including labels) per item. More deeply nested JSON objects are not
+/// flattened into labels. The limit bounds memory use, because flattening copies the outer keys
+/// into every inner item.
 const MAX_KEYS: usize = 8;
 
 /// An assignment (`key = value`) or a block (`key "label" … { … }`).
@@ -46,11 +46,11 @@ pub enum Node {
 pub struct Document {
     /// The items at the top level, in order.
     pub items: Vec<Item>,
-    /// The first recoverable error, such as a duplicate assignment. Callers reject a newly
-    /// submitted document that has such an error, but still load a document that is already stored.
+    /// The first recoverable error, such as a duplicate assignment. It causes a new document to be
+    /// rejected, but a stored document still loads.
     pub defect: Option<HclError>,
-    /// The first construct that this parser accepts although HashiCorp's HCL parser rejects it,
-    /// such as the JSON escape `\/`.
+    /// The first construct that this parser accepts but HashiCorp's HCL parser rejects, such as the
+    /// JSON escape `\/`.
     pub extension: Option<HclError>,
     /// The first JSON syntax error that caused part of the text to be ignored. HashiCorp's parser
     /// tolerates these errors in the same way.

@@ -50,8 +50,8 @@ struct PositionSeed<'t, 'p> {
     positions: &'p mut KeyPositions,
 }
 
-/// An object key. A key without escapes borrows from the source text, which reveals its position. A
-/// key with escapes is an owned copy, so its position is unknown.
+/// An object key. A key without escapes borrows from the source text, so its position can be
+/// derived from the slice. A key with escapes is owned, and its position is unknown.
 #[derive(serde::Deserialize)]
 struct Key<'t>(#[serde(borrow)] Cow<'t, str>);
 

@@ -5,8 +5,8 @@ use serde_json::Number;
 use super::{HclError, HclErrorKind, Position, cursor::Cursor, token::Kind};
 use crate::strconv::apply_sign;
 
-/// Magnitude below which a float without a fractional part is stored as an integer. Both
-/// representations print identically in this range.
+/// Magnitude below which a whole-valued float is stored as an integer. Both representations
+/// serialize identically in this range.
 const MAX_INTEGRAL_FLOAT: f64 = 1e15;
 
 /// Returns `true` if `text` starts with a digit, optionally after `-` or `.`.
@@ -14,7 +14,8 @@ pub(super) fn starts_with_number(text: &str) -> bool {
     text.strip_prefix(['-', '.']).unwrap_or(text).starts_with(|c: char| c.is_ascii_digit())
 }
 
-/// Parses a number together with any adjacent letters, so that `10s` gets a specific error.
+/// Scans a number together with any adjacent letters, so that input such as `10s` produces a
+/// specific error.
 pub(super) fn scan(cursor: &mut Cursor<'_>) -> Result<Kind, HclError> {
     let (position, start) = (cursor.position(), cursor.rest());
     let mut previous = cursor.bump();

@@ -18,9 +18,9 @@ impl fmt::Display for Position {
     }
 }
 
-/// A tree of key positions with the same structure as the parsed object.
+/// A tree of key positions that mirrors the parsed object.
 ///
-/// For a repeated key, only the first position is recorded. All objects in a list share one tree
+/// Only the first position of a repeated key is recorded. All objects in a list share one tree
 /// node. Block labels are treated as keys.
 #[derive(Clone, Debug, Default)]
 pub struct KeyPositions {

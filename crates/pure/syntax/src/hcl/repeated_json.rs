@@ -1,4 +1,4 @@
-//! Parses JSON so that the objects and lists under a repeated key are collected into one list, like
+//! JSON parsing that collects the objects and lists under a repeated key into one list, like
 //! repeated blocks in HCL.
 
 use std::fmt;

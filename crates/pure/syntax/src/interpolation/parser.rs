@@ -25,7 +25,8 @@ impl<'t, 'n> Parser<'t, 'n> {
         self.interpolate_text(false)
     }
 
-    /// Interpolates until the end of input or, if `in_quotes`, the closing quote.
+    /// Interpolates text up to the end of input, or up to the closing quote if `in_quotes` is
+    /// `true`.
     fn interpolate_text(&mut self, in_quotes: bool) -> Result<String, Problem> {
         let mut output = String::new();
         loop {

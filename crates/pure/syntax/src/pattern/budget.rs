@@ -1,4 +1,4 @@
-//! A bound on the work that untrusted input can cause.
+//! Step budgets that bound the work done on untrusted input.
 
 /// A work budget, counted in steps.
 ///

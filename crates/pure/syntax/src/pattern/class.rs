@@ -10,7 +10,7 @@ use super::{Budget, PatternError, escape};
 const UNCLOSED_CLASS: PatternError = PatternError::Syntax("unclosed character class");
 const UNKNOWN_CLASS: PatternError = PatternError::Syntax("unknown character class name");
 
-/// Size of one range of a class, in bytes.
+/// Memory charged per range in a character class, in bytes.
 const RANGE_BYTES: u64 = 8;
 
 const DIGIT: &[(char, char)] = &[('0', '9')];
@@ -32,8 +32,8 @@ const POSIX_CLASSES: [(&str, &[(char, char)]); 14] = [
     ("xdigit", &[('0', '9'), ('A', 'F'), ('a', 'f')]),
 ];
 
-/// A superset of the few thousand characters that have case variants. A class is intersected with
-/// this set before case folding, which makes folding a wide class about a hundred times cheaper.
+/// A superset of the few thousand characters that have case variants. Intersecting a large class
+/// with this set before case folding makes folding about 100 times faster.
 static CASED_CHARS: LazyLock<ClassUnicode> = LazyLock::new(|| {
     lookup_unicode_class(r"[\p{Cased}\p{Changes_When_Casemapped}]")
         .unwrap_or_else(ClassUnicode::empty)
@@ -102,8 +102,8 @@ impl ClassParser<'_, '_> {
         self.fold_and_negate(class, is_negated).map(Some)
     }
 
-    /// Returns a class that matches `code_point`, and its case variants if case is ignored. The
-    /// class is empty for a surrogate, because surrogates cannot occur in a string.
+    /// Returns a class that matches `code_point` and, in case-insensitive mode, its case variants.
+    /// The class is empty for a surrogate, which cannot occur in a string.
     pub(super) fn single_code_point(
         &mut self,
         code_point: u32,
@@ -182,7 +182,8 @@ impl ClassParser<'_, '_> {
     }
 }
 
-/// Returns the range between two code points, excluding surrogates.
+/// Returns the character range from `low` to `high`, with surrogates excluded, or `None` if it is
+/// empty.
 fn char_range(low: u32, high: u32) -> Option<ClassUnicodeRange> {
     let low = char::from_u32(low).unwrap_or('\u{e000}');
     let high = char::from_u32(high).unwrap_or('\u{d7ff}');

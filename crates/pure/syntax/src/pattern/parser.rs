@@ -1,4 +1,5 @@
-//! Parses Go's regular expression syntax (RE2) into the tree that `regex_automata` compiles.
+//! Parser for Go's regular expression syntax (RE2). It produces the syntax tree that
+//! `regex_automata` compiles.
 
 use regex_syntax::hir::{Capture, Class, Dot, Hir, HirKind, Look, Repetition};
 

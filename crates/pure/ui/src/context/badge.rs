@@ -9,12 +9,12 @@ use crate::data::{Health, PeerRow};
 /// The severity of a status, which selects its color.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tone {
-    /// Neutral.
+    /// Neutral tone, used for statuses that are neither good nor bad.
     None,
     Ok,
     Warn,
     Bad,
-    /// The tone for an intention's action (allow or deny), which is configuration and not a health
+    /// Tone for an intention's action (allow or deny), which is configuration rather than a health
     /// status.
     Rule,
 }

@@ -24,9 +24,10 @@ pub enum AclData {
     Roles(Vec<Arc<Role>>),
     AuthMethods(Vec<Arc<AuthMethod>>),
     Token(Option<TokenRow>, LinkChoices),
-    /// A policy with the tokens and roles that link to it.
+    /// A policy (`None` when creating one), and the tokens and roles that use it.
     Policy(Option<Arc<Policy>>, UsedBy),
-    /// A role with the tokens that link to it.
+    /// A role (`None` when creating one), the objects that it can link to, and the tokens that use
+    /// it.
     Role(Option<Arc<Role>>, LinkChoices, UsedBy),
     /// An auth method with its binding rules.
     AuthMethod(Arc<AuthMethod>, Vec<Arc<BindingRule>>),
@@ -223,7 +224,7 @@ fn auth_method_query(tenancy: &Tenancy) -> query::AuthMethodList {
     query::AuthMethodList { tenancy: tenancy.clone() }
 }
 
-/// Extracts the auth methods from a query result and redacts their secrets.
+/// Redacts the secrets in the given auth methods.
 fn redact_methods(methods: impl IntoIterator<Item = Arc<AuthMethod>>) -> Vec<Arc<AuthMethod>> {
     methods.into_iter().map(|method| Arc::new(method.redacted())).collect()
 }

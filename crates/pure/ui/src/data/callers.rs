@@ -1,4 +1,5 @@
-//! The effective decision for each caller of a service, as `consul intention check` reports it.
+//! Computes the effective intention decision for each caller of a service, as reported by `consul
+//! intention check`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -21,11 +22,10 @@ const WILDCARD: &str = "*";
 pub struct Callers {
     /// The intentions that the token may read, highest precedence first.
     pub rows: Vec<CallerRow>,
-    /// `true` if the token may see decisions, which requires `service:read` as in the check
-    /// endpoint. If not, the remaining fields are `false`.
-    pub is_decided: bool,
     /// `true` if the token may see the effective decisions, which requires `service:read`, as the
-    /// intention check endpoint does. If it may not, the other boolean fields are `false`.
+    /// intention check endpoint does. Otherwise the other boolean fields are `false`.
+    pub is_decided: bool,
+    /// `true` if some matching intentions were filtered by ACLs.
     pub has_hidden: bool,
     /// `true` if an intention matches every local caller in the destination's namespace.
     pub has_wildcard: bool,
@@ -33,22 +33,22 @@ pub struct Callers {
     pub is_exported: bool,
 }
 
-/// One intention, and the decision for the callers that it names.
+/// One intention, with the decision for the callers that it matches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallerRow {
-    /// The intention as written.
+    /// The intention as configured.
     pub rule: Rule,
     /// The decision; `None` if the token may not see it.
     pub decision: Option<Decision>,
 }
 
-/// Outcome of an intention for the callers that it names.
+/// Outcome of an intention for the callers that it matches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
     /// The intention takes effect.
     Applies,
-    /// Another intention, held in this variant, takes precedence and matches all of the same
-    /// callers.
+    /// The intention is overridden by this higher-precedence intention, which matches all of the
+    /// same callers.
     OverriddenBy(Box<Rule>),
     /// The callers are denied because the service is not exported to their peer.
     NotExported,
@@ -94,7 +94,7 @@ impl Callers {
     }
 }
 
-/// The intentions that take effect when services of one peer call an exported service.
+/// The effective intentions for calls from one peer's services to an exported service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerCallers {
     /// Source name and effect of each intention, highest precedence first. Overridden intentions
@@ -137,8 +137,8 @@ impl PeerCallers {
         Some(Self { rules, covers_all_namespaces })
     }
 
-    /// Returns the effect on callers that no intention names, or `None` if the default policy
-    /// decides.
+    /// Returns the effect of the wildcard intention, or `None` if there is none and the default
+    /// policy applies.
     pub(crate) fn wildcard(&self) -> Option<Effect> {
         self.rules.iter().find(|(name, _)| &**name == WILDCARD).map(|(_, effect)| *effect)
     }
@@ -175,9 +175,9 @@ fn importing_peers(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> 
         .collect()
 }
 
-/// Returns, for each intention, the intention that overrides it, if any. That is the first earlier
-/// intention that matches all of the same callers. `sorted` must be in precedence order and apply
-/// to a single destination.
+/// Returns, for each intention, the intention that overrides it, if any: the first
+/// higher-precedence intention that matches all of the same callers. `sorted` must be in precedence
+/// order and apply to a single destination.
 fn find_overriders<'a, 'e>(sorted: &'a [Intention<'e>]) -> Vec<Option<&'a Intention<'e>>> {
     let mut first_index_by_source: BTreeMap<[String; 4], usize> = BTreeMap::new();
     let mut found = Vec::with_capacity(sorted.len());

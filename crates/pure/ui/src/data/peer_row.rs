@@ -1,4 +1,4 @@
-//! The summary of a peer that is available to every page.
+//! Peer summaries, which are included in the data of every page.
 
 use model::{
     PeeringState, Str, Timestamp,
@@ -13,7 +13,7 @@ pub struct PeerRow {
     pub name: Str,
     /// The local UUID of the peering.
     pub id: Str,
-    /// The state according to the leader.
+    /// Peering state as reported by the leader.
     pub state: PeeringState,
     /// `true` if this cluster is the dialer.
     pub is_dialer: bool,
@@ -23,7 +23,7 @@ pub struct PeerRow {
     pub last_contact: Option<Timestamp>,
     /// The latest confirmation that imported data is current.
     pub freshness: Option<Freshness>,
-    /// `true` if both clusters have imported everything that the other one exports.
+    /// `true` if each cluster has imported all of the other's exports.
     pub synced: bool,
     /// The error that ended the stream, or the reason a resource was rejected.
     pub trouble: Option<String>,

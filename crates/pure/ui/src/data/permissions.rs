@@ -15,7 +15,7 @@ use crate::page::{Page, PageKind};
 /// A write action that a page offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum UiAction {
-    /// Generate tokens, and establish or delete peerings.
+    /// Generate peering tokens, and establish or delete peerings.
     ManagePeerings,
     /// Edit the `exported-services` config entry.
     ExportServices,
@@ -88,7 +88,7 @@ impl UiAction {
             (Self::WriteKeys, PageKind::Key { key }) => {
                 Permission::named(Resource::Key, Access::Write, tenancy, key)
             }
-            // The key is not known yet, so write access to any key suffices.
+            // The key is not known yet, so write access to any key is sufficient.
             (Self::WriteKeys, _) => any(Resource::Key),
             (Self::ManageAcls, _) => Permission::unnamed(Resource::Acl, Access::Write, tenancy),
         }

@@ -107,9 +107,9 @@ impl Rule {
         }
     }
 
-    /// Returns `true` if the intention form on a page of `namespace` can edit this intention. The
-    /// form has no namespace or partition fields, so it cannot edit intentions that name another
-    /// namespace or partition.
+    /// Returns `true` if this intention can be edited in the form for `namespace`. The form has no
+    /// namespace or partition fields, so it cannot edit intentions that refer to another namespace
+    /// or partition.
     pub(crate) fn is_editable_in(&self, namespace: &str) -> bool {
         let source_namespace = if self.peer.is_empty() { namespace } else { DEFAULT };
         *self.namespace == *namespace

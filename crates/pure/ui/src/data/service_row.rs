@@ -75,7 +75,7 @@ impl Health {
             .unwrap_or(Self::Unchecked)
     }
 
-    /// Returns `true` for warning and critical.
+    /// Returns `true` if the status is warning or critical.
     pub(crate) const fn is_failing(self) -> bool {
         matches!(self, Self::Warning | Self::Critical)
     }

@@ -1,4 +1,4 @@
-//! Matches sidecar proxies to the service instances that they front.
+//! Matches sidecar proxies to their service instances.
 
 use std::collections::BTreeMap;
 
@@ -41,8 +41,8 @@ pub(super) fn is_sidecar(instance: &CheckServiceNode) -> bool {
     &*instance.service.kind == CONNECT_PROXY
 }
 
-/// Builds the query for everything that accepts mesh connections for a service: sidecars, native
-/// instances and terminating gateways.
+/// Builds the query for a service's mesh endpoints: sidecars, Connect-native instances and
+/// terminating gateways.
 pub(super) fn mesh_endpoints_query(scope: Scope, namespace: &Str, name: &Str) -> ServiceQuery {
     let (namespace, name) = (namespace.clone(), name.clone());
     ServiceQuery { scope, namespace, name, connect: true, tags: Vec::new() }

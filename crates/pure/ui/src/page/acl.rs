@@ -27,16 +27,16 @@ pub enum AclView {
     List,
     /// The form that creates an object.
     New,
-    /// The object with this ID, accessor ID or name.
+    /// The detail view of the object with this ID, accessor ID or name.
     Detail(Str),
 }
 
 impl AclKind {
-    /// All types, in tab order.
+    /// All ACL object types, in tab order.
     pub(crate) const ALL: [Self; 4] =
         [Self::Tokens, Self::Policies, Self::Roles, Self::AuthMethods];
 
-    /// Returns the path segment of the type's list.
+    /// Returns the URL path segment of the list page for this ACL object type.
     pub(crate) const fn path(self) -> &'static str {
         match self {
             Self::Tokens => "tokens",
@@ -46,7 +46,7 @@ impl AclKind {
         }
     }
 
-    /// Returns the singular display name.
+    /// Returns the singular display name of the ACL object type.
     pub(crate) const fn one(self) -> &'static str {
         match self {
             Self::Tokens => "token",

@@ -26,7 +26,7 @@ pub struct ListOptions {
 /// Sort order of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum Sort {
-    /// By severity, then by name.
+    /// Sorts by severity, then by name.
     #[default]
     Severity,
     Name,

@@ -39,8 +39,8 @@ impl Page {
 }
 
 impl IntentionDraft {
-    /// Returns `separator` followed by the query that prefills the form, or an empty string for an empty
-    /// draft.
+    /// Returns `separator` followed by the query string that prefills the intention form, or an
+    /// empty string if the draft is empty.
     pub(crate) fn query(&self, separator: &str) -> String {
         let fields = [
             ("source-peer", &self.peer),

@@ -7,16 +7,17 @@ use crate::{
     data::{Effect, ExportRow},
 };
 
-/// The effective set of callers, derived from mesh membership, intentions and the default policy.
+/// The peer services allowed to call an exported service, derived from mesh membership, intentions
+/// and the default policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum AllowedCallers {
     /// The service has no sidecar, so callers connect to it directly.
     OutsideMesh,
-    /// ACLs hide intentions.
+    /// The allowed callers are unknown, because intentions may be filtered by ACLs.
     Unknown,
-    /// Every service in the peer may call, except the named ones.
+    /// All of the peer's services are allowed, except the listed ones.
     AllExcept(Vec<String>),
-    /// Only the named services may call. The list may be empty.
+    /// Only the listed services are allowed. The list may be empty.
     Only(Vec<String>),
 }
 

@@ -5,7 +5,7 @@ use askama::{Template, filters::HtmlSafe};
 use crate::url::element_id;
 
 /// A link or submit button. If the user lacks the required permission, the button is disabled and
-/// shows the missing permission.
+/// names that permission.
 #[derive(Clone, Debug, Template)]
 #[template(path = "button.html")]
 pub(super) struct Button {

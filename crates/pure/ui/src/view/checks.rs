@@ -25,7 +25,7 @@ struct Row<'a> {
 }
 
 impl<'a> CheckTable<'a> {
-    /// Builds the table. If `is_stale`, every status is shown as unknown.
+    /// Builds the table. If `is_stale` is set, every status is shown as unknown.
     pub(super) fn new(checks: impl IntoIterator<Item = &'a HealthCheck>, is_stale: bool) -> Self {
         let row = |check: &'a HealthCheck| Row {
             id: element_id("c", &[&check.node, &check.namespace, &check.check_id]),

@@ -16,7 +16,7 @@ pub(super) struct DeleteDialog {
     pub(super) consequences: Vec<String>,
     /// API path of the `DELETE` request.
     pub(super) api_path: String,
-    /// URL of the page behind the dialog.
+    /// URL of the page to return to when the dialog is closed.
     pub(super) back_url: String,
     /// URL to open after the deletion.
     pub(super) then: String,

@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::HtmlSafe};
 
-/// The error placeholder above the buttons of every form.
+/// Placeholder for error messages, shown above the buttons of every form.
 #[derive(Clone, Copy, Debug, Template)]
 #[template(path = "answer.html")]
 pub(super) struct FormError;

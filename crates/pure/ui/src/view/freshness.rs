@@ -1,4 +1,4 @@
-//! The age of imported data, shown wherever such data appears.
+//! Label that shows the age of imported data.
 
 use askama::{Template, filters::HtmlSafe};
 use model::peering::Freshness;

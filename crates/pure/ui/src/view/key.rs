@@ -146,7 +146,8 @@ pub(super) fn delete(context: &RenderContext<'_>, entry: &KvEntry) -> DeleteDial
     }
 }
 
-/// Returns the flag that stops `curl` from resolving `.` and `..` segments, if the key has any.
+/// Returns curl's `--path-as-is` flag if the key contains `.` or `..` segments, which curl would
+/// otherwise normalize.
 fn path_as_is_flag(key: &str) -> &'static str {
     if url::is_normalized(key) { "" } else { "--path-as-is " }
 }

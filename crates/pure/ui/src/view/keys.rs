@@ -24,7 +24,7 @@ pub(super) struct View<'a> {
     icons: &'static str,
     /// The folder's name.
     title: &'a str,
-    /// Name and URL of each parent folder.
+    /// Breadcrumbs: the name and URL of each parent folder.
     path: Vec<(&'a str, String)>,
     add: Button,
     search: String,

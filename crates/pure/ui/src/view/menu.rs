@@ -6,7 +6,7 @@ use askama::{Template, filters::HtmlSafe};
 #[derive(Clone, Debug, Template)]
 #[template(path = "menu.html")]
 pub(super) struct Menu {
-    /// HTML `id` of the element that names the row's object.
+    /// HTML `id` of the element that labels the menu with the name of the row's object.
     label_id: String,
     items: Vec<MenuItem>,
     missing_permission: Option<String>,
@@ -30,8 +30,8 @@ impl Menu {
         Self { label_id, items: Vec::new(), missing_permission: None }
     }
 
-    /// Sets the permission that the user lacks, if any. Write actions that are added after this
-    /// call are then disabled.
+    /// Sets the permission that the user lacks, if any. Write actions added after this call are
+    /// disabled if a permission is missing.
     pub(super) fn with_missing_permission(self, missing_permission: Option<String>) -> Self {
         Self { missing_permission, ..self }
     }

@@ -1,4 +1,4 @@
-//! A short description of a problem, with a link to the next step.
+//! Inline note that describes a row's problem and links to the next step.
 
 use askama::{Template, filters::HtmlSafe};
 

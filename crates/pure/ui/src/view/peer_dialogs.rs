@@ -22,7 +22,7 @@ pub(super) struct AddPeerDialog<'a> {
     generate: String,
     establish: String,
     commands: Commands,
-    /// The command to run in the other cluster.
+    /// The follow-up command to run in the peer cluster.
     next: Commands,
 }
 

@@ -1,4 +1,4 @@
-//! Display of an intention's action and service names.
+//! Formatting of an intention's action and service names.
 
 use crate::{
     context::{Badge, Tone},

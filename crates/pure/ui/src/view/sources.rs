@@ -24,7 +24,7 @@ pub(super) struct ImportSources {
 impl HtmlSafe for ImportSources {}
 
 impl ImportSources {
-    /// Collects the peers that pass the list's peer filter and have made contact.
+    /// Collects the peers that match the list's peer filter and have sent at least one message.
     pub(super) fn new(context: &RenderContext<'_>) -> Self {
         let list = &context.data.page.list;
         let mut peers: Vec<_> = context

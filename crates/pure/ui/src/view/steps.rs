@@ -1,5 +1,5 @@
-//! The setup steps of a peering. The status of each step is derived from the store, so it survives
-//! a page reload and reflects changes made with the CLI.
+//! The setup checklist of a peering. The status of each step is derived from the store, so it
+//! survives a page reload and reflects changes made with the CLI.
 
 use model::PeeringState;
 

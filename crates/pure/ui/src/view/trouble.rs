@@ -4,7 +4,7 @@ use model::PeeringState;
 
 use crate::data::PeerRow;
 
-/// A peering's problem, as shown on the peer page: a headline, advice, and the server's error
+/// User-facing description of a peering problem: a headline, advice, and the server's error
 /// message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Trouble {

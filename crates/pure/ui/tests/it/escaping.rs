@@ -1,4 +1,5 @@
-//! HTML escaping: no name, tag, check output or value can inject an element or attribute.
+//! Tests that HTML escaping prevents names, tags, check output and values from injecting elements
+//! or attributes.
 
 use proptest::prelude::*;
 use serde_json::Value;

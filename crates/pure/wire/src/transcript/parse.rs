@@ -4,12 +4,12 @@ use std::fmt;
 
 use super::{Direction, Event, EventKind, Phase, Transcript};
 
-/// A line that does not match the recording format.
+/// Error for a line that does not match the recording format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TranscriptError {
     /// One-based line number.
     pub line: usize,
-    /// Description of the expected content.
+    /// Description of what the parser expected on that line.
     pub expected: &'static str,
 }
 
@@ -54,7 +54,8 @@ impl<'a> Lines<'a> {
         self.rest.next()
     }
 
-    /// Returns the next line of the current event, or `None` at an empty line.
+    /// Returns the next line of the current event, or `None` at the empty line that ends it or at
+    /// the end of the input.
     fn next_of_block(&mut self) -> Option<&'a str> {
         self.next().filter(|line| !line.is_empty())
     }

@@ -1,4 +1,4 @@
-//! Tests of the messages against recordings of Consul servers.
+//! Tests of the protobuf messages against recorded traffic between Consul servers.
 
 mod decoded_json;
 mod recordings;

@@ -28,7 +28,7 @@ const DEFAULT_DOCKER_HOST: &str = "unix:///var/run/docker.sock";
 /// Maximum size of a Docker API response, in bytes.
 const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
-/// A command and the container to run it in.
+/// A probe that runs a command in a Docker container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DockerProbe {
     pub(super) container: Str,

@@ -36,7 +36,7 @@ const MAX_HEADERS: usize = 1_000;
 const USER_AGENT: &str = "Consul Health Check";
 const ACCEPT: &str = "text/plain, text/*, */*";
 
-/// Request definition of an HTTP check.
+/// A probe that sends an HTTP request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpProbe {
     pub(super) url: Str,

@@ -1,4 +1,5 @@
-//! `DeregisterCriticalServiceAfter`: services whose check stays critical are removed.
+//! Deregistration of services whose check stays critical for longer than
+//! `DeregisterCriticalServiceAfter`.
 
 use std::time::Duration;
 

@@ -100,7 +100,7 @@ fn host_and_port(uri: &Uri, default_port: u16) -> Option<String> {
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// An open connection.
+/// An open connection to an HTTP server or proxy.
 pub(super) struct HttpStream {
     stream: TokioIo<Box<dyn Stream>>,
     /// `true` if requests go to a proxy, which requires absolute-form URLs.

@@ -17,7 +17,7 @@ const MAX_INITIAL_DELAY: Duration = Duration::from_secs(10);
 /// their late results can be ignored.
 pub type Generation = u64;
 
-/// Receives the results of checks.
+/// A receiver of check results.
 pub trait Sink: Send + Sync + 'static {
     /// Reports a result of check `id`, with thresholds already applied.
     fn report(&self, id: &ScopedId, generation: Generation, outcome: Outcome);

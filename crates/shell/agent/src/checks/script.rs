@@ -121,7 +121,7 @@ mod tests {
         let mut reader = pipe::Receiver::from_owned_fd(reader.into()).unwrap();
         let fd = std::os::fd::AsRawFd::as_raw_fd(&writer);
         let path = format!("/proc/{}/fd/{fd}", std::process::id());
-        // The script reopens our pipe, which reaches EOF once the last writer has exited.
+        // The script opens the test's pipe, which reaches EOF once the last writer has exited.
         let script = format!("exec 9>{path}; echo ready >&9; sleep 1000");
         let task = tokio::spawn(async move { run(&script, WAIT_TIMEOUT).await });
         let mut ready = [0; 6];

@@ -1,4 +1,4 @@
-//! One-off HTTP requests to servers named in the agent's configuration.
+//! One-off HTTP requests to servers specified in the agent's configuration.
 
 use bytes::Bytes;
 use connector::proxy;

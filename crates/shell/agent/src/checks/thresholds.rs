@@ -1,4 +1,4 @@
-//! Thresholds of consecutive results that change a check's status.
+//! Success and failure thresholds for check status changes.
 
 use model::{CheckStatus, agent::CheckDefinition};
 

@@ -1,11 +1,11 @@
-//! TLS for connections to the targets of checks.
+//! TLS client configuration for health checks.
 
 use std::sync::{Arc, OnceLock};
 
 use model::Str;
 use rustls::{ClientConfig, client::Resumption, crypto::aws_lc_rs};
 
-/// The TLS settings of a check's definition.
+/// TLS settings from a check definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TlsOptions {
     /// Disables verification of the server's certificate.

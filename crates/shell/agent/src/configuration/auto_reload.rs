@@ -1,7 +1,7 @@
-//! `auto_reload_config`: detecting changes of the configuration files and the TLS files.
+//! Detects changes to the configuration and TLS files, for `auto_reload_config`.
 //!
-//! The files are polled. Unlike notifications, that also works on network file systems and when a
-//! symbolic link is swapped, as Kubernetes does for mounted secrets.
+//! The files are polled. Unlike file system notifications, polling also works on network file
+//! systems and when a symbolic link is swapped, as Kubernetes does for mounted secrets.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,7 @@ use std::{
 
 use config::{AgentArgs, Format, SourceRef, TlsAuthority, TlsConfig};
 
-/// Time between two polls.
+/// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum directory depth under a `ca_path`. Matches the limit used when loading the CA files.
 const MAX_DEPTH: usize = 16;
@@ -21,11 +21,11 @@ const MAX_DEPTH: usize = 16;
 /// Version of each existing file: inode, size, and ctime in seconds and nanoseconds.
 type FileVersions = BTreeMap<PathBuf, (u64, u64, i64, i64)>;
 
-/// Watches the files that a reload reads.
+/// Polls the configuration and TLS files for changes.
 #[derive(Debug)]
 pub(crate) struct FileWatcher {
     args: AgentArgs,
-    /// File versions at the last reported change.
+    /// File versions as of the last reported change.
     reported: FileVersions,
     /// File versions at the last poll.
     last_polled: FileVersions,

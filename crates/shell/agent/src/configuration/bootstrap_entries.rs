@@ -10,7 +10,7 @@ use state::{Accepted, ApplyError, Command, query};
 /// Delay between retries.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// An entry that has yet to be written.
+/// A bootstrap config entry that has not been written yet.
 struct PendingEntry {
     kind: String,
     name: Str,
@@ -58,8 +58,8 @@ impl PendingEntry {
         match cluster.command(&Caller::Agent, command.clone()).await {
             Ok(Accepted::Bool(false)) => {}
             Ok(_) => tracing::info!(%kind, %name, "wrote a bootstrap config entry"),
-            // Retry until the partition exists. It may be the agent's own partition, whose creation
-            // the node registration is also waiting for.
+            // Retry until the partition exists. It may be the agent's own partition, which node
+            // registration is also waiting for.
             Err(RpcError::Rejected(ApplyError::UnknownPartition(partition))) => {
                 if !std::mem::replace(has_warned, true) {
                     tracing::warn!(%kind, %name, %partition, "an entry of config_entries.bootstrap is waiting for its partition to be created");

@@ -14,7 +14,7 @@ use crate::{TlsFileError, system::interfaces};
 /// Error loading or reloading the configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// A file or directory that cannot be read.
+    /// A file or directory cannot be read.
     #[error("config: failed to read {path}: {cause}")]
     Read { path: String, cause: io::Error },
     /// A file has an unknown format or is not text.

@@ -7,7 +7,7 @@ use server::SignedLeaf;
 /// short because the old root is eventually pruned.
 const ROTATION_SPREAD_NANOS: i64 = 30_000_000_000;
 
-/// A service's certificate.
+/// A service's leaf certificate and private key.
 #[derive(Debug)]
 pub struct Leaf {
     /// The leaf certificate and any intermediates, PEM-encoded.

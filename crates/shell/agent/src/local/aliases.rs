@@ -11,8 +11,8 @@ impl Registry {
     /// case all alias checks are updated, because the node's health affects every service.
     pub(super) fn refresh_aliases(&mut self, service: &ScopedId, change_time: ChangeTime) {
         let total: usize = self.aliases.values().map(|ids| ids.len()).sum();
-        // Changes propagate along chains of aliases. A cycle might never converge, so the number of
-        // steps is capped at what the longest chain could need.
+        // Changes propagate along chains of aliases. A cycle might never converge, so cap the
+        // number of steps at the worst case for an acyclic chain.
         let mut budget = total.saturating_mul(total.saturating_add(1));
         let mut changed = vec![service.clone()];
         while let Some(service) = changed.pop() {

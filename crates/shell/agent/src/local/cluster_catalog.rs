@@ -10,10 +10,10 @@ use state::{ApplyError, Command, query};
 
 use crate::local::{Catalog, CatalogRows, WriteResult};
 
-/// Maximum wait of the blocking query for config entries.
+/// Maximum wait time of the blocking query for config entries.
 const MAX_QUERY_WAIT: Duration = Duration::from_secs(600);
 
-/// The catalog of one partition.
+/// A catalog client scoped to one partition.
 #[derive(Debug)]
 pub(crate) struct ClusterCatalog {
     pub(crate) cluster: ClusterClient,

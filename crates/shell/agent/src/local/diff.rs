@@ -1,4 +1,5 @@
-//! Pure computation of the minimal commands that bring the catalog to the desired state.
+//! Computes the minimal set of commands that brings the catalog to the desired state. Performs no
+//! I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -59,8 +60,8 @@ pub fn diff(desired: &DesiredState, rows: &CatalogRows) -> Plan {
 }
 
 /// Returns the commands that remove `node` from its previous `partition`. Returns no commands if
-/// the node is absent, or if a node with a different ID now has its name. The server's own rows
-/// stay in the default partition.
+/// the node is absent, or if its name now belongs to a node with a different ID. The server's own
+/// rows stay in the default partition.
 pub fn leave_partition_commands(node: &Node, partition: &str, rows: &CatalogRows) -> Vec<Command> {
     if rows.node.as_ref().is_none_or(|stored| stored.id != node.id) {
         return Vec::new();
@@ -272,7 +273,7 @@ impl<'a> Diff<'a> {
     }
 }
 
-/// Returns the desired instance, with externally managed fields taken from the catalog.
+/// Merges externally managed fields from the catalog's row into the desired instance.
 fn merge_catalog_fields(
     desired: &NodeService,
     stored: &NodeService,

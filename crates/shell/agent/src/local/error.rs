@@ -7,8 +7,8 @@ use model::{
 
 use super::StoreError;
 
-/// A rejected or failed change. Messages match Consul's, and each variant notes Consul's HTTP
-/// status.
+/// The error returned when a registry change is rejected or fails. Messages match Consul's, and
+/// each variant notes Consul's HTTP status.
 #[derive(Debug, thiserror::Error)]
 pub enum LocalError {
     /// The service definition is invalid (HTTP 400).

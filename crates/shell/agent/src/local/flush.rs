@@ -1,4 +1,4 @@
-//! Waiting for local changes to reach the catalog.
+//! Waits for local changes to be synced to the catalog.
 
 use tokio::time::{Instant, timeout_at};
 

@@ -30,7 +30,7 @@ impl Local {
         })
     }
 
-    /// Returns the number of script checks and of TTL checks.
+    /// Returns the numbers of script checks and TTL checks, in that order.
     pub fn count_script_and_ttl_checks(&self) -> (usize, usize) {
         self.shared.with_registry(|state| {
             let count = |kind: CheckKind| {

@@ -1,4 +1,4 @@
-//! Maintenance mode: a critical check that an operator adds and removes.
+//! Maintenance mode, implemented as a critical check that the operator adds and removes.
 
 use std::sync::Arc;
 

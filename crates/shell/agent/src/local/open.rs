@@ -1,4 +1,4 @@
-//! Opening the registry, and restoring what was registered before.
+//! Opens the registry and restores persisted registrations.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::{
     tag_override::TagOverrides,
 };
 
-/// The data directory could not be created or listed.
+/// An error creating or listing the registry's directories.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot restore services and checks: {0}")]
 pub struct OpenError(#[from] StoreError);

@@ -31,10 +31,11 @@ pub struct Record {
     pub content: Vec<u8>,
 }
 
-/// Decodes a file and encodes it again.
+/// Decodes a registry file and re-encodes it.
 ///
 /// # Errors
-/// Returns the reason why the agent would skip the file.
+///
+/// Fails if the agent would skip the file at startup. The error gives the reason.
 pub fn reencode(kind: RecordKind, bytes: &[u8]) -> Result<Record, String> {
     try_reencode(kind, bytes).map_err(|error| error.to_string())
 }

@@ -1,4 +1,4 @@
-//! Registering and removing services.
+//! Service registration and deregistration.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -24,7 +24,7 @@ pub struct RegisterOptions {
     pub replace_existing_checks: bool,
 }
 
-/// An instance to be written, with its checks.
+/// A planned registration of an instance and its checks.
 pub(super) struct PlannedService {
     pub(super) row: NodeService,
     pub(super) checks: Vec<PlannedCheck>,
@@ -105,7 +105,7 @@ impl Shared {
         sidecar.map_or(Ok(()), |sidecar| self.validate_partitions(sidecar))
     }
 
-    /// Returns the instance and its sidecar, with defaults filled in.
+    /// Plans the registration of the instance and its sidecar, filling in defaults.
     pub(super) fn plan_registration(
         &self,
         state: &Registry,

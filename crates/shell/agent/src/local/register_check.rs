@@ -1,4 +1,4 @@
-//! Registering and removing checks.
+//! Check registration and deregistration.
 
 use std::sync::Arc;
 

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::{Source, status_log, tag_override::TagOverrides};
 use crate::checks::{Generation, Outcome, TtlClock, deregistration_delay, is_overdue};
 
-/// A service instance of this node.
+/// A registered service instance.
 #[derive(Clone, Debug)]
 pub(super) struct ServiceEntry {
     pub(super) row: Arc<NodeService>,
@@ -31,7 +31,7 @@ pub(super) struct ServiceEntry {
     pub(super) has_empty_tags: bool,
 }
 
-/// A check of this node.
+/// A registered check and its runtime state.
 #[derive(Clone, Debug)]
 pub(super) struct CheckEntry {
     pub(super) row: Arc<HealthCheck>,
@@ -41,14 +41,14 @@ pub(super) struct CheckEntry {
     /// Generation of the current runner. Results from other generations are ignored.
     pub(super) generation: Generation,
     pub(super) ttl: Option<TtlClock>,
-    /// Time since which all of the check's results have been critical. `None` if the last result
-    /// was not critical or the check has no result yet.
+    /// Start of the check's current run of critical results. `None` if the last result was not
+    /// critical or the check has no result yet.
     pub(super) critical_since: Option<Instant>,
     /// Time until which syncing the new output is deferred.
     pub(super) output_deferred_until: Option<Instant>,
 }
 
-/// A check that is to be added or replaced.
+/// A check to insert or replace.
 #[derive(Clone, Debug)]
 pub(super) struct NewCheck {
     pub(super) row: HealthCheck,
@@ -56,14 +56,15 @@ pub(super) struct NewCheck {
     pub(super) source: Source,
 }
 
-/// The time of a change, and how long to defer syncing output-only updates (zero syncs at once).
+/// Timing of a registry change: the current time, and how long to defer syncing output-only
+/// updates. A zero delay syncs immediately.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ChangeTime {
     pub(super) now: Instant,
     pub(super) defer_output: Duration,
 }
 
-/// The services and checks of this node, with their indexes.
+/// In-memory registry of this node's services and checks, with lookup indexes.
 #[derive(Debug)]
 pub(super) struct Registry {
     pub(super) node_name: Str,
@@ -78,7 +79,7 @@ pub(super) struct Registry {
     pub(super) tag_overrides: TagOverrides,
     /// Incremented on every change that must be synced to the catalog.
     version: u64,
-    /// `true` if a TTL or output deadline may have moved earlier since the last call of
+    /// `true` if a TTL or deferred-output deadline may have become earlier since the last call to
     /// [`Self::take_deadlines_moved`].
     deadlines_moved: bool,
     last_generation: Generation,
@@ -104,8 +105,8 @@ impl Registry {
         self.version
     }
 
-    /// Returns `true` if a TTL or output deadline may have moved earlier since the last call, and
-    /// resets the flag.
+    /// Returns `true` if a TTL or deferred-output deadline may have become earlier since the last
+    /// call, and resets the flag.
     pub(super) fn take_deadlines_moved(&mut self) -> bool {
         std::mem::take(&mut self.deadlines_moved)
     }
@@ -152,8 +153,8 @@ impl Registry {
         }
     }
 
-    /// Removes an instance with its checks and its sidecar. Returns the ids of everything that was
-    /// removed.
+    /// Removes an instance along with its checks and its sidecar. Returns the IDs of everything
+    /// that was removed.
     pub(super) fn remove_service(&mut self, id: &ScopedId, change_time: ChangeTime) -> Removal {
         let removal = self.plan_removal(id);
         for check in &removal.checks {
@@ -368,8 +369,8 @@ impl Registry {
         Some(ttl)
     }
 
-    /// Expires TTL checks and releases deferred outputs that are due at `change_time`. Returns the next
-    /// deadline.
+    /// Expires overdue TTL checks and marks deferred outputs that are due at `change_time` for
+    /// syncing. Returns the next deadline.
     pub(super) fn tick(&mut self, change_time: ChangeTime) -> Option<Instant> {
         let mut expired = Vec::new();
         let mut deferred_is_due = false;
@@ -411,7 +412,7 @@ impl Registry {
     }
 }
 
-/// IDs of a service and of the sidecar and checks that are removed with it.
+/// IDs of a service being removed, along with those of its sidecar and checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Removal {
     pub(super) services: Vec<ScopedId>,

@@ -27,7 +27,7 @@ const DIR_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 const TEMP_EXTENSION: &str = "tmp";
 
-/// The data directory could not be written or read.
+/// An error reading or writing the data directory.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot {action} {path}: {reason}; check the disk's free space and the permissions of data_dir",
@@ -39,7 +39,7 @@ pub struct StoreError {
     reason: io::Error,
 }
 
-/// One step of a change to the files.
+/// A single change to the registry files.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
     PutService(Box<StoredService>),
@@ -51,7 +51,7 @@ pub(super) enum Change {
     RemoveCheckKeepState(ScopedId),
 }
 
-/// The directories of the registry.
+/// On-disk storage for the registry's services, checks and TTL states.
 #[derive(Debug)]
 pub(super) struct RegistryFiles {
     services: PathBuf,

@@ -1,4 +1,4 @@
-//! Records check results, reported by runners or, for TTL checks, by clients.
+//! Records check results, which come from runners or, for TTL checks, from clients.
 
 use std::{
     sync::{Arc, Weak},

@@ -1,4 +1,4 @@
-//! The local registry's handle and its locking.
+//! Shared handle to the local registry, and the locks that protect it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -21,7 +21,8 @@ use super::{
 };
 use crate::checks::Runners;
 
-/// This node's services and checks. Cheap to clone; all clones are the same registry.
+/// Handle to the local registry of this node's services and checks. Cheap to clone; clones share
+/// the same registry.
 #[derive(Clone, Debug)]
 pub struct Local {
     pub(super) shared: Arc<Shared>,
@@ -38,16 +39,16 @@ pub(super) struct Shared {
     /// The in-memory registry. The lock is held only briefly, never across I/O or an `await`.
     state: Mutex<Registry>,
     pub(super) runners: Runners,
-    /// Latest version of `state`.
+    /// Current registry version, published to subscribers.
     pub(super) changes: watch::Sender<u64>,
     /// Latest version that has been synced to the catalog.
     pub(super) synced: watch::Sender<u64>,
-    /// Notified when a deadline may have moved earlier.
+    /// Notified when the next deadline may have become earlier.
     pub(super) deadlines_moved: Notify,
 }
 
-/// The registry's files, and the persisted data whose service or check has not been registered
-/// again yet.
+/// On-disk state of the registry: its files, and persisted data whose service or check has not been
+/// re-registered yet.
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     /// The files in the data directory; `None` if everything is kept in memory.

@@ -12,7 +12,7 @@ use syntax::decoder::Problem;
 
 use super::Source;
 
-/// A service instance.
+/// A persisted service instance.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct StoredService {
     pub(super) row: NodeService,
@@ -33,7 +33,7 @@ pub(super) struct StoredCheck {
     pub(super) source: Source,
 }
 
-/// The last report for a TTL check.
+/// The persisted state of a TTL check, as of its last update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct StoredState {
@@ -43,7 +43,7 @@ pub(super) struct StoredState {
     pub(super) namespace: Str,
     pub(super) status: Str,
     pub(super) output: Str,
-    /// Unix time in seconds at which the report expires.
+    /// Expiry time of the last TTL update, in Unix seconds.
     pub(super) expires: i64,
 }
 
@@ -57,7 +57,7 @@ fn is_default(namespace: &Str) -> bool {
     **namespace == *DEFAULT
 }
 
-/// Reason for skipping a file.
+/// An error reading or decoding a registry file. The file is skipped.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DecodeError {
     #[error("failed to read the file: {0}")]

@@ -85,7 +85,7 @@ async fn wait_for_partition(local: &Local, catalog: &impl Catalog) {
     }
 }
 
-/// Reason for an incomplete sync.
+/// The reason why a sync did not complete.
 enum SyncError {
     /// The agent's partition does not exist.
     PartitionMissing,
@@ -108,9 +108,9 @@ fn backoff_delay(failures: u32, jitter: f64) -> Duration {
 
 /// Runs one sync and returns the registry version that is now synced.
 ///
-/// The first sync writes the node row unconditionally, as a barrier. A newly started server shows a
-/// stale catalog until its log is replayed, and a difference missed because of that would persist
-/// until the next full sync.
+/// The first sync writes the node row unconditionally, as a barrier. A newly started server serves
+/// a stale catalog until its log is replayed, so without the barrier a difference could go
+/// unnoticed until the next full sync.
 async fn sync_once(
     local: &Local,
     catalog: &impl Catalog,
@@ -125,8 +125,8 @@ async fn sync_once(
     apply_diff(local, catalog, rejected_commands).await
 }
 
-/// Registers the node. A rejection means that another node has its name, and that node's rows must
-/// not be modified.
+/// Registers the node. A rejection means that the name belongs to another node, whose rows must not
+/// be modified.
 async fn register_node(node: &Node, catalog: &impl Catalog) -> Result<(), SyncError> {
     match catalog.apply(node_command(node)).await? {
         Ok(()) => Ok(()),

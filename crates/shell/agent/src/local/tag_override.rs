@@ -1,8 +1,8 @@
 //! Tag ownership for instances with `EnableTagOverride`.
 //!
-//! Registering with the agent writes the instance's tags. The catalog's tags then take precedence
-//! until the next registration. A restart or reload counts as a registration only if the tags
-//! differ from those last written, which are recorded in the data directory.
+//! Registering with the agent writes the instance's tags to the catalog. The catalog's tags then
+//! take precedence until the next registration. A restart or reload counts as a registration only
+//! if the tags differ from those last written, which are recorded in the data directory.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,13 +17,13 @@ use super::registry_files::replace_file;
 /// Name of the file in the data directory that records the last synced tags.
 const TAGS_FILE: &str = "registered-tags.json";
 
-/// An entry of the file: namespace, service ID, tags.
+/// An entry in the tags file: namespace, service ID and tags.
 type Record = (Str, Str, Vec<Str>);
 
 /// Tag sync state of all instances with `EnableTagOverride`.
 #[derive(Debug, Default)]
 pub(super) struct TagOverrides {
-    /// The tags of the last registration that reached the catalog.
+    /// Tags from the last registration written to the catalog.
     written: BTreeMap<ScopedId, Vec<Str>>,
     /// Registrations that have not reached the catalog yet, each with its registry version and
     /// tags.
@@ -58,7 +58,7 @@ impl TagOverrides {
     }
 
     /// Records that `row` was added to the registry at `version`. `is_request` is `false` if an
-    /// existing definition was merely loaded again by a restart or reload.
+    /// existing definition was only reloaded, at a restart or a configuration reload.
     pub(super) fn register(&mut self, row: &NodeService, version: u64, is_request: bool) {
         let id = ScopedId::from_service(row);
         if !row.enable_tag_override {

@@ -44,9 +44,10 @@ pub(super) struct TestCatalog {
     /// The agent's partition.
     pub(super) partition: Str,
     store: Mutex<(Store, u64)>,
-    /// Rows returned until the first command, simulating a server that has not replayed its log.
+    /// Rows returned until the first command is applied, to simulate a server that has not replayed
+    /// its log.
     pub(super) stale_rows: Mutex<Option<CatalogRows>>,
-    /// Number of further commands that will fail.
+    /// Number of upcoming commands that will fail.
     pub(super) remaining_failures: AtomicUsize,
     /// Number of commands that were applied.
     pub(super) applied: AtomicUsize,
@@ -77,7 +78,7 @@ impl TestCatalog {
         self.node_rows("alpha-node").services.iter().map(|row| row.id.to_string()).collect()
     }
 
-    /// Changes the catalog as another client would.
+    /// Applies a command directly, simulating a write by another client.
     pub(super) fn write(&self, command: Command) -> Reply {
         let mut store = self.store.lock().unwrap();
         store.1 += 1;
@@ -146,7 +147,7 @@ impl Catalog for TestCatalog {
         if self.remaining_failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
             return Err("No cluster leader".to_owned());
         }
-        // Lets other tasks run, as a call over a network would.
+        // Yield to other tasks, as a network call would.
         tokio::task::yield_now().await;
         *self.stale_rows.lock().unwrap() = None;
         self.applied.fetch_add(1, Ordering::SeqCst);

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A unique empty directory, which is removed when this is dropped.
+/// A unique temporary directory that is removed on drop.
 pub(super) struct TestDir(PathBuf);
 
 impl TestDir {

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::broadcast;
 use tracing::{Level, level_filters::LevelFilter};
 
-/// Number of lines by which a slow reader may lag before it starts to miss lines.
+/// Maximum number of lines that a slow reader can lag behind before it misses lines.
 const CAPACITY: usize = 512;
 /// Log levels, from least to most verbose.
 const LEVELS: [Level; 5] = [Level::ERROR, Level::WARN, Level::INFO, Level::DEBUG, Level::TRACE];

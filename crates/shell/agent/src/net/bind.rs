@@ -11,7 +11,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 /// TCP keepalive idle time and probe interval. Routers and load balancers drop idle connections,
 /// and a blocking query is idle for minutes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
-/// Number of connections that may wait to be accepted.
+/// Size of the listen backlog.
 const BACKLOG: i32 = 1_024;
 
 /// Binds a non-blocking TCP listener with keepalive enabled.

@@ -1,4 +1,4 @@
-//! Per-client connection limits, with the last request seen on each connection.
+//! Per-client connection limits. Also tracks the last request on each connection.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 /// Maximum length of each field of a [`LastRequest`], in bytes.
 const MAX_FIELD_BYTES: usize = 100;
 
-/// Connections, counted by client address.
+/// Tracks open connections by client address.
 #[derive(Clone, Debug, Default)]
 pub struct Connections {
     clients: Arc<Mutex<BTreeMap<IpAddr, Client>>>,
@@ -97,7 +97,8 @@ impl ConnectionPermit {
     }
 }
 
-/// Copies a truncated `from` into `to`, reusing its allocation.
+/// Copies `from` into `to`, truncating it to [`MAX_FIELD_BYTES`] and reusing the allocation of
+/// `to`.
 fn copy_truncated(to: &mut String, from: &str) {
     to.clear();
     to.push_str(&from[..from.floor_char_boundary(MAX_FIELD_BYTES)]);

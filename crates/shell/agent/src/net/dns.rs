@@ -1,5 +1,5 @@
-//! The DNS listener: sockets, threads and recursors around the pure `dns` crate. Answers come from
-//! the embedded server's local store, because DNS allows stale reads by default.
+//! The DNS server, which adds sockets, threads and recursion to the sans-I/O `dns` crate. Answers
+//! come from the embedded server's local store, because DNS allows stale reads by default.
 
 mod datagrams;
 mod framing;
@@ -41,12 +41,12 @@ pub(crate) use sockets::DnsSockets;
 /// SERVFAIL.
 const MAX_RECURSIONS: usize = 1_024;
 
-/// The settings of the listener, apart from its sockets.
+/// DNS server settings, excluding the listen addresses.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
-    /// The `dns_config`, `domain`, `alt_domain` and `recursors` settings.
+    /// Values of the `dns_config`, `domain`, `alt_domain` and `recursors` settings.
     pub(crate) config: Arc<DnsConfig>,
-    /// This datacenter, in lower case.
+    /// Name of the local datacenter, in lower case.
     pub(crate) datacenter: String,
     /// This node's name.
     pub(crate) node: Str,
@@ -63,8 +63,8 @@ pub(crate) struct DnsServer {
     shared: Arc<Shared>,
 }
 
-/// Dependencies for answering queries. DNS requests carry no token, so the agent's DNS token
-/// applies.
+/// Dependencies of the DNS server. DNS requests carry no ACL token, so the agent's DNS token is
+/// used.
 #[derive(Clone, Debug)]
 pub(crate) struct DnsContext {
     pub(crate) cluster: ClusterClient,
@@ -93,7 +93,7 @@ trait DnsSource:
         true
     }
 
-    /// Returns the registry for query timings, if any.
+    /// Returns the metrics registry in which query timings are recorded, if any.
     fn metrics(&self) -> Option<&Metrics> {
         None
     }
@@ -110,7 +110,7 @@ struct Shared {
     source: Box<dyn DnsSource>,
     /// This node's name.
     node: Str,
-    /// The configured names and settings; a reload replaces them.
+    /// DNS zone and settings, replaced on reload.
     zone: RwLock<Arc<Zone>>,
     recursions: Arc<Semaphore>,
 }

@@ -17,7 +17,7 @@ use crate::{
     system::interfaces,
 };
 
-/// A socket that clients connect to.
+/// A TCP or Unix socket listener.
 #[derive(Debug)]
 pub enum Listener {
     Tcp(TcpListener),
@@ -33,7 +33,7 @@ pub struct ApiListeners {
     pub https: Vec<Listener>,
 }
 
-/// Every bound socket of an agent.
+/// All sockets bound by an agent.
 #[derive(Debug)]
 pub(crate) struct Listeners {
     pub(crate) api: ApiListeners,

@@ -31,7 +31,7 @@ pub struct PrefaceTimeout<S> {
 #[derive(Debug)]
 struct PendingPreface {
     deadline: Pin<Box<Sleep>>,
-    /// Counts against the client's connection limit until the preface arrives.
+    /// Permit that counts against the client's connection limit until the preface arrives.
     _permit: Option<ConnectionPermit>,
 }
 

@@ -17,9 +17,9 @@ const BURST_SECONDS: f64 = 10.0;
 /// A request that counts against a limit, with the name of its RPC in Consul.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rpc {
-    /// Counts against `read_rate`.
+    /// A read request, limited by `read_rate`.
     Read(&'static str),
-    /// Counts against `write_rate`.
+    /// A write request, limited by `write_rate`.
     Write(&'static str),
 }
 
@@ -63,7 +63,7 @@ struct State {
 
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
-    /// Tokens per second.
+    /// Refill rate, in tokens per second.
     rate: f64,
     tokens: f64,
     refilled_at: Instant,

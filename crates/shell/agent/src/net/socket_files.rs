@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf};
 
 use config::{ListenAddr, Listeners};
 
-/// The files of the sockets that this agent listens on. Dropping it removes them.
+/// Guard that removes the agent's Unix socket files on drop.
 #[derive(Debug)]
 pub(crate) struct SocketFiles(Vec<PathBuf>);
 

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::TempFile;
 
-/// The payload of the event.
+/// Payload of a remote exec event.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct ExecEvent {

@@ -21,11 +21,12 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
-    /// Locks the directory, creating it with owner-only permissions if needed. Must precede any
-    /// other access.
+    /// Locks the directory, creating it with owner-only permissions if needed. Must be called
+    /// before any other access to the directory.
     ///
     /// # Errors
-    /// Fails if it cannot be created or written, or another agent holds the lock.
+    ///
+    /// Fails if the directory cannot be created or written, or another agent holds the lock.
     pub(crate) fn acquire(directory: &Path) -> Result<Self, StartError> {
         let failed = |path: &Path, cause| StartError::Data {
             path: path.to_owned(),

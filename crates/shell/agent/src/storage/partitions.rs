@@ -1,6 +1,6 @@
 //! Tracks the partitions in which this node is registered, one per line in
 //! `<data_dir>/node-partitions`. An agent that is moved to another partition deregisters itself
-//! from its former partition, because nothing else would remove it.
+//! from the previous one, because nothing else would remove it.
 
 use std::{
     path::{Path, PathBuf},
@@ -19,7 +19,7 @@ use crate::{
 /// Delay between deregistration attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The partitions that an agent was in before.
+/// Partitions that this node was previously registered in and has yet to deregister from.
 #[derive(Debug, Default)]
 pub(crate) struct FormerPartitions {
     partitions: Vec<Str>,
@@ -27,9 +27,9 @@ pub(crate) struct FormerPartitions {
 }
 
 impl FormerPartitions {
-    /// Loads the former partitions, and records `current` in the file before anything is registered
-    /// in that partition. This way an agent that is moved twice in quick succession still
-    /// deregisters from both former partitions.
+    /// Loads the partitions that this node was previously registered in, and records `current` in
+    /// the file before anything is registered there. As a result, an agent that is moved twice in
+    /// quick succession still deregisters from both previous partitions.
     pub(crate) fn load(current: &str, data_dir: Option<&Path>) -> Result<Self, StartError> {
         let Some(directory) = data_dir else { return Ok(Self::default()) };
         let path = directory.join("node-partitions");
@@ -44,8 +44,8 @@ impl FormerPartitions {
         Ok(Self { partitions: partitions.into_iter().map(Str::from).collect(), file: Some(path) })
     }
 
-    /// Deregisters `node` from its former partitions once there is a leader. `node` already carries
-    /// its new partition.
+    /// Deregisters `node` from its previous partitions once there is a leader. The `partition`
+    /// field of `node` already holds the new partition.
     pub(crate) async fn leave(self, node: &Node, cluster: &ClusterClient) {
         let Some(file) = self.file.filter(|_| !self.partitions.is_empty()) else { return };
         let mut has_warned = false;

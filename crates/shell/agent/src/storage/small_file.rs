@@ -1,4 +1,4 @@
-//! Atomic reads and writes of small text files in the data directory.
+//! Reading and atomically replacing small text files in the data directory.
 
 use std::{
     fs::{self, File, OpenOptions},

@@ -112,7 +112,7 @@ fn certificate_gauges(agent: &Agent) -> Vec<Gauge> {
     if let Ok(Some(roots)) = agent.cluster().query_stale(&Caller::Agent, &query::CaRootsGet)
         && let Some(root) = roots.roots.iter().find(|root| root.active)
     {
-        // The root is also the signing certificate.
+        // The root certificate is also the signing certificate.
         let names = ["mesh.active-root-ca.expiry", "mesh.active-signing-ca.expiry"];
         gauges.extend(names.map(|name| Gauge::new(name, seconds_until(root.not_after))));
     }

@@ -25,7 +25,7 @@ const MAX_PACKET_BYTES: usize = 1_400;
 const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between gauge reports.
 const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
-/// Timeout for connecting and sending, and the delay after a failure.
+/// Timeout for connecting and sending. Also used as the retry delay after a failure.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ enum Connection {
     Unix(UnixDatagram),
 }
 
-/// A sink's connection and send buffer.
+/// A push sink for metrics, with its connection and send buffer.
 struct Sink {
     /// Name of the configuration key, for logging.
     setting: &'static str,
@@ -48,7 +48,7 @@ struct Sink {
     transport: Transport,
     dialect: Dialect,
     connection: Option<Connection>,
-    /// Position of the resolved UDP address that is tried first.
+    /// Index of the resolved UDP address to try first.
     next_address: usize,
     /// Earliest time of the next attempt after a failure.
     retry_at: Option<Instant>,

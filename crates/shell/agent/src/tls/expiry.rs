@@ -16,7 +16,7 @@ pub(crate) const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
 /// short-lived certificate, 40% of its lifetime is used instead if that is less.
 const WARNING_THRESHOLD_NANOS: i64 = 28 * 86_400 * 1_000_000_000;
 
-/// A certificate file, and the period in which it is valid.
+/// A certificate file and its validity period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CertificateValidity {
     file: TlsFile,
@@ -64,7 +64,7 @@ impl Certificates {
         *self.0.lock() = certificates;
     }
 
-    /// Returns the earliest expiry time.
+    /// Returns the earliest expiry time among the loaded certificates.
     pub(crate) fn earliest_expiry(&self) -> Option<Timestamp> {
         let certificates = self.0.lock();
         certificates.iter().map(|certificate| certificate.not_after).min()

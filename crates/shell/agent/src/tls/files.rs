@@ -17,7 +17,7 @@ use crate::tls::expiry::CertificateValidity;
 /// Maximum directory depth under `ca_path`.
 const MAX_DEPTH: usize = 16;
 
-/// An unusable file named in a `tls` section.
+/// An error loading a file named in a `tls` section.
 #[derive(Debug, thiserror::Error)]
 #[error("{key}: {}: {cause}", path.display())]
 pub struct TlsFileError {

@@ -19,7 +19,7 @@ use super::*;
 
 type Responses = VecDeque<Result<(u64, Value), String>>;
 
-/// Returns scripted results in order, then cancels the watch.
+/// A mock watch source that returns scripted results in order, then cancels the watch.
 #[derive(Clone)]
 struct ScriptedSource {
     responses: Arc<Mutex<Responses>>,

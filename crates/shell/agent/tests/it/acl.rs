@@ -1,4 +1,4 @@
-//! ACL enforcement on the DNS and gRPC ports under a default-deny policy.
+//! Tests of ACL enforcement on the DNS and gRPC ports under a default-deny policy.
 
 mod busy;
 mod dns_lookups;

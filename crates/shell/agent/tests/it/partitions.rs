@@ -1,4 +1,5 @@
-//! Two partitions peer with different clusters under the same name and remain isolated.
+//! Tests that two partitions can peer with different clusters under the same name and remain
+//! isolated.
 
 use agent::Agent;
 use model::{

@@ -83,7 +83,7 @@ pub(super) fn web_exported_to(peer: &str) -> serde_json::Value {
     json!([{"Name": "web", "Consumers": [{"Peer": peer}]}])
 }
 
-/// Waits, by blocking reads, until the imported instances of `web` are as expected.
+/// Runs blocking queries until the imported instances of `web` match `expected`.
 pub(super) async fn wait_for_web(server: &Server, peer: &str, expected: &[(&str, CheckStatus)]) {
     let query = ServiceQuery {
         scope: Scope::peer("default", peer),

@@ -1,4 +1,4 @@
-//! Configuration reloads.
+//! Tests of configuration reloads.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! Readers share cached results, but never see one older than an acknowledged write.
+//! Tests that readers share cached results, but never see one that is older than an acknowledged
+//! write.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! gRPC clients that connect but never complete the HTTP/2 preface.
+//! Tests of gRPC clients that connect but never complete the HTTP/2 preface.
 
 use product_tests::poll::WAIT_TIMEOUT;
 use tokio::{

@@ -1,4 +1,4 @@
-//! An agent in a non-default partition.
+//! Tests of an agent in a non-default partition.
 
 use std::fs;
 

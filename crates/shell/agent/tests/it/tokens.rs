@@ -1,4 +1,4 @@
-//! Contents of peering tokens and the effects of regenerating them.
+//! Tests of the contents of peering tokens and the effects of regenerating them.
 
 use model::{Caller, CheckStatus, PeeringState, PeeringToken};
 use server::GenerateToken;

@@ -1,4 +1,4 @@
-//! Deleting a peering while the peer is offline, and reusing its name afterwards.
+//! Tests of deleting a peering while the peer is offline, and of reusing its name afterwards.
 
 use agent::Agent;
 use model::{Caller, CheckStatus::Passing, PeeringState, Scope};

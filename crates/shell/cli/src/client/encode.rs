@@ -2,7 +2,7 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// Characters to percent-encode in a URL component: all except the unreserved characters (RFC 3986,
+/// Characters to percent-encode in a URL component: everything but the unreserved set (RFC 3986,
 /// section 2.3).
 const COMPONENT_ESCAPES: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');

@@ -59,14 +59,16 @@ pub(crate) enum ClientError {
     Decode(String),
 }
 
-/// A cause that the HTTP API reports only in the text of an error response.
+/// An error kind that the HTTP API reports only in the text of the response body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ApiErrorKind<'a> {
     /// The token is valid, but lacks a permission.
     MissingPermission,
-    /// The legacy intention endpoint was used for a destination that a config entry defines.
+    /// The legacy intentions API was used for a destination whose intentions are defined in a
+    /// config entry.
     IntentionInConfigEntry,
-    /// An `exported-services` entry is not named after the partition to which it was written.
+    /// The name of an `exported-services` entry does not match the partition to which it was
+    /// written.
     WrongExportsName { partition: &'a str },
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct ClientOptions {
     pub(super) tls: TlsOptions,
     /// Query parameters added to every request: datacenter, namespace and partition.
     pub(super) default_params: Vec<(&'static str, String)>,
-    /// Allows any server to serve reads, so results may be stale.
+    /// `true` to allow stale reads from any server.
     pub(super) stale: bool,
     /// `false` if the target is a third-party server rather than an agent.
     pub(super) is_agent: bool,

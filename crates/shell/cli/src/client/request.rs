@@ -92,7 +92,7 @@ impl<'a> Request<'a> {
         self
     }
 
-    /// Sends the request and returns the response, whatever its status.
+    /// Sends the request and returns the response, regardless of its status.
     pub(crate) async fn send(self) -> Result<Response, ClientError> {
         let client = self.client;
         let error_mapper = self.error_mapper();

@@ -33,7 +33,7 @@ const STATIC_TARGETS: [(&str, &str); 4] = [
 ];
 /// Minimum time allowed for the first metrics request, even if `-duration` is shorter.
 const FIRST_METRICS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Name of the metrics target. Like logs and profiles, metrics are captured for the whole
+/// Name of the `metrics` capture target. Like logs and profiles, metrics are captured for the whole
 /// `-duration`.
 const METRICS_TARGET: &str = "metrics";
 const LOGS_TARGET: &str = "logs";
@@ -193,7 +193,7 @@ impl Debug {
         self.capture.iter().any(|selected| selected == target)
     }
 
-    /// Writes the selected targets into the directory.
+    /// Captures debug data for the selected `-capture` targets and writes it to `dir`.
     async fn capture(
         &self,
         call: &mut Invocation<'_>,
@@ -203,7 +203,8 @@ impl Debug {
         for (target, path) in
             STATIC_TARGETS.into_iter().filter(|(target, _)| self.is_selected(target))
         {
-            // Continue if a target fails, because that failure may be the problem being debugged.
+            // Continue if one capture fails, because that failure may be the problem being
+            // debugged.
             match client.get(path).fetch::<Value>().await {
                 Ok(response) => {
                     dir.write_json(target, &response).context("Static capture failed")?
@@ -320,7 +321,7 @@ impl OutputDir {
         file.inspect_err(|_| drop(fs::remove_dir(&self.0)))
     }
 
-    /// Writes the files into the archive and removes the directory.
+    /// Writes the directory's files to `archive`, then removes the directory.
     fn pack(self, archive: File) -> io::Result<()> {
         archive::write(&self.0, archive)?;
         fs::remove_dir_all(&self.0)

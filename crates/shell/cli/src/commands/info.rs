@@ -15,7 +15,8 @@ pub(crate) struct Info {
     http: ClientFlags,
 }
 
-/// The `Stats` of `/v1/agent/self`, keyed by section and then by name.
+/// The subset of the `/v1/agent/self` response that `consul info` prints: statistics by section and
+/// name.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct AgentSelf {

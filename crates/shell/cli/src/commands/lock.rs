@@ -231,8 +231,8 @@ impl Lock {
         }
         let mut outcome = self.run_child(call, interrupt, lock, (session, session_lost)).await;
         let release = async {
-            // The lock may have been lost without notice before the child exited, so check that it
-            // was still held.
+            // The lock may have been lost undetected before the child exited, so check that it was
+            // still held.
             if !lock.release(client, &session.id).await.context("Lock release failed")? {
                 outcome = Outcome::LockLost;
             }

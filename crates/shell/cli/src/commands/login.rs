@@ -85,7 +85,7 @@ impl Subcommand for Login {
         let is_oidc = self.kind == "oidc";
         let bearer =
             if is_oidc { String::new() } else { self.bearer_token(call.environment).await? };
-        // Do not send an existing token: it is irrelevant to the login.
+        // Do not send an existing ACL token, because login does not require one.
         (self.http.token, self.http.token_file) = (None, None);
         for variable in ["CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"] {
             call.environment.variables.remove(variable);

@@ -97,11 +97,11 @@ impl Rtt {
     }
 }
 
-/// Fetches the agent's own coordinate, which reaches the catalog only some seconds after the agent
-/// starts.
+/// Fetches the agent's network coordinate directly, because it appears in the catalog only a few
+/// seconds after the agent starts.
 ///
 /// Returns `None` if `coordinates` already contains the agent's node, or if the coordinate cannot
-/// be read (for example, for lack of permission).
+/// be read (for example, because of a missing permission).
 async fn agent_coordinate(
     client: &Client,
     coordinates: &[Arc<NodeCoordinate>],

@@ -9,7 +9,7 @@ use crate::environment::Environment;
 use crate::input::describe_io_error;
 use crate::report::{Failure, Report};
 
-/// A shell file to modify, and the text to put in it.
+/// A shell startup or completion file, with the completion snippet to install in it.
 struct ShellFile {
     /// Path as shown to the user.
     name: String,

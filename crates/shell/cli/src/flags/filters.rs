@@ -35,7 +35,7 @@ impl EventFilters {
         Ok(())
     }
 
-    /// Adds the filters to an event request.
+    /// Adds the node, service and tag filters to an event request as query parameters.
     pub(crate) fn apply<'a>(&self, request: Request<'a>) -> Request<'a> {
         request
             .query_if_set("node", &self.node)

@@ -30,7 +30,7 @@ impl Target<'_> {
         matches!(self, Self::Switch(_) | Self::OptionalSwitch(_))
     }
 
-    /// Returns the current value in Go's format for defaults, or `None` for the zero value.
+    /// Formats the current value as Go prints flag defaults. Returns `None` for the zero value.
     pub(super) fn default_text(&self) -> Option<String> {
         match self {
             Self::Switch(true) => Some("true".to_owned()),

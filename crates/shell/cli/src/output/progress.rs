@@ -63,7 +63,8 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Records transferred bytes. The line changes at most once per MiB or percent.
+    /// Records transferred bytes. The progress line is redrawn only when the MiB count or
+    /// percentage changes.
     pub(crate) fn advance(&mut self, bytes: usize) {
         self.transferred += bytes as u64;
         if self.terminal.0.is_none() {
@@ -84,7 +85,7 @@ impl Progress {
         self.terminal.show(message);
     }
 
-    /// Wraps a reader so that reads advance the progress.
+    /// Wraps a reader so that each read updates the progress line.
     pub(crate) fn wrap_reader(self, reader: impl Read) -> impl Read {
         ProgressReader { reader, progress: self }
     }

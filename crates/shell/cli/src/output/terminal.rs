@@ -13,7 +13,7 @@ pub(crate) fn escape_block(text: &str) -> String {
     lines.join("\r\n")
 }
 
-/// Escapes a single line, preserving only tabs.
+/// Escapes control characters, including newlines, but preserves tabs.
 pub(crate) fn escape_line(text: &str) -> String {
     escape(text, |c| c == '\t')
 }

@@ -109,7 +109,7 @@ impl PrivateFile {
 impl Drop for PrivateFile {
     fn drop(&mut self) {
         if let Some((temporary, _)) = &self.rename {
-            // Do not leave a stray file that contains a secret.
+            // Remove the temporary file, because it contains a secret.
             drop(fs::remove_file(temporary));
         }
     }

@@ -1,4 +1,4 @@
-//! Output and API requests of `consul acl`, `login` and `logout`.
+//! Tests for the output and API requests of `consul acl`, `login` and `logout`.
 
 use serde_json::{Value, json};
 
@@ -109,7 +109,8 @@ fn token_create_sends_flag_values() {
     );
 }
 
-/// Covers trap acl/A-38: an update must keep the token fields that no flag changes.
+/// An update must preserve the token fields that no flag changes. This is a known pitfall (trap
+/// acl/A-38).
 #[test]
 fn token_update_appends_and_keeps_other_fields() {
     let path = format!("/v1/acl/token/{ACCESSOR_ID}");

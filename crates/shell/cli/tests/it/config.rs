@@ -1,4 +1,4 @@
-//! Cases of `consul config write` that the recordings do not cover.
+//! Tests for `consul config write` behavior that the recorded fixtures do not cover.
 
 use serde_json::json;
 

@@ -1,11 +1,11 @@
-//! `consul connect`.
+//! Tests for `consul connect`.
 
 use serde_json::{Value, json};
 
 use crate::run::{CliRunner, failure, success};
 use crate::server::{MockResponse, MockServer};
 
-/// Consul servers require objects where HCL has lists of blocks.
+/// HCL block lists must be converted, because Consul servers accept only objects.
 #[test]
 fn ca_set_config_accepts_hcl_and_json() {
     let dir = tempfile::tempdir().unwrap();

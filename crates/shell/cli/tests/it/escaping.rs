@@ -1,4 +1,5 @@
-//! Names and check output are escaped for the terminal, while KV data stays raw.
+//! Tests that names and check output are escaped for the terminal, and that KV data is printed
+//! unmodified.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};

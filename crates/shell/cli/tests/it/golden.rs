@@ -13,7 +13,8 @@ use self::transcript::{Command, Recording, Step};
 use crate::run::{CliRunner, Outcome, ScratchDir};
 use crate::server::MockServer;
 
-/// Returns the expected outcome of commands that intentionally differ from Consul.
+/// Returns the expected outcome if the command intentionally differs from Consul, and `None`
+/// otherwise.
 fn intentional_difference(command: &Command) -> Option<Outcome> {
     let line = command.line();
     if line.contains("-name x extra") {
@@ -44,7 +45,8 @@ fn intentional_difference(command: &Command) -> Option<Outcome> {
     None
 }
 
-/// Sorts metadata before comparing, since Go prints maps in random order.
+/// Normalizes the output for comparison. Metadata is sorted, because Go iterates over maps in
+/// random order.
 fn normalize(command: &Command, outcome: Outcome) -> Outcome {
     let lines: Vec<String> = match command.line().as_str() {
         line if line.starts_with("peering read") => {

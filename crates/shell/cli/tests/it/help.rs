@@ -1,4 +1,4 @@
-//! Command dispatch: help pages, unknown commands, exit codes and output streams.
+//! Tests for command dispatch: help pages, unknown commands, exit codes and output streams.
 
 use crate::run::{CliRunner, success};
 

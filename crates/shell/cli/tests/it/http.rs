@@ -184,7 +184,8 @@ fn reuses_one_connection_for_many_requests() {
     assert_eq!(server.join().unwrap(), 3);
 }
 
-/// Starts an HTTPS server for `connections` connections, and returns its port and certificate.
+/// Starts an HTTPS server that accepts the given number of connections. Returns its port and
+/// certificate.
 fn start_https_server(connections: usize) -> (u16, String) {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(vec!["agent.example".to_owned()]).unwrap();
@@ -203,7 +204,7 @@ fn start_https_server(connections: usize) -> (u16, String) {
         for stream in listener.incoming().take(connections).flatten() {
             let session = ServerConnection::new(Arc::clone(&config)).unwrap();
             let mut stream = StreamOwned::new(session, stream);
-            // A client that does not trust the certificate ends the handshake.
+            // The handshake fails if the client does not trust the certificate.
             if stream.conn.complete_io(&mut stream.sock).is_ok() {
                 serve_empty_list(&mut stream);
             }

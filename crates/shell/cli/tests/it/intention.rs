@@ -1,4 +1,4 @@
-//! Requests and Consul-compatible messages of `consul intention`.
+//! Tests for the requests and Consul-compatible messages of `consul intention`.
 
 use serde_json::json;
 

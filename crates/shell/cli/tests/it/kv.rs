@@ -1,4 +1,4 @@
-//! Requests and Consul-compatible messages of `consul kv`.
+//! Tests for the requests and Consul-compatible messages of `consul kv`.
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! Requests and Consul-compatible messages of `consul operator`, `keyring`, `event` and `exec`.
+//! Tests for the requests and Consul-compatible messages of `consul operator`, `keyring`, `event`
+//! and `exec`.
 
 use serde_json::json;
 

@@ -1,5 +1,5 @@
-//! Cases of `consul peering` that the recordings do not cover: token files, JSON output, requests
-//! and errors.
+//! Tests for `consul peering` behavior that the recorded fixtures do not cover: token files, JSON
+//! output, requests and errors.
 
 use serde_json::{Value, json};
 

@@ -18,7 +18,8 @@ pub(crate) struct Outcome {
     pub(crate) stderr: String,
 }
 
-/// Builder for the environment that commands run in.
+/// Runs CLI commands in-process with configurable environment variables, stdin and working
+/// directory.
 #[derive(Clone, Default)]
 pub(crate) struct CliRunner {
     variables: BTreeMap<String, String>,
@@ -27,7 +28,7 @@ pub(crate) struct CliRunner {
 }
 
 impl CliRunner {
-    /// Points commands at `server`.
+    /// Creates a runner whose commands connect to `server`.
     pub(crate) fn against(server: &MockServer) -> Self {
         Self::default().variable("CONSUL_HTTP_ADDR", &server.address)
     }

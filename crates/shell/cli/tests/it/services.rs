@@ -1,4 +1,4 @@
-//! File parsing and requests of `consul services` and `consul config`.
+//! Tests for the file parsing and API requests of `consul services` and `consul config`.
 
 use serde_json::{Value, json};
 

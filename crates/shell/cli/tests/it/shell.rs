@@ -1,4 +1,4 @@
-//! Shell completion and its installation.
+//! Tests for shell completion and its installation.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! `consul snapshot`.
+//! Tests for `consul snapshot`.
 
 use std::os::unix::fs::PermissionsExt;
 

@@ -1,4 +1,4 @@
-//! `consul snapshot` with pipes, devices and terminals, and its relaying of warnings.
+//! Tests for `consul snapshot` with pipes, devices and terminals, and for printing server warnings.
 
 use std::{
     fs::{self, File},

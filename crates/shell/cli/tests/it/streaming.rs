@@ -1,4 +1,4 @@
-//! The long-running commands `consul monitor` and `consul watch`.
+//! Tests for the long-running commands `consul monitor` and `consul watch`.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;

@@ -1,4 +1,4 @@
-//! `consul keygen` and `consul tls`, which need no agent.
+//! Tests for `consul keygen` and `consul tls`, which run without an agent.
 
 use std::os::unix::fs::PermissionsExt;
 

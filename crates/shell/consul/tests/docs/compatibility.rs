@@ -1,5 +1,5 @@
-//! Generates `docs/reference/compatibility.md` by comparing our endpoints, commands and settings
-//! with lists of Consul's.
+//! Generates `docs/reference/compatibility.md` by comparing Proconsul's endpoints, commands and
+//! settings with Consul's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -111,7 +111,7 @@ pub(crate) fn page(differences: &str) -> String {
     page
 }
 
-/// Appends the table of settings that have no effect, or not the same effect as in Consul.
+/// Appends a table of the settings that have no effect or that behave differently than in Consul.
 fn write_settings(page: &mut String) {
     let keys: Vec<_> = config::all().collect();
     let supported = keys.iter().filter(|key| matches!(key.support, Support::Supported)).count();
@@ -136,8 +136,8 @@ fn write_settings(page: &mut String) {
     }
 }
 
-/// Returns the status cell of an endpoint or command. The cell is `absent` followed by the reason,
-/// or `same` or `differs` followed by any extra methods.
+/// Formats the status column for an endpoint or command: `absent` with the reason, or `same` or
+/// `differs` with any additional HTTP methods.
 fn status_cell(name: &str, implemented: Option<(bool, Vec<String>)>) -> String {
     let Some((differs, extra)) = implemented else {
         let reason = absent_reasons().get(name).copied();
@@ -164,7 +164,7 @@ fn first_cells(differences: &str) -> impl Iterator<Item = &str> {
     differences.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next())
 }
 
-/// Returns `true` if the text mentions exactly this endpoint or command in backticks.
+/// Returns `true` if a code span in the Markdown `text` names this endpoint or command.
 fn mentions(text: &str, name: &str) -> bool {
     text.split('`').skip(1).step_by(2).any(|code| {
         let code = code.trim_start_matches(|c: char| c.is_ascii_uppercase()).trim_start();

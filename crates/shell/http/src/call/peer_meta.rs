@@ -1,5 +1,5 @@
-//! Response headers for imported data: the peering's state and the age of the data. Imported data
-//! is still served while the stream is down, and these headers make that visible.
+//! Response headers that report the peering's state and the age of imported data. Imported data is
+//! still served while the stream is down, so clients can use these headers to detect staleness.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl Call {
         self.with_peer_meta_for(&self.scope().catalog_scope()?, reply, rows).await
     }
 
-    /// Adds the headers for the peer of `scope`, regardless of `?peer=`.
+    /// Adds the peering headers for the peer of `scope`, regardless of `?peer=`.
     pub(crate) async fn with_peer_meta_for(
         &self,
         scope: &Scope,

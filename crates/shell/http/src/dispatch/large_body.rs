@@ -1,4 +1,4 @@
-//! The checks that a request must pass before a large body is read into memory.
+//! Admission checks that a request must pass before its large body is buffered.
 
 use http::Method;
 use model::acl::{Access, Permission, Resource};

@@ -1,5 +1,5 @@
 //! Redacts token secrets from request paths for logging. Legacy clients put the secret in the path,
-//! and users mistake it for the accessor ID.
+//! and users may pass a secret instead of an accessor ID by mistake.
 
 use std::borrow::Cow;
 

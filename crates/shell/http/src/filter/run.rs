@@ -1,9 +1,9 @@
 //! Evaluates a filter without stalling other requests.
 //!
 //! A filter that finishes quickly runs inline, on the request's task. Slower filters continue on
-//! blocking threads, where they take turns in short time slices. If the client disconnects, the
-//! request is dropped and no further time slice starts. Simple filters over many rows have their
-//! own queue, so that they do not wait behind costly filters.
+//! blocking threads, which they share in short time slices. If the client disconnects, the request
+//! is dropped and no further time slice starts. Simple filters over many rows have their own queue,
+//! so that they do not wait behind costly filters.
 
 use std::{
     collections::VecDeque,
@@ -24,8 +24,7 @@ use crate::error::HttpError;
 /// The time and step budget for evaluating a filter inline, on the request's task.
 const INLINE_SLICE: TimeSlice =
     TimeSlice { time: Duration::from_millis(1), steps_per_row: 100_000 };
-/// Maximum expression length and maximum memory of compiled regular expressions, in bytes, for a
-/// filter that is compiled inline.
+/// Maximum length of an expression that is compiled inline, in bytes.
 const MAX_INLINE_EXPRESSION_LEN: usize = 2048;
 const MAX_INLINE_PATTERN_BYTES: usize = 32 * 1024;
 /// The time and step budget for one time slice on a blocking thread.
@@ -36,13 +35,13 @@ const MAX_SIMPLE_TIME: Duration = Duration::from_millis(500);
 /// Maximum processing time per request, excluding time spent queued.
 const MAX_PROCESSING_TIME: Duration = Duration::from_secs(10);
 
-/// The queue for filters whose regular expression memory and per-row cost are within the limits for
-/// inline evaluation.
+/// Queue for filters that are within the inline evaluation limits on regular expression memory and
+/// per-row cost.
 static SIMPLE_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
 /// The queue for filters that exceed the inline limits or [`MAX_SIMPLE_TIME`].
 static COSTLY_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
 
-/// A FIFO queue of filters that take turns on blocking threads.
+/// A FIFO queue of filters that share blocking threads by time slicing.
 struct Queue {
     /// Limits the number of filters in progress, and thereby the memory of their compiled regular
     /// expressions. A filter acquires a permit before it is compiled.

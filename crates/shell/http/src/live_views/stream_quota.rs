@@ -1,4 +1,5 @@
-//! Limits on the live update streams of UI pages, so that no client can take all of them.
+//! Limits on the live update streams of UI pages, which prevent a single client from exhausting the
+//! available streams.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
@@ -20,13 +21,13 @@ const MAX_ANONYMOUS: usize = MAX_STREAMS / 2;
 /// A limit that a stream counts against.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum QuotaScope {
-    /// The streams of the token with this accessor ID.
+    /// A token, identified by its accessor ID.
     Token(Str),
     /// The streams without a token from this IP address. The address is `None` for a Unix socket.
     Address(Option<IpAddr>),
-    /// All streams without a token, while ACLs are enabled.
+    /// All streams opened without a token while ACLs are enabled.
     Anonymous,
-    /// All streams.
+    /// All streams of the listener.
     Listener,
 }
 

@@ -41,7 +41,7 @@ pub(crate) enum ReceivedBody {
     TooLarge {
         /// The greater of the declared and the received size, in bytes.
         size: u64,
-        /// The limit, in bytes.
+        /// Maximum allowed body size, in bytes.
         limit: usize,
     },
 }

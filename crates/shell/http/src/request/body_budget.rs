@@ -1,5 +1,5 @@
-//! Limits the memory held by one client's large request bodies while they arrive. Most permissions
-//! depend on the body's content, so they cannot be checked before it is read.
+//! Limits the memory that one client's in-flight large request bodies can use. Most permissions
+//! depend on the body's content, so they cannot be checked before the body is read.
 
 use std::{
     collections::HashMap,
@@ -14,15 +14,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::HttpError;
 
-/// Maximum total size of the large bodies that one client is sending, in bytes. One HTTP/2
-/// connection carries at most 250 requests at once, and 250 bodies of the default maximum size fit
-/// within this limit.
+/// Maximum total size of one client's in-flight large bodies, in bytes. This fits 250 bodies of the
+/// default maximum size, one for each concurrent request on an HTTP/2 connection.
 const MAX_BYTES_PER_CLIENT: usize = 256 << 20;
 
 /// A client's IP address and its token's accessor ID. Either may be absent.
 pub(crate) type ClientKey = (Option<IpAddr>, Option<Str>);
 
-/// The budgets of the clients that are sending large bodies.
+/// Per-client memory budgets for in-flight large request bodies.
 #[derive(Debug, Default)]
 pub(crate) struct BodyBudgets(Mutex<HashMap<ClientKey, Weak<Semaphore>>>);
 

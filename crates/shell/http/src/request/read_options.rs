@@ -20,15 +20,17 @@ pub(crate) struct WaitLimits {
     pub(crate) use_cache: bool,
 }
 
-/// The options of one read.
+/// The blocking, consistency and caching options of a read request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReadRequest {
-    /// The read blocks until the result's index exceeds this; 0 returns immediately.
+    /// Index that the result must exceed before a blocking read returns. With 0, the read returns
+    /// immediately.
     pub(crate) min_index: u64,
     /// Maximum time to block, before jitter is added.
     pub(crate) wait: Duration,
     pub(crate) consistency: Consistency,
-    /// With [`Consistency::Stale`], the staleness beyond which the read goes to the leader instead.
+    /// Maximum staleness for a [`Consistency::Stale`] read. If it is exceeded, the read is
+    /// forwarded to the leader.
     pub(crate) max_stale: Option<Duration>,
     /// `true` if the request has `?cached` and the cache is enabled.
     pub(crate) cached: bool,
@@ -94,7 +96,7 @@ impl ReadRequest {
         Self { consistency: Consistency::Default, max_stale: None, ..self }
     }
 
-    /// Returns `default` if `is_wait_absent` is set (the request has no `?wait`), and the parsed
+    /// Returns `default` if the request has no `?wait` parameter (`is_wait_absent`), and the parsed
     /// wait time otherwise.
     pub(crate) const fn wait_or(&self, default: Duration, is_wait_absent: bool) -> Duration {
         if is_wait_absent { default } else { self.wait }

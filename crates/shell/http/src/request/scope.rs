@@ -12,11 +12,11 @@ use crate::{
     request::tenancy::{BodyTenancy, NameSource, RequestedTenancy, SourcedName},
 };
 
-/// The namespaces that a request may cover.
+/// Specifies whether a request may use the namespace wildcard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NamespaceRange {
     Single,
-    /// One namespace, or all in the partition with `*`.
+    /// A single namespace, or `*` for all namespaces in the partition.
     Any,
 }
 
@@ -69,10 +69,11 @@ impl ScopeResolver<'_> {
         self.resolve_tenancy(self.requested, NamespaceRange::Any)
     }
 
-    /// Like [`Self::tenancy`], also considering the tenancy given in the body.
+    /// Like [`Self::tenancy`], but also takes the tenancy in the request body into account.
     ///
     /// # Errors
-    /// Also fails if the body contradicts the rest of the request.
+    ///
+    /// Also fails if the body conflicts with the query string or headers.
     pub(crate) fn tenancy_with_body(
         &self,
         bodies: &[BodyTenancy<'_>],
@@ -80,7 +81,7 @@ impl ScopeResolver<'_> {
         self.resolve_tenancy(&self.merge_body_tenancy(bodies)?, NamespaceRange::Single)
     }
 
-    /// Like [`Self::partition`], also considering the partition given in the body.
+    /// Like [`Self::partition`], but also takes the partition in the request body into account.
     pub(crate) fn partition_with_body(&self, name: &str) -> Result<Str, HttpError> {
         self.resolve_partition(&self.requested.merge_body(BodyTenancy::new(name, ""))?)
     }
@@ -91,13 +92,13 @@ impl ScopeResolver<'_> {
         Ok(self.scope_for_partition(&self.partition()?))
     }
 
-    /// Returns the catalog scope and a single namespace.
+    /// Returns the request's catalog scope and namespace. The namespace must not be `*`.
     pub(crate) fn catalog_namespace(&self) -> Result<(Scope, Str), HttpError> {
         let Tenancy { partition, namespace } = self.tenancy()?;
         Ok((self.scope_for_partition(&partition), namespace))
     }
 
-    /// Returns the catalog scope and a namespace, which may be `*`.
+    /// Returns the request's catalog scope and namespace. The namespace may be `*`.
     pub(crate) fn catalog_namespace_for_list(&self) -> Result<(Scope, Str), HttpError> {
         let Tenancy { partition, namespace } = self.tenancy_for_list()?;
         Ok((self.scope_for_partition(&partition), namespace))
@@ -133,7 +134,8 @@ impl ScopeResolver<'_> {
         self.resolve_local_namespace(self.requested, NamespaceRange::Any)
     }
 
-    /// Like [`Self::single_local_namespace`], also considering the namespace given in the body.
+    /// Like [`Self::single_local_namespace`], but also takes the namespace in the request body into
+    /// account.
     pub(crate) fn local_namespace_with_body(
         &self,
         bodies: &[BodyTenancy<'_>],

@@ -8,7 +8,7 @@ use crate::{error::HttpError, uri::query::Params};
 
 /// The query parameter and header that specify one tenancy level (partition or namespace).
 struct TenancyLevel {
-    /// The name used in error messages.
+    /// The name of this tenancy level in error messages.
     label: &'static str,
     parameter: &'static str,
     header: &'static str,

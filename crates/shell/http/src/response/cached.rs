@@ -12,9 +12,9 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Time for which a query is remembered after its last use.
+/// Time for which a query is tracked after its last use.
 const TTL: Duration = Duration::from_secs(3 * 24 * 3600);
-/// Maximum number of remembered queries.
+/// Maximum number of queries tracked for cache status reporting.
 const MAX_ENTRIES: usize = 4096;
 
 /// The cache status reported in `X-Cache`.
@@ -46,7 +46,7 @@ impl CachedQueries {
         is_hit
     }
 
-    /// Records a query whose result is always local, and returns its cache status.
+    /// Records a query that is always served from the local store, and returns its cache status.
     pub(crate) fn record_local(&self, query: impl Hash) -> CacheStatus {
         if self.record(query, Instant::now()) { CacheStatus::Hit(0) } else { CacheStatus::Miss }
     }

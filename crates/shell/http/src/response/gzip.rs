@@ -13,7 +13,7 @@ use crate::response::reply::{ARCHIVE_CONTENT_TYPE, CachedBody, PROFILE_CONTENT_T
 
 /// Minimum body size for compression, in bytes. Smaller bodies fit in one packet anyway.
 const MIN_COMPRESS_BYTES: usize = 1400;
-/// Compression levels (1 to 9) for bodies shared by many readers, and for single-use bodies.
+/// Gzip compression level (1 to 9) for cached bodies, which are shared by many readers.
 const SHARED_LEVEL: u32 = 6;
 const SINGLE_USE_LEVEL: u32 = 4;
 

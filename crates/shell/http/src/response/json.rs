@@ -11,11 +11,11 @@ const INITIAL_CAPACITY: usize = 512;
 /// The whitespace style of a JSON response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Layout {
-    /// One line, no final newline.
+    /// A single line without a trailing newline.
     Compact,
-    /// Indented, without a final newline. Used in dev mode.
+    /// Indented, without a trailing newline. Used in dev mode.
     Indented,
-    /// Indented, with a final newline. Used for `?pretty`.
+    /// Indented, with a trailing newline. Used for `?pretty`.
     Pretty,
 }
 
@@ -29,10 +29,11 @@ impl Layout {
     }
 }
 
-/// Serializes a value.
+/// Serializes a value as JSON with the given layout.
 ///
 /// # Errors
-/// Fails if the value cannot be serialized, as with secrets.
+///
+/// Fails if the value cannot be serialized, for example because it contains a secret.
 pub(crate) fn to_bytes<T: Serialize + ?Sized>(
     value: &T,
     layout: Layout,

@@ -23,9 +23,10 @@ pub(crate) struct Meta {
     pub(crate) known_leader: bool,
     /// Milliseconds since the responding server's last contact with the leader.
     pub(crate) last_contact: u128,
-    /// The result includes everything committed before this time, by the responding server's clock.
+    /// Time of the read, according to the responding server's clock. The result includes all writes
+    /// committed before this time.
     pub(crate) read_at: Timestamp,
-    /// The time of the response, by the responding server's clock.
+    /// Time at which the response was produced, according to the responding server's clock.
     pub(crate) now: Timestamp,
     /// `leader`, `stale` or `consistent`; set only by endpoints that support consistency modes.
     pub(crate) consistency: Option<&'static str>,

@@ -1,4 +1,4 @@
-//! The response type of handlers: status, headers and body.
+//! [`Reply`], the response type returned by handlers.
 
 use std::{convert::Infallible, io};
 
@@ -25,7 +25,7 @@ pub(crate) const ARCHIVE_CONTENT_TYPE: &str = "application/x-gzip";
 pub(crate) const PROFILE_CONTENT_TYPE: &str = "application/octet-stream";
 /// Content type of error messages and other human-readable text.
 const UTF8_TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
-/// The warning header, which may be repeated.
+/// The `X-Consul-Warning` header, which may appear multiple times.
 const WARNING: HeaderName = HeaderName::from_static("x-consul-warning");
 /// Initial capacity of the header map.
 const HEADER_CAPACITY: usize = 12;
@@ -57,10 +57,10 @@ pub(crate) struct Reply {
     pub(crate) cached: Option<CachedBody>,
 }
 
-/// The cache location of a body shared between identical requests.
+/// The cache and key under which a response body is shared between identical requests.
 #[derive(Debug)]
 pub(crate) struct CachedBody {
-    /// The cache of serialized forms of the query result that produced the body.
+    /// Cache of the serialized forms of the query result from which the body was produced.
     pub(crate) encodings: Encodings,
     /// The body's key in `encodings`.
     pub(crate) key: String,
@@ -127,13 +127,13 @@ impl Reply {
         Self { stream: Some(stream), ..Self::text(Bytes::new()) }
     }
 
-    /// Returns 200 with the given content type.
+    /// Returns a 200 response with the given content type and body.
     pub(crate) fn from_content(content_type: &'static str, body: impl Into<Bytes>) -> Self {
         Self::new(StatusCode::OK, body).with_content_type(HeaderValue::from_static(content_type))
     }
 
-    /// Relays another server's response. Its content is untrusted, so browsers are prevented from
-    /// rendering it.
+    /// Returns a response proxied from another server. The content is untrusted, so sandbox headers
+    /// prevent browsers from rendering it.
     pub(crate) fn proxied(status: StatusCode, headers: HeaderMap, stream: Stream) -> Self {
         let reply = Self { headers, stream: Some(stream), ..Self::from_status(status) };
         reply.with_sandbox_headers()
@@ -208,7 +208,7 @@ impl Reply {
         self
     }
 
-    /// Sets a header, unless the value is not a valid header value.
+    /// Sets a header. An invalid header value is ignored.
     pub(crate) fn with_header(mut self, name: &'static str, value: &str) -> Self {
         if let Ok(value) = HeaderValue::from_str(value) {
             self.headers.insert(HeaderName::from_static(name), value);

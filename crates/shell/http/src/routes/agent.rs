@@ -1,4 +1,4 @@
-//! `/v1/agent/…` endpoints for the agent itself.
+//! `/v1/agent/…`: endpoints that inspect and control the local agent.
 
 use agent::{AgentAction, AgentTokenKind};
 use model::{Scope, Secret, release::COMPATIBLE_VERSION, tenancy::ALL_NAMESPACES};
@@ -69,7 +69,7 @@ pub(super) async fn maintenance(call: Call) -> Result<Reply, HttpError> {
     Ok(Reply::empty_ok())
 }
 
-/// Parses `?enable=`, which both maintenance endpoints require.
+/// Parses `?enable=`, which the node and service maintenance endpoints require.
 pub(super) fn parse_enable(call: &Call) -> Result<bool, HttpError> {
     if !call.params.has("enable") {
         return Err(HttpError::bad_request("Missing value for enable"));

@@ -1,4 +1,4 @@
-//! `/v1/agent/check…`: the checks of this node.
+//! `/v1/agent/check…`: health checks registered with the local agent.
 
 use std::{collections::BTreeMap, sync::Arc};
 

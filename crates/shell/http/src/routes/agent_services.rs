@@ -1,4 +1,4 @@
-//! `/v1/agent/service…`: the services of this node.
+//! `/v1/agent/service…`: services registered with the local agent.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `/v1/operator/autopilot/…`: server health and its thresholds.
+//! `/v1/operator/autopilot/…`: server health and Autopilot configuration.
 
 use http::{Method, StatusCode};
 use model::AutopilotConfig;

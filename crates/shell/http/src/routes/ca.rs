@@ -17,7 +17,7 @@ use crate::{
     shape::ca_configuration::{PROVIDER, ca_configuration},
 };
 
-/// A body of `PUT /v1/connect/ca/configuration`.
+/// The request body of `PUT /v1/connect/ca/configuration`.
 struct ConfigurationBody {
     provider: Str,
     config: Value,

@@ -54,7 +54,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     Ok(warnings.iter().fold(call.json(&applied)?, |reply, warning| reply.with_warning(warning)))
 }
 
-/// Returns Consul's error for a kind of entry that cannot be written.
+/// Returns Consul's error for a config entry kind that clients cannot write.
 fn unwritable_kind_error(kind: UnwritableKind) -> HttpError {
     let status = match kind {
         UnwritableKind::BoundApiGateway => StatusCode::FORBIDDEN,
@@ -132,7 +132,7 @@ fn list_tenancy(call: &Call, kind: &str) -> Result<Tenancy, HttpError> {
     })
 }
 
-/// `GET /v1/config/`: the entries of all kinds.
+/// `GET /v1/config/`: lists the config entries of all kinds.
 async fn list_all(call: &Call) -> Result<Reply, HttpError> {
     let list_query = |kind: &&str| {
         let tenancy = list_tenancy(call, kind)?;

@@ -26,7 +26,7 @@ use super::endpoint_path;
 
 /// Maximum duration of a profile.
 const MAX_DURATION: Duration = Duration::from_secs(3600);
-/// Default durations of a CPU profile and of a trace.
+/// Default duration of a CPU profile.
 const DEFAULT_CPU_DURATION: Duration = Duration::from_secs(30);
 const DEFAULT_TRACE_DURATION: Duration = Duration::from_secs(1);
 
@@ -85,8 +85,8 @@ pub(super) async fn profile(call: Call) -> Result<Reply, HttpError> {
     }
 }
 
-/// Awaits a profile. Fails with 503 if the agent stops first, so that profiling does not delay
-/// shutdown.
+/// Waits for a profile to complete. Fails with 503 if the agent stops first, so that profiling does
+/// not delay shutdown.
 async fn await_profile(
     call: &Call,
     profile: impl Future<Output = Result<Vec<u8>, ProfileError>>,

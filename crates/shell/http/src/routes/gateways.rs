@@ -1,4 +1,4 @@
-//! The services behind a gateway, with their instances and intentions.
+//! Endpoints that list the services linked to a gateway, with their instances and intentions.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ pub(super) async fn services(call: Call) -> Result<Reply, HttpError> {
     Ok(call.json(&services)?.with_meta(&meta))
 }
 
-/// `/v1/internal/ui/gateway-services-nodes/NAME`: a summary of each service behind the gateway,
+/// `/v1/internal/ui/gateway-services-nodes/NAME`: a summary of each service linked to the gateway,
 /// with its external addresses.
 pub(super) async fn service_rows(call: Call) -> Result<Reply, HttpError> {
     let partition = call.partition()?;
@@ -48,8 +48,8 @@ pub(super) async fn service_rows(call: Call) -> Result<Reply, HttpError> {
     with_meta_headers(&call, call.json(&rows)?, &meta).await
 }
 
-/// `/v1/internal/ui/gateway-intentions/NAME`: the distinct intentions whose destination is behind
-/// the gateway.
+/// `/v1/internal/ui/gateway-intentions/NAME`: the deduplicated intentions whose destination is a
+/// service linked to the gateway.
 pub(super) async fn intentions(call: Call) -> Result<Reply, HttpError> {
     let wildcard = Tenancy::all_namespaces(&call.partition()?);
     let query = (gateway_query(&call)?, query::IntentionList { tenancy: wildcard });

@@ -110,7 +110,7 @@ pub(super) fn parse_service(
     Ok(Service { name: name.into(), tenancy })
 }
 
-/// `name`, `namespace/name` or `partition/namespace/name`.
+/// A service name of the form `name`, `namespace/name` or `partition/namespace/name`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct QualifiedName<'t> {
     name: &'t str,

@@ -1,5 +1,5 @@
-//! Reads, writes and deletes single intentions, by source and destination or by UUID. Each is
-//! stored as a source in the destination's `service-intentions` entry.
+//! Reads, writes and deletes individual intentions, addressed by source and destination or by UUID.
+//! Each is stored as a source in the destination's `service-intentions` entry.
 
 use http::Method;
 use model::{
@@ -90,7 +90,8 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
     }
 }
 
-/// Responds with the intention if the caller may read the intentions of its source or destination.
+/// Responds with the intention if the caller has intention read permission on its source or
+/// destination.
 fn intention_reply(
     call: &Call,
     intention: Option<&intention_model::Intention<'_>>,

@@ -127,7 +127,7 @@ pub(super) async fn check(call: Call) -> Result<Reply, HttpError> {
     })
 }
 
-/// Reads everything needed to authorize connections to a service.
+/// Reads the inbound policy that is used to authorize connections to a service.
 pub(super) async fn read_inbound_policy(
     call: &Call,
     service: Service,

@@ -11,7 +11,7 @@ use crate::{
 
 const LIMIT_SETTING: &str = "kv_max_value_size";
 
-/// Handles a request for one key or a key prefix.
+/// `/v1/kv/KEY`: handles a request for a single key or a key prefix.
 pub(super) async fn key(call: Call) -> Result<Reply, HttpError> {
     if let Some(canonical_path) = &call.redirect_to
         && !has_non_canonical_key(&call).await?
@@ -138,7 +138,7 @@ fn required_key(call: &Call) -> Result<Str, HttpError> {
     call.required_suffix("Missing key name")
 }
 
-/// Rejects a request with more than one of these parameters.
+/// Rejects a request that sets more than one of the query parameters in `names`.
 fn reject_conflicting_params(call: &Call, names: &[&str]) -> Result<(), HttpError> {
     if names.iter().filter(|name| call.params.has(name)).count() < 2 {
         return Ok(());

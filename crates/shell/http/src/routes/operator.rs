@@ -1,4 +1,4 @@
-//! `/v1/operator/…`: Raft membership and usage.
+//! `/v1/operator/…`: Raft membership and catalog usage counts.
 
 use model::tenancy::ALL_NAMESPACES;
 use server::{RemoveServer, TransferLeadership};

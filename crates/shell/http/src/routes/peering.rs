@@ -1,4 +1,4 @@
-//! `/v1/peering…`: tokens, establishing, reading and deleting peerings.
+//! `/v1/peering…`: generates peering tokens, and establishes, reads and deletes peerings.
 
 use http::Method;
 use model::{

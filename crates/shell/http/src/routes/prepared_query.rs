@@ -38,7 +38,7 @@ async fn create(call: &Call) -> Result<Reply, HttpError> {
     call.json(&BTreeMap::from([("ID", id)]))
 }
 
-/// Decodes the query in the body and resolves its partition.
+/// Decodes the prepared query in the request body and resolves its partition.
 fn decode_query(call: &Call) -> Result<PreparedQuery, HttpError> {
     let query = call.decode_body(DECODE_FAILED, prepared_query::read)?;
     call.require_datacenter()?;
@@ -125,7 +125,7 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
     }
 }
 
-/// Parses `?limit=`. Zero or a negative number means no limit.
+/// Parses `?limit=`. Zero or a negative value means no limit.
 fn parse_limit(call: &Call) -> Result<usize, HttpError> {
     let text = call.params.get("limit");
     if text.is_empty() {

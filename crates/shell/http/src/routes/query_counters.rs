@@ -5,7 +5,7 @@ use model::CheckServiceNode;
 
 use crate::call::Call;
 
-/// The names of two counters: all lookups, and lookups without a result.
+/// A pair of counter names: one for all lookups, and one for lookups that found no instances.
 pub(super) type Counters = [&'static str; 2];
 
 /// The counters of `/v1/health/ingress`.

@@ -1,4 +1,4 @@
-//! `/api/multicluster/v2/exportedservices…`: exports as resources of the v2 API.
+//! `/api/multicluster/v2/exportedservices…`: manages exported services through the v2 resource API.
 
 use http::{Method, StatusCode};
 use model::{ServiceExport, Str, config_entry::Consumer};
@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
-/// The error for a caller that cannot read all services of an export.
+/// The error message for a caller that lacks read permission on one of an export's services.
 const PERMISSION_DENIED: &str =
     "Permission denied: exports need 'service:read' on every service that they name";
 

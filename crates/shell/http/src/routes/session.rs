@@ -16,7 +16,7 @@ use crate::{
 
 const MISSING_SESSION: &str = "Missing session";
 
-/// `PUT /v1/session/create`. No body means a session with all defaults.
+/// `PUT /v1/session/create`. An empty body creates a session with default settings.
 pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
     let body = match call.body_bytes()?.is_empty() {
         true => session::Body::default(),

@@ -17,8 +17,8 @@ use crate::{
     response::reply::{ARCHIVE_CONTENT_TYPE, Reply},
 };
 
-/// Maximum number of restore warnings sent as headers, and their maximum total size in bytes.
-/// Clients and proxies reject a response with too many or too large headers.
+/// Maximum number of restore warnings sent as headers. Clients and proxies reject responses with
+/// too many headers.
 const MAX_WARNING_HEADERS: usize = 20;
 const MAX_WARNING_HEADER_BYTES: usize = 3_000;
 
@@ -103,7 +103,8 @@ fn restore_reply(warnings: &[String]) -> Reply {
     reply
 }
 
-/// Parses `?node-grace`: the time for which restored nodes are kept if their agents do not rejoin.
+/// Parses `?node-grace`: the grace period for which restored nodes are retained while waiting for
+/// their agents to rejoin.
 fn parse_node_grace(text: &str) -> Result<Duration, HttpError> {
     text.parse().ok().and_then(GoDuration::to_std).ok_or_else(|| {
         HttpError::bad_request(format!(

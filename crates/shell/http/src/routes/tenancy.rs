@@ -111,7 +111,7 @@ async fn read_back<Q: RpcQuery>(
     call.query(query, call.read_options()?.on_leader().non_blocking()).await
 }
 
-/// Responds with the object, or an empty 404.
+/// Responds with the object as JSON, or with an empty 404 if it was not found.
 fn object_or_404<T: Serialize>(
     call: &Call,
     found: Option<Arc<T>>,

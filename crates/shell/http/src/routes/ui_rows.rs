@@ -1,5 +1,5 @@
-//! Shared catalog reads for UI lists, covering the local cluster and all peers, or with `?peer=`
-//! one peer.
+//! Catalog reads shared by the UI list endpoints. They cover the local cluster and all peers, or
+//! only the peer named in `?peer=`.
 
 use model::Tenancy;
 use server::RpcQuery;

@@ -27,7 +27,7 @@ struct Body {
 #[serde(rename_all = "PascalCase")]
 struct AssignResponse {
     found: bool,
-    /// The services from which one of the requested addresses was taken.
+    /// The services from which a requested virtual IP was unassigned.
     unassigned_from: Option<Vec<PeeredName>>,
 }
 

@@ -1,4 +1,5 @@
-//! JSON formats of tokens, and the abridged list formats of other ACL objects.
+//! JSON representations of ACL tokens, and the summary forms of other ACL objects in list
+//! responses.
 
 use std::sync::Arc;
 
@@ -45,7 +46,7 @@ pub(crate) struct TokenResponse<'t> {
 }
 
 impl<'t> TokenResponse<'t> {
-    /// Converts tokens for a list, omitting expired ones.
+    /// Converts tokens to their list representation, omitting expired tokens.
     pub(crate) fn from_unexpired(tokens: &'t [Arc<Token>], now: Timestamp) -> Vec<Self> {
         let valid = tokens.iter().filter(|token| !token.is_expired(now));
         valid.map(|token| (&**token).into()).collect()
@@ -80,7 +81,7 @@ impl<'t> From<&'t Token> for TokenResponse<'t> {
     }
 }
 
-/// The bootstrap token. Legacy clients read its secret from `ID`.
+/// The response to an ACL bootstrap request. Legacy clients read the token's secret from `ID`.
 #[derive(Debug, Serialize)]
 pub(crate) struct BootstrapResponse<'t> {
     #[serde(rename = "ID")]
@@ -134,7 +135,7 @@ impl<'t> ExpandedTokenResponse<'t> {
     }
 }
 
-/// A policy in a list, without its rules.
+/// Summary of a policy in a list response, which omits the rules.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ListedPolicy<'p> {

@@ -10,7 +10,7 @@ use syntax::duration::GoDuration;
 const ALIVE: &str = "alive";
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
-/// The response of `…/health`.
+/// The response of `/v1/operator/autopilot/health`.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct Health {

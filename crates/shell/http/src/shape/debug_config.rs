@@ -1,5 +1,5 @@
-//! `DebugConfig` in `/v1/agent/self`: the effective settings under Consul's names, for tools and
-//! operators. It must not contain secrets.
+//! `DebugConfig` in `/v1/agent/self`: the effective settings, using Consul's field names, for tools
+//! and operators. Must not contain secrets.
 
 mod keys;
 
@@ -17,7 +17,7 @@ const FIXED_FIELDS_JSON: &str = include_str!("debug_config/fixed.json");
 /// The placeholder for a redacted value.
 const HIDDEN: &str = "hidden";
 
-/// Returns the effective settings.
+/// Builds the `DebugConfig` object from the agent's effective settings.
 pub(crate) fn debug_config(agent: &Agent) -> Map<String, Value> {
     // The embedded file is always a valid JSON object.
     let mut all: Map<String, Value> = serde_json::from_str(FIXED_FIELDS_JSON).unwrap_or_default();
@@ -70,7 +70,8 @@ pub(crate) fn redact_secrets(value: Value) -> Value {
     }
 }
 
-/// Turns `https://me:password@host/path` into `https://hidden@host/path`.
+/// Redacts the user info of a URL: `https://me:password@host/path` becomes
+/// `https://hidden@host/path`.
 fn redact_user_info(address: &str) -> String {
     let (scheme, rest) = address.split_once("://").unwrap_or_default();
     let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));

@@ -1,4 +1,4 @@
-//! One row of `/v1/imported-services`.
+//! JSON representation of a service in `/v1/imported-services`.
 
 use model::Str;
 use serde::Serialize;

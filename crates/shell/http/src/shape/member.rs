@@ -74,7 +74,8 @@ impl Member {
         Self { name, addr, tags, ..Self::with_protocol_versions() }
     }
 
-    /// Returns a `failed` member with only the protocol versions set.
+    /// Returns a template member with the protocol versions set, status `failed`, and all other
+    /// fields empty.
     fn with_protocol_versions() -> Self {
         Self {
             name: String::new(),

@@ -44,7 +44,7 @@ struct GaugeRow {
 struct Sample {
     name: String,
     count: u64,
-    /// `sum` divided by the length of the interval, in seconds.
+    /// Rate per second: `sum` divided by the interval length in seconds.
     rate: f64,
     sum: f64,
     min: f64,

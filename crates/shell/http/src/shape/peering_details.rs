@@ -1,4 +1,4 @@
-//! A peering with stream details beyond Consul's fields, returned for `?details`.
+//! JSON representation of a peering with additional stream details, returned for `?details`.
 
 use model::{
     Timestamp,
@@ -14,18 +14,18 @@ pub(crate) struct PeeringDetails<'a> {
     peering: &'a Peering,
     /// Reason for the last stream failure or rejection; `null` if healthy.
     trouble: Option<&'a str>,
-    /// `true` once each side has received all of the other's exports.
+    /// `true` once both clusters have received all of each other's exports.
     synced: bool,
     /// Age of the imported data; `null` until the first message from the peer.
     freshness: Option<Freshness>,
 }
 
-/// Age of the imported data.
+/// Freshness of the data imported from a peer.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Freshness {
-    /// `verified` if the age is measured from the last verification (a round trip confirming that
-    /// imported data is current), or `heard` if it is only the time since the peer's last message.
+    /// The reference point of the age: `verified` for the last round trip that confirmed the
+    /// imported data was current, or `heard` for the peer's last message.
     kind: &'static str,
     age_ms: i64,
     /// The peer's Raft index at the last verification that the imported data was current.

@@ -4,7 +4,8 @@ use std::fmt;
 
 use serde::Serialize;
 
-/// A newly generated token, redacted in `Debug` output.
+/// The response that carries a newly generated peering token. The token is redacted in `Debug`
+/// output.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct PeeringTokenResponse {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use agent::Agent;
 use model::release::COMPATIBLE_VERSION;
 
-/// String values, keyed by section and then by name.
+/// Agent statistics as strings, keyed by section and then by name.
 pub(crate) type Stats = BTreeMap<&'static str, BTreeMap<&'static str, String>>;
 
 /// Collects the stats. `services` and `checks` count the agent's local registrations.

@@ -29,7 +29,7 @@ struct ReadMeta {
     filtered_by_acls: bool,
 }
 
-/// An operation result, either as stored or adjusted for Consul compatibility.
+/// The result of a transaction operation, serialized as is or adjusted to match Consul's format.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Row<'a> {

@@ -7,15 +7,15 @@ use serde::Serialize;
 
 use super::ui_service::parse_status;
 
-/// Numbers of nodes, services and checks by status.
+/// Counts of nodes, services and checks by health status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct CatalogOverview {
-    /// A single row covering all nodes.
+    /// Status counts of all nodes, as a single row.
     nodes: Vec<StatusCounts>,
-    /// A row for each service name, sorted.
+    /// Status counts per service, sorted by name.
     services: Vec<StatusCounts>,
-    /// A row for each check name, sorted.
+    /// Status counts per check name, sorted by name.
     checks: Vec<StatusCounts>,
 }
 

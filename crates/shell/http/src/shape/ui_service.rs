@@ -6,7 +6,7 @@ use model::{CheckServiceNode, CheckStatus, GatewayService, Str, catalog::Service
 use serde::Serialize;
 use state::exports::ResolvedExport;
 
-/// A service, local or imported.
+/// Summary of a local or imported service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ServiceRow {
@@ -26,8 +26,8 @@ pub(crate) struct ServiceRow {
     connect_native: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub(crate) peer_name: Str,
-    /// `connected_with_proxy` and `connected_with_gateway` are present only in the full service
-    /// list.
+    /// `true` if the service has a proxy. Like `connected_with_gateway`, present only in the full
+    /// service list.
     #[serde(skip_serializing_if = "Option::is_none")]
     connected_with_proxy: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,7 +38,7 @@ pub(crate) struct ServiceRow {
     pub(crate) namespace: Str,
 }
 
-/// Gateway details of a gateway or of a service linked to one.
+/// Gateway-related fields in the summary of a gateway or of a linked service.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct GatewayConfig {
@@ -69,7 +69,8 @@ impl ServiceRow {
         Self { connected_with_proxy: None, connected_with_gateway: None, ..self }
     }
 
-    /// Builds the row of an exported service. As in Consul, it holds little more than the name.
+    /// Builds the row of an exported service. As in Consul, only the name, datacenter and tenancy
+    /// are populated.
     pub(crate) fn from_exported(service: &ResolvedExport, datacenter: &Str) -> Self {
         Self {
             name: service.service.clone(),
@@ -142,7 +143,7 @@ pub(crate) fn gateway_service_rows(
     rows.into_values().map(ServiceRow::without_list_fields).collect()
 }
 
-/// The instances of a service, collected for aggregation.
+/// The instances and proxies of a service, grouped for aggregation.
 #[derive(Default)]
 struct ServiceGroup<'i> {
     instances: Vec<&'i CheckServiceNode>,

@@ -3,7 +3,7 @@
 
 use serde::Serialize;
 
-/// Placeholder with the same JSON shape as an instance's health.
+/// Placeholder health response for an instance that is not registered with this agent.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct UnknownHealth {

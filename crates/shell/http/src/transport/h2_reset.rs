@@ -17,18 +17,19 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 const HEADER_LEN: usize = 9;
 /// Frame type and payload length of `RST_STREAM`.
 const RST_STREAM: (u8, usize) = (3, 4);
-/// HTTP/2 error codes (RFC 9113, 7).
+/// The HTTP/2 `PROTOCOL_ERROR` code (RFC 9113, 7).
 const PROTOCOL_ERROR: u8 = 0x1;
 const HTTP_1_1_REQUIRED: u8 = 0xd;
 
-/// HTTP/2 connection adapter that rewrites outgoing resets. Reads pass through unchanged.
+/// HTTP/2 connection adapter that rewrites `PROTOCOL_ERROR` to `HTTP_1_1_REQUIRED` in outgoing
+/// `RST_STREAM` frames. Reads pass through unchanged.
 #[derive(Debug)]
 pub(crate) struct ResetRewriter<S> {
     stream: S,
     cursor: FrameCursor,
 }
 
-/// Position in the outgoing frame stream.
+/// Cursor that tracks the frame header and offset in the outgoing byte stream.
 #[derive(Clone, Copy, Debug, Default)]
 struct FrameCursor {
     header: [u8; HEADER_LEN],

@@ -1,6 +1,6 @@
-//! Handles a client address that reaches its connection limit. A warning names the endpoint and
-//! user agent that hold the most connections, and the local CLI is still served so that operators
-//! can diagnose the cause.
+//! Handles clients that reach the per-address connection limit. Logs a warning that names the
+//! endpoint and user agent with the most connections, and keeps serving the local CLI so that
+//! operators can diagnose the cause.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -17,7 +17,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Timeout for peeking at the request head of a possible CLI client.
 const PEEK_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_PEEK_BYTES: usize = 4096;
-/// Lowercase `User-Agent` header prefix of our CLI.
+/// Lowercase prefix of the `User-Agent` header line that the Proconsul CLI sends.
 const CLI_USER_AGENT: &str = "user-agent: proconsul/";
 
 /// Logs a rate-limited warning that names the endpoint and user agent that hold the most
@@ -56,8 +56,8 @@ fn is_local(stream: &TcpStream) -> bool {
     matches!(ends, [Ok(local), Ok(client)] if local == client)
 }
 
-/// Returns `true` if the client is our CLI on this host with a non-blocking request. Only peeks at
-/// the stream.
+/// Returns `true` if the connection carries a non-blocking request from the Proconsul CLI on this
+/// host. Peeks at the stream without consuming input.
 pub(crate) async fn is_local_cli(stream: &TcpStream) -> bool {
     if !is_local(stream) {
         return false;

@@ -172,8 +172,8 @@ struct Client {
 
 enum Accepted {
     Connection(Box<dyn ClientStream>, Client),
-    /// A connection over the per-address limit. The client holds one of the reserved permits, if
-    /// any was available.
+    /// A connection that exceeds the per-address limit. The client holds a reserved permit if one
+    /// was available.
     OverLimit(TcpStream, Client),
 }
 
@@ -227,7 +227,7 @@ async fn serve_tls_connection(
             )
             .await;
         }
-        // Log only at debug level, because any client can connect and send garbage.
+        // Log only at debug level, because any client can connect and send invalid data.
         Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
     }
 }

@@ -1,4 +1,4 @@
-//! Percent-encoding, as URLs and query strings use it (RFC 3986, 2.1).
+//! Percent-encoding for URL paths and query strings (RFC 3986, 2.1).
 
 use std::borrow::Cow;
 
@@ -20,12 +20,12 @@ pub(crate) enum EscapeError {
     InvalidUtf8,
 }
 
-/// Decodes a path component; `+` is literal.
+/// Percent-decodes a path component. `+` is not treated as a space.
 pub(crate) fn decode_path(text: &str) -> Result<String, EscapeError> {
     decode(text, false)
 }
 
-/// Decodes a name or value of a query string: `+` is a space.
+/// Percent-decodes a query parameter name or value, treating `+` as a space.
 pub(crate) fn decode_query(text: &str) -> Result<String, EscapeError> {
     decode(text, true)
 }
@@ -79,7 +79,7 @@ pub(crate) fn decode_unreserved(path: &str) -> Cow<'_, str> {
     plain.into()
 }
 
-/// Encodes text for the value of a query string.
+/// Percent-encodes a query parameter value, with spaces as `+`.
 pub(crate) fn encode_query(text: &str) -> String {
     utf8_percent_encode(text, QUERY_ENCODE_SET).to_string().replace(' ', "+")
 }

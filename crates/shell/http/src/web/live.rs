@@ -37,10 +37,10 @@ struct Subscription {
     api: HttpApi,
     caller: Caller,
     page: Page,
-    /// Cache key of the page in [`crate::live_views::LiveViews::get_or_create`].
+    /// The page's cache key, as passed to [`crate::live_views::LiveViews::get_or_create`].
     view_key: String,
     shell: Shell,
-    /// Fingerprint of the content that the client had when it connected.
+    /// Fingerprint of the page content that the client reported on connecting.
     fingerprint: String,
     /// Last view sent and the identity it was read with; `None` before the first update.
     last_sent: Option<(Arc<LiveView>, Arc<Identity>)>,

@@ -64,8 +64,8 @@ pub(super) async fn query_page(
     }
 }
 
-/// Returns a cache key for the rendering context (`shell`): everything other than the page's data
-/// that affects its HTML.
+/// Returns the cache key of the rendering context (`shell`). The key covers all inputs to a page's
+/// HTML other than the page's data.
 pub(super) fn cache_key(shell: &Shell) -> String {
     format!("html {} {} {:?}", shell.address, shell.peering == ui::FeatureState::On, shell.visitor)
 }

@@ -7,7 +7,7 @@ use ui::UserIdentity;
 use super::UiRequest;
 use crate::{request::token, uri::query::Params};
 
-/// The caller for ACL checks, and its identity as shown on the page.
+/// The client of a UI request: its ACL caller and the identity displayed on the page.
 #[derive(Clone, Debug)]
 pub(super) struct UiCaller {
     pub(super) caller: Caller,

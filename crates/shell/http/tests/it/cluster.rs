@@ -44,8 +44,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts an agent configured like the cluster `alpha` or `beta` in the responses recorded from
-    /// Consul.
+    /// Starts an agent with the same configuration as cluster `alpha` or `beta` in the fixtures
+    /// recorded from Consul.
     pub(crate) async fn start_recorded(name: &str) -> Self {
         let (datacenter, digit) = if name == "alpha" { ("dc1", 1) } else { ("dc2", 2) };
         let id = "8-4-4-4-12"

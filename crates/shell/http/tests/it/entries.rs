@@ -1,4 +1,4 @@
-//! Tests config entries that have no effect yet or that clients may not write.
+//! Tests config entries that are not yet implemented or are read-only to clients.
 
 use std::time::Duration;
 

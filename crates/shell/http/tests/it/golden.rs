@@ -1,4 +1,5 @@
-//! Replays a two-cluster walkthrough recorded from Consul 1.22.
+//! Replays a sequence of requests against two clusters, and compares the responses with those
+//! recorded from Consul 1.22.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -48,7 +49,7 @@ async fn walkthrough_matches_consul_recording() {
     let mut tokens: BTreeMap<String, String> = BTreeMap::new();
     let mut mismatches = Vec::new();
     let mut steps = 0;
-    // A shared deadline bounds the run time when many steps mismatch.
+    // All steps share one deadline, which bounds the run time if many of them fail to match.
     let deadline = Instant::now() + WAIT_TIMEOUT;
     for (chapter, text) in CHAPTERS {
         for mut step in parse(text) {
@@ -92,7 +93,8 @@ async fn run_step(cluster: &Cluster, step: &Step, deadline: Instant) -> TestResp
     }
 }
 
-/// Describes the difference from the recording, if any.
+/// Returns a description of how `response` differs from the recorded response, or `None` if they
+/// match.
 fn describe_mismatch(step: &Step, response: &TestResponse) -> Option<String> {
     let (recorded, actual) = (recorded_headers(step), actual_headers(response));
     if response.status != step.status {

@@ -58,7 +58,8 @@ fn put_request<B>(path: &str, token: &str, body: B) -> Request<B> {
     Request::put(path).header("x-consul-token", token).body(body).unwrap()
 }
 
-/// Sends a body of this size. Returns the status and whether the body was polled.
+/// Sends a request whose body declares `size` bytes. Returns the response status and whether the
+/// server polled the body.
 async fn send_deferred_body(cluster: &Cluster, path: &str, token: &str, size: u64) -> (u16, bool) {
     let (body, read, send) = deferred_body(size);
     drop(send);

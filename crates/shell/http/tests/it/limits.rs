@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 
-/// A rate so low that the rate limiter's bucket holds one token and does not refill during a test.
+/// A rate limit low enough that the bucket holds one token and does not refill during a test.
 const ONE_SHOT_RATE: f64 = 0.000_01;
 
 fn limits_json(mode: &str, read_rate: f64, write_rate: f64) -> String {

@@ -29,7 +29,7 @@ async fn serve(cluster: &Cluster) -> SocketAddr {
     address
 }
 
-/// Sends bytes and reads until the other side closes.
+/// Sends `request` and reads the response until the server closes the connection.
 async fn send_and_read_to_end(stream: &mut TcpStream, request: &[u8]) -> String {
     stream.write_all(request).await.unwrap();
     let mut response = Vec::new();
@@ -123,7 +123,7 @@ async fn enforces_per_client_connection_limit() {
     let mut first = TcpStream::connect(address).await.unwrap();
     first.write_all(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     first.read_exact(&mut [0; 12]).await.unwrap();
-    // The limit is shared by all listeners of the API.
+    // The connection limit is shared by all HTTP listeners.
     for address in [address, serve(&cluster).await] {
         let mut second = TcpStream::connect(address).await.unwrap();
         let rejected = send_and_read_to_end(&mut second, b"").await;

@@ -1,5 +1,5 @@
 //! Integration tests of the HTTP API against in-memory agents, covering compatibility with recorded
-//! Consul responses and our deliberate differences.
+//! Consul responses and intentional differences from Consul.
 
 mod acl;
 mod callers;

@@ -13,7 +13,8 @@ const VOLATILE_KEYS: [&str; 5] =
 /// structs, and virtual IPs are not compared.
 const IGNORED_KEYS: [&str; 2] = ["Hash", "consul-virtual"];
 
-/// Normalizes a body for comparison. JSON is fully masked; in plain text, only UUIDs are.
+/// Normalizes a body for comparison: masks all volatile values in JSON, and only UUIDs in plain
+/// text.
 pub(crate) fn mask_body(text: &str, sort_lists: bool) -> Value {
     match serde_json::from_str(text) {
         Ok(json) => mask_value(json, sort_lists),

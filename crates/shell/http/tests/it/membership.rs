@@ -24,7 +24,7 @@ async fn join_and_force_leave_accept_only_local_server() {
     assert_eq!(unknown.status_and_body(), (500, "agent: No node found with name 'beta'"));
     let members = cluster.get("/v1/agent/members").await.json();
     assert_eq!((members[0]["Name"].as_str(), &members[0]["Status"]), (Some("alpha"), &1.into()));
-    // The request that `consul members -wan` sends.
+    // This is the request that `consul members -wan` sends.
     let wan = cluster.get("/v1/agent/members?segment=_all&wan=1").await;
     assert_eq!((wan.status, wan.json()[0]["Name"].as_str()), (200, Some("alpha.dc1")));
     let segment = cluster.get("/v1/agent/members?segment=a&wan=1").await;

@@ -12,7 +12,7 @@ use tracing::Level;
 
 use crate::{cluster::Cluster, peers::start_peered_clusters};
 
-/// Returns the rows of `list` with this metric name.
+/// Returns the entries of `metrics[list]` with the given metric name.
 fn metrics_named(metrics: &Value, list: &str, name: &str) -> Vec<Value> {
     let rows = metrics[list].as_array().unwrap().iter();
     rows.filter(|row| row["Name"] == name).cloned().collect()

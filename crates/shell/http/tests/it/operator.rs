@@ -135,7 +135,7 @@ async fn restore_applies_autopilot_config_from_consul_snapshot() {
     let restored = cluster.send(request).await;
     assert_eq!(restored.status, 200, "{restored:?}");
     let after = cluster.get(AUTOPILOT_CONFIG_PATH).await.json();
-    // Consul snapshots carry their own autopilot settings, which take effect.
+    // Restoring a Consul snapshot applies the autopilot settings that it contains.
     assert_eq!((&before["MinQuorum"], &after["MinQuorum"]), (&3.into(), &0.into()));
     assert_eq!(after["LastContactThreshold"], "200ms");
     let warning = restored.headers.get("x-consul-warning").cloned().unwrap_or_default();

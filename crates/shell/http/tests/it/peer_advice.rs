@@ -1,4 +1,4 @@
-//! Tests that errors about peers state the cause and the fix.
+//! Tests that peering error messages state the cause and the fix.
 
 use crate::cluster::Cluster;
 

@@ -27,8 +27,7 @@ pub(crate) async fn start_peered_clusters() -> (Cluster, Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn all_reads_honor_peer_parameter() {
     let (alpha, beta) = start_peered_clusters().await;
-    // The imported rows arrive shortly before the round trip that verifies that they are current,
-    // so wait for the verification.
+    // Wait for the verification round trip, which completes shortly after the imported rows arrive.
     let peer_health_path = "/v1/health/service/?peer=east";
     beta.poll_until(peer_health_path, |response| {
         response.headers.get("x-consul-peer-freshness").is_some_and(|kind| kind == "verified")
@@ -162,7 +161,8 @@ async fn rejects_external_address_without_port() {
     cluster.agent.shutdown().await;
 }
 
-/// `curl -f` on this path serves as a health check of the peering.
+/// Verifies that `curl -f` on `/v1/health/service/?peer=NAME` works as a health check of the
+/// peering.
 #[tokio::test(flavor = "multi_thread")]
 async fn health_without_service_name_reports_peering_status() {
     let (alpha, beta) = start_peered_clusters().await;

@@ -1,5 +1,5 @@
-//! Tests ACL enforcement by sending every request in `data/rights.txt` with a token for each
-//! permission.
+//! Tests ACL enforcement by sending each request in `data/rights.txt` once per permission, with a
+//! token that has that permission.
 
 mod audit;
 mod cluster;

@@ -9,7 +9,7 @@ async fn create_query(cluster: &Cluster, query: &Value) -> String {
     response.json()["ID"].as_str().unwrap_or_else(|| panic!("{response:?}")).to_owned()
 }
 
-/// Registers `web` on these nodes.
+/// Registers a passing instance of the service `web` on each of `nodes`.
 async fn register_web(cluster: &Cluster, nodes: &[&str]) {
     for node in nodes {
         let row = json!({"Node": node, "Address": "10.0.0.1", "Service": {"Service": "web"},
@@ -40,7 +40,7 @@ async fn prepared_query_crud_and_execute() {
     assert_eq!(read.json(), expected);
     assert_eq!(cluster.get("/v1/query").await.json(), expected);
 
-    // A prepared query that was read can be modified and written back.
+    // A prepared query from a GET response can be modified and written back.
     let mut changed = expected[0].clone();
     changed["DNS"]["TTL"] = "10s".into();
     let updated = cluster.put(&path, &changed.to_string()).await;

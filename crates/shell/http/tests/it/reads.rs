@@ -68,7 +68,7 @@ async fn redirects_unclean_kv_path_unless_key_exists() {
     }
     assert_eq!(cluster.get("/v1/kv/?keys").await.json(), json!([]), "nothing was written");
 
-    // Earlier releases did not clean the path, so stored keys may have a leading slash.
+    // Earlier releases did not normalize the path, so stored keys may have a leading slash.
     assert_eq!(cluster.put("/v1/kv/%2Fapp/name", "old").await.json(), json!(true));
     assert_eq!(cluster.get("/v1/kv//app/name?raw").await.body, "old");
     assert_eq!(cluster.get("/v1/kv//app?keys").await.json(), json!(["/app/name"]));
@@ -175,7 +175,8 @@ async fn catalog_register_filter_and_deregister() {
     cluster.agent.shutdown().await;
 }
 
-/// Asserts that each key of Consul's response exists in ours with the same JSON type.
+/// Asserts that every key in Consul's response is also present in `actual`, with the same JSON
+/// type.
 fn assert_has_keys_of(consul: &Value, actual: &Value, path: &str) {
     let kind = |value: &Value| match value {
         Value::Null | Value::Object(_) => "object",

@@ -1,4 +1,5 @@
-//! Tests that a restore reports skipped or changed data and leaves a working cluster.
+//! Tests that a snapshot restore warns about skipped or modified data and leaves the cluster
+//! operational.
 
 use http::Request;
 use http_body_util::{BodyExt, Full};

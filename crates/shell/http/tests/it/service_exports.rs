@@ -1,4 +1,4 @@
-//! Tests exported services as resources of the v2 API.
+//! Tests exported services in the v2 resource API.
 
 use serde_json::json;
 
@@ -18,7 +18,7 @@ async fn exported_services_resource_crud() {
     assert_eq!(entry["Services"], json!([{"Name": "s1", "Consumers": [{"Peer": "p1"}]}]));
     let all = cluster.get("/api/multicluster/v2/exportedservices?name_prefix=e").await.json();
     assert_eq!(all["resources"], json!([read]));
-    // A resource that was read can be written back, unless its version is stale.
+    // A GET response can be written back unchanged, unless its version is stale.
     assert_eq!(cluster.put(PATH, &read.to_string()).await.status, 200);
     let stale = format!("{PATH}?version={}", read["version"].as_str().unwrap());
     assert_eq!(cluster.put(&stale, &read.to_string()).await.status, 409);

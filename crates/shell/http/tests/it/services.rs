@@ -1,4 +1,5 @@
-//! Tests named ports, sidecar ports, node IDs and automatic reloads.
+//! Tests service registration with named ports and sidecar ports, node IDs, and automatic
+//! configuration reloads.
 
 use std::fs;
 

@@ -59,8 +59,8 @@ async fn restores_snapshot_into_another_cluster() {
     assert_eq!((servers.as_array().unwrap().len(), &servers[0]["Node"]), (1, &json!("new")));
 }
 
-/// Paths that support blocking queries. Some name resources that exist before the restore, and some
-/// name absent resources.
+/// Paths that support blocking queries, for resources that exist before the restore and for
+/// resources that do not.
 const BLOCKING_PATHS: [&str; 16] = [
     "/v1/kv/gone",
     "/v1/kv/absent",
@@ -256,7 +256,7 @@ const SKIPPED_PATHS: [&str; 7] = [
     "/v1/peerings",
 ];
 
-/// Fields that are not compared: runtime state and implementation-specific values.
+/// Fields excluded from comparison: runtime state and implementation-specific values.
 const VOLATILE_FIELDS: [&str; 5] = ["State", "StreamStatus", "Hash", "Locality", "SkipNodeUpdate"];
 
 /// Normalizes a response by dropping volatile data and sorting lists.

@@ -70,8 +70,8 @@ async fn ui_honors_content_path_and_enabled() {
     cluster.agent.shutdown().await;
 }
 
-/// Opens a page's update stream as a client that has no content yet, so that the first update
-/// contains the whole page.
+/// Opens a page's update stream without a content fingerprint, so that the first update contains
+/// the whole page.
 async fn subscribe(cluster: &Cluster, page: &str) -> Response<ReplyBody> {
     subscribe_as("", cluster, page).await
 }

@@ -1,4 +1,5 @@
-//! Tests result sharing and update stream quotas for UI pages under ACLs.
+//! Tests the sharing of query results between UI clients, and update stream quotas, with ACLs
+//! enabled.
 
 use std::sync::Arc;
 

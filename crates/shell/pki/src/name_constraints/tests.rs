@@ -27,7 +27,8 @@ fn encode_subtrees(tag: u8, names: &[(u8, &str)]) -> Vec<u8> {
     encode_der(tag, &names.iter().flat_map(subtree).collect::<Vec<u8>>())
 }
 
-/// Imports an operator-provided root with the given constraints for `cluster`.
+/// Imports an operator-provided root for `cluster`, with the DER-encoded name constraints in
+/// `content`.
 fn import_constrained_root(cluster: &str, content: &[u8]) -> Result<NewRoot, RootError> {
     let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -49,7 +49,7 @@ pub(crate) fn run_handshake(
     }
 }
 
-/// Returns the gRPC listener's configuration without operator settings.
+/// Returns the gRPC listener's TLS configuration with default settings.
 fn default_grpc_config(certificate: &Arc<PeeringCertificate>) -> Arc<ServerConfig> {
     let settings = ListenerSettings::default();
     let configs = ListenerConfigs::new(&settings, &settings, certificate).unwrap();

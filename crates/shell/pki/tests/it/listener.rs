@@ -1,4 +1,4 @@
-//! Handshakes with listeners that use operator-provided certificates.
+//! Tests of TLS handshakes with listeners that use operator-provided certificates.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use crate::{handshake::run_handshake, leaf, root};
 
 const SERVER_NAME: &str = "consul.example";
 
-/// A test CA that stands in for an operator-provided CA.
+/// A CA that simulates an operator-provided CA in tests.
 struct TestCa(CertifiedIssuer<'static, KeyPair>);
 
 impl TestCa {
@@ -70,7 +70,8 @@ fn roots(pem: &str) -> RootCertStore {
     roots
 }
 
-/// Builds a client that trusts `roots` and optionally presents a certificate.
+/// Builds a TLS client configuration that trusts `roots` and optionally presents a client
+/// certificate.
 fn client(
     roots: RootCertStore,
     version: &'static SupportedProtocolVersion,

@@ -1,4 +1,4 @@
-//! Integration tests of roots, leaves and TLS configurations, as two clusters use them.
+//! Integration tests of CA roots, leaf certificates and TLS configurations between two clusters.
 
 mod handshake;
 mod listener;

@@ -1,4 +1,4 @@
-//! In-memory mutual TLS between services.
+//! Tests of in-memory mutual TLS handshakes between services.
 
 use std::{sync::Arc, time::Duration};
 

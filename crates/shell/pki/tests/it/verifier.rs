@@ -1,4 +1,4 @@
-//! Verifies leaves with rustls's WebPKI verifier at chosen times.
+//! Tests leaf certificates against rustls's WebPKI verifier at specific points in time.
 
 use std::{sync::Arc, time::Duration};
 

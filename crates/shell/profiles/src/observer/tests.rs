@@ -16,7 +16,7 @@ impl BusyChild {
         let mut child = Command::new("sh");
         child.args(["-c", "echo; while :; do :; done"]).stdout(Stdio::piped());
         let mut child = child.spawn().unwrap();
-        // After its first output, the child only spins.
+        // After its first output, the child runs a busy loop.
         child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
         Self(child)
     }
@@ -70,7 +70,7 @@ fn cpu_profile_has_symbols_and_can_be_cancelled() {
     assert_eq!(error, "the profile request was cancelled");
 }
 
-/// Attaches a second tracer, which makes every sample fail with EPERM, as Yama does while another
+/// A second tracer makes every sample fail with EPERM, simulating Yama's behavior while another
 /// observer holds the ptrace permission.
 #[test]
 fn profile_continues_while_another_observer_traces() {

@@ -21,7 +21,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Dialer {
     pub(crate) connections: ConnectionContext,
-    /// Endpoints that were recently unreachable, each with the time until which it is avoided.
+    /// Recently unreachable endpoints, each with the time at which its ejection expires.
     ejected: Mutex<HashMap<Endpoint, Instant>>,
     failures: ThrottledLog,
     rejections: ThrottledLog,

@@ -10,7 +10,7 @@ use rustls::ClientConfig;
 
 use crate::settings::Settings;
 
-/// The peer name and the accepted SPIFFE URIs.
+/// Cache key: the peer name and the accepted SPIFFE URIs.
 type CacheKey = (Str, Vec<Str>);
 
 #[derive(Debug, Default)]
@@ -39,7 +39,7 @@ impl TlsConfigCache {
     }
 
     /// Returns the client configuration for a service of `peer` that must present one of the SPIFFE
-    /// URIs in `ids`, building it if necessary. Returns `None` if there are no usable roots to
+    /// URIs in `ids`, building it on a cache miss. Returns `None` if there are no usable roots to
     /// verify the service.
     pub(crate) fn get_or_build(&mut self, peer: &Str, ids: &[Str]) -> Option<Arc<ClientConfig>> {
         let bundle = self.trust.upstream_bundle(peer)?;

@@ -1,4 +1,4 @@
-//! End-to-end tests of connections that pass through a client's and a server's sidecar proxy.
+//! End-to-end tests of connections through a client-side and a server-side sidecar proxy.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

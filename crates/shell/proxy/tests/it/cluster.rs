@@ -1,4 +1,4 @@
-//! A test cluster's CA roots and service certificates.
+//! A test cluster that issues CA roots and service certificates.
 
 use std::{
     sync::Arc,

@@ -25,7 +25,7 @@ fn small_buffer_socket() -> TcpSocket {
     socket
 }
 
-/// Reads to the end, and returns the byte count and how the stream ended.
+/// Reads until EOF or an error, and returns the number of bytes read and the outcome.
 async fn read_all(stream: &mut TcpStream) -> (usize, Result<(), ErrorKind>) {
     let mut bytes = Vec::new();
     let end: io::Result<usize> =

@@ -55,7 +55,7 @@ impl Sidecar {
     }
 }
 
-/// Returns a port that was free a moment ago.
+/// Returns an ephemeral port that is currently unused. The port is not reserved.
 pub(crate) async fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
 }
@@ -76,8 +76,8 @@ pub(crate) fn empty_plan(service: &str, cluster: &Cluster) -> Plan {
     }
 }
 
-/// Returns a plan whose inbound listener on `port` admits all services of the local cluster and
-/// forwards them to the port `application`.
+/// Returns a plan whose inbound listener on `port` allows all services of the local cluster and
+/// forwards their connections to the port `application`.
 pub(crate) fn allow_all_plan(
     service: &str,
     cluster: &Cluster,

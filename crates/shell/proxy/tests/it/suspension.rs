@@ -16,8 +16,8 @@ use crate::{
     wait::{TEST_TIMEOUT, poll_until, with_timeout},
 };
 
-/// Starts a proxy that is its own upstream, opens a connection through it, and suspends it. Returns
-/// the proxy, the upstream's local port and the connection.
+/// Starts a proxy whose upstream points to its own inbound listener, opens a connection through it,
+/// and suspends the proxy. Returns the proxy, the upstream's local port and the connection.
 async fn start_and_suspend(
     backend: &Backend,
     drain_timeout: Duration,

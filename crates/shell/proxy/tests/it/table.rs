@@ -1,4 +1,4 @@
-//! Runs the `mesh` crate's table of authorization test cases against real connections.
+//! Runs the `mesh` crate's authorization test cases over real connections.
 
 use mesh::DefaultPolicy;
 use model::{ConfigEntry, Tenancy, intention::Service};

@@ -1,4 +1,4 @@
-//! Upstream listeners on Unix sockets.
+//! Tests of upstream listeners on Unix sockets.
 
 use std::os::unix::fs::PermissionsExt;
 

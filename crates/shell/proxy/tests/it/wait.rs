@@ -4,8 +4,8 @@ use std::{future::Future, time::Duration};
 
 use tokio::time::{interval, timeout};
 
-/// Timeout for every wait. It is long enough for a loaded machine, and is reached only when a test
-/// fails.
+/// Timeout for all waits in tests. It is long enough for a heavily loaded machine, so it expires
+/// only if a test fails.
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Polls `attempt` until it returns a value. Panics on timeout.

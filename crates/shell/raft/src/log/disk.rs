@@ -1,5 +1,5 @@
-//! On-disk log storage in append-only segments ([`segment`]). A commit is one write and one sync.
-//! Purging deletes whole files and does not block writes.
+//! On-disk log storage in append-only segments ([`segment`]). Each commit performs one write and
+//! one sync. Purging deletes whole files and does not block writes.
 //!
 //! `raft.db` is the active segment; older ones are `raft.db.1`, `raft.db.2` and so on.
 //! `raft.db.watermark` records the minimum expected end of the log ([`watermark`]).
@@ -50,7 +50,7 @@ pub(crate) enum MetadataKey {
     /// ID of the last entry known to be committed. It is only a hint, and may be behind the real
     /// commit index.
     Committed,
-    /// Last entry purged after a snapshot.
+    /// ID of the last entry purged after a snapshot.
     Purged,
 }
 
@@ -72,11 +72,11 @@ pub(crate) struct DiskLog {
     name: PathBuf,
     /// Size at which the active segment is rotated, in bytes.
     segment_bytes: u64,
-    /// `None` once closed. The lock is never held across I/O.
+    /// The open log, or `None` once closed. The lock is never held across I/O.
     log: Mutex<Option<Log>>,
     reclaimer: Reclaimer<Arc<Segment>>,
     watermark: Watermark,
-    /// `true` if opening created the log.
+    /// `true` if the log did not exist and was created when opened.
     is_new: bool,
 }
 
@@ -242,7 +242,7 @@ impl DiskLog {
         let mut log = self.log()?;
         let plan = CommitPlan::new(changes, log.next_index());
         if log.has_trailing_bytes {
-            // Remove the trailing bytes first. Otherwise the remains of an old frame could follow a
+            // Remove the trailing bytes first. Otherwise part of an old frame could remain after a
             // shorter new frame.
             log.current.file.set_len(log.current.end)?;
         }
@@ -337,7 +337,7 @@ impl Reclaimable for Arc<Segment> {
     }
 }
 
-/// Invalidates the entries from `first` on in older segments.
+/// Invalidates the entries at or after index `first` in the older segments.
 fn truncate_segments(older: &mut [Arc<Segment>], first: u64) {
     for segment in older.iter_mut().filter(|segment| segment.entries.end > first) {
         let segment = Arc::make_mut(segment);
@@ -413,8 +413,8 @@ impl View {
         self.0.older.iter().map(|segment| &**segment).chain([&self.0.current])
     }
 
-    /// Calls `each` with the index and bytes of every unpurged entry from `start` on, until `each`
-    /// returns `false`.
+    /// Calls `each` with the index and bytes of every unpurged entry at or after `start`, until
+    /// `each` returns `false`.
     fn visit(
         &self,
         start: u64,

@@ -1,6 +1,6 @@
-//! In-memory cache of the newest log entries. It holds all entries that are not yet on disk, and
-//! about a megabyte of entries that are. Caching pays off because new entries are soon read back to
-//! be applied or replicated.
+//! In-memory cache of the newest log entries. It holds all entries that are not yet on disk, plus
+//! about a megabyte of flushed entries, because new entries are soon read back to be applied or
+//! replicated.
 
 use std::collections::VecDeque;
 

@@ -157,7 +157,8 @@ async fn wait_for_disk_failure(log: &LogStore) -> Arc<str> {
         .unwrap()
 }
 
-/// Builds a log of 40 entries, the older ones only on disk, plus one append blocked by a full disk.
+/// Builds a log of 40 entries, the older of which are only on disk, with one further append blocked
+/// by a full disk.
 async fn log_on_full_disk()
 -> (SimulatedDisk, LogStore, impl Future<Output = Option<io::Result<()>>>) {
     let disk = SimulatedDisk::default();
@@ -340,7 +341,7 @@ async fn a_transaction_is_bounded_in_bytes() {
     for on_disk in waiting {
         on_disk.await.unwrap().unwrap();
     }
-    // 20 MB of entries need 4 or 5 commits of 4 MiB, since a commit may exceed that size by one
+    // 20 MB of entries take 4 or 5 commits of 4 MiB, since a commit may exceed that size by one
     // entry. The commit whose sync was blocked adds one more.
     let commits = log.counters().commits.load(Ordering::Relaxed) - before;
     assert!((5..=6).contains(&commits), "{commits}");

@@ -49,7 +49,7 @@ pub(super) enum Job {
 /// Callback that reports an append's result to Raft; reports an error if dropped.
 pub(super) struct FlushCallback(Option<IOFlushed<TypeConfig>>);
 
-/// Completion channel of a job.
+/// Sender through which a job reports its result.
 pub(super) type CompletionSender = oneshot::Sender<io::Result<()>>;
 
 impl FlushCallback {
@@ -158,7 +158,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Adds the committed log ID to `changes` if it has changed.
+    /// Appends the committed log ID to `changes` if it has changed since it was last persisted.
     fn with_committed_hint(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
         if let Some(committed) = self.committed.take() {
             let row = committed.as_ref().map(StoredLogId::from);
@@ -168,7 +168,7 @@ impl Writer {
     }
 }
 
-/// Jobs that are written in a single commit.
+/// A group of jobs that are written in a single commit.
 #[derive(Default)]
 struct Batch {
     changes: Vec<Change>,

@@ -27,7 +27,7 @@ pub(super) enum Job {
     Install { version: StoreVersion, done: CompletionSender },
 }
 
-/// Mutable apply state, used by the apply thread or inline.
+/// Applies committed entries to the store, either on the apply thread or inline.
 pub(super) struct Applier {
     /// Working copy of the store.
     store: Store,

@@ -20,7 +20,7 @@ use crate::{
     version::StoreVersion,
 };
 
-/// Writes a snapshot of one version while later entries are applied.
+/// Writes a snapshot of one store version in the background while later entries are applied.
 #[derive(Clone)]
 pub(crate) struct SnapshotWriter {
     version: Option<Arc<StoreVersion>>,
@@ -52,7 +52,7 @@ impl SnapshotWriter {
         &self.snapshots
     }
 
-    /// Subscribes to the count of finished attempts, including failures.
+    /// Subscribes to the number of finished snapshot attempts, including failed ones.
     pub(super) fn attempts(&self) -> watch::Receiver<u64> {
         self.attempts.subscribe()
     }

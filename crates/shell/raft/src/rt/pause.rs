@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-/// A thread sleep that can be cancelled permanently.
+/// An interruptible thread sleep. Once cancelled, all later waits return immediately.
 #[derive(Debug, Default)]
 pub struct CancellableSleep {
     cancelled: Mutex<bool>,

@@ -9,15 +9,15 @@ use std::{
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 
-/// A future that runs inline while it is awaited, and is spawned as a task if it is dropped before
-/// completion. Spawning it from the start would often wake another thread, and that costs more than
-/// a short piece of work.
+/// A future that runs inline while awaited, and is spawned as a task if dropped before completion.
+/// Spawning it up front would often wake another thread, which costs more than a short piece of
+/// work.
 ///
 /// The inner future makes no progress until the wrapper is awaited or dropped.
 pub struct SpawnOnDrop<T: Send + 'static>(Option<BoxFuture<'static, T>>);
 
 impl<T: Send + 'static> SpawnOnDrop<T> {
-    /// Wraps `work`, which starts when the wrapper is awaited or dropped.
+    /// Wraps `work`, which does not start until the wrapper is awaited or dropped.
     pub fn new(work: impl Future<Output = T> + Send + 'static) -> Self {
         Self(Some(Box::pin(work)))
     }

@@ -8,7 +8,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::channel::watch;
 
-/// The worker has stopped.
+/// Error returned when the worker has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the worker has stopped")]
 pub struct Closed;
@@ -102,7 +102,8 @@ impl<M> Queue<M> {
         Ok(())
     }
 
-    /// Waits for an urgent message and takes the whole queue. Returns `None` once closed and empty.
+    /// Waits for an urgent message, then takes all queued messages. Returns `None` once the queue
+    /// is closed and empty.
     fn next_batch(&self) -> Option<Vec<M>> {
         let mut state = self.lock();
         while !state.is_urgent && !state.closed {

@@ -1,4 +1,4 @@
-//! Snapshots are restored intact or rejected with a clear error.
+//! Tests that a snapshot is either restored intact or rejected with a clear error.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use state::{Command, Envelope, FORMAT, RequestId, query};
 use super::*;
 use crate::types::{StoredMembership, log_id};
 
-/// Builds a version at `index` with one key.
+/// Builds a store version at log index `index` that contains one key.
 fn version(index: u64) -> StoreVersion {
     let entry = entry(index);
     let command = Command::KvPut { entry, cas: None };
@@ -166,7 +166,7 @@ fn failed_write_preserves_earlier_snapshots() {
 fn failed_cleanup_does_not_fail_new_snapshot() {
     let directory = tempfile::tempdir().unwrap();
     let (snapshots, _) = Snapshots::open(directory.path()).unwrap();
-    // A directory of this name cannot be removed as a file.
+    // Use a directory, so that removing it as a file fails.
     fs::create_dir(directory.path().join("snapshot-3")).unwrap();
     for (index, purgeable) in [(8, None), (9, Some(8)), (10, Some(9))] {
         snapshots.save(&version(index)).unwrap();

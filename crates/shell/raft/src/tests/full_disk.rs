@@ -1,5 +1,5 @@
-//! A full or failing disk: writes are rejected, reads continue, no acknowledged write is lost, and
-//! the server recovers with the disk.
+//! Tests that when the disk is full or failing, writes are rejected, reads continue, no
+//! acknowledged write is lost, and the server recovers once the disk does.
 
 use std::{collections::BTreeMap, fs, sync::Arc, time::Duration};
 
@@ -109,7 +109,7 @@ async fn disk_fault_rejects_writes_and_recovers_without_restart() {
             ));
             assert!(!text.contains('\n'));
         }
-        // Reads that require a leader work too, not just stale reads.
+        // Consistent reads, which require a leader, keep working as well as stale reads.
         consensus.ready(rt::now() + TEST_TIMEOUT).await.unwrap();
         assert_eq!(keys(&consensus.store()).into_keys().collect::<Vec<_>>(), ["before"]);
 
@@ -130,7 +130,7 @@ async fn disk_fault_rejects_writes_and_recovers_without_restart() {
     }
 }
 
-/// Writers keep running while the disk fails repeatedly.
+/// Runs concurrent writers while the disk repeatedly fails and recovers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_writes_survive_repeated_disk_faults() {
     const WRITERS: usize = 4;

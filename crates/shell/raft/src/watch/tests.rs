@@ -1,4 +1,5 @@
-//! Watches fire for exactly the registered rows, lose no wakeups and leak nothing.
+//! Tests that watches fire for exactly the registered rows, lose no wakeups and leak no
+//! registrations.
 
 use std::{
     sync::atomic::AtomicU64,
@@ -90,8 +91,8 @@ fn registrations_on_one_key_share_it_and_free_it() {
     assert_eq!(watchers.watched_keys(), 0);
 }
 
-/// Writers publish and then fire; readers register, recheck and then wait. A lost wakeup makes a
-/// reader time out.
+/// Writers publish a version and then fire the watches. Readers register, recheck the version and
+/// then wait. A lost wakeup makes a reader time out.
 #[test]
 fn no_wake_up_is_lost() {
     const LAST: u64 = 20_000;

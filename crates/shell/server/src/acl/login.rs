@@ -2,8 +2,8 @@
 //!
 //! A login verifies the credential (`providers`, `oidc`), evaluates the method's binding rules
 //! against the verified claims, and commits a token with the resulting roles and identities. The
-//! only state is a cache of the providers' public keys. A pending OIDC login travels in its signed
-//! `state` parameter, so it survives a change of leader.
+//! only state is a cache of the providers' public keys. A pending OIDC login is encoded in its
+//! signed `state` parameter, so it survives a leader change.
 
 mod oidc;
 mod providers;
@@ -53,7 +53,7 @@ pub enum LoginCredential {
     },
 }
 
-/// Exchanges credentials of auth methods for tokens.
+/// Exchanges auth method credentials for ACL tokens.
 #[derive(Debug)]
 pub(crate) struct LoginManager {
     replica: Replica,

@@ -19,7 +19,7 @@ use crate::RpcError;
 /// Minimum length of a policy that is cached in parsed form, in bytes. Shorter ones, such as the
 /// synthetic policies of service and node identities, are cheaper to parse again.
 const MIN_CACHED_POLICY_BYTES: usize = 512;
-/// Minimum number of merged rule sets at which unused entries are pruned.
+/// Minimum size that the cache of merged rule sets must reach before unused entries are pruned.
 const MIN_PRUNE_THRESHOLD: usize = 16;
 
 #[derive(Debug)]
@@ -35,7 +35,7 @@ struct Entries {
     parsed: HashMap<Str, Weak<Rules>>,
     /// Merged rule sets, keyed by a digest of the sorted cache keys of their policies.
     merged: HashMap<Str, MergedRules>,
-    /// The number of merged sets at which unused entries are next removed.
+    /// Number of merged rule sets that triggers the next pruning of unused entries.
     prune_at: usize,
 }
 

@@ -65,7 +65,7 @@ impl SetToken {
     }
 }
 
-/// Completes, validates and commits ACL tokens.
+/// Fills in generated fields of ACL tokens, then validates and commits them.
 #[derive(Clone, Debug)]
 pub(crate) struct TokenWriter {
     replica: Replica,
@@ -210,7 +210,8 @@ impl TokenWriter {
         if self.replica.options().acl.initial_management.is_some()
             && !self.replica.store().acl_is_bootstrapped()
         {
-            // The leader is about to write the configured token; a bootstrap must not race it.
+            // The leader is about to write the configured token, and a bootstrap must not race with
+            // that write.
             let text = "Permission denied: acl.tokens.initial_management is configured; use that token instead of bootstrapping";
             return Err(RpcError::PermissionDenied(text.to_owned()));
         }

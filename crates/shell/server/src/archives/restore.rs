@@ -49,7 +49,7 @@ impl RestoreOptions {
         Self { local_services: services.collect(), ..self }
     }
 
-    /// Sets the grace period for nodes whose agents do not rejoin.
+    /// Sets the grace period after which nodes whose agents have not rejoined are removed.
     #[must_use]
     pub fn with_node_grace(self, node_grace: Duration) -> Self {
         Self { node_grace, ..self }
@@ -174,7 +174,7 @@ impl SnapshotRestorer {
     /// Reconciles this server with the restored data: rewrites the configured token, reissues the
     /// server certificate, and resets the peering streams, whose secrets were replaced.
     async fn reinitialize(&self) {
-        // Write the configured management token first: it may be the operator's only working token
+        // Write the configured management token first: it may be the operator's only valid token
         // after the restore.
         if self.replica.options().acl.enabled
             && let Err(error) = write_builtin_acl(&self.replica).await

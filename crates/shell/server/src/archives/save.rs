@@ -17,7 +17,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// save occupies a thread and keeps a version of the store in memory.
 const MAX_CONCURRENT_SAVES: usize = 8;
 
-/// A request for an archive.
+/// A request to save a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub struct SaveArchive {
     /// Allows any server to respond from its local state, even without a leader.

@@ -14,7 +14,7 @@ use state::{ArchiveSource, MAX_ARCHIVE_BYTES};
 
 use crate::RpcError;
 
-/// Number of bytes that are collected before they are written to the file.
+/// Size of the upload's write buffer, in bytes.
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// An archive being uploaded for a restore. The upload holds the restore lock until it is restored
@@ -27,8 +27,7 @@ pub struct ArchiveUpload {
     size: u64,
 }
 
-/// The bytes of an upload received so far: the contents of `file` followed by the contents of
-/// `buffer`.
+/// Storage for the bytes uploaded so far: the contents of `file` followed by those of `buffer`.
 #[derive(Default)]
 pub(super) struct Spool {
     file: Option<File>,
@@ -40,10 +39,11 @@ impl ArchiveUpload {
         Self { spool: Spool::default(), lock, data_dir, size: 0 }
     }
 
-    /// Checks the size of an archive, in bytes.
+    /// Checks that an archive of `size` bytes is within the size limit.
     ///
     /// # Errors
-    /// [`RpcError::TooLarge`] above [`MAX_ARCHIVE_BYTES`].
+    ///
+    /// [`RpcError::TooLarge`] if `size` exceeds [`MAX_ARCHIVE_BYTES`].
     pub fn check_size(size: u64) -> Result<(), RpcError> {
         if size <= MAX_ARCHIVE_BYTES {
             return Ok(());

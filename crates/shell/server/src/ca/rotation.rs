@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::RpcError;
 
-/// A request to change the CA.
+/// A request to update the CA configuration.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SetCa {
     pub settings: CaSettings,
@@ -51,7 +51,8 @@ fn has_same_settings(ca: &CaState, settings: &CaSettings) -> bool {
     settings.effective_config(key) == ca.settings().effective_config(key)
 }
 
-/// Creates the root that the settings require; `None` if the active root satisfies them.
+/// Creates a new root if the settings require one. Returns `None` if the active root satisfies
+/// them.
 fn create_root_if_needed(
     ca: &CaState,
     settings: &CaSettings,

@@ -65,8 +65,8 @@ impl SigningLimiter {
     /// [`ACQUIRE_TIMEOUT`] away.
     fn reserve(&self, now: Instant, rate: f64) -> Option<Instant> {
         let mut state = self.state.lock();
-        // Ignore the next slot if it was computed for a different rate, because it could be up to a
-        // day away.
+        // Ignore a slot that was reserved at a different rate, because it could be up to a day in
+        // the future.
         let next = state.next.filter(|(_, reserved_rate)| reserved_rate.total_cmp(&rate).is_eq());
         let slot = next.map_or(now, |(next, _)| next.max(now));
         if slot > now + ACQUIRE_TIMEOUT {

@@ -8,8 +8,8 @@ use super::FetchResponse;
 
 /// Maximum number of retries of one request.
 const MAX_RETRIES: u32 = 10;
-/// Maximum time from the first attempt to the start of a retry. Bounded because a client is waiting
-/// for its login.
+/// Maximum time from the first attempt to the start of a retry. The limit exists because a client
+/// is waiting for its login to complete.
 const MAX_ELAPSED: Duration = Duration::from_secs(30);
 /// Delay before the first retry, unless the response has a `Retry-After` header. The delay doubles
 /// with each retry.

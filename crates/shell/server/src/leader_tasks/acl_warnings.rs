@@ -1,5 +1,5 @@
-//! Logs a warning, once per term, for each stored ACL object that does not grant what it appears
-//! to.
+//! Logs a warning, once per term, for each stored ACL object whose effective permissions differ
+//! from those that it appears to grant.
 
 use raft::rt;
 

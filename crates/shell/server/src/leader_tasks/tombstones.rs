@@ -1,4 +1,5 @@
-//! Reaps the tombstones of deleted rows once they are older than any running blocking query can be.
+//! Reaps the tombstones of deleted rows once they are older than the maximum duration of a blocking
+//! query.
 
 use std::{collections::VecDeque, time::Duration};
 

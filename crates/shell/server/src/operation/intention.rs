@@ -16,7 +16,7 @@ use crate::{RpcError, replica::Replica};
 /// Maximum number of check-and-set attempts under concurrent writes.
 const MAX_ATTEMPTS: u32 = 16;
 
-/// A change of one intention.
+/// A request to change a single intention.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ChangeIntention(pub IntentionChange);
 

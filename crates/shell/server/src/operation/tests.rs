@@ -1,4 +1,4 @@
-//! Tests that a request resent after a lost response is applied once.
+//! Tests that a request is applied only once when it is resent after a lost response.
 
 use std::{collections::BTreeMap, net::Ipv4Addr, time::Duration};
 

@@ -28,7 +28,7 @@ use crate::RpcError;
 
 /// Timeout for the first message of a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Delay before rejecting an Open, because Consul dialers may retry without backoff
+/// Delay before rejecting an `Open` message, because Consul dialers may retry without backoff
 /// (`peering/T-19`).
 const REJECT_DELAY: Duration = Duration::from_millis(250);
 

@@ -1,4 +1,5 @@
-//! A gRPC connection to one address of a peer (docs/internals/peering-protocol.md, "Connections").
+//! gRPC connections to individual peer addresses (docs/internals/peering-protocol.md,
+//! "Connections").
 
 use std::{
     io::{self, ErrorKind},
@@ -31,7 +32,8 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// An address to dial, with the TLS identity expected there.
 #[derive(Clone, Debug)]
 pub(crate) struct DialTarget {
-    /// `host:port`; IPv6 with or without brackets (`peering/T-17`).
+    /// Address as `host:port`. An IPv6 host may be written with or without brackets
+    /// (`peering/T-17`).
     pub(crate) address: String,
     /// Server name that is sent in SNI and expected in the peer's certificate.
     pub(crate) server_name: String,
@@ -46,7 +48,7 @@ pub(crate) struct DialTarget {
 pub(crate) struct ConnectError {
     /// Classification of the failure, for diagnostics.
     pub(crate) finding: Finding,
-    /// `true` if this module's deadline elapsed, as opposed to a timeout reported by the operating
+    /// `true` if our own deadline elapsed, as opposed to a timeout reported by the operating
     /// system.
     pub(crate) is_deadline_exceeded: bool,
     text: String,

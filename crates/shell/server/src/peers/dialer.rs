@@ -138,7 +138,7 @@ pub(super) async fn dial_loop(
     let mut wait = FIRST_DIAL_DELAY;
     // Remaining attempts that skip the backoff because a redial was requested.
     let mut immediate_attempts = 0;
-    // The last failure at each address.
+    // Most recent error for each address.
     let mut last_errors: BTreeMap<Str, String> = BTreeMap::new();
     for attempt in 0.. {
         match wait_to_dial(peerings, &dial.id, wait, stop).await {
@@ -235,7 +235,7 @@ async fn wait_to_dial(
     }
 }
 
-/// Opens the stream with a timeout; `None` if cancelled.
+/// Opens the stream with a timeout. Returns `None` if cancelled.
 async fn open_with_timeout(
     peerings: &PeeringManager,
     dial: &DialConfig,
@@ -306,7 +306,7 @@ async fn open_stream_on_client(
         peerings.replica.clock().millis(),
     );
     let (outbound, frames) = mpsc::channel(OUTBOUND_QUEUE_CAPACITY);
-    // The acceptor sends nothing, not even headers, until it receives Open (`peering/T-4`).
+    // The acceptor sends nothing, not even headers, until it receives `Open` (`peering/T-4`).
     let source = peerings.exports_to(&dial.partition, &dial.peer_name);
     let open = link.poll_transmit(peerings.replica.clock().millis(), &source);
     let open = open.ok_or_else(|| Status::internal("the stream has no first frame"))?;
@@ -358,7 +358,7 @@ async fn send_termination(
     let exports = peerings.exports_to(&dial.partition, &dial.peer_name);
     let mut is_sent = true;
     while let Some(frame) = link.poll_transmit(peerings.replica.clock().millis(), &exports) {
-        // The queue has capacity, because only Open was sent before.
+        // The queue has capacity, because only the `Open` message has been sent so far.
         is_sent &= outbound.try_send(Ok(frame)).is_ok();
     }
     drop(outbound);
@@ -381,8 +381,8 @@ async fn send_termination(
     }
 }
 
-/// Returns `true` if the status shows that the acceptor needs no notice of the deletion: it has
-/// processed it, has no such peering, or now peers with another cluster.
+/// Returns `true` if the status shows that the acceptor need not be notified of the deletion: it
+/// has already processed the deletion, has no such peering, or now peers with another cluster.
 fn is_deletion_acknowledged(status: &Status) -> bool {
     matches!(status.code(), Code::Aborted | Code::InvalidArgument | Code::PermissionDenied)
 }

@@ -98,7 +98,7 @@ impl StreamOverlay {
         names.map(named).collect()
     }
 
-    /// Returns a watch with which a cached result detects changes of stream status.
+    /// Returns a watch that invalidates a cached result when stream status changes.
     pub(crate) fn watch(&self) -> StreamWatch {
         self.streams.watch()
     }
@@ -178,7 +178,7 @@ fn live_status(
 }
 
 /// Builds the stream status reported by the API. A deleted or terminated peering lists no services.
-/// `clock_offset` converts the stream's clock to wall time, in milliseconds.
+/// `clock_offset` converts the stream's clock to wall-clock time, in milliseconds.
 fn stream_status(link: &LinkStatus, is_live: bool, clock_offset: i64) -> StreamStatus {
     let at = |millis: Option<u64>| {
         millis.map(|at| Timestamp::from_millis(at.saturating_add_signed(clock_offset)))

@@ -15,7 +15,7 @@ use super::{
     channel::{self, DialTarget},
 };
 
-/// Timeout for any message from the peer after a probe.
+/// Timeout for the peer to respond to a probe. Any message counts as a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for dialing all addresses of a peer.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(25);

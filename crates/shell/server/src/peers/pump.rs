@@ -23,13 +23,13 @@ use wire::peerstream::ReplicationMessage;
 use super::{PeeringManager, streams::Control};
 use crate::RpcError;
 
-/// Capacity of the queue of frames that wait for the transport.
+/// Capacity of the outbound frame queue.
 pub(crate) const OUTBOUND_QUEUE_CAPACITY: usize = 16;
 
 /// The reason why a stream ended.
 #[derive(Debug)]
 pub(crate) enum StreamEnd {
-    /// One of the sides deleted the peering.
+    /// The peering was deleted by either side.
     Done {
         /// `true` if the peer also closed its half of the stream, confirming the deletion.
         peer_notified: bool,
@@ -58,7 +58,7 @@ pub(crate) struct Pump {
     pub(crate) id: Str,
     pub(crate) partition: Str,
     pub(crate) peer_name: Str,
-    /// The epoch of this stream's imports.
+    /// Import epoch of this stream. The store rejects imports from older epochs.
     pub(crate) epoch: u64,
     pub(crate) inbound: Streaming<ReplicationMessage>,
     pub(crate) outbound: Option<Outbound>,

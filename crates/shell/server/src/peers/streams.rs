@@ -27,8 +27,7 @@ pub(crate) enum Control {
         /// Monotonically increasing sequence number.
         number: u64,
     },
-    /// A newer authorized stream of the same peering replaces the stream that receives this
-    /// message.
+    /// The stream has been superseded by a newer authorized stream for the same peering.
     Replaced,
 }
 
@@ -64,7 +63,7 @@ const CONTROL_QUEUE_CAPACITY: usize = 4;
 /// Control queue slots reserved for `Delete` and `Replaced`; `RequestProof` may not use them.
 const RESERVED_CONTROL_SLOTS: usize = 2;
 
-/// This leader's streams, keyed by local peering ID. Not persisted.
+/// Registry of the leader's streams, keyed by local peering ID. Not persisted.
 #[derive(Debug, Default)]
 pub(crate) struct StreamRegistry {
     entries: Mutex<BTreeMap<Str, StreamEntry>>,
@@ -180,7 +179,7 @@ impl StreamRegistry {
         self.notify_readers();
     }
 
-    /// Returns the last failure at each address since the last stream.
+    /// Returns the most recent dial failure for each address since a stream was last open.
     pub(crate) fn dial_failures(&self, id: &str) -> Vec<DialFailure> {
         self.entries().get(id).map(|entry| entry.dial_failures.clone()).unwrap_or_default()
     }

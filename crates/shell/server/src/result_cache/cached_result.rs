@@ -1,4 +1,4 @@
-//! A query result that readers may share, with its cached encodings and its change notification.
+//! Shared query results, with cached encodings and change notification.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ const MAX_ENCODING_BYTES: usize = 1024 * 1024;
 /// Maximum length of a cached encoding's name, in bytes.
 const MAX_NAME_BYTES: usize = 1024;
 
-/// The value and index of a query result.
+/// A query result that readers can share, with its index, watch and cached encodings.
 #[derive(Debug)]
 pub struct CachedResult<T> {
     value: T,
@@ -62,7 +62,7 @@ impl<T> CachedResult<T> {
         &self.value
     }
 
-    /// Takes the value, and clones it only if the result is shared.
+    /// Returns the value, cloning it only if the result is shared.
     pub fn into_value(self: Arc<Self>) -> T
     where
         T: Clone,
@@ -119,8 +119,8 @@ impl<T> CachedResult<T> {
     }
 }
 
-/// A watch that detects when a cached result is outdated. The watch's memory address also serves to
-/// identify that version of the result.
+/// A watch that detects when a cached result is outdated. Its address also identifies that version
+/// of the result.
 #[derive(Debug)]
 pub(crate) struct ResultWatch {
     index: u64,

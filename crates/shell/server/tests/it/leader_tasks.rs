@@ -169,8 +169,8 @@ async fn authorizes_against_latest_write_after_crash() {
     let server = start_server_with_acl(first.path(), FIRST_NODE_ID, acl()).await;
     wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
     let mut id = "".into();
-    // Raft persists that an entry is committed only with the next write, so the copy holds the last
-    // query as uncommitted.
+    // Raft persists the commit index only with the next write, so the last query is uncommitted in
+    // the copy.
     for number in 0..20 {
         let query = query("", &format!("theirs-{number}"));
         id = server.cluster().operate(&Caller::Server, query).await.unwrap();

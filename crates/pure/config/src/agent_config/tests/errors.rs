@@ -355,7 +355,7 @@ fn template_must_yield_required_number_of_addresses() {
     let unknown = "bind_addr = \"{{ GetPrivatIP }}\"";
     let text = "bind_addr: error parsing \"{{ GetPrivatIP }}\": unknown function GetPrivatIP; did you mean GetPrivateIP?";
     assert_eq!(advertise_on_host(HOST_INTERFACES, unknown), Err(text.into()));
-    // Validating a file for another host does not require templates to match an address.
+    // When validating a file for another host, templates do not have to match an address.
     let settings = settings(&["-data-dir", "/d"], Format::Hcl, unmatched);
     assert!(
         AgentConfig::build(settings, &Environment { is_example: true, ..test_environment() })

@@ -65,7 +65,7 @@ fn deprecated_keys_map_to_sections() {
     assert_eq!(warnings, [text]);
 }
 
-/// Applying the deprecated `verify_incoming` to gRPC would lock out proxies that have no client
+/// Applying the deprecated `verify_incoming` to gRPC would reject proxies that have no client
 /// certificate.
 #[test]
 fn deprecated_verify_incoming_does_not_apply_to_grpc() {

@@ -1,4 +1,4 @@
-//! Tests that warnings name the setting that causes them.
+//! Tests that each warning names the setting that caused it.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Decides permissions from a token's merged rules.
+//! Permission checks against a token's merged rules.
 
 use super::{
     Access, Level, Names, Permission, Resource,
@@ -7,16 +7,16 @@ use super::{
 };
 use crate::{Scope, Str, Tenancy};
 
-/// `acl.default_policy`: the decision when no rule matches.
+/// The decision when no rule matches, configured by `acl.default_policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DefaultPolicy {
     /// Allows everything except ACL management and snapshots.
     Allow,
-    /// Denies everything.
+    /// Denies access when no rule matches.
     Deny,
 }
 
-/// The compiled rules of a token.
+/// An authorizer that decides permissions from a token's compiled rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authorizer {
     /// Rule blocks, most specific first. The first block with a matching rule decides.
@@ -83,8 +83,8 @@ impl Authorizer {
     }
 
     /// Returns `true` if the node is readable in a request for `namespace`. Node rules in that
-    /// namespace take precedence, because a token of that namespace cannot have rules for any other
-    /// namespace.
+    /// namespace take precedence, because a namespaced token cannot have rules for other
+    /// namespaces.
     pub fn can_read_node_in(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
         let decision = || self.decide_node(scope, namespace, Names::One(name.clone()));
         let decision = if scope.is_local() { decision() } else { None };
@@ -123,8 +123,8 @@ impl Authorizer {
             names,
             tenancy: Tenancy::all_namespaces(partition),
         };
-        // Only an explicit rule counts as write access. Otherwise default-allow would show all
-        // imported rows to a token that is denied some nodes or services.
+        // Only an explicit rule counts as write access. Otherwise a default `allow` policy would
+        // expose all imported rows to a token that is denied some nodes or services.
         self.decide(&all(Resource::Service, Access::Write, Names::Any)) == Some(true)
             || self.allows(&all(resource, Access::Read, Names::Every))
     }

@@ -1,4 +1,4 @@
-//! "Permission denied" messages. Clients match on their wording.
+//! Formatting of "Permission denied" errors. Clients depend on the exact wording.
 
 use std::fmt;
 
@@ -10,9 +10,9 @@ pub const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
 /// The reason that a permission check failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MissingPermission {
-    /// This permission is missing.
+    /// The token lacks the given permission.
     Permission(Permission),
-    /// Denied without naming a permission.
+    /// The denial does not name the missing permission.
     Unnamed,
 }
 

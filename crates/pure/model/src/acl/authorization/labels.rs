@@ -63,8 +63,8 @@ impl LabelRules {
         lowercased
     }
 
-    /// Returns the access level for `name`. An exact rule wins over prefix rules, and the longest
-    /// matching prefix wins over shorter ones, even if a losing rule would grant more.
+    /// Returns the access level for `name`. An exact rule takes precedence over prefix rules, and a
+    /// longer prefix over a shorter one, regardless of their levels.
     pub(super) fn level_for(&self, name: &str) -> Option<Level> {
         self.exact.get(name).copied().or_else(|| self.longest_prefix_level(name))
     }
@@ -78,8 +78,8 @@ impl LabelRules {
             if name.starts_with(&**label) {
                 return Some(*level);
             }
-            // `label` is not a prefix of `name`. Any matching label must be a prefix of the part
-            // that both share, so continue the search from there.
+            // `label` is not a prefix of `name`. Any matching label must be a prefix of their
+            // common prefix, so continue the search from there.
             let common = name.bytes().zip(label.bytes()).take_while(|(a, b)| a == b).count();
             let common = (0..=common).rev().find(|end| name.is_char_boundary(*end))?;
             upper_bound = name.get(..common)?;

@@ -26,8 +26,7 @@ use crate::{Tenancy, tenancy::ALL_NAMESPACES};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
     blocks: BTreeMap<TenancyPattern, Block>,
-    /// Restrict-only rules. They never grant access, but they deny every request that they would
-    /// deny as ordinary rules.
+    /// Restrict-only rules, which deny access like ordinary rules but never grant it.
     restrictions: BTreeMap<TenancyPattern, Block>,
 }
 
@@ -252,8 +251,8 @@ impl Block {
     fn finalized(mut self) -> Self {
         self.imply_intentions();
         for (resource, weak) in std::mem::take(&mut self.weak) {
-            // A weak service rule without an `intentions` setting has a weak `Deny` entry for
-            // intentions. That entry takes effect here too.
+            // A weak service rule without an `intentions` setting implies a weak `Deny` rule for
+            // intentions, which is also applied here.
             let labels = self.labels_mut(resource);
             weak.rules().for_each(|(is_prefix, label, level)| {
                 labels.add_if_absent(is_prefix, label, level)
@@ -293,9 +292,8 @@ impl Block {
                     _ => labels()?.decide_any(access),
                 }
             }
-            // Names that differ only in letter case refer to the same object. A rule for another
-            // casing can therefore deny access, so that changing case does not bypass the rule.
-            // Such a rule never grants access.
+            // Names are case-insensitive, so a rule for a case variant can deny access. Otherwise
+            // the rule could be bypassed by changing case. Such a rule never grants access.
             Names::One(name) if self.denies_ignoring_case(permission.resource, name, access) => {
                 Some(false)
             }

@@ -53,7 +53,7 @@ impl TenancyPattern {
         self.partition.matches(name)
     }
 
-    /// Returns `true` if the pattern names this partition and, if given, namespace exactly.
+    /// Returns `true` if the pattern is an exact match for `partition` and, if given, `namespace`.
     pub(super) fn is_exact_match(&self, partition: &str, namespace: Option<&str>) -> bool {
         let is_exact = |pattern: &Pattern, name: &str| matches!(pattern, Pattern::Exact(exact) if **exact == *name);
         is_exact(&self.partition, partition)

@@ -1,4 +1,4 @@
-//! One test case for each client-visible validation message.
+//! Tests for each client-visible service validation message.
 
 use serde_json::{Value, json};
 

@@ -59,7 +59,7 @@ settings! {
         /// Total time allowed, including retries.
         #[serde(with = "nanoseconds")]
         request_timeout: GoDuration as "RequestTimeout",
-        /// Maximum time without activity.
+        /// Idle timeout for requests.
         #[serde(with = "nanoseconds")]
         idle_timeout: GoDuration as "IdleTimeout",
     }

@@ -43,7 +43,7 @@ impl GatewayTls {
     }
 }
 
-/// Returns two flags: whether `ClusterName` is set and whether `CertResource` is set.
+/// Returns `(has_cluster_name, has_cert_resource)` for the SDS settings.
 fn sds_fields_set(sds: Option<&GatewayTlsSds>) -> (bool, bool) {
     sds.map_or((false, false), |sds| (!sds.cluster_name.is_empty(), !sds.cert_resource.is_empty()))
 }

@@ -12,7 +12,7 @@ settings! {
         remote: Option<RemoteKeySet> as "Remote" unless "is_zero",
     }
 
-    /// A JWKS available without fetching. Exactly one field must be set.
+    /// A JWKS given inline or in a local file. Exactly one field must be set.
     pub struct LocalKeySet {
         /// The base64-encoded JWKS.
         jwks: Str as "JWKS" unless "is_zero",
@@ -45,10 +45,10 @@ settings! {
 
     /// Exponential backoff between retries.
     pub struct Backoff {
-        /// Initial interval. Zero selects the default.
+        /// Initial interval between retries. Zero selects the default.
         #[serde(with = "nanoseconds")]
         base_interval: GoDuration as "BaseInterval" unless "is_zero",
-        /// Maximum interval. Zero selects the default.
+        /// Maximum interval between retries. Zero selects the default.
         #[serde(with = "nanoseconds")]
         max_interval: GoDuration as "MaxInterval" unless "is_zero",
     }
@@ -57,14 +57,14 @@ settings! {
     pub struct KeySetCluster {
         /// Envoy service discovery type.
         discovery_type: Str as "DiscoveryType" unless "is_zero",
-        /// CA that verifies the host's certificate.
+        /// CA certificates used to verify the JWKS host's certificate.
         tls_certificates: Option<TlsCertificates> as "TLSCertificates" unless "is_zero",
         /// Connect timeout. Zero selects the default.
         #[serde(with = "nanoseconds")]
         connect_timeout: GoDuration as "ConnectTimeout" unless "is_zero",
     }
 
-    /// Source of the trusted CA. Exactly one field must be set.
+    /// Source of the trusted CA certificates. Exactly one field must be set.
     pub struct TlsCertificates {
         /// Obtains the CA from an Envoy certificate provider.
         provider: Option<CertificateProvider> as "CaCertificateProviderInstance" unless "is_zero",
@@ -81,9 +81,9 @@ settings! {
 
     /// Trusted CA certificates. Exactly one field must be set.
     pub struct TrustedCa {
-        /// Path of a file on each proxy's host.
+        /// Path to a CA certificate file on the proxy's host.
         filename: Str as "Filename" unless "is_zero",
-        /// Name of an environment variable of the Envoy process.
+        /// Name of the Envoy environment variable that holds the CA certificates.
         environment_variable: Str as "EnvironmentVariable" unless "is_zero",
         inline_string: Str as "InlineString" unless "is_zero",
         /// Base64-encoded certificates.

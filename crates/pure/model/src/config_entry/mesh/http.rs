@@ -48,9 +48,9 @@ pub struct RequestNormalization {
     pub insecure_disable_path_normalization: bool,
     /// Collapses consecutive slashes in the path.
     pub merge_slashes: bool,
-    /// Envoy action for paths with escaped slashes, or empty for the default.
+    /// Action that Envoy takes on paths with escaped slashes. Empty selects the default.
     pub path_with_escaped_slashes_action: Str,
-    /// Envoy action for header names with underscores, or empty for the default.
+    /// Action that Envoy takes on header names with underscores. Empty selects the default.
     pub headers_with_underscores_action: Str,
 }
 

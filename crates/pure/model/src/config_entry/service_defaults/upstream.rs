@@ -15,7 +15,7 @@ use crate::{
 
 const MAX_PERCENT: u32 = 100;
 
-/// The `UpstreamConfig` block.
+/// The `UpstreamConfig` block of `service-defaults`: upstream defaults and per-upstream overrides.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpstreamConfiguration {
@@ -53,7 +53,7 @@ pub struct UpstreamSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub passive_health_check: Option<PassiveHealthCheck>,
     pub mesh_gateway: MeshGatewayMode,
-    /// Balancing of connections across proxy threads: `""` or `exact_balance`.
+    /// Strategy for balancing outbound connections across proxy threads: `""` or `exact_balance`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub balance_outbound_connections: Str,
 }

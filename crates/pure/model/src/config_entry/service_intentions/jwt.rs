@@ -8,7 +8,7 @@ use crate::{
     config_entry::validation::{InvalidEntry, reject_all},
 };
 
-/// Requires a valid JWT from one of the listed providers.
+/// A requirement for a valid JWT from one of the listed providers.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JwtRequirement {

@@ -19,7 +19,7 @@ use crate::{
 pub(in crate::config_entry) const HTTP_METHODS: [&str; 9] =
     ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "CONNECT", "OPTIONS", "TRACE"];
 
-/// Allows or denies the HTTP requests that match.
+/// An L7 permission, which allows or denies matching HTTP requests.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IntentionPermission {

@@ -93,8 +93,8 @@ impl Source {
         fields.ignore(&["Precedence"]);
         let permissions = fields.objects("Permissions", IntentionPermission::read);
         let text = fields.text("Action");
-        // Validation rejects a source that has both an action and permissions. Keep an unparsable
-        // action as `Deny`, so that validation still sees that an action was given.
+        // Validation rejects a source that has both an action and permissions. Map an unparsable
+        // action to `Deny` so that validation still detects the conflict.
         let invalid_action = (!text.is_empty() && !permissions.is_empty()).then_some(Action::Deny);
         Self {
             name: fields.text("Name"),

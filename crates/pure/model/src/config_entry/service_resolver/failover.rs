@@ -18,7 +18,7 @@ pub struct Failover {
     pub service: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
-    /// Defaults to the resolver's namespace.
+    /// Namespace to fail over to. Defaults to the resolver's namespace.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub namespace: Str,
     /// Datacenters, in the order in which they are tried.
@@ -43,13 +43,13 @@ pub struct FailoverTarget {
     pub service: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
-    /// Defaults to the resolver's partition.
+    /// Partition to fail over to. Defaults to the resolver's partition.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub partition: Str,
-    /// Defaults to the resolver's namespace.
+    /// Namespace to fail over to. Defaults to the resolver's namespace.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub namespace: Str,
-    /// Defaults to the local datacenter.
+    /// Datacenter to fail over to. Defaults to the local datacenter.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub datacenter: Str,
     /// Peer that exports the service.

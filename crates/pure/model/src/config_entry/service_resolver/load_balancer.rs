@@ -51,7 +51,8 @@ pub struct RingHashConfig {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct LeastRequestConfig {
-    /// Number of random instances from which the least loaded is picked. Zero selects the default.
+    /// Number of randomly chosen instances from which the least loaded one is picked. Zero selects
+    /// the default.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub choice_count: u32,
 }
@@ -77,7 +78,7 @@ pub struct HashPolicy {
     pub terminal: bool,
 }
 
-/// Settings of the cookie that the proxy generates if a request does not carry the cookie.
+/// Settings for the affinity cookie that the proxy generates when a request has none.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct CookieConfig {

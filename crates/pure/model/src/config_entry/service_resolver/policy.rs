@@ -8,19 +8,19 @@ use crate::{
     config_entry::validation::{InvalidEntry, reject},
 };
 
-/// The order in which failover targets are tried.
+/// Policy that determines the order in which failover targets are tried.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FailoverPolicy {
     /// Ordering mode: `sequential`, `order-by-locality`, or empty if unset.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub mode: Str,
-    /// Regions, nearest first.
+    /// Regions to fail over to, nearest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub regions: Vec<Str>,
 }
 
-/// Preference for instances in the same locality.
+/// Policy for preferring instances in the caller's locality.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PrioritizeByLocality {

@@ -9,7 +9,7 @@ use crate::{
     config_entry::validation::{InvalidEntry, reject},
 };
 
-/// The target resolved in place of a service. At least one field must be set.
+/// A redirect to a target that is resolved instead of the service. At least one field must be set.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Redirect {
@@ -18,13 +18,13 @@ pub struct Redirect {
     pub service: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
-    /// Defaults to the resolver's namespace.
+    /// Namespace to redirect to. Defaults to the resolver's namespace.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub namespace: Str,
-    /// Defaults to the resolver's partition.
+    /// Partition to redirect to. Defaults to the resolver's partition.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub partition: Str,
-    /// Defaults to the local datacenter.
+    /// Datacenter to redirect to. Defaults to the local datacenter.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub datacenter: Str,
     /// Peer that exports the service.

@@ -18,7 +18,7 @@ use crate::{
 
 const MAX_NAME_LEN: usize = 63;
 
-/// Selects the instances of a subset.
+/// Criteria that select the instances of a subset.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Subset {

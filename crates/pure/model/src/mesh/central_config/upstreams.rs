@@ -15,14 +15,14 @@ use crate::{
 /// own.
 const WILDCARD: &str = "*";
 
-/// Key under which the mesh gateway mode is held in the opaque config during merging. The mode is
-/// later copied to the upstream's typed `mesh_gateway` field.
+/// Key that stores the mesh gateway mode in the opaque config during merging. The mode is later
+/// copied to the upstream's typed `mesh_gateway` field.
 const MESH_GATEWAY_KEY: &str = "mesh_gateway";
 
 const PROTOCOL_KEY: &str = "protocol";
 
-/// Config keys that are not deep-merged: the value is taken whole from either the registration or
-/// the config entries.
+/// Config keys that are not deep-merged. The entire value comes from either the registration or the
+/// config entries.
 const ATOMIC_KEYS: [&str; 2] = ["limits", "passive_health_check"];
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -91,7 +91,7 @@ pub(super) fn keeps_chains_valid(
     kind: &str,
     name: &str,
 ) -> bool {
-    /// Returns the effective protocol, and `true` if the service has an external SNI.
+    /// Returns the effective protocol and a flag that is `true` if the service has an external SNI.
     fn chain_inputs(
         entries: &impl Entries,
         tenancy: &Tenancy,
@@ -135,10 +135,9 @@ fn affected_intentions<'e>(
 
 /// Validates the discovery chains of `services` and returns the protocol of each valid chain.
 ///
-/// A chain that was already broken does not block the change. Broken chains exist because deleting
-/// a namespace removes its entries even if other entries refer to them. The exception is `changed`,
-/// the service whose entry is being written. The write is rejected if that service's chain fails
-/// with a different error than before.
+/// Deleting a namespace removes its entries even if others refer to them, so a chain may already be
+/// broken. Such a chain does not block the change, with one exception: the write is rejected if the
+/// chain of `changed`, the service being written, fails with a different error than before.
 fn check_chains(
     before: &impl Entries,
     after: &impl Entries,

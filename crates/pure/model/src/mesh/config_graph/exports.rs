@@ -1,4 +1,4 @@
-//! Validates that services exported to peers resolve locally: their chains must not lead to another
+//! Validation of services exported to peers. Their discovery chains must not lead to another
 //! datacenter, partition or peer.
 
 use std::{

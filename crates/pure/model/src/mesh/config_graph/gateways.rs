@@ -1,4 +1,4 @@
-//! Validates gateway entries against their services and against other gateways.
+//! Validation of gateway entries against their services and against other gateways.
 
 use super::{ReverseLookup, change::keeps_chains_valid};
 use crate::{
@@ -40,11 +40,12 @@ pub(super) fn check_listeners(
     Ok(())
 }
 
-/// Validates the ingress gateways that expose a service whose protocol may have been changed by the
-/// entry identified by `kind` and `name`. Protocol mismatches that already exist in `before` are
+/// Validates the ingress gateways that expose a service whose protocol depends on the entry
+/// identified by `kind` and `name`. Protocol mismatches that already exist in `before` are
 /// tolerated.
 ///
 /// # Errors
+///
 /// Returns the first new mismatch between a service and its listener.
 pub fn check_ingress(
     before: &impl Entries,

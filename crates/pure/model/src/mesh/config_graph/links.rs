@@ -1,4 +1,5 @@
-//! References from config entries to services, so that a write validates only affected chains.
+//! References from config entries to services, used to validate only the chains that a write
+//! affects.
 
 use std::collections::BTreeSet;
 

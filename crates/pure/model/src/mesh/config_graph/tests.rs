@@ -1,4 +1,4 @@
-//! Sequences of writes and deletes, checked against Consul's responses.
+//! Tests that compare sequences of writes and deletes with Consul's responses.
 
 mod binding;
 

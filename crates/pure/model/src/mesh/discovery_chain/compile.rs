@@ -62,9 +62,8 @@ pub(super) struct Compiler<'e, E> {
     pub(super) entries: &'e E,
     pub(super) request: &'e ChainRequest,
     pub(super) trust_domain: &'e Str,
-    /// Resolvers of the services that are reachable from the chain. The compiler consults no other
-    /// resolvers. It therefore ignores a local resolver that only shares its name with a failover
-    /// target in a peer.
+    /// Resolvers of the services reachable from the chain. The compiler consults no others, so it
+    /// ignores a local resolver that merely shares its name with a failover target in a peer.
     pub(super) resolvers: Resolvers<'e>,
     /// Empty resolver that stands in for services without a `service-resolver` entry.
     pub(super) default_resolver: &'e ServiceResolver,
@@ -111,8 +110,8 @@ impl<E: Entries> Compiler<'_, E> {
         Ok(key)
     }
 
-    /// Returns `entry` (a router or splitter) if routing is enabled. Otherwise returns `None`, and
-    /// records that the protocol override had an effect if an entry was dropped.
+    /// Returns `entry` (a router or splitter) if routing is enabled, and `None` otherwise. Dropping
+    /// an entry marks the protocol override as effective.
     fn filter_if_routing_enabled<T>(&mut self, entry: Option<T>) -> Option<T> {
         if entry.is_some() && !self.is_routing_enabled {
             self.effective_overrides.protocol = self.request.overrides.protocol.clone();
@@ -174,7 +173,8 @@ impl<E: Entries> Compiler<'_, E> {
         ChainNode::Splitter { name, splits, load_balancer }
     }
 
-    /// Completes the chain. `splits` is set to the number of nested splits created, even on error.
+    /// Finalizes and returns the chain. Sets `splits` to the number of nested splits created, even
+    /// on error.
     fn finish(mut self, start_node: Str, splits: &mut usize) -> Result<Chain, InvalidEntry> {
         let ServiceId { tenancy, name } = &self.request.service;
         let is_l7 = |node: &ChainNode| !matches!(node, ChainNode::Resolver { .. });

@@ -29,7 +29,7 @@ pub struct Chain {
     /// Hash of the request overrides that affected the chain. Empty if no override had an effect.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub customization_hash: String,
-    /// Set if no config entry affects routing.
+    /// `true` if no config entry affects routing.
     #[serde(rename = "Default", skip_serializing_if = "is_zero")]
     pub is_default: bool,
     /// Protocol shared by all services in the chain.
@@ -118,7 +118,7 @@ pub struct ChainResolver {
     /// Timeout for new connections.
     #[serde(with = "duration_text")]
     pub connect_timeout: GoDuration,
-    /// Set if no resolver is configured.
+    /// `true` if no resolver is configured.
     #[serde(rename = "Default", skip_serializing_if = "is_zero")]
     pub is_default: bool,
     /// Timeout for HTTP requests. Zero selects the default.
@@ -141,8 +141,8 @@ pub struct ChainFailover {
     pub policy: Option<FailoverPolicy>,
 }
 
-/// A set of instances that can receive traffic. It is a service or one of its subsets, located in a
-/// datacenter or a peer.
+/// A set of instances that can receive traffic: a service or one of its subsets, in a datacenter or
+/// a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ChainTarget {
@@ -169,7 +169,7 @@ pub struct ChainTarget {
     /// Definition of `service_subset`.
     pub subset: Subset,
     pub transparent_proxy: TransparentProxy,
-    /// Set if the service is outside the mesh.
+    /// `true` if the service is outside the mesh.
     #[serde(skip_serializing_if = "is_zero")]
     pub external: bool,
     /// SNI to send when connecting to the target. Empty for an imported service, because each

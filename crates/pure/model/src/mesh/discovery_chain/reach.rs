@@ -31,7 +31,8 @@ pub(crate) fn resolver_services(resolver: &ServiceResolver) -> BTreeSet<ServiceI
     found
 }
 
-/// Returns `services` and all services reachable through their resolvers.
+/// Returns `services` and all services reachable through their resolvers, each mapped to its
+/// resolver, if any.
 fn follow_resolvers<'e>(entries: &'e impl Entries, services: Vec<ServiceId>) -> Resolvers<'e> {
     let mut found = BTreeMap::new();
     let mut pending = services;
@@ -52,7 +53,7 @@ pub fn resolvers_from<'e>(entries: &'e impl Entries, service: &ServiceId) -> Res
 }
 
 /// Returns all services reachable from the chain of `service`, including through routers and
-/// splitters.
+/// splitters, each mapped to its resolver, if any.
 pub(super) fn reachable_resolvers<'e>(
     entries: &'e impl Entries,
     service: &ServiceId,

@@ -11,7 +11,7 @@ use crate::{
 /// Datacenter that Consul assumes when validating entries. It appears in error messages.
 const VALIDATION_DATACENTER: &str = "dc1";
 
-/// A request for a service's chain, as evaluated in one datacenter.
+/// A request to compile a service's discovery chain in a given datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ChainRequest {
@@ -21,7 +21,7 @@ pub struct ChainRequest {
     pub overrides: Overrides,
 }
 
-/// The reason that a chain is unavailable.
+/// An error that prevents a discovery chain from being returned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ChainError {
     /// The CA is not initialized, so there is no trust domain for SNI names.
@@ -32,8 +32,8 @@ pub enum ChainError {
     #[error("failed to compile discovery chain: {0}")]
     #[serde(rename = "Broken")]
     CompileFailed(String),
-    /// The caller is not allowed to read the service. In a response that contains several chains,
-    /// this error takes the place of the chain that is denied.
+    /// The caller may not read the service. In a response with several chains, this error replaces
+    /// each denied chain.
     #[error("the token lacks read permission on the service")]
     #[serde(rename = "Hidden")]
     PermissionDenied,

@@ -133,7 +133,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         }
     }
 
-    /// Builds the full description of a target.
+    /// Builds the [`ChainTarget`] for `target`.
     fn build_target(
         &mut self,
         target: &Target,

@@ -10,7 +10,7 @@ use crate::{
     config_entry::{EntryTenancy, ServiceIntentions, ServiceResolver},
 };
 
-/// Identifies a local service by tenancy and name.
+/// The ID of a local service: its tenancy and name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceId {

@@ -1,4 +1,4 @@
-//! Flattens nested splitters, because a proxy splits a request only once.
+//! Flattening of nested splitters, which is needed because a proxy splits a request only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ pub(super) fn reverse_topological_order(
 ) -> Result<Vec<Str>, InvalidEntry> {
     let (mut path, mut on_path) = (Vec::new(), BTreeSet::new());
     let (mut ordered, mut done) = (Vec::new(), BTreeSet::new());
-    // A `None` on the stack marks the point at which all descendants of a node have been visited.
+    // A `None` on the stack indicates that all descendants of a node have been visited.
     let mut pending = vec![Some(start)];
     while let Some(next) = pending.pop() {
         let Some(key) = next else {
@@ -88,7 +88,8 @@ fn header_modifier_count(split: &ChainSplit) -> usize {
     [request_headers, response_headers].into_iter().flatten().map(HeaderModifiers::count).sum()
 }
 
-/// Combines the split `outer` with `inner`, a split of the splitter that `outer` leads to.
+/// Merges the split `outer` with `inner`, one of the splits of the nested splitter that `outer`
+/// points to.
 fn nested_split(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
     let (before, after) = (&outer.definition, &inner.definition);
     // A response passes through the splitters in reverse order, so the outer split's response

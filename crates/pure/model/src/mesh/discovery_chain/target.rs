@@ -1,5 +1,5 @@
-//! Targets during resolution. A target is a service or one of its subsets, located in a datacenter
-//! or a peer.
+//! Intermediate representation of targets during resolution. A target is a service or one of its
+//! subsets, in a datacenter or a peer.
 
 use super::{ChainRequest, ServiceId, step::Step};
 use crate::{
@@ -72,7 +72,8 @@ impl Target {
         target.peer = rewrite.peer.clone();
         if is_set(&target.peer) {
             target.datacenter = "".into();
-            // A peer name refers to a peering in the partition of the chain's own service.
+            // Peer names are resolved in the partition of the service whose chain is being
+            // compiled.
             tenancy.partition = chain.service.tenancy.partition.clone();
             if rewrite.namespace.is_empty() {
                 tenancy.namespace = default_name();
@@ -105,7 +106,8 @@ impl Rewrite {
     }
 }
 
-/// Implements `From` for redirects and failover targets, which have the same fields.
+/// Implements conversion into `Rewrite` for redirects and failover targets, which have the same
+/// fields.
 macro_rules! rewrite_of {
     ($($kind:ty),+) => {
         $(impl From<&$kind> for Rewrite {

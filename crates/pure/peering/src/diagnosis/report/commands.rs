@@ -27,7 +27,8 @@ pub(super) fn partition_flag(store: &Store, partition: &str) -> String {
 }
 
 impl ReportContext<'_> {
-    /// Returns the [`peering_command`] for this peering.
+    /// Returns a `consul peering <verb>` command for the diagnosed peering; see
+    /// [`peering_command`].
     pub(super) fn local_command(&self, verb: &str) -> String {
         peering_command(self.store, verb, self.partition, self.peer)
     }

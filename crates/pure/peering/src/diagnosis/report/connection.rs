@@ -1,4 +1,4 @@
-//! Text for findings about a broken connection.
+//! Renders diagnostic findings about connection failures.
 
 use std::net::IpAddr;
 
@@ -26,7 +26,8 @@ pub(super) fn merge_reports(reports: impl Iterator<Item = Report>) -> Report {
     merged
 }
 
-/// Describes the stale data that is served while the peer is disconnected.
+/// Returns a notice that stale imported services are being served while the peer is disconnected,
+/// or `None` if nothing is imported.
 pub(super) fn stale_data_notice(context: &ReportContext<'_>) -> Option<String> {
     let names = context.imported.iter().map(|service| &*service.name);
     let count = names.len();

@@ -1,4 +1,4 @@
-//! Text for findings about imported and exported services.
+//! Renders diagnostic findings about imported and exported services.
 
 use model::QualifiedName;
 use model::peering::{

@@ -1,5 +1,4 @@
-//! Applies full updates to one store and narrowed ones to another, and checks that both end up
-//! equal.
+//! Tests that importing full updates and importing only their differences produce identical stores.
 
 use std::sync::Arc;
 
@@ -52,7 +51,8 @@ impl Cluster {
         Command::ReplaceImported { id: "id".into(), epoch: self.epoch, services: vec![service] }
     }
 
-    /// Returns all imported rows, and the query indexes of each service and of the node list.
+    /// Returns all imported rows, along with the Raft indexes reported by the service and node list
+    /// queries.
     fn imported_rows(&self) -> (Option<Vec<CheckServiceNode>>, Vec<u64>) {
         let all = query::ImportedInstances {
             partition: "default".into(),
@@ -91,7 +91,7 @@ struct Instance {
 fn row(name: &str, instance: &Instance) -> CheckServiceNode {
     let Instance { node, number, address, tag, status, node_check } = instance;
     let node: Node = serde_json::from_value(json!({
-        // Some node names are prefixes of others.
+        // Make some node names prefixes of others.
         "Node": format!("N{:02}{}", node / 2, if node % 2 == 0 { "" } else { "x" }),
         "Address": format!("10.0.0.{address}"),
         "Datacenter": "dc1",
@@ -115,7 +115,8 @@ fn row(name: &str, instance: &Instance) -> CheckServiceNode {
     CheckServiceNode { node: Arc::new(node), service: Arc::new(service), checks }
 }
 
-/// Builds rows as the link delivers them: sorted, with one node row per node.
+/// Builds catalog rows in the form that the link produces: sorted, with instances on the same node
+/// sharing one node row.
 fn rows(name: &str, instances: &[Instance]) -> Vec<CheckServiceNode> {
     let mut by_key = BTreeMap::new();
     let mut nodes = BTreeMap::new();

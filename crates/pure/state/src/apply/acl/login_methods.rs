@@ -1,4 +1,5 @@
-//! Auth methods and binding rules. Deleting a method also deletes its rules and tokens.
+//! Writes and deletes auth methods and binding rules. Deleting a method also deletes its rules and
+//! tokens.
 
 use model::{
     Str, Tenancy,

@@ -1,5 +1,5 @@
-//! ACL tokens. Accessor and secret IDs share one uniqueness index; expired tokens are removed
-//! oldest first.
+//! Writes and deletes ACL tokens. Accessor and secret IDs share one uniqueness index. Expired
+//! tokens are removed oldest first.
 
 use std::sync::Arc;
 

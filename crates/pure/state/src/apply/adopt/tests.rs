@@ -1,4 +1,4 @@
-//! Imports snapshots taken by several Consul releases.
+//! Tests for importing snapshots taken by several Consul releases.
 
 mod reported;
 

@@ -1,4 +1,4 @@
-//! ACL commands: unique names, links, expiration and cascading deletes.
+//! Tests for ACL commands: unique names, links, expiration and cascading deletes.
 
 use model::{
     Timestamp,

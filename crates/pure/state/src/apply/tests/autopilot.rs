@@ -1,4 +1,4 @@
-//! Autopilot configuration writes.
+//! Tests for writing the autopilot configuration.
 
 use model::AutopilotConfig;
 

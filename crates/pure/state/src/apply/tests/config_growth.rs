@@ -160,7 +160,7 @@ fn rejects_write_affecting_too_many_large_chains() {
     };
     assert!(error.to_string().contains("too many large discovery chains"), "{error}");
     assert!(store.config.entries("service-resolver").is_empty());
-    // Defaults that leave the protocol unchanged do not cause any chain to be compiled.
+    // Writing defaults that leave the protocol unchanged does not compile any discovery chain.
     for defaults in [
         json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http", "a": 1}}),
         json!({"Kind": "service-defaults", "Name": "shared", "Protocol": "http"}),

@@ -1,5 +1,5 @@
-//! Watch and index invariants for results built from several tables: discovery chains, merged proxy
-//! configs, gateways and prepared queries.
+//! Property tests of the watch and index invariants for results built from several tables:
+//! discovery chains, merged proxy configs, gateways and prepared queries.
 
 use model::{
     catalog::Deregistration,

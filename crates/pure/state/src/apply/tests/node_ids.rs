@@ -1,4 +1,5 @@
-//! Node renames, lookup by ID, and the permissions for renames and reserved checks.
+//! Tests for node renames, lookups by ID, and the permissions required for renames and reserved
+//! checks.
 
 use model::{
     Caller, TxnOperation,

@@ -1,4 +1,4 @@
-//! Tombstones of deleted peerings, and reuse of a terminated peering's name.
+//! Tests for the tombstones of deleted peerings, and for reusing a terminated peering's name.
 
 use super::*;
 use crate::apply::peering_tombstones;

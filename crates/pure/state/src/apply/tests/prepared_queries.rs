@@ -1,4 +1,4 @@
-//! Validation and lifetime of prepared queries and coordinates.
+//! Tests for the validation and lifetime of prepared queries and coordinates.
 
 use model::{NodeCoordinate, PreparedQuery, catalog::Deregistration};
 

@@ -1,4 +1,4 @@
-//! Lets a test check one invariant for a list of queries of different types.
+//! Test helper for checking an invariant across queries of different types.
 
 use std::fmt::Debug;
 

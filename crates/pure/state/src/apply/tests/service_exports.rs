@@ -1,4 +1,4 @@
-//! v2 API service exports and the config entry derived from them.
+//! Tests for v2 API service exports and the config entry derived from them.
 
 use model::{ServiceExport, config_entry::ExportedServices};
 use serde_json::Value;

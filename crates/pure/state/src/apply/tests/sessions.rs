@@ -1,4 +1,4 @@
-//! Session lifetime, locks and lock delays.
+//! Tests for session lifetime, locks and lock delays.
 
 use model::{Session, Str, catalog::Deregistration};
 

@@ -1,4 +1,4 @@
-//! Isolation and deletion of partitions and namespaces.
+//! Tests for the isolation and deletion of partitions and namespaces.
 
 use model::{Namespace, Partition, Scope, Tenancy, tenancy::ALL_NAMESPACES};
 

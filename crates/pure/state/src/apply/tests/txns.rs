@@ -1,4 +1,4 @@
-//! Atomicity and results of transactions.
+//! Tests for the atomicity and results of transactions.
 
 use model::{
     TxnError, TxnOperation, TxnResult,

@@ -1,4 +1,4 @@
-//! Allocation and release of virtual IPs.
+//! Tests for the allocation and release of virtual IPs.
 
 use model::{
     Str,

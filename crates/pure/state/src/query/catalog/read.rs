@@ -24,7 +24,7 @@ use crate::{
     service_query::ServiceQuery,
 };
 
-/// Minimum length of a prefix that finds a node by its ID, in characters.
+/// Minimum length of a node ID prefix in a lookup, in characters.
 const MIN_ID_PREFIX_LEN: usize = 2;
 
 impl Reader<'_> {
@@ -66,7 +66,7 @@ impl Reader<'_> {
         Some((row, services.collect()))
     }
 
-    /// Looks up a node by name, then by ID prefix. A prefix that several IDs share matches nothing.
+    /// Looks up a node by name, then by ID prefix. An ambiguous prefix matches nothing.
     pub(in crate::query) fn node_by_name_or_id(
         &self,
         scope: &Scope,
@@ -287,7 +287,7 @@ fn is_in_namespace(check: &HealthCheck, namespace: &str) -> bool {
     check.service_id.is_empty() || namespace_matches(namespace, &check.namespace)
 }
 
-/// Advances a sorted iterator to the rows under the key `node`, and yields them.
+/// Advances a sorted iterator to the rows with the key prefix `node`, and yields them.
 fn rows_under<'r, V: 'r>(
     rows: &mut Peekable<impl Iterator<Item = (&'r Key, &'r Arc<V>)>>,
     node: &Key,

@@ -1,4 +1,4 @@
-//! Results for readers with restricted permissions.
+//! Tests for query results as seen by readers with restricted permissions.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ fn authorizer(rules: &str) -> Authorizer {
     Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny)
 }
 
-/// Returns the result for a token with these rules, and `true` if it was filtered.
+/// Runs the query with these ACL rules. Returns the rows and whether ACLs filtered them.
 fn run<Q: StoreQuery>(store: &Store, rules: &str, query: &Q) -> (Q::Rows, bool) {
     let authorizer = authorizer(rules);
     let reader = Reader::with_authorizer(store, &authorizer);

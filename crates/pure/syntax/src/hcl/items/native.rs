@@ -1,4 +1,4 @@
-//! Parses native HCL syntax into items.
+//! Parser from native HCL syntax to items.
 
 use std::collections::BTreeSet;
 
@@ -58,8 +58,9 @@ impl Parser<'_> {
             // Keys are compared as written: `a`, `A` and `"a"` are distinct.
             if opening.kind == Kind::Assign && !assigned.insert(key) {
                 if matches!(first.kind, Kind::LeftBrace | Kind::LeftBracket) {
-                    // A repeated object or list is merged with the earlier value, so it is
-                    // accepted. A repeated scalar would hide the earlier value, so it is an error.
+                    // A repeated object or list is accepted, because it is merged with the earlier
+                    // value. A repeated scalar is an error, because it would overwrite the earlier
+                    // value.
                     self.document.record_extension(position, format!("assign {key:?} only once"));
                 } else {
                     let Position { line, column } = position;
@@ -109,9 +110,9 @@ impl Parser<'_> {
         }
     }
 
-    /// Checks that HashiCorp's parser would end the heredoc at the same line as our lexer. For
-    /// `<<-NAME`, that parser overlooks a closing marker without indentation, and treats the
-    /// following items as heredoc text.
+    /// Checks that HashiCorp's parser would end the heredoc on the same line as this lexer. For
+    /// `<<-NAME`, that parser misses an unindented closing marker and treats the following items as
+    /// heredoc text.
     fn check_heredoc_end(&mut self, text: &str, position: Position) -> Result<(), HclError> {
         let name = text.strip_prefix("<<-").and_then(|rest| rest.split('\n').next());
         if name.is_some() && name == text.rsplit('\n').next() {

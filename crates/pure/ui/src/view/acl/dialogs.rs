@@ -13,7 +13,7 @@ use crate::{
     view::{delete::DeleteDialog, form_error::FormError},
 };
 
-/// The dialog that clones a token.
+/// The dialog for cloning a token.
 #[derive(Clone, Debug, Template)]
 #[template(path = "dialog_clone.html")]
 struct CloneTokenDialog<'a> {

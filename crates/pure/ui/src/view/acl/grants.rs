@@ -10,7 +10,7 @@ use syntax::shell::quoted;
 
 use crate::{context::RenderContext, data::LinkChoices, url::element_id, view::joined};
 
-/// Maximum number of checkboxes in a group that is shown without a search box.
+/// Maximum number of checkboxes that a group displays without a search box.
 const SEARCH_THRESHOLD: usize = 12;
 
 /// The form fields shared by tokens and roles.
@@ -123,8 +123,8 @@ impl CheckboxGroup {
     }
 }
 
-/// Builds a checkbox group of all policies or roles in `all`. Those in `linked` are checked and
-/// listed first.
+/// Builds a checkbox group with one checkbox per policy or role in `all`. Those in `linked` are
+/// checked and listed first.
 fn link_group(title: &'static str, flag: &str, all: &[Link], linked: &[Link]) -> CheckboxGroup {
     let choice = |link: &Link| Choice {
         id: element_id(title, &[&link.id]),

@@ -32,7 +32,8 @@ pub(super) struct View<'a> {
     secret: String,
     clone: Option<Button>,
     delete: Option<Button>,
-    /// JSON object with the token fields that the form cannot edit but must include in its request.
+    /// JSON object with the token fields that the form does not edit but must preserve in its
+    /// request.
     entry: String,
     api_path: String,
     then: String,

@@ -1,4 +1,4 @@
-//! Tests against a socket that serves canned responses, one per connection.
+//! Tests of HTTP checks against a mock server that sends one canned response per connection.
 
 use std::{collections::BTreeMap, time::Duration};
 

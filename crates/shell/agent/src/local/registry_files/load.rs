@@ -22,7 +22,7 @@ pub(in crate::local) struct LoadedRegistry {
     pub(in crate::local) damaged: Vec<DamagedFile>,
 }
 
-/// A file that could not be read, and why.
+/// A file that could not be decoded, and the decode error.
 #[derive(Debug)]
 pub(in crate::local) struct DamagedFile {
     pub(in crate::local) path: PathBuf,

@@ -179,7 +179,7 @@ async fn syncs_status_immediately_and_defers_output() {
     );
     assert!(fixture.flush(5).await);
     assert_eq!(output(&fixture), "slow");
-    // An output is deferred for at most one and a half times the interval of five minutes.
+    // Syncing an output is deferred for at most 1.5 times the five-minute interval.
     let mut changes = fixture.local.subscribe();
     changes.mark_unchanged();
     let before = Instant::now();
@@ -269,7 +269,8 @@ async fn converges_despite_stale_catalog_at_startup() {
     local.register_service(ServiceDefinition::decode(&body).unwrap(), options).await.unwrap();
     let second = Fixture::start_with(local, catalog);
     assert!(second.flush(5).await);
-    // Simulate the end of log replay by dropping the stale rows, even if the agent made no write.
+    // Simulate the end of log replay by dropping the stale rows, even if the agent has not written
+    // anything.
     *second.catalog.stale_rows.lock().unwrap() = None;
     assert_eq!(second.catalog.check_statuses()[0].1, CheckStatus::Critical);
     second.shutdown().await;

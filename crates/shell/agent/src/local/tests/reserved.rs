@@ -1,5 +1,5 @@
-//! Tests of reserved IDs persisted by earlier releases, and of sidecar port assignment around named
-//! ports.
+//! Tests of reserved IDs persisted by earlier releases, and of sidecar port assignment skipping
+//! named ports.
 
 use super::*;
 use crate::local::{

@@ -1,4 +1,4 @@
-//! `EnableTagOverride`: the latest writer of the tags wins, also across restarts.
+//! Tests of `EnableTagOverride`: the last write of the tags wins, including across restarts.
 
 use model::{NodeService, Scope, catalog::Registration};
 use state::Command;

@@ -36,7 +36,7 @@ async fn same_id_coexists_in_two_namespaces() {
     assert_eq!((health(DEFAULT), health("team")), (CheckStatus::Critical, CheckStatus::Passing));
     assert_eq!(local.service_health_by_name(ALL_NAMESPACES, "web").len(), 2);
     assert_eq!(local.service_health_by_name("team", "web").len(), 1);
-    // Each sidecar aliases the instance in its own namespace.
+    // Each sidecar's alias check targets the instance in the same namespace.
     let alias = |namespace| {
         let id = ScopedId::new(namespace, "service:web-sidecar-proxy:2");
         local.checks(namespace)[&id].status.to_string()
@@ -92,7 +92,7 @@ async fn node_checks_apply_to_every_namespace() {
     let team_check_count =
         |local: &Local| local.service_health_by_id("team", "web").unwrap().checks.len();
     assert_eq!(team_check_count(&local), 2);
-    // A check of the node can be reached from any namespace.
+    // A node-level check is accessible from any namespace.
     local.update_ttl("team", "mem", CheckStatus::Warning, "").await.unwrap();
     // A service check is reachable only from its own namespace.
     assert!(local.update_ttl("other", "service:web", CheckStatus::Passing, "").await.is_err());

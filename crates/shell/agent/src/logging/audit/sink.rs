@@ -69,8 +69,8 @@ impl SinkWriter {
         })
     }
 
-    /// Writes `lines`, a text of `count` complete lines. Lines that cannot be written are dropped
-    /// and counted; later calls still try to write.
+    /// Writes `lines`, which contains `count` complete lines. Lines that cannot be written are
+    /// dropped and counted; later calls still try to write.
     pub(super) fn write(&mut self, lines: &str, count: usize) {
         let mut written = 0;
         let Err(error) = self.append(lines.as_bytes(), &mut written) else {
@@ -97,8 +97,8 @@ impl SinkWriter {
         self.dropped += count.saturating_sub(written.iter().filter(|byte| **byte == b'\n').count());
     }
 
-    /// Writes all of `bytes`, keeping count in `written` so that the caller can tell how much was
-    /// written before an error.
+    /// Writes all of `bytes`, updating `written` so that the caller knows how much was written
+    /// before an error.
     fn append(&mut self, bytes: &[u8], written: &mut usize) -> io::Result<()> {
         if self.is_torn {
             self.output.write_all(b"\n")?;
@@ -139,10 +139,10 @@ mod tests {
 
     use super::*;
 
-    /// A file on a disk of limited capacity.
+    /// A mock file on a disk with limited capacity.
     #[derive(Clone, Default)]
     struct MockDisk {
-        /// The capacity in bytes, and the content.
+        /// Disk capacity in bytes, and the file's contents.
         state: Arc<Mutex<(usize, Vec<u8>)>>,
         is_append_only: bool,
     }

@@ -1,10 +1,11 @@
-//! The metric under which a DNS query is measured.
+//! Selects the metric name under which a DNS query is timed.
 
 use dns::Step;
 
 /// Size of a message's header, in bytes.
 const HEADER_LEN: usize = 12;
-/// The response code for a name outside our domains when there are no recursors.
+/// DNS response code returned for a name outside the agent's domains when no recursors are
+/// configured.
 const REFUSED: u8 = 5;
 
 /// Returns the metric name for a query, as in Consul: `dns.ptr_query` for names under `arpa.`,

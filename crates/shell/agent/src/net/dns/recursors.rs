@@ -1,4 +1,5 @@
-//! Recursor queries, for names outside our domains and for external names in our answers.
+//! Queries to upstream recursors, for names outside the agent's domains and for external names that
+//! appear in answers.
 
 use std::{
     io,

@@ -67,7 +67,7 @@ fn store() -> Arc<Store> {
     Arc::new(store)
 }
 
-/// A source without ACLs.
+/// A DNS source that reads a store directly, without ACLs.
 struct StoreSource(Arc<Store>);
 
 impl<Q: StoreQuery> TryLookup<Q> for StoreSource {

@@ -140,7 +140,7 @@ fn send(socket: &DatagramSocket, reply: &[u8], client: &Client) {
     }
 }
 
-/// Returns `true` if the error only means that no packet arrived.
+/// Returns `true` if the receive timed out, would block or was interrupted, rather than failed.
 fn is_timeout_or_interrupt(error: &io::Error) -> bool {
     use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
     matches!(error.kind(), Interrupted | TimedOut | WouldBlock)

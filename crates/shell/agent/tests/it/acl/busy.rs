@@ -1,4 +1,4 @@
-//! Token resolution is not starved by continuous writes.
+//! Tests that token resolution is not starved by continuous writes.
 
 use model::{Caller, Secret};
 use product_tests::poll::WAIT_TIMEOUT;

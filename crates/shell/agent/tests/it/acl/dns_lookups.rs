@@ -17,7 +17,7 @@ use tokio::{
 
 use super::{TOKENS, apply_command, start_default_deny};
 
-/// The response code, and the numbers of answers and of additional records.
+/// Summary of a DNS reply: response code, answer count and additional record count.
 type Reply = (u8, u8, u8);
 const ONE_ANSWER: Reply = (0, 1, 0);
 const ANSWER_WITH_ADDRESS: Reply = (0, 1, 1);
@@ -27,7 +27,8 @@ const NXDOMAIN: Reply = (3, 0, 0);
 const NOTIMP: Reply = (4, 0, 0);
 const REFUSED: Reply = (5, 0, 0);
 
-/// A question and its expected replies: with permission, without it, and with an unknown token.
+/// A test case: a DNS question and its expected replies with permission, without permission, and
+/// with an unknown token.
 type Case = (&'static str, RecordType, [Reply; 3]);
 const ACL_PROTECTED: [Reply; 3] = [ONE_ANSWER, NXDOMAIN, SERVFAIL];
 
@@ -55,7 +56,7 @@ kinds! {
     Address => ("7f000002.addr.dc1.consul", A, [ONE_ANSWER; 3]),
 }
 
-/// Cases for other name forms and record types, and for names without a lookup kind.
+/// Cases for other name forms and record types, and for names that match no lookup kind.
 const OTHER_CASES: &[Case] = &[
     ("v1.web.service.consul", Any, ACL_PROTECTED),
     ("_web._tcp.service.consul", Srv, [ANSWER_WITH_ADDRESS, NXDOMAIN, SERVFAIL]),

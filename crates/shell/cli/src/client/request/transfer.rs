@@ -1,4 +1,4 @@
-//! Requests whose body or response is streamed.
+//! Streaming uploads and downloads.
 
 use bytes::Bytes;
 use http_body_util::BodyExt;

@@ -17,7 +17,7 @@ use crate::help::HelpPage;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 
-/// The only bind type that accepts variables.
+/// The `templated-policy` bind type, which is the only one that accepts variables.
 const TEMPLATED_POLICY_BIND_TYPE: &str = "templated-policy";
 
 /// Formats a binding rule as text.

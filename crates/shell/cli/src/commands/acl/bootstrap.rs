@@ -1,4 +1,4 @@
-//! `consul acl bootstrap`
+//! `consul acl bootstrap`.
 
 use serde_json::{Value, json};
 

@@ -56,7 +56,8 @@ impl FieldWriter {
         self.field("Modify Index", &value["ModifyIndex"].to_string());
     }
 
-    /// Appends linked policies, roles, identities and templated policies.
+    /// Appends the linked policies and roles, the service and node identities, and the templated
+    /// policies.
     pub(super) fn write_grants(&mut self, value: &Value) {
         for (field, label) in [("Policies", "Policies:"), ("Roles", "Roles:")] {
             self.write_section(label, &value[field], |link| {

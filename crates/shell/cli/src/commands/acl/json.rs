@@ -3,14 +3,14 @@
 
 use serde_json::{Map, Value};
 
-/// The way to serialize a field that is missing from the API response.
+/// Serialization policy for a field that is missing from the API response.
 #[derive(Clone, Copy)]
 pub(super) enum IfAbsent {
     Omitted,
     Null,
 }
 
-/// The fields of a Go client type, in output order.
+/// The JSON fields of a struct in Consul's Go client, in output order.
 pub(super) type Schema = [(&'static str, IfAbsent)];
 
 use IfAbsent::{Null, Omitted};

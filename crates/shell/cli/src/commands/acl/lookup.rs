@@ -13,7 +13,7 @@ const UUID_LEN: usize = 36;
 pub(super) struct ObjectKind {
     /// Name of the object kind in error messages, such as `policy`.
     pub(super) label: &'static str,
-    /// API path for a single object.
+    /// API path for a single object, without its ID.
     pub(super) item_path: &'static str,
     /// API path that lists all objects of this kind.
     pub(super) list_path: &'static str,

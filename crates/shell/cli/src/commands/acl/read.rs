@@ -67,7 +67,7 @@ list!(
 fn entries(rows: &Value, meta: bool, entry: fn(&Value, bool) -> String) -> String {
     let rows = rows.as_array().into_iter().flatten();
     let entries: Vec<String> = rows.map(|row| entry(row, meta)).collect();
-    // Token entries have no heading, so a blank line separates them.
+    // Separate token entries with a blank line, because they have no heading.
     let has_headings = entries.iter().all(|entry| !entry.starts_with("AccessorID"));
     entries.join(if has_headings { "" } else { "\n" })
 }

@@ -1,4 +1,4 @@
-//! `consul acl set-agent-token`
+//! `consul acl set-agent-token`.
 
 use serde_json::json;
 

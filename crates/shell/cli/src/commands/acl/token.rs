@@ -220,8 +220,8 @@ impl Subcommand for TokenRead {
     }
 }
 
-/// Returns `-accessor-id`, falling back to the deprecated `-id`. Fails with `missing` if neither is
-/// set.
+/// Returns `-accessor-id`, falling back to the deprecated `-id`. Fails with the message `missing`
+/// if neither is set.
 pub(super) fn require_accessor<'f>(
     accessor: &'f str,
     legacy_id: &'f str,

@@ -1,4 +1,5 @@
-//! `consul acl token read -expanded`: a token with the rules of everything linked to it.
+//! `consul acl token read -expanded`: prints a token together with the rules of its policies, roles
+//! and identities.
 
 use std::fmt::Write;
 
@@ -117,8 +118,8 @@ impl ExpandedWriter<'_> {
         self.write_description_and_rules(indent, &description, &policy.rules(), false);
     }
 
-    /// Writes a description and rules. Handwritten rules need a leading line break; generated rules
-    /// already start with one.
+    /// Writes a policy's description and rules. User-defined rules need a leading line break;
+    /// generated rules already start with one.
     fn write_description_and_rules(
         &mut self,
         indent: &str,

@@ -1,4 +1,4 @@
-//! `consul acl token update`: appends to or replaces a token's links and identities.
+//! `consul acl token update`: appends to or replaces a token's policies, roles and identities.
 
 use serde_json::{Value, json};
 
@@ -235,8 +235,8 @@ impl Subcommand for TokenUpdate {
         let path = format!("{}/{id}", TOKEN_KIND.item_path);
         let current = client.get(&path).fetch::<Value>().await;
         let mut body = current.context("Error when retrieving current token")?;
-        // If the secret ID was redacted for this caller, send it empty so that the other fields can
-        // still be updated.
+        // If the secret ID was redacted for this caller, send an empty one so that the other fields
+        // can still be updated.
         if body["SecretID"] == model::acl::REDACTED {
             body["SecretID"] = json!("");
         }

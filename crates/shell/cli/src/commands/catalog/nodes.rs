@@ -81,7 +81,7 @@ impl Subcommand for Nodes {
     }
 }
 
-/// The node fields of an entry from `/v1/catalog/service/…`.
+/// The node fields of an entry in the `/v1/catalog/service/…` response.
 #[derive(Deserialize)]
 struct Instance {
     #[serde(flatten)]

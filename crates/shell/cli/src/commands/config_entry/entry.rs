@@ -7,7 +7,7 @@ use syntax::{
     hcl::{self, HclError, HclErrorKind},
 };
 
-/// A parsed config entry: its kind and name for messages, and the body to send.
+/// A parsed config entry, ready to be sent to the agent.
 #[derive(Debug, PartialEq)]
 pub(super) struct ParsedEntry {
     pub(super) kind: String,
@@ -18,7 +18,7 @@ pub(super) struct ParsedEntry {
     pub(super) body: Value,
 }
 
-/// An error parsing a config entry.
+/// An error from parsing a config entry.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub(super) enum EntryError {
     /// The input is neither HCL nor JSON.
@@ -46,8 +46,9 @@ const AGENT_VALIDATED_KEYS: &[&str] = &[
 /// Parses a config entry from `text`, which was read from `path` (`-` for standard input).
 ///
 /// # Errors
-/// Error messages match Consul's and omit the file name. Only the error for a lookalike Unicode
-/// character names the file, because Consul has no such error.
+///
+/// Error messages match Consul's and omit the file name. The exception is the error for a
+/// confusable Unicode character, which Consul does not have.
 pub(super) fn decode_file(path: &str, text: &str) -> Result<ParsedEntry, String> {
     decode_entry(text).map_err(|error| match error {
         EntryError::Syntax(HclError { line, column, message, kind })
@@ -66,8 +67,7 @@ pub(super) fn decode_file(path: &str, text: &str) -> Result<ParsedEntry, String>
 pub(super) fn decode_entry(text: &str) -> Result<ParsedEntry, EntryError> {
     let body = hcl::parse(text)?;
     match ConfigEntry::decode(&body) {
-        // An entry of an unwritable kind is still sent, so that the agent reports why it cannot be
-        // written.
+        // Send the entry even if its kind cannot be written, so that the agent reports the reason.
         Ok(_) | Err(DecodeError::Unwritable(_)) => {}
         Err(DecodeError::Problems(Problems(problems))) => {
             let unknown_locally: Vec<_> =

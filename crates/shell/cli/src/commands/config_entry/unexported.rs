@@ -1,4 +1,4 @@
-//! Warns about intentions whose source is a peer to which the service is not exported.
+//! Warns when an intention's source is a peer to which the destination service is not exported.
 
 use std::collections::BTreeSet;
 

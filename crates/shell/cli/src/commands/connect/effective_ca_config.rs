@@ -5,12 +5,12 @@ use serde_json::Value;
 
 use crate::client::{Client, ClientError};
 
-/// A snapshot of the CA's configuration and active root.
+/// The CA's configuration, with defaults applied, and its active root at one point in time.
 #[derive(PartialEq)]
 pub(super) struct EffectiveCaConfig {
     /// Response of `/v1/connect/ca/configuration`, with defaults filled into `Config`.
     pub(super) configuration: Value,
-    /// ID of the active root; empty if unknown.
+    /// ID of the active root certificate; empty if unknown.
     pub(super) root: String,
 }
 

@@ -27,8 +27,8 @@ pub(super) async fn unavailable_reason(client: &Client) -> Option<String> {
     }
 }
 
-/// Captures profiles for `span`. If `span` is zero, only the heap and goroutine profiles are
-/// captured. If one kind of capture fails, the remaining captures continue.
+/// Captures profiles for the duration `span`. If `span` is zero, captures only the heap and
+/// goroutine profiles. A failed capture does not stop the others.
 pub(super) async fn capture(
     client: &Client,
     dir: &OutputDir,

@@ -8,15 +8,15 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::client::{Client, ClientError};
 use crate::output::terminal;
 
-/// Polling delay while the prefix has no keys.
+/// Polling interval while the job's KV prefix is empty.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// An update from one node, identified by name.
+/// A job update from one node. The first field of each variant is the node name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum JobUpdate {
-    /// The node has started the job.
+    /// The node has acknowledged the job.
     Acknowledged(String),
-    /// The job is still running, without new output.
+    /// The job is still running but has produced no new output.
     Heartbeat(String),
     /// Complete lines of output.
     Output(String, Vec<String>),
@@ -24,10 +24,10 @@ pub(super) enum JobUpdate {
     Exit(String, i32),
 }
 
-/// Totals across all nodes.
+/// Job results, aggregated across all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Summary {
-    /// Number of nodes that started the job.
+    /// Number of nodes that acknowledged the job.
     pub(super) acknowledged: usize,
     /// Number of nodes that finished the job.
     pub(super) completed: usize,
@@ -44,7 +44,7 @@ pub(super) struct JobResults<'a> {
     index: u64,
     seen: BTreeSet<String>,
     pending: VecDeque<JobUpdate>,
-    /// Each node's incomplete last line of output.
+    /// Buffered output that does not yet end in a newline, per node.
     partial_lines: BTreeMap<String, Vec<u8>>,
     acknowledged: usize,
     completed: usize,
@@ -90,7 +90,7 @@ impl<'a> JobResults<'a> {
 
     /// Returns the next update, or `None` if none arrives in time.
     pub(super) async fn next(&mut self) -> Result<Option<JobUpdate>, ClientError> {
-        // Wait longer while nodes are still running the job.
+        // Double the timeout while any node is still running the job.
         let timeout = if self.acknowledged > self.completed { 2 * self.wait } else { self.wait };
         let deadline = Instant::now() + timeout;
         loop {
@@ -110,7 +110,7 @@ impl<'a> JobResults<'a> {
         Summary { acknowledged, completed, has_failed: has_failed || completed < acknowledged }
     }
 
-    /// Blocks until the prefix changes, and returns the keys not seen before.
+    /// Blocks until keys under the job's prefix change, and returns the new ones.
     async fn wait_for_keys(&mut self) -> Result<Vec<String>, ClientError> {
         let path = format!("/v1/kv/{}/", self.job_prefix);
         let wait = format!("{}ms", self.wait.as_millis().max(1));
@@ -168,7 +168,8 @@ impl<'a> JobResults<'a> {
         Ok(rest.into_iter().chain([JobUpdate::Exit(node, code)]).collect())
     }
 
-    /// Buffers a chunk of output and returns the lines that it completes.
+    /// Buffers a chunk of output and returns an update with any complete lines. An empty chunk is a
+    /// heartbeat.
     fn push_output(&mut self, node: String, chunk: &[u8]) -> JobUpdate {
         if chunk.is_empty() {
             return JobUpdate::Heartbeat(node);

@@ -46,8 +46,8 @@ impl Subcommand for Check {
     }
 }
 
-/// Asks the agent if the source given in the arguments may connect to the destination. If `explain`
-/// is `true`, the response includes the reason.
+/// Checks with the agent whether the source in the arguments may connect to the destination. If
+/// `explain` is `true`, the response includes the reason.
 pub(super) async fn check_connection<T: DeserializeOwned>(
     call: &Invocation<'_>,
     http: &ClientFlags,

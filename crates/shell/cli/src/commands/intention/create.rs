@@ -131,7 +131,7 @@ async fn intention_exists(
     Ok(response.and_then(|response| response.ok_or_not_found()).context(&text)?.is_some())
 }
 
-/// An error building intentions from the arguments.
+/// An error from building intentions out of the command-line arguments.
 #[derive(Debug, thiserror::Error)]
 enum CreateError {
     #[error("Must specify two arguments: source and destination")]

@@ -41,7 +41,7 @@ impl ExportedPair {
         Self::deserialize(lowercased)
     }
 
-    /// Returns the entry and its decoded value.
+    /// Decodes the base64 value, and returns it together with the entry.
     fn decode_value(mut self) -> Result<(Self, Vec<u8>), Failure> {
         let context = format!("Error base 64 decoding value for key {}", self.key);
         let value =

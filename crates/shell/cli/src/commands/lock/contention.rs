@@ -41,7 +41,7 @@ pub(super) trait DistributedLock {
 }
 
 /// Waits until the session no longer holds the lock. Also returns on a permanent read error, or
-/// once transient errors have used up `retries` retries.
+/// when transient errors exceed the `retries` limit.
 pub(super) async fn wait_until_lost(
     lock: &impl DistributedLock,
     client: &Client,

@@ -1,4 +1,4 @@
-//! KV reads for locks.
+//! Blocking KV reads shared by the mutex and the semaphore.
 
 use std::time::Duration;
 
@@ -33,18 +33,18 @@ impl Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeySelector {
     pub(super) key: String,
-    /// Treats `key` as a prefix.
+    /// `true` if `key` is a prefix.
     pub(super) recurse: bool,
 }
 
 /// Blocking query options.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ReadOptions {
-    /// Index of the last response; 0 returns immediately.
+    /// Index to block on, taken from the previous response. If 0, the query returns immediately.
     pub(super) index: u64,
     /// Maximum wait time; `None` uses the agent's default.
     pub(super) max_wait: Option<Duration>,
-    /// Requests a consistent read.
+    /// `true` to request a consistent read.
     pub(super) consistent: bool,
 }
 

@@ -14,7 +14,7 @@ pub(super) const KILL_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Interval between scans of the process tree.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The set of descendants to act on.
+/// Selects the descendant processes to terminate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
     All,
@@ -54,7 +54,8 @@ pub(super) async fn terminate(scope: Scope) -> Result<(), Failure> {
     )))
 }
 
-/// Returns `true` if the processes exit within `limit`. Sends them `signals` on every scan.
+/// Polls until the processes in `scope` exit, sending them `signals` on every poll. Returns `false`
+/// if `limit` elapses first.
 pub(super) async fn wait_for_exit(scope: Scope, signals: &[Signal], limit: Duration) -> bool {
     let deadline = Instant::now() + limit;
     while let Some(processes) = remaining_processes(scope) {

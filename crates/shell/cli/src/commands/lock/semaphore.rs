@@ -19,7 +19,8 @@ pub(super) struct Semaphore {
     limit: u64,
 }
 
-/// Value of the coordination key, in the format of Consul's clients.
+/// The semaphore's state, stored in the coordination key in the same format as Consul's clients
+/// use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct SemaphoreState {

@@ -23,7 +23,7 @@ use crate::environment::Environment;
 use crate::report::{Console, Failure, ResultExt};
 use crate::system::interrupt::Interrupt;
 
-/// The `argv[0]` that runs this binary as a supervisor. Not a user-facing command.
+/// The `argv[0]` value that makes this binary run as a supervisor. For internal use only.
 pub const SUPERVISOR_ARGV0: &str = "consul: job";
 /// Signal that `consul lock` sends to the supervisor as a heartbeat. SIGURG is ignored by default,
 /// so it is harmless if it arrives before the handler is installed.
@@ -36,11 +36,12 @@ pub(super) const EXIT_TERMINATED: u8 = 4;
 /// Maximum time between heartbeats before the job is terminated. After renewals stop, the session
 /// stays valid for at least 23 seconds, enough for this timeout plus [`job::KILL_GRACE_PERIOD`].
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time allowed for background processes to exit or daemonize after the program exits.
+/// Time allowed for background processes to exit or daemonize after the main program exits.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs a job and returns the exit code: 0 only if the program succeeded and nothing was killed.
-/// `arguments` are the PID of `consul lock`, the program and its arguments. Errors go to stderr.
+/// Runs a job and returns the exit code, which is 0 only if the program succeeded and no process
+/// was killed. `arguments` holds the PID of `consul lock`, followed by the program and its
+/// arguments. Errors are printed to stderr.
 pub fn supervise(arguments: impl Iterator<Item = OsString>) -> i32 {
     let mut console = Environment::from_process().console;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -99,8 +100,8 @@ async fn run(
                     "Terminated background processes of the child; start them with setsid if they \
                  should outlive the lock",
                 );
-                // Report failure, because the killed processes had not finished their work (for
-                // example, `gzip` in `dump > >(gzip > file)`).
+                // Report failure, because processes were killed before they finished (for example,
+                // `gzip` in `dump > >(gzip > file)`).
                 1
             }
             None => job::terminate(Scope::All).await.map(|()| EXIT_TERMINATED)?,

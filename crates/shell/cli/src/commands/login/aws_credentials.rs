@@ -1,5 +1,5 @@
-//! The credential chain of the AWS SDKs. A configured source that fails ends the search, because
-//! continuing could log in as a different principal.
+//! The AWS SDK credential chain. If a configured source fails, later sources are not tried, because
+//! they could log in as a different principal.
 
 use super::aws_profile::Profile;
 use super::aws_remote;

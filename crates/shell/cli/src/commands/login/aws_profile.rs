@@ -46,9 +46,11 @@ impl Profile {
         self.settings.get("region").cloned()
     }
 
-    /// Returns the profile's static keys, or `None` to continue down the credential chain.
+    /// Returns the profile's static keys, or `None` if the next source in the credential chain
+    /// should be tried.
     ///
     /// # Errors
+    ///
     /// Fails if a named profile does not exist, or its credentials are incomplete or unsupported.
     pub(super) fn credentials(&self) -> Result<Option<Credentials>, String> {
         let (name, value) = (&self.name, |setting: &str| self.settings.get(setting).cloned());

@@ -23,7 +23,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 const ECS_CREDENTIALS_IP: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 2);
-/// The addresses besides loopback that may serve container credentials over plain HTTP.
+/// Non-loopback addresses that are allowed to serve container credentials over plain HTTP.
 const CONTAINER_HOSTS: [IpAddr; 3] = [
     IpAddr::V4(ECS_CREDENTIALS_IP),
     IpAddr::V4(Ipv4Addr::new(169, 254, 170, 23)),

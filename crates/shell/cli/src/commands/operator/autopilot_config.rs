@@ -1,4 +1,4 @@
-//! Code shared by `autopilot get-config` and `set-config`.
+//! API path and output format shared by `autopilot get-config` and `set-config`.
 
 use model::AutopilotConfig;
 use syntax::strconv::quote;

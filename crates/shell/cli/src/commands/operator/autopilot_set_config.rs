@@ -12,7 +12,7 @@ use crate::subcommand::{Invocation, Subcommand};
 
 use super::autopilot_config::CONFIG_PATH;
 
-/// `consul operator autopilot set-config`. Settings left as `None` keep their current values.
+/// `consul operator autopilot set-config`. Settings that are `None` keep their current values.
 #[derive(Default)]
 pub(crate) struct AutopilotSetConfig {
     http: ClientFlags,

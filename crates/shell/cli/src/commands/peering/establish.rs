@@ -23,7 +23,7 @@ pub(crate) struct Establish {
     meta: BTreeMap<String, String>,
 }
 
-/// Maximum time to wait for the first peering stream.
+/// Maximum time to wait for the peering stream to connect.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between polls of the peering's state.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -76,8 +76,8 @@ impl Subcommand for List {
     }
 }
 
-/// A peering's `Trouble` field (its last error, a Proconsul extension), together with the peering's
-/// name, partition and state.
+/// A peering's last error (the `Trouble` field, a Proconsul extension), with its name, partition
+/// and state.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct PeeringTrouble {

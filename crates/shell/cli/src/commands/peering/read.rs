@@ -28,7 +28,7 @@ pub(crate) struct Read {
 
 /// Polling interval for `-wait`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Minimum timeout of each request. It applies even if less time than this remains of `-timeout`.
+/// Minimum timeout of each request, even if `-timeout` would expire sooner.
 const MIN_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Default for Read {
@@ -117,7 +117,7 @@ impl Read {
         loop {
             let request =
                 client.get(&super::api_path(name)).query("verify", "true").send_optional();
-            // Allow the request time to complete, even if the timeout is nearly used up.
+            // Give the request time to complete, even if the overall timeout has almost expired.
             let remaining = timeout.saturating_sub(started.elapsed()).max(MIN_REQUEST_TIMEOUT);
             let response = tokio::time::timeout(remaining, request).await;
             let response = response.map_err(|_| {
@@ -154,8 +154,8 @@ fn numeric_header(response: &Response, header: &str) -> Option<u64> {
     response.header(header)?.parse().ok()
 }
 
-/// Formats the freshness and sync status from Proconsul's response headers. Returns an empty string
-/// if the agent sent no such headers.
+/// Formats the freshness and sync status of imported data from Proconsul's response headers.
+/// Returns an empty string if the headers are absent.
 fn format_freshness(response: &Response) -> String {
     let mut lines = String::new();
     let age = response.header(headers::AGE).and_then(|age| age.parse().ok());

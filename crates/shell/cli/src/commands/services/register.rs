@@ -104,7 +104,7 @@ impl Subcommand for Register {
     }
 }
 
-/// A `-tagged-address` that is not `host:port`.
+/// Error for a `-tagged-address` value that is not `host:port`.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid address {0:?}; expected host:port")]
 struct TaggedAddressError(String);

@@ -79,7 +79,7 @@ struct RecordStats {
     size: u64,
 }
 
-/// Record statistics paired with a record type or key prefix, sorted by descending size.
+/// Record statistics by record type or key prefix, sorted by descending size.
 type NamedStats = Vec<(String, RecordStats)>;
 
 impl Inspect {

@@ -134,7 +134,7 @@ async fn append_agent_attributes(
     ] {
         if is_requested(attribute) {
             name.push('-');
-            // A slash in a node name must not change the directory.
+            // Replace slashes, so that a node name cannot be interpreted as a directory path.
             name.push_str(&value.replace('/', "_"));
         }
     }

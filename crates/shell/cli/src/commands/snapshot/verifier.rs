@@ -1,4 +1,5 @@
-//! Verifies an archive during the download, because a pipe cannot be read back.
+//! Verifies a snapshot archive while it downloads, because output written to a pipe cannot be read
+//! back.
 
 use std::io::{self, Read};
 
@@ -33,7 +34,7 @@ impl Verifier {
         self.chunks.send(chunk).await.is_ok()
     }
 
-    /// Ends the input and returns the verification result.
+    /// Signals the end of the input and returns the verification result.
     pub(super) async fn finish(self) -> Result<ArchiveMeta, ArchiveError> {
         drop(self.chunks);
         self.thread.await.map_err(|error| ArchiveError::Io(error.to_string()))?

@@ -31,7 +31,7 @@ impl TenancyFlags {
         set.switch(&mut self.show_meta, "show-meta", super::SHOW_META_HELP);
     }
 
-    /// Returns the required `-name` flag.
+    /// Returns the value of `-name`, or an error if it is missing.
     pub(super) fn name(&self) -> Result<&str, Failure> {
         match self.name.as_str() {
             "" => Err(Failure::new("Missing required '-name' flag")),

@@ -1,19 +1,20 @@
-//! The differences between the partition and namespace commands.
+//! The [`TenancyLevel`] trait, which lets the partition and namespace commands share one
+//! implementation.
 
 use crate::client::flags::FlagGroups;
 use crate::help::HelpPage;
 
 /// A tenancy level: partition or namespace.
 pub(crate) trait TenancyLevel: Default + 'static {
-    /// Name used in messages.
+    /// Name of the tenancy level in messages: `partition` or `namespace`.
     const LABEL: &'static str;
     /// API path for a single object, without its name.
     const ITEM_PATH: &'static str;
-    /// API path for listing.
+    /// API path that lists all partitions or namespaces.
     const LIST_PATH: &'static str;
     /// Shared flags that the commands accept.
     const FLAG_GROUPS: FlagGroups;
-    /// `true` if objects at this level have metadata.
+    /// `true` if this tenancy level supports metadata.
     const HAS_META: bool;
 
     /// Help page of the command group.
@@ -26,11 +27,11 @@ pub(crate) trait TenancyLevel: Default + 'static {
     const WRITE: HelpPage;
 }
 
-/// An admin partition.
+/// Marker type for the `consul partition` commands.
 #[derive(Default)]
 pub(crate) struct Partition;
 
-/// A namespace within a partition.
+/// Marker type for the `consul namespace` commands.
 #[derive(Default)]
 pub(crate) struct Namespace;
 

@@ -63,7 +63,8 @@ enum DefinitionError {
     MissingName,
 }
 
-/// Converts a definition to the API's field names, and HCL blocks to objects.
+/// Converts a parsed definition to a request body, mapping keys to API field names and HCL blocks
+/// to objects.
 fn to_request_body(parsed: &Value) -> Result<Map<String, Value>, DefinitionError> {
     let mut body = Map::new();
     for (key, value) in parsed.as_object().into_iter().flatten() {

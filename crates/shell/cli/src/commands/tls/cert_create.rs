@@ -165,8 +165,8 @@ impl CertCreate {
             let trimmed = list.iter().map(|item| item.trim().to_owned());
             trimmed.filter(|item| !item.is_empty()).collect()
         };
-        // As in Consul, CLI certificates get no additional names, since nothing connects to the
-        // CLI.
+        // As in Consul, CLI certificates get no additional subject alternative names, because the
+        // CLI never acts as a server.
         let for_agents = kind != "cli";
         let (mut dns_names, mut addresses) = (Vec::new(), Vec::new());
         if for_agents {

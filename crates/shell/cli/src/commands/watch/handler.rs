@@ -12,7 +12,7 @@ use crate::output::go_json::{self, Layout};
 use crate::report::{Failure, ResultExt};
 use crate::system::process_tree::descendants;
 
-/// The handler's command line.
+/// The command to run when the watched data changes.
 pub(super) struct Handler {
     program: String,
     arguments: Vec<String>,
@@ -62,8 +62,8 @@ impl Drop for TerminateOnDrop {
     fn drop(&mut self) {
         let pid = self.0.id().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
-            // List descendants before signaling: once orphaned, they cannot be traced to the
-            // handler.
+            // List descendants before signaling, because orphaned processes can no longer be traced
+            // to the handler.
             let descendant_ids = descendants(pid).into_iter().map(|process| process.id);
             for pid in [pid].into_iter().chain(descendant_ids) {
                 // Ignore the error: the process may already have exited.

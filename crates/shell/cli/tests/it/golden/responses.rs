@@ -1,4 +1,4 @@
-//! Reconstructs the agent's responses for a recorded command.
+//! Reconstructs mock agent responses for replaying a recorded command.
 
 use serde_json::{Value, json};
 
@@ -62,7 +62,8 @@ pub(super) fn mock_responses(
     mock_responses
 }
 
-/// Returns responses to writes. An error response is derived from the recorded command's stderr.
+/// Returns the mock responses to write requests. Error responses are derived from the recorded
+/// command's stderr.
 fn responses_to_writes(command: &Command) -> Vec<MockResponse> {
     let expected = command.expected();
     let rejection = expected.stderr.split_once("Unexpected response code: ").map(|(_, text)| {
@@ -100,7 +101,7 @@ fn agent_stats(command: &Command) -> Value {
     json!({ "Stats": stats })
 }
 
-/// A command and its position in the recording.
+/// Context for replaying one recorded command.
 struct ReplayContext<'a> {
     recording: &'a Recording,
     position: usize,
@@ -108,9 +109,9 @@ struct ReplayContext<'a> {
 }
 
 impl ReplayContext<'_> {
-    /// Returns the recorded requests to the command's agent, ordered by distance from the command.
-    /// Requests recorded after the command are included only if they are in the same chapter and
-    /// the command is not a deletion.
+    /// Returns the recorded requests to the command's agent, sorted by the number of steps from the
+    /// command, with those in the same chapter first. Later requests are included only if they are
+    /// in the same chapter and the command is not a deletion.
     fn requests_by_distance(&self) -> Vec<&Request> {
         let mut requests: Vec<(usize, &Request)> = Vec::new();
         for (step_index, step) in self.recording.steps.iter().enumerate() {
@@ -141,8 +142,8 @@ impl ReplayContext<'_> {
         MockResponse::new("GET", path, request.status, &request.body)
     }
 
-    /// Returns the named peering from the recorded response nearest to the command, or `None` if
-    /// the peering did not exist.
+    /// Returns the named peering, or `None` if it did not exist. Uses the recorded response that is
+    /// fewest steps from the command, preferring the same chapter.
     fn recorded_peering(&self, name: &str) -> Option<Value> {
         for request in self.requests_by_distance() {
             if request.path == format!("/v1/peering/{name}") {
@@ -187,7 +188,8 @@ impl ReplayContext<'_> {
         MockResponse::get("/v1/peerings", rows)
     }
 
-    /// Returns the exported-services entry with the given modify index.
+    /// Returns a mock response that contains the `exported-services` entry with the given modify
+    /// index.
     fn exported_services_response(&self, index: u64) -> MockResponse {
         let path = "/v1/config/exported-services/default";
         let requests = self.requests_by_distance();

@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use crate::run::Outcome;
 
-/// A recorded Consul session: the steps of all its transcript files (chapters), in order.
+/// A recorded Consul CLI session. It consists of the steps of all its transcript files (chapters),
+/// in order.
 pub(super) struct Recording {
     pub(super) steps: Vec<Step>,
 }
@@ -82,7 +83,7 @@ impl Recording {
     }
 }
 
-/// Splits a chapter into steps, dropping their comments.
+/// Splits a chapter (a section of the recording) into steps, dropping comments.
 fn split_steps(text: &str) -> Vec<String> {
     let mut blocks: Vec<String> = Vec::new();
     let mut lines = text.lines().peekable();

@@ -30,7 +30,7 @@ pub(crate) struct Body {
 }
 
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
-    // Response-only fields, which a client may send back.
+    // Ignore response-only fields, so that a client can send back an intention that it has read.
     fields.ignore(&["ID", "Precedence", "CreatedAt", "UpdatedAt", "Hash"]);
     fields.ignore(&["CreateIndex", "ModifyIndex", "DefaultAddr", "DefaultPort"]);
     let has_jwt = fields

@@ -1,4 +1,4 @@
-//! The body of a prepared query. Response-only fields are ignored.
+//! Decodes the request body of a prepared query. Response-only fields are ignored.
 
 use model::{
     PreparedQuery, Secret, Str,

@@ -12,10 +12,10 @@ use syntax::{decoder::Fields, duration::GoDuration};
 
 use crate::{error::HttpError, request::tenancy::BodyTenancy};
 
-/// A numeric `LockDelay` below this value is in seconds rather than nanoseconds.
+/// Threshold below which a numeric `LockDelay` is interpreted as seconds rather than nanoseconds.
 const MIN_NANOSECOND_DELAY: i64 = 1_000;
 
-/// The requested session. Absent fields get their defaults.
+/// The body of a session creation request. Absent fields take their default values.
 #[derive(Debug, Default)]
 pub(crate) struct Body {
     partition: Str,
@@ -57,8 +57,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
 }
 
 impl Body {
-    /// Validates the body and builds the session, on `local_node` unless the body names another
-    /// node.
+    /// Validates the body and builds the session. The node defaults to `local_node`.
     pub(crate) fn validate(
         self,
         local_node: &Str,

@@ -1,9 +1,9 @@
-//! The bodies of `PUT /v1/partition…` and `PUT /v1/namespace…`. Names are folded to lower case.
+//! The bodies of `PUT /v1/partition…` and `PUT /v1/namespace…`. Names are converted to lowercase.
 
 use model::{Namespace, Partition, Str};
 use syntax::decoder::Fields;
 
-/// Response-only fields, which a client may send back.
+/// Response-only fields, which are ignored in requests.
 const RESPONSE_ONLY_FIELDS: [&str; 3] = ["DeletedAt", "CreateIndex", "ModifyIndex"];
 
 pub(crate) fn read_partition(fields: &mut Fields<'_, '_>) -> Partition {

@@ -41,7 +41,8 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<DecodedOperation>, HttpError> {
         Value::Array(operations) => operations.as_slice(),
         _ => return Err(undecodable(&"expected a list of operations")),
     };
-    // Count again, because the first count is 0 for a body that is not plain UTF-8.
+    // Check the count again, because the earlier check counts 0 operations if the body is not plain
+    // UTF-8.
     check_operation_count(operations.len())?;
     let read = |(index, operation): (usize, &Value)| {
         let mut malformed = None;

@@ -1,4 +1,4 @@
-//! `POST /v1/internal/acl/authorize`: tests the caller's permissions, so that a UI can show only
+//! `POST /v1/internal/acl/authorize`: checks the caller's permissions, so that a UI can show only
 //! the allowed actions.
 
 use model::{
@@ -33,7 +33,7 @@ const RESOURCES: [Resource; 13] = [
     Resource::Session,
 ];
 
-/// A permission that the client asks about, and whether the caller has it.
+/// A requested permission check and its result.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct PermissionCheck {

@@ -73,7 +73,7 @@ pub(crate) async fn policy(call: Call) -> Result<Reply, HttpError> {
     }
 }
 
-/// Adds a warning header for each misleading part of the policy.
+/// Adds a warning header for each of the policy's validation warnings.
 pub(super) fn with_warnings(reply: Reply, policy: Option<&Arc<Policy>>) -> Reply {
     let warnings = policy.map(|policy| policy.warnings()).unwrap_or_default();
     warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning))

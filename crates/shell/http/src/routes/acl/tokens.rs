@@ -184,7 +184,7 @@ fn token_not_found(reason: &str) -> HttpError {
     HttpError::new(StatusCode::FORBIDDEN, format!("token {reason}: ACL not found"))
 }
 
-/// Returns the token secret that the request carried.
+/// Returns the token secret sent with the request, if any.
 pub(super) fn caller_secret(caller: &Caller) -> Option<&str> {
     match caller {
         Caller::Client(Some(secret)) => Some(secret.expose()),

@@ -28,7 +28,7 @@ const TRACE_HEADER: &str = r#"{"displayTimeUnit":"ms","traceEvents":[
 {"ph":"M","name":"process_name","pid":1,"args":{"name":"consul agent"}},
 {"ph":"M","name":"thread_name","pid":1,"tid":0,"args":{"name":"log"}}"#;
 
-/// Logs a request's duration, for use in traces.
+/// Emits a trace-level event with a request's method, endpoint and duration.
 pub(crate) fn trace_request(method: &str, endpoint: &str, elapsed: Duration) {
     let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
     tracing::trace!(method, endpoint, micros, "{REQUEST_MESSAGE}");
@@ -38,7 +38,7 @@ pub(crate) fn trace_request(method: &str, endpoint: &str, elapsed: Duration) {
 struct TraceStream {
     agent: Agent,
     caller: Caller,
-    /// The log subscription, if the caller may read the log.
+    /// The log subscription; `None` if the caller may not read the log.
     log: Option<LogReader>,
     sampler: ThreadSampler,
     ticks: Interval,

@@ -100,8 +100,8 @@ impl RequestScanner {
         escape_offsets
     }
 
-    /// Skips past `byte` and, if it was found, enters state `next`. Returns the number of bytes
-    /// consumed.
+    /// Skips past the next occurrence of `byte` and, if there is one, transitions to `next`.
+    /// Returns the number of bytes consumed.
     fn skip_past(&mut self, byte: u8, rest: &[u8], next: ScanState) -> usize {
         let Some(end) = memchr(byte, rest) else { return rest.len() };
         self.state = next;

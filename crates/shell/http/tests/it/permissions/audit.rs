@@ -74,13 +74,13 @@ async fn logs_api_and_ui_requests_with_their_endpoint() {
         ("PUT", "/api/multicluster/v2/exportedservices/web", export),
         ("GET", "/ui/dc1/kv/a/edit", ""),
         ("GET", "/ui/assets/live.js", ""),
-        // A secret in place of an accessor ID, with redundant slashes.
+        // The path has redundant slashes and a secret in place of the accessor ID.
         ("DELETE", &format!("//v1/acl//token/{secret}"), ""),
         ("DELETE", &token_path, ""),
     ] {
         fixture.call(method, path, body.into(), Some(MANAGEMENT_TOKEN)).await;
     }
-    // A client that disconnects before the response.
+    // Simulate a client that disconnects before the response is sent.
     let blocking =
         fixture.call("GET", "/v1/event/list?index=1", String::new(), Some(MANAGEMENT_TOKEN));
     assert!(futures_util::future::FutureExt::now_or_never(blocking).is_none());

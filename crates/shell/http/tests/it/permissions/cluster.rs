@@ -107,7 +107,7 @@ impl DenyCluster {
         self.api.respond(request.body(Full::<Bytes>::default()).unwrap()).await
     }
 
-    /// Returns the API path of the token with this secret.
+    /// Returns the `/v1/acl/token/ACCESSOR` path of the token that has the given secret.
     pub(super) async fn token_path(&self, secret: &str) -> String {
         let self_token = self.call("GET", "/v1/acl/token/self", String::new(), Some(secret)).await;
         format!("/v1/acl/token/{}", self_token.json()["AccessorID"].as_str().unwrap())

@@ -78,7 +78,7 @@ async fn cannot_modify_foreign_checks_indirectly() {
         expect_status(&fixture, 409, ("PUT", "/v1/txn"), delete, service_token).await;
     }
 
-    // A proxy plan requires `service:read` on its upstreams.
+    // Reading a proxy's plan (its computed configuration) requires `service:read` on its upstreams.
     let proxy = json!({"Name": "mine", "Port": 80, "Connect": {"SidecarService": {
         "Proxy": {"Upstreams": [{"DestinationName": "payments", "LocalBindPort": 9191}]},
     }}});

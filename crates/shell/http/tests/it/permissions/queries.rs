@@ -1,4 +1,4 @@
-//! Tests which token a prepared query executes with.
+//! Tests the selection of the ACL token used to execute a prepared query.
 
 use serde_json::json;
 

@@ -8,7 +8,7 @@ pub(super) struct TableRequest {
     pub(super) body: &'static str,
 }
 
-/// A request and its expected outcomes.
+/// A row of the permission table: a request and its expected outcomes.
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) request: TableRequest,

@@ -20,12 +20,12 @@ pub(crate) enum LogFileName {
     Older(u64),
     /// The active segment: `raft.db`.
     Current,
-    /// A segment under construction: `raft.db.tmp`.
+    /// A segment that is still being created: `raft.db.tmp`.
     Temporary,
-    /// The file that records how far the log must at least extend: `raft.db.watermark`.
+    /// The file that records the minimum expected end of the log: `raft.db.watermark`.
     Watermark,
-    /// A copy of the incomplete record that was most recently dropped from the end of the log at
-    /// startup: `raft.db.dropped`.
+    /// `raft.db.dropped`: a copy of the incomplete record most recently discarded from the end of
+    /// the log at startup.
     Dropped,
 }
 
@@ -43,7 +43,7 @@ impl LogFileName {
     }
 }
 
-/// The files of one log. Renames are atomic and durable on return.
+/// The directory that holds a log's files. Renames are atomic, and durable once they return.
 pub(crate) trait LogDirectory: fmt::Debug + Send + Sync {
     /// Opens a file, or returns `None` if it does not exist. Fails with `ResourceBusy` if another
     /// process has locked the log.
@@ -133,8 +133,8 @@ impl LogDirectory for FsDirectory {
         let mut locks = self.locks();
         if name == LogFileName::Current && locks.current.is_none() {
             lock(&file)?;
-            // The process that held the lock before may have rotated the log since this file was
-            // opened. In that case the locked file is no longer `raft.db`.
+            // The previous lock holder may have rotated the log since this file was opened, in
+            // which case the locked file is no longer `raft.db`.
             if fs::metadata(&path)?.ino() != file.metadata()?.ino() {
                 return Err(io::ErrorKind::ResourceBusy.into());
             }

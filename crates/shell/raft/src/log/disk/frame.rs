@@ -16,10 +16,10 @@ const HEADER_LEN: usize = 16;
 /// Minimum read size, in bytes.
 const READ_BLOCK_BYTES: u64 = 256 << 10;
 
-/// A part of a frame's body.
+/// A record within a frame's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Item<'a> {
-    /// The next log entry.
+    /// An encoded log entry, which directly follows the previous one.
     Entry(&'a [u8]),
     /// A metadata record, replacing any earlier one with the same key.
     Metadata(MetadataKey, &'a [u8]),
@@ -77,7 +77,7 @@ fn checksum(salt: u64, bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Sequential reader of a segment's frames.
+/// Sequential reader for the frames of a segment.
 #[derive(Debug)]
 pub(super) struct FrameReader<'f> {
     file: &'f dyn RandomAccessFile,
@@ -183,7 +183,7 @@ impl<'f> FrameReader<'f> {
     }
 }
 
-/// The items of one frame.
+/// Iterator over the items of a frame.
 #[derive(Clone, Debug)]
 pub(super) struct Items<'a>(&'a [u8]);
 

@@ -1,5 +1,5 @@
-//! Reduces a batch of changes to what a commit must write, omitting entries truncated within the
-//! batch.
+//! Reduces a batch of changes to the data that a commit must write, omitting entries that the same
+//! batch truncates.
 
 use std::collections::BTreeMap;
 
@@ -45,9 +45,9 @@ impl<'c> CommitPlan<'c> {
         plan
     }
 
-    /// Adjusts the plan so that the next appended entry gets `index`. Drops planned entries from
-    /// `index` on, or starts a new segment if `index` is outside the planned range. `first` is the
-    /// index of the plan's first entry.
+    /// Adjusts the plan so that the next appended entry has index `index`. Drops planned entries at
+    /// or after `index`, or starts a new segment if `index` is outside the planned range. `first`
+    /// is the index of the plan's first entry.
     fn continue_at(&mut self, index: u64, first: u64) {
         match index.checked_sub(first).and_then(|retained| usize::try_from(retained).ok()) {
             Some(retained) if retained <= self.entries.len() => self.entries.truncate(retained),

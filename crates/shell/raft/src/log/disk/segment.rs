@@ -55,7 +55,7 @@ pub(super) enum SegmentError {
     BadMagic,
     /// The format version is newer than this release supports.
     UnsupportedFormat(u32),
-    /// The header or a frame before the tail is corrupt.
+    /// The header, or a frame other than the last one, is corrupt.
     Corrupt,
     Io(io::Error),
 }
@@ -178,8 +178,8 @@ impl Segment {
     /// Writes a frame after the last one, and syncs it.
     pub(super) fn write(&mut self, frame: &[u8]) -> io::Result<()> {
         let length = frame.len() as u64;
-        // Preallocate only for small frames. A large frame would use up the preallocated space at
-        // once.
+        // Preallocate only for small frames. A large frame would use up the preallocated space
+        // immediately.
         if self.end + length > self.allocated && length < PREALLOCATION_BYTES / 8 {
             self.allocated = self.end + PREALLOCATION_BYTES;
             self.file.preallocate(self.end..self.allocated);
@@ -209,7 +209,8 @@ impl Segment {
         (self.end, self.next_frame) = (end, next_frame);
     }
 
-    /// Calls `each` with the index and bytes of every entry from `start`, until it returns `false`.
+    /// Calls `each` with the index and bytes of every entry at or after `start`, until it returns
+    /// `false`.
     pub(super) fn visit(
         &self,
         start: u64,

@@ -1,4 +1,5 @@
-//! Crash atomicity of appends, truncations and purges, and migration of legacy logs.
+//! Tests for the crash atomicity of appends, truncations and purges, and for the migration of
+//! legacy logs.
 
 mod lost_end;
 
@@ -38,7 +39,7 @@ fn purge(index: u64) -> [Change; 2] {
     [Change::Set(MetadataKey::Purged, stored::encode(&id)), Change::RemoveThrough(index)]
 }
 
-/// The terms of the entries by index, and the index of the next entry.
+/// Summary of a log: the term of each entry by index, and the next index.
 type Content = (BTreeMap<u64, u64>, u64);
 
 fn content(disk: &DiskLog) -> Content {
@@ -207,7 +208,8 @@ fn segment_removals_per_commit_are_bounded() {
     assert!(simulated.image().len() <= 3);
 }
 
-/// Builds a legacy log (releases up to 3a3cf76) with entries from index 5.
+/// Builds the disk image of a legacy log (releases up to commit 3a3cf76) whose first entry has
+/// index 5.
 fn legacy_image() -> Image {
     let simulated = SimulatedDisk::default();
     let file = simulated.create(LogFileName::Current).unwrap();

@@ -6,7 +6,7 @@ use std::{io, ops::Range, path::Path};
 
 use super::{Log, folder::LogFileName};
 
-/// Read size, in bytes.
+/// Size of the blocks in which the file is read, in bytes.
 const READ_BLOCK_BYTES: usize = 256 << 10;
 
 /// Logs a warning about any bytes after the last complete frame, and copies them to

@@ -29,7 +29,7 @@ use crate::error::OpenError;
 /// Size of the file, in bytes.
 const FILE_LEN: usize = 20;
 
-/// Writer of the watermark file, which the first commit creates.
+/// Writer for the watermark file. The file is created by the first commit.
 #[derive(Debug, Default)]
 pub(super) struct Watermark {
     file: OnceLock<Arc<dyn RandomAccessFile>>,
@@ -38,8 +38,8 @@ pub(super) struct Watermark {
 }
 
 impl Watermark {
-    /// Records the end of the log after a durable commit. A failed write is only logged, because
-    /// the previous, lower watermark is still valid.
+    /// Records the end of the log after a durable commit. A failed write is logged but not
+    /// returned, because the previous, lower watermark is still valid.
     pub(super) fn advance(&self, log: &Log) {
         let written = self.write(&*log.folder, &encode(log.current.next_frame, log.next_index()));
         let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);

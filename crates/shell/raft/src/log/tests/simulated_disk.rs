@@ -1,4 +1,4 @@
-//! An in-memory disk that can be full or slow, and can lose unsynced data.
+//! A simulated in-memory disk that can fill up, stall syncs and lose unsynced data.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use std::{
 
 use super::super::disk::folder::{LogDirectory, LogFileName, RandomAccessFile};
 
-/// All files of a disk.
+/// The contents of all files on a simulated disk, by name.
 pub(crate) type Image = BTreeMap<LogFileName, Vec<u8>>;
 
 /// Shared handle to the simulated disk.
@@ -27,7 +27,7 @@ struct State {
     visible: Files,
     /// Contents guaranteed to survive a crash.
     synced: Files,
-    /// The writes that are not synced.
+    /// Operations that have not been synced yet.
     unsynced: Vec<FileOp>,
     is_full: bool,
     fails_syncs: bool,
@@ -36,7 +36,8 @@ struct State {
     recorder: Option<CrashRecorder>,
 }
 
-/// Files addressed by number, like inodes, so they can be renamed and read after removal.
+/// Simulated files, addressed by number like inodes, so that they can be renamed and remain
+/// readable after removal.
 #[derive(Clone, Debug, Default)]
 struct Files {
     names: BTreeMap<LogFileName, usize>,
@@ -89,7 +90,7 @@ struct CrashRecorder {
     recorded: Vec<Crash>,
 }
 
-/// The disk after a crash.
+/// The state of the disk after a simulated crash.
 #[derive(Debug)]
 pub(crate) struct Crash {
     pub(crate) image: Image,
@@ -134,7 +135,7 @@ impl SimulatedDisk {
         state.visible = state.synced.clone();
     }
 
-    /// Makes all later syncs fail, as with bad sectors.
+    /// Makes all later syncs fail, simulating bad sectors.
     pub(crate) fn fail_syncs(&self) {
         self.state().fails_syncs = true;
     }
@@ -170,9 +171,9 @@ impl State {
         self.maybe_crash();
     }
 
-    /// With a probability of one half, records the disk image that a crash at this point could
-    /// leave. A random subset of the unsynced writes reaches that image, some of them only in part,
-    /// sector by sector.
+    /// With 50% probability, records the disk image that a crash at this point could leave. The
+    /// image contains a random subset of the unsynced writes, some of them torn at sector
+    /// boundaries.
     fn maybe_crash(&mut self) {
         const SECTOR: usize = 512;
         let Some(recorder) = &mut self.recorder else { return };
@@ -183,7 +184,7 @@ impl State {
         let keeps_all = random(&mut recorder.rng_state).is_multiple_of(3);
         for op in &self.unsynced {
             match (random(&mut recorder.rng_state) % 4, op) {
-                // Changes of a file's length always reach the disk in order.
+                // File length changes always reach the disk in order.
                 (_, FileOp::SetLen(..)) => image.apply(op),
                 _ if keeps_all => image.apply(op),
                 (0, _) => {}

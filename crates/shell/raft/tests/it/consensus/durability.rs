@@ -1,4 +1,4 @@
-//! Durability of acknowledged writes across restarts.
+//! Tests that acknowledged writes survive restarts.
 
 use std::collections::BTreeMap;
 

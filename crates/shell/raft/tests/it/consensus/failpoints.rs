@@ -1,5 +1,5 @@
-//! Faults injected just before and after a commit. Each runs in a separate process, because
-//! failpoints are global.
+//! Tests that inject faults just before and after a commit. Each runs in a separate process,
+//! because failpoints are global.
 
 use super::{crash::WriterProcess, *};
 

@@ -1,4 +1,4 @@
-//! In-memory Raft behaves the same and writes nothing to disk.
+//! Tests that in-memory Raft behaves like on-disk Raft and writes nothing to disk.
 
 use std::{env, fs, process::Command as Process};
 
@@ -6,7 +6,8 @@ use super::*;
 
 const CHILD_PROCESS_ENV: &str = "CONSENSUS_TEST_MEMORY";
 
-/// Entry point of a child process that writes in memory and then checks for open files.
+/// Entry point of the child process. It writes to an in-memory Raft node and then checks for open
+/// files.
 #[test]
 fn memory_process() {
     if env::var_os(CHILD_PROCESS_ENV).is_none() {

@@ -1,4 +1,5 @@
-//! Readers wake only for their rows, receive every batch, and never wait for a lock.
+//! Tests that readers wake only for changes to their rows, receive every batch, and never wait for
+//! a lock.
 
 use raft::Change;
 use state::{Key, TableId};

@@ -1,4 +1,5 @@
-//! Compatibility with the data directories of each release, in `tests/data/release-<version>/`.
+//! Compatibility tests against the data directories recorded by each release, in
+//! `tests/data/release-<version>/`.
 //!
 //! Before a release, `cargo test -p raft --test it record -- --ignored` records its fixture.
 //! Fixtures of earlier releases are never regenerated.
@@ -11,7 +12,8 @@ fn fixtures_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data")
 }
 
-/// Returns the expected keys and values. Some are in a snapshot, the rest only in the log.
+/// Returns the keys and values expected in a fixture. Some are stored in a snapshot, the rest only
+/// in the log.
 fn expected() -> BTreeMap<String, Vec<u8>> {
     (0..8_u8).map(|number| (format!("key/{number}"), vec![number; 40])).collect()
 }

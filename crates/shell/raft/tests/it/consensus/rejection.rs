@@ -1,4 +1,4 @@
-//! Rejected startups and writes, and their error messages.
+//! Tests for rejected startups and writes, and for their error messages.
 
 use std::fs;
 
@@ -39,7 +39,7 @@ async fn rejects_consul_data_dir_with_migration_hint() {
     let directory = tempfile::tempdir().unwrap();
     let raft = directory.path().join("raft");
     fs::create_dir(&raft).unwrap();
-    // The layout of a Consul server that uses BoltDB.
+    // Mimic the data directory of a Consul server that uses BoltDB.
     for file in ["raft.db", "peers.info"] {
         fs::write(raft.join(file), "theirs").unwrap();
     }
@@ -163,10 +163,10 @@ async fn queued_writes_are_bounded_in_count() {
         ..Options::new(Storage::Memory, ADDRESS)
     };
     let consensus = open_ready(options).await.unwrap();
-    // After this write, the leader's initial writes have released their permits.
+    // Once this write completes, the leader's initial writes have released their permits.
     put(&consensus, "first", b"").await;
-    // All writes start before the first completes, because no other task runs on this thread
-    // meanwhile.
+    // All writes start before the first completes, because no other task runs on this thread in the
+    // meantime.
     let writers = (0..100).map(|number: u32| {
         let consensus = &consensus;
         async move { try_put(consensus, &number.to_string(), b"").await }

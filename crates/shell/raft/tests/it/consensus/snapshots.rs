@@ -1,4 +1,4 @@
-//! Size-triggered snapshots and log compaction.
+//! Tests for size-triggered snapshots and log compaction.
 
 use std::fs;
 
@@ -37,7 +37,8 @@ async fn startup_restores_latest_snapshot_and_replays_log() {
     consensus.shutdown().await;
     assert_eq!(snapshot_file_names(directory.path()).len(), 2, "the newest two");
     let log = log_bytes(directory.path());
-    // An entry is about 600 bytes, and eight snapshots need 50,000 bytes each.
+    // An entry is about 600 bytes, and each of the eight snapshots is triggered by 50,000 bytes of
+    // log.
     assert!((600..1500).contains(&written), "snapshots are triggered by size: {written} writes");
     assert!(log < 2_000_000, "the log is purged: {log} bytes");
 
@@ -80,7 +81,7 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     assert_eq!(keys(&consensus.store(), ""), before);
     consensus.shutdown().await;
 
-    // Without either snapshot, the log alone is insufficient.
+    // With both snapshots removed, the log alone cannot restore the state.
     for name in snapshot_file_names(directory.path()) {
         fs::remove_file(directory.path().join("raft").join(name)).unwrap();
     }
@@ -111,7 +112,7 @@ async fn missing_log_is_not_recreated_beside_snapshots() {
     assert!(error.contains("it is empty, but there is a snapshot"), "{error}");
 }
 
-/// The log holds only the entries since the older of the two snapshots.
+/// Checks that the log retains only the entries since the older of the two snapshots.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_size_on_disk_is_bounded() {
     let directory = tempfile::tempdir().unwrap();

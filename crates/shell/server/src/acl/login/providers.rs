@@ -249,7 +249,7 @@ async fn forward_to_sts(request: SignedRequest, retry: RetryPolicy) -> Result<St
     xml.map(str::to_owned).ok_or_else(|| failed("the AWS response is not text/xml".to_owned()))
 }
 
-/// Sends a request; a status other than 2xx is an error.
+/// Sends a request and fails unless the response has a 2xx status.
 pub(super) async fn fetch_ok(
     fetch: &FetchRequest<'_>,
     retry: RetryPolicy,

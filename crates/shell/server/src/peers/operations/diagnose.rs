@@ -39,8 +39,8 @@ pub struct DiagnosePeerings {
 }
 
 impl DiagnosePeerings {
-    /// Requires broad read access, because a diagnosis also reveals exports, intentions and service
-    /// health.
+    /// Returns the required permissions. Broad read access is needed, because a diagnosis also
+    /// reveals exports, intentions and service health.
     pub(crate) fn required_permissions(&self) -> Required {
         let tenancy = Tenancy::of_partition(&self.partition);
         let all = |resource| Permission::prefixed(resource, Read, &tenancy, &Str::default());

@@ -63,7 +63,7 @@ pub(crate) async fn establish(
     tracing::info!("established the peering with {name}");
     if let Some(before) = before.filter(|before| before.peering.peer_id != peer_id) {
         peerings.streams.reset_proof(&before.peering.id);
-        // Close the old stream now. Otherwise it could stay open for the previous peer's last
+        // Close the old stream now. Otherwise it could still deliver the previous peer's final
         // message, which would terminate the new peering and delay its dial.
         peerings.streams.send_control(&before.peering.id, Control::Replaced);
     }
@@ -105,7 +105,8 @@ fn stored_peering(
     peerings.replica.store().query(&query)
 }
 
-/// Rejects a name that the store would reject, before the exchange consumes the token.
+/// Checks that the peer name is available, so that a name conflict fails before the secret exchange
+/// consumes the token.
 fn require_name_available(
     peerings: &PeeringManager,
     partition: &Str,

@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// Total time for trying all addresses.
+/// Overall timeout for trying all addresses.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of characters of an address quoted in an error.
 const MAX_ADDRESS_CHARS: usize = 255;
@@ -30,10 +30,10 @@ const REFUSED_HINT: &str =
 /// Hint appended when a connection times out. Consul's tutorials open only port 8502 in the
 /// firewall, but Proconsul does not listen on that port by default.
 const FIREWALL_HINT: &str = ". Either open the other cluster's ports.grpc_tls (8503 by default) in the firewall, or, if only 8502 is open, set ports.grpc = 8502 and a reachable addresses.grpc there and generate a new token";
-/// Pause between two attempts.
+/// Delay between attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(150);
 
-/// The failure of an exchange at one address.
+/// An error from the secret exchange with one address.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum ExchangeError {
     #[error("{TIMEOUT_MESSAGE}")]

@@ -40,7 +40,7 @@ pub struct GenerateToken {
 pub struct GeneratedToken {
     /// The encoded token.
     pub token: Secret<String>,
-    /// Reasons why the token may not work at the other cluster, one line each.
+    /// Warnings about why the other cluster may be unable to use the token, one line each.
     pub warnings: Vec<String>,
 }
 

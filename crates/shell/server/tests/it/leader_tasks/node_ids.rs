@@ -30,7 +30,8 @@ async fn register(consensus: &Consensus, name: &str, id: &str) {
     assert_eq!(consensus.propose(rt::request_id(), command).await.unwrap(), Reply::Bool(true));
 }
 
-/// Writes the data directory of an earlier release with these nodes, as (name, ID).
+/// Writes a data directory as an earlier release would have, containing the given `(name, ID)`
+/// nodes.
 async fn write_old_data(directory: &Path, nodes: &[(&str, &str)]) {
     let options = Options::new(Storage::Directory(directory.into()), "127.0.0.1:8300");
     let consensus = Consensus::open(Options { apply_version: VERSION_BEFORE_RENAMES, ..options });

@@ -1,4 +1,5 @@
-//! Structure of policy text: separates keywords from labels and extracts block bodies.
+//! Structural parsing of policy text, which separates keywords from labels and extracts block
+//! bodies.
 
 use std::sync::Arc;
 
@@ -7,8 +8,8 @@ use syntax::hcl::{
     items::{Item, Node},
 };
 
-/// Upper bound on keyword length, in characters. In JSON policies, a key is examined once for each
-/// object nested in it, so reading a very long key in full would take quadratic time.
+/// Maximum keyword length, in characters. In JSON policies, a key is examined once per nested
+/// object, so scanning a very long key in full would take quadratic time.
 const MAX_KEYWORD_LEN: usize = 32;
 
 /// An HCL item during parsing. `keys` holds only the keys that the parser has not consumed yet.

@@ -1,4 +1,4 @@
-//! Errors in policy text.
+//! Errors that occur when parsing policy text.
 
 use syntax::hcl::{HclError, HclErrorKind};
 

@@ -1,5 +1,4 @@
-//! Reports warnings about policy text, and rewrites policies that are restored from a Consul
-//! snapshot.
+//! Linting of policy text, and rewriting of policies restored from a Consul snapshot.
 
 use std::fmt::Write;
 

@@ -17,14 +17,14 @@ pub(super) struct Setting {
     pub(super) is_lower_case: bool,
 }
 
-/// The names that a rule applies to.
+/// The label of a rule: an exact name or a name prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Label {
     pub(super) text: Str,
     pub(super) is_prefix: bool,
 }
 
-/// A single rule.
+/// A single rule of a policy, before merging.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Statement {
     pub(super) tenancy: TenancyPattern,
@@ -33,13 +33,13 @@ pub(super) struct Statement {
     pub(super) label: Option<Label>,
     pub(super) policy: Setting,
     pub(super) intentions: Option<Setting>,
-    /// Set if the rule may deny access but never grant it.
+    /// `true` if the rule may deny access but never grant it.
     pub(super) only_restricts: bool,
 }
 
 impl Setting {
-    /// Returns `true` if the level is not lowercase and is not `deny`. Any other rule with the same
-    /// label overrides such a weak setting.
+    /// Returns `true` if the level is not `deny` and is not written in lowercase. Such a setting is
+    /// weak: any other rule with the same label overrides it.
     pub(super) fn is_weak(self) -> bool {
         !self.is_lower_case && self.level != Level::Deny
     }

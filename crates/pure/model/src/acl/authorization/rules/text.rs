@@ -58,17 +58,16 @@ const BLOCK_KEYWORDS: [&str; 2] = ["namespace", "partition"];
 /// In JSON policies the label is copied for each nested rule, so an unbounded label would take
 /// quadratic memory.
 const MAX_TENANCY_LABEL_LEN: usize = 1_024;
-/// Maximum number of defects kept for one policy text. The same limit applies separately to
-/// warnings.
+/// Maximum number of defects reported per policy. Warnings have a separate limit of the same size.
 const MAX_FINDINGS: usize = 10;
 
-/// The semantics with which a policy is parsed.
+/// The dialect in which a policy is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
-    /// Proconsul's semantics. They extend Consul's with namespace and partition blocks and are
-    /// stricter about ambiguous text.
+    /// Proconsul's dialect, which adds namespace and partition blocks to Consul's and is stricter
+    /// about ambiguous text.
     Native,
-    /// Consul Community Edition's semantics.
+    /// Parses rules as Consul Community Edition does.
     Consul,
 }
 
@@ -76,16 +75,16 @@ pub(super) enum Dialect {
 #[derive(Debug, Default)]
 pub(super) struct Parsed {
     pub(super) statements: Vec<Statement>,
-    /// Mistakes that cause a new policy to be rejected. A stored policy with these mistakes still
+    /// Errors that cause a new policy to be rejected. A stored policy with these errors still
     /// loads.
     pub(super) defects: Vec<HclError>,
     /// Warnings about text that is accepted but probably does not do what the author intended.
     pub(super) warnings: Vec<HclError>,
     /// `true` if defects or warnings were dropped because there were more than [`MAX_FINDINGS`].
     pub(super) is_truncated: bool,
-    /// Set if the text has namespace or partition blocks.
+    /// `true` if the text has namespace or partition blocks.
     pub(super) has_blocks: bool,
-    /// Set if the text has a rule without a label.
+    /// `true` if the text has a rule without a label.
     pub(super) has_unlabelled: bool,
 }
 
@@ -127,12 +126,12 @@ struct RuleKind<'k> {
     position: Position,
 }
 
-/// The value of a setting such as `policy`.
+/// The value of a rule setting such as `policy`, with its source position.
 struct Field<'d> {
     /// The last value assigned to the setting, or an empty string if the setting is absent.
     text: &'d str,
-    /// Upper limit on the access level in `text`. It is the most restrictive level that was
-    /// assigned earlier under another spelling of the key, such as `Policy` for `policy`.
+    /// Upper bound on the access level in `text`: the most restrictive level assigned earlier to a
+    /// case variant of the key, such as `Policy` for `policy`.
     cap: Option<Level>,
     position: Position,
 }

@@ -58,8 +58,8 @@ fn restrict_only_rule_overrides_broader_rules() {
     assert!(allows(&[operator, mesh], "mesh:read") && !allows(&[operator, mesh], "mesh:write"));
     assert!(allows(&[mesh, r#"mesh = "write""#], "mesh:write"));
     assert!(allows(&[r#"operator = "READ" mesh = "write""#], "mesh:write"));
-    // Rules from `without_grants` behave the same way. They are used for a policy that lists its
-    // datacenter in uppercase.
+    // Rules from `without_grants`, used for a policy that lists its datacenter in uppercase, behave
+    // the same way.
     let narrow = Rules::parse(r#"key_prefix "secret/" { policy = "read" }"#).unwrap();
     let broad = Rules::parse(r#"key_prefix "" { policy = "write" }"#).unwrap();
     let rules = Rules::merged([&narrow.without_grants(), &broad]);

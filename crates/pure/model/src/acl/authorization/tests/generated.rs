@@ -1,5 +1,6 @@
-//! Differential tests against Consul 1.22's decisions on generated policies. We may be stricter,
-//! but never more permissive. `tests/tests/it/acl_policies.rs` generates and records the sample.
+//! Differential tests against Consul 1.22's decisions on generated policies. Proconsul may be
+//! stricter, but never more permissive. `tests/tests/it/acl_policies.rs` generates and records the
+//! sample.
 
 use serde::Deserialize;
 
@@ -7,7 +8,7 @@ use super::*;
 
 const SAMPLE: &str = include_str!("../../../../tests/data/consul-policies.jsonl");
 
-/// The policies of one token.
+/// A recorded test case: the policies of one token and Consul's decisions for them.
 #[derive(Debug, Deserialize)]
 struct Case {
     accepted: Vec<String>,

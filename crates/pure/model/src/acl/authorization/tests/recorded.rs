@@ -1,4 +1,4 @@
-//! Policy texts with Consul's recorded behavior.
+//! Tests that compare the handling of policy text with Consul's recorded behavior.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! Restoring a Consul snapshot never widens a token's permissions, and reports failures and
-//! changes.
+//! Tests that restoring a Consul snapshot never widens a token's permissions, and that it reports
+//! failures and changes.
 
 use model::{
     Tenancy, Timestamp,

@@ -1,9 +1,9 @@
-//! An agent client that picks up a rotated token file.
+//! An agent client that reloads the token file when the token is rotated.
 
 use crate::client::{Client, ClientError, Request, Response};
 use crate::report::Failure;
 
-/// Creates a client from the flags and environment, rereading the token file.
+/// A function that creates a client from the flags and environment, rereading the token file.
 pub(super) type ClientFactory<'c> = &'c dyn Fn() -> Result<Client, Failure>;
 
 pub(super) struct AgentClient<'c> {

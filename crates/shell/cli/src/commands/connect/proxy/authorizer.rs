@@ -13,7 +13,7 @@ use crate::client::ClientError;
 /// Capacity of the queue of pending authorization requests.
 const QUEUE_CAPACITY: usize = 64;
 
-/// A downstream's SPIFFE ID, and the channel for the decision.
+/// A request to authorize an inbound connection by the downstream's SPIFFE ID.
 #[derive(Debug)]
 pub(super) struct AuthorizeRequest {
     uri: String,

@@ -3,13 +3,13 @@
 use super::agent_client::is_auth_error;
 use crate::client::{ApiErrorKind, ClientError};
 
-/// The last error of one kind of request.
+/// The most recent error of a repeated request, used to suppress duplicate log lines.
 #[derive(Debug, Default)]
 pub(super) struct LastError(Option<String>);
 
 impl LastError {
-    /// Records an error and returns the line to log, or `None` if the error repeats the previous
-    /// error.
+    /// Records an error and returns the line to log, or `None` if it is the same as the previous
+    /// one.
     pub(super) fn record(&mut self, error: &ClientError) -> Option<String> {
         // Compare transport errors without the URL, because the URL contains the changing blocking
         // query index.
@@ -22,7 +22,7 @@ impl LastError {
         is_new.then(|| format!("{error}; {}", suggested_fix(error)))
     }
 
-    /// Records a success and returns `true` if it follows an error.
+    /// Clears the last error after a successful request. Returns `true` if there was one.
     pub(super) fn clear(&mut self) -> bool {
         self.0.take().is_some()
     }

@@ -1,4 +1,4 @@
-//! Proxy configuration given by flags rather than by a registration.
+//! Builds the proxy configuration from command-line flags instead of a service registration.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub(super) struct FlagConfig {
     pub(super) upstreams: Vec<UpstreamSpec>,
 }
 
-/// An invalid address or upstream flag.
+/// An error from parsing an address or upstream flag.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AddressError {
     #[error("invalid address {0:?}; expected host:port")]

@@ -21,9 +21,9 @@ use crate::system::interrupt::Interrupt;
 /// Source of the proxy's configuration.
 #[derive(Debug)]
 pub(super) enum ProxySource {
-    /// The service registration with this ID.
+    /// An existing service registration, identified by ID.
     Registered(String),
-    /// Command-line flags.
+    /// Configuration given by command-line flags.
     Flags(Sidecar),
 }
 
@@ -48,8 +48,8 @@ pub(super) async fn run(
         plan = next_plan(&mut plan_watch, token_status) => plan,
         () = interrupt.wait() => return Ok(()),
     };
-    // The proxy is restarted by this loop whenever its registration changes to a different
-    // destination service.
+    // Each iteration runs the proxy until its registration changes to a different destination
+    // service.
     loop {
         let service = (plan.service.clone(), plan.tenancy.clone());
         tracing::info!("running as the proxy for {}", plan.service);
@@ -80,7 +80,7 @@ pub(super) async fn run(
         stop.cancel();
         tokio::select! {
             () = running => {}
-            // A second interrupt skips the drain.
+            // A second interrupt exits without draining connections.
             () = interrupt.wait() => return Ok(()),
         }
         match next {
@@ -108,8 +108,8 @@ fn leaf_watch<'c>(client: AgentClient<'c>, plan: &Plan) -> AgentWatch<'c> {
 
 async fn next_identity(leaf_watch: &mut AgentWatch<'_>) -> ServiceIdentity {
     loop {
-        // Token rejections are left to the plan watch, which needs the same permission and suspends
-        // the proxy.
+        // Ignore token rejections here. The configuration watch needs the same permission and
+        // suspends the proxy.
         let Ok(Leaf { chain, key }) = leaf_watch.next().await else { continue };
         match ServiceIdentity::new(&chain, &key) {
             Ok(identity) => return identity,
@@ -129,8 +129,8 @@ async fn follow_leaf(leaf_watch: &mut AgentWatch<'_>, settings: &watch::Sender<S
     }
 }
 
-/// Publishes each new plan to the running proxy. Returns as soon as a plan is for a service other
-/// than `service`.
+/// Publishes each configuration update (`Plan`) to the running proxy. Returns the first plan that
+/// belongs to a service other than `service`.
 async fn follow_plan(
     plan_watch: &mut AgentWatch<'_>,
     settings: &watch::Sender<Settings>,
@@ -152,18 +152,19 @@ async fn follow_plan(
             }
             is_new
         });
-        // Resume only after publishing the plan, so that no connection is checked against stale
-        // intentions.
+        // Resume only after publishing the new configuration, so that no connection is checked
+        // against stale intentions.
         token_status.resume();
     }
 }
 
-/// Waits for the next plan, suspending the proxy if the agent rejects its token meanwhile.
+/// Waits for the next configuration update. Suspends the proxy if the agent rejects its token in
+/// the meantime.
 async fn next_plan(plan_watch: &mut AgentWatch<'_>, token_status: &TokenStatus) -> Plan {
     loop {
         tokio::select! {
-            // Poll `recheck` first, so that a plan requested before the token was rejected cannot
-            // resume the proxy.
+            // Poll `recheck` first, so that a stale response, requested before the token was
+            // rejected, cannot resume the proxy.
             biased;
             () = token_status.recheck.notified() => plan_watch.reset_index(),
             plan = plan_watch.next() => match plan {

@@ -25,7 +25,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct TokenRejected;
 
-/// State of a watch on one endpoint.
+/// State of a blocking-query watch on one agent endpoint.
 pub(super) struct AgentWatch<'c> {
     client: AgentClient<'c>,
     resource: &'static str,

@@ -8,7 +8,8 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::*;
 
-/// Creates an auth method named `m`, and a binding rule that grants the service identity `name`.
+/// Creates an auth method named `m` and a binding rule that binds it to the service identity
+/// `name`.
 async fn create_auth_method(acl: &AclCluster, kind: &str, config: Value, name: &str) {
     let method = json!({"Name": "m", "Type": kind, "MaxTokenTTL": "5m", "Config": config});
     acl.put("/v1/acl/auth-method", method).await;

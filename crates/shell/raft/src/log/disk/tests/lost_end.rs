@@ -1,9 +1,10 @@
-//! A log that lost acknowledged entries is rejected, while one with a torn tail opens.
+//! Tests that a log that lost acknowledged entries is rejected, while a log with a torn tail can be
+//! opened.
 
 use super::*;
 
-/// Returns the disk image after `count` commits and a kill, with the last frame's start and end
-/// offsets.
+/// Returns the disk image left by killing the process after `count` commits, along with the start
+/// and end offsets of the last frame.
 fn image_after_kill(count: u64) -> (Image, usize, usize) {
     let simulated = SimulatedDisk::default();
     let disk = DiskLog::open_in("raft.db".into(), Arc::new(simulated.clone())).unwrap();
