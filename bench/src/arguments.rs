@@ -11,7 +11,7 @@ usage: cargo xtask bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5]
 
 /// Reserved name that identifies a binary on the command line as Envoy rather than `consul`. Envoy
 /// runs only the `calls` case.
-pub const ENVOY_SUBJECT: &str = "envoy";
+pub const ENVOY_BINARY_NAME: &str = "envoy";
 
 /// Maximum `--seconds`, so that a typo cannot start a run that takes days.
 const MAX_SECONDS: f64 = 600.0;
@@ -21,7 +21,7 @@ const MAX_SIZE: usize = 1_000;
 
 /// A binary to benchmark, and the name of its column in the result table.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Subject {
+pub struct NamedBinary {
     pub name: String,
     /// Path of a `consul` binary, or of Envoy if the name is `envoy`.
     pub binary: PathBuf,
@@ -31,7 +31,7 @@ pub struct Subject {
 #[derive(Debug, Clone, PartialEq)]
 pub struct BenchPlan {
     /// Binaries to measure. The first binary is compared with each of the remaining binaries.
-    pub subjects: Vec<Subject>,
+    pub subjects: Vec<NamedBinary>,
     /// Cases to run, in order.
     pub cases: Vec<Case>,
     pub rounds: u32,
@@ -114,7 +114,7 @@ fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
                 plan.size = size.ok_or_else(unexpected)?;
             }
             _ if is_valid_name(name) && !plan.subjects.iter().any(|s| s.name == name) => {
-                plan.subjects.push(Subject { name: name.to_owned(), binary: value.into() });
+                plan.subjects.push(NamedBinary { name: name.to_owned(), binary: value.into() });
             }
             _ => return Err(unexpected()),
         }

@@ -133,7 +133,7 @@ fn format_row(cells: &[String]) -> String {
 mod tests {
     use super::*;
 
-    fn results_for(ours: &[f64], other: &[f64]) -> Results {
+    fn sample_results(ours: &[f64], other: &[f64]) -> Results {
         let mut results = Results::new(["ours", "other"].map(str::to_owned).into_iter());
         for value in ours {
             results.record(Case::Kv, "get_rate", vec![("get_rate", *value)]);
@@ -147,18 +147,18 @@ mod tests {
 
     #[test]
     fn row_shows_median_range_ratio_and_verdict() {
-        let table = results_for(&[30.0, 10.0, 20.0], &[9.0, 11.0, 10.0]).render_table();
+        let table = sample_results(&[30.0, 10.0, 20.0], &[9.0, 11.0, 10.0]).render_table();
         let last = table.lines().last().unwrap();
         assert_eq!(
             last,
             "| KV get, 64 clients, per s | 20.0 (10.0..30.0) | 10.0 (9.00..11.0) | – | 2.000 | ≥ 2× | yes |"
         );
-        assert!(results_for(&[19.0], &[10.0]).render_table().contains("| **no** |"));
+        assert!(sample_results(&[19.0], &[10.0]).render_table().contains("| **no** |"));
     }
 
     #[test]
     fn missing_measurement_leaves_cells_blank() {
-        let table = results_for(&[19.0], &[]).render_table();
+        let table = sample_results(&[19.0], &[]).render_table();
         assert!(
             table.lines().last().unwrap().ends_with("| 19.0 (19.0..19.0) | – | – | – | ≥ 2× |  |")
         );
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn lists_failures_below_table() {
-        let mut results = results_for(&[1.0], &[1.0]);
+        let mut results = sample_results(&[1.0], &[1.0]);
         results.add_failure("other, dns: wrong".to_owned());
         assert!(results.render_table().ends_with("\nFailed: other, dns: wrong\n"));
     }

@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use crate::arguments::{BenchPlan, ENVOY_SUBJECT};
+use crate::arguments::{BenchPlan, ENVOY_BINARY_NAME};
 use crate::cases;
 use crate::harness::{Harness, Target};
 use crate::results::Results;
@@ -20,7 +20,7 @@ pub fn run(
         let binary = binary.map_err(|e| format!("{}: {e}", subject.binary.display()))?;
         let name = subject.name.clone();
         targets.push(match name.as_str() {
-            ENVOY_SUBJECT => Target::Envoy(name, binary),
+            ENVOY_BINARY_NAME => Target::Envoy(name, binary),
             _ => Target::Consul(name, binary),
         });
     }

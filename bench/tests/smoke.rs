@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use bench::arguments::{BenchPlan, Subject};
+use bench::arguments::{BenchPlan, NamedBinary};
 use bench::case::Case;
 use bench::harness::Harness;
 use bench::metric::METRICS;
@@ -15,7 +15,7 @@ use product_tests::binary::{self, Build};
 fn every_case_succeeds_and_reports_all_metrics() {
     let bench_binary = Path::new(env!("CARGO_BIN_EXE_bench"));
     let binary = binary::path(Build::Plain).unwrap_or_else(|error| panic!("{error}"));
-    let subjects = vec![Subject { name: "ours".to_owned(), binary }];
+    let subjects = vec![NamedBinary { name: "ours".to_owned(), binary }];
     let window = Duration::from_millis(150);
     let plan = BenchPlan { subjects, cases: Case::ALL.to_vec(), rounds: 1, window, size: 2 };
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("bench");

@@ -16,7 +16,7 @@ const LENGTH_FACTOR: usize = 8;
 /// Maximum ratio of the run time on a long input to that on a short input. The ratio is about
 /// [`LENGTH_FACTOR`] for a linear parser, plus noise and cache effects, and its square for a
 /// quadratic parser.
-const MAX_SLOWDOWN: u32 = 20;
+const MAX_RUN_TIME_RATIO: u32 = 20;
 /// Run time below which an input is never reported as superlinear.
 const NEGLIGIBLE_TIME: Duration = Duration::from_millis(400);
 /// Maximum number of measurements before an input is reported as superlinear.
@@ -47,7 +47,7 @@ fn detect_superlinear_growth(run: fn(&[u8]), short: &[u8], long: &[u8]) -> Optio
             return None;
         }
         let short_time = measure_cpu_time(run, short);
-        if long_time <= short_time * MAX_SLOWDOWN {
+        if long_time <= short_time * MAX_RUN_TIME_RATIO {
             return None;
         }
         let (short_len, long_len) = (short.len(), long.len());

@@ -28,8 +28,8 @@ mod peered;
 mod run;
 
 pub use ledger::{Content, Ledger, Loss, Table, find_losses};
-pub use peered::{DEFAULT_SERVICE_COUNT, PeeredStorm, run_peered};
+pub use peered::{DEFAULT_SERVICE_COUNT, PeeredCrashTest, run_peered};
 pub use report::Report;
-pub use run::{Settings, Storm, run};
+pub use run::{CrashTest, Settings, run};
 pub use syncs::SyncStats;
 pub use view::{View, collect_first_responses};

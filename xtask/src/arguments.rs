@@ -18,14 +18,14 @@ pub(crate) fn parse<'a>(
         let pair = arg.split_once('=').or_else(|| Some((arg, args.next()?)));
         let (name, value) = pair
             .filter(|(name, _)| name.starts_with("--"))
-            .ok_or_else(|| unexpected_error(arg, usage))?;
+            .ok_or_else(|| unexpected_argument_error(arg, usage))?;
         parsed.push((name, Some(value)));
     }
     Ok(parsed)
 }
 
 /// Formats the error for an unknown argument or an invalid value.
-pub(crate) fn unexpected_error(arg: &str, usage: &str) -> String {
+pub(crate) fn unexpected_argument_error(arg: &str, usage: &str) -> String {
     format!("unexpected \"{arg}\"; usage: {usage}")
 }
 

@@ -75,7 +75,7 @@ pub(crate) fn current_program() -> Result<PathBuf, String> {
 fn parse(args: &[String]) -> Result<Options, String> {
     let mut options = Options::default();
     for (name, value) in arguments::parse(args, &["--keep"], USAGE)? {
-        let unexpected = || arguments::unexpected_error(name, USAGE);
+        let unexpected = || arguments::unexpected_argument_error(name, USAGE);
         match (name, value) {
             ("--keep", None) => options.keep = true,
             ("--fail-at", Some("export")) => options.fail_at_export = true,

@@ -26,7 +26,7 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
     let quick = match arguments::parse(args, &["--quick"], USAGE)?.as_slice() {
         [] => false,
         [("--quick", None)] => true,
-        [(name, _), ..] => return Err(arguments::unexpected_error(name, USAGE)),
+        [(name, _), ..] => return Err(arguments::unexpected_argument_error(name, USAGE)),
     };
     let start = Instant::now();
     curl::require()?;

@@ -61,7 +61,7 @@ fn parse_binary_argument(args: &[String]) -> Result<Option<PathBuf>, String> {
     match arguments::parse(args, &[], USAGE)?.as_slice() {
         [] => Ok(None),
         [("--binary", Some(path))] => Ok(Some(PathBuf::from(path))),
-        [(name, _), ..] => Err(arguments::unexpected_error(name, USAGE)),
+        [(name, _), ..] => Err(arguments::unexpected_argument_error(name, USAGE)),
     }
 }
 

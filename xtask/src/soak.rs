@@ -72,7 +72,7 @@ fn install_interrupt_handler() -> Result<StopSignal, String> {
 fn parse(args: &[String]) -> Result<Options, String> {
     let mut options = Options { minutes: DEFAULT_MINUTES, seed: None, binary: Binary::Optimized };
     for (name, value) in arguments::parse(args, &["--debug"], USAGE)? {
-        let unexpected = || arguments::unexpected_error(name, USAGE);
+        let unexpected = || arguments::unexpected_argument_error(name, USAGE);
         match (name, value) {
             ("--debug", None) => options.binary = Binary::Debug,
             ("--minutes", Some(value)) => {

@@ -41,7 +41,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
 fn parse(args: &[String]) -> Result<Options, String> {
     let mut options = Options { peered: false, rounds: DEFAULT_ROUNDS, seed: None };
     for (name, value) in arguments::parse(args, &["--peered"], USAGE)? {
-        let unexpected = || arguments::unexpected_error(name, USAGE);
+        let unexpected = || arguments::unexpected_argument_error(name, USAGE);
         match (name, value) {
             ("--peered", None) => options.peered = true,
             ("--rounds", Some(value)) => {

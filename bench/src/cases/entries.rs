@@ -12,9 +12,9 @@ use crate::harness::{Harness, Target};
 use crate::load::{Connection, encode_request};
 use crate::server::Server;
 
-const DESTINATIONS: usize = 100;
-const EXPORTS: usize = 50;
-const SOURCES: usize = 50;
+const DESTINATIONS_PER_SIZE_UNIT: usize = 100;
+const EXPORTS_PER_SIZE_UNIT: usize = 50;
+const SOURCES_PER_SIZE_UNIT: usize = 50;
 /// Name of the destination service that has many intention sources.
 const POPULAR_SERVICE: &str = "popular";
 
@@ -68,7 +68,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 async fn populate(server: &Server, size: usize) -> Result<(), String> {
     let client = |first: usize| async move {
         let mut connection = Connection::open(server.ports.http).await?;
-        for number in (first..size * DESTINATIONS).step_by(CONCURRENCY) {
+        for number in (first..size * DESTINATIONS_PER_SIZE_UNIT).step_by(CONCURRENCY) {
             let entry = intentions_entry(&format!("service-{number}"), size);
             connection.exchange_with_timeout(&write_request(&entry)).await?.ensure_success()?;
         }
@@ -77,7 +77,7 @@ async fn populate(server: &Server, size: usize) -> Result<(), String> {
     try_join_all((0..CONCURRENCY).map(client)).await?;
     let export =
         |number| json!({ "Name": format!("service-{number}"), "Consumers": [{ "Peer": "east" }] });
-    let services: Vec<Value> = (0..size * EXPORTS).map(export).collect();
+    let services: Vec<Value> = (0..size * EXPORTS_PER_SIZE_UNIT).map(export).collect();
     let exports = json!({ "Kind": "exported-services", "Name": "default", "Services": services });
     for entry in [exports, intentions_entry(POPULAR_SERVICE, size)] {
         server.request_json("PUT", "/v1/config", &entry.to_string()).await?;
@@ -88,7 +88,8 @@ async fn populate(server: &Server, size: usize) -> Result<(), String> {
 /// Builds a `service-intentions` config entry for `destination`. The entry denies its sources, so
 /// that a match can be distinguished from the default `allow`.
 fn intentions_entry(destination: &str, size: usize) -> Value {
-    let source_count = if destination == POPULAR_SERVICE { size * SOURCES } else { 1 };
+    let source_count =
+        if destination == POPULAR_SERVICE { size * SOURCES_PER_SIZE_UNIT } else { 1 };
     let source = |number| json!({ "Name": source_name(destination, number), "Action": "deny" });
     let sources: Vec<Value> = (0..source_count).map(source).collect();
     json!({ "Kind": "service-intentions", "Name": destination, "Sources": sources })

@@ -18,7 +18,7 @@ const CLIENTS: usize = 64;
 pub(super) const INSTANCES: usize = 20;
 pub(super) const SERVICE: &str = "web";
 const PATH: &str = "/v1/health/service/web?passing";
-const VERIFY_EVERY: u64 = 256;
+const FULL_CHECK_INTERVAL: u64 = 256;
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let server = harness.start(target).await?;
@@ -29,8 +29,8 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         )
     } else {
         register_instances(&server, SERVICE, INSTANCES).await?;
-        let plain = Reader::prime(&server, encode_request("GET", PATH, "")).await?;
-        (plain, Reader::prime(&server, go_client_request(PATH)).await?)
+        let plain = Reader::from_initial_response(&server, encode_request("GET", PATH, "")).await?;
+        (plain, Reader::from_initial_response(&server, go_client_request(PATH)).await?)
     };
     server.wait_until_idle().await?;
     let size = gzip.length as f64;
@@ -63,7 +63,7 @@ impl Reader {
     }
 
     /// Sends the request once and records the expected length and index.
-    async fn prime(server: &Server, request: Vec<u8>) -> Result<Self, String> {
+    async fn from_initial_response(server: &Server, request: Vec<u8>) -> Result<Self, String> {
         let mut connection = Connection::open(server.ports.http).await?;
         let reply = connection.exchange_with_timeout(&request).await?;
         reply.ensure_success()?;
@@ -100,7 +100,7 @@ impl Job for Reader {
             ));
         }
         self.reads += 1;
-        if self.index.is_some() && self.reads.is_multiple_of(VERIFY_EVERY) {
+        if self.index.is_some() && self.reads.is_multiple_of(FULL_CHECK_INTERVAL) {
             expect_instances(reply.body)?;
         }
         Ok(())

@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use tokio::time::sleep;
 
 use super::cost::{REPETITIONS, SETTLE_DELAY};
-use super::peering::{establish_peering_as, export_all_services_to};
+use super::peering::{establish_named_peering, export_all_services_to};
 use super::{Measurements, median_micros};
 use crate::catalog::{expect_rows, register_all, registration_body, row_count};
 use crate::harness::{Harness, Target};
@@ -70,7 +70,7 @@ async fn connect_peers(
     let mut peers = Vec::new();
     for name in &names {
         let peer = harness.start_empty(target, "").await?;
-        establish_peering_as(name, hub, &peer).await?;
+        establish_named_peering(name, hub, &peer).await?;
         peers.push(peer);
     }
     export_all_services_to(&names, hub).await?;

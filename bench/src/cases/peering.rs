@@ -99,12 +99,12 @@ pub(super) async fn establish_peering(
     exporting: &Server,
     importing: &Server,
 ) -> Result<Duration, String> {
-    establish_peering_as("importing", exporting, importing).await
+    establish_named_peering("importing", exporting, importing).await
 }
 
 /// Peers the servers like [`establish_peering`], with `name` as the exporter's name for the
 /// importer.
-pub(super) async fn establish_peering_as(
+pub(super) async fn establish_named_peering(
     name: &str,
     exporting: &Server,
     importing: &Server,

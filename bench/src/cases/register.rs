@@ -13,7 +13,7 @@ const COUNTER_PLACEHOLDER: &str = "############";
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let server = harness.start(target).await?;
-    let clients: Vec<Registrar> = (0..CLIENTS).map(Registrar::new).collect();
+    let clients: Vec<RegistrationClient> = (0..CLIENTS).map(RegistrationClient::new).collect();
     let (mut load, clients, cpu) = measure_load(&server, clients, harness.window).await?;
     if !server.is_baseline() {
         for client in &clients {
@@ -25,13 +25,13 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     Ok(vec![("rate", load.rate()), ("p99", load.latency_percentile(99)), ("cpu", cpu)])
 }
 
-struct Registrar {
+struct RegistrationClient {
     service: String,
     template: RequestTemplate,
     registered: u64,
 }
 
-impl Registrar {
+impl RegistrationClient {
     fn new(client: u64) -> Self {
         let service = format!("web-{client:02}");
         let id = format!("{service}-{COUNTER_PLACEHOLDER}");
@@ -57,7 +57,7 @@ impl Registrar {
     }
 }
 
-impl Job for Registrar {
+impl Job for RegistrationClient {
     fn request(&mut self) -> &[u8] {
         self.template.fill(self.registered)
     }

@@ -42,13 +42,16 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     Ok(vec![
         ("instances", to_millis(instances)),
         ("keys", to_millis(keys)),
-        ("longest", write_through_snapshots(harness, &server).await?),
+        ("longest", measure_latency_during_snapshots(harness, &server).await?),
     ])
 }
 
 /// Writes keys until the server has taken `SNAPSHOTS` snapshots. Returns the maximum write latency,
 /// in milliseconds.
-async fn write_through_snapshots(harness: &Harness, server: &Server) -> Result<f64, String> {
+async fn measure_latency_during_snapshots(
+    harness: &Harness,
+    server: &Server,
+) -> Result<f64, String> {
     let before = server.snapshot_names();
     let mut new_snapshots = BTreeSet::new();
     let mut writers: Vec<KvWriter> =

@@ -3,7 +3,7 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use pki::{
-    ClientAuthority, OperatorChain, check_ca_pems, describe_certificate, peering_client_config,
+    ClientCaBundle, OperatorChain, check_ca_pems, describe_certificate, peering_client_config,
 };
 
 use crate::invariant;
@@ -62,7 +62,7 @@ fn check_pem(pem: &str) {
     if let Err(error) = OperatorChain::from_pem(pem.as_bytes()) {
         invariant::assert_one_line(&error.to_string(), pem.as_bytes());
     }
-    if let Err(error) = ClientAuthority::new().add_pem(pem.as_bytes()) {
+    if let Err(error) = ClientCaBundle::new().add_pem(pem.as_bytes()) {
         invariant::assert_one_line(&error.to_string(), pem.as_bytes());
     }
 }

@@ -62,27 +62,28 @@ pub fn run(data: &[u8]) {
 /// error is part of the fixed message text.
 fn assert_no_leaked_strings(kind: BodyKind, body: &[u8], error: &str) {
     let Ok(value) = serde_json::from_slice::<Value>(body) else { return };
-    let other = parsers::parse_body(kind, mask_long_strings(&value).to_string().as_bytes());
+    let other = parsers::parse_body(kind, mask_potential_secrets(&value).to_string().as_bytes());
     let is_fixed_text = |text: &str| other.as_ref().is_err_and(|other| other.contains(text));
-    let leaked =
-        long_strings(&value).into_iter().find(|text| error.contains(text) && !is_fixed_text(text));
+    let leaked = potential_secrets(&value)
+        .into_iter()
+        .find(|text| error.contains(text) && !is_fixed_text(text));
     assert_eq!(leaked, None, "{error}");
 }
 
 /// Replaces long strings with filler of the same length, leaving keys unchanged.
-fn mask_long_strings(value: &Value) -> Value {
+fn mask_potential_secrets(value: &Value) -> Value {
     match value {
         Value::String(text) if could_be_secret(text) => Value::from("~".repeat(text.len())),
-        Value::Array(items) => items.iter().map(mask_long_strings).collect(),
+        Value::Array(items) => items.iter().map(mask_potential_secrets).collect(),
         Value::Object(map) => {
-            map.iter().map(|(key, value)| (key.clone(), mask_long_strings(value))).collect()
+            map.iter().map(|(key, value)| (key.clone(), mask_potential_secrets(value))).collect()
         }
         other => other.clone(),
     }
 }
 
 /// Returns the string values that are long enough to be secrets.
-fn long_strings(value: &Value) -> Vec<&str> {
+fn potential_secrets(value: &Value) -> Vec<&str> {
     let (mut strings, mut pending) = (Vec::new(), vec![value]);
     while let Some(value) = pending.pop() {
         match value {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use http_api::parsers::{self, WaitTimes};
+use http_api::parsers::{self, WaitTimeLimits};
 
 use crate::invariant;
 
@@ -37,8 +37,8 @@ pub const DICTIONARY: &[&str] = &[
     "\nCache-Control: max-age=30",
 ];
 
-const WAIT_LIMITS: WaitTimes =
-    WaitTimes { default: Duration::from_secs(300), max: Duration::from_secs(600) };
+const WAIT_LIMITS: WaitTimeLimits =
+    WaitTimeLimits { default: Duration::from_secs(300), max: Duration::from_secs(600) };
 
 /// Checks that query parameters round-trip, and that a blocking query's wait time never exceeds the
 /// maximum plus 1/16 for jitter.

@@ -13,7 +13,7 @@ use crate::scratch::Scratch;
 use crate::{http, ports};
 
 /// Size of the permanent catalog, as (services, instances per service).
-pub(super) const BASE_SIZE: (u64, u64) = (20, 3);
+pub(super) const BASE_CATALOG_SIZE: (u64, u64) = (20, 3);
 
 /// Parameters of a soak run.
 #[derive(Debug, Clone)]
@@ -87,7 +87,7 @@ impl Side {
 
     /// Registers and exports the permanent services.
     pub(super) fn register_base_services(&self) -> Result<(), String> {
-        let (services, instances) = BASE_SIZE;
+        let (services, instances) = BASE_CATALOG_SIZE;
         for number in 0..services * instances {
             let (service, instance) = (number % services, number / services);
             let (name, node) = (format!("base-{service}"), format!("base-node-{instance}"));

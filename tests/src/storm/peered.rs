@@ -32,7 +32,7 @@ const MAX_WRITES_BEFORE_KILL: u64 = 2_000;
 /// State of the peered crash test between rounds. A server killed in one round stays stopped until
 /// the next round.
 #[derive(Debug)]
-pub struct PeeredStorm {
+pub struct PeeredCrashTest {
     scratch: Scratch,
     sides: [Side; 2],
     agents: [Option<Agent>; 2],
@@ -111,7 +111,7 @@ pub fn run_peered(
     services: u64,
     out: &mut dyn Write,
 ) -> Result<Report, String> {
-    let mut storm = PeeredStorm::new(settings, services, out)?;
+    let mut storm = PeeredCrashTest::new(settings, services, out)?;
     for round in 1..=settings.rounds {
         if !storm.run_round(out)? {
             return storm.finish(out);
@@ -134,7 +134,7 @@ pub fn run_peered(
     storm.finish(out)
 }
 
-impl PeeredStorm {
+impl PeeredCrashTest {
     /// Starts two peered servers. The first server exports `services` services, and the second
     /// exports a tenth as many.
     pub fn new(settings: &Settings, services: u64, out: &mut dyn Write) -> Result<Self, String> {

@@ -31,7 +31,7 @@ pub struct Settings {
 
 /// State of a crash test between rounds, when no agent is running.
 #[derive(Debug)]
-pub struct Storm {
+pub struct CrashTest {
     scratch: Scratch,
     side: Side,
     random: Random,
@@ -58,7 +58,7 @@ impl KillPoint {
 /// Runs all rounds and a final verification, logging progress and lost writes to `out`. Returns an
 /// error only if the run could not complete; lost writes are counted in the report.
 pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
-    let mut storm = Storm::new(settings)?;
+    let mut storm = CrashTest::new(settings)?;
     for round in 1..=settings.rounds {
         storm.run_round(out)?;
         if round % PROGRESS_INTERVAL == 0 {
@@ -76,7 +76,7 @@ pub fn run(settings: &Settings, out: &mut dyn Write) -> Result<Report, String> {
     storm.finish(out)
 }
 
-impl Storm {
+impl CrashTest {
     /// Creates a run with an empty data directory.
     pub fn new(settings: &Settings) -> Result<Self, String> {
         let scratch = Scratch::new(NODE_NAME)

@@ -14,7 +14,7 @@ const STATS_SECTIONS: [&str; 2] = ["agent", "consul"];
 
 /// Removes the fields that are not compared from the recorded and actual responses to
 /// `/v1/agent/self`. Does nothing for other requests.
-pub(crate) fn retain_client_keys(request: &Request, golden: &mut Value, actual: &mut Value) {
+pub(crate) fn retain_compared_fields(request: &Request, golden: &mut Value, actual: &mut Value) {
     if matches!(request, Request::Http { path, .. } if path == "/v1/agent/self") {
         for value in [golden, actual] {
             let Value::Object(fields) = value else { continue };
@@ -68,7 +68,7 @@ mod tests {
         let request = Request::Http { method: "GET".into(), path, body: String::new() };
         let mut golden = json!({"Config": {"a": 1}, "DebugConfig": {"GRPCPort": 1, "x": 2}, "Stats": {"raft": {}, "agent": {}}});
         let mut actual = json!({"Config": {}, "Internals": 1});
-        retain_client_keys(&request, &mut golden, &mut actual);
+        retain_compared_fields(&request, &mut golden, &mut actual);
         assert_eq!(
             golden,
             json!({"Config": {"a": 1}, "DebugConfig": {"GRPCPort": 1}, "Stats": {"agent": {}}})

@@ -132,7 +132,7 @@ fn compare_bodies(
     let parse = |text: &str| serde_json::from_str::<Value>(text).ok();
     match (parse(golden), parse(actual)) {
         (Some(mut golden), Some(mut actual)) => {
-            client_keys::retain_client_keys(request, &mut golden, &mut actual);
+            client_keys::retain_compared_fields(request, &mut golden, &mut actual);
             unordered::sort_tags(request, &mut golden);
             unordered::sort_tags(request, &mut actual);
             json::compare("body", &golden, &actual, normalizer, differences);

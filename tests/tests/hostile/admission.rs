@@ -68,7 +68,7 @@ async fn rejections_use_consul_status_codes_and_are_delayed() {
         open_stream(&token, id, "x").await.expect("the tombstone should admit the stream");
     assert!(matches!(session.next_frame().await, Ok(Payload::Terminated(_))));
     assert!(session.next_frame().await.is_err());
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// Invalid credentials of any size get a short, delayed error that does not echo the credentials.
@@ -94,7 +94,7 @@ async fn invalid_secret_exchange_gets_short_delayed_error() {
     }
     // The token is still valid.
     drop(dial(&token).await);
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// An unauthenticated call with a 40 MB first message is rejected before the message is buffered.
@@ -118,7 +118,7 @@ async fn rejects_oversized_first_message_without_reading_it() {
     }
     // The token is still valid.
     drop(dial(&token).await);
-    guarded.assert_untouched(32);
+    guarded.assert_unaffected(32);
 }
 
 /// A peering read returns the index of the stored peering, so changes in stream status do not wake
@@ -144,7 +144,7 @@ async fn blocking_peering_read_ignores_stream_status_changes() {
         guarded.alpha.request_json("DELETE", "/v1/peering/mallory", "");
         assert!(blocked.join().unwrap().1 > index);
     });
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// Covers peering/I-33.
@@ -177,7 +177,7 @@ async fn replicates_change_to_fifty_peers() {
         }
     }
     guarded.alpha.request_json("PUT", "/v1/catalog/deregister", r#"{"Node": "far"}"#);
-    guarded.assert_untouched(128);
+    guarded.assert_unaffected(128);
 }
 
 /// Neither an idle gRPC call nor an idle TCP connection delays shutdown. The idle call ends with an

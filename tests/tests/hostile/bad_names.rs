@@ -60,7 +60,7 @@ fn peer_partition_and_namespace_names_must_be_dns_labels() {
     let missing =
         subject.expect_rejection(400, "POST", "/v1/peering/token", "{\"PeerName\": \"\"}");
     assert!(missing.contains("PeerName is required"), "{missing}");
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 /// As in Consul, services, checks and nodes may have any name. Names that are not valid in DNS are
@@ -153,7 +153,7 @@ fn kv_keys_are_percent_decoded_without_normalization() {
         assert_eq!(row[0]["Key"], key);
         assert_eq!(subject.agent.request_json("DELETE", &path, ""), Ok(Value::Bool(true)));
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn rejects_undecodable_paths() {
         let response = subject.agent.request("GET", path, "").unwrap();
         assert_eq!((response.status, response.header("Location")), (307, Some(location)), "{path}");
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 /// Returns the sorted entry names of `dir`, excluding the data directory `data`. Also asserts that

@@ -46,7 +46,7 @@ fn rejects_malformed_json_with_line_and_column() {
             );
         }
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn rejects_unknown_fields_by_name() {
     assert!(message.contains("no-such-kind"), "{message}");
     let message = subject.expect_rejection(400, "PUT", "/v1/config", "{\"Name\": \"x\"}");
     assert!(message.contains("does not contain a kind/Kind key"), "{message}");
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn rejects_wrong_method_with_allow_header() {
     for path in ["/v1/no/such/path", "/v1/acl", "/no/such/path", "/v1/kv-store", "/v1/"] {
         subject.expect_rejection(404, "DELETE", path, "");
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn rejects_invalid_query_parameters() {
             subject.expect_rejection(status, "PUT", &format!("/v1/kv/ours/1?{query}"), "theirs");
         assert!(message.contains(expected), "{query}: {message}");
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn config_write_rejects_unparsable_files_with_position() {
     let file = subject.scratch.path("bytes.hcl");
     fs::write(&file, b"Kind = \"\xff\xfe\"").unwrap();
     subject.expect_command_failure(&["config", "write", &file.display().to_string()]);
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 #[test]
@@ -224,5 +224,5 @@ fn rejects_invalid_commands() {
         let message = subject.expect_command_failure(args);
         assert!(message.contains(expected), "{args:?}: {message}");
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }

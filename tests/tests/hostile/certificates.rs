@@ -77,7 +77,7 @@ async fn secret_is_not_sent_to_untrusted_acceptor() {
         assert!(error.starts_with("1 error occurred:\n\t* failed to exchange"), "{error}");
         assert_eq!(guarded.peering_names(), ["beta"], "{error}");
     }
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// Covers peering/I-25.
@@ -91,13 +91,13 @@ async fn reports_expired_certificate_and_recovers_after_renewal() {
     guarded.establish("gamma", &token).unwrap();
     drop(acceptor.next_stream().await);
     certificate.replace(&issue_leaf(&root, 5)).unwrap();
-    guarded.wait_for_trouble("gamma", "ESTABLISHING", "expired");
+    guarded.wait_for_peering_error("gamma", "ESTABLISHING", "expired");
 
     certificate.replace(&valid_leaf).unwrap();
     let session = acceptor.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
-    guarded.wait_for_trouble("gamma", "ACTIVE", "");
-    guarded.assert_untouched(64);
+    guarded.wait_for_peering_error("gamma", "ACTIVE", "");
+    guarded.assert_unaffected(64);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -140,10 +140,10 @@ async fn next_dial_trusts_roots_received_from_peer() {
     assert_eq!(session.wait_for_ack("1").await, None);
     // The old root is no longer trusted.
     drop(session);
-    guarded.wait_for_trouble("gamma", "FAILING", "invalid peer certificate");
+    guarded.wait_for_peering_error("gamma", "FAILING", "invalid peer certificate");
     certificate.replace(&issue_leaf(&new_root, 0)).unwrap();
     let session = acceptor.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
-    guarded.wait_for_trouble("gamma", "ACTIVE", "");
-    guarded.assert_untouched(64);
+    guarded.wait_for_peering_error("gamma", "ACTIVE", "");
+    guarded.assert_unaffected(64);
 }

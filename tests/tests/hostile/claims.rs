@@ -45,7 +45,7 @@ async fn imported_names_are_scoped_to_their_peer() {
     assert_eq!(mallory.wait_for_ack("6").await, None);
     assert_eq!(guarded.imported_service_count("mallory"), 0);
     guarded.wait_for_state("mallory", "ACTIVE");
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -67,7 +67,7 @@ async fn accepts_export_list_with_100k_names() {
         [1, 1, 0, 0]
     );
     guarded.wait_for_state("mallory", "ACTIVE");
-    guarded.assert_untouched(192);
+    guarded.assert_unaffected(192);
 }
 
 /// A very large import does not disrupt local data or other peerings, and is removed when its
@@ -86,7 +86,7 @@ async fn imports_100k_services_and_removes_them_with_peering() {
     assert_eq!(rejections, []);
     assert_eq!(guarded.imported_service_count("mallory"), LARGE_SERVICE_COUNT);
     guarded.delete_peering("mallory");
-    guarded.assert_untouched(384);
+    guarded.assert_unaffected(384);
 }
 
 /// A Raft entry holds at most 576 KiB. An instance that does not fit is rejected with an error that
@@ -124,7 +124,7 @@ async fn rejects_only_the_resource_with_oversized_instance() {
         let rejection = mallory.wait_for_ack(&nonce).await.expect("refused").message;
         assert_eq!(mallory.wait_for_ack(&neighbor).await, None);
         assert!(rejection.contains(expected), "{nonce}: {rejection}");
-        guarded.wait_for_trouble("mallory", "ACTIVE", expected);
+        guarded.wait_for_peering_error("mallory", "ACTIVE", expected);
         assert_eq!(guarded.imported_instances("mallory", &neighbor).len(), 1);
         // A resource is applied atomically, so the small instance in the rejected resource is not
         // imported either.
@@ -136,7 +136,7 @@ async fn rejects_only_the_resource_with_oversized_instance() {
     mallory.upsert(EXPORTED_SERVICE, "1", "web", &exported_service(vec![large])).await;
     assert_eq!(mallory.wait_for_ack("1").await, None);
     assert_eq!(guarded.imported_instances("mallory", "web").len(), 1);
-    guarded.assert_untouched(96);
+    guarded.assert_unaffected(96);
 }
 
 /// A peering may import at most 512 MiB in total, regardless of which fields contain the data.
@@ -165,9 +165,9 @@ async fn rejects_imports_beyond_per_peer_quota() {
         "{:?}",
         rejections[0]
     );
-    guarded.wait_for_trouble("mallory", "ACTIVE", expected);
+    guarded.wait_for_peering_error("mallory", "ACTIVE", expected);
     guarded.delete_peering("mallory");
     // The memory limit accounts for the imported rows, a copy of them during a snapshot, and
     // overhead from the Raft log and the allocator.
-    guarded.assert_untouched(2_048);
+    guarded.assert_unaffected(2_048);
 }

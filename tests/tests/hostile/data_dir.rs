@@ -60,10 +60,10 @@ fn rejects_second_agent_on_same_data_dir() {
         )
     );
     assert_eq!(files_except_log(&data), files, "the second agent modified the data directory");
-    subject.assert_untouched();
+    subject.assert_unaffected();
     // The lock is released as soon as the first agent exits, even after SIGKILL.
     let subject = subject.kill_and_restart();
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 #[test]
@@ -264,5 +264,5 @@ fn warns_about_and_skips_damaged_service_files() {
             "{name}:\n{log}"
         );
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }

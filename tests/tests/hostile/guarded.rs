@@ -125,7 +125,7 @@ impl GuardedCluster {
 
     /// Waits until `consul peering read` reports `state` and a last error (the `Trouble` field)
     /// that contains `expected`.
-    pub(crate) fn wait_for_trouble(&self, name: &str, state: &str, expected: &str) {
+    pub(crate) fn wait_for_peering_error(&self, name: &str, state: &str, expected: &str) {
         let read = || {
             let output = self.alpha.agent.cli(&["peering", "read", "-name", name])?;
             let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -198,7 +198,7 @@ impl GuardedCluster {
 
     /// Asserts that local data and the peering with `beta` are intact, no acknowledged write was
     /// lost, peak memory grew by at most `mebibytes`, and the server shuts down cleanly.
-    pub(crate) fn assert_untouched(self, mebibytes: u64) {
+    pub(crate) fn assert_unaffected(self, mebibytes: u64) {
         let Self { mut alpha, beta, canary, baseline_responses, baseline_memory, .. } = self;
         let keys = canary.finish();
         let after = read_guarded_paths(&alpha);

@@ -63,7 +63,7 @@ fn partial_requests_do_not_block_other_clients() {
     }
     subject.assert_serves_other_clients();
     drop(connections);
-    subject.assert_untouched();
+    subject.assert_unaffected();
     subject.assert_memory_bounded(24);
 }
 
@@ -98,7 +98,7 @@ fn connection_limit_is_per_client_address() {
         if response.starts_with("HTTP/1.1 200 ") { Ok(()) } else { Err(response) }
     });
     assert_eq!(served, Ok(()));
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 /// The log must identify the client that reached the connection limit, so that an operator can find
@@ -136,7 +136,7 @@ fn logs_client_at_connection_limit_and_serves_local_cli() {
     assert_eq!(log.matches(expected).count(), 1, "{log}");
     drop(connections);
     poll::until(WAIT_TIMEOUT, || probe_read(port)).unwrap();
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 /// Uses fifty source addresses so that no client exceeds the per-client connection limit. The agent
@@ -176,7 +176,7 @@ fn ten_thousand_partial_heads_use_bounded_memory() {
         files => Err(files),
     });
     assert_eq!(closed, Ok(()), "{before} files were open before");
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 /// An agent that has run out of file descriptors keeps serving existing connections and loses no
@@ -238,7 +238,7 @@ fn non_reading_clients_do_not_block_others() {
     }
     drop(non_reading_clients);
     subject.agent.request_json("DELETE", "/v1/kv/large?recurse", "").unwrap();
-    subject.assert_untouched();
+    subject.assert_unaffected();
     subject.assert_memory_bounded(256);
 }
 
@@ -268,7 +268,7 @@ fn closes_idle_grpc_connections() {
     });
     assert_eq!(closed, Ok(()), "{before} files were open before");
     drop(idle_connections);
-    subject.assert_untouched();
+    subject.assert_unaffected();
     subject.assert_memory_bounded(64);
 }
 
@@ -302,7 +302,7 @@ fn closes_idle_dns_connections() {
     stream.read_exact(&mut length).unwrap();
     assert!(usize::from(u16::from_be_bytes(length)) > query.len());
     drop(idle_connections);
-    subject.assert_untouched();
+    subject.assert_unaffected();
     subject.assert_memory_bounded(64);
 }
 
@@ -315,5 +315,5 @@ fn closes_http_requests_to_non_http_ports() {
     for port in [subject.agent.spec.grpc_tls_port, dns] {
         send_raw_request(port, b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n");
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }

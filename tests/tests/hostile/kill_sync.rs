@@ -126,7 +126,7 @@ async fn acknowledged_imports_survive_sigkill() {
     assert_eq!(mallory.wait_for_ack("2").await, None);
     assert_eq!(imported_names(&guarded.alpha, "mallory"), BTreeSet::from(["last".to_owned()]));
     guarded.wait_for_state("mallory", "ACTIVE");
-    guarded.assert_untouched(96);
+    guarded.assert_unaffected(96);
 }
 
 /// The remote peer, which is the acceptor, is killed while both clusters are importing.
@@ -153,8 +153,8 @@ fn converges_after_sigkill_of_peer() {
         unexported.iter().find(|name| remaining.contains(*name)).map_or(Ok(()), Err)
     };
     poll::until(WAIT_TIMEOUT, remaining).unwrap_or_else(|name| panic!("{name} is still imported"));
-    guarded.wait_for_trouble("gamma", "ACTIVE", "");
-    guarded.assert_untouched(192);
+    guarded.wait_for_peering_error("gamma", "ACTIVE", "");
+    guarded.assert_unaffected(192);
 }
 
 /// The server under test is killed, and the peer redials it.
@@ -172,6 +172,6 @@ fn converges_after_sigkill_of_local_server() {
     let guarded = guarded.kill_and_restart();
     wait_for_convergence(&gamma, &guarded.alpha, "gamma", &remote_services);
     wait_for_convergence(&guarded.alpha, &gamma, "alpha", &local_services);
-    guarded.wait_for_trouble("gamma", "ACTIVE", "");
-    guarded.assert_untouched(192);
+    guarded.wait_for_peering_error("gamma", "ACTIVE", "");
+    guarded.assert_unaffected(192);
 }

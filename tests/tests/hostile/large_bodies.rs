@@ -31,7 +31,7 @@ fn rejects_oversized_body_with_limit_in_error() {
         message,
         "Request body(100001 bytes) too large, max size: 100000 bytes. See https://developer.hashicorp.com/docs/agent/config/config-files#kv_max_value_size."
     );
-    subject.assert_untouched();
+    subject.assert_unaffected();
     assert_eq!(put(100_000).unwrap().status, 200);
     assert_eq!(subject.agent.request("PUT", "/v1/kv/ours/1", "\"ours\"").unwrap().status, 200);
     let large = json!({ "Name": "x", "Meta": { "a": "x".repeat(MIB) } }).to_string();
@@ -62,7 +62,7 @@ fn kv_max_value_size_raises_the_limit() {
     let message = send_raw_request(subject.agent.spec.http_port, head.as_bytes());
     assert!(message.starts_with("HTTP/1.1 413 "), "{message}");
     assert!(message.contains("(33554433 bytes) too large, max size: 33554432 bytes."), "{message}");
-    subject.assert_untouched();
+    subject.assert_unaffected();
     let large = "x".repeat(9 * MIB);
     assert_eq!(subject.agent.request("PUT", "/v1/kv/large", &large).unwrap().status, 200);
     let read = subject.agent.request("GET", "/v1/kv/large?raw", "").unwrap();
@@ -97,7 +97,7 @@ fn does_not_buffer_endless_body() {
         let (method, path, (sent, _)) = flood.join().unwrap();
         assert!(sent < FLOOD_BYTES / 8, "{method} {path}: the server accepted {sent} bytes");
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
     subject.assert_memory_bounded(24);
 }
 
@@ -118,7 +118,7 @@ fn rejects_oversized_content_length_immediately() {
             assert!(response.contains(&expected), "{response}");
         }
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
     subject.assert_memory_bounded(8);
 }
 
@@ -160,6 +160,6 @@ fn rejects_malformed_chunked_encoding() {
     stream.shutdown(std::net::Shutdown::Write).unwrap();
     read_until_closed(&mut stream);
     assert_eq!(subject.agent.request_json("GET", "/v1/kv/ours/1?raw", ""), Ok(Value::from("ours")));
-    subject.assert_untouched();
+    subject.assert_unaffected();
     subject.assert_memory_bounded(16);
 }

@@ -29,7 +29,7 @@ async fn deleting_peering_while_stream_opens_sends_terminated() {
             break;
         }
     }
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -39,11 +39,11 @@ async fn reports_rejected_stream_and_redials() {
     let text = "invalid peering stream secret";
     acceptor.next_stream().await.reject(Status::permission_denied(text));
     // No stream has been opened yet, so the peering still reports its stored state, `ESTABLISHING`.
-    guarded.wait_for_trouble("gamma", "ESTABLISHING", text);
+    guarded.wait_for_peering_error("gamma", "ESTABLISHING", text);
     let session = acceptor.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
-    guarded.wait_for_trouble("gamma", "ACTIVE", "");
-    guarded.assert_untouched(64);
+    guarded.wait_for_peering_error("gamma", "ACTIVE", "");
+    guarded.assert_unaffected(64);
 }
 
 /// A long rejection with control characters is reported as one short, printable line.
@@ -53,12 +53,12 @@ async fn truncates_and_sanitizes_rejection_message() {
     let mut acceptor = guarded.start_gamma_acceptor().await;
     let text = format!("no\r\nX-Forged: yes\u{1b}[2J {}", "x".repeat(6_000));
     acceptor.next_stream().await.reject(Status::permission_denied(text));
-    guarded.wait_for_trouble("gamma", "ESTABLISHING", "no  X-Forged: yes [2J x");
+    guarded.wait_for_peering_error("gamma", "ESTABLISHING", "no  X-Forged: yes [2J x");
     let read = guarded.alpha.agent.request("GET", "/v1/peering/gamma", "").unwrap();
     assert_eq!(read.header("X-Forged"), None);
     let trouble = read.header("X-Consul-Peer-Trouble").unwrap();
     assert!(trouble.len() <= 1_024, "{} bytes", trouble.len());
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// Invalid CA roots and server addresses from the peer are rejected, because storing them would
@@ -82,7 +82,7 @@ async fn rejects_invalid_roots_and_server_addresses() {
         session.upsert(SERVER_ADDRESSES, nonce, "server-addrs", &addresses).await;
         assert!(session.wait_for_ack(nonce).await.is_some(), "{addresses:?}");
     }
-    guarded.wait_for_trouble("gamma", "ACTIVE", "Addresses must contain");
+    guarded.wait_for_peering_error("gamma", "ACTIVE", "Addresses must contain");
     session.upsert(EXPORTED_SERVICE, "", "web", &bundle(&[])).await;
     let rejection = session.wait_for_ack("").await.unwrap();
     assert!(rejection.message.contains("without a nonce"), "{rejection:?}");
@@ -91,10 +91,10 @@ async fn rejects_invalid_roots_and_server_addresses() {
     let status = session.wait_for_close().await;
     assert_status(&status, status.code(), "");
     assert_ne!(status.code(), Code::PermissionDenied);
-    guarded.wait_for_trouble("gamma", "FAILING", "unknown resource URL");
+    guarded.wait_for_peering_error("gamma", "FAILING", "unknown resource URL");
     // The peer is redialed at its previous address.
     acceptor.next_stream().await.accept();
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// A follower rejects the stream without naming a usable leader address, so the dialer tries the
@@ -111,7 +111,7 @@ async fn dials_next_address_after_follower_rejects() {
     let session = leader.next_stream().await.accept();
     session.subscribe(EXPORTED_SERVICE).await;
     guarded.wait_for_state("gamma", "ACTIVE");
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// Covers peering/I-8.
@@ -128,7 +128,7 @@ async fn dials_server_addresses_received_from_peer() {
     assert_eq!(session.wait_for_ack("1").await, None);
     drop((session, old_acceptor));
     new_acceptor.next_stream().await.accept();
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// Consul formats IPv6 addresses without brackets, so both forms must be accepted. Covers
@@ -148,5 +148,5 @@ async fn dials_ipv6_with_and_without_brackets() {
         session.subscribe(EXPORTED_SERVICE).await;
         guarded.wait_for_state(name, "ACTIVE");
     }
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }

@@ -47,7 +47,7 @@ fn rejects_endless_request_head() {
             "{description}: {response}"
         );
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
     subject.assert_memory_bounded(24);
 }
 
@@ -79,7 +79,7 @@ fn rejects_oversized_head_with_431() {
     // A long URL within the size limit is served, because filter expressions can be long.
     let long = format!("/v1/kv/{}", "x".repeat(60_000));
     assert_eq!(subject.agent.request("GET", &long, "").unwrap().status, 404);
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn rejects_malformed_request_with_400() {
     }
     // The HTTP/2 preface gets no response, because HTTP/2 is only supported over TLS.
     assert_eq!(send_raw_request(port, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "");
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 /// Guards against request smuggling. If the length headers conflict, a proxy and the server could
@@ -136,5 +136,5 @@ fn closes_connection_after_conflicting_length_headers() {
         );
     }
     assert_eq!(subject.agent.request("GET", "/v1/kv/ours/2", "").unwrap().status, 200);
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }

@@ -59,7 +59,7 @@ async fn non_reading_peer_blocks_nothing_and_is_marked_failing() {
     guarded.alpha.request_json("PUT", "/v1/catalog/deregister", r#"{"Node": "far"}"#);
     // The peering can still be deleted, and the agent shuts down promptly.
     guarded.delete_peering("gamma");
-    guarded.assert_untouched(96);
+    guarded.assert_unaffected(96);
     drop(session);
 }
 
@@ -101,7 +101,7 @@ async fn peer_that_never_acks_is_limited_to_one_window() {
         received.insert(response.resource_id);
     }
     guarded.wait_for_state("mallory", "ACTIVE");
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// The server sends a NACK for every invalid frame. If the peer does not read the NACKs, the server
@@ -135,8 +135,8 @@ async fn applies_backpressure_to_peer_that_never_reads() {
     let last = format!("{:08x}", sent - 1);
     let rejection = mallory.wait_for_ack(&last).await.expect("refused");
     assert!(rejection.message.contains("unsupported operation"), "{rejection:?}");
-    guarded.wait_for_trouble("mallory", "ACTIVE", "unsupported operation");
-    guarded.assert_untouched(64);
+    guarded.wait_for_peering_error("mallory", "ACTIVE", "unsupported operation");
+    guarded.assert_unaffected(64);
 }
 
 /// The TLS handshake and the first stream message each have a ten-second deadline. Sending bytes
@@ -182,7 +182,7 @@ async fn times_out_trickled_handshake_and_missing_open() {
         );
     };
     tokio::join!(trickle_handshake, send_no_first_message);
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// The acceptor accepts TCP connections but never responds.
@@ -213,7 +213,7 @@ async fn times_out_on_silent_acceptor() {
     assert_eq!(session.wait_for_ack("1").await, None);
     session.send_heartbeat().await;
     drop((session, acceptor));
-    guarded.wait_for_trouble("gamma", "FAILING", "timed out");
+    guarded.wait_for_peering_error("gamma", "FAILING", "timed out");
     guarded.delete_peering("gamma");
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }

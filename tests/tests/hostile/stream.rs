@@ -21,7 +21,7 @@ async fn rejects_and_reports_protocol_violations() {
     mallory.send_heartbeat().await;
     mallory.upsert_raw("type.googleapis.com/no.Such", "1", "web", vec![0xff; 9]).await;
     assert_eq!(mallory.wait_for_ack("1").await.unwrap().code, 3);
-    guarded.wait_for_trouble("mallory", "ACTIVE", "unknown resource type");
+    guarded.wait_for_peering_error("mallory", "ACTIVE", "unknown resource type");
     mallory.upsert_raw(EXPORTED_SERVICE, "2", "web", vec![0xff; 9]).await;
     assert!(mallory.wait_for_ack("2").await.unwrap().message.contains("cannot decode the payload"));
     let unsupported = Response {
@@ -43,7 +43,7 @@ async fn rejects_and_reports_protocol_violations() {
     assert!(
         mallory.wait_for_ack("4").await.unwrap().message.contains("Nodes[0].Checks.Node must be")
     );
-    guarded.wait_for_trouble("mallory", "ACTIVE", "Checks.Node must be");
+    guarded.wait_for_peering_error("mallory", "ACTIVE", "Checks.Node must be");
     assert_eq!(guarded.imported_instances("mallory", "web"), Vec::<String>::new());
 
     // Send a flood of NACKs for resources that the server never sent.
@@ -56,8 +56,8 @@ async fn rejects_and_reports_protocol_violations() {
     }
     mallory.subscribe("type.googleapis.com/no.Such").await;
     assert_status(&mallory.wait_for_close().await, Code::InvalidArgument, "unknown resource URL");
-    guarded.wait_for_trouble("mallory", "FAILING", "unknown resource URL");
-    guarded.assert_untouched(64);
+    guarded.wait_for_peering_error("mallory", "FAILING", "unknown resource URL");
+    guarded.assert_unaffected(64);
 }
 
 /// The message size limit is 50 MiB. A message that declares a greater length is rejected without
@@ -79,8 +79,8 @@ async fn oversized_message_closes_only_its_stream() {
     let value = vec![0; wire_grpc::MAX_MESSAGE_BYTES + 1];
     mallory.upsert_raw(EXPORTED_SERVICE, "1", "web", value).await;
     assert_status(&mallory.wait_for_close().await, Code::OutOfRange, "message length too large");
-    guarded.wait_for_trouble("mallory", "FAILING", "message length too large");
-    guarded.assert_untouched(160);
+    guarded.wait_for_peering_error("mallory", "FAILING", "message length too large");
+    guarded.assert_unaffected(160);
 }
 
 /// An empty instance, check or name takes two bytes on the wire, but hundreds of bytes in memory
@@ -126,10 +126,10 @@ async fn rejects_decoding_bomb_before_expanding_it() {
             guarded.memory_growth()
         );
         assert!(rejection.contains(expected), "{nonce}: {rejection}");
-        guarded.wait_for_trouble("mallory", "ACTIVE", expected);
+        guarded.wait_for_peering_error("mallory", "ACTIVE", expected);
     }
     assert_eq!(guarded.imported_instances("mallory", "web"), Vec::<String>::new());
-    guarded.assert_untouched(96);
+    guarded.assert_unaffected(96);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -161,8 +161,8 @@ async fn replayed_nonces_are_harmless() {
         Code::InvalidArgument,
         "must not contain a nonce",
     );
-    guarded.wait_for_trouble("mallory", "FAILING", "must not contain a nonce");
-    guarded.assert_untouched(64);
+    guarded.wait_for_peering_error("mallory", "FAILING", "must not contain a nonce");
+    guarded.assert_unaffected(64);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -194,7 +194,7 @@ async fn repeated_subscriptions_send_each_resource_once() {
     assert!(sent.iter().all(|id| expected_ids.contains(&id.as_str())), "{sent:?}");
     assert!(resources <= expected_ids.len(), "{resources} resources: {sent:?}");
     guarded.wait_for_state("mallory", "ACTIVE");
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// Two streams are opened concurrently with the same pending secret. Both are accepted as the same
@@ -219,7 +219,7 @@ async fn racing_streams_are_both_accepted_and_one_survives() {
         survivor.upsert(EXPORTED_SERVICE, "1", "web", &single_instance_service("web")).await;
         assert_eq!(survivor.wait_for_ack("1").await, None);
     }
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -228,5 +228,5 @@ async fn returns_eof_when_stream_ends_before_open() {
     let mut client = connect_client(&guarded.generate_token("mallory")).await;
     let status = client.stream_resources(tokio_stream::empty()).await.unwrap_err();
     assert_status(&status, Code::Unknown, "EOF");
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }

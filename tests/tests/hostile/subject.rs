@@ -97,7 +97,7 @@ impl SeededAgent {
     }
 
     /// Asserts that the stored state is unchanged and that the agent did not panic.
-    pub(crate) fn assert_untouched(&self) {
+    pub(crate) fn assert_unaffected(&self) {
         self.assert_serves_other_clients();
         let after = dump_state(&self.agent);
         for (path, rows) in &self.baseline_state {

@@ -86,7 +86,7 @@ fn rejects_malformed_tokens_with_one_line_error() {
     for cluster in [&guarded.alpha, &guarded.beta] {
         assert_not_logged(cluster, &valid_token);
     }
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn rejects_huge_tokens_without_echoing_them() {
     let message = guarded.establish("wrong", &unreachable.encode()).expect_err("taken");
     assert!(message.len() < 5_000 && message.contains("Connection refused"), "{message}");
     assert_eq!(guarded.peering_names(), ["beta"]);
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// Covers peering/T-22 and peering/I-3.
@@ -162,7 +162,7 @@ fn rejects_own_superseded_and_used_tokens() {
             .iter()
             .for_each(|token| assert_not_logged(cluster, token));
     }
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// Covers peering/I-3.
@@ -178,7 +178,7 @@ fn acceptor_rejects_token_of_deleted_peering() {
     assert!(rejection(&orphan).contains(NEW_TOKEN_REQUIRED));
     establish(&guarded.beta, "extra", &new_token).unwrap();
     guarded.wait_for_state("extra", "ACTIVE");
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// If the response to the secret exchange is lost, the establishment secret is still consumed. A
@@ -192,7 +192,7 @@ async fn lost_secret_exchange_requires_new_token() {
     assert!(message.contains("a new peering token must be generated: "), "{message}");
     establish(&guarded.beta, "extra", &guarded.generate_token("extra").encode()).unwrap();
     guarded.wait_for_state("extra", "ACTIVE");
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }
 
 /// Only one of two dialers with the same token gets a stream secret.
@@ -206,5 +206,5 @@ async fn only_one_concurrent_exchange_succeeds() {
     assert_eq!(rejection.code(), tonic::Code::PermissionDenied, "{rejection:?}");
     // A new token works.
     drop(dial(&guarded.generate_token("mallory")).await);
-    guarded.assert_untouched(64);
+    guarded.assert_unaffected(64);
 }

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 const MANAGEMENT_TOKEN: &str = "aaaaaaaa-0000-0000-0000-00000000000a";
 /// Maximum number of permission checks in one authorization request.
-const MAX_PROBES: usize = 64;
+const MAX_PROBES_PER_REQUEST: usize = 64;
 
 /// Returns the permission checks to run for each token, formatted as `resource:access name`.
 fn permission_probes() -> Vec<String> {
@@ -77,7 +77,10 @@ impl AclServers {
         self.0.each_ref().map(|agent| {
             let token = agent.request_json("PUT", &path, &body.to_string()).unwrap();
             let secret = token["SecretID"].as_str().unwrap();
-            probes.chunks(MAX_PROBES).map(|probes| authorize(agent, secret, probes)).collect()
+            probes
+                .chunks(MAX_PROBES_PER_REQUEST)
+                .map(|probes| authorize(agent, secret, probes))
+                .collect()
         })
     }
 }

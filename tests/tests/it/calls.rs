@@ -129,7 +129,7 @@ impl MeshFixture {
         Self { alpha, beta, backend, upstream_port, public_port, proxies, scratch }
     }
 
-    fn allow_intention(&self) {
+    fn create_allow_intention(&self) {
         let entry = json!({"Kind": "service-intentions", "Name": "db",
             "Sources": [{"Name": "web", "Peer": "west", "Action": "allow"}]});
         self.alpha.request_json("PUT", "/v1/config", &entry.to_string());

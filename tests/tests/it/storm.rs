@@ -3,7 +3,7 @@
 use product_tests::agent::{Agent, AgentSpec};
 use product_tests::scratch::Scratch;
 use product_tests::storm::{
-    self, Content, Ledger, PeeredStorm, Settings, Storm, Table, collect_first_responses,
+    self, Content, CrashTest, Ledger, PeeredCrashTest, Settings, Table, collect_first_responses,
     find_losses,
 };
 
@@ -67,7 +67,7 @@ fn checker_reports_missing_acknowledged_write() {
 
 #[test]
 fn deleting_raft_log_fails_the_run_and_names_lost_keys() {
-    let mut storm = Storm::new(&settings(1)).unwrap();
+    let mut storm = CrashTest::new(&settings(1)).unwrap();
     let mut output = Vec::new();
     while storm.report().acknowledged() < 50 {
         storm.run_round(&mut output).unwrap();
@@ -97,7 +97,7 @@ fn peers_converge_after_kills_during_full_sync() {
 #[test]
 fn comparison_detects_service_missing_on_importer() {
     let mut output = Vec::new();
-    let storm = PeeredStorm::new(&settings(0), 8, &mut output).unwrap();
+    let storm = PeeredCrashTest::new(&settings(0), 8, &mut output).unwrap();
     let exporter = storm.exporter().unwrap();
     // A service that is not exported is never imported.
     let body = r#"{ "Node": "n", "Address": "192.0.2.9", "Service": { "Service": "kept-back" } }"#;

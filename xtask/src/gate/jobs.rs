@@ -35,13 +35,13 @@ const SLOW_SUITES: &[&str] = &[
 /// other processes.
 const THREADS_PER_CORE: usize = 2;
 
-fn cores() -> usize {
+fn core_count() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// Returns the maximum number of concurrent jobs.
 pub(super) fn concurrency() -> usize {
-    (cores() + 1).min(6)
+    (core_count() + 1).min(6)
 }
 
 /// Returns the jobs in the order in which to start them, and the names of the skipped jobs.
@@ -91,7 +91,7 @@ pub(super) fn plan(
 fn suite_job(root: &Path, Suite { package, target, executable }: &Suite) -> Job {
     let folder = root.join(package);
     let mut command = Command::new(executable);
-    command.arg(format!("--test-threads={}", cores() * THREADS_PER_CORE));
+    command.arg(format!("--test-threads={}", core_count() * THREADS_PER_CORE));
     command.current_dir(&folder).env("CARGO_MANIFEST_DIR", &folder);
     let package = package.rsplit('/').next().unwrap_or(package);
     Job { name: format!("{package} {target}"), command }

@@ -44,7 +44,7 @@ fn unpack(tar_gz: &[u8]) -> Files {
 }
 
 /// Returns the control files and the data files of a `.deb`.
-fn open_deb(bytes: &[u8]) -> (Files, Files) {
+fn unpack_deb(bytes: &[u8]) -> (Files, Files) {
     let mut archive = ar::Archive::new(bytes);
     let mut parts = Vec::new();
     while let Some(entry) = archive.next_entry() {
@@ -65,7 +65,7 @@ fn open_deb(bytes: &[u8]) -> (Files, Files) {
 fn deb_uses_consul_paths_and_root_ownership() {
     let [(name, deb), _] = build_sample_archives();
     assert_eq!(name, "proconsul_1.2.3_amd64.deb");
-    let (_, files) = open_deb(&deb);
+    let (_, files) = unpack_deb(&deb);
     for (path, (user, group, mode, bytes)) in &files {
         let expected = if bytes.is_none() || path == "usr/bin/consul" { 0o755 } else { 0o644 };
         assert_eq!((*user, *group, *mode), (0, 0, expected), "{path}");
@@ -98,7 +98,7 @@ fn deb_uses_consul_paths_and_root_ownership() {
 #[test]
 fn deb_replaces_consul_and_declares_dependencies() {
     let [(_, deb), _] = build_sample_archives();
-    let (control_files, files) = open_deb(&deb);
+    let (control_files, files) = unpack_deb(&deb);
     let control = String::from_utf8(control_files["control"].3.clone().unwrap()).unwrap();
     for field in [
         "Package: proconsul",
@@ -120,7 +120,7 @@ fn deb_replaces_consul_and_declares_dependencies() {
 #[test]
 fn packaged_docs_have_no_broken_links() {
     let [(_, deb), _] = build_sample_archives();
-    let (_, files) = open_deb(&deb);
+    let (_, files) = unpack_deb(&deb);
     for (path, file) in files.iter().filter(|(path, _)| path.ends_with(".md")) {
         let text = String::from_utf8(file.3.clone().unwrap()).unwrap();
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(['#', ')']).next()) {
@@ -151,7 +151,7 @@ fn resolve_link(page: &str, link: &str) -> String {
 #[test]
 fn maintainer_scripts_are_valid_executable_shell() {
     let [(_, deb), _] = build_sample_archives();
-    let (control_files, _) = open_deb(&deb);
+    let (control_files, _) = unpack_deb(&deb);
     for name in deb::MAINTAINER_SCRIPTS {
         let (_, _, mode, bytes) = &control_files[name];
         assert_eq!(*mode, 0o755, "{name}");

@@ -54,7 +54,7 @@ fn unresolved_citations(comment: &Comment, files: &[SourceFile]) -> Vec<(usize, 
     let mut found = Vec::new();
     let mut before = "";
     for (offset, word) in words_with_offsets(&comment.text) {
-        if is_section(word) && EXTERNAL_DOCUMENTS.contains(&&*before.to_lowercase()) {
+        if is_section_number(word) && EXTERNAL_DOCUMENTS.contains(&&*before.to_lowercase()) {
             found.push((
                 offset,
                 format!(
@@ -89,7 +89,7 @@ fn words_with_offsets(text: &str) -> impl Iterator<Item = (usize, &str)> {
 }
 
 /// Returns `true` for a section number such as `3` or `3.12`.
-fn is_section(word: &str) -> bool {
+fn is_section_number(word: &str) -> bool {
     word.split('.').all(|part| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit()))
 }
 

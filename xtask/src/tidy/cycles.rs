@@ -48,7 +48,7 @@ fn collect_imports(sources: &[(&str, String)]) -> Imports {
     for (path, text) in sources {
         let Some(module) = top_level_module(path) else { continue };
         let targets = imports.entry(module.clone()).or_default();
-        for name in names_from_root(text, module_depth(path)) {
+        for name in root_path_segments(text, module_depth(path)) {
             let target =
                 if modules.contains(&name) { Some(name) } else { reexports.get(&name).cloned() };
             targets.extend(target.filter(|target| *target != module));
@@ -90,7 +90,7 @@ fn collect_reexports(root: &str, modules: &BTreeSet<String>) -> BTreeMap<String,
 
 /// Returns the first segment of each path in `text` that starts at the crate root. Such a path
 /// begins with `crate::`, or with `super::` repeated `depth` times.
-fn names_from_root(text: &str, depth: usize) -> BTreeSet<String> {
+fn root_path_segments(text: &str, depth: usize) -> BTreeSet<String> {
     let super_prefix = "super::".repeat(depth);
     let mut names = BTreeSet::new();
     for (prefix, exact) in [("crate::", true), (super_prefix.as_str(), false)] {

@@ -37,7 +37,7 @@ impl SourceFile {
     }
 
     /// Returns `true` for production code: non-test Rust files under `crates/`.
-    pub(super) fn is_product(&self) -> bool {
+    pub(super) fn is_production_code(&self) -> bool {
         self.is_rust() && self.path.starts_with("crates/") && !self.is_test()
     }
 }

@@ -9,7 +9,7 @@ use super::files::SourceFile;
 use super::traps;
 
 const DOCUMENT: &str = "docs/internals/fault-tests.md";
-const SUITE: &str = "tests/tests/hostile/";
+const FAULT_SUITE_DIR: &str = "tests/tests/hostile/";
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let Some(document) = files.iter().find(|f| f.path == DOCUMENT) else {
@@ -41,7 +41,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
             }
         }
     }
-    for file in files.iter().filter(|f| f.path.starts_with(SUITE) && f.is_rust()) {
+    for file in files.iter().filter(|f| f.path.starts_with(FAULT_SUITE_DIR) && f.is_rust()) {
         let module = file.path.rsplit('/').next().and_then(|name| name.strip_suffix(".rs"));
         for test in test_names(&file.text) {
             let name = format!("tests::{}::{test}", module.unwrap_or_default());

@@ -22,7 +22,7 @@ pub(super) struct Summary {
 
 impl Summary {
     pub(super) fn from_files(files: &[SourceFile]) -> Self {
-        let product = files.iter().filter(|f| f.is_product());
+        let product = files.iter().filter(|f| f.is_production_code());
         let mut lengths: Vec<usize> = product.map(|f| f.text.lines().count()).collect();
         lengths.sort_unstable();
         Self {

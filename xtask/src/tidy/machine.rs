@@ -4,9 +4,9 @@ use super::Finding;
 use super::files::SourceFile;
 
 // The patterns are split with `concat!` so that this file does not match them.
-const PATHS: [&str; 4] =
+const MACHINE_PATH_PREFIXES: [&str; 4] =
     [concat!("/wo", "rk/"), concat!("/ro", "ot/"), concat!("/ho", "me/"), concat!("/Us", "ers/")];
-const HOSTS: [&str; 7] = [
+const REGISTRY_HOSTS: [&str; 7] = [
     concat!("crates", ".io/api"),
     concat!("static.", "crates.io"),
     concat!("index.", "crates.io"),
@@ -22,13 +22,15 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     for file in files.iter().filter(|f| f.path != "Cargo.lock") {
         for (number, line) in file.text.lines().enumerate() {
             let location = || format!("{}:{}", file.path, number + 1);
-            if let Some(path) = PATHS.iter().find(|path| contains_absolute_path(line, path)) {
+            if let Some(path) =
+                MACHINE_PATH_PREFIXES.iter().find(|path| contains_absolute_path(line, path))
+            {
                 findings.push(Finding::new(
                     location(),
                     format!("contains a machine-specific path ({path}…)"),
                 ));
             }
-            if let Some(host) = HOSTS.iter().find(|host| line.contains(**host)) {
+            if let Some(host) = REGISTRY_HOSTS.iter().find(|host| line.contains(**host)) {
                 findings
                     .push(Finding::new(location(), format!("names a package registry ({host})")));
             }
@@ -54,7 +56,7 @@ mod tests {
 
     #[test]
     fn reports_machine_specific_paths() {
-        for path in PATHS {
+        for path in MACHINE_PATH_PREFIXES {
             assert_eq!(count_findings("docs/a.md", &format!("see {path}someone/x")), 1, "{path}");
             assert_eq!(
                 count_findings("docs/a.md", &format!("see `crates/pki{path}tests.rs`")),
@@ -66,7 +68,7 @@ mod tests {
 
     #[test]
     fn registry_hosts_are_found_outside_the_lock_file() {
-        for host in HOSTS {
+        for host in REGISTRY_HOSTS {
             assert_eq!(count_findings("docs/a.md", &format!("https://{host}/x")), 1, "{host}");
             assert_eq!(count_findings("Cargo.lock", &format!("https://{host}/x")), 0, "{host}");
         }

@@ -32,7 +32,7 @@ pub(super) fn literal_end(bytes: &[u8], position: usize) -> Option<usize> {
         }
         [b'/', b'*', ..] => Some(block_comment_end(bytes, position)),
         [b'"', ..] => Some(string_end(bytes, position + 1)),
-        [b'\'', ..] => char_end(bytes, position),
+        [b'\'', ..] => char_literal_end(bytes, position),
         [b'r', ..] if !after_word => raw_string_end(bytes, position + 1),
         [b'b' | b'c', b'r', ..] if !after_word => raw_string_end(bytes, position + 2),
         [b'b' | b'c', b'"', ..] if !after_word => Some(string_end(bytes, position + 2)),
@@ -91,7 +91,7 @@ fn raw_string_end(bytes: &[u8], start: usize) -> Option<usize> {
 }
 
 /// Returns the end of a character literal, or `None` if the quote starts a lifetime.
-fn char_end(bytes: &[u8], position: usize) -> Option<usize> {
+fn char_literal_end(bytes: &[u8], position: usize) -> Option<usize> {
     if bytes.get(position + 1) == Some(&b'\\') {
         let close = bytes.get(position + 3..)?.iter().take(10).position(|&b| b == b'\'')?;
         return Some(position + 3 + close + 1);

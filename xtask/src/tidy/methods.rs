@@ -42,7 +42,7 @@ impl<'a> Definitions<'a> {
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let sources: Vec<(&str, String)> = files
         .iter()
-        .filter(|file| file.is_product())
+        .filter(|file| file.is_production_code())
         .map(|file| (file.path.as_str(), without_tests(&mask(&file.text))))
         .collect();
     let oversized =
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     /// Returns the source of an item with this header and `count` methods.
-    fn block_source(header: &str, count: usize) -> String {
+    fn source_with_methods(header: &str, count: usize) -> String {
         let method = "    fn f(\n        _: fn(u8),\n    ) -> impl Sized { fn nested() {} }\n";
         format!("{header} {{\n{}}}\n", method.repeat(count))
     }
@@ -182,11 +182,12 @@ mod tests {
 
     #[test]
     fn impl_blocks_are_summed_across_files() {
-        let own = format!("pub struct A<F>(F);\n{}", block_source("impl<F: Fn() -> u8> A<F>", 30));
+        let own =
+            format!("pub struct A<F>(F);\n{}", source_with_methods("impl<F: Fn() -> u8> A<F>", 30));
         let with = |count| {
             findings(&[
                 ("x/src/a.rs", &own),
-                ("x/src/b.rs", &block_source("impl crate::A<u8>", count)),
+                ("x/src/b.rs", &source_with_methods("impl crate::A<u8>", count)),
             ])
         };
         assert_eq!(with(20), [""; 0]);
@@ -197,32 +198,32 @@ mod tests {
     fn a_trait_counts_only_with_a_single_implementation() {
         let own = format!(
             "enum A {{}}\n{}{}",
-            block_source("impl A", 30),
-            block_source("impl Display for A", 9)
+            source_with_methods("impl A", 30),
+            source_with_methods("impl Display for A", 9)
         );
-        let one =
-            block_source("pub(crate) trait Ext: Sized", 21) + &block_source("impl Ext for A", 1);
+        let one = source_with_methods("pub(crate) trait Ext: Sized", 21)
+            + &source_with_methods("impl Ext for A", 1);
         assert_eq!(
             findings(&[("x/src/a.rs", &own), ("y/src/ext.rs", &one)]),
             ["crates/x/src/a.rs: A has 51 methods"]
         );
-        let two = one + &block_source("impl Ext for u8", 1);
+        let two = one + &source_with_methods("impl Ext for u8", 1);
         assert_eq!(findings(&[("x/src/a.rs", &own), ("y/src/ext.rs", &two)]), [""; 0]);
     }
 
     #[test]
     fn types_with_the_same_name_are_counted_separately() {
-        let parser = format!("struct Parser;\n{}", block_source("impl Parser", 30));
+        let parser = format!("struct Parser;\n{}", source_with_methods("impl Parser", 30));
         let mut files = vec![("x/src/a.rs", &*parser), ("x/src/a/c.rs", &*parser)];
         assert_eq!(findings(&files), [""; 0]);
-        let more = block_source("impl Parser", 21);
+        let more = source_with_methods("impl Parser", 21);
         files.push(("x/src/a/b.rs", &more));
         assert_eq!(findings(&files), ["crates/x/src/a.rs: Parser has 51 methods"]);
     }
 
     #[test]
     fn macros_count_and_tests_do_not() {
-        let large = block_source("impl A", 51);
+        let large = source_with_methods("impl A", 51);
         let in_macro = format!("struct A;\nmacro_rules! m {{ () => {{\n{large}}} }}\n");
         assert_eq!(findings(&[("x/src/a.rs", &in_macro)]).len(), 1);
         let in_test = format!("struct A;\n#[cfg(test)]\n{large}");

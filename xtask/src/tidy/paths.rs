@@ -5,7 +5,7 @@ use super::files::SourceFile;
 use super::mask::line_of;
 
 /// Base directories against which paths are resolved.
-const BASES: [&str; 3] = ["", "crates/pure/", "crates/shell/"];
+const BASE_DIRS: [&str; 3] = ["", "crates/pure/", "crates/shell/"];
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let Some(document) = files.iter().find(|f| f.path == "ARCHITECTURE.md") else {
@@ -62,7 +62,7 @@ fn is_path(name: &str) -> bool {
 
 fn exists(files: &[SourceFile], name: &str) -> bool {
     let name = name.trim_end_matches('/');
-    BASES.iter().any(|base| {
+    BASE_DIRS.iter().any(|base| {
         let path = format!("{base}{name}");
         let folder = format!("{path}/");
         files.iter().any(|f| f.path == path || f.path.starts_with(&folder))

@@ -63,20 +63,20 @@ fn check_tree(package: &str, tree: &str, exempt: &[(&str, &str, &str)]) -> Vec<F
 mod tests {
     use super::*;
 
-    const TREE: &str =
+    const SAMPLE_CARGO_TREE: &str =
         "model v0.1.0\nserde v1.0.0\ntokio v1.54.0\ntokio-macros v2.0.0 (proc-macro)\n";
 
     #[test]
     fn reports_runtime_dependency_of_pure_crate() {
-        let findings = check_tree("model", TREE, &[]);
+        let findings = check_tree("model", SAMPLE_CARGO_TREE, &[]);
         assert_eq!(findings.len(), 1);
         assert!(findings[0].text.contains("tokio"));
     }
 
     #[test]
     fn exemption_is_per_package_and_must_be_used() {
-        assert_eq!(check_tree("model", TREE, &[("model", "tokio", "x")]), []);
-        assert_eq!(check_tree("model", TREE, &[("state", "tokio", "x")]).len(), 1);
+        assert_eq!(check_tree("model", SAMPLE_CARGO_TREE, &[("model", "tokio", "x")]), []);
+        assert_eq!(check_tree("model", SAMPLE_CARGO_TREE, &[("state", "tokio", "x")]).len(), 1);
         assert_eq!(check_tree("model", "model v0.1.0\n", &[("model", "tokio", "x")]).len(), 1);
     }
 }

@@ -5,11 +5,11 @@ use super::files::SourceFile;
 use super::mask::{line_of, mask, test_ranges};
 
 /// The file with the polling helper, which is allowed to sleep between attempts.
-const EXEMPT: &str = "tests/src/poll.rs";
+const POLL_HELPER_PATH: &str = "tests/src/poll.rs";
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for file in files.iter().filter(|f| f.is_rust() && f.path != EXEMPT) {
+    for file in files.iter().filter(|f| f.is_rust() && f.path != POLL_HELPER_PATH) {
         let masked = mask(&file.text);
         let ranges = if file.is_test() {
             std::iter::once(0..masked.len()).collect()
@@ -63,7 +63,7 @@ mod tests {
     fn ignores_product_code_comments_and_exempt_file() {
         let sleep = "fn f() { tokio::time::sleep(x).await; }\n";
         assert_eq!(count_findings("crates/a/src/b.rs", sleep), 0);
-        assert_eq!(count_findings(EXEMPT, sleep), 0);
+        assert_eq!(count_findings(POLL_HELPER_PATH, sleep), 0);
         assert_eq!(
             count_findings("crates/a/src/tests.rs", "// do not sleep(x)\nfn f() { oversleep(x) }"),
             0

@@ -12,7 +12,7 @@ const ALLOWED: &[(&str, &str)] = &[
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for file in files.iter().filter(|f| f.is_product()) {
+    for file in files.iter().filter(|f| f.is_production_code()) {
         let code = without_tests(&mask(&file.text));
         if ALLOWED.iter().any(|(path, _)| *path == file.path) {
             continue;

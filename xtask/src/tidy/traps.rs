@@ -143,7 +143,7 @@ fn cites_row(text: &str, cited: &str) -> bool {
 mod tests {
     use super::*;
 
-    const TEST: &str =
+    const SAMPLE_TEST_SOURCE: &str =
         "/// peering/T-1, peering/T-12, acl/A-2\n#[test]\nfn frames_are_read() {\n}\n";
 
     /// Returns the findings for a page that has `row` in place of its first ID's row, and valid
@@ -158,7 +158,7 @@ mod tests {
         }
         let files = [
             SourceFile::new(page.path, &table),
-            SourceFile::new("crates/pure/peering/tests/it/rules.rs", TEST),
+            SourceFile::new("crates/pure/peering/tests/it/rules.rs", SAMPLE_TEST_SOURCE),
         ];
         page.check(&files).into_iter().map(|finding| finding.text).collect()
     }
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_citation_is_a_whole_number_in_a_comment() {
-        let is_cited = |id: &str| cites_row(TEST, &format!("peering/{id}"));
+        let is_cited = |id: &str| cites_row(SAMPLE_TEST_SOURCE, &format!("peering/{id}"));
         assert!(is_cited("T-12") && is_cited("T-1") && !is_cited("T-2"));
         assert!(!cites_row("/// peering/T-12", "peering/T-1"));
         assert!(!cites_row("let id = \"peering/T-1\";", "peering/T-1"));

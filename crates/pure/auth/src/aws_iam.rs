@@ -103,14 +103,14 @@ impl AwsIamSettings {
     }
 
     /// Returns the first bound ARN with a non-trailing wildcard. Such an ARN matches no principal.
-    pub fn find_ineffective_principal(&self) -> Option<&str> {
+    pub fn find_unmatchable_principal(&self) -> Option<&str> {
         self.principals.iter().map(|arn| &**arn).find(|arn| aws_principal::has_inner_wildcard(arn))
     }
 
     /// Runs the additional validation that applies when the auth method is written. Stored auth
     /// methods skip this validation.
     pub(super) fn validate(&self) -> Result<(), InvalidObject> {
-        if let Some(arn) = self.find_ineffective_principal() {
+        if let Some(arn) = self.find_unmatchable_principal() {
             return InvalidObject::err(format!(
                 "Only one wildcard is allowed at the end of the bound IAM principal ARN: {arn:?}"
             ));

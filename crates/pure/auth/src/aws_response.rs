@@ -79,7 +79,7 @@ pub fn parse_aws_entity(identity: &str) -> Result<(&'static str, String), Invali
 
 /// Temporary credentials issued by STS.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AwsSessionKeys {
+pub struct AwsSessionCredentials {
     /// Access key ID, from the `AccessKeyId` element.
     pub key_id: String,
     /// Secret access key, from the `SecretAccessKey` element.
@@ -88,7 +88,7 @@ pub struct AwsSessionKeys {
     pub session_token: Secret<String>,
 }
 
-impl AwsSessionKeys {
+impl AwsSessionCredentials {
     /// Parses the response to `AssumeRoleWithWebIdentity`.
     ///
     /// # Errors

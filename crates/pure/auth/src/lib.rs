@@ -28,7 +28,7 @@ mod unique_keys;
 
 pub use attributes::Attributes;
 pub use aws_iam::{AwsIamSettings, SignedRequest};
-pub use aws_response::{AwsIdentity, AwsSessionKeys, aws_error_code, parse_aws_entity};
+pub use aws_response::{AwsIdentity, AwsSessionCredentials, aws_error_code, parse_aws_entity};
 pub use binding::{Binding, apply_binding_rules, check_binding_rule};
 pub use claims::{ClaimMappings, Leeways};
 pub use client_assertion::ClientAssertion;

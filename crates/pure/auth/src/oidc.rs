@@ -313,9 +313,9 @@ fn encode_form(fields: &[(&str, &str)]) -> String {
 
 /// Form-encodes `text` like Go's `url.QueryEscape`.
 fn query_escape(text: &str) -> String {
-    const ESCAPED: &AsciiSet =
+    const QUERY_ENCODE_SET: &AsciiSet =
         &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-    utf8_percent_encode(text, ESCAPED).to_string().replace("%20", "+")
+    utf8_percent_encode(text, QUERY_ENCODE_SET).to_string().replace("%20", "+")
 }
 
 #[cfg(test)]

@@ -373,7 +373,7 @@ fn bound_arn_allows_only_trailing_wildcard() {
         assert!(error.contains("Only one wildcard is allowed at the end"), "{error}");
         // In a stored method, the invalid ARN never matches, but the other ARNs still do.
         assert!(!admits(&[inner], "/*/") && admits(&[inner, SHOP_ROLE_ARN], "/"));
-        assert_eq!(aws_settings(&[SHOP_ROLE_ARN, inner]).find_ineffective_principal(), Some(inner));
+        assert_eq!(aws_settings(&[SHOP_ROLE_ARN, inner]).find_unmatchable_principal(), Some(inner));
     }
     assert!(Method::parse(&aws_method(&["arn:aws:iam::*"])).is_err());
 }
@@ -383,7 +383,7 @@ proptest! {
     fn no_aws_response_causes_a_panic(offset in 0..200_usize, noise in "[<>/&;!\\[\\]\"a-c#é -]{0,12}") {
         let mut text = aws_response("GetCallerIdentity", CALLER_IDENTITY_XML);
         text.insert_str(offset, &noise);
-        let _ = (parse_aws_entity(&text), aws_error_code(&text), AwsSessionKeys::from_web_identity(&text));
+        let _ = (parse_aws_entity(&text), aws_error_code(&text), AwsSessionCredentials::from_web_identity(&text));
     }
 
     #[test]

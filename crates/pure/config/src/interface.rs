@@ -129,7 +129,7 @@ pub(crate) mod tests {
         lines.map(interface).collect()
     }
 
-    fn advertised(is_ipv4: bool, text: &str) -> Option<(String, usize)> {
+    fn select_from_interfaces(is_ipv4: bool, text: &str) -> Option<(String, usize)> {
         let interfaces = parse_interfaces(text);
         let candidates = select_advertise_addr(is_ipv4, &interfaces)?;
         Some((candidates.chosen.ip.to_string(), candidates.others.len()))
@@ -139,7 +139,7 @@ pub(crate) mod tests {
     fn prefers_private_address_over_default_route() {
         let expected = |ip: &str, others| Some((ip.to_owned(), others));
         let lo = "lo 127.0.0.1/8\nlo ::1\n";
-        let v4 = |text: &str| advertised(true, &format!("{lo}{text}"));
+        let v4 = |text: &str| select_from_interfaces(true, &format!("{lo}{text}"));
         // The public address is still listed as an alternative, because the private address may be
         // on a container-only network.
         assert_eq!(v4("eth0 203.0.114.5/24 default\neth1 10.9.0.1/24"), expected("10.9.0.1", 1));
@@ -150,8 +150,8 @@ pub(crate) mod tests {
         // Without a private address, fall back to a public one, then to loopback.
         assert_eq!(v4("eth0 203.0.114.5/24 default"), expected("203.0.114.5", 0));
         assert_eq!(v4(""), expected("127.0.0.1", 0));
-        assert_eq!(advertised(true, "eth0 2a00::1/64"), None);
-        let v6 = |text: &str| advertised(false, &format!("{lo}{text}"));
+        assert_eq!(select_from_interfaces(true, "eth0 2a00::1/64"), None);
+        let v6 = |text: &str| select_from_interfaces(false, &format!("{lo}{text}"));
         assert_eq!(v6("eth0 fe80::1/64 default\neth0 2a00::1/64 default"), expected("2a00::1", 0));
         assert_eq!(v6("eth0 fe80::1/64 default\neth0 fd00::1/64 default"), expected("fd00::1", 0));
     }

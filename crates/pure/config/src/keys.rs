@@ -59,7 +59,7 @@ pub fn find(path: &str) -> Option<&'static Key> {
 
 /// Result of looking up a name within a section.
 #[derive(Debug)]
-pub(crate) enum Child {
+pub(crate) enum LookupResult {
     /// A key that holds a value.
     Leaf(&'static Key),
     /// A nested section, with its canonical path.
@@ -69,7 +69,7 @@ pub(crate) enum Child {
 
 /// Looks up `name` in the section `parent` (empty for the top level), ignoring case as Consul's
 /// decoder does.
-pub(crate) fn lookup_child(parent: &str, name: &str) -> Child {
+pub(crate) fn lookup_child(parent: &str, name: &str) -> LookupResult {
     let mut wildcard = None;
     for key in all() {
         let Some(rest) = relative_path(parent, key.path) else { continue };
@@ -80,12 +80,12 @@ pub(crate) fn lookup_child(parent: &str, name: &str) -> Child {
         } else if first.eq_ignore_ascii_case(name) {
             let path_length = key.path.len() - rest.len() + first.len();
             return match (is_section, key.path.get(..path_length)) {
-                (true, Some(section)) => Child::Section(section),
-                _ => Child::Leaf(key),
+                (true, Some(section)) => LookupResult::Section(section),
+                _ => LookupResult::Leaf(key),
             };
         }
     }
-    wildcard.map_or(Child::Unknown, Child::Leaf)
+    wildcard.map_or(LookupResult::Unknown, LookupResult::Leaf)
 }
 
 /// Returns the valid names in the section `parent`, for "did you mean" suggestions.

@@ -73,7 +73,7 @@ pub use key::{Key, Kind, Support};
 pub use keys::{SECTIONS, Section, all, find};
 pub use merge::{SourceText, assemble};
 pub use reference::reference;
-pub use reload::{NeedsRestart, needs_restart};
+pub use reload::{RestartRequired, needs_restart};
 pub use setting::{Origin, Setting};
 pub use settings::Settings;
 pub use source::{KeyProblem, Source, SourceError, SourceProblem};

@@ -73,18 +73,18 @@ const fn v6([a, b, c, d, e, f, g, h]: [u16; 8], prefix: u8) -> Network {
 
 /// Returns the ranges reserved by an RFC, or `None` if the RFC is not supported.
 pub(crate) fn rfc_ranges(number: &str) -> Option<&'static [Network]> {
-    const SHARED: &[Network] = &[v4([100, 64, 0, 0], 10)];
+    const SHARED_ADDRESS_SPACE: &[Network] = &[v4([100, 64, 0, 0], 10)];
     const LINK_LOCAL: &[Network] = &[v4([169, 254, 0, 0], 16)];
     const UNIQUE_LOCAL: &[Network] = &[v6([0xfc00, 0, 0, 0, 0, 0, 0, 0], 7)];
-    const THIS_HOST: &[Network] = &[v4([0, 0, 0, 0], 8), v4([127, 0, 0, 0], 8)];
+    const THIS_NETWORK_AND_LOOPBACK: &[Network] = &[v4([0, 0, 0, 0], 8), v4([127, 0, 0, 0], 8)];
     const PRIVATE_USE: &[Network] =
         &[v4([10, 0, 0, 0], 8), v4([172, 16, 0, 0], 12), v4([192, 168, 0, 0], 16)];
     Some(match number {
-        "1122" => THIS_HOST,
+        "1122" => THIS_NETWORK_AND_LOOPBACK,
         "1918" => PRIVATE_USE,
         "3927" => LINK_LOCAL,
         "4193" => UNIQUE_LOCAL,
-        "6598" => SHARED,
+        "6598" => SHARED_ADDRESS_SPACE,
         "6890" => SPECIAL_PURPOSE,
         _ => return None,
     })

@@ -8,11 +8,11 @@ use crate::key::{Key, Support};
 
 /// Warning for a changed key that takes effect only after a restart.
 #[derive(Debug, Clone, Copy)]
-pub struct NeedsRestart(pub &'static Key);
+pub struct RestartRequired(pub &'static Key);
 
 /// Returns the changed keys that require a restart because they are not reloadable. Keys that have
 /// no effect are skipped.
-pub fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<NeedsRestart> {
+pub fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<RestartRequired> {
     let settings = old.settings.iter().chain(new.settings.iter());
     let paths: BTreeSet<(&str, &'static str)> =
         settings.map(|setting| (setting.path.as_str(), setting.key.path)).collect();
@@ -21,11 +21,11 @@ pub fn needs_restart(old: &AgentConfig, new: &AgentConfig) -> Vec<NeedsRestart> 
     changed
         .filter_map(|(_, key_path)| crate::keys::find(key_path))
         .filter(|key| key.support == Support::Supported && !key.reloadable)
-        .map(NeedsRestart)
+        .map(RestartRequired)
         .collect()
 }
 
-impl fmt::Display for NeedsRestart {
+impl fmt::Display for RestartRequired {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "\"{}\" has changed, but is not reloadable: restart the agent", self.0.path)
     }
@@ -44,29 +44,29 @@ mod tests {
         AgentConfig::build(settings, &Environment::default()).unwrap().0
     }
 
-    fn changes(old: &str, new: &str) -> Vec<&'static str> {
+    fn keys_requiring_restart(old: &str, new: &str) -> Vec<&'static str> {
         needs_restart(&config(old), &config(new)).iter().map(|key| key.0.path).collect()
     }
 
     #[test]
     fn skips_reloadable_keys() {
         let old = "log_level = \"warn\" datacenter = \"a\"";
-        assert_eq!(changes(old, "services = [] datacenter = \"b\""), ["datacenter"]);
+        assert_eq!(keys_requiring_restart(old, "services = [] datacenter = \"b\""), ["datacenter"]);
     }
 
     #[test]
     fn node_meta_change_needs_restart() {
-        assert_eq!(changes("", "node_meta { a = \"b\" }"), ["node_meta"]);
+        assert_eq!(keys_requiring_restart("", "node_meta { a = \"b\" }"), ["node_meta"]);
     }
 
     #[test]
     fn explicit_default_is_not_a_change() {
-        assert_eq!(changes("domain = \"consul.\"", ""), [""; 0]);
+        assert_eq!(keys_requiring_restart("domain = \"consul.\"", ""), [""; 0]);
     }
 
     #[test]
     fn skips_keys_without_effect() {
-        assert_eq!(changes("", "retry_join = [\"a\"]"), [""; 0]);
+        assert_eq!(keys_requiring_restart("", "retry_join = [\"a\"]"), [""; 0]);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use syntax::{
 use crate::{
     format::Format,
     key::Kind,
-    keys::{self, Child},
+    keys::{self, LookupResult},
     setting::{Origin, Setting},
     value,
     warning::Warning,
@@ -117,7 +117,7 @@ impl Reader {
         for (name, value) in members {
             let position = positions.position(name);
             match keys::lookup_child(section, name) {
-                Child::Leaf(key) if !value.is_null() => {
+                LookupResult::Leaf(key) if !value.is_null() => {
                     let path = if key.path.ends_with('*') {
                         join_path(section, name)
                     } else {
@@ -143,11 +143,11 @@ impl Reader {
                         }),
                     }
                 }
-                Child::Leaf(_) => {}
-                Child::Section(path) => {
+                LookupResult::Leaf(_) => {}
+                LookupResult::Section(path) => {
                     self.read_subsection(path, value, position, positions.child(name));
                 }
-                Child::Unknown => self.report_unknown(section, name, position),
+                LookupResult::Unknown => self.report_unknown(section, name, position),
             }
         }
     }

@@ -144,9 +144,9 @@ mod tests {
 
     /// Mock source that records the queries it receives.
     #[derive(Default)]
-    struct Recorder(RefCell<Vec<String>>);
+    struct RecordingSource(RefCell<Vec<String>>);
 
-    impl<Q: StoreQuery> Lookup<Q> for Recorder {
+    impl<Q: StoreQuery> Lookup<Q> for RecordingSource {
         fn lookup(&self, query: &Q) -> Q::Rows {
             self.0.borrow_mut().push(format!("{query:?}"));
             Store::default().query(query)
@@ -156,7 +156,7 @@ mod tests {
     /// Some resolvers randomize the letter case of queries to resist spoofing (DNS 0x20).
     #[test]
     fn store_query_is_independent_of_name_case() {
-        let queries = Recorder::default();
+        let queries = RecordingSource::default();
         let catalog = Catalog::new(&queries, false);
         for (service, tag) in [("web", "v1"), ("wEb", "V1")] {
             let scope = &Scope::default();

@@ -60,7 +60,7 @@ impl RecursorQuery {
         else {
             return self.classify_header_only(reply);
         };
-        if !self.has_matching_id(reply) || !sent.eq_ignore_ascii_case(echoed) {
+        if !self.is_response_with_same_id(reply) || !sent.eq_ignore_ascii_case(echoed) {
             return ReplyKind::Unrelated;
         }
         match rcode(reply) {
@@ -73,11 +73,11 @@ impl RecursorQuery {
     /// question section.
     fn classify_header_only(&self, reply: &[u8]) -> ReplyKind {
         let is_error =
-            reply.len() >= HEADER_LEN && self.has_matching_id(reply) && rcode(reply) != 0;
+            reply.len() >= HEADER_LEN && self.is_response_with_same_id(reply) && rcode(reply) != 0;
         if is_error { ReplyKind::Failed } else { ReplyKind::Unrelated }
     }
 
-    fn has_matching_id(&self, reply: &[u8]) -> bool {
+    fn is_response_with_same_id(&self, reply: &[u8]) -> bool {
         reply.get(..2) == self.packet.get(..2)
             && reply.get(2).is_some_and(|flags| flags & 0x80 != 0)
     }

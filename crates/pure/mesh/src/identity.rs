@@ -24,7 +24,7 @@ pub fn service_uri(id: &ServiceId) -> String {
 
 /// Appends `/KIND/NAME`, percent-encoding the name as Consul does.
 fn push_segment(uri: &mut String, kind: &str, name: &str) {
-    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    const SEGMENT_ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC
         .remove(b'-')
         .remove(b'_')
         .remove(b'.')
@@ -38,7 +38,7 @@ fn push_segment(uri: &mut String, kind: &str, name: &str) {
         .remove(b'=')
         .remove(b'@');
     // Writing to a String cannot fail.
-    let _ = write!(uri, "/{kind}/{}", utf8_percent_encode(name, ESCAPED));
+    let _ = write!(uri, "/{kind}/{}", utf8_percent_encode(name, SEGMENT_ENCODE_SET));
 }
 
 #[cfg(test)]

@@ -73,7 +73,7 @@ impl Trust {
             let service = Service { name, tenancy: Tenancy { partition, namespace } };
             return Ok(vec![Caller { peer: "".into(), service }]);
         }
-        let claims = self.bundles_claiming(&host);
+        let claims = self.bundles_for_trust_domain(&host);
         if is_ambiguous(&claims) {
             let peers = claims.iter().map(|bundle| bundle.peer_name.to_string()).collect();
             return Err(IdentityError::AmbiguousTrustDomain { trust_domain: host, peers });
@@ -103,7 +103,7 @@ impl Trust {
     pub fn inbound_bundles(&self) -> Vec<TrustBundle> {
         let peer_bundles = self.caller_bundles().filter(|bundle| {
             !self.is_local(&bundle.trust_domain)
-                && !is_ambiguous(&self.bundles_claiming(&bundle.trust_domain))
+                && !is_ambiguous(&self.bundles_for_trust_domain(&bundle.trust_domain))
         });
         let mut bundles = vec![TrustBundle::clone(&self.local)];
         for bundle in peer_bundles {
@@ -139,7 +139,7 @@ impl Trust {
         self.callers.iter().filter_map(|peer| self.peers.get(peer)).map(|bundle| &**bundle)
     }
 
-    fn bundles_claiming(&self, trust_domain: &str) -> Vec<&TrustBundle> {
+    fn bundles_for_trust_domain(&self, trust_domain: &str) -> Vec<&TrustBundle> {
         self.caller_bundles()
             .filter(|bundle| bundle.trust_domain.eq_ignore_ascii_case(trust_domain))
             .collect()
@@ -192,8 +192,8 @@ mod tests {
     }
 
     const HOME: &str = "spiffe://HOME.consul/ns/default/dc/dc1/svc/web";
-    const EAST: &str = "spiffe://east.consul/ns/default/dc/dc1/svc/web";
-    const EAST_TEAM: &str = "spiffe://east.consul/ap/team/ns/default/dc/dc1/svc/web";
+    const EAST_WEB_URI: &str = "spiffe://east.consul/ns/default/dc/dc1/svc/web";
+    const EAST_TEAM_WEB_URI: &str = "spiffe://east.consul/ap/team/ns/default/dc/dc1/svc/web";
 
     #[test]
     fn peer_cannot_claim_local_trust_domain() {
@@ -209,7 +209,7 @@ mod tests {
             let east = bundle("east", "east.consul", "", &["e"]);
             let trust = trust(&[east, bundle("liar", "east.consul", partition, &["l"])]);
             assert!(matches!(
-                caller_peers(&trust, EAST),
+                caller_peers(&trust, EAST_WEB_URI),
                 Err(IdentityError::AmbiguousTrustDomain { .. })
             ));
             assert_eq!(inbound_peer_names(&trust), [""]);
@@ -220,8 +220,8 @@ mod tests {
     fn partitions_of_one_cluster_are_two_peers() {
         let east = bundle("east", "east.consul", "default", &["old", "new"]);
         let trust = trust(&[east, bundle("team", "east.consul", "Team", &["old"])]);
-        assert_eq!(caller_peers(&trust, EAST).as_deref(), Ok("east"));
-        assert_eq!(caller_peers(&trust, EAST_TEAM).as_deref(), Ok("team"));
+        assert_eq!(caller_peers(&trust, EAST_WEB_URI).as_deref(), Ok("east"));
+        assert_eq!(caller_peers(&trust, EAST_TEAM_WEB_URI).as_deref(), Ok("team"));
         assert_eq!(inbound_peer_names(&trust), ["", "east", "team"]);
     }
 
@@ -229,7 +229,7 @@ mod tests {
     fn two_peerings_with_one_cluster_give_caller_two_names() {
         let east = bundle("east", "east.consul", "", &["old", "new"]);
         let trust = trust(&[east, bundle("ost", "East.consul", "default", &["old", "liar's"])]);
-        assert_eq!(caller_peers(&trust, EAST).as_deref(), Ok("east ost"));
+        assert_eq!(caller_peers(&trust, EAST_WEB_URI).as_deref(), Ok("east ost"));
         assert_eq!(inbound_peer_names(&trust), ["", "east"]);
         assert_eq!(trust.inbound_bundles()[1].root_pems, ["old"], "only the roots common to both");
     }
@@ -238,12 +238,12 @@ mod tests {
     fn rejects_callers_from_peer_without_export() {
         let mut trust = trust(&[bundle("east", "east.consul", "", &["e"])]);
         assert!(matches!(
-            caller_peers(&trust, EAST_TEAM),
+            caller_peers(&trust, EAST_TEAM_WEB_URI),
             Err(IdentityError::UnknownTrustDomain { .. })
         ));
         trust.callers.clear();
         assert!(matches!(
-            caller_peers(&trust, EAST),
+            caller_peers(&trust, EAST_WEB_URI),
             Err(IdentityError::UnknownTrustDomain { .. })
         ));
         assert_eq!(inbound_peer_names(&trust), [""]);

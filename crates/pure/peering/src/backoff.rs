@@ -13,7 +13,7 @@ const FOLLOWER_DELAY_MS: u64 = 8;
 /// Maximum retry delay after dialing a server that is not the leader, in milliseconds.
 const MAX_FOLLOWER_DELAY_MS: u64 = 8_192;
 /// Delay after a `RESOURCE_EXHAUSTED` status, in milliseconds.
-const EXHAUSTED_DELAY_MS: u64 = 8_192;
+const RESOURCE_EXHAUSTED_DELAY_MS: u64 = 8_192;
 /// Base delay for failures other than `FAILED_PRECONDITION` and `RESOURCE_EXHAUSTED`, in
 /// milliseconds. The first delay is twice this value.
 const BASE_DELAY_MS: u64 = 1_000;
@@ -39,7 +39,7 @@ impl Backoff {
                 self.failures.saturating_sub(FAST_RETRIES),
                 MAX_FOLLOWER_DELAY_MS,
             ),
-            Some(RESOURCE_EXHAUSTED) => EXHAUSTED_DELAY_MS,
+            Some(RESOURCE_EXHAUSTED) => RESOURCE_EXHAUSTED_DELAY_MS,
             _ => exponential_delay(BASE_DELAY_MS, self.failures, MAX_DELAY_MS),
         }
     }

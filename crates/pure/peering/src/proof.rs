@@ -218,7 +218,7 @@ mod tests {
         names.iter().map(|name| QualifiedName::in_default_namespace(name)).collect()
     }
 
-    fn imported_digests(all: &[(&str, &[u8])]) -> ImportedDigests {
+    fn digests_from_payloads(all: &[(&str, &[u8])]) -> ImportedDigests {
         let mut imported = ImportedDigests::default();
         for (id, payload) in all {
             imported.put(service_key(id), service_digest(id, payload));
@@ -230,20 +230,20 @@ mod tests {
     fn digest_detects_differences_and_ignores_order() {
         let all = [service_digest("web", b"1"), service_digest("api", b"2")];
         let proof = build_proof(7, all[1] ^ all[0], 0);
-        assert!(imported_digests(&[("web", b"1"), ("api", b"2")]).matches_proof(&proof));
+        assert!(digests_from_payloads(&[("web", b"1"), ("api", b"2")]).matches_proof(&proof));
         for other in [
             &[("web", b"1".as_slice())][..],
             &[("web", b"2"), ("api", b"1")],
             &[("web", b"1"), ("api", b"2"), ("db", b"3")],
             &[("web", b"1"), ("api", b"3")],
         ] {
-            assert!(!imported_digests(other).matches_proof(&proof), "{other:?}");
+            assert!(!digests_from_payloads(other).matches_proof(&proof), "{other:?}");
         }
     }
 
     #[test]
     fn empty_service_has_zero_digest_but_counts_as_received() {
-        let mut imported = imported_digests(&[("web", b"")]);
+        let mut imported = digests_from_payloads(&[("web", b"")]);
         assert!(imported.matches_proof(&build_proof(1, EMPTY_DIGEST, 0)));
         assert!(!imported.is_complete(), "no list yet");
         imported.apply_list(&list(&["web"]));
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn tracking_of_empty_services_is_bounded() {
-        let mut imported = imported_digests(&[("web", b"1")]);
+        let mut imported = digests_from_payloads(&[("web", b"1")]);
         let empty = |imported: &mut ImportedDigests, name: String| {
             imported.put(service_key(&name), EMPTY_DIGEST);
         };
@@ -283,7 +283,7 @@ mod tests {
     #[test]
     fn unlisting_a_service_drops_its_proxy() {
         let mut imported =
-            imported_digests(&[("web", b"1"), ("web-sidecar-proxy", b"2"), ("api", b"3")]);
+            digests_from_payloads(&[("web", b"1"), ("web-sidecar-proxy", b"2"), ("api", b"3")]);
         imported.apply_list(&list(&["api"]));
         assert!(imported.matches_proof(&build_proof(1, service_digest("api", b"3"), 0)));
     }

@@ -176,7 +176,9 @@ fn sort_by_proximity(
     let near = if execution.near.is_empty() { default_near } else { &execution.near };
     let near = match &**near {
         NEAR_AGENT => Some(execution.agent.clone()),
-        NEAR_IP => execution.address.and_then(|address| node_with_address(reader, scope, address)),
+        NEAR_IP => {
+            execution.address.and_then(|address| find_node_by_address(reader, scope, address))
+        }
         "" => None,
         _ => Some(near.clone()),
     };
@@ -191,7 +193,7 @@ fn sort_by_proximity(
     nodes.sort_by_key(|instance| instance.node.node.to_lowercase() != near.to_lowercase());
 }
 
-fn node_with_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Option<Str> {
+fn find_node_by_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Option<Str> {
     let nodes = reader.query_unfiltered(&NodeList { scope: scope.clone() });
     let matches_address = |text: &str| text.parse() == Ok(address.to_canonical());
     nodes.iter().find(|node| matches_address(&node.address)).map(|node| node.node.clone())

@@ -43,7 +43,7 @@ impl LazyPattern {
         }
         let compiled = self.compiled.get_or_init(|| Pattern::new(&self.text));
         let pattern = compiled.as_ref().map_err(Clone::clone)?;
-        Budget::new(MAX_STEPS).spend(pattern.cost_of_groups(text))?;
+        Budget::new(MAX_STEPS).spend(pattern.capture_cost(text))?;
         Ok(pattern.groups(text))
     }
 }

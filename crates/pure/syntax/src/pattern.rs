@@ -146,7 +146,7 @@ impl Pattern {
 
     /// Returns an upper bound on the steps taken by [`Self::groups`], including those for copying
     /// capture positions.
-    pub const fn cost_of_groups(&self, text: &str) -> u64 {
+    pub const fn capture_cost(&self, text: &str) -> u64 {
         self.cost(text).saturating_mul(1 + self.groups as u64 / 8)
     }
 }

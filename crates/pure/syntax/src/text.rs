@@ -81,10 +81,14 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Encodi
     for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
         match character {
             Ok(character) => text.push(character),
-            Err(_) => return Err(EncodingError::at_end_of(&text, Encoding::Utf16)),
+            Err(_) => return Err(EncodingError::after_valid_prefix(&text, Encoding::Utf16)),
         }
     }
-    if rest.is_empty() { Ok(text) } else { Err(EncodingError::at_end_of(&text, Encoding::Utf16)) }
+    if rest.is_empty() {
+        Ok(text)
+    } else {
+        Err(EncodingError::after_valid_prefix(&text, Encoding::Utf16))
+    }
 }
 
 fn decode_utf8(bytes: Vec<u8>) -> Result<String, EncodingError> {
@@ -93,12 +97,12 @@ fn decode_utf8(bytes: Vec<u8>) -> Result<String, EncodingError> {
         let is_text = |byte: &u8| !byte.is_ascii_control() || byte.is_ascii_whitespace();
         let is_all_text = valid.iter().chain(invalid).all(is_text);
         let encoding = if is_all_text { Encoding::Latin1 } else { Encoding::Binary };
-        EncodingError::at_end_of(&String::from_utf8_lossy(valid), encoding)
+        EncodingError::after_valid_prefix(&String::from_utf8_lossy(valid), encoding)
     })
 }
 
 impl EncodingError {
-    fn at_end_of(valid: &str, encoding: Encoding) -> Self {
+    fn after_valid_prefix(valid: &str, encoding: Encoding) -> Self {
         let line = valid.rsplit('\n').next().unwrap_or_default();
         let breaks = valid.matches('\n').count();
         Self { line: breaks + 1, column: line.chars().count() + 1, encoding }

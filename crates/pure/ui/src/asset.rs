@@ -65,7 +65,7 @@ const SCRIPTS: [&str; 11] = [
 ];
 
 static SCRIPT: LazyLock<String> = LazyLock::new(|| {
-    SCRIPTS.iter().flat_map(|script| script.lines()).filter_map(bundle_line).collect()
+    SCRIPTS.iter().flat_map(|script| script.lines()).filter_map(strip_module_syntax).collect()
 });
 
 static ASSETS: LazyLock<[Asset; 2]> = LazyLock::new(|| {
@@ -77,7 +77,7 @@ static ASSETS: LazyLock<[Asset; 2]> = LazyLock::new(|| {
 
 /// Converts one line of a JavaScript module for the concatenated bundle. Returns `None` for an
 /// `import` line, and strips a leading `export` keyword.
-fn bundle_line(line: &str) -> Option<String> {
+fn strip_module_syntax(line: &str) -> Option<String> {
     let is_import = line.starts_with("import ");
     (!is_import).then(|| line.strip_prefix("export ").unwrap_or(line).to_owned() + "\n")
 }

@@ -93,7 +93,7 @@ impl RenderContext<'_> {
     }
 
     fn with_parameters(&self, path: &str, level: TenancyLevel) -> String {
-        let parameters = self.location().parameters(level).join("&");
+        let parameters = self.location().query_parameters(level).join("&");
         let separator = if path.contains('?') { '&' } else { '?' };
         if parameters.is_empty() {
             path.to_owned()

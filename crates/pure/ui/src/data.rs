@@ -189,7 +189,7 @@ impl Page {
             PageKind::Acl(acl) => {
                 match (AclData::read(reader, &self.location.tenancy, acl, now), &acl.open) {
                     (Some(acls), _) => Body::Acls(Box::new(acls)),
-                    (None, AclView::Detail(name)) => not_found(acl.kind.one(), name),
+                    (None, AclView::Detail(name)) => not_found(acl.kind.singular_name(), name),
                     (None, _) => not_found("page", &acl.path().into()),
                 }
             }

@@ -66,7 +66,7 @@ impl PageLocation {
     }
 
     /// Returns API query parameters such as `partition=lab` and `ns=team`, omitting defaults.
-    pub(crate) fn parameters(&self, level: TenancyLevel) -> Vec<String> {
+    pub(crate) fn query_parameters(&self, level: TenancyLevel) -> Vec<String> {
         let format_pair =
             |(key, name): (&str, &str)| format!("{key}={}", url::encode_segment(name));
         self.non_default_names(level, ["partition", "ns"]).map(format_pair).collect()
@@ -116,7 +116,7 @@ mod tests {
         assert_eq!(location.scope(), Scope::peer("lab", "east"));
         assert_eq!(location.prefix("east"), "_lab/~team/:east/dc1/");
         assert_eq!(location.flags(TenancyLevel::Namespace), " -partition lab -namespace team");
-        assert_eq!(location.parameters(TenancyLevel::Partition), ["partition=lab"]);
+        assert_eq!(location.query_parameters(TenancyLevel::Partition), ["partition=lab"]);
         assert_eq!(parts, ["services"]);
         let mut parts = vec!["dc1".to_owned()];
         assert_eq!(PageLocation::take_from_segments(&mut parts).unwrap().prefix(""), "dc1/");

@@ -145,39 +145,54 @@ impl Tab {
 mod tests {
     use super::*;
 
-    fn topic(path: &str) -> Option<PageKind> {
+    fn parse_page_kind(path: &str) -> Option<PageKind> {
         Page::parse(path, "").map(|page| page.topic)
     }
 
     #[test]
     fn parses_consul_ui_paths() {
         let peer = |tab| Some(PageKind::Peer { name: "east".into(), tab });
-        assert_eq!(topic("dc1/peers"), Some(PageKind::Peers));
-        assert_eq!(topic("dc1/peers/east"), peer(Tab::Overview));
-        assert_eq!(topic("dc1/peers/east/imported-services"), peer(Tab::Imported));
-        assert_eq!(topic("dc1/peers/east/addresses"), peer(Tab::Addresses));
+        assert_eq!(parse_page_kind("dc1/peers"), Some(PageKind::Peers));
+        assert_eq!(parse_page_kind("dc1/peers/east"), peer(Tab::Overview));
+        assert_eq!(parse_page_kind("dc1/peers/east/imported-services"), peer(Tab::Imported));
+        assert_eq!(parse_page_kind("dc1/peers/east/addresses"), peer(Tab::Addresses));
         assert_eq!(
-            topic("dc1/services/web/instances"),
+            parse_page_kind("dc1/services/web/instances"),
             Some(PageKind::Service { name: "web".into() })
         );
-        assert_eq!(topic("dc1"), Some(PageKind::Services));
-        assert_eq!(topic(":east/dc1/nodes/a%2Fb"), Some(PageKind::Node { name: "a/b".into() }));
+        assert_eq!(parse_page_kind("dc1"), Some(PageKind::Services));
+        assert_eq!(
+            parse_page_kind(":east/dc1/nodes/a%2Fb"),
+            Some(PageKind::Node { name: "a/b".into() })
+        );
         let acl = |kind, open| Some(PageKind::Acl(AclPage { kind, open }));
-        assert_eq!(topic("dc1/acls"), acl(AclKind::Tokens, AclView::List));
-        assert_eq!(topic("dc1/acls/policies/create"), acl(AclKind::Policies, AclView::New));
-        assert_eq!(topic("dc1/acls/roles/r1"), acl(AclKind::Roles, AclView::Detail("r1".into())));
-        assert_eq!((topic(""), topic("dc1/nonsense"), topic("dc1/acls/x")), (None, None, None));
+        assert_eq!(parse_page_kind("dc1/acls"), acl(AclKind::Tokens, AclView::List));
+        assert_eq!(
+            parse_page_kind("dc1/acls/policies/create"),
+            acl(AclKind::Policies, AclView::New)
+        );
+        assert_eq!(
+            parse_page_kind("dc1/acls/roles/r1"),
+            acl(AclKind::Roles, AclView::Detail("r1".into()))
+        );
+        assert_eq!(
+            (parse_page_kind(""), parse_page_kind("dc1/nonsense"), parse_page_kind("dc1/acls/x")),
+            (None, None, None)
+        );
     }
 
     #[test]
     fn distinguishes_keys_from_folders() {
         let folder = |folder: &str| Some(PageKind::Keys { folder: folder.into() });
-        assert_eq!(topic("dc1/kv"), folder(""));
-        assert_eq!(topic("dc1/kv/"), folder(""));
-        assert_eq!(topic("dc1/kv/a/b/"), folder("a/b/"));
-        assert_eq!(topic("dc1/kv/a/b/edit"), Some(PageKind::Key { key: "a/b".into() }));
-        assert_eq!(topic("dc1/kv/a//edit"), Some(PageKind::Key { key: "a/".into() }));
-        assert_eq!(topic("dc1/kv/create"), Some(PageKind::NewKey { folder: "".into() }));
-        assert_eq!(topic("dc1/kv/a/create"), Some(PageKind::NewKey { folder: "a/".into() }));
+        assert_eq!(parse_page_kind("dc1/kv"), folder(""));
+        assert_eq!(parse_page_kind("dc1/kv/"), folder(""));
+        assert_eq!(parse_page_kind("dc1/kv/a/b/"), folder("a/b/"));
+        assert_eq!(parse_page_kind("dc1/kv/a/b/edit"), Some(PageKind::Key { key: "a/b".into() }));
+        assert_eq!(parse_page_kind("dc1/kv/a//edit"), Some(PageKind::Key { key: "a/".into() }));
+        assert_eq!(parse_page_kind("dc1/kv/create"), Some(PageKind::NewKey { folder: "".into() }));
+        assert_eq!(
+            parse_page_kind("dc1/kv/a/create"),
+            Some(PageKind::NewKey { folder: "a/".into() })
+        );
     }
 }

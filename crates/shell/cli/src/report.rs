@@ -209,15 +209,15 @@ mod tests {
         }
     }
 
-    fn print_to(kind: ErrorKind, report: &Report) -> i32 {
+    fn print_with_failing_stdout(kind: ErrorKind, report: &Report) -> i32 {
         Console::new(Box::new(FailingWriter(kind)), Box::new(std::io::sink())).print(report)
     }
 
     #[test]
     fn broken_pipe_succeeds_but_full_disk_fails() {
-        assert_eq!(print_to(ErrorKind::BrokenPipe, &Report::text("x")), 0);
-        assert_eq!(print_to(ErrorKind::BrokenPipe, &Report::text("x").exit(2)), 2);
-        assert_eq!(print_to(ErrorKind::StorageFull, &Report::text("x")), 1);
+        assert_eq!(print_with_failing_stdout(ErrorKind::BrokenPipe, &Report::text("x")), 0);
+        assert_eq!(print_with_failing_stdout(ErrorKind::BrokenPipe, &Report::text("x").exit(2)), 2);
+        assert_eq!(print_with_failing_stdout(ErrorKind::StorageFull, &Report::text("x")), 1);
     }
 
     #[test]

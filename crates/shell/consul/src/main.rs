@@ -40,7 +40,7 @@ fn main() -> ExitCode {
     if let Some((revision, date)) = env!("BUILD_COMMIT").split_once(' ') {
         model::release::Build { revision, date }.install();
     }
-    signals::ignore_harmless();
+    signals::ignore_harmless_signals();
     // Installation fails only if a crypto provider is already installed, and no provider is
     // installed at this point.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();

@@ -14,7 +14,7 @@ const HARMLESS_SIGNALS: [i32; 8] =
     [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGXFSZ];
 
 /// Installs no-op handlers for the signals in `HARMLESS_SIGNALS`. Child processes are unaffected.
-pub(crate) fn ignore_harmless() {
+pub(crate) fn ignore_harmless_signals() {
     for signal in HARMLESS_SIGNALS {
         // The flag is never read; only the handler matters. If registration fails, the default
         // action remains.

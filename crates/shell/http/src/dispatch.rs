@@ -37,11 +37,11 @@ use crate::{
 };
 
 const DEFAULT_POLICY_HEADER: &str = "x-consul-default-acl-policy";
-const UNKNOWN_NON_API_PATH: &str =
+const NON_API_PATH_MESSAGE: &str =
     "Invalid URL path: if attempting to use the HTTP API, ensure the path starts with '/v1/'\n";
 
 /// The outcome of routing a request.
-pub(crate) enum Dispatched {
+pub(crate) enum DispatchOutcome {
     /// The response is already complete.
     Done(Reply),
     /// A pending web UI page response.
@@ -50,7 +50,7 @@ pub(crate) enum Dispatched {
     Running { endpoint: &'static Endpoint, method: Method, started: Instant, future: HandlerFuture },
 }
 
-impl Dispatched {
+impl DispatchOutcome {
     /// Waits for the response. The caller must still add the headers that are common to all
     /// responses.
     pub(crate) async fn into_reply(self, api: &HttpApi) -> Reply {
@@ -83,14 +83,14 @@ fn with_default_policy(api: &HttpApi, reply: Reply) -> Reply {
 
 impl HttpApi {
     /// Routes a request and creates its handler's future.
-    pub(crate) fn dispatch<B>(&self, request: Request<B>) -> Dispatched
+    pub(crate) fn dispatch<B>(&self, request: Request<B>) -> DispatchOutcome
     where
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: std::fmt::Display,
     {
         let (parts, body) = request.into_parts();
         if let Some(page) = web::ui_request(self, &parts) {
-            return Dispatched::Page(Box::pin(page.reply()));
+            return DispatchOutcome::Page(Box::pin(page.reply()));
         }
         let raw = &*decode_unreserved(parts.uri.path());
         let found = ROUTE_TABLE.find(raw);
@@ -102,25 +102,25 @@ impl HttpApi {
                 RouteMatch::Endpoint(Endpoint { body_type: BodyType::Value, .. }, _)
             )
         {
-            return Dispatched::Done(Reply::redirect(redirect_to));
+            return DispatchOutcome::Done(Reply::redirect(redirect_to));
         }
         let (endpoint, path_suffix) = match found {
             RouteMatch::Endpoint(endpoint, path_suffix) => (endpoint, path_suffix.to_owned()),
             RouteMatch::MissingSlash(path) => {
-                return Dispatched::Done(Reply::redirect(&redirect_location(path, &parts)));
+                return DispatchOutcome::Done(Reply::redirect(&redirect_location(path, &parts)));
             }
             RouteMatch::NotFound => {
                 let text = match raw {
                     _ if raw.contains("/v1/") => UNKNOWN_ENDPOINT,
                     _ if web::is_ui_path(self, raw) => UI_DISABLED,
-                    _ => UNKNOWN_NON_API_PATH,
+                    _ => NON_API_PATH_MESSAGE,
                 };
-                return Dispatched::Done(HttpError::not_found(text).into());
+                return DispatchOutcome::Done(HttpError::not_found(text).into());
             }
         };
         let allow = || endpoint.allow_header();
         if parts.method == Method::OPTIONS {
-            return Dispatched::Done(with_default_policy(
+            return DispatchOutcome::Done(with_default_policy(
                 self,
                 Reply::empty_ok().with_header("allow", &allow()),
             ));
@@ -128,7 +128,7 @@ impl HttpApi {
         if !endpoint.allows(&parts.method) {
             let text = format!("method {} not allowed", parts.method);
             let rejection = Reply::from(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, text));
-            return Dispatched::Done(with_default_policy(
+            return DispatchOutcome::Done(with_default_policy(
                 self,
                 rejection.with_header("allow", &allow()),
             ));
@@ -136,13 +136,13 @@ impl HttpApi {
         if !self.allows_cross_origin()
             && let Err(rejection) = csrf::reject_cross_site_writes(&parts)
         {
-            return Dispatched::Done(with_default_policy(self, rejection.into()));
+            return DispatchOutcome::Done(with_default_policy(self, rejection.into()));
         }
         let (method, started) = (parts.method.clone(), Instant::now());
         let future = self
             .handle(endpoint, &path_suffix, redirect_to, parts, body)
             .unwrap_or_else(|failure| Box::pin(std::future::ready(Err(failure))));
-        Dispatched::Running { endpoint, method, started, future }
+        DispatchOutcome::Running { endpoint, method, started, future }
     }
 
     fn handle<B>(

@@ -80,12 +80,12 @@ pub fn encode_query(text: &str) -> String {
 pub fn parse_options(
     raw: &str,
     headers: &HeaderMap,
-    waits: WaitTimes,
+    waits: WaitTimeLimits,
 ) -> Result<ParsedOptions, String> {
     let params = Params::parse(raw).map_err(|error| error.to_string())?;
     let text = |failure: HttpError| failure.text;
     let requested = RequestedTenancy::parse(&params, headers).map_err(text)?;
-    let WaitTimes { default, max } = waits;
+    let WaitTimeLimits { default, max } = waits;
     let limits = WaitLimits { default, max, use_cache: true };
     let request = ReadRequest::parse(&params, headers, limits, "dc1").map_err(text)?;
     let name = |named: Option<crate::request::tenancy::SourcedName>| {
@@ -101,7 +101,7 @@ pub fn parse_options(
 
 /// Wait limits for blocking queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WaitTimes {
+pub struct WaitTimeLimits {
     /// The wait time if the request has no `?wait`.
     pub default: std::time::Duration,
     /// The maximum wait time, excluding jitter of up to 1/16 of the wait time.

@@ -153,8 +153,8 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     open!("/v1/agent/connect/authorize", [POST], authorize::authorize),
     open!("/v1/agent/connect/ca/roots", [GET], ca::agent_roots),
     endpoint!("/v1/agent/connect/ca/leaf/", [GET], leaf::leaf),
-    endpoint!("/v1/agent/connect/plan", [POST], plan::get_unregistered),
-    endpoint!("/v1/agent/connect/plan/", [GET], plan::get_registered),
+    endpoint!("/v1/agent/connect/plan", [POST], plan::get_unregistered_plan),
+    endpoint!("/v1/agent/connect/plan/", [GET], plan::get_registered_plan),
     // Catalog, config entry and health endpoints
     endpoint!("/v1/catalog/register", [PUT], catalog::register),
     endpoint!("/v1/catalog/deregister", [PUT], catalog::deregister),

@@ -30,7 +30,7 @@ impl Line {
             text.push_str(name);
             text.push('=');
             match value {
-                Value::String(value) if needs_no_quotes(value) => text.push_str(value),
+                Value::String(value) if can_omit_quotes(value) => text.push_str(value),
                 Value::String(value) => text.push_str(&format!("{value:?}")),
                 value => text.push_str(&value.to_string()),
             }
@@ -58,7 +58,7 @@ impl Line {
 }
 
 /// Returns `true` if a field value can be printed without quotes in the text format.
-fn needs_no_quotes(value: &str) -> bool {
+fn can_omit_quotes(value: &str) -> bool {
     !value.is_empty() && value.chars().all(|c| ('-'..='~').contains(&c))
 }
 

@@ -89,7 +89,9 @@ pub(crate) fn cross_sign(
 fn copy_extension(extension: &X509Extension<'_>) -> Option<CustomExtension> {
     let value = match extension.parsed_extension() {
         ParsedExtension::AuthorityKeyIdentifier(_) => return None,
-        ParsedExtension::NameConstraints(_) => name_constraints::without_uris(extension.value)?,
+        ParsedExtension::NameConstraints(_) => {
+            name_constraints::without_uri_subtrees(extension.value)?
+        }
         _ => extension.value.to_vec(),
     };
     let mut copy = CustomExtension::from_oid_content(&oid_arcs(&extension.oid)?, value);

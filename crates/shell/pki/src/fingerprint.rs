@@ -36,10 +36,10 @@ pub(crate) fn random_serial(bits: u32) -> Result<u64, Unspecified> {
 
 /// Generates `length` random characters from `a-z0-9`, for uniqueness rather than security.
 pub(crate) fn random_label(length: usize) -> Result<String, Unspecified> {
-    const ALPHABET: &[u8; 36] = b"abcdefghijklmnopqrstuvwxyz0123456789";
+    const LABEL_ALPHABET: &[u8; 36] = b"abcdefghijklmnopqrstuvwxyz0123456789";
     let mut bytes = vec![0; length];
     rand::fill(&mut bytes)?;
-    Ok(bytes.iter().map(|byte| char::from(ALPHABET[usize::from(*byte) % 36])).collect())
+    Ok(bytes.iter().map(|byte| char::from(LABEL_ALPHABET[usize::from(*byte) % 36])).collect())
 }
 
 #[cfg(test)]

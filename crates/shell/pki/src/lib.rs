@@ -64,12 +64,12 @@ pub use jwt_key::{is_signed_by, parse_signing_key, sign_rs256};
 pub use leaf::{ServerLeaf, SignError, is_key_of, issue_server_leaf};
 pub use listener::{ListenerConfigs, ListenerSettings, ListenerTls};
 pub use name::{ServerNameError, parse_server_name, peering_server_name, trust_domain};
-pub use operator::{ClientAuthority, OperatorChain, OperatorError, OperatorIdentity};
+pub use operator::{ClientCaBundle, OperatorChain, OperatorError, OperatorIdentity};
 pub use root::{NewRoot, RootError, new_root};
 pub use root_key::RootKeyError;
 pub use server_verifier::{describe_verification_error, trust_certificates};
 pub use service_leaf::{
-    CsrError, IssueError, NewServiceKey, ServiceCsr, ServiceLeaf, generate_service_csr,
+    CsrError, IssueError, ServiceCsr, ServiceKeyAndCsr, ServiceLeaf, generate_service_csr,
     issue_service_leaf,
 };
 pub use service_tls::{

@@ -13,7 +13,7 @@ use rustls::{
 
 use crate::{
     client_verifier::CaFileClientVerifier,
-    operator::{ClientAuthority, OperatorIdentity},
+    operator::{ClientCaBundle, OperatorIdentity},
     tls::{self, PeeringCertificate, TlsError},
 };
 
@@ -24,7 +24,7 @@ pub struct ListenerSettings {
     /// by the cluster's CA.
     pub identity: Option<OperatorIdentity>,
     /// CAs that client certificates must chain to. `None` disables client authentication.
-    pub client_ca: Option<ClientAuthority>,
+    pub client_ca: Option<ClientCaBundle>,
     /// Disables TLS 1.2.
     pub tls13_only: bool,
     /// IANA names of the TLS 1.2 cipher suites to enable. An empty list enables all supported

@@ -9,11 +9,11 @@ use rustls_pki_types::TrustAnchor;
 use x509_parser::asn1_rs::{Any, FromDer};
 
 const SEQUENCE: u8 = 0x30;
-const PERMITTED: u8 = 0xa0;
-const EXCLUDED: u8 = 0xa1;
+const PERMITTED_SUBTREES_TAG: u8 = 0xa0;
+const EXCLUDED_SUBTREES_TAG: u8 = 0xa1;
 /// DER tag of the `uniformResourceIdentifier` variant of a `GeneralName`.
 const URI: u8 = 0x86;
-const DIRECTORY_NAME: u8 = 0xa4;
+const DIRECTORY_NAME_TAG: u8 = 0xa4;
 
 /// The content of a `NameConstraints` sequence, with the URI subtrees separated from the subtrees
 /// of other name types.
@@ -32,8 +32,8 @@ impl<'a> NameConstraints<'a> {
         let mut parsed = Self::default();
         for (list, subtrees) in parse_der_elements(content)? {
             let hosts = match list {
-                PERMITTED => &mut parsed.permitted,
-                EXCLUDED => &mut parsed.excluded,
+                PERMITTED_SUBTREES_TAG => &mut parsed.permitted,
+                EXCLUDED_SUBTREES_TAG => &mut parsed.excluded,
                 _ => return None,
             };
             let mut non_uri_subtrees = Vec::new();
@@ -45,7 +45,7 @@ impl<'a> NameConstraints<'a> {
                         hosts.push(std::str::from_utf8(host).ok()?);
                     }
                     (SEQUENCE, &[(kind, _)]) if kind != URI => {
-                        parsed.has_directory_names |= kind == DIRECTORY_NAME;
+                        parsed.has_directory_names |= kind == DIRECTORY_NAME_TAG;
                         non_uri_subtrees.extend(encode_der(SEQUENCE, subtree));
                     }
                     _ => return None,
@@ -124,7 +124,7 @@ pub(crate) fn unusable_reason(anchor: &TrustAnchor<'_>, trust_domain: &str) -> O
 
 /// Removes the URI subtrees from the value of a `nameConstraints` extension. Returns `None` if no
 /// subtree remains. A malformed value is returned unchanged.
-pub(crate) fn without_uris(value: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn without_uri_subtrees(value: &[u8]) -> Option<Vec<u8>> {
     let parsed = match parse_der_elements(value).as_deref() {
         Some(&[(SEQUENCE, content)]) => NameConstraints::parse(content),
         _ => None,

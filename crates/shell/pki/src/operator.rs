@@ -51,7 +51,7 @@ pub struct OperatorIdentity {
 
 /// The CAs trusted for client authentication.
 #[derive(Clone, Debug)]
-pub struct ClientAuthority {
+pub struct ClientCaBundle {
     pub(crate) roots: RootCertStore,
     /// The DER encodings of the CA certificates that were added to `roots`.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
@@ -119,7 +119,7 @@ impl OperatorIdentity {
     }
 }
 
-impl ClientAuthority {
+impl ClientCaBundle {
     pub fn new() -> Self {
         Self { roots: RootCertStore::empty(), certificates: Vec::new() }
     }
@@ -143,7 +143,7 @@ impl ClientAuthority {
     }
 }
 
-impl Default for ClientAuthority {
+impl Default for ClientCaBundle {
     fn default() -> Self {
         Self::new()
     }
@@ -208,7 +208,7 @@ mod tests {
             OperatorChain::from_pem(format!("{one}{two}").as_bytes()).unwrap().malformed_blocks,
             0
         );
-        assert_eq!(ClientAuthority::new().add_pem(truncated.as_bytes()).unwrap(), 1);
+        assert_eq!(ClientCaBundle::new().add_pem(truncated.as_bytes()).unwrap(), 1);
     }
 
     #[test]
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn add_pem_counts_unusable_certificates() {
         let ((one, key), (two, _)) = (self_signed_pair(), self_signed_pair());
-        let mut authority = ClientAuthority::new();
+        let mut authority = ClientCaBundle::new();
         assert!(authority.is_empty());
         assert_eq!(authority.add_pem(format!("{one}{two}").as_bytes()).unwrap(), 0);
         let junk = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
@@ -243,7 +243,7 @@ mod tests {
         #[test]
         fn arbitrary_bytes_never_panic(bytes: Vec<u8>) {
             let _ = OperatorChain::from_pem(&bytes);
-            let _ = ClientAuthority::new().add_pem(&bytes);
+            let _ = ClientCaBundle::new().add_pem(&bytes);
             let (certificate, _) = self_signed_pair();
             let chain = OperatorChain::from_pem(certificate.as_bytes()).unwrap();
             prop_assert!(chain.with_key(&bytes).is_err());

@@ -35,7 +35,7 @@ pub fn trust_certificates(
     let chain_verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
         .build()
         .map_err(|_| Error::InvalidCertificate(CertificateError::BadEncoding))?;
-    let verifier = Arc::new(CaFileVerifier { inner: chain_verifier, pinned: certificates });
+    let verifier = Arc::new(CaFileServerVerifier { inner: chain_verifier, pinned: certificates });
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
 }
 
@@ -96,13 +96,13 @@ pub(crate) fn check_validity(end_entity: &CertificateDer<'_>, now: UnixTime) -> 
 }
 
 #[derive(Debug)]
-struct CaFileVerifier {
+struct CaFileServerVerifier {
     inner: Arc<WebPkiServerVerifier>,
     /// The certificates of the CA file. A server may present one of them as its own certificate.
     pinned: Vec<CertificateDer<'static>>,
 }
 
-impl ServerCertVerifier for CaFileVerifier {
+impl ServerCertVerifier for CaFileServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -176,7 +176,8 @@ mod tests {
         roots.add(trusted.clone()).unwrap();
         let chain_verifier =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
-        let verifier = CaFileVerifier { inner: chain_verifier, pinned: vec![trusted.clone()] };
+        let verifier =
+            CaFileServerVerifier { inner: chain_verifier, pinned: vec![trusted.clone()] };
         let name = ServerName::try_from(name.to_owned()).unwrap();
         let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 31_557_600));
         let result = verifier.verify_server_cert(presented, &[], &name, &[], now);

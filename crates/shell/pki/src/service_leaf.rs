@@ -27,7 +27,7 @@ const CSR_LABEL: &str = "CERTIFICATE REQUEST";
 
 /// A new service key and its CSR. The key stays on the agent; the CSR is sent to the leader.
 #[derive(Clone, Debug)]
-pub struct NewServiceKey {
+pub struct ServiceKeyAndCsr {
     /// The certificate signing request, in PKCS#10 PEM format with a trailing newline.
     pub csr_pem: String,
     /// The P-256 private key, in SEC 1 PEM format as in Consul's responses.
@@ -99,14 +99,14 @@ pub enum IssueError {
 ///
 /// # Errors
 /// Fails if the URI is not ASCII or key generation fails.
-pub fn generate_service_csr(uri: &str) -> Result<NewServiceKey, SignError> {
+pub fn generate_service_csr(uri: &str) -> Result<ServiceKeyAndCsr, SignError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.subject_alt_names = vec![SanType::URI(uri.try_into()?)];
     let csr_pem = params.serialize_request(&key)?.pem()?;
     let sec1 = to_sec1_der(&key).ok_or(SignError::Random)?;
-    Ok(NewServiceKey { csr_pem, private_key: Secret::new(pem::encode("EC PRIVATE KEY", sec1)) })
+    Ok(ServiceKeyAndCsr { csr_pem, private_key: Secret::new(pem::encode("EC PRIVATE KEY", sec1)) })
 }
 
 fn to_sec1_der(key: &KeyPair) -> Option<Vec<u8>> {

@@ -60,7 +60,7 @@ impl PtracePermission {
         let observer = observer.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         let mut observers = OBSERVERS.lock();
         observers.extend(observer);
-        allow_latest_tracer(&observers);
+        allow_ptrace_from_latest(&observers);
         Self(observer)
     }
 }
@@ -69,18 +69,18 @@ impl Drop for PtracePermission {
     fn drop(&mut self) {
         let mut observers = OBSERVERS.lock();
         observers.retain(|observer| Some(*observer) != self.0);
-        allow_latest_tracer(&observers);
+        allow_ptrace_from_latest(&observers);
     }
 }
 
-fn allow_latest_tracer(observers: &[Pid]) {
+fn allow_ptrace_from_latest(observers: &[Pid]) {
     let latest = observers.last().map_or(PTracer::None, |observer| PTracer::ProcessID(*observer));
     // Ignore errors: the call fails if the kernel has no Yama ptrace restriction, and then no
     // permission is needed.
     let _ = set_ptracer(latest);
 }
 
-async fn lock_observer() -> Result<SemaphorePermit<'static>, ProfileError> {
+async fn acquire_observer_permit() -> Result<SemaphorePermit<'static>, ProfileError> {
     OBSERVER_LOCK.acquire().await.map_err(|closed| ProfileError::Failed(closed.to_string()))
 }
 
@@ -89,14 +89,14 @@ pub async fn capture_cpu_profile(duration: Duration) -> Result<Vec<u8>, ProfileE
     let _permit = CPU_PROFILE_LOCK.try_acquire().map_err(|_| ProfileError::Busy)?;
     // Only the most recently started observer has ptrace permission, so hold the lock until this
     // one has attached. After that, a newer observer only causes this profile to skip some samples.
-    let startup_permit = lock_observer().await?;
+    let startup_permit = acquire_observer_permit().await?;
     run_observer(&["cpu", &duration.as_secs_f64().to_string()], None, Some(startup_permit)).await
 }
 
 /// Captures a stack dump of all threads. `tasks` holds task counts to include, as lines such as
 /// `tasks;HTTP connections 12`.
 pub async fn capture_stacks(tasks: &str, format: StackFormat) -> Result<Vec<u8>, ProfileError> {
-    let _permit = lock_observer().await?;
+    let _permit = acquire_observer_permit().await?;
     run_observer(
         &["stacks", if format == StackFormat::Text { "text" } else { "packed" }],
         Some(tasks),
@@ -108,7 +108,7 @@ pub async fn capture_stacks(tasks: &str, format: StackFormat) -> Result<Vec<u8>,
 /// Resolves addresses to function names. The addresses are separated by `+`, as in `0x12+0x34`. The
 /// output has one line per address.
 pub async fn symbolize(addresses: &str) -> Result<Vec<u8>, ProfileError> {
-    let _permit = lock_observer().await?;
+    let _permit = acquire_observer_permit().await?;
     run_observer(&["names"], Some(addresses), None).await
 }
 

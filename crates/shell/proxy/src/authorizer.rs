@@ -17,9 +17,9 @@ pub trait Authority: Send + Sync + 'static {
 /// An [`Authority`] that never makes a decision, so that the proxy always uses the intentions in
 /// its [`mesh::Plan`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct PlanOnly;
+pub struct PlanOnlyAuthority;
 
-impl Authority for PlanOnly {
+impl Authority for PlanOnlyAuthority {
     async fn authorize(&self, _uri: &str) -> Option<Decision> {
         None
     }

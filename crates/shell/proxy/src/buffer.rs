@@ -9,7 +9,7 @@ use std::{
 /// Size of a pooled buffer, in bytes. It equals the payload of four maximum-size TLS records.
 pub(crate) const BUFFER_SIZE: usize = 64 * 1024;
 /// Maximum number of free buffers per thread.
-const MAX_POOLED: usize = 32;
+const MAX_POOLED_BUFFERS: usize = 32;
 
 thread_local! {
     static POOL: RefCell<Vec<Box<[u8]>>> = const { RefCell::new(Vec::new()) };
@@ -32,7 +32,7 @@ impl Drop for Buffer {
         // The thread-local pool may already be destroyed during thread exit.
         let _ = POOL.try_with(|free| {
             let mut free = free.borrow_mut();
-            if free.len() < MAX_POOLED {
+            if free.len() < MAX_POOLED_BUFFERS {
                 free.push(bytes);
             }
         });

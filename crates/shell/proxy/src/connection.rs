@@ -10,18 +10,18 @@ use tokio_rustls::TlsStream;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    counters::{Counters, OpenGuard},
+    counters::{Counters, OpenConnectionGuard},
     limits::Limits,
     read_ahead::ReadAhead,
     relay::{ByteCounters, RelayError, relay},
-    socket::{LocalStream, ResetOnDrop, Transmit},
+    socket::{LocalStream, PollTransmitted, ResetOnDrop},
     suspension::Suspension,
 };
 
 /// An authenticated TLS connection to another proxy.
 pub(crate) type MeshStream = TlsStream<ReadAhead>;
 
-impl Transmit for MeshStream {
+impl PollTransmitted for MeshStream {
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.get_ref().0.get_ref().poll_transmitted(cx)
     }
@@ -63,7 +63,7 @@ impl ConnectionContext {
         byte_counters: ByteCounters<'_>,
         revoked: impl Future<Output = ()>,
     ) -> CloseReason {
-        let _open = OpenGuard::new(&self.counters);
+        let _open = OpenConnectionGuard::new(&self.counters);
         // Enable reset-on-close (`SO_LINGER` of zero) before relaying, so that the sockets are also
         // reset if this process is killed. Otherwise the kernel would close both sockets cleanly,
         // and a truncated stream would look complete.

@@ -56,16 +56,16 @@ counters! {
 
 /// Counts a connection as open until dropped.
 #[derive(Debug)]
-pub(crate) struct OpenGuard<'c>(&'c Counters);
+pub(crate) struct OpenConnectionGuard<'c>(&'c Counters);
 
-impl<'c> OpenGuard<'c> {
+impl<'c> OpenConnectionGuard<'c> {
     pub(crate) fn new(counters: &'c Counters) -> Self {
         increment(&counters.open);
         Self(counters)
     }
 }
 
-impl Drop for OpenGuard<'_> {
+impl Drop for OpenConnectionGuard<'_> {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Relaxed);
     }

@@ -50,13 +50,13 @@ enum HandshakeFailure {
 /// The inbound listener and its state.
 #[derive(Debug)]
 pub(crate) struct InboundProxy<A> {
-    shared: Arc<Shared<A>>,
+    shared: Arc<InboundContext<A>>,
     policy: watch::Sender<Option<Arc<InboundPolicy>>>,
     listener: Option<(mesh::HostPort, Listener)>,
 }
 
 #[derive(Debug)]
-struct Shared<A> {
+struct InboundContext<A> {
     authority: A,
     connections: ConnectionContext,
     clients: Arc<ClientLimiter>,
@@ -68,7 +68,8 @@ impl<A: Authority> InboundProxy<A> {
     pub(crate) fn new(authority: A, connections: ConnectionContext) -> Self {
         let clients = ClientLimiter::new(&connections.limits);
         let (denials, failures) = Default::default();
-        let shared = Arc::new(Shared { authority, connections, clients, denials, failures });
+        let shared =
+            Arc::new(InboundContext { authority, connections, clients, denials, failures });
         Self { shared, policy: watch::Sender::new(None), listener: None }
     }
 
@@ -87,7 +88,7 @@ impl<A: Authority> InboundProxy<A> {
             let description = format!("inbound connections to {}", settings.plan.service);
             let (shared, policy) = (Arc::clone(&self.shared), self.policy.subscribe());
             let on_accept =
-                move |stream, from| Shared::accept(&shared, stream, from, policy.clone());
+                move |stream, from| InboundContext::accept(&shared, stream, from, policy.clone());
             let listener = Listener::start(
                 &self.shared.connections,
                 listen_addr.clone(),
@@ -130,7 +131,7 @@ impl<A: Authority> InboundProxy<A> {
     }
 }
 
-impl<A: Authority> Shared<A> {
+impl<A: Authority> InboundContext<A> {
     /// Spawns a task for an accepted connection, unless the client is over its limit.
     fn accept(
         this: &Arc<Self>,
@@ -186,7 +187,7 @@ impl<A: Authority> Shared<A> {
             return self.denials.warn(format_args!("denied connection from {uri:?}: {reason}"));
         }
         let _permit = permit.into_connection_permit();
-        let Some(application) = self.connect_application(inbound).await else {
+        let Some(application) = self.connect_to_application(inbound).await else {
             tls.get_ref().0.get_ref().enable_reset_on_drop();
             return;
         };
@@ -250,7 +251,7 @@ impl<A: Authority> Shared<A> {
             .unwrap_or_else(|| authorize_by_plan(uri, policy.borrow().as_deref()))
     }
 
-    async fn connect_application(&self, inbound: &Inbound) -> Option<LocalStream> {
+    async fn connect_to_application(&self, inbound: &Inbound) -> Option<LocalStream> {
         let Inbound { application, application_timeout: limit, .. } = inbound;
         let reason = match timeout(*limit, LocalStream::connect(application)).await {
             Ok(Ok(stream)) => return Some(stream),

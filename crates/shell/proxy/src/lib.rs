@@ -59,7 +59,7 @@ mod outbound;
 // Main loop.
 mod run;
 
-pub use authorizer::{Authority, PlanOnly};
+pub use authorizer::{Authority, PlanOnlyAuthority};
 pub use counters::{CounterSnapshot, Counters};
 pub use limits::Limits;
 pub use run::Proxy;

@@ -13,7 +13,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::{
     connection::ConnectionContext,
     socket::{LocalStream, configure_tcp},
-    unix_listener::SocketFile,
+    unix_listener::UnixSocketListener,
 };
 
 /// Delay before retrying when the address is in use or file descriptors are exhausted.
@@ -56,7 +56,7 @@ impl Listener {
             }
             BindAddress::Unix { path, mode } => Self::spawn(connections, async move {
                 let file = bind_with_retry(&path, &description, || {
-                    SocketFile::bind(&path, &mode, BACKLOG)
+                    UnixSocketListener::bind(&path, &mode, BACKLOG)
                 })
                 .await;
                 loop {

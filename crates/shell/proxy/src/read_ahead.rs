@@ -12,7 +12,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::{buffer::Buffer, records::RecordTracker, socket::Transmit};
+use crate::{buffer::Buffer, records::RecordTracker, socket::PollTransmitted};
 
 /// A TCP stream with buffered reads and unbuffered writes. EOF inside a TLS record is an error.
 #[derive(Debug)]

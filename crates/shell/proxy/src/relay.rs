@@ -14,7 +14,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{buffer::Buffer, counters::add, socket::Transmit};
+use crate::{buffer::Buffer, counters::add, socket::PollTransmitted};
 
 /// Byte counters for both directions.
 #[derive(Clone, Copy, Debug)]
@@ -82,8 +82,8 @@ pub(crate) async fn relay<P, T>(
     linger: Duration,
 ) -> Result<(), RelayError>
 where
-    P: AsyncRead + AsyncWrite + Transmit + Unpin,
-    T: AsyncRead + AsyncWrite + Transmit + Unpin,
+    P: AsyncRead + AsyncWrite + PollTransmitted + Unpin,
+    T: AsyncRead + AsyncWrite + PollTransmitted + Unpin,
 {
     let (mut to_tls, mut to_plain) = (Direction::default(), Direction::default());
     let failure = poll_fn(|cx| match to_tls.poll(cx, plain, tls, byte_counters.encrypted) {
@@ -114,7 +114,7 @@ impl Direction {
     async fn deliver_remaining<R, W>(&mut self, from: &mut R, to: &mut W, counter: &AtomicU64)
     where
         R: AsyncRead + Unpin,
-        W: AsyncRead + AsyncWrite + Transmit + Unpin,
+        W: AsyncRead + AsyncWrite + PollTransmitted + Unpin,
     {
         self.sender_failed = true;
         let mut is_discarding = true;
@@ -146,7 +146,7 @@ impl Direction {
     ) -> Poll<Result<(), CopyError>>
     where
         R: AsyncRead + Unpin,
-        W: AsyncWrite + Transmit + Unpin,
+        W: AsyncWrite + PollTransmitted + Unpin,
     {
         let (mut from, mut to) = (Pin::new(from), Pin::new(to));
         loop {

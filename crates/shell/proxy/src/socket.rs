@@ -37,7 +37,7 @@ pub(crate) trait ResetOnDrop {
 ///
 /// Waiting prevents data loss. The kernel discards unsent data immediately when a socket is reset,
 /// and a few minutes after a socket is closed.
-pub(crate) trait Transmit {
+pub(crate) trait PollTransmitted {
     /// Returns `Ready` once all written bytes have been sent, or the connection has failed. The
     /// caller should not write afterwards.
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()>;
@@ -70,7 +70,7 @@ pub(crate) fn configure_tcp(stream: &TcpStream) {
     let _ = SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE);
 }
 
-impl Transmit for TcpStream {
+impl PollTransmitted for TcpStream {
     /// Sets `TCP_NOTSENT_LOWAT` to one byte, so that the socket is writable only when no unsent
     /// data remains.
     #[cfg(target_os = "linux")]
@@ -105,7 +105,7 @@ impl Transmit for TcpStream {
     }
 }
 
-impl Transmit for LocalStream {
+impl PollTransmitted for LocalStream {
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
         match self {
             Self::Tcp(stream) => stream.poll_transmitted(cx),

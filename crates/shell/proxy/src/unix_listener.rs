@@ -11,12 +11,12 @@ use tokio::net::{UnixListener, UnixSocket, UnixStream};
 
 /// A Unix listener that removes its socket file on drop.
 #[derive(Debug)]
-pub(crate) struct SocketFile {
+pub(crate) struct UnixSocketListener {
     pub(crate) listener: UnixListener,
     path: PathBuf,
 }
 
-impl SocketFile {
+impl UnixSocketListener {
     /// Listens on a Unix socket at `path`. `mode` gives the file permissions in octal. If it is
     /// empty, the umask applies.
     ///
@@ -40,7 +40,7 @@ impl SocketFile {
     }
 }
 
-impl Drop for SocketFile {
+impl Drop for UnixSocketListener {
     fn drop(&mut self) {
         // If removal fails, the next `bind` replaces the file.
         let _ = fs::remove_file(&self.path);

@@ -37,9 +37,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn log_time_advances_after_wall_clock_steps_back() {
-        const HOURS: u64 = 3 * 3_600_000;
+        const THREE_HOURS_MS: u64 = 3 * 3_600_000;
         let time = LogClock::start();
-        let stored = rt::unix_millis() + HOURS;
+        let stored = rt::unix_millis() + THREE_HOURS_MS;
         assert_eq!(time.now(stored).0, stored);
         tokio::time::advance(Duration::from_secs(15)).await;
         assert!(time.now(stored).0 >= stored + 15_000);

@@ -182,15 +182,15 @@ fn snapshot_path(directory: &Path, index: u64) -> PathBuf {
     directory.join(format!("{FILE_PREFIX}{index}"))
 }
 
-struct Listing {
+struct SnapshotListing {
     /// The indexes of the snapshots, newest first.
     indexes: Vec<u64>,
     unfinished: Vec<PathBuf>,
 }
 
 /// Lists the snapshots in a directory, ignoring other files.
-fn list_snapshots(directory: &Path) -> io::Result<Listing> {
-    let mut listing = Listing { indexes: Vec::new(), unfinished: Vec::new() };
+fn list_snapshots(directory: &Path) -> io::Result<SnapshotListing> {
+    let mut listing = SnapshotListing { indexes: Vec::new(), unfinished: Vec::new() };
     for file in fs::read_dir(directory)? {
         let file = file?;
         let name = file.file_name();

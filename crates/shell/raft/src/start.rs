@@ -162,7 +162,7 @@ fn open(storage: &Storage) -> Result<OpenedStorage, OpenError> {
         Storage::Directory(data) => {
             let directory = data.join("raft");
             create_directory(&directory)?;
-            reject_foreign_data(&directory)?;
+            ensure_no_foreign_files(&directory)?;
             // Open the log before the snapshots, because opening the log locks the directory.
             let disk = DiskLog::open(&directory.join("raft.db"))?;
             let (snapshots, version) = Snapshots::open(&directory)?;
@@ -188,7 +188,7 @@ fn create_directory(directory: &Path) -> Result<(), OpenError> {
 
 /// Rejects a directory that contains another program's files. Starting there would silently create
 /// a new, empty cluster instead of the one that the operator expects.
-fn reject_foreign_data(directory: &Path) -> Result<(), OpenError> {
+fn ensure_no_foreign_files(directory: &Path) -> Result<(), OpenError> {
     let failed = |source| OpenError::Io { action: "list", path: directory.into(), source };
     // Detect a Consul server's data by `peers.info`. Consul writes that file with every log
     // backend, whereas its log may be named `raft.db` just like Proconsul's.

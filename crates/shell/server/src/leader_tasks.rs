@@ -55,10 +55,10 @@ impl LeaderTasks {
     /// Spawns a background task that starts the leader tasks whenever this server becomes leader,
     /// until the server stops.
     pub(crate) fn start(self) {
-        self.tasks.clone().spawn(Arc::new(self).follow_leadership());
+        self.tasks.clone().spawn(Arc::new(self).watch_leadership());
     }
 
-    async fn follow_leadership(self: Arc<Self>) {
+    async fn watch_leadership(self: Arc<Self>) {
         let mut leadership = self.replica.consensus().leadership();
         loop {
             let is_leader = leadership.borrow_and_update().is_leader;

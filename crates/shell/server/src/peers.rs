@@ -81,7 +81,7 @@ impl PeeringManager {
     /// data is current). Dialers then reconnect.
     pub(crate) fn reset_streams(&self) {
         for id in self.streams.running_ids() {
-            self.streams.reset_proof(&id);
+            self.streams.reset_stream_record(&id);
             self.streams.send_control(&id, Control::Replaced);
         }
     }

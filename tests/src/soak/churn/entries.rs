@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{StepContext, Workload, catalog};
 use crate::http;
 use crate::random::Random;
-use crate::soak::side::{BASE_SIZE, Side};
+use crate::soak::side::{BASE_CATALOG_SIZE, Side};
 
 const INTENTION_COUNT: u64 = 20;
 
@@ -28,7 +28,7 @@ impl ConfigEntryWorkload {
         if self.random.below(3) == 0 {
             return self.side.export(&[("*".to_owned(), self.random.below(2) == 0)]);
         }
-        let base = (0..BASE_SIZE.0).map(|number| format!("base-{number}"));
+        let base = (0..BASE_CATALOG_SIZE.0).map(|number| format!("base-{number}"));
         let flapping = (0..catalog::SERVICE_COUNT).map(|number| format!("flap-{number}"));
         let mut services = Vec::new();
         for name in base.chain(flapping) {

@@ -32,7 +32,7 @@ fn resident_kb(pid: u32) -> u64 {
 #[test]
 fn idle_connections_do_not_lock_out_callers() {
     let mesh = MeshFixture::start("crowd");
-    mesh.allow_intention();
+    mesh.create_allow_intention();
     let mut established = mesh.wait_for_successful_call();
     let idle = open_idle_connections(mesh.public_port);
     assert!(idle.len() >= 1_000, "this system allows too few open files for the test");

@@ -7,7 +7,7 @@ use super::{MeshFixture, start_sidecar};
 #[test]
 fn killed_sidecar_resets_its_connections() {
     let mut mesh = MeshFixture::start("killed-sidecar");
-    mesh.allow_intention();
+    mesh.create_allow_intention();
     for (side, label) in ["the callee's", "the caller's"].into_iter().enumerate() {
         let mut open_connection = mesh.wait_for_successful_call();
         mesh.proxies[side].kill().unwrap();

@@ -26,7 +26,7 @@ fn has_two_roots(bundle: &Value) -> bool {
 #[test]
 fn no_call_fails_during_root_rotation() {
     let mesh = MeshFixture::start("new-roots");
-    mesh.allow_intention();
+    mesh.create_allow_intention();
     let mut open_connection = mesh.wait_for_successful_call();
     let done = AtomicBool::new(false);
     let completed = std::thread::scope(|scope| {

@@ -26,7 +26,7 @@ fn peer_calls_reach_backend_only_while_allowed() {
     let mesh = MeshFixture::start("calls");
     let upstream_port = mesh.upstream_port;
     assert_denied(upstream_port, &mesh.backend, "exported, without an intention");
-    mesh.allow_intention();
+    mesh.create_allow_intention();
     let mut open_connection = mesh.wait_for_successful_call();
     mesh.alpha.request_json("DELETE", "/v1/config/service-intentions/db", "");
     assert_denied(upstream_port, &mesh.backend, "after the intention was deleted");
@@ -38,7 +38,7 @@ fn peer_calls_reach_backend_only_while_allowed() {
     closed.unwrap();
 
     // Calls keep working while either agent is down.
-    mesh.allow_intention();
+    mesh.create_allow_intention();
     drop(mesh.wait_for_successful_call());
     let MeshFixture { alpha, beta, backend, mut proxies, scratch, .. } = mesh;
     let assert_call_succeeds = || {

@@ -15,7 +15,7 @@ use crate::consul_binary;
 /// `NAME` and runs until the scratch directory is removed.
 const WORKER_SCRIPT: &str = "echo $$ > $1; while [ -e worker ]; do sleep 0.1; done";
 
-fn setup(purpose: &str) -> (Scratch, Agent) {
+fn setup_with_worker_script(purpose: &str) -> (Scratch, Agent) {
     let scratch = Scratch::new(purpose).unwrap();
     scratch.write("worker", WORKER_SCRIPT).unwrap();
     let agent = start_agent(&scratch);
@@ -38,7 +38,7 @@ fn wait_for_exit(pid: Pid, context: &str) {
 
 #[test]
 fn all_job_processes_end_however_lock_exits() {
-    let (scratch, agent) = setup("lock-job");
+    let (scratch, agent) = setup_with_worker_script("lock-job");
     for cause in ["lost", "TERM", "INT", "HUP", "KILL", "group", "supervisor"] {
         let job = format!(
             "echo $PPID > {cause}.0; (setsid sh worker {cause}.1 &); cd . && sh worker {cause}.2 | cat"
@@ -71,7 +71,7 @@ fn all_job_processes_end_however_lock_exits() {
 
 #[test]
 fn finished_job_leaves_only_daemons_running() {
-    let (scratch, agent) = setup("lock-leftovers");
+    let (scratch, agent) = setup_with_worker_script("lock-leftovers");
     let job = "sh worker background & setsid sh worker daemon & \
                until [ -s background ] && [ -s daemon ]; do sleep 0.02; done";
     let mut holder = spawn_lock(&scratch, &agent, "holder", &["jobs/x", job]);
@@ -85,7 +85,7 @@ fn finished_job_leaves_only_daemons_running() {
 
 #[test]
 fn lock_lost_as_job_exits_is_a_failure() {
-    let (_scratch, agent) = setup("lock-late");
+    let (_scratch, agent) = setup_with_worker_script("lock-late");
     for holders in ["-n=1", "-n=2"] {
         let binary = consul_binary();
         let job = [binary.to_str().unwrap(), "kv", "delete", "-recurse", "jobs"];
@@ -96,7 +96,7 @@ fn lock_lost_as_job_exits_is_a_failure() {
 
 #[test]
 fn job_can_read_from_terminal() {
-    let (scratch, agent) = setup("lock-terminal");
+    let (scratch, agent) = setup_with_worker_script("lock-terminal");
     scratch.write("job", "read one; read two < /dev/tty; echo $one $two > typed").unwrap();
     // The `script` program from util-linux provides a pseudo-terminal.
     let line = r#"printf 'a\nb\n' | script -qec '"$CONSUL" lock -pass-stdin x sh job' /dev/null"#;
@@ -111,7 +111,7 @@ fn job_can_read_from_terminal() {
 
 #[test]
 fn terminating_watch_kills_all_handler_processes() {
-    let (scratch, agent) = setup("watch-handler");
+    let (scratch, agent) = setup_with_worker_script("watch-handler");
     let args = ["watch", "-type=nodes", "cd . && sh worker handler | cat"];
     let watch = spawn_cli(&scratch, agent.spec.http_port, "watch", &args);
     let handler = wait_for_pid_file(&scratch, "handler");
@@ -121,7 +121,7 @@ fn terminating_watch_kills_all_handler_processes() {
 
 #[test]
 fn interrupted_job_counts_as_failed_child() {
-    let (scratch, agent) = setup("lock-cut-short");
+    let (scratch, agent) = setup_with_worker_script("lock-cut-short");
     for (name, job, message) in [
         ("background", "sh worker background &", "Terminated background processes"),
         ("supervisor", "kill -TERM $PPID; sh worker rest", "the supervisor process was terminated"),

@@ -22,7 +22,7 @@ fn parse_method(config: &Value) -> Method {
     Method::parse_strict(&serde_json::from_value::<AuthMethod>(method).unwrap()).unwrap()
 }
 
-fn identify(method: &Method, claims: &Value) -> Option<Attributes> {
+fn claims_to_attributes(method: &Method, claims: &Value) -> Option<Attributes> {
     let Method::Jwt(settings) = method else { panic!("{method:?}") };
     let encode_segment = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
     let jwt = format!("{}.{}.", encode_segment(&json!({"alg": "EdDSA"})), encode_segment(claims));
@@ -52,7 +52,7 @@ pub(super) fn compute_decisions(corpus: &Corpus) -> Decisions {
     let caller = |claims: &Value| {
         let mut claims = claims.clone();
         claims["iat"] = json!(NOW);
-        identify(&mapping, &claims)
+        claims_to_attributes(&mapping, &claims)
     };
     let callers: Vec<Option<Attributes>> = corpus.claims.iter().map(caller).collect();
     let matches = |selector: &String| {
@@ -72,7 +72,7 @@ pub(super) fn compute_decisions(corpus: &Corpus) -> Decisions {
         token_method_configs("key", PROVIDER).iter().map(parse_method).collect();
     let is_valid = |case: &Value| {
         let method = &methods[case["method"].as_u64().unwrap() as usize];
-        identify(method, &token_claims(case, PROVIDER, NOW)).is_some()
+        claims_to_attributes(method, &token_claims(case, PROVIDER, NOW)).is_some()
     };
     Decisions {
         selectors: corpus.selectors.iter().map(matches).collect(),

@@ -12,9 +12,9 @@ pub(super) fn build(
     server: bool,
     warnings: &mut Vec<Warning>,
 ) -> Result<(bool, u32), ConfigError> {
-    const EXPECT_KEY: &str = "bootstrap_expect";
+    const BOOTSTRAP_EXPECT_KEY: &str = "bootstrap_expect";
     let mut bootstrap = is_enabled(settings, "bootstrap");
-    let mut expect = settings.int(EXPECT_KEY).unwrap_or(0);
+    let mut expect = settings.int(BOOTSTRAP_EXPECT_KEY).unwrap_or(0);
     if expect == 1 {
         (bootstrap, expect) = (true, 0);
     }
@@ -22,7 +22,7 @@ pub(super) fn build(
         return Err(ConfigError::BootstrapOnClient);
     }
     if expect < 0 {
-        return Err(ConfigError::Negative { key: EXPECT_KEY, value: expect });
+        return Err(ConfigError::Negative { key: BOOTSTRAP_EXPECT_KEY, value: expect });
     }
     if expect > 0 && !server {
         return Err(ConfigError::BootstrapExpectOnClient);
@@ -34,7 +34,7 @@ pub(super) fn build(
         return Err(ConfigError::BootstrapExpectWithBootstrap);
     }
     let servers = u32::try_from(expect)
-        .map_err(|_| ConfigError::TooLarge { key: EXPECT_KEY, value: expect })?;
+        .map_err(|_| ConfigError::TooLarge { key: BOOTSTRAP_EXPECT_KEY, value: expect })?;
     if servers > 0 {
         warnings.push(Warning::BootstrapExpectIgnored { servers });
     }

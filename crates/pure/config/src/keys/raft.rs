@@ -4,7 +4,7 @@ use crate::key::Kind::{Bool, Duration, Int, String};
 use crate::key::{Key, key};
 
 /// Name of the unimplemented feature that the Raft log keys depend on.
-const LOG_TUNING: &str = "Raft log tuning";
+const LOG_TUNING_FEATURE: &str = "Raft log tuning";
 
 pub(super) const KEYS: &[Key] = &[
     key("raft_protocol", Int, "Raft protocol version.")
@@ -14,7 +14,7 @@ pub(super) const KEYS: &[Key] = &[
     key("raft_snapshot_threshold", Int, "Minimum number of log entries between snapshots.")
         .default("16384")
         .reloadable()
-        .unimplemented(LOG_TUNING),
+        .unimplemented(LOG_TUNING_FEATURE),
     key(
         "raft_snapshot_interval",
         Duration,
@@ -22,35 +22,35 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("30s")
     .reloadable()
-    .unimplemented(LOG_TUNING),
+    .unimplemented(LOG_TUNING_FEATURE),
     key("raft_trailing_logs", Int, "Log entries to keep after a snapshot.")
         .default("10240")
         .reloadable()
-        .unimplemented(LOG_TUNING),
+        .unimplemented(LOG_TUNING_FEATURE),
     key("raft_prevote_disabled", Bool, "Disables the Raft pre-vote phase.")
         .default("false")
-        .unimplemented(LOG_TUNING),
+        .unimplemented(LOG_TUNING_FEATURE),
     key("raft_logstore.backend", String, "Storage backend of Consul's Raft log.")
-        .unimplemented(LOG_TUNING),
+        .unimplemented(LOG_TUNING_FEATURE),
     key("raft_logstore.disable_log_cache", Bool, "Disables the in-memory Raft log cache.")
-        .unimplemented(LOG_TUNING),
+        .unimplemented(LOG_TUNING_FEATURE),
     key("raft_logstore.verification.enabled", Bool, "Enables online verification of the Raft log.")
-        .unimplemented(LOG_TUNING),
+        .unimplemented(LOG_TUNING_FEATURE),
     key(
         "raft_logstore.verification.interval",
         Duration,
         "Interval between Raft log verifications.",
     )
-    .unimplemented(LOG_TUNING),
+    .unimplemented(LOG_TUNING_FEATURE),
     key(
         "raft_logstore.boltdb.no_freelist_sync",
         Bool,
         "Disables freelist syncing in Consul's BoltDB backend.",
     )
-    .unimplemented(LOG_TUNING),
+    .unimplemented(LOG_TUNING_FEATURE),
     key("raft_logstore.wal.segment_size_mb", Int, "Segment size of Consul's WAL backend, in MB.")
         .default("64")
-        .unimplemented(LOG_TUNING),
+        .unimplemented(LOG_TUNING_FEATURE),
     key("autopilot.cleanup_dead_servers", Bool, "Removes dead servers when a replacement joins.")
         .default("true"),
     key(

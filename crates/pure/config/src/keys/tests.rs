@@ -1,6 +1,6 @@
 //! Tests of the key table's invariants.
 
-use super::{Child, all, find, lookup_child};
+use super::{LookupResult, all, find, lookup_child};
 use crate::key::Support;
 use std::collections::BTreeSet;
 
@@ -55,20 +55,24 @@ fn descriptions_are_sentences_without_pipes() {
 
 #[test]
 fn lookup_is_case_insensitive() {
-    assert!(matches!(lookup_child("", "Data_Dir"), Child::Leaf(key) if key.path == "data_dir"));
-    assert!(matches!(lookup_child("", "Ports"), Child::Section("ports")));
-    assert!(matches!(lookup_child("ports", "HTTP"), Child::Leaf(key) if key.path == "ports.http"));
-    assert!(matches!(lookup_child("acl", "tokens"), Child::Section("acl.tokens")));
-    assert!(matches!(lookup_child("ports", "htp"), Child::Unknown));
-    assert!(matches!(lookup_child("port", "http"), Child::Unknown));
+    assert!(
+        matches!(lookup_child("", "Data_Dir"), LookupResult::Leaf(key) if key.path == "data_dir")
+    );
+    assert!(matches!(lookup_child("", "Ports"), LookupResult::Section("ports")));
+    assert!(
+        matches!(lookup_child("ports", "HTTP"), LookupResult::Leaf(key) if key.path == "ports.http")
+    );
+    assert!(matches!(lookup_child("acl", "tokens"), LookupResult::Section("acl.tokens")));
+    assert!(matches!(lookup_child("ports", "htp"), LookupResult::Unknown));
+    assert!(matches!(lookup_child("port", "http"), LookupResult::Unknown));
 }
 
 #[test]
 fn wildcard_section_accepts_any_name() {
     assert!(
-        matches!(lookup_child("connect.ca_config", "LeafCertTTL"), Child::Leaf(key) if key.path == "connect.ca_config.*")
+        matches!(lookup_child("connect.ca_config", "LeafCertTTL"), LookupResult::Leaf(key) if key.path == "connect.ca_config.*")
     );
     assert!(
-        matches!(lookup_child("connect.ca_config", "cluster_id"), Child::Leaf(key) if key.path != "connect.ca_config.*")
+        matches!(lookup_child("connect.ca_config", "cluster_id"), LookupResult::Leaf(key) if key.path != "connect.ca_config.*")
     );
 }

@@ -100,7 +100,7 @@ const GRPC_KEYS: [Key; 10] = section!(
     "grpc",
     "for gRPC (except peering, which uses the cluster's certificate)",
     supported,
-    reject_outgoing,
+    reject_verify_outgoing,
     reject_outside_internal_rpc,
     auto_cert_no_op
 );
@@ -129,7 +129,7 @@ const fn unimplemented_check_tls(key: Key) -> Key {
     key.reloadable().unimplemented(CHECK_TLS_FEATURE)
 }
 
-const fn reject_outgoing(key: Key) -> Key {
+const fn reject_verify_outgoing(key: Key) -> Key {
     key.reloadable().rejected(NO_OUTGOING_REASON)
 }
 

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::interface::tests::parse_interfaces;
 
-const CLOUD_HOST: &str = "
+const CLOUD_HOST_INTERFACES: &str = "
     lo      127.0.0.1/8
     lo      ::1/128
     eth0    203.0.114.7/24   default
@@ -17,7 +17,7 @@ const CLOUD_HOST: &str = "
 ";
 
 fn expand_on_host(template: &str) -> Result<String, String> {
-    expand(template, &parse_interfaces(CLOUD_HOST)).map_err(|error| error.to_string())
+    expand(template, &parse_interfaces(CLOUD_HOST_INTERFACES)).map_err(|error| error.to_string())
 }
 
 fn assert_expansions(cases: &[(&str, &str)]) {
@@ -123,7 +123,7 @@ proptest! {
     fn arbitrary_templates_never_panic(
         text in "([{}()|.\"`\\\\ -]|GetAllInterfaces|limit|math|offset|\"network\"|attr|-?[0-9]{1,20}|ä){0,24}",
     ) {
-        let interfaces = parse_interfaces(CLOUD_HOST);
+        let interfaces = parse_interfaces(CLOUD_HOST_INTERFACES);
         let _ = expand(&text, &interfaces);
         let _ = expand(&format!("{{{{ {text} }}}}"), &interfaces);
         let math = format!("{{{{ . | math \"network\" \"{text}\" | join \"last_usable\" \" \" }}}}");

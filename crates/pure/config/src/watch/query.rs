@@ -83,7 +83,9 @@ impl WatchQuery {
                 allowed: allowed.to_vec(),
             });
         }
-        Ok(query.with_non_empty("filter", params.filter).with_non_empty("name", params.name))
+        Ok(query
+            .with_parameter_if_set("filter", params.filter)
+            .with_parameter_if_set("name", params.name))
     }
 
     /// Returns the parameters that a watch type supports.
@@ -122,7 +124,7 @@ impl WatchQuery {
         self
     }
 
-    fn with_non_empty(self, name: &'static str, value: &str) -> Self {
+    fn with_parameter_if_set(self, name: &'static str, value: &str) -> Self {
         if value.is_empty() { self } else { self.with_parameter(name, value) }
     }
 

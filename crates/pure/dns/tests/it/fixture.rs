@@ -231,10 +231,14 @@ impl Fixture {
     }
 
     pub(crate) fn with_responder<T>(&self, f: impl FnOnce(&Responder<'_>) -> T) -> T {
-        self.with_seed(self.seed, f)
+        self.with_seeded_responder(self.seed, f)
     }
 
-    pub(crate) fn with_seed<T>(&self, seed: u64, f: impl FnOnce(&Responder<'_>) -> T) -> T {
+    pub(crate) fn with_seeded_responder<T>(
+        &self,
+        seed: u64,
+        f: impl FnOnce(&Responder<'_>) -> T,
+    ) -> T {
         let config = Arc::new(self.config.clone());
         let zone = Zone::new(config, self.datacenter, self.partition, self.translate_wan).unwrap();
         f(&Responder::new(&zone, &self.store, AnswerContext { unix_seconds: NOW_SECS, seed }))

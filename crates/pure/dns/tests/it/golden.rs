@@ -37,7 +37,7 @@ fn section(text: &str, title: &str) -> Vec<String> {
     lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
 }
 
-fn parse_dig(text: &'static str) -> RecordedQuery<'static> {
+fn parse_dig_output(text: &'static str) -> RecordedQuery<'static> {
     let (question, rest) = text.split_once('\n').unwrap();
     let (name, kind) = question.split_once(' ').unwrap();
     let kind = match kind {
@@ -96,7 +96,7 @@ fn sorted(mut lines: Vec<String>) -> Vec<String> {
 fn matches_recorded_consul_responses() {
     let fixture = importing_cluster();
     let digs: Vec<RecordedQuery<'_>> =
-        TRANSCRIPT.split(">>> beta $ dig ").skip(1).map(parse_dig).collect();
+        TRANSCRIPT.split(">>> beta $ dig ").skip(1).map(parse_dig_output).collect();
     assert_eq!(digs.len(), 10);
     for dig in digs {
         let reply: Reply = fixture.query_with(dig.name, dig.kind, Edns::Size(1232), dig.transport);

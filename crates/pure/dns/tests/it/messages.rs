@@ -116,7 +116,7 @@ fn to_hickory(record: &Record) -> rr::Record {
     rr::Record::from_rdata(name(&record.name), record.ttl, data)
 }
 
-fn all_to_hickory(records: &[Record]) -> Vec<rr::Record> {
+fn to_hickory_records(records: &[Record]) -> Vec<rr::Record> {
     records.iter().map(to_hickory).collect()
 }
 
@@ -134,9 +134,9 @@ proptest! {
         for bytes in [compressed, uncompressed] {
             let message = Message::from_vec(&bytes).unwrap();
             prop_assert_eq!(message.metadata.id, request.id);
-            prop_assert_eq!(&message.answers, &all_to_hickory(&draft.answers));
-            prop_assert_eq!(&message.authorities, &all_to_hickory(&draft.authorities));
-            prop_assert_eq!(&message.additionals, &all_to_hickory(&draft.additionals));
+            prop_assert_eq!(&message.answers, &to_hickory_records(&draft.answers));
+            prop_assert_eq!(&message.authorities, &to_hickory_records(&draft.authorities));
+            prop_assert_eq!(&message.additionals, &to_hickory_records(&draft.additionals));
             let size = message.edns.as_ref().map(|edns| edns.max_payload());
             prop_assert_eq!(size, request.edns.map(|edns| edns.udp_size.max(512)));
             let subnet = request.edns.and_then(|edns| edns.subnet);

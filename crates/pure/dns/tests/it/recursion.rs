@@ -18,7 +18,7 @@ fn name(text: &str) -> DomainName {
     DomainName::parse(text).unwrap()
 }
 
-fn expect_pending(
+fn expect_pending_answer(
     fixture: &Fixture,
     query: &str,
     kind: dns::RecordType,
@@ -118,9 +118,9 @@ fn completes_external_cname_with_recursor_records() {
     fixture.config.service_ttl.insert("*".into(), Duration::from_secs(5));
     fixture.register(&Instance::new("n1", "10.0.0.1", "ext", "DB.example.com"));
     let query = "ext.service.consul";
-    let pending = expect_pending(&fixture, query, A, Edns::Size(1232));
+    let pending = expect_pending_answer(&fixture, query, A, Edns::Size(1232));
     assert_eq!((pending.names.as_slice(), pending.kind), (&[name("db.example.com")][..], A));
-    assert_eq!(expect_pending(&fixture, query, Aaaa, Edns::None).kind, Aaaa);
+    assert_eq!(expect_pending_answer(&fixture, query, Aaaa, Edns::None).kind, Aaaa);
     let outgoing = RecursorQuery::for_addresses(&pending.names[0], pending.kind, 7);
     assert_eq!(outgoing.packet(), {
         let mut packet = encode_query("db.example.com", A, Edns::None);
@@ -150,10 +150,10 @@ fn completes_external_cname_with_recursor_records() {
     assert_eq!(reply.answers()[0], "ext.service.consul. 5 IN CNAME DB.example.com.");
     assert_eq!(reply.answers()[1], "db.example.com. 60 IN CNAME real.example.com.");
     assert_eq!(reply.answers().len(), 8);
-    let srv = finish(&expect_pending(&fixture, query, Srv, Edns::Size(1232)), &resolved);
+    let srv = finish(&expect_pending_answer(&fixture, query, Srv, Edns::Size(1232)), &resolved);
     assert_eq!(srv.values(), ["1 1 8080 DB.example.com."]);
     assert_eq!(srv.additionals()[1], "real.example.com. 60 IN A 192.0.2.1");
-    let limited = finish(&expect_pending(&fixture, query, Srv, Edns::None), &resolved);
+    let limited = finish(&expect_pending_answer(&fixture, query, Srv, Edns::None), &resolved);
     assert_eq!(limited.additionals().len(), 5, "without EDNS");
     // If the target is unresolved, only the CNAME is returned.
     assert_eq!(finish(&pending, &Resolved::new()).answers().len(), 1);
@@ -166,7 +166,7 @@ fn cname_chain_survives_record_limits() {
     fixture.config.a_record_limit = 2;
     fixture.config.udp_answer_limit = 1;
     fixture.register(&Instance::new("n1", "10.0.0.1", "ext", "lb.example.com"));
-    let pending = expect_pending(&fixture, "ext.service.consul", A, Edns::None);
+    let pending = expect_pending_answer(&fixture, "ext.service.consul", A, Edns::None);
     let record = |owner: String, data| Record { name: name(&owner), ttl: 60, data };
     let step = |n: u8| match n {
         0 => "lb.example.com".to_owned(),
@@ -195,7 +195,7 @@ fn second_pass_selects_same_instance_as_first() {
     }
     let query = |seed| {
         let packet = encode_query("ext.service.consul", A, Edns::None);
-        fixture.with_seed(seed, |responder| responder.respond(&packet, Transport::Udp))
+        fixture.with_seeded_responder(seed, |responder| responder.respond(&packet, Transport::Udp))
     };
     let mut names = std::collections::BTreeSet::new();
     for seed in 0..20 {
@@ -205,7 +205,8 @@ fn second_pass_selects_same_instance_as_first() {
         let record = Record { name: pending.names[0].clone(), ttl: 60, data: address };
         let resolved = Resolved::from([(pending.names[0].clone(), vec![record])]);
         let finish = |r: &dns::Responder<'_>| r.finish(&pending.request, &resolved, Transport::Udp);
-        let reply = Reply::decode(&fixture.with_seed(pending.context.seed, finish).unwrap());
+        let reply =
+            Reply::decode(&fixture.with_seeded_responder(pending.context.seed, finish).unwrap());
         assert_eq!(reply.answers().len(), 2, "the CNAME and its address");
         names.extend(pending.names.clone());
     }
@@ -220,8 +221,11 @@ fn limits_number_of_external_lookups() {
         let host = format!("h{n}.example.com");
         fixture.register(&Instance::new(&format!("n{n}"), "10.0.0.1", "ext", &host));
     }
-    assert_eq!(expect_pending(&fixture, "ext.service.consul", Srv, Edns::None).names.len(), 16);
-    assert_eq!(expect_pending(&fixture, "ext.service.consul", A, Edns::None).names.len(), 1);
+    assert_eq!(
+        expect_pending_answer(&fixture, "ext.service.consul", Srv, Edns::None).names.len(),
+        16
+    );
+    assert_eq!(expect_pending_answer(&fixture, "ext.service.consul", A, Edns::None).names.len(), 1);
 }
 
 #[test]

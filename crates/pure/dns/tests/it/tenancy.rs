@@ -12,7 +12,7 @@ const SOA: &str = "consul. 0 IN SOA ns.consul. hostmaster.consul. 1795381589 360
 
 /// Registers `web` in two namespaces of each of two partitions. The last octet of the address
 /// identifies each instance.
-fn fixture_with_four_tenancies() -> Fixture {
+fn multi_tenant_fixture() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.partition("team");
     fixture.namespace("default", "dev");
@@ -51,7 +51,7 @@ fn assert_nxdomain(fixture: &Fixture, name: &str) {
 
 #[test]
 fn resolves_services_in_named_tenancy() {
-    let fixture = fixture_with_four_tenancies();
+    let fixture = multi_tenant_fixture();
     for (suffix, expected) in [
         ("", "10.0.0.1"),
         (".default.ns", "10.0.0.1"),
@@ -83,7 +83,7 @@ fn resolves_services_in_named_tenancy() {
 
 #[test]
 fn resolves_nodes_in_named_partition() {
-    let fixture = fixture_with_four_tenancies();
+    let fixture = multi_tenant_fixture();
     for (name, expected) in [
         ("n1.node.consul", "10.0.0.1"),
         ("n2.node.default.ns.default.ap.consul", "10.0.0.2"),
@@ -102,7 +102,7 @@ fn resolves_nodes_in_named_partition() {
 
 #[test]
 fn unknown_partition_or_namespace_is_nxdomain() {
-    let fixture = fixture_with_four_tenancies();
+    let fixture = multi_tenant_fixture();
     for suffix in ["absent.ap", "absent.ns", "absent.ns.team.ap", "dev.ns.absent.ap", "group.sg"] {
         for name in
             ["web.service", "web.connect", "web.virtual", "web.ingress", "_web._tcp.service"]
@@ -119,7 +119,7 @@ fn unknown_partition_or_namespace_is_nxdomain() {
 
 #[test]
 fn srv_targets_include_partition_and_resolve() {
-    let mut fixture = fixture_with_four_tenancies();
+    let mut fixture = multi_tenant_fixture();
     for (name, target) in [
         ("web.service.consul", "n1.node.dc1.consul."),
         ("web.service.dev.ns.consul", "n2.node.dc1.consul."),
@@ -141,7 +141,7 @@ fn srv_targets_include_partition_and_resolve() {
 
 #[test]
 fn partition_defaults_to_agent_partition() {
-    let mut fixture = fixture_with_four_tenancies();
+    let mut fixture = multi_tenant_fixture();
     fixture.register(&Instance::new("s1", "10.0.0.9", "consul", ""));
     fixture.partition = "team";
     assert_eq!(fixture.query("web.service.consul", A).values(), ["10.0.0.3"]);
@@ -166,7 +166,7 @@ fn partition_defaults_to_agent_partition() {
 
 #[test]
 fn reverse_lookups_use_agent_partition() {
-    let mut fixture = fixture_with_four_tenancies();
+    let mut fixture = multi_tenant_fixture();
     let with_address = Instance::new("n4", "10.0.0.4", "own", "10.1.0.4");
     fixture.register_in("team", "dev", &with_address);
     fixture.register_in("default", "dev", &Instance::new("n2", "10.0.0.2", "own", "10.1.0.2"));
@@ -190,7 +190,7 @@ fn reverse_lookups_use_agent_partition() {
 
 #[test]
 fn peers_are_scoped_to_partition() {
-    let mut fixture = fixture_with_four_tenancies();
+    let mut fixture = multi_tenant_fixture();
     let remote = |node, address| Instance::new(node, address, "web", "");
     fixture.import_into("team", "default", "east", "web", &[remote("far", "10.9.0.1")]);
     // The peer's namespaces need not exist locally.
@@ -211,7 +211,7 @@ fn peers_are_scoped_to_partition() {
 
 #[test]
 fn connect_and_virtual_lookups_respect_tenancy() {
-    let mut fixture = fixture_with_four_tenancies();
+    let mut fixture = multi_tenant_fixture();
     fixture.apply(Command::RaiseApplyVersion { version: APPLY_VERSION });
     let proxy =
         |node, address| Instance::new(node, address, "web-sidecar-proxy", "").proxy_for("web");
@@ -246,7 +246,7 @@ fn targets_resolve_when_tenancy_is_named_like_keyword() {
 
 #[test]
 fn follows_cnames_across_partitions() {
-    let mut fixture = fixture_with_four_tenancies();
+    let mut fixture = multi_tenant_fixture();
     let host = "web.service.dev.ns.team.ap.consul";
     fixture.register(&Instance::new("n1", "10.0.0.1", "front", host));
     let expected =

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, plan_query};
 
-const TABLE: &str = include_str!("../data/calls.json");
+const CASES_JSON: &str = include_str!("../data/calls.json");
 
 fn policy(group: &Value) -> DefaultPolicy {
     match group["policy"].as_str() {
@@ -17,7 +17,7 @@ fn policy(group: &Value) -> DefaultPolicy {
 
 #[test]
 fn decisions_match_call_table() {
-    let table: Value = serde_json::from_str(TABLE).unwrap();
+    let table: Value = serde_json::from_str(CASES_JSON).unwrap();
     for group in table["groups"].as_array().unwrap() {
         let mut cluster = Cluster::new();
         cluster.add_peer("east", "east.consul");

@@ -11,8 +11,8 @@ pub use crate::acl::ANONYMOUS as ANONYMOUS_ACCESSOR;
 /// Secret ID of the anonymous token.
 pub const ANONYMOUS_SECRET: &str = "anonymous";
 
-const MANAGEMENT: &str = "global-management";
-const READ_ONLY: &str = "builtin/global-read-only";
+const GLOBAL_MANAGEMENT_NAME: &str = "global-management";
+const GLOBAL_READ_ONLY_NAME: &str = "builtin/global-read-only";
 
 /// Returns rules that grant `level` on every resource.
 const fn rules_for_all_resources(level: &'static str) -> [RuleLine; 12] {
@@ -45,13 +45,13 @@ pub fn builtin_policies() -> [Policy; 2] {
     [
         policy(
             1,
-            MANAGEMENT,
+            GLOBAL_MANAGEMENT_NAME,
             "A built-in policy that grants read and write access to all Consul features",
             "write",
         ),
         policy(
             2,
-            READ_ONLY,
+            GLOBAL_READ_ONLY_NAME,
             "A built-in policy that grants read-only access to all Consul features",
             "read",
         ),
@@ -59,7 +59,7 @@ pub fn builtin_policies() -> [Policy; 2] {
 }
 
 pub(super) fn is_builtin_name(name: &str) -> bool {
-    [MANAGEMENT, READ_ONLY].contains(&name)
+    [GLOBAL_MANAGEMENT_NAME, GLOBAL_READ_ONLY_NAME].contains(&name)
 }
 
 #[cfg(test)]

@@ -129,8 +129,8 @@ impl Registration {
 
 /// Returns an error message if `id` is neither empty nor a UUID.
 fn uuid_problem(id: &str) -> Option<&'static str> {
-    const HYPHENS: [usize; 4] = [8, 13, 18, 23];
-    let is_valid = |(index, byte): (usize, u8)| match HYPHENS.contains(&index) {
+    const HYPHEN_OFFSETS: [usize; 4] = [8, 13, 18, 23];
+    let is_valid = |(index, byte): (usize, u8)| match HYPHEN_OFFSETS.contains(&index) {
         true => byte == b'-',
         false => byte.is_ascii_hexdigit(),
     };

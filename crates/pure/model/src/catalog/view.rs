@@ -122,44 +122,50 @@ impl CheckServiceNode {
         let proxied =
             [&service.proxy.destination_service_name, &service.proxy.destination_service_id];
         let peer_meta = service.connect.peer_meta.as_ref().map_or(0, |meta| {
-            string_bytes(&meta.sni) + string_bytes(&meta.spiffe_id) + string_bytes([&meta.protocol])
+            estimate_strings_size(&meta.sni)
+                + estimate_strings_size(&meta.spiffe_id)
+                + estimate_strings_size([&meta.protocol])
         });
         let tagged_addresses = service.tagged_addresses.iter();
         ROW_OVERHEAD_BYTES
-            + string_bytes([&node.id, &node.node, &node.address, &node.datacenter])
-            + map_bytes(&node.meta)
-            + map_bytes(&node.tagged_addresses)
-            + locality_bytes(node.locality.as_ref())
-            + string_bytes([&service.kind, &service.id, &service.service])
-            + string_bytes([&service.address, &service.socket_path])
-            + map_bytes(&service.meta)
+            + estimate_strings_size([&node.id, &node.node, &node.address, &node.datacenter])
+            + estimate_map_size(&node.meta)
+            + estimate_map_size(&node.tagged_addresses)
+            + estimate_locality_size(node.locality.as_ref())
+            + estimate_strings_size([&service.kind, &service.id, &service.service])
+            + estimate_strings_size([&service.address, &service.socket_path])
+            + estimate_map_size(&service.meta)
             + service.ports.iter().map(|entry| entry.name.len() + 32).sum::<usize>()
             // Tags count twice, because the instance's checks also store them.
-            + 2 * string_bytes(&service.tags)
+            + 2 * estimate_strings_size(&service.tags)
             + tagged_addresses.map(|(key, location)| key.len() + location.address.len() + 64).sum::<usize>()
-            + locality_bytes(service.locality.as_ref())
-            + string_bytes(proxied)
+            + estimate_locality_size(service.locality.as_ref())
+            + estimate_strings_size(proxied)
             + peer_meta
-            + checks.iter().map(|check| check_bytes(check)).sum::<usize>()
+            + checks.iter().map(|check| estimate_check_size(check)).sum::<usize>()
     }
 }
 
-fn check_bytes(check: &HealthCheck) -> usize {
-    256 + string_bytes([&check.node, &check.check_id, &check.service_id, &check.service_name])
-        + string_bytes([&check.name, &check.status, &check.notes, &check.output])
-        + string_bytes([&check.kind, &check.interval, &check.timeout])
-        + string_bytes(&check.service_tags)
+fn estimate_check_size(check: &HealthCheck) -> usize {
+    256 + estimate_strings_size([
+        &check.node,
+        &check.check_id,
+        &check.service_id,
+        &check.service_name,
+    ]) + estimate_strings_size([&check.name, &check.status, &check.notes, &check.output])
+        + estimate_strings_size([&check.kind, &check.interval, &check.timeout])
+        + estimate_strings_size(&check.service_tags)
 }
 
-fn locality_bytes(locality: Option<&Locality>) -> usize {
+fn estimate_locality_size(locality: Option<&Locality>) -> usize {
     locality.map_or(0, |location| location.region.len() + location.zone.len())
 }
 
-fn map_bytes(map: &BTreeMap<Str, Str>) -> usize {
+fn estimate_map_size(map: &BTreeMap<Str, Str>) -> usize {
     map.iter().map(|(key, value)| key.len() + value.len() + 8).sum()
 }
 
-fn string_bytes<'a>(strings: impl IntoIterator<Item = &'a Str>) -> usize {
+fn estimate_strings_size<'a>(strings: impl IntoIterator<Item = &'a Str>) -> usize {
     strings.into_iter().map(|text| text.len() + 4).sum()
 }
 

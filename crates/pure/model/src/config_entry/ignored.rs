@@ -8,7 +8,7 @@ use crate::catalog::ConnectProxy;
 
 /// Dotted JSON paths of the ignored settings that are common to `proxy-defaults`,
 /// `service-defaults` and proxy registrations.
-const COMMON_PROXY_PATHS: &[&str] = &[
+const IGNORED_COMMON_PROXY_PATHS: &[&str] = &[
     "Mode",
     "TransparentProxy",
     "MutualTLSMode",
@@ -17,8 +17,8 @@ const COMMON_PROXY_PATHS: &[&str] = &[
     "EnvoyExtensions",
     "AccessLogs.Enabled",
 ];
-const PROXY_DEFAULTS_PATHS: &[&str] = &["FailoverPolicy", "PrioritizeByLocality"];
-const SERVICE_DEFAULTS_PATHS: &[&str] = &[
+const IGNORED_PROXY_DEFAULTS_PATHS: &[&str] = &["FailoverPolicy", "PrioritizeByLocality"];
+const IGNORED_SERVICE_DEFAULTS_PATHS: &[&str] = &[
     "ExternalSNI",
     "Destination",
     "MaxInboundConnections",
@@ -32,7 +32,7 @@ const SERVICE_DEFAULTS_PATHS: &[&str] = &[
     "UpstreamConfig.Overrides.PassiveHealthCheck",
     "UpstreamConfig.Overrides.MeshGateway.Mode",
 ];
-const RESOLVER_PATHS: &[&str] = &[
+const IGNORED_RESOLVER_PATHS: &[&str] = &[
     "DefaultSubset",
     "Subsets",
     "Redirect",
@@ -42,14 +42,14 @@ const RESOLVER_PATHS: &[&str] = &[
     "RequestTimeout",
     "LoadBalancer",
 ];
-const MESH_PATHS: &[&str] = &[
+const IGNORED_MESH_PATHS: &[&str] = &[
     "Peering.PeerThroughMeshGateways",
     "TransparentProxy.MeshDestinationsOnly",
     "TLS",
     "HTTP",
     "ValidateClusters",
 ];
-const REGISTRATION_PATHS: &[&str] = &["Upstreams.MeshGateway.Mode"];
+const IGNORED_REGISTRATION_PATHS: &[&str] = &["Upstreams.MeshGateway.Mode"];
 
 /// Values of `Mode` settings that match the built-in proxy's behavior and therefore cause no
 /// warning.
@@ -61,18 +61,19 @@ impl ConfigEntry {
         const UNSUPPORTED_BY_PROXY: &str = "the built-in proxy does not support these settings";
         let (paths, reason): (&[&[&str]], _) = match self {
             Self::ProxyDefaults(_) => {
-                (&[COMMON_PROXY_PATHS, PROXY_DEFAULTS_PATHS], UNSUPPORTED_BY_PROXY)
+                (&[IGNORED_COMMON_PROXY_PATHS, IGNORED_PROXY_DEFAULTS_PATHS], UNSUPPORTED_BY_PROXY)
             }
-            Self::ServiceDefaults(_) => {
-                (&[COMMON_PROXY_PATHS, SERVICE_DEFAULTS_PATHS], UNSUPPORTED_BY_PROXY)
-            }
+            Self::ServiceDefaults(_) => (
+                &[IGNORED_COMMON_PROXY_PATHS, IGNORED_SERVICE_DEFAULTS_PATHS],
+                UNSUPPORTED_BY_PROXY,
+            ),
             Self::ServiceResolver(_) => (
-                &[RESOLVER_PATHS],
+                &[IGNORED_RESOLVER_PATHS],
                 "the built-in proxy connects directly to upstream instances; for failover or \
                  tag filtering, use a prepared query as the upstream",
             ),
             Self::Mesh(_) => (
-                &[MESH_PATHS],
+                &[IGNORED_MESH_PATHS],
                 "this version does not support mesh gateways or Envoy, and servers dial their \
                  peers directly",
             ),
@@ -91,7 +92,7 @@ impl ConnectProxy {
     /// Returns the settings of this registration that the built-in proxy does not support.
     pub fn ignored_settings(&self) -> Vec<&'static str> {
         let json = serde_json::to_value(self).unwrap_or_default();
-        configured_paths(&json, &[COMMON_PROXY_PATHS, REGISTRATION_PATHS])
+        configured_paths(&json, &[IGNORED_COMMON_PROXY_PATHS, IGNORED_REGISTRATION_PATHS])
     }
 }
 

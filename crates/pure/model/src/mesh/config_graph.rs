@@ -14,7 +14,7 @@ mod links;
 pub use binding::reconcile_gateway_status;
 pub use change::{check_change, find_broken_chains};
 pub use gateways::check_ingress;
-pub use links::{ReverseLookup, linked_services, reaches_gateway_route};
+pub use links::{ReverseLookup, linked_services, may_affect_gateway_status};
 
 #[cfg(test)]
 mod tests;

@@ -63,7 +63,7 @@ pub(super) fn service_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) 
     let critical = |by_service: &InstancesByService| -> Vec<UnhealthyService> {
         let critical = by_service.iter().filter(|(_, instances)| instances.iter().all(is_critical));
         let critical = critical.filter(|(_, instances)| !instances.is_empty());
-        critical.map(|(name, instances)| describe_critical(name, instances)).collect()
+        critical.map(|(name, instances)| summarize_unhealthy_service(name, instances)).collect()
     };
     let non_empty =
         |services: Vec<UnhealthyService>,
@@ -135,7 +135,10 @@ fn is_critical(instance: &CheckServiceNode) -> bool {
     instance.status() >= CheckStatus::Critical
 }
 
-fn describe_critical(name: &QualifiedName, instances: &[CheckServiceNode]) -> UnhealthyService {
+fn summarize_unhealthy_service(
+    name: &QualifiedName,
+    instances: &[CheckServiceNode],
+) -> UnhealthyService {
     let instance = |instance: &CheckServiceNode| {
         let (node, service) = (&instance.node, &instance.service);
         let host = if service.address.is_empty() { &node.address } else { &service.address };

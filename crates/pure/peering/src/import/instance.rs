@@ -92,8 +92,8 @@ impl InstanceReader<'_> {
             datacenter: node.datacenter.into(),
             partition: self.local.partition.clone(),
             peer_name: self.local.peer_name.clone(),
-            tagged_addresses: to_str_map(node.tagged_addresses).into(),
-            meta: to_str_map(node.meta).into(),
+            tagged_addresses: into_str_map(node.tagged_addresses).into(),
+            meta: into_str_map(node.meta).into(),
             // Consul does not store a locality for imported nodes.
             locality: None,
             create_index: 0,
@@ -123,7 +123,7 @@ impl InstanceReader<'_> {
         validate_ports(row.port, &row.ports)
             .map_err(|cause| ImportError::InvalidPorts { entry: self.entry, cause })?;
         row.socket_path = service.socket_path.into();
-        row.meta = to_str_map(service.meta).into();
+        row.meta = into_str_map(service.meta).into();
         row.weights = weights(service.weights);
         row.enable_tag_override = service.enable_tag_override;
         for (tag, value) in service.tagged_addresses {
@@ -247,6 +247,6 @@ fn connect(connect: pb::ServiceConnect) -> Connect {
     }
 }
 
-fn to_str_map(map: BTreeMap<String, String>) -> BTreeMap<Str, Str> {
+fn into_str_map(map: BTreeMap<String, String>) -> BTreeMap<Str, Str> {
     map.into_iter().map(|(key, value)| (key.into(), value.into())).collect()
 }

@@ -21,7 +21,7 @@ pub(super) fn remove_unlisted(
         Some(names) => names.into_iter().collect(),
         None => store.imported_names(&options.partition, &options.peer_name),
     };
-    remove_existing(names.into_iter().filter(|name| !list.retains(name)), store, options)
+    remove_if_stored(names.into_iter().filter(|name| !list.retains(name)), store, options)
 }
 
 /// Returns commands that remove the synthetic proxies of `services`.
@@ -30,10 +30,10 @@ pub(super) fn remove_proxies(
     store: &Store,
     options: &ImportWriterOptions,
 ) -> Vec<Command> {
-    remove_existing(services.iter().map(qualified_proxy_name), store, options)
+    remove_if_stored(services.iter().map(qualified_proxy_name), store, options)
 }
 
-fn remove_existing(
+fn remove_if_stored(
     names: impl Iterator<Item = QualifiedName>,
     store: &Store,
     options: &ImportWriterOptions,

@@ -231,12 +231,12 @@ impl Exporter {
         status: &mut LinkStatus,
     ) -> Option<Response> {
         self.refresh_stale(source, status);
-        let response = self.next_queued_response(source, peer_name, status);
+        let response = self.dequeue_response(source, peer_name, status);
         self.update_status(status);
         response
     }
 
-    fn next_queued_response(
+    fn dequeue_response(
         &mut self,
         source: &dyn ExportSource,
         peer_name: &str,
@@ -358,7 +358,7 @@ impl Exporter {
         status.too_large.retain(|id, _| {
             id.strip_suffix(SIDECAR_SUFFIX).is_none_or(|name| self.has_proxy(name, source))
         });
-        self.queue_refreshed(refresh, source);
+        self.enqueue_list_changes(refresh, source);
     }
 
     /// Stops tracking a service that is no longer exported. No update is sent for the service
@@ -394,7 +394,7 @@ impl Exporter {
     /// Queues newly exported resources, then proxy withdrawals, then the service list. A service
     /// must never be sent after a list that omits it, because the peer would keep its instances
     /// indefinitely (`peering/T-13`).
-    fn queue_refreshed(&mut self, refresh: ListRefresh, source: &dyn ExportSource) {
+    fn enqueue_list_changes(&mut self, refresh: ListRefresh, source: &dyn ExportSource) {
         let ListRefresh { listed, has_changed, .. } = refresh;
         let (proxied, unproxied): (Vec<Str>, Vec<Str>) =
             listed.iter().cloned().partition(|name| source.is_proxied(name));
@@ -479,7 +479,7 @@ impl Exporter {
         name: &str,
         mut message: ExportedService,
     ) -> ResourcePayload {
-        use_listed_spelling(&mut message, name);
+        match_listed_case(&mut message, name);
         if !self.supports_namespaces {
             flatten_namespace(&mut message, name);
         }
@@ -512,7 +512,7 @@ impl ResourcePayload {
 /// Rewrites the service names in `message` to the letter case used on the exported service list.
 /// Consul compares names case-sensitively, and would remove instances whose service name is not on
 /// the next list.
-fn use_listed_spelling(message: &mut ExportedService, exported: &str) {
+fn match_listed_case(message: &mut ExportedService, exported: &str) {
     let listed_spelling = |name: &str| {
         let suffix = exported.get(exported.len().checked_sub(name.len())?..)?;
         (suffix != name && suffix.eq_ignore_ascii_case(name)).then(|| suffix.to_owned())

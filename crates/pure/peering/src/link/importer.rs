@@ -151,8 +151,10 @@ impl Importer {
         let entries = self.pending.len().saturating_add(self.acks.len());
         let length = response.encoded_len();
         let decoded = self.decode(&response);
-        let bytes =
-            decoded.as_ref().map_or(0, rows_cost).saturating_add(length + ENTRY_OVERHEAD_BYTES);
+        let bytes = decoded
+            .as_ref()
+            .map_or(0, estimate_row_bytes)
+            .saturating_add(length + ENTRY_OVERHEAD_BYTES);
         if self.backlog_bytes.saturating_add(bytes) > MAX_BACKLOG_BYTES || entries >= MAX_PENDING {
             let message =
                 "too many unacknowledged resources; wait for acknowledgements before sending more"
@@ -420,7 +422,7 @@ fn proof_entry(response: &Response) -> Option<(ProofKey, Digest)> {
 
 /// Estimates the memory used by a request's decoded rows, in bytes. For a very small instance, this
 /// can be a hundred times the wire size.
-fn rows_cost(request: &ImportRequest) -> usize {
+fn estimate_row_bytes(request: &ImportRequest) -> usize {
     let ImportRequest::Service(service) = request else { return 0 };
     service.instances.iter().map(instance_cost).sum()
 }

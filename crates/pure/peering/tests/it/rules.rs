@@ -193,7 +193,7 @@ fn expect_nack(link: &mut Link, frame: ReplicationMessage) -> Request {
     replies.remove(0)
 }
 
-fn edited_response(
+fn modified_response(
     edit: impl FnOnce(&mut wire::peerstream::replication_message::Response),
 ) -> ReplicationMessage {
     let Some(Payload::Response(mut inner)) = response(SERVICE_URL, "0000000a", "web").payload
@@ -211,32 +211,32 @@ fn nacks_invalid_responses() {
         format!("upsert error, ResourceURL: \"{SERVICE_URL}\", ResourceID: \"web\": ");
     let cases = [
         (
-            edited_response(|response| response.resource_url = "x".into()),
+            modified_response(|response| response.resource_url = "x".into()),
             3,
             "received response for unknown resource type \"x\"".to_owned(),
         ),
         (
-            edited_response(|response| response.nonce.clear()),
+            modified_response(|response| response.nonce.clear()),
             3,
             format!("received response without a nonce for: {SERVICE_URL}:web"),
         ),
         (
-            edited_response(|response| response.resource = None),
+            modified_response(|response| response.resource = None),
             3,
             "received upsert response with no content".to_owned(),
         ),
         (
-            edited_response(|response| response.operation = 0),
+            modified_response(|response| response.operation = 0),
             3,
             "unsupported operation: \"OPERATION_UNSPECIFIED\"".to_owned(),
         ),
         (
-            edited_response(|response| response.operation = 2),
+            modified_response(|response| response.operation = 2),
             3,
             "unsupported operation: \"2\"".to_owned(),
         ),
         (
-            edited_response(|response| {
+            modified_response(|response| {
                 response.resource.as_mut().expect("content").type_url = LIST_URL.into();
             }),
             13,
@@ -263,7 +263,7 @@ fn nacks_invalid_responses() {
 fn nacks_undecodable_payload() {
     let reply = expect_nack(
         &mut acceptor_link(0),
-        edited_response(|response| {
+        modified_response(|response| {
             response.resource.as_mut().expect("content").value = vec![0xff; 9]
         }),
     );
@@ -295,7 +295,7 @@ fn acceptor_rejects_server_addresses() {
 fn nacks_are_bounded_in_size() {
     let reply = expect_nack(
         &mut acceptor_link(0),
-        edited_response(|response| {
+        modified_response(|response| {
             response.resource_url = "x".repeat(1_000_000);
             response.resource_id = "y".repeat(1_000_000);
         }),
@@ -303,7 +303,7 @@ fn nacks_are_bounded_in_size() {
     assert!(reply.resource_url.len() + reply.error.expect("an error").message.len() < 2_000);
 
     let mut link = acceptor_link(0);
-    link.handle(Event::Frame(edited_response(|response| response.nonce = "9".repeat(10_000))), 0);
+    link.handle(Event::Frame(modified_response(|response| response.nonce = "9".repeat(10_000))), 0);
     assert_eq!(next_failure(&mut link), Some((3, "nonce longer than 256 bytes".into())));
 }
 

@@ -200,7 +200,7 @@ impl Replayer {
     /// Replays one phase and returns the link's output.
     fn replay_phase(&mut self, phase: &Phase) -> Vec<Output> {
         let mut output = Vec::new();
-        if let Some(event) = self.repeat_recorded_action(phase) {
+        if let Some(event) = self.replay_recorded_action(phase) {
             self.advance(phase.start_ms, &mut output);
             self.link.handle(event, self.now);
         }
@@ -260,7 +260,7 @@ impl Replayer {
     }
 
     /// Replays the action that started the recorded phase, if it affected the replayed cluster.
-    fn repeat_recorded_action(&mut self, phase: &Phase) -> Option<Event> {
+    fn replay_recorded_action(&mut self, phase: &Phase) -> Option<Event> {
         let is_exporter = self.side == ReplayRole::Acceptor;
         let change: ExportsChanged = match phase.title.as_str() {
             "establish" | "idle until heartbeats" => return None,
@@ -333,7 +333,7 @@ fn recorded_catalog(transcript: &Transcript, side: ReplayRole) -> FakeCatalog {
     }
     let service = if side == ReplayRole::Acceptor { "backend" } else { "reports" };
     catalog.exported.insert(service.into());
-    let rows = local_rows(service, decoded(service));
+    let rows = decode_local_rows(service, decoded(service));
     let rows = rows.into_iter().map(|mut row| {
         let number = row.service.id.rsplit('-').next().unwrap_or_default().to_owned();
         let status = if number == "2" { "critical" } else { "passing" };
@@ -346,7 +346,7 @@ fn recorded_catalog(transcript: &Transcript, side: ReplayRole) -> FakeCatalog {
     catalog.instances.insert(service.into(), rows);
     if side == ReplayRole::Acceptor {
         catalog.mesh_services.insert(service.into());
-        let proxies = local_rows("backend-sidecar-proxy", decoded("backend-sidecar-proxy"));
+        let proxies = decode_local_rows("backend-sidecar-proxy", decoded("backend-sidecar-proxy"));
         let gateways = proxies.into_iter().map(|proxy| gateway_from_proxy(&catalog, &proxy));
         catalog.gateways = Some(gateways.collect());
     }
@@ -354,7 +354,7 @@ fn recorded_catalog(transcript: &Transcript, side: ReplayRole) -> FakeCatalog {
 }
 
 /// Converts a payload back to the exporter's local rows.
-fn local_rows(service: &str, payload: &[u8]) -> Vec<CheckServiceNode> {
+fn decode_local_rows(service: &str, payload: &[u8]) -> Vec<CheckServiceNode> {
     let local = LocalNames { peer_name: "".into(), partition: "default".into() };
     import::decode_service(service, payload, &local).expect("sound").instances
 }

@@ -12,13 +12,13 @@ use crate::simulation::Simulation;
 /// Number of seeds run by each of the four parallel tests.
 const SEEDS_PER_TEST: u64 = 500;
 
-fn env_number(variable: &str) -> Option<u64> {
+fn env_u64(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().and_then(|text| text.parse().ok())
 }
 
 /// Runs the scenario for one of the four shards of the seed range, selected by `quarter` (0 to 3).
 fn run_seeds(quarter: u64) {
-    let count = env_number("PAIR_SEEDS").map_or(SEEDS_PER_TEST, |seeds| seeds.div_ceil(4));
+    let count = env_u64("PAIR_SEEDS").map_or(SEEDS_PER_TEST, |seeds| seeds.div_ceil(4));
     for seed in (0..count).map(|number| number * 4 + quarter) {
         let mut sim = Simulation::new(seed);
         let outcome = sim.run_scenario(Scenario { steps: DEFAULT_STEPS, defect: None });
@@ -57,7 +57,7 @@ fn random_scenarios_converge_4() {
 
 #[test]
 fn one_seed_is_deterministic() {
-    let seed = env_number("PAIR_SEED");
+    let seed = env_u64("PAIR_SEED");
     let run_traced = |seed| {
         let mut sim = Simulation::new(seed);
         sim.trace = Some(Vec::new());

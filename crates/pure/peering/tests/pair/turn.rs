@@ -106,13 +106,13 @@ impl Simulation {
         let mut pump = match self.process(side).and_then(|process| process.pumps.remove(&wire)) {
             Some(pump) if !pump.terminating => pump,
             Some(pump) => {
-                self.store_pump(side, wire, pump);
+                self.reinsert_pump(side, wire, pump);
                 return false;
             }
             None => return false,
         };
         let outcome = self.pump_once(side, wire, &mut pump);
-        self.store_pump(side, wire, pump);
+        self.reinsert_pump(side, wire, pump);
         outcome.unwrap_or_else(|end| {
             self.end_stream(side, wire, &end);
             true
@@ -135,7 +135,7 @@ impl Simulation {
         Ok(true)
     }
 
-    fn store_pump(&mut self, side: usize, wire: u32, pump: Pump) {
+    fn reinsert_pump(&mut self, side: usize, wire: u32, pump: Pump) {
         if let Some(process) = self.process(side) {
             process.update_stream_record(&pump);
             process.pumps.insert(wire, pump);

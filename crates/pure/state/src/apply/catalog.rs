@@ -42,9 +42,9 @@ pub(super) fn register(
         _ => node,
     };
     if is_node_written {
-        reject_taken_name(tx.store, &scope, &node)?;
+        ensure_node_name_available(tx.store, &scope, &node)?;
     }
-    reject_unknown_services(tx.store, &scope, &name, service.as_ref(), &checks)?;
+    ensure_check_services_exist(tx.store, &scope, &name, service.as_ref(), &checks)?;
     if is_node_written {
         put_or_rename_node(tx, &scope, node);
     }
@@ -58,7 +58,7 @@ pub(super) fn register(
 }
 
 /// Rejects service checks whose instance is neither stored nor part of this registration.
-fn reject_unknown_services(
+fn ensure_check_services_exist(
     store: &Store,
     scope: &Scope,
     node: &str,
@@ -91,7 +91,7 @@ pub(super) fn deregister(
 }
 
 /// Rejects a registration whose node name is held by a live node with another ID.
-pub(super) fn reject_taken_name(
+pub(super) fn ensure_node_name_available(
     store: &Store,
     scope: &Scope,
     node: &Node,

@@ -66,7 +66,7 @@ pub(super) fn remove_row(tx: &mut Transaction<'_>, key: &Key) -> Option<Arc<Conf
 }
 
 fn reconcile_gateways_if_affected(tx: &mut Transaction<'_>, changed: &ConfigEntry) {
-    if config_graph::reaches_gateway_route(changed, &config_validation::config_view(tx.store)) {
+    if config_graph::may_affect_gateway_status(changed, &config_validation::config_view(tx.store)) {
         reconcile_gateways(tx);
     }
 }

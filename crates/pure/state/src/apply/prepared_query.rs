@@ -19,7 +19,7 @@ pub(super) fn put(
     if !create && tx.store.prepared_queries.get(&keys.primary).is_none() {
         return Err(ApplyError::UnknownPreparedQuery(query.id.clone()));
     }
-    reject_taken_query_name(tx.store, query, &keys)?;
+    ensure_query_name_available(tx.store, query, &keys)?;
     let session_exists = || tx.store.session(&tenancy, &query.session).is_some();
     if !query.session.is_empty() && !session_exists() {
         return Err(ApplyError::UnknownSession(query.session.clone()));
@@ -29,7 +29,7 @@ pub(super) fn put(
 }
 
 /// Rejects a name that would shadow another query's name or ID.
-fn reject_taken_query_name(
+fn ensure_query_name_available(
     store: &Store,
     query: &PreparedQuery,
     keys: &QueryKeys,

@@ -53,7 +53,7 @@ fn get_or_allocate(
     };
     let row = VirtualAddress {
         service: PeeredName { service_name, peer: scope.peer.clone() },
-        number: allocate_number(tx)?,
+        number: allocate_offset(tx)?,
         manual: Vec::new(),
         create_index: 0,
         modify_index: 0,
@@ -65,7 +65,7 @@ fn get_or_allocate(
 
 /// Allocates an unused offset into the virtual IP range, reusing freed offsets first. Returns
 /// `None` if the range is exhausted.
-fn allocate_number(tx: &mut Transaction<'_>) -> Option<u32> {
+fn allocate_offset(tx: &mut Transaction<'_>) -> Option<u32> {
     let all = Key::of(&[]);
     let free = tx.store.free_virtual_addresses.range(&all).next();
     if let Some(key) = free.map(|(key, _)| key.clone()) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use Senders::{Anonymous, Servers, WithRules};
+use AllowedCallers::{Anonymous, Servers, WithRules};
 use model::{
     Caller, Tenancy,
     acl::{Authorizer, DefaultPolicy, Rules},
@@ -13,7 +13,7 @@ use state::{AclCommand, Command, Store};
 use super::samples;
 
 #[derive(Clone, Copy)]
-enum Senders {
+enum AllowedCallers {
     /// No token is needed.
     Anonymous,
     /// A token with these ACL rules may send the sample commands.
@@ -24,7 +24,7 @@ enum Senders {
 
 /// Command names and the callers allowed to propose them. `Acl` covers several commands; see
 /// [`senders`].
-const COMMAND_SENDERS: &[(&str, Senders)] = &[
+const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     (
         "Register",
         WithRules(r#"node "node-1" { policy = "write" } service "web" { policy = "write" }"#),
@@ -50,10 +50,10 @@ const COMMAND_SENDERS: &[(&str, Senders)] = &[
     ("PeeringCleanup TenancyCleanup SessionsExpire NodesExpire ReapGraves", Servers),
 ];
 
-fn senders(command: &Command) -> Senders {
+fn senders(command: &Command) -> AllowedCallers {
     let Command::Acl(command) = command else {
         let has = |names: &str| names.split(' ').any(|name| name == command.name());
-        let row = COMMAND_SENDERS.iter().find(|(names, _)| has(names));
+        let row = ALLOWED_CALLERS.iter().find(|(names, _)| has(names));
         return row.unwrap_or_else(|| panic!("{} has no row", command.name())).1;
     };
     match command {
@@ -106,7 +106,7 @@ fn assert_permissions(command: &Command, store: &Store) {
 
 #[test]
 fn table_covers_every_command() {
-    let rows = COMMAND_SENDERS.iter().flat_map(|(names, _)| names.split(' '));
+    let rows = ALLOWED_CALLERS.iter().flat_map(|(names, _)| names.split(' '));
     let rows: BTreeSet<&str> = rows.chain(["Acl"]).collect();
     assert_eq!(rows, Command::NAMES.iter().copied().collect());
 }

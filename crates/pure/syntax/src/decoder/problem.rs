@@ -11,7 +11,7 @@ use crate::{duration::DurationError, multierror::format_errors, sanitize::escape
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
     /// An unknown key.
-    #[error("invalid config key \"{}\"{}", escaped(.path), proposed(.suggestion))]
+    #[error("invalid config key \"{}\"{}", escaped(.path), format_suggestion(.suggestion))]
     UnknownKey {
         /// Path of the key, as the user spelled it.
         path: String,
@@ -19,7 +19,7 @@ pub enum Problem {
         suggestion: Option<&'static str>,
     },
     /// A type mismatch.
-    #[error("{}expected {expected}, got {got}", named(.path))]
+    #[error("{}expected {expected}, got {got}", format_path_prefix(.path))]
     TypeMismatch {
         /// Path such as `Services[0].Name`. Empty for the root.
         path: String,
@@ -46,12 +46,12 @@ pub enum Problem {
 }
 
 /// Formats `path` as a quoted prefix for an error message. Returns an empty string for the root.
-fn named(path: &str) -> String {
+fn format_path_prefix(path: &str) -> String {
     if path.is_empty() { String::new() } else { format!("\"{}\" ", escaped(path)) }
 }
 
 /// Formats a "did you mean" suffix.
-fn proposed(suggestion: &Option<&str>) -> String {
+fn format_suggestion(suggestion: &Option<&str>) -> String {
     suggestion.map_or_else(String::new, |suggestion| format!("; did you mean {suggestion}?"))
 }
 

@@ -30,11 +30,11 @@ fn describe_successful_probes(
     results.collect::<Vec<_>>().join(", ")
 }
 
-fn read_strictly(value: Value) -> String {
+fn probe_strict(value: Value) -> String {
     describe_successful_probes(&value, |body, probe| decode(body, probe).ok())
 }
 
-fn read_weakly(value: Value) -> String {
+fn probe_weak(value: Value) -> String {
     describe_successful_probes(&value, |body, probe| {
         let mut problems = Vec::new();
         let read = read_object("", body, &mut problems, probe);
@@ -44,35 +44,35 @@ fn read_weakly(value: Value) -> String {
 
 #[test]
 fn bodies_and_definitions_are_strictly_typed() {
-    assert_eq!(read_strictly(json!("7")), "text 7");
-    assert_eq!(read_strictly(json!(7)), "number 7, duration 7ns");
-    assert_eq!(read_strictly(json!(7.5)), "duration 7ns");
-    assert_eq!(read_strictly(json!(true)), "flag true");
-    assert_eq!(read_strictly(json!(["a"])), r#"texts ["a"]"#);
-    assert_eq!(read_strictly(json!([null])), r#"texts [""], objects [""]"#);
-    assert_eq!(read_strictly(json!([{"A": "a"}])), r#"objects ["a"]"#);
-    assert_eq!(read_strictly(json!({"A": "a"})), r#"map {"A": "a"}, object a"#);
-    assert_eq!(read_strictly(json!({"A": 1})), "");
+    assert_eq!(probe_strict(json!("7")), "text 7");
+    assert_eq!(probe_strict(json!(7)), "number 7, duration 7ns");
+    assert_eq!(probe_strict(json!(7.5)), "duration 7ns");
+    assert_eq!(probe_strict(json!(true)), "flag true");
+    assert_eq!(probe_strict(json!(["a"])), r#"texts ["a"]"#);
+    assert_eq!(probe_strict(json!([null])), r#"texts [""], objects [""]"#);
+    assert_eq!(probe_strict(json!([{"A": "a"}])), r#"objects ["a"]"#);
+    assert_eq!(probe_strict(json!({"A": "a"})), r#"map {"A": "a"}, object a"#);
+    assert_eq!(probe_strict(json!({"A": 1})), "");
     let defaults =
         r#"text , number 0, flag false, duration 0s, texts [], map {}, object , objects []"#;
-    assert_eq!(read_strictly(json!(null)), defaults);
+    assert_eq!(probe_strict(json!(null)), defaults);
 }
 
 #[test]
 fn config_entries_are_weakly_typed() {
-    assert_eq!(read_weakly(json!("7")), r#"text 7, number 7, texts ["7"]"#);
-    assert_eq!(read_weakly(json!("")), r#"text , number 0, flag false, duration 0s, texts [""]"#);
-    assert_eq!(read_weakly(json!(7)), r#"text 7, number 7, flag true, duration 7ns, texts ["7"]"#);
+    assert_eq!(probe_weak(json!("7")), r#"text 7, number 7, texts ["7"]"#);
+    assert_eq!(probe_weak(json!("")), r#"text , number 0, flag false, duration 0s, texts [""]"#);
+    assert_eq!(probe_weak(json!(7)), r#"text 7, number 7, flag true, duration 7ns, texts ["7"]"#);
     assert_eq!(
-        read_weakly(json!(7.5)),
+        probe_weak(json!(7.5)),
         r#"text 7.5, number 7, flag true, duration 7ns, texts ["7.5"]"#
     );
-    assert_eq!(read_weakly(json!(true)), r#"text 1, number 1, flag true, texts ["1"]"#);
-    assert_eq!(read_weakly(json!(["a"])), r#"text a, texts ["a"]"#);
-    assert_eq!(read_weakly(json!([])), "texts [], map {}, objects []");
-    assert_eq!(read_weakly(json!([{"A": "a"}])), r#"map {"A": "a"}, object a, objects ["a"]"#);
-    assert_eq!(read_weakly(json!({"A": 1})), r#"map {"A": "1"}, object 1, objects ["1"]"#);
-    assert_eq!(read_weakly(json!({})), "texts [], map {}, object , objects []");
+    assert_eq!(probe_weak(json!(true)), r#"text 1, number 1, flag true, texts ["1"]"#);
+    assert_eq!(probe_weak(json!(["a"])), r#"text a, texts ["a"]"#);
+    assert_eq!(probe_weak(json!([])), "texts [], map {}, objects []");
+    assert_eq!(probe_weak(json!([{"A": "a"}])), r#"map {"A": "a"}, object a, objects ["a"]"#);
+    assert_eq!(probe_weak(json!({"A": 1})), r#"map {"A": "1"}, object 1, objects ["1"]"#);
+    assert_eq!(probe_weak(json!({})), "texts [], map {}, object , objects []");
 }
 
 #[test]

@@ -34,7 +34,7 @@ impl<'t, 'n> Parser<'t, 'n> {
                 output.push_str("${");
                 self.rest = rest;
             } else if self.eat("${") {
-                output.push_str(&self.with_deeper_nesting(Self::eval_conditional)?.to_string());
+                output.push_str(&self.eval_nested(Self::eval_conditional)?.to_string());
                 self.expect("}", "\"}\"")?;
             } else if in_quotes && self.eat("\"") {
                 return Ok(output);
@@ -68,9 +68,9 @@ impl<'t, 'n> Parser<'t, 'n> {
         let Value::Bool(condition) = value else {
             return Err(Problem::InvalidOperation("a conditional with a non-boolean condition"));
         };
-        let first = self.with_deeper_nesting(Self::eval_conditional)?;
+        let first = self.eval_nested(Self::eval_conditional)?;
         self.expect(":", "\":\"")?;
-        let second = self.with_deeper_nesting(Self::eval_conditional)?;
+        let second = self.eval_nested(Self::eval_conditional)?;
         Ok(if condition { first } else { second })
     }
 
@@ -86,13 +86,13 @@ impl<'t, 'n> Parser<'t, 'n> {
 
     fn eval_unary(&mut self) -> Result<Value, Problem> {
         if self.eat_token("!") {
-            return match self.with_deeper_nesting(Self::eval_unary)? {
+            return match self.eval_nested(Self::eval_unary)? {
                 Value::Bool(flag) => Ok(Value::Bool(!flag)),
                 _ => Err(Problem::InvalidOperation("the negation of a non-boolean")),
             };
         }
         if self.eat_token("-") {
-            let value = self.with_deeper_nesting(Self::eval_unary)?;
+            let value = self.eval_nested(Self::eval_unary)?;
             return apply_operator("-", &Value::Number(0), &value);
         }
         self.eval_primary()
@@ -100,12 +100,10 @@ impl<'t, 'n> Parser<'t, 'n> {
 
     fn eval_primary(&mut self) -> Result<Value, Problem> {
         if self.eat_token("\"") {
-            return Ok(Value::Text(
-                self.with_deeper_nesting(|parser| parser.interpolate_text(true))?,
-            ));
+            return Ok(Value::Text(self.eval_nested(|parser| parser.interpolate_text(true))?));
         }
         if self.eat_token("(") {
-            let value = self.with_deeper_nesting(Self::eval_conditional)?;
+            let value = self.eval_nested(Self::eval_conditional)?;
             self.expect(")", "\")\"")?;
             return Ok(value);
         }
@@ -126,7 +124,7 @@ impl<'t, 'n> Parser<'t, 'n> {
             return Ok(Value::Bool(flag));
         }
         if self.eat_token("(") {
-            let argument = self.with_deeper_nesting(Self::eval_conditional)?;
+            let argument = self.eval_nested(Self::eval_conditional)?;
             self.expect(")", "\")\"")?;
             let result = self.scope.call(word, &argument);
             return result
@@ -137,7 +135,7 @@ impl<'t, 'n> Parser<'t, 'n> {
         value.map(Value::Text).ok_or_else(|| Problem::UnknownVariable(word.to_owned()))
     }
 
-    fn with_deeper_nesting<T>(
+    fn eval_nested<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, Problem>,
     ) -> Result<T, Problem> {

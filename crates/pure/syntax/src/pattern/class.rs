@@ -13,22 +13,22 @@ const UNKNOWN_CLASS: PatternError = PatternError::Syntax("unknown character clas
 /// Memory charged per range in a character class, in bytes.
 const RANGE_BYTES: u64 = 8;
 
-const DIGIT: &[(char, char)] = &[('0', '9')];
-const WORD: &[(char, char)] = &[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')];
+const DIGIT_RANGES: &[(char, char)] = &[('0', '9')];
+const WORD_RANGES: &[(char, char)] = &[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')];
 const POSIX_CLASSES: [(&str, &[(char, char)]); 14] = [
     ("alnum", &[('0', '9'), ('A', 'Z'), ('a', 'z')]),
     ("alpha", &[('A', 'Z'), ('a', 'z')]),
     ("ascii", &[('\0', '\x7f')]),
     ("blank", &[('\t', '\t'), (' ', ' ')]),
     ("cntrl", &[('\0', '\x1f'), ('\x7f', '\x7f')]),
-    ("digit", DIGIT),
+    ("digit", DIGIT_RANGES),
     ("graph", &[('!', '~')]),
     ("lower", &[('a', 'z')]),
     ("print", &[(' ', '~')]),
     ("punct", &[('!', '/'), (':', '@'), ('[', '`'), ('{', '~')]),
     ("space", &[('\t', '\r'), (' ', ' ')]),
     ("upper", &[('A', 'Z')]),
-    ("word", WORD),
+    ("word", WORD_RANGES),
     ("xdigit", &[('0', '9'), ('A', 'F'), ('a', 'f')]),
 ];
 
@@ -84,8 +84,8 @@ impl ClassParser<'_, '_> {
         let Some((head, rest)) = self.rest.split_at_checked(2) else { return Ok(None) };
         let mut is_negated = head.ends_with(|letter: char| letter.is_ascii_uppercase());
         let (class, rest) = match head {
-            r"\d" | r"\D" => (from_ranges(DIGIT), rest),
-            r"\w" | r"\W" => (from_ranges(WORD), rest),
+            r"\d" | r"\D" => (from_ranges(DIGIT_RANGES), rest),
+            r"\w" | r"\W" => (from_ranges(WORD_RANGES), rest),
             r"\s" | r"\S" => (from_ranges(&[('\t', '\n'), ('\x0c', '\r'), (' ', ' ')]), rest),
             r"\p" | r"\P" => {
                 let split = match rest.strip_prefix('{') {

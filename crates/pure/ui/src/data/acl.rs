@@ -86,13 +86,13 @@ impl AclData {
             (AclKind::Tokens, AclView::List) => {
                 let all =
                     query::TokenList { tenancy: tenancy.clone(), filter: TokenFilter::default() };
-                Self::Tokens(tokens(reader.query(&all), now))
+                Self::Tokens(unexpired_token_rows(reader.query(&all), now))
             }
             (AclKind::Tokens, AclView::New) => {
                 Self::Token(None, LinkChoices::read(reader, tenancy))
             }
             (AclKind::Tokens, AclView::Detail(id)) => {
-                let token = tokens(
+                let token = unexpired_token_rows(
                     reader
                         .query(&query::TokenGet { tenancy: tenancy.clone(), accessor: id.clone() }),
                     now,
@@ -106,7 +106,7 @@ impl AclData {
                 let policy =
                     reader.query(&query::PolicyGet { tenancy: tenancy.clone(), id: id.clone() });
                 let used_by = UsedBy {
-                    roles: links(&roles(reader, tenancy, id)),
+                    roles: role_links(&roles(reader, tenancy, id)),
                     tokens: linked_tokens(reader, tenancy, id, &"".into(), now),
                 };
                 Self::Policy(Some(policy?), used_by)
@@ -145,7 +145,7 @@ impl LinkChoices {
                 .iter()
                 .map(|item| link(&item.id, &item.name))
                 .collect(),
-            roles: links(&roles(reader, tenancy, &"".into())),
+            roles: role_links(&roles(reader, tenancy, &"".into())),
         }
     }
 }
@@ -189,7 +189,10 @@ impl From<&Token> for TokenRow {
     }
 }
 
-fn tokens(tokens: impl IntoIterator<Item = Arc<Token>>, now: Timestamp) -> Vec<TokenRow> {
+fn unexpired_token_rows(
+    tokens: impl IntoIterator<Item = Arc<Token>>,
+    now: Timestamp,
+) -> Vec<TokenRow> {
     let unexpired = tokens.into_iter().filter(|token| !token.is_expired(now));
     unexpired.map(|token| TokenRow::from(&*token)).collect()
 }
@@ -203,7 +206,7 @@ fn roles(reader: &Reader<'_>, tenancy: &Tenancy, policy: &Str) -> Vec<Arc<Role>>
     reader.query(&query::RoleList { tenancy: tenancy.clone(), policy: policy.clone() })
 }
 
-fn links(roles: &[Arc<Role>]) -> Vec<Link> {
+fn role_links(roles: &[Arc<Role>]) -> Vec<Link> {
     roles.iter().map(|role| Link { id: role.id.clone(), name: role.name.clone() }).collect()
 }
 
@@ -217,7 +220,7 @@ fn linked_tokens(
 ) -> Vec<TokenRow> {
     let filter =
         TokenFilter { policy: policy.clone(), role: role.clone(), ..TokenFilter::default() };
-    tokens(reader.query(&query::TokenList { tenancy: tenancy.clone(), filter }), now)
+    unexpired_token_rows(reader.query(&query::TokenList { tenancy: tenancy.clone(), filter }), now)
 }
 
 fn auth_method_query(tenancy: &Tenancy) -> query::AuthMethodList {

@@ -73,7 +73,7 @@ impl Callers {
         };
         let rows: Vec<CallerRow> = all
             .iter()
-            .zip(find_overriders(&all))
+            .zip(find_overriding_intentions(&all))
             .filter(|(intention, _)| can_read_intentions(reader, &intention.destination()))
             .map(|(intention, overrider)| CallerRow {
                 rule: Rule::new(intention),
@@ -120,8 +120,10 @@ impl PeerCallers {
         if !destinations.all(|destination| can_read_intentions(reader, &destination)) {
             return None;
         }
-        let effective =
-            all.iter().zip(find_overriders(&all)).filter(|(_, overrider)| overrider.is_none());
+        let effective = all
+            .iter()
+            .zip(find_overriding_intentions(&all))
+            .filter(|(_, overrider)| overrider.is_none());
         let mut rules: Vec<(Str, Effect)> = Vec::new();
         let mut has_wildcard = false;
         for rule in effective.map(|(intention, _)| Rule::new(intention)) {
@@ -178,7 +180,9 @@ fn importing_peers(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> 
 /// Returns, for each intention, the intention that overrides it, if any: the first
 /// higher-precedence intention that matches all of the same callers. `sorted` must be in precedence
 /// order and apply to a single destination.
-fn find_overriders<'a, 'e>(sorted: &'a [Intention<'e>]) -> Vec<Option<&'a Intention<'e>>> {
+fn find_overriding_intentions<'a, 'e>(
+    sorted: &'a [Intention<'e>],
+) -> Vec<Option<&'a Intention<'e>>> {
     let mut first_index_by_source: BTreeMap<[String; 4], usize> = BTreeMap::new();
     let mut found = Vec::with_capacity(sorted.len());
     for (index, intention) in sorted.iter().enumerate() {

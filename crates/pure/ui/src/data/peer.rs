@@ -71,13 +71,13 @@ impl Peer {
             has_manual_addresses: !row.manual_addresses.is_empty(),
             last_send: row.peering.stream_status.last_send,
             imported,
-            exported: exported(reader, location, &name),
+            exported: read_export_rows(reader, location, &name),
             name,
         })
     }
 }
 
-fn exported(reader: &Reader<'_>, location: &PageLocation, peer: &Str) -> Vec<ExportRow> {
+fn read_export_rows(reader: &Reader<'_>, location: &PageLocation, peer: &Str) -> Vec<ExportRow> {
     let partition = location.tenancy.partition.clone();
     let all = reader.query(&query::ExportedServices { partition });
     let is_in_mesh = |service: &ResolvedExport| {

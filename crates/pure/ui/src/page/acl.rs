@@ -47,7 +47,7 @@ impl AclKind {
     }
 
     /// Returns the singular display name of the ACL object type.
-    pub(crate) const fn one(self) -> &'static str {
+    pub(crate) const fn singular_name(self) -> &'static str {
         match self {
             Self::Tokens => "token",
             Self::Policies => "policy",

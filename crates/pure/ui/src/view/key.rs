@@ -71,7 +71,7 @@ impl<'a> KeyEditor<'a> {
             is_addressable: url::is_normalized(key),
             text,
             is_crlf,
-            size: size(entry.value.len()),
+            size: format_size(entry.value.len()),
             holder,
             index,
             may_write: url::is_normalized(key)
@@ -122,7 +122,7 @@ impl<'a> NewKeyForm<'a> {
 }
 
 /// Builds the confirmation dialog for deleting a key.
-pub(super) fn delete(context: &RenderContext<'_>, entry: &KvEntry) -> DeleteDialog {
+pub(super) fn delete_dialog(context: &RenderContext<'_>, entry: &KvEntry) -> DeleteDialog {
     let (key, index) = (&*entry.key, entry.modify_index);
     let api_path = context.api_path(&format!("/v1/kv/{}?cas={index}", url::encode_api_path(key)));
     DeleteDialog {
@@ -168,7 +168,7 @@ fn editable_text(value: &[u8]) -> (Option<String>, bool) {
 }
 
 /// Formats a size as `148 B` or `1.4 KB`.
-pub(super) fn size(bytes: usize) -> String {
+pub(super) fn format_size(bytes: usize) -> String {
     match bytes {
         0..1_000 => format!("{bytes} B"),
         _ => format!("{}.{} KB", bytes / 1_000, bytes % 1_000 / 100),

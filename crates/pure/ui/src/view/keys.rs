@@ -7,7 +7,7 @@ use super::{
     ICONS,
     button::Button,
     footer::ListFooter,
-    key::{KeyEditor, NewKeyForm, delete, size},
+    key::{KeyEditor, NewKeyForm, delete_dialog, format_size},
 };
 use crate::{
     command::Commands,
@@ -67,7 +67,7 @@ impl<'a> View<'a> {
         };
         let dialog = match (context.dialog(), &keys.open) {
             (Some(Dialog::Delete(_)), KeySelection::Key(entry, _)) => {
-                delete(context, entry).to_string()
+                delete_dialog(context, entry).to_string()
             }
             _ => String::new(),
         };
@@ -135,6 +135,6 @@ fn row<'a>(context: &RenderContext<'_>, folder: &str, open: &str, row: &'a KeyRo
         name: if name.is_empty() { "(this folder)" } else { name },
         href: if url::is_normalized(key) { context.href(&path) } else { String::new() },
         is_open: key == open,
-        size: row.size.map(size).unwrap_or_default(),
+        size: row.size.map(format_size).unwrap_or_default(),
     }
 }

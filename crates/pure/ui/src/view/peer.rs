@@ -16,7 +16,7 @@ use super::{
     peer_dialogs::delete_dialog,
     peers::menu,
     steps::{SetupStep, steps},
-    trouble::Trouble,
+    trouble::PeeringProblem,
 };
 use crate::{
     command::Commands,
@@ -35,7 +35,7 @@ pub(super) struct View<'a> {
     row: &'a PeerRow,
     menu: Menu,
     mark: Badge,
-    trouble: Option<Trouble>,
+    trouble: Option<PeeringProblem>,
     freshness: FreshnessLabel,
     tab: Tab,
     tabs: Vec<TabLink>,
@@ -85,7 +85,7 @@ impl<'a> View<'a> {
             row,
             menu: menu(context, row, "peer-title".to_owned()),
             mark: Badge::peer(row),
-            trouble: Trouble::for_peer(row),
+            trouble: PeeringProblem::for_peer(row),
             freshness: FreshnessLabel::new(context, row),
             tab,
             tabs,

@@ -39,9 +39,9 @@ impl<'a> AddPeerDialog<'a> {
         let href = |dialog: Dialog| context.href("peers") + &dialog.query();
         let example_name = if name.is_empty() { "cluster-02" } else { name };
         let commands = if is_establish {
-            establish(context, example_name)
+            establish_command(context, example_name)
         } else {
-            generate(context, example_name)
+            generate_token_commands(context, example_name)
         };
         Some(Self {
             context,
@@ -59,7 +59,7 @@ impl<'a> AddPeerDialog<'a> {
     }
 }
 
-fn generate(context: &RenderContext<'_>, name: &str) -> Commands {
+fn generate_token_commands(context: &RenderContext<'_>, name: &str) -> Commands {
     let body = serde_json::json!({ "PeerName": name }).to_string();
     Commands::new("consul peering generate-token -name ")
         .append_bound("PeerName", quoted(name))
@@ -74,7 +74,7 @@ fn generate(context: &RenderContext<'_>, name: &str) -> Commands {
 
 /// Builds the `consul peering establish` command. The command reads the peering token from a file,
 /// to keep the token out of the shell history.
-fn establish(context: &RenderContext<'_>, name: &str) -> Commands {
+fn establish_command(context: &RenderContext<'_>, name: &str) -> Commands {
     Commands::new("consul peering establish -name ")
         .append_bound("PeerName", quoted(name))
         .append(format!("{} -peering-token \"$(cat token)\"", context.partition_flag()))

@@ -21,7 +21,7 @@ pub(super) struct SetupStep {
 }
 
 const DONE_BADGE: Badge = Badge::small(Tone::Ok, "done", "Done");
-const CURRENT_BADGE: Badge = Badge::small(Tone::None, "half", "Next");
+const NEXT_STEP_BADGE: Badge = Badge::small(Tone::None, "half", "Next");
 const WAITING_BADGE: Badge = Badge::small(Tone::None, "unknown", "Waiting");
 const FAILED_BADGE: Badge = Badge::small(Tone::Bad, "critical", "Needs attention");
 const INCOMPLETE_BADGE: Badge = Badge::small(Tone::Warn, "warning", "Needs attention");
@@ -39,7 +39,7 @@ pub(super) fn steps(context: &RenderContext<'_>, row: &PeerRow, peer: &Peer) -> 
     let is_token_used = row.state != PeeringState::Pending;
     let connect = match is_token_used {
         true => step("Connect", DONE_BADGE, "The token was used", String::new()),
-        false => step("Connect", CURRENT_BADGE, "The token has not been used yet", String::new()),
+        false => step("Connect", NEXT_STEP_BADGE, "The token has not been used yet", String::new()),
     };
     let stream = match row.state {
         PeeringState::Active => {
@@ -55,7 +55,7 @@ pub(super) fn steps(context: &RenderContext<'_>, row: &PeerRow, peer: &Peer) -> 
     let export = match exports {
         0 => step(
             "Export",
-            if is_token_used { CURRENT_BADGE } else { WAITING_BADGE },
+            if is_token_used { NEXT_STEP_BADGE } else { WAITING_BADGE },
             "Choose the services to export",
             export_url,
         ),

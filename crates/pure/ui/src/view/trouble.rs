@@ -7,13 +7,13 @@ use crate::data::PeerRow;
 /// User-facing description of a peering problem: a headline, advice, and the server's error
 /// message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Trouble {
+pub(super) struct PeeringProblem {
     pub(super) headline: String,
     pub(super) advice: String,
     pub(super) message: String,
 }
 
-impl Trouble {
+impl PeeringProblem {
     /// Describes the peer's problem, or returns `None` if it is healthy.
     pub(super) fn for_peer(peer: &PeerRow) -> Option<Self> {
         let name = &peer.name;

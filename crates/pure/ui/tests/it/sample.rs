@@ -39,7 +39,7 @@ impl SampleCluster {
         let mut sample = Self::empty();
         sample.register_services();
         sample.establish_peers();
-        sample.write_entries();
+        sample.write_sample_config_entries();
         sample.write_acl_objects();
         for (key, value) in [
             ("shop/checkout/delivery-fee", "{\n  \"standard\": 4.90,\n  \"express\": 12.50\n}"),
@@ -259,7 +259,7 @@ impl SampleCluster {
         self.apply(acl_command(json!({"BindingRulePut": {"rule": rule, "create": true}})));
     }
 
-    fn write_entries(&mut self) {
+    fn write_sample_config_entries(&mut self) {
         let consumers =
             |peers: &[&str]| peers.iter().map(|peer| json!({"Peer": peer})).collect::<Value>();
         self.write_config_entry(

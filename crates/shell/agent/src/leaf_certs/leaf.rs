@@ -87,7 +87,7 @@ fn scale_nanos(nanos: i64, factor: f64) -> i64 {
 mod tests {
     use super::*;
 
-    const HOUR: i64 = 3_600_000_000_000;
+    const NANOS_PER_HOUR: i64 = 3_600_000_000_000;
 
     fn leaf(jitter: f64) -> Leaf {
         let signed = SignedLeaf {
@@ -96,7 +96,7 @@ mod tests {
             root_id: "old".to_owned(),
             serial_hex: String::new(),
             not_before: Timestamp(0),
-            not_after: Timestamp(100 * HOUR),
+            not_after: Timestamp(100 * NANOS_PER_HOUR),
             index: 7,
         };
         Leaf::new(signed, Secret::default(), 7, jitter)
@@ -104,9 +104,10 @@ mod tests {
 
     #[test]
     fn renews_before_expiry_and_after_root_rotation() {
-        let root_seen_at = Timestamp(10 * HOUR);
+        let root_seen_at = Timestamp(10 * NANOS_PER_HOUR);
         let hours = |jitter, root| {
-            (leaf(jitter).renew_at(root, root_seen_at, root_seen_at).0 + HOUR / 2) / HOUR
+            (leaf(jitter).renew_at(root, root_seen_at, root_seen_at).0 + NANOS_PER_HOUR / 2)
+                / NANOS_PER_HOUR
         };
         assert_eq!((hours(0.0, "old"), hours(1.0, "old")), (60, 90));
         assert_eq!((hours(0.0, "new"), hours(1.0, "new")), (10, 10));
@@ -114,12 +115,16 @@ mod tests {
             leaf(1.0).renew_at("new", root_seen_at, root_seen_at).0 - root_seen_at.0,
             ROTATION_SPREAD_NANOS
         );
-        assert_eq!(leaf(0.0).renew_at("new", Timestamp(99 * HOUR), root_seen_at).0 / HOUR, 60);
+        assert_eq!(
+            leaf(0.0).renew_at("new", Timestamp(99 * NANOS_PER_HOUR), root_seen_at).0
+                / NANOS_PER_HOUR,
+            60
+        );
     }
 
     #[test]
     fn renews_not_yet_valid_certificate_immediately() {
-        let (root_seen_at, now) = (Timestamp(10 * HOUR), Timestamp(-HOUR));
+        let (root_seen_at, now) = (Timestamp(10 * NANOS_PER_HOUR), Timestamp(-NANOS_PER_HOUR));
         assert_eq!(leaf(0.0).renew_at("old", root_seen_at, now), now);
     }
 

@@ -27,7 +27,7 @@ impl Registry {
     }
 
     /// Initializes a new alias from its target's health.
-    pub(super) fn refresh_alias(&mut self, id: &ScopedId, change_time: ChangeTime) {
+    pub(super) fn initialize_alias(&mut self, id: &ScopedId, change_time: ChangeTime) {
         self.update_alias(id, change_time);
     }
 

@@ -252,7 +252,7 @@ impl Registry {
         self.bump_version();
         if let Some(target) = target {
             self.aliases.entry(target).or_default().insert(id.clone());
-            self.refresh_alias(&id, change_time);
+            self.initialize_alias(&id, change_time);
         }
         self.refresh_aliases(&service, change_time);
     }

@@ -4,7 +4,7 @@
 use super::{Gauge, Labels, MetricNames};
 
 /// Gauges whose legacy name never included the host name.
-const WITHOUT_HOST: [&str; 9] = [
+const GAUGES_WITHOUT_HOST: [&str; 9] = [
     "raft.applied_index",
     "raft.last_index",
     "server.isLeader",
@@ -16,13 +16,16 @@ const WITHOUT_HOST: [&str; 9] = [
     "state.service_instances",
 ];
 /// Gauges whose legacy name always included the host name.
-const WITH_HOST: [&str; 2] = ["runtime.alloc_bytes", "runtime.num_goroutines"];
+const GAUGES_WITH_HOST: [&str; 2] = ["runtime.alloc_bytes", "runtime.num_goroutines"];
 
 /// Returns an additional gauge for each legacy name that differs from the current name. Each such
 /// gauge has no labels, and its value is the sum of all series of that metric.
 pub(super) fn legacy_gauges(gauges: &[Gauge], names: &MetricNames, host: &str) -> Vec<Gauge> {
-    let (old, host) =
-        if names.host.is_empty() { (&WITH_HOST[..], host) } else { (&WITHOUT_HOST[..], "") };
+    let (old, host) = if names.host.is_empty() {
+        (&GAUGES_WITH_HOST[..], host)
+    } else {
+        (&GAUGES_WITHOUT_HOST[..], "")
+    };
     if host == names.host {
         return Vec::new();
     }

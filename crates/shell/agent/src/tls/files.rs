@@ -8,7 +8,7 @@ use std::{
 
 use config::{TlsAuthority, TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion};
 use pki::{
-    ClientAuthority, ListenerConfigs, ListenerSettings, OperatorChain, OperatorError,
+    ClientCaBundle, ListenerConfigs, ListenerSettings, OperatorChain, OperatorError,
     OperatorIdentity, PeeringCertificate, TlsError,
 };
 
@@ -91,7 +91,7 @@ fn read_section(
     let identity =
         section.identity.as_ref().map(|files| read_identity(files, report)).transpose()?;
     let authority =
-        section.authority.as_ref().map(|from| read_authority(from, report)).transpose()?;
+        section.authority.as_ref().map(|from| read_client_authority(from, report)).transpose()?;
     Ok(ListenerSettings {
         identity,
         client_ca: authority.filter(|_| section.verify_incoming),
@@ -122,10 +122,10 @@ fn read_identity(
     })
 }
 
-fn read_authority(
+fn read_client_authority(
     from: &TlsAuthority,
     report: &mut LoadReport,
-) -> Result<ClientAuthority, TlsFileError> {
+) -> Result<ClientCaBundle, TlsFileError> {
     let (setting, paths) = match from {
         TlsAuthority::File(file) => (file, vec![file.path.clone()]),
         TlsAuthority::Directory(directory) => {
@@ -137,7 +137,7 @@ fn read_authority(
             (directory, paths)
         }
     };
-    let mut authority = ClientAuthority::new();
+    let mut authority = ClientCaBundle::new();
     for path in paths {
         let file = TlsFile { key: setting.key, path };
         let skipped =
@@ -217,7 +217,7 @@ mod tests {
         fs::write(&junk, "junk").unwrap();
         let error = |path: &Path| {
             let from = TlsAuthority::File(file("tls.https.ca_file", path));
-            read_authority(&from, &mut LoadReport::default()).unwrap_err().to_string()
+            read_client_authority(&from, &mut LoadReport::default()).unwrap_err().to_string()
         };
         let setting = |path: &Path| format!("tls.https.ca_file: {}: ", path.display());
         assert_eq!(
@@ -235,7 +235,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let setting = file("tls.https.ca_path", folder.path());
         let authority = TlsAuthority::Directory(setting.clone());
-        let error = read_authority(&authority, &mut LoadReport::default()).unwrap_err().to_string();
+        let error =
+            read_client_authority(&authority, &mut LoadReport::default()).unwrap_err().to_string();
         assert!(error.ends_with("the directory contains no files"), "{error}");
         let root = |at| {
             let root = pki::new_root(
@@ -254,6 +255,6 @@ mod tests {
         collect_files(&setting, folder.path(), 0, &mut paths).unwrap();
         let names: Vec<_> = paths.iter().filter_map(|path| path.file_name()).collect();
         assert_eq!(names, ["one.pem", "two.pem"]);
-        assert!(!read_authority(&authority, &mut LoadReport::default()).unwrap().is_empty());
+        assert!(!read_client_authority(&authority, &mut LoadReport::default()).unwrap().is_empty());
     }
 }

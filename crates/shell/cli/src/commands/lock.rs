@@ -40,8 +40,9 @@ const EXIT_CHILD_FAILED: u8 = 2;
 /// Timeout for releasing the lock. If it expires, the lock is freed when the session ends.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Consul's message for an acquisition that was interrupted or timed out.
-const ACQUISITION_ABORTED: &str = "Shutdown triggered or timeout during lock acquisition";
-const LOCK_LOST: &str = "The lock was lost while the child was running; it may not have finished";
+const ACQUISITION_ABORTED_MESSAGE: &str = "Shutdown triggered or timeout during lock acquisition";
+const LOCK_LOST_MESSAGE: &str =
+    "The lock was lost while the child was running; it may not have finished";
 
 pub(crate) struct Lock {
     http: ClientFlags,
@@ -129,7 +130,7 @@ impl Subcommand for Lock {
         let client = self.new_client(call)?;
         let probe = interrupt.run_until_interrupted(client.get("/v1/agent/self").send_ok()).await;
         probe
-            .ok_or_else(|| Failure::new(ACQUISITION_ABORTED))?
+            .ok_or_else(|| Failure::new(ACQUISITION_ABORTED_MESSAGE))?
             .context("Error querying Consul agent")?;
         match self.max_holders {
             1 => self.run_with_session(call, &mut interrupt, &client, &Mutex::new(&prefix)).await,
@@ -191,7 +192,7 @@ impl Lock {
         let session = interrupt
             .run_until_interrupted(Session::create(client, &name, lock.session_behavior()))
             .await;
-        let session = session.ok_or_else(|| Failure::new(ACQUISITION_ABORTED))?;
+        let session = session.ok_or_else(|| Failure::new(ACQUISITION_ABORTED_MESSAGE))?;
         let session = session.context("Lock acquisition failed: failed to create session")?;
         let (renewer, session_lost) = (self.new_client(call)?, Notify::new());
         let renew = async {
@@ -227,7 +228,7 @@ impl Lock {
             () = interrupt.wait() => Ok(false),
         };
         if !acquired.context("Lock acquisition failed")? {
-            return Err(Failure::new(ACQUISITION_ABORTED));
+            return Err(Failure::new(ACQUISITION_ABORTED_MESSAGE));
         }
         let mut outcome = self.run_child(call, interrupt, lock, (session, session_lost)).await;
         let release = async {
@@ -244,7 +245,7 @@ impl Lock {
             Err(Failure::new(text))
         });
         if outcome == Outcome::LockLost {
-            return Err(Failure::new(LOCK_LOST));
+            return Err(Failure::new(LOCK_LOST_MESSAGE));
         }
         let is_clean = is_clean?;
         self.print_verbose(

@@ -60,7 +60,7 @@ impl Subcommand for Validate {
         warnings.extend(new_warnings);
         warnings.extend(FileDefinitions::read(&agent).context(context)?.warnings);
         check_data_dir(&agent, call.environment).context(context)?;
-        let report = if self.quiet { Report::silent() } else { valid_report(&warnings) };
+        let report = if self.quiet { Report::silent() } else { success_report(&warnings) };
         // A missing `server = true` is only a notice, because the setting may be in a file that was
         // not passed to this command.
         Ok(match agent.server || self.quiet {
@@ -73,7 +73,7 @@ impl Subcommand for Validate {
 const NOT_SERVER_NOTICE: &str = "This version runs only as a server: set server = true in a file, or pass -server to the \
      agent.";
 
-fn valid_report(warnings: &[Warning]) -> Report {
+fn success_report(warnings: &[Warning]) -> Report {
     warnings.iter().fold(Report::text("Configuration is valid!"), |report, warning| {
         report.notice(warning.to_string())
     })

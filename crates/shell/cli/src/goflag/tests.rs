@@ -43,7 +43,7 @@ fn values(line: &[&str]) -> Values {
     values
 }
 
-fn rest(line: &[&str]) -> Vec<String> {
+fn parse_positional_args(line: &[&str]) -> Vec<String> {
     parse(line).unwrap().1
 }
 
@@ -89,11 +89,11 @@ fn value_flag_consumes_next_arg_even_with_dash() {
 
 #[test]
 fn parsing_stops_at_first_positional_arg() {
-    assert_eq!(rest(&["-cas", "k", "-5"]), ["k", "-5"]);
-    assert_eq!(rest(&["k", "-"]), ["k", "-"]);
-    assert_eq!(rest(&["-", "-cas"]), ["-", "-cas"]);
-    assert_eq!(rest(&["--", "-cas"]), ["-cas"]);
-    assert_eq!(rest(&["", "-cas"]), ["", "-cas"]);
+    assert_eq!(parse_positional_args(&["-cas", "k", "-5"]), ["k", "-5"]);
+    assert_eq!(parse_positional_args(&["k", "-"]), ["k", "-"]);
+    assert_eq!(parse_positional_args(&["-", "-cas"]), ["-", "-cas"]);
+    assert_eq!(parse_positional_args(&["--", "-cas"]), ["-cas"]);
+    assert_eq!(parse_positional_args(&["", "-cas"]), ["", "-cas"]);
 }
 
 #[test]
@@ -151,6 +151,6 @@ proptest! {
     fn args_after_double_dash_are_positional(line in prop::collection::vec(".*", 0..5)) {
         let mut args = vec!["-cas", "--"];
         args.extend(line.iter().map(String::as_str));
-        prop_assert_eq!(rest(&args), line);
+        prop_assert_eq!(parse_positional_args(&args), line);
     }
 }

@@ -13,17 +13,17 @@ use serde_json::json;
 use crate::run::{CliRunner, ScratchDir, failure, success};
 use crate::server::{MockResponse, MockServer};
 
-const NO_PEERINGS: &str = "There are no peering connections.\n";
+const NO_PEERINGS_MESSAGE: &str = "There are no peering connections.\n";
 
-fn empty_peering_list_server() -> MockServer {
+fn start_server_without_peerings() -> MockServer {
     MockServer::start(vec![MockResponse::get("/v1/peerings", json!([]))])
 }
 
 #[test]
 fn token_is_sent_only_in_header() {
-    let server = empty_peering_list_server();
+    let server = start_server_without_peerings();
     let run = CliRunner::against(&server).variable("CONSUL_HTTP_TOKEN", "s3cret");
-    assert_eq!(run.consul(&["peering", "list"]), success(NO_PEERINGS));
+    assert_eq!(run.consul(&["peering", "list"]), success(NO_PEERINGS_MESSAGE));
     let requests = server.requests();
     assert_eq!(requests[0].headers["x-consul-token"], "s3cret");
     assert_eq!(requests[0].line, "GET /v1/peerings?details=");
@@ -44,7 +44,7 @@ fn token_is_sent_only_in_header() {
 
 #[test]
 fn auth_headers_are_sent_only_when_configured() {
-    let server = empty_peering_list_server();
+    let server = start_server_without_peerings();
     CliRunner::against(&server).consul(&["peering", "list"]);
     let headers = &server.requests()[0].headers;
     assert!(!headers.contains_key("x-consul-token") && !headers.contains_key("authorization"));
@@ -115,7 +115,7 @@ fn address_path_prefix_is_prepended() {
     let server = MockServer::start(vec![MockResponse::get("/proxy/v1/peerings", json!([]))]);
     let address = format!("http://{}/proxy/", server.address);
     let outcome = CliRunner::default().consul(&["peering", "list", "-http-addr", &address]);
-    assert_eq!(outcome, success(NO_PEERINGS));
+    assert_eq!(outcome, success(NO_PEERINGS_MESSAGE));
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn connects_over_unix_socket() {
     let address = format!("unix://{}", path.display());
     let outcome =
         CliRunner::default().variable("CONSUL_HTTP_ADDR", &address).consul(&["peering", "list"]);
-    assert_eq!(outcome, success(NO_PEERINGS));
+    assert_eq!(outcome, success(NO_PEERINGS_MESSAGE));
     assert!(server.join().unwrap().contains("host: localhost\r\n"));
 }
 
@@ -223,7 +223,7 @@ fn https_with_a_ca_file_and_a_server_name() {
         .variable("CONSUL_HTTP_ADDR", &format!("https://127.0.0.1:{port}"))
         .variable("CONSUL_CACERT", "ca.pem");
     let outcome = run.consul(&["peering", "list", "-tls-server-name=agent.example"]);
-    assert_eq!(outcome, success(NO_PEERINGS));
+    assert_eq!(outcome, success(NO_PEERINGS_MESSAGE));
 }
 
 #[test]
@@ -237,7 +237,7 @@ fn https_with_a_directory_of_cas() {
     let line = ["peering", "list", "-http-addr", &address, "-ca-path", "."];
     assert_eq!(
         run.consul(&[&line[..], &["-tls-server-name", "agent.example"]].concat()),
-        success(NO_PEERINGS)
+        success(NO_PEERINGS_MESSAGE)
     );
 }
 
@@ -258,7 +258,7 @@ fn https_rejects_untrusted_certificates_by_default() {
         assert!(outcome.stderr.starts_with(&start), "{}", outcome.stderr);
     }
     let run = run.variable("CONSUL_HTTP_SSL_VERIFY", "false");
-    assert_eq!(run.consul(&line), success(NO_PEERINGS));
+    assert_eq!(run.consul(&line), success(NO_PEERINGS_MESSAGE));
     let outcome = CliRunner::default().consul(&[&line[..], &["-ca-file=/no/such"]].concat());
     let text = "Error connecting to Consul agent: Error loading CA file /no/such: no such file or directory\n";
     assert_eq!(outcome, failure(1, text));

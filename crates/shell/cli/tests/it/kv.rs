@@ -11,7 +11,7 @@ fn kv_pair(key: &str, value: &str) -> serde_json::Value {
     })
 }
 
-fn put_server(written: bool) -> MockServer {
+fn start_kv_put_server(written: bool) -> MockServer {
     MockServer::start(vec![MockResponse::put("/v1/kv/a/b", written)])
 }
 
@@ -35,7 +35,7 @@ fn put_reads_value_from_argument_file_or_stdin() {
         (&["-base64", "a/b", "aG\r\nk=\n"], "hi"),
         (&["/a/b", "x"], "x"),
     ] {
-        let server = put_server(true);
+        let server = start_kv_put_server(true);
         let key = line.iter().find(|word| word.ends_with("a/b")).unwrap();
         assert_eq!(run_put(&server, line), success(&format!("Success! Data written to: {key}\n")));
         let requests = server.requests();
@@ -52,7 +52,7 @@ fn put_sends_lock_and_cas_parameters() {
         (&["-acquire", "-session=s"], "PUT /v1/kv/a/b?acquire=s", "Lock acquired on"),
         (&["-release", "-session", "s"], "PUT /v1/kv/a/b?release=s", "Lock released on"),
     ] {
-        let server = put_server(true);
+        let server = start_kv_put_server(true);
         let outcome = run_put(&server, &[line, &["a/b", "v"]].concat());
         assert_eq!(outcome, success(&format!("Success! {message}: a/b\n")));
         assert_eq!(server.request_lines(), [request]);
@@ -67,11 +67,11 @@ fn failed_put_reports_the_reason() {
         (&["-acquire", "-session=s"], "Did not acquire lock"),
         (&["-release", "-session=s"], "Did not release lock"),
     ] {
-        let server = put_server(false);
+        let server = start_kv_put_server(false);
         let outcome = run_put(&server, &[line, &["a/b", "v"]].concat());
         assert_eq!(outcome, failure(1, &format!("Error! {text}\n")));
     }
-    let server = put_server(true);
+    let server = start_kv_put_server(true);
     for (line, text) in [
         (&["-acquire", "k"][..], "Missing -session (required with -acquire and -release)"),
         (&[], "Missing KEY argument"),

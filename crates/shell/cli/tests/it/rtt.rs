@@ -11,7 +11,7 @@ fn node_coordinate(node: &str, position: f64) -> Value {
     json!({"Node": node, "Segment": "", "Coord": coordinate})
 }
 
-fn coordinate_server() -> MockServer {
+fn start_coordinate_server() -> MockServer {
     let datacenter =
         |name: &str, row: Value| json!({"Datacenter": name, "AreaID": "wan", "Coordinates": [row]});
     MockServer::start(vec![
@@ -35,7 +35,7 @@ fn coordinate_server() -> MockServer {
 
 #[test]
 fn estimates_lan_and_wan_round_trip_time() {
-    let server = coordinate_server();
+    let server = start_coordinate_server();
     let run = CliRunner::against(&server);
     let estimate = |text: &str| success(&format!("Estimated {text} coordinates)\n"));
     assert_eq!(run.consul(&["rtt", "N2", "n1"]), estimate("N2 <-> n1 rtt: 3.000 ms (using LAN"));
@@ -46,7 +46,7 @@ fn estimates_lan_and_wan_round_trip_time() {
 
 #[test]
 fn reports_unknown_nodes_and_bad_arguments() {
-    let server = coordinate_server();
+    let server = start_coordinate_server();
     let run = CliRunner::against(&server);
     for (arguments, text) in [
         (&["rtt"][..], "One or two node names must be specified"),

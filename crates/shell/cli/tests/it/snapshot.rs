@@ -24,7 +24,7 @@ pub(crate) fn sample_archive() -> Vec<u8> {
     bytes
 }
 
-fn scratch(name: &str) -> (ScratchDir, CliRunner) {
+fn setup_snapshot_dir(name: &str) -> (ScratchDir, CliRunner) {
     let scratch = ScratchDir::new(name);
     std::fs::write(scratch.path().join("a.snap"), sample_archive()).unwrap();
     let run = CliRunner::default().directory(scratch.path());
@@ -47,7 +47,7 @@ fn save_appends_node_and_status_to_file_name() {
 
 #[test]
 fn save_verifies_and_writes_owner_only_file() {
-    let (scratch, _) = scratch("snapshot-save");
+    let (scratch, _) = setup_snapshot_dir("snapshot-save");
     let agent_self = json!({"Config": {"Version": "1.22.0", "Datacenter": "east"}});
     let server = MockServer::start(vec![
         MockResponse::get("/v1/agent/self", agent_self),
@@ -69,7 +69,7 @@ fn save_verifies_and_writes_owner_only_file() {
 
 #[test]
 fn truncated_download_keeps_existing_file() {
-    let (scratch, _) = scratch("snapshot-broken");
+    let (scratch, _) = setup_snapshot_dir("snapshot-broken");
     let complete = sample_archive();
     let server = MockServer::start(vec![MockResponse::bytes(
         "GET",
@@ -86,7 +86,7 @@ fn truncated_download_keeps_existing_file() {
 
 #[test]
 fn restore_uploads_file_and_prints_warnings() {
-    let (scratch, _) = scratch("snapshot-restore");
+    let (scratch, _) = setup_snapshot_dir("snapshot-restore");
     let server = MockServer::start(vec![
         MockResponse::new("PUT", "/v1/snapshot", 200, "").warning("2 rows left out"),
     ]);
@@ -99,7 +99,7 @@ fn restore_uploads_file_and_prints_warnings() {
 
 #[test]
 fn inspect_uses_consul_layout() {
-    let (_scratch, run) = scratch("snapshot-inspect");
+    let (_scratch, run) = setup_snapshot_dir("snapshot-inspect");
     let output = run.consul(&["snapshot", "inspect", "-kvdetails", "a.snap"]);
     let text = &output.stdout;
     assert!(text.starts_with(" ID           2-8-1700\n Size         "), "{text}");
@@ -118,7 +118,7 @@ fn inspect_uses_consul_layout() {
 
 #[test]
 fn decode_prints_one_record_per_line() {
-    let (_scratch, run) = scratch("snapshot-decode");
+    let (_scratch, run) = setup_snapshot_dir("snapshot-decode");
     let output = run.consul(&["snapshot", "decode", "a.snap"]);
     let lines: Vec<serde_json::Value> =
         output.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -129,7 +129,7 @@ fn decode_prints_one_record_per_line() {
 
 #[test]
 fn reports_missing_file() {
-    let (_scratch, run) = scratch("snapshot-missing");
+    let (_scratch, run) = setup_snapshot_dir("snapshot-missing");
     let missing = "Error opening snapshot file: open no.snap: no such file or directory\n";
     for subcommand in ["inspect", "decode", "restore"] {
         assert_eq!(run.consul(&["snapshot", subcommand, "no.snap"]), failure(1, missing));

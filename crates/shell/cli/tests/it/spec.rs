@@ -186,7 +186,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
 
 /// Commands exempt from the flag check. Command groups have no flags, and the flags of `agent` are
 /// defined by the `config` crate.
-const WITHOUT_FLAGS: &[&str] = &[
+const FLAG_CHECK_EXEMPTIONS: &[&str] = &[
     "acl",
     "acl auth-method",
     "acl binding-rule",
@@ -246,7 +246,7 @@ fn flag_table_covers_every_command() {
     let covered: BTreeSet<&str> = EXPECTED_FLAGS
         .iter()
         .map(|(path, ..)| *path)
-        .chain(WITHOUT_FLAGS.iter().copied())
+        .chain(FLAG_CHECK_EXEMPTIONS.iter().copied())
         .collect();
     assert_eq!(cli::command_paths().into_iter().collect::<BTreeSet<_>>(), covered);
 }

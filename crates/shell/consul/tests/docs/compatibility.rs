@@ -9,7 +9,7 @@ use config::Support;
 const ENDPOINTS: &str = include_str!("../data/endpoints.txt");
 const COMMANDS: &str = include_str!("../data/commands.txt");
 /// Unsupported endpoints and commands, one `NAME: REASON` per line.
-const ABSENT: &str = include_str!("../data/absent.txt");
+const ABSENT_REASONS: &str = include_str!("../data/absent.txt");
 
 const INTRODUCTION: &str = "\
 # Compatibility with Consul 1.22
@@ -26,7 +26,7 @@ in Proconsul.
 | **absent** | Not implemented, for the reason given |
 ";
 
-const NEWER_FIELDS: &str = "
+const NEWER_FIELDS_SECTION: &str = "
 ## Newer fields of the Go client
 
 Version 1.34.5 of `github.com/hashicorp/consul/api` has fields that Consul 1.22 lacks or added in a
@@ -107,7 +107,7 @@ pub(crate) fn page(differences: &str) -> String {
     writeln!(page, "\nOnly in Proconsul: {}.", join_as_code(proconsul_only)).unwrap();
 
     write_settings(&mut page);
-    page.push_str(NEWER_FIELDS);
+    page.push_str(NEWER_FIELDS_SECTION);
     page
 }
 
@@ -156,7 +156,7 @@ fn status_cell(name: &str, implemented: Option<(bool, Vec<String>)>) -> String {
 }
 
 fn absent_reasons() -> BTreeMap<&'static str, &'static str> {
-    data_lines(ABSENT).map(|line| line.split_once(": ").unwrap()).collect()
+    data_lines(ABSENT_REASONS).map(|line| line.split_once(": ").unwrap()).collect()
 }
 
 /// Yields the first cell of each table row.

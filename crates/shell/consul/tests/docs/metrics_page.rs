@@ -27,7 +27,7 @@ These exist only in the Prometheus format. They have no prefix, and `prefix_filt
 | --- | --- | --- |
 ";
 
-const NAMING_AND_SINKS: &str = "
+const NAMING_AND_SINKS_SECTIONS: &str = "
 ## Host name in gauges
 
 Gauges are named `consul.HOST.NAME`, or `consul.NAME` with `telemetry.disable_hostname`. For
@@ -82,7 +82,7 @@ pub(crate) fn page() -> String {
     for (name, kind, description) in PROCESS_METRICS {
         writeln!(page, "| `{name}` | {kind} | {description} |").unwrap();
     }
-    page + NAMING_AND_SINKS
+    page + NAMING_AND_SINKS_SECTIONS
 }
 
 #[test]

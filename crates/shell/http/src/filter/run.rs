@@ -31,14 +31,14 @@ const MAX_INLINE_PATTERN_BYTES: usize = 32 * 1024;
 const BACKGROUND_SLICE: TimeSlice =
     TimeSlice { time: Duration::from_millis(5), steps_per_row: 50_000_000 };
 /// Processing time after which a simple filter is moved to the queue for costly filters.
-const MAX_SIMPLE_TIME: Duration = Duration::from_millis(500);
+const MAX_SIMPLE_FILTER_TIME: Duration = Duration::from_millis(500);
 /// Maximum processing time per request, excluding time spent queued.
 const MAX_PROCESSING_TIME: Duration = Duration::from_secs(10);
 
 /// Queue for filters that are within the inline evaluation limits on regular expression memory and
 /// per-row cost.
 static SIMPLE_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
-/// The queue for filters that exceed the inline limits or [`MAX_SIMPLE_TIME`].
+/// The queue for filters that exceed the inline limits or [`MAX_SIMPLE_FILTER_TIME`].
 static COSTLY_FILTERS: LazyLock<Queue> = LazyLock::new(Queue::new);
 
 /// A FIFO queue of filters that share blocking threads by time slicing.
@@ -65,7 +65,7 @@ struct TimeSlice {
     steps_per_row: u64,
 }
 
-struct Rows<T> {
+struct FilterRows<T> {
     pending: VecDeque<T>,
     matched: Vec<T>,
 }
@@ -81,7 +81,7 @@ pub(super) async fn filter_rows<T: Serialize + Send + 'static>(
     fields: &'static [Field],
     rows: Vec<T>,
 ) -> Result<Vec<T>, HttpError> {
-    let mut rows = Rows { pending: rows.into(), matched: Vec::new() };
+    let mut rows = FilterRows { pending: rows.into(), matched: Vec::new() };
     // Errors of the inline attempt are ignored. `run_costly_filter` retries with the full limits and
     // reports any error.
     let is_simple = expression.len() <= MAX_INLINE_EXPRESSION_LEN
@@ -97,17 +97,17 @@ pub(super) async fn filter_rows<T: Serialize + Send + 'static>(
 }
 
 /// Evaluates rows on blocking threads until all are done, a row exceeds the inline step limit, or
-/// [`MAX_SIMPLE_TIME`] has been spent.
+/// [`MAX_SIMPLE_FILTER_TIME`] has been spent.
 async fn run_simple_filter<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
-    mut rows: Rows<T>,
-) -> Result<Rows<T>, HttpError> {
+    mut rows: FilterRows<T>,
+) -> Result<FilterRows<T>, HttpError> {
     let _admitted =
         SIMPLE_FILTERS.admission.acquire().await.map_err(|_| HttpError::shutting_down())?;
     let mut filter = Filter::for_listing(expression, fields, MAX_INLINE_PATTERN_BYTES)?;
     let (mut spent, mut is_simple) = (Duration::ZERO, true);
-    while is_simple && !rows.pending.is_empty() && spent < MAX_SIMPLE_TIME {
+    while is_simple && !rows.pending.is_empty() && spent < MAX_SIMPLE_FILTER_TIME {
         let slice = TimeSlice { time: BACKGROUND_SLICE.time, ..INLINE_SLICE };
         let advance = move || (rows.evaluate_slice(&filter, slice).is_ok(), rows, filter);
         (is_simple, rows, filter) =
@@ -119,7 +119,7 @@ async fn run_simple_filter<T: Serialize + Send + 'static>(
 async fn run_costly_filter<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
-    mut rows: Rows<T>,
+    mut rows: FilterRows<T>,
     max_time: Duration,
 ) -> Result<Vec<T>, HttpError> {
     let _admitted =
@@ -170,7 +170,7 @@ async fn run_on_blocking_thread<R: Send + 'static>(
     Ok(result)
 }
 
-impl<T: Serialize> Rows<T> {
+impl<T: Serialize> FilterRows<T> {
     /// Evaluates at least one row, and more until the slice ends. On error, the row stays pending.
     fn evaluate_slice(&mut self, filter: &Filter, slice: TimeSlice) -> Result<(), EvalError> {
         let started = Instant::now();
@@ -274,7 +274,7 @@ mod tests {
 
     #[tokio::test]
     async fn filter_over_budget_is_bad_request() {
-        let rows = Rows { pending: [json!({"Name": "a"})].into(), matched: Vec::new() };
+        let rows = FilterRows { pending: [json!({"Name": "a"})].into(), matched: Vec::new() };
         let timed_out =
             run_costly_filter(COSTLY_EXPRESSION, &FIELDS, rows, Duration::ZERO).await.unwrap_err();
         assert!(

@@ -179,7 +179,11 @@ fn parse_lenient(bytes: &[u8], error: serde_json::Error) -> Result<Value, BodyEr
             let text = String::from_utf8_lossy(bytes);
             let text = without_lone_surrogates(&text);
             let value = serde_json::from_str(&text).map_err(|_| BodyError::Syntax(error))?;
-            if has_intact_names(&value) { Ok(value) } else { Err(BodyError::Encoding(cause)) }
+            if has_valid_encoding_outside_free_text(&value) {
+                Ok(value)
+            } else {
+                Err(BodyError::Encoding(cause))
+            }
         }
     }
 }
@@ -187,13 +191,14 @@ fn parse_lenient(bytes: &[u8], error: serde_json::Error) -> Result<Value, BodyEr
 /// Returns `true` if Unicode replacement characters occur only in free-text fields. Consul accepts
 /// them anywhere. Proconsul tolerates them in text such as check output, but not in names, where
 /// they would silently change the name.
-fn has_intact_names(value: &Value) -> bool {
+fn has_valid_encoding_outside_free_text(value: &Value) -> bool {
     let is_free_text = |key: &str| FREE_TEXT_KEYS.iter().any(|name| is_spelling_of(key, name));
     match value {
         Value::String(text) => !text.contains('\u{fffd}'),
-        Value::Array(items) => items.iter().all(has_intact_names),
+        Value::Array(items) => items.iter().all(has_valid_encoding_outside_free_text),
         Value::Object(object) => object.iter().all(|(key, value)| {
-            !key.contains('\u{fffd}') && (is_free_text(key) || has_intact_names(value))
+            !key.contains('\u{fffd}')
+                && (is_free_text(key) || has_valid_encoding_outside_free_text(value))
         }),
         _ => true,
     }
@@ -267,9 +272,9 @@ mod tests {
     }
 
     /// A body that never yields data.
-    struct Stalled;
+    struct StalledBody;
 
-    impl Body for Stalled {
+    impl Body for StalledBody {
         type Data = Bytes;
         type Error = std::convert::Infallible;
 
@@ -283,7 +288,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stalled_body_times_out() {
-        let failure = receive(Stalled, 5, async { Ok(()) }).await.unwrap_err();
+        let failure = receive(StalledBody, 5, async { Ok(()) }).await.unwrap_err();
         assert_eq!(failure.status, StatusCode::REQUEST_TIMEOUT);
         assert_eq!(failure.text, "timed out reading the request body after 60 s");
     }

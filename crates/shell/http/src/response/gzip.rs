@@ -14,8 +14,8 @@ use crate::response::reply::{ARCHIVE_CONTENT_TYPE, CachedBody, PROFILE_CONTENT_T
 /// Minimum body size for compression, in bytes. Smaller bodies fit in one packet anyway.
 const MIN_COMPRESS_BYTES: usize = 1400;
 /// Gzip compression level (1 to 9) for cached bodies, which are shared by many readers.
-const SHARED_LEVEL: u32 = 6;
-const SINGLE_USE_LEVEL: u32 = 4;
+const CACHED_GZIP_LEVEL: u32 = 6;
+const UNCACHED_GZIP_LEVEL: u32 = 4;
 
 /// Returns `true` if `Accept-Encoding` allows gzip.
 pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
@@ -45,9 +45,9 @@ pub(crate) fn compress(reply: &mut Reply) {
     }
     let compressed = match &reply.cached {
         Some(CachedBody { encodings, key }) => {
-            encodings.get_or_insert(&format!("gzip {key}"), || gzip(&reply.body, SHARED_LEVEL))
+            encodings.get_or_insert(&format!("gzip {key}"), || gzip(&reply.body, CACHED_GZIP_LEVEL))
         }
-        None => gzip(&reply.body, SINGLE_USE_LEVEL).map(Bytes::from),
+        None => gzip(&reply.body, UNCACHED_GZIP_LEVEL).map(Bytes::from),
     };
     // Compressing into memory is not expected to fail. On an error, the body is sent uncompressed.
     if let Ok(compressed) = compressed {

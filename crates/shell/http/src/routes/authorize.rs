@@ -15,7 +15,7 @@ use crate::{
     shape::authorization::Authorization,
 };
 
-struct Body {
+struct AuthorizeBody {
     target: Str,
     uri: Str,
     partition: Str,
@@ -27,7 +27,7 @@ struct Body {
 pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     let body = call.decode_body(DECODE_FAILED, |fields| {
         fields.ignore(&["ClientCertSerial"]);
-        Body {
+        AuthorizeBody {
             target: fields.text("Target"),
             uri: fields.text("ClientCertURI"),
             partition: fields.text("Partition"),

@@ -26,7 +26,7 @@ use crate::{
 };
 
 const MISSING_SERVICE: &str = "Missing service name";
-const MISSING_NODE: &str = "Missing node name";
+const MISSING_NODE_MESSAGE: &str = "Missing node name";
 
 /// `PUT /v1/catalog/register`
 pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
@@ -198,7 +198,7 @@ async fn read_node(
     let query = query::NodeServicesByNameOrId {
         scope,
         namespace,
-        node: call.required_suffix(MISSING_NODE)?,
+        node: call.required_suffix(MISSING_NODE_MESSAGE)?,
     };
     let read = match merge {
         true => call.read_with_consistency(&query::MergeCentralConfig(query)).await?,

@@ -46,7 +46,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     let command = Command::ConfigPut { tenancy, entry, cas };
     let applied = call.apply_command(command).await?.is_success();
     let mut warnings = match exports.filter(|_| applied) {
-        Some(exports) => exports::no_effect_warnings(&call, &exports).await,
+        Some(exports) => exports::ineffective_export_warnings(&call, &exports).await,
         None => no_effect_warning.filter(|_| applied).into_iter().collect(),
     };
     warnings

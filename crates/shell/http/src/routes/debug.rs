@@ -75,7 +75,7 @@ pub(super) async fn profile(call: Call) -> Result<Reply, HttpError> {
         name @ ("heap" | "allocs") => heap_profile(agent, name, as_text),
         name @ ("block" | "mutex") => {
             let empty = Profile::new(&[("delay", "nanoseconds"), ("contentions", "count")]);
-            Ok(attachment_reply(name, empty.encode().map_err(encoding_failed)?))
+            Ok(attachment_reply(name, empty.encode().map_err(profile_encoding_error)?))
         }
         "symbol" => resolve_symbols(&call).await,
         "trace" => Ok(trace::stream(&call, parse_seconds(&call, DEFAULT_TRACE_DURATION)?)),
@@ -129,7 +129,7 @@ fn attachment_reply(name: &str, profile: Vec<u8>) -> Reply {
     Reply::from_content(PROFILE_CONTENT_TYPE, profile).with_header("content-disposition", &name)
 }
 
-fn encoding_failed(error: std::io::Error) -> HttpError {
+fn profile_encoding_error(error: std::io::Error) -> HttpError {
     HttpError::internal(format!("failed to encode the profile: {error}"))
 }
 
@@ -200,7 +200,7 @@ fn heap_profile(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, HttpE
     }
     profile
         .add_comment("OS-level memory usage, not allocations by function; objects are store rows.");
-    Ok(attachment_reply(name, profile.encode().map_err(encoding_failed)?))
+    Ok(attachment_reply(name, profile.encode().map_err(profile_encoding_error)?))
 }
 
 /// Resolves the addresses in a `POST` body to symbol names. pprof sends a `GET` only to check that

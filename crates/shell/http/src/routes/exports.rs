@@ -42,7 +42,10 @@ pub(super) async fn list_exported_to_peer(call: Call) -> Result<Reply, HttpError
 
 /// Returns a warning for each export in a newly written `exported-services` entry that has no
 /// effect yet. Read errors are ignored, because the write has already succeeded.
-pub(super) async fn no_effect_warnings(call: &Call, entry: &ExportedServices) -> Vec<String> {
+pub(super) async fn ineffective_export_warnings(
+    call: &Call,
+    entry: &ExportedServices,
+) -> Vec<String> {
     let partition = entry.tenancy.partition().clone();
     let queries = (
         query::ServiceList { scope: Scope::local(&partition), namespace: ALL_NAMESPACES.into() },

@@ -17,11 +17,12 @@ use crate::{
     shape::{intention::Intention, ui_service::gateway_service_rows},
 };
 
-const MISSING_GATEWAY: &str = "Missing gateway name";
+const MISSING_GATEWAY_MESSAGE: &str = "Missing gateway name";
 
 /// `/v1/catalog/gateway-services/NAME`
 pub(super) async fn services(call: Call) -> Result<Reply, HttpError> {
-    let (services, meta) = call.read_with_consistency(&gateway_query(&call)?).await?.into_parts();
+    let (services, meta) =
+        call.read_with_consistency(&gateway_services_query(&call)?).await?.into_parts();
     Ok(call.json(&services)?.with_meta(&meta))
 }
 
@@ -32,7 +33,7 @@ pub(super) async fn service_rows(call: Call) -> Result<Reply, HttpError> {
     let wildcard = Tenancy::all_namespaces(&partition).namespace;
     let instances = query::InstanceList { scope: Scope::local(&partition), namespace: wildcard };
     let ((mut gateways, instances), meta) =
-        call.read(&(gateway_query(&call)?, instances)).await?.into_parts();
+        call.read(&(gateway_services_query(&call)?, instances)).await?.into_parts();
     // Services without instances are shown only to callers who can read all nodes.
     let (resource, tenancy) = (Resource::Node, Tenancy::of_partition(&partition));
     let all_nodes = Permission { resource, access: Access::Read, names: Names::Every, tenancy };
@@ -52,7 +53,7 @@ pub(super) async fn service_rows(call: Call) -> Result<Reply, HttpError> {
 /// service linked to the gateway.
 pub(super) async fn intentions(call: Call) -> Result<Reply, HttpError> {
     let wildcard = Tenancy::all_namespaces(&call.partition()?);
-    let query = (gateway_query(&call)?, query::IntentionList { tenancy: wildcard });
+    let query = (gateway_services_query(&call)?, query::IntentionList { tenancy: wildcard });
     let ((services, entries), meta) = call.read(&query).await?.into_parts();
     let services: Vec<Service> = services.into_iter().map(to_destination).collect();
     let all = iter_intentions(entries.iter().map(|entry| &**entry));
@@ -64,8 +65,8 @@ pub(super) async fn intentions(call: Call) -> Result<Reply, HttpError> {
     Ok(call.json(&intentions)?.with_meta(&meta))
 }
 
-fn gateway_query(call: &Call) -> Result<query::GatewayServices, HttpError> {
-    let gateway: Str = call.required_suffix(MISSING_GATEWAY)?;
+fn gateway_services_query(call: &Call) -> Result<query::GatewayServices, HttpError> {
+    let gateway: Str = call.required_suffix(MISSING_GATEWAY_MESSAGE)?;
     Ok(query::GatewayServices { tenancy: call.tenancy()?, gateway })
 }
 

@@ -166,8 +166,9 @@ async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
 /// Adds a warning that the body's JWT requirement is ignored, if it has one. The body is not
 /// rejected, because responses include the `JWT` field and clients send it back.
 fn with_jwt_warning(reply: Reply, has_jwt: bool) -> Reply {
-    const WARNING: &str = "JWT is ignored here; set it in the service-intentions config entry";
-    if has_jwt { reply.with_warning(WARNING) } else { reply }
+    const JWT_IGNORED_WARNING: &str =
+        "JWT is ignored here; set it in the service-intentions config entry";
+    if has_jwt { reply.with_warning(JWT_IGNORED_WARNING) } else { reply }
 }
 
 async fn apply_change(call: &Call, change: IntentionChange) -> Result<(), HttpError> {

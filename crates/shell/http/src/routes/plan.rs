@@ -14,7 +14,7 @@ use crate::{
 
 /// `GET /v1/agent/connect/plan/ID`: returns the computed configuration (plan) of a proxy registered
 /// with this agent.
-pub(super) async fn get_registered(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn get_registered_plan(call: Call) -> Result<Reply, HttpError> {
     let id = call.required_suffix("Missing proxy ID")?;
     let tenancy = Tenancy {
         partition: call.scope().agent_partition(),
@@ -26,7 +26,7 @@ pub(super) async fn get_registered(call: Call) -> Result<Reply, HttpError> {
 
 /// `POST /v1/agent/connect/plan`: returns the computed configuration (plan) of the unregistered
 /// proxy described in the body.
-pub(super) async fn get_unregistered(call: Call) -> Result<Reply, HttpError> {
+pub(super) async fn get_unregistered_plan(call: Call) -> Result<Reply, HttpError> {
     let sidecar: Sidecar = serde_json::from_slice(call.body_bytes()?)
         .map_err(|error| HttpError::decode_failed(DECODE_FAILED, &error))?;
     plan_reply(&call, ProxyRef::Inline(sidecar)).await

@@ -50,7 +50,7 @@ async fn get(call: &Call, name: Str) -> Result<Reply, HttpError> {
 
 async fn put(call: &Call, name: Str) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    if !is_resource_name(&name) {
+    if !is_valid_resource_name(&name) {
         return Err(HttpError::bad_request(format!(
             "resource.id.name invalid: a resource name must consist of lower case alphanumeric characters or '-', must start and end with an alphanumeric character and be less than 64 characters, got: {:?}",
             &*name
@@ -65,13 +65,13 @@ async fn put(call: &Call, name: Str) -> Result<Reply, HttpError> {
     export.uid = Uuid::new_v4().to_string().into();
     export.generation = Uuid::new_v4().to_string().into();
     let command = Command::ServiceExportPut { export, cas: call.number_param("version")? };
-    apply_versioned(call, command).await?;
+    apply_versioned_command(call, command).await?;
     get(call, name).await
 }
 
 /// Returns `true` if `name` is a valid v2 resource name. The rules are stricter than those for
 /// other Consul names.
-fn is_resource_name(name: &str) -> bool {
+fn is_valid_resource_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     name.len() < 64
         && name.bytes().all(is_allowed)
@@ -82,12 +82,15 @@ fn is_resource_name(name: &str) -> bool {
 async fn delete(call: &Call, name: Str) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let cas = call.number_param("version")?;
-    apply_versioned(call, Command::ServiceExportDelete { tenancy: call.tenancy()?, name, cas })
-        .await?;
+    apply_versioned_command(
+        call,
+        Command::ServiceExportDelete { tenancy: call.tenancy()?, name, cas },
+    )
+    .await?;
     Ok(Reply::from_status(StatusCode::NO_CONTENT))
 }
 
-async fn apply_versioned(call: &Call, command: Command) -> Result<(), HttpError> {
+async fn apply_versioned_command(call: &Call, command: Command) -> Result<(), HttpError> {
     if call.apply_command(command).await?.is_success() {
         return Ok(());
     }

@@ -14,7 +14,7 @@ use crate::{
     response::{meta::Meta, reply::Reply},
 };
 
-const MISSING_SESSION: &str = "Missing session";
+const MISSING_SESSION_MESSAGE: &str = "Missing session";
 
 /// `PUT /v1/session/create`. An empty body creates a session with default settings.
 pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
@@ -31,7 +31,7 @@ pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
 
 /// `PUT /v1/session/destroy/ID`. Succeeds even if the session does not exist.
 pub(super) async fn destroy(call: Call) -> Result<Reply, HttpError> {
-    let id = call.required_suffix(MISSING_SESSION)?;
+    let id = call.required_suffix(MISSING_SESSION_MESSAGE)?;
     call.require_datacenter()?;
     call.apply_command(Command::SessionDestroy { tenancy: call.tenancy()?, id }).await?;
     call.json(&true)
@@ -39,7 +39,7 @@ pub(super) async fn destroy(call: Call) -> Result<Reply, HttpError> {
 
 /// `PUT /v1/session/renew/ID`
 pub(super) async fn renew(call: Call) -> Result<Reply, HttpError> {
-    let id = call.required_suffix(MISSING_SESSION)?;
+    let id = call.required_suffix(MISSING_SESSION_MESSAGE)?;
     call.require_datacenter()?;
     let request = RenewSession { tenancy: call.tenancy()?, id: id.clone() };
     let renewed = call.operate(request).await?;
@@ -49,7 +49,7 @@ pub(super) async fn renew(call: Call) -> Result<Reply, HttpError> {
 
 /// `/v1/session/info/ID`
 pub(super) async fn info(call: Call) -> Result<Reply, HttpError> {
-    let id = call.required_suffix(MISSING_SESSION)?;
+    let id = call.required_suffix(MISSING_SESSION_MESSAGE)?;
     let query = query::SessionGet { tenancy: call.tenancy()?, id };
     let (session, meta) = call.read(&query).await?.into_parts();
     list_reply(&call, (Vec::from_iter(session), meta)).await

@@ -52,7 +52,7 @@ async fn put_partition(
     partition.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
     let query = query::PartitionGet { name: partition.name.clone() };
     apply_and_reply(call, Command::PartitionPut { partition, create }).await?;
-    let (found, meta) = read_back(call, &query).await?.into_parts();
+    let (found, meta) = read_after_write(call, &query).await?.into_parts();
     object_or_404(call, found, &meta)
 }
 
@@ -99,12 +99,12 @@ async fn put_namespace(
     let query =
         query::NamespaceGet { tenancy: Tenancy { partition, namespace: namespace.name.clone() } };
     apply_and_reply(call, Command::NamespacePut { namespace, create }).await?;
-    let (found, meta) = read_back(call, &query).await?.into_parts();
+    let (found, meta) = read_after_write(call, &query).await?.into_parts();
     object_or_404(call, found, &meta)
 }
 
 /// Reads an object back from the leader after a write.
-async fn read_back<Q: RpcQuery>(
+async fn read_after_write<Q: RpcQuery>(
     call: &Call,
     query: &Q,
 ) -> Result<crate::call::read::ReadResult<Q::Output>, HttpError> {

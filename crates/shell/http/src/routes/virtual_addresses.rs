@@ -15,7 +15,7 @@ use crate::{
     response::reply::Reply,
 };
 
-struct Body {
+struct AssignRequest {
     service: Str,
     addresses: Vec<Str>,
     datacenter: Str,
@@ -31,7 +31,7 @@ struct AssignResponse {
     unassigned_from: Option<Vec<PeeredName>>,
 }
 
-impl Body {
+impl AssignRequest {
     fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
             service: fields.text("Service"),
@@ -45,9 +45,9 @@ impl Body {
 
 /// `PUT /v1/internal/service-virtual-ip`
 pub(super) async fn assign(call: Call) -> Result<Reply, HttpError> {
-    let body = call.decode_body(DECODE_FAILED, Body::read)?;
+    let body = call.decode_body(DECODE_FAILED, AssignRequest::read)?;
     call.require_datacenter()?;
-    let Body { service, addresses, datacenter, partition, namespace } = body;
+    let AssignRequest { service, addresses, datacenter, partition, namespace } = body;
     require_local_datacenter(&datacenter, call.datacenter())?;
     let tenancy = call.scope().tenancy_with_body(&[BodyTenancy::new(&partition, &namespace)])?;
     match call.apply_command(Command::VirtualAddressesPut { tenancy, service, addresses }).await? {

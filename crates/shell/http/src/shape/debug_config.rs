@@ -15,7 +15,7 @@ use keys::CONFIG_KEY_BY_FIELD;
 /// Additional fields that Consul reports, with their fixed values in Proconsul.
 const FIXED_FIELDS_JSON: &str = include_str!("debug_config/fixed.json");
 /// The placeholder for a redacted value.
-const HIDDEN: &str = "hidden";
+const REDACTED: &str = "hidden";
 
 /// Builds the `DebugConfig` object from the agent's effective settings.
 pub(crate) fn debug_config(agent: &Agent) -> Map<String, Value> {
@@ -57,7 +57,7 @@ pub(crate) fn redact_secrets(value: Value) -> Value {
         Some((name, _))
             if ["key", "secret", "token", "password"].iter().any(|part| name.contains(part)) =>
         {
-            format!("{name}={HIDDEN}")
+            format!("{name}={REDACTED}")
         }
         _ => token.to_owned(),
     };
@@ -76,7 +76,7 @@ fn redact_user_info(address: &str) -> String {
     let (scheme, rest) = address.split_once("://").unwrap_or_default();
     let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     match host.rsplit_once('@') {
-        Some((_, host)) => format!("{scheme}://{HIDDEN}@{host}{path}"),
+        Some((_, host)) => format!("{scheme}://{REDACTED}@{host}{path}"),
         None => address.to_owned(),
     }
 }
@@ -167,7 +167,7 @@ fn derived_settings(agent: &Agent) -> Vec<(&'static str, Value)> {
         json!(GoDuration::from_std(Duration::from_millis(millis.into()) * scale).to_string())
     };
     let (definitions, metrics) = (&config.definitions, &config.ui.metrics_proxy);
-    let header = |(name, _): &(String, String)| json!({"Name": name, "Value": HIDDEN});
+    let header = |(name, _): &(String, String)| json!({"Name": name, "Value": REDACTED});
     vec![
         ("Bootstrap", json!(config.bootstrap)),
         ("BootstrapExpect", json!(config.bootstrap_expect)),
@@ -222,7 +222,7 @@ fn definition_summary(definition: &Map<String, Value>) -> Value {
         let input = definition.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
         input.map_or_else(|| json!(""), |(_, value)| value.clone())
     };
-    json!({"ID": text("id"), "Name": text("name"), "Token": HIDDEN})
+    json!({"ID": text("id"), "Name": text("name"), "Token": REDACTED})
 }
 
 /// Returns the settings of one section of the `tls` configuration block, falling back to
@@ -242,7 +242,7 @@ fn tls_settings(agent: &Agent, section: &str) -> Value {
         "CAPath": setting("ca_path"),
         "CertFile": setting("cert_file"),
         "CipherSuites": suites.filter(|suite| !suite.is_empty()).collect::<Vec<_>>(),
-        "KeyFile": HIDDEN,
+        "KeyFile": REDACTED,
         "TLSMinVersion": if version == "" { json!("TLSv1_2") } else { version },
         "UseAutoCert": setting("use_auto_cert"),
         "VerifyIncoming": setting("verify_incoming"),

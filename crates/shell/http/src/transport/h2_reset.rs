@@ -53,7 +53,7 @@ impl FrameCursor {
         usize::from(high) << 16 | usize::from(middle) << 8 | usize::from(low)
     }
 
-    fn is_in_reset(&self) -> bool {
+    fn is_in_rst_stream_payload(&self) -> bool {
         self.offset >= HEADER_LEN && (self.header[3], self.payload_len()) == RST_STREAM
     }
 
@@ -63,7 +63,11 @@ impl FrameCursor {
         let mut consumed = 0;
         while let Some(&byte) = bytes.get(consumed) {
             let is_last = self.offset == HEADER_LEN + RST_STREAM.1 - 1;
-            if self.is_in_reset() && is_last && self.leading_zeros && byte == PROTOCOL_ERROR {
+            if self.is_in_rst_stream_payload()
+                && is_last
+                && self.leading_zeros
+                && byte == PROTOCOL_ERROR
+            {
                 break;
             }
             consumed += self.step(byte, bytes.len() - consumed);
@@ -78,7 +82,7 @@ impl FrameCursor {
         if let Some(slot) = self.header.get_mut(self.offset) {
             *slot = byte;
             self.leading_zeros = true;
-        } else if self.is_in_reset() {
+        } else if self.is_in_rst_stream_payload() {
             self.leading_zeros &= byte == 0;
         } else {
             step = limit.min(HEADER_LEN + self.payload_len() - self.offset);
@@ -135,12 +139,12 @@ mod tests {
 
     /// Test frames: `SETTINGS`, a `DATA` frame whose payload looks like a reset, three resets
     /// (`PROTOCOL_ERROR`, another code, `PROTOCOL_ERROR`), and a `SETTINGS` acknowledgement.
-    const SENT: &[u8] = b"\0\0\0\x04\0\0\0\0\0\
+    const SENT_FRAMES: &[u8] = b"\0\0\0\x04\0\0\0\0\0\
         \0\0\x0d\0\x01\0\0\0\x01\0\0\x04\x03\0\0\0\0\x01\0\0\0\x01\
         \0\0\x04\x03\0\0\0\0\x03\0\0\0\x01\
         \0\0\x04\x03\0\0\0\0\x05\0\x01\0\x01\
         \0\0\x04\x03\0\0\0\0\x07\0\0\0\x01\0\0\0\x04\x01\0\0\0\0";
-    const EXPECTED: &[u8] = b"\0\0\0\x04\0\0\0\0\0\
+    const EXPECTED_FRAMES: &[u8] = b"\0\0\0\x04\0\0\0\0\0\
         \0\0\x0d\0\x01\0\0\0\x01\0\0\x04\x03\0\0\0\0\x01\0\0\0\x01\
         \0\0\x04\x03\0\0\0\0\x03\0\0\0\x0d\
         \0\0\x04\x03\0\0\0\0\x05\0\x01\0\x01\
@@ -148,12 +152,12 @@ mod tests {
 
     #[tokio::test]
     async fn rewrites_only_protocol_errors_for_any_write_size() {
-        for chunk_size in 1..=SENT.len() {
+        for chunk_size in 1..=SENT_FRAMES.len() {
             let mut rewriter = ResetRewriter::new(Vec::new());
-            for bytes in SENT.chunks(chunk_size) {
+            for bytes in SENT_FRAMES.chunks(chunk_size) {
                 rewriter.write_all(bytes).await.unwrap();
             }
-            assert_eq!(rewriter.stream, EXPECTED, "{chunk_size} bytes at a time");
+            assert_eq!(rewriter.stream, EXPECTED_FRAMES, "{chunk_size} bytes at a time");
         }
     }
 }

@@ -172,7 +172,7 @@ mod tests {
         PUT /gr\xc3\xbcn#1 HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n\
         8;x=\"y\"\r\nGET /<> \r\n2\r\n<>\r\n0\r\nX: <\r\n\r\n\
         GET /v1/agent/services?filter=Service==\"web\" HTTP/1.1\r\nHost: x\r\n\r\n";
-    const EXPECTED: &[u8] =
+    const EXPECTED_BYTES: &[u8] =
         b"PUT /v1/kv/a%3Cb%3E?c=%22d%22 HTTP/1.1\r\nHost: \"x\"\r\nContent-Length: 17\r\n\r\n\
         GET /<\">\r\n\r\nGET <\
         PUT /gr%C3%BCn%231 HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n\
@@ -201,7 +201,8 @@ mod tests {
 
     #[test]
     fn escapes_only_request_targets() {
-        let (read, expected) = (read_through_adapter(&[], 4096), String::from_utf8_lossy(EXPECTED));
+        let (read, expected) =
+            (read_through_adapter(&[], 4096), String::from_utf8_lossy(EXPECTED_BYTES));
         assert_eq!(String::from_utf8_lossy(&read), expected);
     }
 
@@ -212,7 +213,7 @@ mod tests {
             buffer_size in 1..64_usize,
         ) {
             ends.sort_unstable();
-            prop_assert!(read_through_adapter(&ends, buffer_size) == EXPECTED, "{:?} {}", ends, buffer_size);
+            prop_assert!(read_through_adapter(&ends, buffer_size) == EXPECTED_BYTES, "{:?} {}", ends, buffer_size);
         }
 
         #[test]

@@ -87,7 +87,7 @@ mod tests {
         (polled, task.0.load(SeqCst))
     }
 
-    fn self_waking(mut times: usize) -> impl Future<Output = ()> {
+    fn self_waking_future(mut times: usize) -> impl Future<Output = ()> {
         poll_fn(move |cx| {
             let Some(remaining) = times.checked_sub(1) else { return Poll::Ready(()) };
             times = remaining;
@@ -98,13 +98,13 @@ mod tests {
 
     #[test]
     fn self_wake_repolls_without_waking_task() {
-        let future = pin!(self_waking(MAX_POLLS - 1));
+        let future = pin!(self_waking_future(MAX_POLLS - 1));
         assert_eq!(poll(&Arc::default(), pin!(repoll_on_self_wake(future))), (Poll::Ready(()), 0));
     }
 
     #[test]
     fn yields_and_reschedules_after_max_polls() {
-        let future = pin!(self_waking(usize::MAX));
+        let future = pin!(self_waking_future(usize::MAX));
         assert_eq!(poll(&Arc::default(), pin!(repoll_on_self_wake(future))), (Poll::Pending, 1));
     }
 

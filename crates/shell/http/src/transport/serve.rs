@@ -72,7 +72,7 @@ const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of bytes drained from a rejected client.
 const MAX_REJECT_DRAIN_BYTES: u64 = 64 * 1024;
 
-const TOO_MANY_CONNECTIONS: &[u8] = b"HTTP/1.1 429 Too Many Requests\r\n\
+const TOO_MANY_CONNECTIONS_RESPONSE: &[u8] = b"HTTP/1.1 429 Too Many Requests\r\n\
     Content-Type: text/plain; charset=utf-8\r\nContent-Length: 57\r\nConnection: close\r\n\r\n\
     too many open connections from this address: close some.\n";
 
@@ -341,7 +341,7 @@ where
 /// that a TCP reset does not discard the response.
 async fn reject_over_limit(mut stream: TcpStream, linger: bool) {
     let rejection = async {
-        stream.write_all(TOO_MANY_CONNECTIONS).await?;
+        stream.write_all(TOO_MANY_CONNECTIONS_RESPONSE).await?;
         stream.shutdown().await?;
         let limit = if linger { MAX_REJECT_DRAIN_BYTES } else { 0 };
         tokio::io::copy(&mut stream.take(limit), &mut tokio::io::sink()).await

@@ -16,7 +16,7 @@ pub(crate) enum PathError {
 /// Returns the redirect target if `raw` has empty, `.` or `..` segments. Escaped forms such as
 /// `a%2F%2Fb` and `%2E%2E` are preserved.
 pub(crate) fn canonical_redirect(raw: &str) -> Option<String> {
-    if !needs_cleaning(raw) {
+    if !needs_normalization(raw) {
         return None;
     }
     let mut segments: Vec<&str> = Vec::new();
@@ -36,7 +36,7 @@ pub(crate) fn canonical_redirect(raw: &str) -> Option<String> {
     Some(path)
 }
 
-fn needs_cleaning(raw: &str) -> bool {
+fn needs_normalization(raw: &str) -> bool {
     let inner = raw.strip_prefix('/').unwrap_or(raw);
     let inner = inner.strip_suffix('/').unwrap_or(inner);
     !raw.starts_with('/')

@@ -46,7 +46,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts an agent with the same configuration as cluster `alpha` or `beta` in the fixtures
     /// recorded from Consul.
-    pub(crate) async fn start_recorded(name: &str) -> Self {
+    pub(crate) async fn start_matching_fixtures(name: &str) -> Self {
         let (datacenter, digit) = if name == "alpha" { ("dc1", 1) } else { ("dc2", 2) };
         let id = "8-4-4-4-12"
             .split('-')
@@ -147,7 +147,7 @@ impl Cluster {
 
     /// Adds the port mappings of `other`, so that its ports are also replaced in this cluster's
     /// responses.
-    pub(crate) fn map_ports_of(&mut self, other: &Self) {
+    pub(crate) fn add_port_mappings_from(&mut self, other: &Self) {
         self.ports.extend(other.ports.iter().copied());
     }
 

@@ -13,7 +13,7 @@ use crate::{
     transcript::{Step, parse},
 };
 
-const CHAPTERS: [(&str, &str); 8] = [
+const TRANSCRIPTS: [(&str, &str); 8] = [
     ("01-fresh-server", include_str!("../data/01-fresh-server.txt")),
     ("02-register-services", include_str!("../data/02-register-services.txt")),
     ("03-generate-token", include_str!("../data/03-generate-token.txt")),
@@ -42,16 +42,18 @@ const IGNORED_HEADERS: [&str; 11] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn walkthrough_matches_consul_recording() {
-    let mut clusters =
-        [Cluster::start_recorded("alpha").await, Cluster::start_recorded("beta").await];
+    let mut clusters = [
+        Cluster::start_matching_fixtures("alpha").await,
+        Cluster::start_matching_fixtures("beta").await,
+    ];
     let [alpha, beta] = &mut clusters;
-    beta.map_ports_of(alpha);
+    beta.add_port_mappings_from(alpha);
     let mut tokens: BTreeMap<String, String> = BTreeMap::new();
     let mut mismatches = Vec::new();
     let mut steps = 0;
     // All steps share one deadline, which bounds the run time if many of them fail to match.
     let deadline = Instant::now() + WAIT_TIMEOUT;
-    for (chapter, text) in CHAPTERS {
+    for (chapter, text) in TRANSCRIPTS {
         for mut step in parse(text) {
             steps += 1;
             for (name, token) in &tokens {

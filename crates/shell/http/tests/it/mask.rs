@@ -64,7 +64,7 @@ fn mask_string(text: &str) -> String {
     let colons = text.split(':').all(|pair| pair.len() == 2 && is_hex(pair));
     if text.starts_with("-----BEGIN") || text == "(certificate)" || (colons && text.len() > 30) {
         MASKED.to_owned()
-    } else if is_time(text) {
+    } else if is_timestamp(text) {
         "time".to_owned()
     } else if text.starts_with("1.22.0") {
         "1.22.0".to_owned()
@@ -101,7 +101,7 @@ fn is_uuid(text: &str) -> bool {
     lengths == [8, 4, 4, 4, 12] && text.split('-').all(is_hex)
 }
 
-fn is_time(text: &str) -> bool {
+fn is_timestamp(text: &str) -> bool {
     text.len() >= 20 && text.ends_with('Z') && text.get(10..11) == Some("T")
 }
 

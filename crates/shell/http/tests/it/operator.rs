@@ -85,42 +85,46 @@ async fn single_server_is_healthy_and_cannot_be_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keyring_operations_apply_to_lan_and_wan() {
-    const PATH: &str = "/v1/operator/keyring";
-    const OLD: &str = "d8wu8CSUrqgtjVsvcBPmhQ==";
-    const NEW: &str = "qxycTi/SsePj/TZzCBmNXw==";
-    let cluster = Cluster::with_config(&format!("encrypt = \"{OLD}\" node_name = \"s1\"")).await;
+    const KEYRING_PATH: &str = "/v1/operator/keyring";
+    const OLD_GOSSIP_KEY: &str = "d8wu8CSUrqgtjVsvcBPmhQ==";
+    const NEW_GOSSIP_KEY: &str = "qxycTi/SsePj/TZzCBmNXw==";
+    let cluster =
+        Cluster::with_config(&format!("encrypt = \"{OLD_GOSSIP_KEY}\" node_name = \"s1\"")).await;
     let change = async |method: &str, key: &str| {
-        cluster.call(method, PATH, &json!({"Key": key}).to_string()).await
+        cluster.call(method, KEYRING_PATH, &json!({"Key": key}).to_string()).await
     };
-    assert_eq!(change("POST", NEW).await.status_and_body(), (200, ""));
-    let rejected = change("DELETE", OLD).await;
+    assert_eq!(change("POST", NEW_GOSSIP_KEY).await.status_and_body(), (200, ""));
+    let rejected = change("DELETE", OLD_GOSSIP_KEY).await;
     let primary = "Removing the primary key is not allowed";
     let expected = format!(
         "4 errors occurred:\n\t* WAN error: 1/1 nodes reported failure\n\t* s1.dc1: {primary}\n\
          \t* dc1 (LAN) error: 1/1 nodes reported failure\n\t* s1: {primary}\n\n"
     );
     assert_eq!(rejected.status_and_body(), (500, &*expected));
-    assert_eq!(change("PUT", NEW).await.status, 200);
-    let listed = cluster.get(PATH).await.json();
+    assert_eq!(change("PUT", NEW_GOSSIP_KEY).await.status, 200);
+    let listed = cluster.get(KEYRING_PATH).await.json();
     let pool = |wan: bool| {
         json!({
-            "WAN": wan, "Datacenter": "dc1", "Segment": "", "Keys": {OLD: 1, NEW: 1},
-            "PrimaryKeys": {NEW: 1}, "NumNodes": 1,
+            "WAN": wan, "Datacenter": "dc1", "Segment": "", "Keys": {OLD_GOSSIP_KEY: 1, NEW_GOSSIP_KEY: 1},
+            "PrimaryKeys": {NEW_GOSSIP_KEY: 1}, "NumNodes": 1,
         })
     };
     assert_eq!(listed, json!([pool(true), pool(false)]));
-    assert_eq!(change("DELETE", OLD).await.status, 200);
-    let local = cluster.get(&format!("{PATH}?local-only=true")).await.json();
-    assert_eq!((local.as_array().map(Vec::len), &local[0]["Keys"]), (Some(1), &json!({NEW: 1})));
+    assert_eq!(change("DELETE", OLD_GOSSIP_KEY).await.status, 200);
+    let local = cluster.get(&format!("{KEYRING_PATH}?local-only=true")).await.json();
+    assert_eq!(
+        (local.as_array().map(Vec::len), &local[0]["Keys"]),
+        (Some(1), &json!({NEW_GOSSIP_KEY: 1}))
+    );
     let short = change("POST", "short").await;
     assert!(short.body.contains("WAN error: illegal base64 data at input byte 4"), "{short:?}");
-    let relays = cluster.get(&format!("{PATH}?relay-factor=9")).await;
+    let relays = cluster.get(&format!("{KEYRING_PATH}?relay-factor=9")).await;
     let range = "Invalid relay-factor: Relay factor must be in range: [0, 5]";
     assert_eq!(relays.status_and_body(), (400, range));
     cluster.agent.shutdown().await;
 
     let cluster = Cluster::with_config("").await;
-    let none = cluster.get(PATH).await;
+    let none = cluster.get(KEYRING_PATH).await;
     assert!(none.body.contains("Keyring is empty (encryption not enabled)"), "{none:?}");
     cluster.agent.shutdown().await;
 }

@@ -7,8 +7,10 @@ use crate::cluster::Cluster;
 
 /// Starts two peered clusters: `beta` imports `web` from `alpha`, under the peer name `east`.
 pub(crate) async fn start_peered_clusters() -> (Cluster, Cluster) {
-    let (alpha, beta) =
-        (Cluster::start_recorded("alpha").await, Cluster::start_recorded("beta").await);
+    let (alpha, beta) = (
+        Cluster::start_matching_fixtures("alpha").await,
+        Cluster::start_matching_fixtures("beta").await,
+    );
     let service =
         r#"{"Name":"web","Port":80,"Tags":["t"],"Check":{"TTL":"10m","Status":"passing"}}"#;
     assert_eq!(alpha.put("/v1/agent/service/register", service).await.status, 200);
@@ -247,8 +249,10 @@ async fn wan_address_appears_in_token_and_catalog() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_on_loopback_token_and_rejects_self_dial() {
-    let (dialer, acceptor) =
-        (Cluster::start_recorded("alpha").await, Cluster::start_recorded("beta").await);
+    let (dialer, acceptor) = (
+        Cluster::start_matching_fixtures("alpha").await,
+        Cluster::start_matching_fixtures("beta").await,
+    );
     let response = acceptor.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
     let warning = &response.headers["x-consul-warning"];
     assert!(warning.contains("which no other machine can reach"), "{warning}");

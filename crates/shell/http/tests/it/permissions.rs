@@ -13,7 +13,7 @@ mod table;
 use std::{collections::BTreeMap, time::SystemTime};
 
 use agent::LogFeed;
-use cluster::{DenyCluster, MANAGEMENT_TOKEN};
+use cluster::{DefaultDenyCluster, MANAGEMENT_TOKEN};
 use http_body_util::BodyExt;
 use log_lines::Line;
 use model::Scope;
@@ -57,7 +57,7 @@ fn classify_response(response: &crate::cluster::TestResponse) -> String {
 /// Covers acl/A-10, acl/A-19, acl/A-20, acl/A-21, acl/A-26, acl/A-41 and peering/I-28.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_request_requires_same_permission_as_consul() {
-    let mut fixture = DenyCluster::start().await;
+    let mut fixture = DefaultDenyCluster::start().await;
     fixture.create_tokens().await;
     let mut mismatches = Vec::new();
     for (number, row) in parse_rows(PERMISSION_TABLE).into_iter().enumerate() {
@@ -101,7 +101,7 @@ async fn every_request_requires_same_permission_as_consul() {
 
 /// Runs a blocking query on `path` from its current index.
 async fn blocking_query(
-    fixture: &DenyCluster,
+    fixture: &DefaultDenyCluster,
     path: &str,
     secret: &str,
 ) -> crate::cluster::TestResponse {
@@ -122,7 +122,7 @@ async fn blocking_query(
 /// Covers acl/A-24, acl/A-46 and acl/A-47.
 #[tokio::test(flavor = "multi_thread")]
 async fn permission_change_wakes_blocking_queries() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     fixture.call("PUT", "/v1/kv/a/1", "x".into(), Some(MANAGEMENT_TOKEN)).await;
     let reads = "key_prefix \"\" { policy = \"read\" }";
     for (name, change) in [("emptied", ""), ("deleted", "delete")] {
@@ -165,7 +165,7 @@ async fn permission_change_wakes_blocking_queries() {
 /// Covers acl/A-24 and acl/A-47.
 #[tokio::test(flavor = "multi_thread")]
 async fn permission_change_wakes_service_plan_and_leaf_queries() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     let web = json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}).to_string();
     fixture.call("PUT", "/v1/agent/service/register", web, Some(MANAGEMENT_TOKEN)).await;
     let identity = json!({"ServiceIdentities": [{"ServiceName": "web"}]});
@@ -202,7 +202,7 @@ async fn permission_change_wakes_service_plan_and_leaf_queries() {
 /// Covers acl/A-47.
 #[tokio::test(flavor = "multi_thread")]
 async fn monitor_stream_ends_when_permission_is_revoked() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     let feed = LogFeed::default();
     fixture.agent.set_log_feed(feed.clone());
     let rules = "agent_prefix \"\" { policy = \"read\" }";
@@ -228,7 +228,7 @@ async fn monitor_stream_ends_when_permission_is_revoked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn namespace_tokens_can_read_their_namespace() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     let put = async |path: &str, body: serde_json::Value| {
         let response = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT_TOKEN)).await;
         assert_eq!(response.status, 200, "{path}: {response:?}");
@@ -265,7 +265,7 @@ async fn namespace_tokens_can_read_their_namespace() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn namespace_role_defaults_apply_to_its_tokens() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     let put = async |path: &str, body: serde_json::Value| {
         let response = fixture.call("PUT", path, body.to_string(), Some(MANAGEMENT_TOKEN)).await;
         assert_eq!(response.status, 200, "{path}: {response:?}");
@@ -307,7 +307,7 @@ async fn namespace_role_defaults_apply_to_its_tokens() {
 /// Covers acl/A-29.
 #[tokio::test(flavor = "multi_thread")]
 async fn anonymous_secret_is_equivalent_to_no_token() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     for secret in [Some("anonymous"), None] {
         let response = fixture.call("GET", "/v1/catalog/nodes", String::new(), secret).await;
         assert_eq!(classify_response(&response), "ok", "{response:?}");
@@ -337,7 +337,7 @@ async fn anonymous_secret_is_equivalent_to_no_token() {
 /// Covers acl/A-22.
 #[tokio::test(flavor = "multi_thread")]
 async fn filter_does_not_reveal_hidden_rows() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     let node = json!({"Node": "n2", "Address": "10.0.0.2"}).to_string();
     fixture.call("PUT", "/v1/catalog/register", node, Some(MANAGEMENT_TOKEN)).await;
     let secret =
@@ -356,7 +356,7 @@ async fn filter_does_not_reveal_hidden_rows() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn intention_match_is_identical_with_and_without_cache() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     for (source, destination) in [("web", "db"), ("shop", "web"), ("shop", "db"), ("*", "*")] {
         let path =
             format!("/v1/connect/intentions/exact?source={source}&destination={destination}");
@@ -383,7 +383,7 @@ async fn intention_match_is_identical_with_and_without_cache() {
 /// Covers acl/A-32.
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_without_tokens_syncs_catalog() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     let secret =
         fixture.create_token("shop", "service \"shop\" { policy = \"write\" }", json!({})).await;
     let is_registered = async || {

@@ -177,7 +177,7 @@ async fn catalog_register_filter_and_deregister() {
 
 /// Asserts that every key in Consul's response is also present in `actual`, with the same JSON
 /// type.
-fn assert_has_keys_of(consul: &Value, actual: &Value, path: &str) {
+fn assert_has_consul_keys(consul: &Value, actual: &Value, path: &str) {
     let kind = |value: &Value| match value {
         Value::Null | Value::Object(_) => "object",
         Value::Bool(_) => "bool",
@@ -188,7 +188,7 @@ fn assert_has_keys_of(consul: &Value, actual: &Value, path: &str) {
     assert_eq!(kind(consul), kind(actual), "{path}: {actual}");
     for (name, value) in consul.as_object().into_iter().flatten() {
         let field = actual.get(name).unwrap_or_else(|| panic!("{path}.{name} is missing"));
-        assert_has_keys_of(value, field, &format!("{path}.{name}"));
+        assert_has_consul_keys(value, field, &format!("{path}.{name}"));
     }
 }
 
@@ -208,7 +208,7 @@ async fn debug_config_has_all_consul_keys_and_no_secrets() {
     let recorded = include_str!("../../../../../tests/data/golden/1.22/01-fresh-server.txt");
     let (_, recorded) = recorded.split_once("\"DebugConfig\":").unwrap();
     let consul = serde_json::Deserializer::from_str(recorded).into_iter::<Value>().next();
-    assert_has_keys_of(&consul.unwrap().unwrap(), agent_self, "DebugConfig");
+    assert_has_consul_keys(&consul.unwrap().unwrap(), agent_self, "DebugConfig");
     cluster.agent.shutdown().await;
 }
 

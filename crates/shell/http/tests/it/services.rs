@@ -58,7 +58,7 @@ async fn allocates_sidecar_ports_from_configured_range() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_id_resolves_to_renamed_node() {
-    let cluster = Cluster::start_recorded("alpha").await;
+    let cluster = Cluster::start_matching_fixtures("alpha").await;
     let id = "ab12cd34-2222-3333-4444-555555555555";
     for name in ["old", "new"] {
         put(&cluster, "/v1/catalog/register", json!({"ID": id, "Node": name, "Address": "a"}))

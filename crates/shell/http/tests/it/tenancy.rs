@@ -439,8 +439,8 @@ async fn agent_allows_same_service_id_in_several_namespaces() {
 #[tokio::test(flavor = "multi_thread")]
 async fn peerings_belong_to_a_partition() {
     let alpha = multi_tenant_cluster().await;
-    let mut beta = Cluster::start_recorded("beta").await;
-    beta.map_ports_of(&alpha);
+    let mut beta = Cluster::start_matching_fixtures("beta").await;
+    beta.add_port_mappings_from(&alpha);
     for tenancy in ["", "?partition=team"] {
         let registration = json!({
             "Node": "n", "Address": "10.0.0.1",

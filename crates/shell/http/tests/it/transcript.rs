@@ -21,7 +21,7 @@ pub(crate) struct Step {
 pub(crate) fn parse(text: &str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
     let mut note = String::new();
-    let mut part = Part::ResponseBody;
+    let mut part = TranscriptSection::ResponseBody;
     for line in text.lines() {
         if let Some(text) = line.strip_prefix("# ") {
             note = text.to_owned();
@@ -37,20 +37,23 @@ pub(crate) fn parse(text: &str) -> Vec<Step> {
                 path: String::from(path),
                 ..Step::default()
             });
-            part = Part::Body;
+            part = TranscriptSection::Body;
             continue;
         }
         let step = steps.last_mut().expect("a transcript begins with a request");
         if let Some(status) = line.strip_prefix("<<< ") {
             step.status = status.parse().unwrap();
-            part = Part::Headers;
-        } else if matches!(part, Part::Headers) && line.is_empty() {
-            part = Part::ResponseBody;
-        } else if matches!(part, Part::Headers) {
+            part = TranscriptSection::Headers;
+        } else if matches!(part, TranscriptSection::Headers) && line.is_empty() {
+            part = TranscriptSection::ResponseBody;
+        } else if matches!(part, TranscriptSection::Headers) {
             step.headers.push(line.to_owned());
         } else {
-            let text =
-                if matches!(part, Part::Body) { &mut step.body } else { &mut step.response_body };
+            let text = if matches!(part, TranscriptSection::Body) {
+                &mut step.body
+            } else {
+                &mut step.response_body
+            };
             text.push_str(line);
             text.push('\n');
         }
@@ -58,7 +61,7 @@ pub(crate) fn parse(text: &str) -> Vec<Step> {
     steps
 }
 
-enum Part {
+enum TranscriptSection {
     Body,
     Headers,
     ResponseBody,

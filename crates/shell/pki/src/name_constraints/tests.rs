@@ -14,7 +14,7 @@ use crate::{
     sni,
 };
 
-const DNS: u8 = 0x82;
+const DNS_NAME_TAG: u8 = 0x82;
 const TTL: Duration = Duration::from_secs(3_600);
 
 fn now() -> u64 {
@@ -115,16 +115,18 @@ fn dialer_accepts(signer: &NewRoot, trusted: &NewRoot) -> bool {
 
 #[test]
 fn uri_constrained_root_works_only_in_its_trust_domain() {
-    let root =
-        import_constrained_root("home", &encode_subtrees(PERMITTED, &[(URI, "home.consul")]))
-            .unwrap();
+    let root = import_constrained_root(
+        "home",
+        &encode_subtrees(PERMITTED_SUBTREES_TAG, &[(URI, "home.consul")]),
+    )
+    .unwrap();
     assert_eq!(try_mutual_handshakes(&root, &root, "home"), [true, true]);
     assert_eq!(try_mutual_handshakes(&root, &root, "east"), [false, false]);
     assert!(dialer_accepts(&root, &root));
 
     let lists = [
-        encode_subtrees(PERMITTED, &[(URI, ".consul")]),
-        encode_subtrees(EXCLUDED, &[(URI, "east.consul")]),
+        encode_subtrees(PERMITTED_SUBTREES_TAG, &[(URI, ".consul")]),
+        encode_subtrees(EXCLUDED_SUBTREES_TAG, &[(URI, "east.consul")]),
     ];
     let root = import_constrained_root("home", &lists.concat()).unwrap();
     assert_eq!(try_mutual_handshakes(&root, &root, "home"), [true, true]);
@@ -136,7 +138,7 @@ fn constraints_of_other_kinds_are_still_enforced() {
     for (dns, is_permitted) in [("consul", true), ("example.com", false)] {
         let root = import_constrained_root(
             "home",
-            &encode_subtrees(PERMITTED, &[(URI, ".consul"), (DNS, dns)]),
+            &encode_subtrees(PERMITTED_SUBTREES_TAG, &[(URI, ".consul"), (DNS_NAME_TAG, dns)]),
         )
         .unwrap();
         assert_eq!(dialer_accepts(&root, &root), is_permitted, "{dns}");
@@ -146,8 +148,11 @@ fn constraints_of_other_kinds_are_still_enforced() {
 #[test]
 fn old_root_verifies_after_rotation_to_constrained_root() {
     let old = new_root("home", &CaSettings::default(), now()).unwrap();
-    let mut new =
-        import_constrained_root("home", &encode_subtrees(PERMITTED, &[(URI, ".consul")])).unwrap();
+    let mut new = import_constrained_root(
+        "home",
+        &encode_subtrees(PERMITTED_SUBTREES_TAG, &[(URI, ".consul")]),
+    )
+    .unwrap();
     attach_cross_signed(&old.root, &old.private_key, &mut new.root, now()).unwrap();
     assert_eq!(try_mutual_handshakes(&new, &old, "home"), [true, true]);
     assert!(dialer_accepts(&new, &old));
@@ -157,11 +162,17 @@ fn old_root_verifies_after_rotation_to_constrained_root() {
 fn rejects_root_that_cannot_certify_services() {
     for (content, reason) in [
         (
-            encode_subtrees(PERMITTED, &[(URI, "example.com")]),
+            encode_subtrees(PERMITTED_SUBTREES_TAG, &[(URI, "example.com")]),
             "reissue it with permitted;URI:home.consul",
         ),
-        (encode_subtrees(EXCLUDED, &[(URI, ".consul")]), "do not permit the trust domain"),
-        (encode_subtrees(PERMITTED, &[(DIRECTORY_NAME, "0\0")]), "directory name constraints"),
+        (
+            encode_subtrees(EXCLUDED_SUBTREES_TAG, &[(URI, ".consul")]),
+            "do not permit the trust domain",
+        ),
+        (
+            encode_subtrees(PERMITTED_SUBTREES_TAG, &[(DIRECTORY_NAME_TAG, "0\0")]),
+            "directory name constraints",
+        ),
     ] {
         let error = import_constrained_root("home", &content).unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
@@ -186,15 +197,15 @@ fn constraints_match_whole_labels() {
 proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
-        for wrapped in [encode_der(PERMITTED, &encode_der(SEQUENCE, &bytes)), encode_der(EXCLUDED, &bytes)] {
-            let _ = without_uris(&encode_der(SEQUENCE, &wrapped));
+        for wrapped in [encode_der(PERMITTED_SUBTREES_TAG, &encode_der(SEQUENCE, &bytes)), encode_der(EXCLUDED_SUBTREES_TAG, &bytes)] {
+            let _ = without_uri_subtrees(&encode_der(SEQUENCE, &wrapped));
         }
-        let _ = without_uris(&bytes);
+        let _ = without_uri_subtrees(&bytes);
     }
 
     #[test]
     fn only_uri_subtrees_are_removed(dns in "[a-z.]{0,300}", uri in "[a-z.]{0,300}") {
-        let both = encode_der(SEQUENCE, &encode_subtrees(PERMITTED, &[(URI, &uri), (DNS, &dns)]));
-        prop_assert_eq!(without_uris(&both), Some(encode_der(SEQUENCE, &encode_subtrees(PERMITTED, &[(DNS, &dns)]))));
+        let both = encode_der(SEQUENCE, &encode_subtrees(PERMITTED_SUBTREES_TAG, &[(URI, &uri), (DNS_NAME_TAG, &dns)]));
+        prop_assert_eq!(without_uri_subtrees(&both), Some(encode_der(SEQUENCE, &encode_subtrees(PERMITTED_SUBTREES_TAG, &[(DNS_NAME_TAG, &dns)]))));
     }
 }

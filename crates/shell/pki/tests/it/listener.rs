@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pki::{
-    ClientAuthority, ListenerConfigs, ListenerSettings, ListenerTls, OperatorChain,
+    ClientCaBundle, ListenerConfigs, ListenerSettings, ListenerTls, OperatorChain,
     OperatorIdentity, PeeringCertificate,
 };
 use rcgen::{
@@ -53,8 +53,8 @@ impl TestCa {
         Some(chain.with_key(key.as_bytes()).unwrap())
     }
 
-    fn client_ca(&self) -> Option<ClientAuthority> {
-        let mut authority = ClientAuthority::new();
+    fn client_ca(&self) -> Option<ClientCaBundle> {
+        let mut authority = ClientCaBundle::new();
         authority.add_pem(self.0.pem().as_bytes()).unwrap();
         Some(authority)
     }

@@ -39,13 +39,13 @@ fn connect(client: &Arc<ClientConfig>, server: &Arc<ServerConfig>) -> Result<Str
     Ok(leaf_uri(server.peer_certificates().unwrap()).unwrap())
 }
 
-const DB: &str = "spiffe://home.consul/ns/default/dc/dc1/svc/db";
+const DB_URI: &str = "spiffe://home.consul/ns/default/dc/dc1/svc/db";
 
 #[test]
 fn clients_are_verified_by_cluster_and_partition() {
     let (home, east) = (root("home"), root("east"));
     let local_bundle = trust_bundle(&home, "home.consul", "", "");
-    let db = issue_identity(&home, DB);
+    let db = issue_identity(&home, DB_URI);
     let team = "spiffe://east.consul/ap/team/ns/default/dc/dc1/svc/web";
     let plain = "spiffe://east.consul/ns/default/dc/dc1/svc/web";
     let local_uri = "spiffe://home.consul/ap/any/ns/default/dc/dc1/svc/web";
@@ -60,7 +60,7 @@ fn clients_are_verified_by_cluster_and_partition() {
         let peer = trust_bundle(&east, "East.consul", "east", partition);
         let server = db.server_config(&[&local_bundle, &peer]).unwrap();
         let client =
-            issue_identity(caller, uri).client_config(&local_bundle, &[DB.into()]).unwrap();
+            issue_identity(caller, uri).client_config(&local_bundle, &[DB_URI.into()]).unwrap();
         let result = connect(&client, &server);
         assert_eq!(result.is_ok(), is_accepted, "{uri} {partition}: {result:?}");
         assert!(result.is_err() || result.unwrap() == uri);
@@ -71,17 +71,17 @@ fn clients_are_verified_by_cluster_and_partition() {
 fn server_must_present_expected_identity() {
     let (home, east) = (root("home"), root("east"));
     let local_bundle = trust_bundle(&home, "home.consul", "", "");
-    let server = issue_identity(&home, DB).server_config(&[&local_bundle]).unwrap();
+    let server = issue_identity(&home, DB_URI).server_config(&[&local_bundle]).unwrap();
     let web = issue_identity(&home, "spiffe://home.consul/ns/default/dc/dc1/svc/web");
-    let upper = DB.replace("home", "HOME");
+    let upper = DB_URI.replace("home", "HOME");
     for (trust_bundle, id, is_accepted) in [
-        (&local_bundle, DB, true),
+        (&local_bundle, DB_URI, true),
         (&local_bundle, upper.as_str(), true),
         (&local_bundle, "spiffe://home.consul/ns/default/dc/dc1/svc/DB", false),
         (&local_bundle, "spiffe://home.consul/ns/default/dc/dc2/svc/db", false),
-        (&trust_bundle(&east, "home.consul", "", ""), DB, false),
+        (&trust_bundle(&east, "home.consul", "", ""), DB_URI, false),
         // This bundle has the correct roots but a different trust domain.
-        (&trust_bundle(&home, "east.consul", "east", ""), DB, false),
+        (&trust_bundle(&home, "east.consul", "east", ""), DB_URI, false),
     ] {
         let client = web.client_config(trust_bundle, &[id.into()]).unwrap();
         let result = connect(&client, &server);

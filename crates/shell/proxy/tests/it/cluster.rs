@@ -10,7 +10,7 @@ use pki::{
     NewRoot, ServiceCsr, ServiceIdentity, generate_service_csr, issue_service_leaf, new_root,
 };
 
-const LIFETIME: Duration = Duration::from_secs(3_600);
+const CERT_LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// A test cluster. Its name also serves as its cluster ID, so its trust domain is `<name>.consul`.
 pub(crate) struct Cluster {
@@ -69,7 +69,7 @@ impl Cluster {
         let NewRoot { root, private_key } = self.roots.last().unwrap();
         let datacenter = request.service().datacenter.to_string();
         let leaf =
-            issue_service_leaf(root, private_key, &request, &datacenter, issued_at, LIFETIME)
+            issue_service_leaf(root, private_key, &request, &datacenter, issued_at, CERT_LIFETIME)
                 .unwrap();
         Leaf { chain_pem: leaf.chain_pem, private_key: new.private_key }
     }

@@ -35,7 +35,7 @@ async fn read_all(stream: &mut TcpStream) -> (usize, Result<(), ErrorKind>) {
 
 /// Starts a proxy, and sends [`PAYLOAD_SIZE`] bytes through it to an application that does not read
 /// them yet. Returns the proxy, the client's TLS stream and the application's stream.
-async fn start_unread_upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
+async fn start_stalled_upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
     let (home, port, application) =
         (Cluster::new("home"), free_port().await, small_buffer_socket());
     application.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -58,14 +58,14 @@ async fn start_unread_upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
 
 #[tokio::test]
 async fn eof_without_close_notify_delivers_all_and_closes_cleanly() {
-    let (_db, caller, mut application) = start_unread_upload().await;
+    let (_db, caller, mut application) = start_stalled_upload().await;
     drop(caller.into_inner());
     assert_eq!(read_all(&mut application).await, (PAYLOAD_SIZE, Ok(())));
 }
 
 #[tokio::test]
 async fn eof_inside_record_delivers_complete_records_then_resets() {
-    let (_db, caller, mut application) = start_unread_upload().await;
+    let (_db, caller, mut application) = start_stalled_upload().await;
     let (mut tcp, _) = caller.into_inner();
     tcp.write_all(&[23, 3, 3, 1, 0, 7]).await.unwrap();
     drop(tcp);

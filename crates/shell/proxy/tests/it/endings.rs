@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proxy::{Limits, PlanOnly};
+use proxy::{Limits, PlanOnlyAuthority};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -36,7 +36,7 @@ async fn shutdown_resets_connections_after_drain_timeout() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let plan = allow_all_plan("db", &home, port, backend.port);
     let limits = Limits { drain_timeout: Duration::from_millis(50), ..Limits::default() };
-    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnly, limits);
+    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnlyAuthority, limits);
     let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');

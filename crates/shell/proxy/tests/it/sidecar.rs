@@ -8,7 +8,7 @@ use mesh::{
 };
 use model::{Tenancy, peering::TrustBundle};
 use pki::ServiceIdentity;
-use proxy::{Authority, Counters, Limits, PlanOnly, Proxy, Settings};
+use proxy::{Authority, Counters, Limits, PlanOnlyAuthority, Proxy, Settings};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::watch,
@@ -29,7 +29,7 @@ pub(crate) struct Sidecar {
 
 impl Sidecar {
     pub(crate) fn start(plan: Plan, identity: ServiceIdentity) -> Self {
-        Self::start_with(plan, identity, PlanOnly, Limits::default())
+        Self::start_with(plan, identity, PlanOnlyAuthority, Limits::default())
     }
 
     pub(crate) fn start_with(

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use proxy::{Limits, PlanOnly};
+use proxy::{Limits, PlanOnlyAuthority};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -26,7 +26,7 @@ async fn start_and_suspend(
     let mut plan = allow_all_plan("db", &home, public, backend.port);
     plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
     let limits = Limits { drain_timeout, ..Limits::default() };
-    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnly, limits);
+    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnlyAuthority, limits);
     drop(connect(public).await);
     let mut open = connect(local).await;
     open.write_all(b"x").await.unwrap();

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use pki::ServiceIdentity;
-use proxy::{Limits, PlanOnly};
+use proxy::{Limits, PlanOnlyAuthority};
 use rustls::{
     ClientConfig, SignatureScheme,
     client::ResolvesClientCert,
@@ -149,7 +149,7 @@ async fn stalled_handshakes_do_not_block_new_clients() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let plan = allow_all_plan("db", &home, port, backend.port);
     let limits = Limits { max_handshakes: 50, ..Limits::default() };
-    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnly, limits);
+    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnlyAuthority, limits);
     drop(connect(port).await);
     let mut silent = Vec::new();
     for _ in 0..400 {

@@ -54,7 +54,7 @@ fn key_dependency(name: &str) -> Dependency {
     Dependency { table: TableId::Kv, key: Key::of(&[name]), exact: true }
 }
 
-fn key_touched(name: &str) -> Touched {
+fn touched_key(name: &str) -> Touched {
     Touched { table: TableId::Kv, key: Key::of(&[name]) }
 }
 
@@ -62,7 +62,7 @@ fn key_touched(name: &str) -> Touched {
 async fn change_before_wait_is_observed() {
     let watchers = Watchers::default();
     let registration = watchers.register(&[key_dependency("a")]);
-    watchers.fire(&[key_touched("a")]);
+    watchers.fire(&[touched_key("a")]);
     registration.changed().await;
     registration.changed().await;
 }
@@ -86,7 +86,7 @@ fn registrations_on_one_key_share_it_and_free_it() {
     assert_eq!(watchers.watched_keys(), 2);
     drop(first);
     assert_eq!(watchers.watched_keys(), 1);
-    watchers.fire(&[key_touched("b")]);
+    watchers.fire(&[touched_key("b")]);
     assert!(second.has_changed());
     assert_eq!(watchers.watched_keys(), 0);
 }
@@ -136,7 +136,7 @@ fn no_wake_up_is_lost() {
             thread::spawn(move || {
                 for version in 1..=LAST {
                     versions[slot].store(version, Ordering::SeqCst);
-                    watchers.fire(&[key_touched(name)]);
+                    watchers.fire(&[touched_key(name)]);
                 }
             })
         })

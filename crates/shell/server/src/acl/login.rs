@@ -203,9 +203,9 @@ impl LoginManager {
 }
 
 fn login_token_description(meta: &BTreeMap<Str, Str>) -> String {
-    const TEXT: &str = "token created via login";
+    const LOGIN_DESCRIPTION: &str = "token created via login";
     match serde_json::to_string(meta) {
-        Ok(json) if !meta.is_empty() => format!("{TEXT}: {json}"),
-        _ => TEXT.to_owned(),
+        Ok(json) if !meta.is_empty() => format!("{LOGIN_DESCRIPTION}: {json}"),
+        _ => LOGIN_DESCRIPTION.to_owned(),
     }
 }

@@ -14,7 +14,7 @@ const WATCHED_TABLES: [TableId; 3] = [TableId::Partitions, TableId::Namespaces, 
 pub(super) async fn purge_deleted_tenancies(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&WATCHED_TABLES);
     loop {
-        let purged = purge_marked_tenancies(replica).await;
+        let purged = purge_pending_tenancies(replica).await;
         if let Err(error) = &purged {
             tracing::warn!(%error, "failed to purge a deleted partition or namespace; retrying");
         }
@@ -24,7 +24,7 @@ pub(super) async fn purge_deleted_tenancies(replica: &Replica, term: &Term) {
     }
 }
 
-async fn purge_marked_tenancies(replica: &Replica) -> Result<(), RpcError> {
+async fn purge_pending_tenancies(replica: &Replica) -> Result<(), RpcError> {
     let store = replica.store();
     for Tenancy { partition, namespace } in state::tenancy::namespaces_pending_deletion(&store) {
         purge_tenancy(replica, partition, Some(namespace)).await?;

@@ -209,7 +209,7 @@ impl PeerStreamHandler {
             Ok(_) => {
                 // Discard the freshness state, because the token may have been used by a cluster
                 // other than the previous peer.
-                self.peerings.streams.reset_proof(id);
+                self.peerings.streams.reset_stream_record(id);
                 Ok(())
             }
             // A concurrent stream may have promoted this secret already.

@@ -231,7 +231,7 @@ impl StreamRegistry {
     /// Discards a peering's stream record, including its freshness proofs, and ignores further
     /// status from its running stream. This is needed when the peering may now point to a different
     /// cluster.
-    pub(crate) fn reset_proof(&self, id: &str) {
+    pub(crate) fn reset_stream_record(&self, id: &str) {
         if let Some(entry) = self.entries().get_mut(id) {
             entry.record = StreamRecord::default();
             entry.ignored_epoch = entry.running.as_ref().map(|(epoch, _)| *epoch);
@@ -285,7 +285,7 @@ mod tests {
         let _old = registry.begin(&id, 1);
         registry.update(&id, 1, &status_with_proof(1_000));
         assert!(registry.record("id").unwrap().verified.is_some());
-        registry.reset_proof("id");
+        registry.reset_stream_record("id");
         // The old stream runs until it receives `Replaced`.
         registry.update(&id, 1, &status_with_proof(2_000));
         assert_eq!(registry.record("id"), Some(StreamRecord::default()));

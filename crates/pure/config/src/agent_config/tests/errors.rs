@@ -283,7 +283,10 @@ fn assert_errors(cases: &[(&[&str], &str, &str)]) {
     }
 }
 
-fn advertise_on_host(host_interfaces: &str, hcl: &str) -> Result<(String, Vec<String>), String> {
+fn resolve_advertise_addr(
+    host_interfaces: &str,
+    hcl: &str,
+) -> Result<(String, Vec<String>), String> {
     let settings = settings(&["-data-dir", "/d"], Format::Hcl, hcl);
     let environment = Environment { interfaces: interfaces(host_interfaces), ..test_environment() };
     let (config, warnings) =
@@ -294,7 +297,7 @@ fn advertise_on_host(host_interfaces: &str, hcl: &str) -> Result<(String, Vec<St
 
 #[test]
 fn detects_advertise_addr_and_lists_alternatives() {
-    let advertised = |host_interfaces: &str| advertise_on_host(host_interfaces, "");
+    let advertised = |host_interfaces: &str| resolve_advertise_addr(host_interfaces, "");
     assert_eq!(advertised(""), Err("No private IPv4 address found".into()));
     assert_eq!(advertised("lo 127.0.0.1/8"), Ok(("127.0.0.1".into(), vec![])));
     assert_eq!(
@@ -342,19 +345,19 @@ fn template_must_yield_required_number_of_addresses() {
     const HOST_INTERFACES: &str = "eth0 10.0.0.9/24 default\neth1 10.1.0.9/24";
     let ambiguous = "bind_addr = \"{{ GetPrivateIPs }}\"";
     assert!(
-        advertise_on_host(HOST_INTERFACES, ambiguous)
+        resolve_advertise_addr(HOST_INTERFACES, ambiguous)
             .unwrap_err()
             .starts_with("bind_addr cannot contain multiple")
     );
     let ambiguous = "advertise_addr = \"{{ GetPrivateIPs }}\"";
     let text = "advertise_addr: multiple addresses found: 10.0.0.9 10.1.0.9";
-    assert_eq!(advertise_on_host(HOST_INTERFACES, ambiguous), Err(text.into()));
+    assert_eq!(resolve_advertise_addr(HOST_INTERFACES, ambiguous), Err(text.into()));
     let unmatched = "bind_addr = \"{{ GetPublicIP }}\"";
     let text = "bind_addr: \"{{ GetPublicIP }}\" matches no address on this host";
-    assert_eq!(advertise_on_host(HOST_INTERFACES, unmatched), Err(text.into()));
+    assert_eq!(resolve_advertise_addr(HOST_INTERFACES, unmatched), Err(text.into()));
     let unknown = "bind_addr = \"{{ GetPrivatIP }}\"";
     let text = "bind_addr: error parsing \"{{ GetPrivatIP }}\": unknown function GetPrivatIP; did you mean GetPrivateIP?";
-    assert_eq!(advertise_on_host(HOST_INTERFACES, unknown), Err(text.into()));
+    assert_eq!(resolve_advertise_addr(HOST_INTERFACES, unknown), Err(text.into()));
     // When validating a file for another host, templates do not have to match an address.
     let settings = settings(&["-data-dir", "/d"], Format::Hcl, unmatched);
     assert!(
@@ -363,7 +366,7 @@ fn template_must_yield_required_number_of_addresses() {
     );
     // For keys other than `bind_addr`, a template that matches no address is treated as unset.
     let unmatched = "bind_addr = \"10.1.0.9\" advertise_addr = \"{{ GetPublicIP }}\"";
-    let (address, warnings) = advertise_on_host(HOST_INTERFACES, unmatched).unwrap();
+    let (address, warnings) = resolve_advertise_addr(HOST_INTERFACES, unmatched).unwrap();
     assert_eq!((address.as_str(), warnings.len()), ("10.1.0.9", 1));
 }
 

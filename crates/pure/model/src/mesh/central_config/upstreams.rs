@@ -146,11 +146,11 @@ fn resolve_upstream_configs(
     let mut wildcard: Map<String, Value> = Map::new();
     let opaque = global.and_then(|config| config.get(MESH_GATEWAY_KEY));
     wildcard.extend(opaque.map(|gateway| (MESH_GATEWAY_KEY.to_owned(), gateway.clone())));
-    set_gateway(&mut wildcard, &default_gateway);
+    set_mesh_gateway_mode(&mut wildcard, &default_gateway);
     if let Some(settings) = &upstream_defaults {
         settings.write_to(&mut wildcard);
     }
-    set_gateway(&mut wildcard, registered_gateway);
+    set_mesh_gateway_mode(&mut wildcard, registered_gateway);
 
     let mut configs = BTreeMap::new();
     for id in upstream_ids {
@@ -163,11 +163,11 @@ fn resolve_upstream_configs(
         {
             set_protocol(&mut config, &target_defaults.protocol);
         }
-        set_gateway(&mut config, &default_gateway);
+        set_mesh_gateway_mode(&mut config, &default_gateway);
         if let Some(settings) = &upstream_defaults {
             settings.write_to(&mut config);
         }
-        set_gateway(&mut config, registered_gateway);
+        set_mesh_gateway_mode(&mut config, registered_gateway);
         if let Some(settings) = by_name.get(&id) {
             settings.write_to(&mut config);
         }
@@ -188,7 +188,7 @@ fn set_protocol(config: &mut Map<String, Value>, protocol: &str) {
     }
 }
 
-fn set_gateway(config: &mut Map<String, Value>, gateway: &MeshGatewayMode) {
+fn set_mesh_gateway_mode(config: &mut Map<String, Value>, gateway: &MeshGatewayMode) {
     if !gateway.mode.is_empty() {
         config.insert(MESH_GATEWAY_KEY.to_owned(), json!({"Mode": &*gateway.mode}));
     }

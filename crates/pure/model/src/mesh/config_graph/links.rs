@@ -48,7 +48,7 @@ pub fn linked_services(entry: &ConfigEntry) -> Vec<ServiceId> {
 
 /// Returns `true` if writing or deleting `changed` can affect the status of an API gateway or
 /// route.
-pub fn reaches_gateway_route(changed: &ConfigEntry, entries: &impl ReverseLookup) -> bool {
+pub fn may_affect_gateway_status(changed: &ConfigEntry, entries: &impl ReverseLookup) -> bool {
     if changed.kind() != "service-defaults" && !CHAIN_KINDS.contains(&changed.kind()) {
         return changed.affects_gateway_status();
     }

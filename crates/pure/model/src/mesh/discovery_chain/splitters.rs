@@ -71,7 +71,7 @@ pub(super) fn flatten(
                             &**name
                         ));
                     }
-                    flat.extend(inner.iter().map(|inner| nested_split(split, inner)));
+                    flat.extend(inner.iter().map(|inner| merge_nested_split(split, inner)));
                 }
                 _ => flat.push(split.clone()),
             }
@@ -90,7 +90,7 @@ fn header_modifier_count(split: &ChainSplit) -> usize {
 
 /// Merges the split `outer` with `inner`, one of the splits of the nested splitter that `outer`
 /// points to.
-fn nested_split(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
+fn merge_nested_split(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
     let (before, after) = (&outer.definition, &inner.definition);
     // A response passes through the splitters in reverse order, so the outer split's response
     // modifiers are applied last.

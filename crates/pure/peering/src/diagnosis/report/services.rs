@@ -52,7 +52,10 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         Finding::ExportsCritical { total, services } => {
             let report =
                 Report::new(format_ratio(services.len(), *total, "export", "healthy instance"));
-            with_capped_details(services.iter().flat_map(failure_lines).collect(), report)
+            with_truncated_details(
+                services.iter().flat_map(format_failing_instances).collect(),
+                report,
+            )
         }
         Finding::ImportsCritical { total, services } => {
             let report =
@@ -70,7 +73,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
                 [service.name.to_string(), text]
             });
             let purpose = format!("To see the cause, run this on {peer}:");
-            with_capped_details(format_table(&rows.collect::<Vec<_>>()), report).with_step(
+            with_truncated_details(format_table(&rows.collect::<Vec<_>>()), report).with_step(
                 &purpose,
                 context.remote_command("doctor"),
                 "",
@@ -120,7 +123,7 @@ fn render_unregistered_exports(
         let text = format!("is exported, but not registered.{hint}");
         [service.name.to_string(), text]
     });
-    let report = with_capped_details(format_table(&rows.collect::<Vec<_>>()), report);
+    let report = with_truncated_details(format_table(&rows.collect::<Vec<_>>()), report);
     let exported_names = exported_names(context);
     let suggestion = |service: &UnregisteredService| {
         let name = service.suggestion.clone()?;
@@ -169,7 +172,7 @@ fn format_ratio(affected: usize, total: usize, noun: &str, missing: &str) -> Str
 }
 
 /// Returns one line per critical instance, with its failing checks.
-fn failure_lines(service: &UnhealthyService) -> Vec<String> {
+fn format_failing_instances(service: &UnhealthyService) -> Vec<String> {
     let reason = |instance: &UnhealthyInstance| {
         let location = format!("{} on {}", service.name, instance.node);
         let checks: Vec<String> = instance
@@ -186,7 +189,7 @@ fn failure_lines(service: &UnhealthyService) -> Vec<String> {
 }
 
 /// Appends up to [`MAX_NAMES`] lines as details, followed by the number of omitted lines.
-fn with_capped_details(mut lines: Vec<String>, report: Report) -> Report {
+fn with_truncated_details(mut lines: Vec<String>, report: Report) -> Report {
     let omitted = lines.len().saturating_sub(MAX_NAMES);
     lines.truncate(MAX_NAMES);
     let report = lines.into_iter().fold(report, Report::with_detail);

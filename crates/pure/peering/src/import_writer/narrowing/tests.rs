@@ -145,7 +145,7 @@ fn instance() -> impl Strategy<Value = Instance> {
 
 /// Generates an update: the service it affects, the removed instances, and the added or changed
 /// ones.
-fn update_strategy() -> impl Strategy<Value = (bool, Vec<(u8, u8)>, Vec<Instance>)> {
+fn arb_update() -> impl Strategy<Value = (bool, Vec<(u8, u8)>, Vec<Instance>)> {
     let removed = prop::collection::vec((0u8..12, 0u8..2), 0..3);
     (any::<bool>(), removed, prop::collection::vec(instance(), 0..3))
 }
@@ -155,7 +155,7 @@ proptest! {
     #[test]
     fn narrowed_import_is_equivalent_to_full_import(
         start in prop::collection::vec(instance(), 0..24),
-        messages in prop::collection::vec(update_strategy(), 1..30),
+        messages in prop::collection::vec(arb_update(), 1..30),
     ) {
         let (mut full, mut narrow) = (Cluster::new(), Cluster::new());
         let mut narrowing = Narrowing::new("default", "east");

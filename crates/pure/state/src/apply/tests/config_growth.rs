@@ -32,7 +32,7 @@ fn delete(store: &mut Store, kind: &str, name: &str) -> Reply {
     apply(store, Command::ConfigDelete { tenancy, kind, name, cas: None }).reply
 }
 
-fn http_store(version: u32) -> Store {
+fn store_with_http_default(version: u32) -> Store {
     let mut store = Store::default();
     apply(&mut store, Command::RaiseApplyVersion { version });
     let global =
@@ -59,7 +59,7 @@ fn referencing_entries(name: &str, to: &str, protocol: &str) -> [Value; 7] {
 #[test]
 fn write_cost_is_independent_of_unrelated_entries() {
     let visited = |count: usize| {
-        let mut store = http_store(APPLY_VERSION);
+        let mut store = store_with_http_default(APPLY_VERSION);
         for number in 0..count {
             let name = format!("other-{number}");
             let namespace = serde_json::from_value(json!({"Name": name})).unwrap();
@@ -96,8 +96,13 @@ fn put_subset_router(store: &mut Store, count: usize) -> Reply {
 
 #[test]
 fn subsets_times_failover_targets_count_against_a_limit() {
-    assert_eq!(put_subset_router(&mut http_store(APPLY_VERSION), 99), Reply::Bool(true));
-    let Reply::Rejected(error) = put_subset_router(&mut http_store(APPLY_VERSION), 101) else {
+    assert_eq!(
+        put_subset_router(&mut store_with_http_default(APPLY_VERSION), 99),
+        Reply::Bool(true)
+    );
+    let Reply::Rejected(error) =
+        put_subset_router(&mut store_with_http_default(APPLY_VERSION), 101)
+    else {
         panic!("the router was accepted");
     };
     assert!(error.to_string().contains("more than 10000 failover targets"), "{error}");
@@ -105,7 +110,7 @@ fn subsets_times_failover_targets_count_against_a_limit() {
 
 #[test]
 fn log_predating_chain_limit_replays_unchanged() {
-    let mut store = http_store(CHAIN_LIMITS_VERSION - 1);
+    let mut store = store_with_http_default(CHAIN_LIMITS_VERSION - 1);
     assert_eq!(put_subset_router(&mut store, 101), Reply::Bool(true));
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
     assert_eq!(delete(&mut store, "service-router", "web"), Reply::Bool(true));
@@ -113,7 +118,7 @@ fn log_predating_chain_limit_replays_unchanged() {
 
 #[test]
 fn oversized_stored_chain_loads_with_warning() {
-    let mut old = http_store(CHAIN_LIMITS_VERSION - 1);
+    let mut old = store_with_http_default(CHAIN_LIMITS_VERSION - 1);
     assert_eq!(put_subset_router(&mut old, 101), Reply::Bool(true));
     let mut bytes = Vec::new();
     old.write_snapshot_to(&mut bytes).unwrap();
@@ -149,11 +154,11 @@ fn put_splitters_to_shared(store: &mut Store, count: usize) {
 #[test]
 fn rejects_write_affecting_too_many_large_chains() {
     let resolver = json!({"Kind": "service-resolver", "Name": "shared", "ConnectTimeout": "1s"});
-    let mut old = http_store(CHAIN_LIMITS_VERSION - 1);
+    let mut old = store_with_http_default(CHAIN_LIMITS_VERSION - 1);
     put_splitters_to_shared(&mut old, 8);
     assert_eq!(put(&mut old, &resolver), Reply::Bool(true), "an old log replays as it was applied");
 
-    let mut store = http_store(APPLY_VERSION);
+    let mut store = store_with_http_default(APPLY_VERSION);
     put_splitters_to_shared(&mut store, 8);
     let Reply::Rejected(error) = put(&mut store, &resolver) else {
         panic!("the resolver was accepted")
@@ -180,7 +185,7 @@ proptest! {
     fn index_matches_scan_and_route_status_is_current(
         steps in prop::collection::vec((0..7_usize, "[abcB]", "[abcB]", "http|tcp", 0..4), 1..30),
     ) {
-        let mut store = http_store(APPLY_VERSION);
+        let mut store = store_with_http_default(APPLY_VERSION);
         for (kind, name, to, protocol, action) in steps {
             let entry = &referencing_entries(&name, &to, &protocol)[kind];
             let kind = entry["Kind"].as_str().unwrap();

@@ -13,7 +13,7 @@ use crate::{APPLY_VERSION, TableId, table::Table};
 const ID: &str = "ab12cd34-2222-3333-4444-555555555555";
 const OTHER_ID: &str = "ab99cd34-2222-3333-4444-555555555555";
 
-fn current_store() -> Store {
+fn store_at_latest_version() -> Store {
     let mut store = Store::default();
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
     store
@@ -65,7 +65,7 @@ fn is_authorized(owned: &[&str], command: &Command, store: &Store) -> bool {
 
 #[test]
 fn rename_deletes_old_node_and_its_contents() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     apply(&mut store, register_with_id("old", ID));
     apply(&mut store, register_with_id("new", &ID.to_uppercase()));
     assert_eq!(node_names(&store), ["new"]);
@@ -80,7 +80,7 @@ fn rename_deletes_old_node_and_its_contents() {
 #[test]
 fn a_rename_onto_a_live_node_is_rejected_and_deletes_nothing() {
     for id in [OTHER_ID, ""] {
-        let mut store = current_store();
+        let mut store = store_at_latest_version();
         apply(&mut store, register_with_id("old", ID));
         apply(&mut store, register_with_check("taken", id, "serfHealth", ""));
         let reply = apply(&mut store, register_with_id("taken", ID)).reply;
@@ -91,7 +91,7 @@ fn a_rename_onto_a_live_node_is_rejected_and_deletes_nothing() {
 
 #[test]
 fn a_rename_requires_permission_on_both_nodes() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     apply(&mut store, register_with_id("old", ID));
     for rename in [register_with_id("new", ID), txn_set_node("new", ID)] {
         assert!(!is_authorized(&["new", "db"], &rename, &store));
@@ -117,7 +117,7 @@ fn duplicates_from_an_old_log_stay_and_are_reported() {
 
 #[test]
 fn a_node_is_found_by_its_id_or_a_unique_prefix() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     apply(&mut store, register_with_id("one", ID));
     for text in ["one", ID, "ab", "AB1", "ab12cd34-2"] {
         assert_eq!(find_node_name(&store, text).as_deref(), Some("one"), "{text}");
@@ -142,7 +142,7 @@ fn a_node_is_found_by_its_id_or_a_unique_prefix() {
 
 #[test]
 fn a_blocking_query_by_id_wakes_when_the_node_appears_or_is_renamed() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     for name in ["old", "new"] {
         let (_, index, dependencies) = store.query_tracked(&lookup_query(ID));
         let touched = apply(&mut store, register_with_id(name, ID)).touched;
@@ -153,7 +153,7 @@ fn a_blocking_query_by_id_wakes_when_the_node_appears_or_is_renamed() {
 
 #[test]
 fn reserved_check_id_always_requires_node_permission() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     apply(&mut store, register_with_id("n", ID));
     for id in ["serfHealth", "_node_maintenance", "_service_maintenance:web"] {
         let command = register_with_check("n", ID, id, "db");

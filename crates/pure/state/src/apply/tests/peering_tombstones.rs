@@ -5,7 +5,7 @@ use crate::apply::peering_tombstones;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-fn current_store() -> Store {
+fn store_at_latest_version() -> Store {
     let mut store = Store::default();
     apply(&mut store, Command::RaiseApplyVersion { version: crate::APPLY_VERSION });
     store
@@ -30,7 +30,7 @@ fn clean_up(store: &mut Store, id: &str) {
 
 #[test]
 fn tombstone_is_kept_until_peer_is_notified() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     start_peering(&mut store, "beta", "id-1");
     apply(&mut store, establish_dialer("gamma", "id-2", "far"));
     for (name, id) in [("beta", "id-1"), ("gamma", "id-2")] {
@@ -57,7 +57,7 @@ fn tombstone_is_kept_until_peer_is_notified() {
 
 #[test]
 fn tombstones_are_bounded_by_age_and_count() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     start_peering(&mut store, "beta", "id-1");
     delete(&mut store, "beta");
     let deleted_at = store.now();
@@ -90,7 +90,7 @@ fn tombstones_are_bounded_by_age_and_count() {
 /// The tombstone must be dropped, because its termination notice would end the new peering.
 #[test]
 fn reestablishing_peering_drops_its_tombstone() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     apply(&mut store, establish_dialer("gamma", "id-2", "far"));
     delete(&mut store, "gamma");
     clean_up(&mut store, "id-2");
@@ -104,7 +104,7 @@ fn reestablishing_peering_drops_its_tombstone() {
 fn terminated_peering_name_is_reusable_in_either_role() {
     for was_dialer in [false, true] {
         for dials in [false, true] {
-            let mut store = current_store();
+            let mut store = store_at_latest_version();
             match was_dialer {
                 true => _ = apply(&mut store, establish_dialer("beta", "id-1", "far")),
                 false => _ = generate_token(&mut store, "beta", "id-1", "t"),
@@ -125,7 +125,7 @@ fn terminated_peering_name_is_reusable_in_either_role() {
 
 #[test]
 fn a_terminated_peering_keeps_no_certificates() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     apply(&mut store, establish_dialer("beta", "id-1", "far"));
     apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });
     let row = |store: &Store| store.peering_by_id("id-1").unwrap();

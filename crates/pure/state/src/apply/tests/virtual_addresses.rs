@@ -8,7 +8,7 @@ use model::{
 use super::*;
 use crate::APPLY_VERSION;
 
-fn current_store() -> Store {
+fn store_at_latest_version() -> Store {
     let mut store = Store::default();
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
     store
@@ -64,7 +64,7 @@ fn virtual_tagged_addresses(store: &Store, id: &str) -> Vec<(String, String)> {
 
 #[test]
 fn a_service_has_an_address_while_it_is_in_the_mesh() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     apply(&mut store, register("n1", "web", "web", "passing"));
     assert_eq!(last_octet(&store, "web"), None, "not in the mesh yet");
     apply(&mut store, register_proxy("n1", "web"));
@@ -88,14 +88,14 @@ fn a_service_has_an_address_while_it_is_in_the_mesh() {
 
 #[test]
 fn writing_a_proxy_again_changes_nothing() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     assert_ne!(apply(&mut store, register_proxy("n1", "web")).touched, []);
     assert_eq!(apply(&mut store, register_proxy("n1", "web")).touched, []);
 }
 
 #[test]
 fn changing_proxy_destination_frees_old_address() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     apply(&mut store, register_proxy("n1", "web"));
     let mut other = register_proxy("n1", "web");
     if let Command::Register(Registration { service: Some(row), .. }) = &mut other {
@@ -107,7 +107,7 @@ fn changing_proxy_destination_frees_old_address() {
 
 #[test]
 fn config_entry_allocates_address() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     apply(&mut store, put_entry_command(&json!({"Kind": "service-resolver", "Name": "web"})));
     apply(&mut store, put_entry_command(&json!({"Kind": "service-defaults", "Name": "web"})));
     let all = json!({"Kind": "service-intentions", "Name": "*",
@@ -122,7 +122,7 @@ fn config_entry_allocates_address() {
 
 #[test]
 fn terminating_gateway_is_tagged_with_linked_addresses() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     let mut gateway = register("n1", "out", "out", "passing");
     if let Command::Register(Registration { service: Some(row), .. }) = &mut gateway {
         row.kind = "terminating-gateway".into();
@@ -183,7 +183,7 @@ fn raising_apply_version_allocates_missing_addresses() {
 
 #[test]
 fn manual_address_belongs_to_one_service() {
-    let mut store = current_store();
+    let mut store = store_at_latest_version();
     for name in ["one", "two"] {
         apply(&mut store, put_entry_command(&json!({"Kind": "service-resolver", "Name": name})));
     }

@@ -66,7 +66,7 @@ fn set_node(tx: &mut Transaction<'_>, scope: &Scope, node: &Node) -> Result<(), 
     registration.normalize().map_err(|error| error.to_string())?;
     let rejected = |error: ApplyError| error.to_string();
     tx.store.require_partition(&scope.partition).map_err(rejected)?;
-    catalog::reject_taken_name(tx.store, scope, &registration.node).map_err(rejected)?;
+    catalog::ensure_node_name_available(tx.store, scope, &registration.node).map_err(rejected)?;
     catalog::put_or_rename_node(tx, scope, registration.node);
     Ok(())
 }

@@ -62,7 +62,7 @@ impl Parser<'_> {
     /// Parses one `"key": value` member. Returns `None` if the object or the input ends before the
     /// member is complete.
     fn parse_member(&mut self, depth: usize) -> Result<Option<Item>, HclError> {
-        const INCOMPLETE_MEMBER: &str =
+        const INCOMPLETE_MEMBER_MESSAGE: &str =
             "unexpected end of object; the incomplete member is ignored";
         let mut keys = Vec::new();
         let mut position = self.position;
@@ -80,7 +80,7 @@ impl Parser<'_> {
                 Token::Punctuation(':') if !keys.is_empty() => break,
                 Token::Punctuation('}') if keys.is_empty() => return Ok(None),
                 Token::Punctuation('}') | Token::End => {
-                    self.record_skipped(INCOMPLETE_MEMBER);
+                    self.record_skipped(INCOMPLETE_MEMBER_MESSAGE);
                     return Ok(None);
                 }
                 _ => return Err(self.position.error("expected a key in quotes")),
@@ -97,7 +97,7 @@ impl Parser<'_> {
             Token::Punctuation(_) => return Err(self.position.error("expected a value")),
         };
         if value.is_none() {
-            self.record_skipped(INCOMPLETE_MEMBER);
+            self.record_skipped(INCOMPLETE_MEMBER_MESSAGE);
         }
         Ok(value.map(|value| Item { keys, value, position }))
     }
@@ -194,9 +194,9 @@ impl Parser<'_> {
     /// Decodes the escape after a backslash and appends it to `bytes`. `\/` and surrogate pairs are
     /// valid in JSON but not in Go, so they are accepted and recorded as extensions.
     fn unescape(&mut self, position: Position, bytes: &mut Vec<u8>) -> Result<(), HclError> {
-        const UNSUPPORTED_ESCAPE: &str = "use the literal character instead of this escape";
+        const UNSUPPORTED_ESCAPE_MESSAGE: &str = "use the literal character instead of this escape";
         if self.cursor.eat('/') {
-            self.document.record_extension(position, UNSUPPORTED_ESCAPE);
+            self.document.record_extension(position, UNSUPPORTED_ESCAPE_MESSAGE);
             bytes.push(b'/');
             return Ok(());
         }
@@ -206,7 +206,7 @@ impl Parser<'_> {
                 return Ok(());
             }
             Some(Escaped::CodePoint(high @ 0xD800..0xDC00)) if self.cursor.eat('\\') => {
-                self.document.record_extension(position, UNSUPPORTED_ESCAPE);
+                self.document.record_extension(position, UNSUPPORTED_ESCAPE_MESSAGE);
                 match self.scan_escape() {
                     Some(Escaped::CodePoint(low @ 0xDC00..0xE000)) => {
                         char::from_u32(0x1_0000 + ((high - 0xD800) << 10) + (low - 0xDC00))

@@ -29,7 +29,7 @@ struct CheckboxGroup {
     /// Name of the API request field that receives the list of checked items.
     field: &'static str,
     /// Text input for entering additional names, or `None` if the group offers only checkboxes.
-    word: Option<FreeTextInput>,
+    word: Option<FreeTextTemplates>,
     choices: Vec<Choice>,
 }
 
@@ -48,7 +48,7 @@ struct Choice {
 /// Templates for the values generated from a free-text input. In each template, `$` is replaced
 /// with a name that the user entered.
 #[derive(Clone, Debug)]
-struct FreeTextInput {
+struct FreeTextTemplates {
     json_element: String,
     flag: &'static str,
     /// Template for the value of the CLI flag.
@@ -91,7 +91,7 @@ impl GrantFields {
         groups.push(CheckboxGroup {
             title: "Service identities",
             field: "ServiceIdentities",
-            word: Some(FreeTextInput {
+            word: Some(FreeTextTemplates {
                 json_element: json!({"ServiceName": "$"}).to_string(),
                 flag: "-service-identity",
                 value: "$".to_owned(),
@@ -106,7 +106,7 @@ impl GrantFields {
         groups.push(CheckboxGroup {
             title: "Node identities",
             field: "NodeIdentities",
-            word: Some(FreeTextInput {
+            word: Some(FreeTextTemplates {
                 json_element: json!({"NodeName": "$", "Datacenter": datacenter}).to_string(),
                 flag: "-node-identity",
                 value: format!("$:{datacenter}"),

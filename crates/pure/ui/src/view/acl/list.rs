@@ -50,23 +50,31 @@ impl<'a> View<'a> {
         let (kind, columns, mut rows): (_, &[_], Vec<Row>) = match acls {
             AclData::Policies(all) => {
                 let columns = &["Datacenters", "Description"];
-                (AclKind::Policies, columns, all.iter().map(|item| policy(context, item)).collect())
+                (
+                    AclKind::Policies,
+                    columns,
+                    all.iter().map(|item| policy_row(context, item)).collect(),
+                )
             }
             AclData::Roles(all) => {
                 let columns = &["Policies and identities", "Description"];
-                (AclKind::Roles, columns, all.iter().map(|item| role(context, item)).collect())
+                (AclKind::Roles, columns, all.iter().map(|item| role_row(context, item)).collect())
             }
             AclData::AuthMethods(all) => {
                 let columns = &["Type", "Description"];
                 (
                     AclKind::AuthMethods,
                     columns,
-                    all.iter().map(|item| method(context, item)).collect(),
+                    all.iter().map(|item| auth_method_row(context, item)).collect(),
                 )
             }
             AclData::Tokens(all) => {
                 let columns = &["Accessor ID", "Expires", "Roles and policies"];
-                (AclKind::Tokens, columns, all.iter().map(|item| token(context, item)).collect())
+                (
+                    AclKind::Tokens,
+                    columns,
+                    all.iter().map(|item| token_row(context, item)).collect(),
+                )
             }
             _ => (AclKind::Tokens, &[], Vec::new()),
         };
@@ -88,10 +96,10 @@ impl<'a> View<'a> {
         Self {
             context,
             icons: ICONS,
-            title: word(kind),
+            title: kind_label(kind),
             tabs: AclKind::ALL
                 .map(|other| Tab {
-                    word: word(other),
+                    word: kind_label(other),
                     href: list_url(context, other),
                     is_current: other == kind,
                 })
@@ -108,7 +116,7 @@ impl<'a> View<'a> {
     }
 }
 
-const fn word(kind: AclKind) -> &'static str {
+const fn kind_label(kind: AclKind) -> &'static str {
     match kind {
         AclKind::Tokens => "Tokens",
         AclKind::Policies => "Policies",
@@ -148,7 +156,7 @@ fn delete_url(context: &RenderContext<'_>, kind: AclKind, id: &str) -> String {
     list_url(context, kind) + &Dialog::Delete(id.into()).query()
 }
 
-fn token(context: &RenderContext<'_>, token: &TokenRow) -> Row {
+fn token_row(context: &RenderContext<'_>, token: &TokenRow) -> Row {
     let id = &*token.accessor;
     let expires = token
         .expires_at
@@ -172,20 +180,20 @@ pub(super) fn is_current_token(context: &RenderContext<'_>, token: &TokenRow) ->
     context.holder().is_some_and(|(_, accessor)| *accessor == token.accessor)
 }
 
-fn policy(context: &RenderContext<'_>, policy: &Policy) -> Row {
+fn policy_row(context: &RenderContext<'_>, policy: &Policy) -> Row {
     let cells = vec![joined(&policy.datacenters), policy.description.to_string()];
     let (row, menu) = row(context, AclKind::Policies, &policy.id, &policy.name, cells);
     let menu = menu.with_delete(delete_url(context, AclKind::Policies, &policy.id));
     Row { menu: (!policy.is_builtin()).then_some(menu), ..row }
 }
 
-fn role(context: &RenderContext<'_>, role: &Role) -> Row {
+fn role_row(context: &RenderContext<'_>, role: &Role) -> Row {
     let cells = vec![summary(&role.grants, &[]), role.description.to_string()];
     let (row, menu) = row(context, AclKind::Roles, &role.id, &role.name, cells);
     Row { menu: Some(menu.with_delete(delete_url(context, AclKind::Roles, &role.id))), ..row }
 }
 
-fn method(context: &RenderContext<'_>, method: &AuthMethod) -> Row {
+fn auth_method_row(context: &RenderContext<'_>, method: &AuthMethod) -> Row {
     let cells = vec![method.kind.to_string(), method.description.to_string()];
     row(context, AclKind::AuthMethods, &method.name, &method.name, cells).0
 }

@@ -14,7 +14,7 @@ fn pg_definition(tag: &str) -> Value {
 
 /// Syncs once, asserts that the agent, the catalog's service and the catalog's check have the same
 /// tags, and returns those tags.
-async fn sync_and_get_tag(local: &Local, catalog: &Arc<TestCatalog>) -> String {
+async fn sync_and_get_tags(local: &Local, catalog: &Arc<TestCatalog>) -> String {
     let stop = CancellationToken::new();
     local.shared.with_registry(registry::Registry::bump_version);
     tokio::join!(local.run(Arc::clone(catalog), stop.clone()), async {
@@ -44,9 +44,9 @@ async fn latest_tag_writer_wins() {
     let (local, catalog) = (open_in_memory(), Arc::default());
     for tag in ["replica", "primary", "primary"] {
         register(&local, pg_definition(tag)).await.unwrap();
-        assert_eq!(sync_and_get_tag(&local, &catalog).await, tag);
+        assert_eq!(sync_and_get_tags(&local, &catalog).await, tag);
         override_tag(&catalog, "external");
-        assert_eq!(sync_and_get_tag(&local, &catalog).await, "external");
+        assert_eq!(sync_and_get_tags(&local, &catalog).await, "external");
     }
 }
 
@@ -55,12 +55,12 @@ async fn restart_keeps_override_unless_registration_is_unsynced() {
     let (dir, catalog) = (TestDir::new(), Arc::default());
     let local = open(&dir);
     register(&local, pg_definition("replica")).await.unwrap();
-    sync_and_get_tag(&local, &catalog).await;
+    sync_and_get_tags(&local, &catalog).await;
     override_tag(&catalog, "external");
     let local = open(&dir);
-    assert_eq!(sync_and_get_tag(&local, &catalog).await, "external");
+    assert_eq!(sync_and_get_tags(&local, &catalog).await, "external");
     register(&local, pg_definition("primary")).await.unwrap();
-    assert_eq!(sync_and_get_tag(&open(&dir), &catalog).await, "primary");
+    assert_eq!(sync_and_get_tags(&open(&dir), &catalog).await, "primary");
 }
 
 #[tokio::test]
@@ -70,7 +70,7 @@ async fn a_file_writes_its_tags_only_when_they_have_changed() {
         let local = open(&dir);
         let definition = ServiceDefinition::decode(&pg_definition(in_file)).unwrap();
         assert!(local.register_file_definitions(vec![definition], Vec::new()).await.is_empty());
-        assert_eq!(sync_and_get_tag(&local, &catalog).await, expected);
+        assert_eq!(sync_and_get_tags(&local, &catalog).await, expected);
         override_tag(&catalog, "external");
     }
 }

@@ -15,7 +15,7 @@ use crate::LogFile;
 /// under systemd.
 const STDOUT_PATH: &str = "/dev/stdout";
 /// Maximum distance from the end of the file to search for the start of the last line, in bytes.
-const MAX_TORN_BYTES: u64 = 1 << 20;
+const MAX_PARTIAL_LINE_BYTES: u64 = 1 << 20;
 
 trait Output: Write + Send {
     /// Removes the last `length` bytes.
@@ -122,7 +122,7 @@ fn read_unterminated_line(path: &Path) -> io::Result<Vec<u8>> {
     if !metadata.is_file() {
         return Ok(Vec::new());
     }
-    let mut tail = vec![0; metadata.len().min(MAX_TORN_BYTES) as usize];
+    let mut tail = vec![0; metadata.len().min(MAX_PARTIAL_LINE_BYTES) as usize];
     let start = metadata.len() - tail.len() as u64;
     File::open(path)?.read_exact_at(&mut tail, start)?;
     let line = tail.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);

@@ -21,7 +21,7 @@ use super::{TOKENS, apply_command, start_default_deny};
 type Reply = (u8, u8, u8);
 const ONE_ANSWER: Reply = (0, 1, 0);
 const ANSWER_WITH_ADDRESS: Reply = (0, 1, 1);
-const EMPTY: Reply = (0, 0, 0);
+const EMPTY_REPLY: Reply = (0, 0, 0);
 const SERVFAIL: Reply = (2, 0, 0);
 const NXDOMAIN: Reply = (3, 0, 0);
 const NOTIMP: Reply = (4, 0, 0);
@@ -49,7 +49,7 @@ macro_rules! kinds {
 kinds! {
     Service => ("web.service.consul", A, ACL_PROTECTED),
     Connect => ("web.connect.consul", A, ACL_PROTECTED),
-    Virtual => ("web.virtual.consul", A, [ONE_ANSWER, EMPTY, SERVFAIL]),
+    Virtual => ("web.virtual.consul", A, [ONE_ANSWER, EMPTY_REPLY, SERVFAIL]),
     Ingress => ("web.ingress.consul", A, ACL_PROTECTED),
     Node => ("n2.node.consul", A, ACL_PROTECTED),
     PreparedQuery => ("q.query.consul", A, ACL_PROTECTED),
@@ -61,9 +61,9 @@ const OTHER_CASES: &[Case] = &[
     ("v1.web.service.consul", Any, ACL_PROTECTED),
     ("_web._tcp.service.consul", Srv, [ANSWER_WITH_ADDRESS, NXDOMAIN, SERVFAIL]),
     ("web.service.east.peer.consul", A, ACL_PROTECTED),
-    ("n2.node.consul", Txt, [EMPTY, NXDOMAIN, SERVFAIL]),
+    ("n2.node.consul", Txt, [EMPTY_REPLY, NXDOMAIN, SERVFAIL]),
     ("2.0.0.127.in-addr.arpa", Ptr, [ONE_ANSWER, NXDOMAIN, NXDOMAIN]),
-    ("consul", Ns, [ANSWER_WITH_ADDRESS, EMPTY, EMPTY]),
+    ("consul", Ns, [ANSWER_WITH_ADDRESS, EMPTY_REPLY, EMPTY_REPLY]),
     ("consul", Soa, [ANSWER_WITH_ADDRESS, ONE_ANSWER, ONE_ANSWER]),
     ("consul", Axfr, [NOTIMP; 3]),
     ("elsewhere.test", A, [REFUSED; 3]),
@@ -99,7 +99,7 @@ async fn populate(agent: &Agent) {
         .await;
     // The server registers itself in the catalog shortly after startup.
     let deadline = Instant::now() + WAIT_TIMEOUT;
-    while resolve(agent, "management", "consul", Ns).await == EMPTY {
+    while resolve(agent, "management", "consul", Ns).await == EMPTY_REPLY {
         assert!(Instant::now() < deadline, "timed out waiting for the zone's NS record");
     }
 }

@@ -53,18 +53,18 @@ impl Drop for TokenFile {
     }
 }
 
-fn some_string(text: &str) -> Option<String> {
+fn optional_flag_value(text: &str) -> Option<String> {
     Some(text.to_owned())
 }
 
 #[test]
 fn non_empty_flag_overrides_env_var() {
     let variable = [("CONSUL_HTTP_ADDR", "variable:1")];
-    let flag = ClientFlags { address: some_string("flag:2"), ..Default::default() };
+    let flag = ClientFlags { address: optional_flag_value("flag:2"), ..Default::default() };
     assert_eq!(resolved_base_url(&ClientFlags::default(), &[]), "http://127.0.0.1:8500");
     assert_eq!(resolved_base_url(&ClientFlags::default(), &variable), "http://variable:1");
     assert_eq!(resolved_base_url(&flag, &variable), "http://flag:2");
-    let empty = ClientFlags { address: some_string(""), ..Default::default() };
+    let empty = ClientFlags { address: optional_flag_value(""), ..Default::default() };
     assert_eq!(resolved_base_url(&empty, &variable), "http://variable:1");
     assert_eq!(resolved_base_url(&empty, &[("CONSUL_HTTP_ADDR", "")]), "http://127.0.0.1:8500");
 }
@@ -91,25 +91,25 @@ fn token_sources_follow_precedence() {
     let variables =
         [("CONSUL_HTTP_TOKEN", "of-variable"), ("CONSUL_HTTP_TOKEN_FILE", variable_file.path())];
     let both = ClientFlags {
-        token: some_string("of-flag"),
-        token_file: some_string(flag_file.path()),
+        token: optional_flag_value("of-flag"),
+        token_file: optional_flag_value(flag_file.path()),
         ..Default::default()
     };
     let only_token = ClientFlags { token_file: None, ..both.clone() };
     let none = ClientFlags::default();
-    assert_eq!(token(&both, &variables), some_string("of-flag-file"));
-    assert_eq!(token(&only_token, &variables), some_string("of-flag"));
-    assert_eq!(token(&none, &variables), some_string("of-variable-file"));
-    assert_eq!(token(&none, &variables[..1]), some_string("of-variable"));
+    assert_eq!(token(&both, &variables), optional_flag_value("of-flag-file"));
+    assert_eq!(token(&only_token, &variables), optional_flag_value("of-flag"));
+    assert_eq!(token(&none, &variables), optional_flag_value("of-variable-file"));
+    assert_eq!(token(&none, &variables[..1]), optional_flag_value("of-variable"));
     assert_eq!(token(&none, &[]), None);
 }
 
 #[test]
 fn ignores_empty_token_file_and_fails_on_missing_one() {
     let empty = TokenFile::new("e", " \n");
-    let flags = ClientFlags { token_file: some_string(empty.path()), ..Default::default() };
-    assert_eq!(token(&flags, &[("CONSUL_HTTP_TOKEN", "t")]), some_string("t"));
-    let flags = ClientFlags { token_file: some_string("/no/such"), ..Default::default() };
+    let flags = ClientFlags { token_file: optional_flag_value(empty.path()), ..Default::default() };
+    assert_eq!(token(&flags, &[("CONSUL_HTTP_TOKEN", "t")]), optional_flag_value("t"));
+    let flags = ClientFlags { token_file: optional_flag_value("/no/such"), ..Default::default() };
     assert_eq!(
         resolve(&flags, &[]).err().unwrap().to_string(),
         "Error loading token file /no/such : open /no/such: no such file or directory"
@@ -118,7 +118,7 @@ fn ignores_empty_token_file_and_fails_on_missing_one() {
 
 #[test]
 fn rejects_invalid_token_without_leaking_it() {
-    let flags = ClientFlags { token: some_string("s3cret\nx"), ..Default::default() };
+    let flags = ClientFlags { token: optional_flag_value("s3cret\nx"), ..Default::default() };
     let error = resolve(&flags, &[]).err().unwrap().to_string();
     assert!(!error.contains("s3cret"), "{error}");
 }
@@ -126,8 +126,8 @@ fn rejects_invalid_token_without_leaking_it() {
 #[test]
 fn tenancy_and_datacenter_become_default_params() {
     let flags = ClientFlags {
-        datacenter: some_string("dc2"),
-        partition: some_string("p"),
+        datacenter: optional_flag_value("dc2"),
+        partition: optional_flag_value("p"),
         ..Default::default()
     };
     let variables = [("CONSUL_NAMESPACE", "n"), ("CONSUL_PARTITION", "other")];
@@ -138,7 +138,7 @@ fn tenancy_and_datacenter_become_default_params() {
 
 #[test]
 fn tls_flags_override_env_vars() {
-    let flags = ClientFlags { ca_file: some_string("flag.pem"), ..Default::default() };
+    let flags = ClientFlags { ca_file: optional_flag_value("flag.pem"), ..Default::default() };
     let variables = [
         ("CONSUL_CACERT", "variable.pem"),
         ("CONSUL_CLIENT_CERT", "cert.pem"),
@@ -150,7 +150,7 @@ fn tls_flags_override_env_vars() {
     assert_eq!(tls.ca_file, Some("flag.pem".into()));
     assert_eq!(tls.client_cert, Some("cert.pem".into()));
     assert_eq!(tls.client_key, Some("key.pem".into()));
-    assert_eq!(tls.server_name, some_string("name"));
+    assert_eq!(tls.server_name, optional_flag_value("name"));
     assert!(tls.skip_verify);
     assert!(!resolve(&flags, &[]).ok().unwrap().tls.skip_verify);
 }

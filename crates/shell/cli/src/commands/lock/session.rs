@@ -83,7 +83,7 @@ mod tests {
     const NOT_FOUND: &[u8] = b"HTTP/1.1 404 x\r\nContent-Length: 0\r\n\r\n";
 
     /// Returns a listener that stands in for an unresponsive agent, a client for it, and a session.
-    fn setup() -> (TcpListener, Client, Session) {
+    fn setup_unresponsive_agent() -> (TcpListener, Client, Session) {
         let agent = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = agent.local_addr().unwrap().to_string();
         let environment = Environment {
@@ -98,14 +98,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn session_is_lost_when_agent_is_unresponsive() {
-        let (_agent, client, session) = setup();
+        let (_agent, client, session) = setup_unresponsive_agent();
         let renewal = timeout(Duration::from_secs(3_600), session.renew_until_lost(&client));
         renewal.await.expect("renewal should give up");
     }
 
     #[tokio::test(start_paused = true)]
     async fn session_is_lost_when_renewal_returns_404() {
-        let (agent, client, session) = setup();
+        let (agent, client, session) = setup_unresponsive_agent();
         // Respond from a blocking task, because Tokio's paused clock does not auto-advance while
         // such a task runs.
         let responder = tokio::task::spawn_blocking(move || {

@@ -37,7 +37,7 @@ pub(super) const EXIT_TERMINATED: u8 = 4;
 /// stays valid for at least 23 seconds, enough for this timeout plus [`job::KILL_GRACE_PERIOD`].
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time allowed for background processes to exit or daemonize after the main program exits.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
+const BACKGROUND_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a job and returns the exit code, which is 0 only if the program succeeded and no process
 /// was killed. `arguments` holds the PID of `consul lock`, followed by the program and its
@@ -90,22 +90,23 @@ async fn run(
         return Err(Failure::new(format!("Error running handler: signal: {signal}")));
     };
     let background = Scope::Session(session);
-    let on_success =
-        match stop.run_until_interrupted(job::wait_for_exit(background, &[], SETTLE_TIMEOUT)).await
-        {
-            Some(true) => 0,
-            Some(false) => {
-                job::terminate(background).await?;
-                console.print_stderr(
-                    "Terminated background processes of the child; start them with setsid if they \
+    let on_success = match stop
+        .run_until_interrupted(job::wait_for_exit(background, &[], BACKGROUND_EXIT_TIMEOUT))
+        .await
+    {
+        Some(true) => 0,
+        Some(false) => {
+            job::terminate(background).await?;
+            console.print_stderr(
+                "Terminated background processes of the child; start them with setsid if they \
                  should outlive the lock",
-                );
-                // Report failure, because processes were killed before they finished (for example,
-                // `gzip` in `dump > >(gzip > file)`).
-                1
-            }
-            None => job::terminate(Scope::All).await.map(|()| EXIT_TERMINATED)?,
-        };
+            );
+            // Report failure, because processes were killed before they finished (for example,
+            // `gzip` in `dump > >(gzip > file)`).
+            1
+        }
+        None => job::terminate(Scope::All).await.map(|()| EXIT_TERMINATED)?,
+    };
     match code {
         0 => Ok(on_success),
         code => Err(Failure::new(format!("Error running handler: exit status {code}"))),

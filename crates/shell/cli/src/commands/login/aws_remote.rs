@@ -6,7 +6,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-use auth::{AwsSessionKeys, aws_error_code};
+use auth::{AwsSessionCredentials, aws_error_code};
 use http::Uri;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -63,7 +63,8 @@ pub(super) async fn from_web_identity(
         let code = aws_error_code(&xml).unwrap_or_else(|| "no error code".to_owned());
         return Err(format!("STS responded with status {} ({code})", response.status));
     }
-    let AwsSessionKeys { key_id, secret, session_token } = AwsSessionKeys::from_web_identity(&xml)?;
+    let AwsSessionCredentials { key_id, secret, session_token } =
+        AwsSessionCredentials::from_web_identity(&xml)?;
     Ok(Credentials {
         key_id,
         secret: secret.expose().clone(),

@@ -7,7 +7,7 @@ use model::{PeeringState, peering::headers};
 use serde_json::json;
 
 use super::require_flag;
-use super::token_source::TokenSource;
+use super::token_source::PeeringTokenInput;
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -91,7 +91,7 @@ impl Subcommand for Establish {
         if !is_indirect {
             require_flag(&self.name, "name")?;
         }
-        let source = TokenSource::read(require_flag(&self.token, "peering-token")?, call)?;
+        let source = PeeringTokenInput::read(require_flag(&self.token, "peering-token")?, call)?;
         let name = if self.name.is_empty() { &source.name } else { &self.name };
         let name = require_flag(name, "name")?;
         let mut body = json!({

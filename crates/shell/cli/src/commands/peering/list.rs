@@ -52,7 +52,7 @@ impl Subcommand for List {
             rows.sort_by(|a, b| a["Name"].as_str().cmp(&b["Name"].as_str()));
             return Ok(Report::json(&rows.into(), Layout::Compact));
         }
-        let troubles: Vec<PeeringTrouble> = response.json().context(context)?;
+        let troubles: Vec<PeeringLastError> = response.json().context(context)?;
         let mut peerings: Vec<Peering> = response.json().context(context)?;
         if peerings.is_empty() {
             return Ok(Report::text("There are no peering connections."));
@@ -71,7 +71,7 @@ impl Subcommand for List {
                 row.insert(1, partition.to_owned());
             }
         }
-        let notices = troubles.iter().filter_map(PeeringTrouble::to_notice);
+        let notices = troubles.iter().filter_map(PeeringLastError::to_notice);
         Ok(notices.fold(Report::text(columns::table(table)), Report::notice))
     }
 }
@@ -80,7 +80,7 @@ impl Subcommand for List {
 /// and state.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct PeeringTrouble {
+struct PeeringLastError {
     name: String,
     #[serde(default)]
     partition: String,
@@ -90,7 +90,7 @@ struct PeeringTrouble {
     trouble: Option<String>,
 }
 
-impl PeeringTrouble {
+impl PeeringLastError {
     /// Returns a notice about the peering's last error, if it has one. The error is not a table
     /// column, because the columns must match Consul's.
     fn to_notice(&self) -> Option<String> {

@@ -12,7 +12,7 @@ use crate::subcommand::Invocation;
 /// The parsed `-peering-token` input. Only `token` is set unless the input was JSON.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct TokenSource {
+pub(super) struct PeeringTokenInput {
     #[serde(alias = "PeeringToken", alias = "peering_token", alias = "peeringtoken")]
     pub(super) token: String,
     #[serde(alias = "PeerName", alias = "peer_name", alias = "peername")]
@@ -23,7 +23,7 @@ pub(super) struct TokenSource {
     pub(super) meta: BTreeMap<String, String>,
 }
 
-impl TokenSource {
+impl PeeringTokenInput {
     /// Resolves the value of `-peering-token`.
     pub(super) fn read(arg: &str, call: &mut Invocation<'_>) -> Result<Self, Failure> {
         if arg != "-" && !arg.starts_with('@') {
@@ -58,25 +58,25 @@ impl TokenSource {
 
 #[cfg(test)]
 mod tests {
-    use super::TokenSource;
+    use super::PeeringTokenInput;
 
     #[test]
     fn trims_whitespace_around_bare_token() {
-        let source = TokenSource::parse("\n abc=  \n").ok().unwrap();
+        let source = PeeringTokenInput::parse("\n abc=  \n").ok().unwrap();
         assert_eq!((source.token.as_str(), source.name.as_str()), ("abc=", ""));
     }
 
     #[test]
     fn parses_establish_request_json() {
         let text = r#"{"PeerName": "cluster-01", "PeeringToken": "abc=", "Meta": {"a": "b"}}"#;
-        let source = TokenSource::parse(text).ok().unwrap();
+        let source = PeeringTokenInput::parse(text).ok().unwrap();
         assert_eq!((source.token.as_str(), source.name.as_str()), ("abc=", "cluster-01"));
         assert_eq!(source.meta["a"], "b");
     }
 
     #[test]
     fn parse_error_does_not_leak_token() {
-        let failure = TokenSource::parse(r#"{"PeeringToken": "s3cret", "Meta": "s3cret"}"#);
+        let failure = PeeringTokenInput::parse(r#"{"PeeringToken": "s3cret", "Meta": "s3cret"}"#);
         assert!(!failure.err().unwrap().to_string().contains("s3cret"));
     }
 }

@@ -110,7 +110,7 @@ impl Subcommand for CertCreate {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let kind = self.validated_kind()?;
+        let kind = self.validate_cert_type()?;
         let cert_params = self.cert_params(kind)?;
         let base = format!("{}-{kind}-{}", self.datacenter, self.domain);
         let available = (0..MAX_CERT_FILES)
@@ -136,7 +136,7 @@ impl Subcommand for CertCreate {
 }
 
 impl CertCreate {
-    fn validated_kind(&self) -> Result<&'static str, Failure> {
+    fn validate_cert_type(&self) -> Result<&'static str, Failure> {
         let invalid = |text| Err(Failure::new(text));
         for (file, text) in
             [(&self.ca, "Please provide the ca"), (&self.key, "Please provide the key")]

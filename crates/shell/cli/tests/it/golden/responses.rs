@@ -129,7 +129,7 @@ impl ReplayContext<'_> {
         requests.into_iter().map(|(_, request)| request).collect()
     }
 
-    fn nearest_request(&self, path: &str) -> &Request {
+    fn closest_recorded_request(&self, path: &str) -> &Request {
         let found = self
             .requests_by_distance()
             .into_iter()
@@ -138,7 +138,7 @@ impl ReplayContext<'_> {
     }
 
     fn recorded_response(&self, path: &str) -> MockResponse {
-        let request = self.nearest_request(path);
+        let request = self.closest_recorded_request(path);
         MockResponse::new("GET", path, request.status, &request.body)
     }
 
@@ -205,7 +205,7 @@ impl ReplayContext<'_> {
 
     fn raft_config_response(&self, index: u64) -> MockResponse {
         let path = "/v1/operator/raft/configuration";
-        let mut configuration = self.nearest_request(path).json();
+        let mut configuration = self.closest_recorded_request(path).json();
         configuration["Servers"][0]["LastIndex"] = json!(index);
         MockResponse::get(path, configuration)
     }

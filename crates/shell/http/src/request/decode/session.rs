@@ -13,7 +13,7 @@ use syntax::{decoder::Fields, duration::GoDuration};
 use crate::{error::HttpError, request::tenancy::BodyTenancy};
 
 /// Threshold below which a numeric `LockDelay` is interpreted as seconds rather than nanoseconds.
-const MIN_NANOSECOND_DELAY: i64 = 1_000;
+const LOCK_DELAY_SECONDS_THRESHOLD: i64 = 1_000;
 
 /// The body of a session creation request. Absent fields take their default values.
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ impl Body {
         };
         let delay = self.lock_delay.map_or(DEFAULT_LOCK_DELAY, |delay| {
             let seconds = || GoDuration::from_secs(delay.0);
-            let delay = if delay.0 < MIN_NANOSECOND_DELAY { seconds() } else { delay };
+            let delay = if delay.0 < LOCK_DELAY_SECONDS_THRESHOLD { seconds() } else { delay };
             delay.to_std().unwrap_or(Duration::ZERO)
         });
         Ok(Session {

@@ -45,14 +45,14 @@ struct TraceStream {
     started: Instant,
     start_time: SystemTime,
     duration: Duration,
-    stage: Stage,
+    stage: TraceStage,
     /// Number of requests traced so far. The current count serves as the ID of a request's begin
     /// and end events.
     request_count: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum TraceStage {
     Header,
     Events,
     Ended,
@@ -72,7 +72,7 @@ pub(super) fn stream(call: &Call, duration: Duration) -> Reply {
         started: Instant::now(),
         start_time: SystemTime::now(),
         duration,
-        stage: Stage::Header,
+        stage: TraceStage::Header,
         request_count: 0,
         agent,
     };
@@ -87,19 +87,19 @@ pub(super) fn stream(call: &Call, duration: Duration) -> Reply {
 impl TraceStream {
     async fn next(&mut self) -> Option<String> {
         match self.stage {
-            Stage::Header => {
-                self.stage = Stage::Events;
+            TraceStage::Header => {
+                self.stage = TraceStage::Events;
                 Some(TRACE_HEADER.to_owned())
             }
-            Stage::Events => {
+            TraceStage::Events => {
                 let events = self.next_events().await;
                 if events.is_empty() {
-                    self.stage = Stage::Ended;
+                    self.stage = TraceStage::Ended;
                     return Some("\n]}\n".to_owned());
                 }
                 Some(events.iter().map(|event| format!(",\n{event}")).collect())
             }
-            Stage::Ended => None,
+            TraceStage::Ended => None,
         }
     }
 

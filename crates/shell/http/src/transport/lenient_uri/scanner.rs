@@ -204,37 +204,40 @@ mod tests {
 
     /// Scans a request with the given headers and body, followed by `GET /<>`. Returns the number
     /// of bytes that the scanner marks for escaping.
-    fn escapes_in_next_request(headers: &str, body: &str) -> usize {
+    fn count_escapes_in_next_request(headers: &str, body: &str) -> usize {
         let sent = format!("PUT /a HTTP/1.1\r\n{headers}\r\n\r\n{body}GET /<> HTTP/1.1\r\n\r\n");
         RequestScanner::default().scan(sent.as_bytes()).len()
     }
 
     #[test]
     fn skips_bodies_according_to_framing_headers() {
-        assert_eq!(escapes_in_next_request("Host: x", ""), 2);
-        assert_eq!(escapes_in_next_request("CONTENT-LENGTH:  3 ", "<<<"), 2);
+        assert_eq!(count_escapes_in_next_request("Host: x", ""), 2);
+        assert_eq!(count_escapes_in_next_request("CONTENT-LENGTH:  3 ", "<<<"), 2);
         assert_eq!(
-            escapes_in_next_request("Content-Length: 3\r\nTransfer-Encoding: chunked", "0\r\n\r\n"),
+            count_escapes_in_next_request(
+                "Content-Length: 3\r\nTransfer-Encoding: chunked",
+                "0\r\n\r\n"
+            ),
             2
         );
         assert_eq!(
-            escapes_in_next_request(
+            count_escapes_in_next_request(
                 "Transfer-Encoding: chunked",
                 "a ;x\r\n<<<<<<<<<<\r\n00\r\n\r\n"
             ),
             2
         );
         assert_eq!(
-            escapes_in_next_request(&format!("X: {}", "x".repeat(2 * MAX_LINE_BYTES)), ""),
+            count_escapes_in_next_request(&format!("X: {}", "x".repeat(2 * MAX_LINE_BYTES)), ""),
             2
         );
     }
 
     #[test]
     fn escapes_nothing_after_invalid_or_endless_body() {
-        assert_eq!(escapes_in_next_request("Content-Length: many", ""), 0);
-        assert_eq!(escapes_in_next_request("Transfer-Encoding: chunked", "x\r\n"), 0);
-        assert_eq!(escapes_in_next_request("Content-Length: 18446744073709551615", ""), 0);
+        assert_eq!(count_escapes_in_next_request("Content-Length: many", ""), 0);
+        assert_eq!(count_escapes_in_next_request("Transfer-Encoding: chunked", "x\r\n"), 0);
+        assert_eq!(count_escapes_in_next_request("Content-Length: 18446744073709551615", ""), 0);
     }
 
     #[test]
@@ -250,7 +253,7 @@ mod tests {
                 assert_eq!(scanner.scan(fragment), [] as [usize; 0]);
             }
         }
-        assert_eq!(escapes_in_next_request("Transfer-Encoding: chunked", "0\r\nX: y\n\n"), 0);
+        assert_eq!(count_escapes_in_next_request("Transfer-Encoding: chunked", "0\r\nX: y\n\n"), 0);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::path::Path;
 use product_tests::scratch::Scratch;
 use serde_json::Value;
 
-use super::cluster::{DenyCluster, MANAGEMENT_TOKEN};
+use super::cluster::{DefaultDenyCluster, MANAGEMENT_TOKEN};
 use crate::cluster::Cluster;
 
 fn read_audit_log(path: &Path) -> Vec<Value> {
@@ -23,7 +23,8 @@ fn audit_sink(path: &Path) -> config::AuditSink {
 async fn logs_request_and_outcome_without_secrets() {
     let scratch = Scratch::new("audit").unwrap();
     let path = scratch.path("audit.json");
-    let fixture = DenyCluster::with_config(|config| config.audit = vec![audit_sink(&path)]).await;
+    let fixture =
+        DefaultDenyCluster::with_config(|config| config.audit = vec![audit_sink(&path)]).await;
     let reader =
         fixture.create_token("reader", "key_prefix \"\" { policy = \"read\" }", Value::Null);
     let reader = reader.await;
@@ -66,7 +67,8 @@ async fn logs_request_and_outcome_without_secrets() {
 async fn logs_api_and_ui_requests_with_their_endpoint() {
     let scratch = Scratch::new("audited").unwrap();
     let path = scratch.path("audit.json");
-    let fixture = DenyCluster::with_config(|config| config.audit = vec![audit_sink(&path)]).await;
+    let fixture =
+        DefaultDenyCluster::with_config(|config| config.audit = vec![audit_sink(&path)]).await;
     let secret = fixture.create_token("gone", "", Value::Null).await;
     let token_path = fixture.token_path(&secret).await;
     let export = r#"{"data": {"services": ["web"]}}"#;

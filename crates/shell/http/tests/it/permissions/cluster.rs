@@ -18,14 +18,14 @@ use crate::cluster::TestResponse;
 pub(super) const MANAGEMENT_TOKEN: &str = "root";
 
 /// A single agent with ACLs enabled.
-pub(super) struct DenyCluster {
+pub(super) struct DefaultDenyCluster {
     pub(super) agent: Agent,
     api: HttpApi,
     /// Token secrets, keyed by the token names used in the permission table.
     secrets: BTreeMap<String, Option<String>>,
 }
 
-impl DenyCluster {
+impl DefaultDenyCluster {
     pub(super) async fn start() -> Self {
         Self::with_config(|_| ()).await
     }

@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use super::cluster::{DenyCluster, MANAGEMENT_TOKEN};
+use super::cluster::{DefaultDenyCluster, MANAGEMENT_TOKEN};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn anonymous_noop_registration_leaves_node_unchanged() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     let mut node = json!({"Node": "n2", "Address": "127.0.0.2"});
     fixture.put("/v1/catalog/register", node.clone(), MANAGEMENT_TOKEN).await;
     let read = || fixture.call("GET", "/v1/catalog/node/n2", String::new(), Some(MANAGEMENT_TOKEN));
@@ -24,7 +24,7 @@ async fn anonymous_noop_registration_leaves_node_unchanged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_services_are_filtered_by_name_not_id() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     let node =
         json!({"Node": "n2", "Address": "127.0.0.2", "Service": {"Service": "api", "ID": "api-1"}});
     fixture.put("/v1/catalog/register", node, MANAGEMENT_TOKEN).await;
@@ -40,7 +40,7 @@ async fn node_services_are_filtered_by_name_not_id() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn some_error_messages_differ_from_consul() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     let method = r#"{"Name": "x", "Type": "jwt", "Config": {"Nope": 1}}"#;
     for (verb, path, body, status, text) in [
         ("GET", "acl/token/nope", "", 403, "token does not exist"),

@@ -4,12 +4,12 @@ use model::Caller;
 use serde_json::{Value, json};
 use state::Command;
 
-use super::cluster::{DenyCluster, MANAGEMENT_TOKEN};
+use super::cluster::{DefaultDenyCluster, MANAGEMENT_TOKEN};
 use crate::cluster::TestResponse;
 
 /// Sends a request and asserts the response status.
 async fn expect_status(
-    fixture: &DenyCluster,
+    fixture: &DefaultDenyCluster,
     status: u16,
     (method, path): (&str, &str),
     body: Value,
@@ -23,8 +23,8 @@ async fn expect_status(
 
 /// Starts a cluster that has services with health checks in two namespaces, a KV entry and a
 /// peering. Also returns a token that can write the service `mine`.
-async fn populated_cluster() -> (DenyCluster, String) {
-    let fixture = DenyCluster::start().await;
+async fn populated_cluster() -> (DefaultDenyCluster, String) {
+    let fixture = DefaultDenyCluster::start().await;
     let all = Some(MANAGEMENT_TOKEN);
     let service = |name: &str| json!({"Name": name, "Port": 80, "Check": {"TTL": "10h"}});
     for (path, body) in [
@@ -232,7 +232,7 @@ async fn imported_rows_are_filtered_on_all_endpoints() {
 /// Covers acl/A-30.
 #[tokio::test(flavor = "multi_thread")]
 async fn ui_pages_use_default_token() {
-    let fixture = DenyCluster::with_config(|config| config.acl.key_list_policy = true).await;
+    let fixture = DefaultDenyCluster::with_config(|config| config.acl.key_list_policy = true).await;
     let page = async |path: &str| fixture.call("GET", path, String::new(), None).await;
     let services = page("/ui/dc1/services").await;
     assert_eq!(services.status, 200, "{services:?}");

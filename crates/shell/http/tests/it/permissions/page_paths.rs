@@ -3,7 +3,7 @@
 use product_tests::scratch::Scratch;
 use serde_json::Value;
 
-use super::cluster::{DenyCluster, MANAGEMENT_TOKEN};
+use super::cluster::{DefaultDenyCluster, MANAGEMENT_TOKEN};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redacts_secret_but_not_accessor_in_page_path() {
@@ -12,7 +12,7 @@ async fn redacts_secret_but_not_accessor_in_page_path() {
     let hcl = format!("audit {{ enabled = true sink \"s\" {{ path = \"{}\" }} }}", log.display());
     let args = config::parse_args(&["-dev", "-node", "n", "-hcl", &hcl]).unwrap();
     let sinks = agent::load(&args).unwrap().0.audit;
-    let fixture = DenyCluster::with_config(|config| config.audit = sinks).await;
+    let fixture = DefaultDenyCluster::with_config(|config| config.audit = sinks).await;
     let secret = fixture.create_token("reader", "operator = \"read\"", Value::Null).await;
     let accessor =
         fixture.token_path(&secret).await.replace("/v1/acl/token/", "/ui/dc1/acls/tokens/");

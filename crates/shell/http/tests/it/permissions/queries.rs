@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use super::cluster::{DenyCluster, MANAGEMENT_TOKEN};
+use super::cluster::{DefaultDenyCluster, MANAGEMENT_TOKEN};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn query_with_stored_token_serves_any_caller() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     let all = Some(MANAGEMENT_TOKEN);
     let service = json!({"Name": "web", "Port": 80}).to_string();
     assert_eq!(fixture.call("PUT", "/v1/agent/service/register", service, all).await.status, 200);

@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use super::cluster::{DenyCluster, MANAGEMENT_TOKEN};
+use super::cluster::{DefaultDenyCluster, MANAGEMENT_TOKEN};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn service_token_cannot_register_reserved_id() {
-    let fixture = DenyCluster::start().await;
+    let fixture = DefaultDenyCluster::start().await;
     let web = fixture.create_token("web", r#"service "web" { policy = "write" }"#, json!({})).await;
     let (service, check) = ("/v1/agent/service/register", "/v1/agent/check/register");
     let registered = fixture.call("PUT", service, r#"{"Name":"web"}"#.into(), Some(&web)).await;

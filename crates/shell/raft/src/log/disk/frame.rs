@@ -119,7 +119,7 @@ impl<'f> FrameReader<'f> {
     /// written, so the missing frame was once durable.
     pub(super) fn has_later_frame(&mut self) -> io::Result<bool> {
         let (number, end) = (self.number, self.end);
-        if self.has_only_zeros_left()? {
+        if self.is_remainder_zeroed()? {
             return Ok(false);
         }
         for offset in self.offset + 1..end.saturating_sub(HEADER_LEN as u64 - 1) {
@@ -133,7 +133,7 @@ impl<'f> FrameReader<'f> {
     }
 
     /// Returns `true` if the rest of the file is unused preallocated space.
-    fn has_only_zeros_left(&mut self) -> io::Result<bool> {
+    fn is_remainder_zeroed(&mut self) -> io::Result<bool> {
         let left = self.end.saturating_sub(self.offset);
         if left > READ_BLOCK_BYTES {
             return Ok(false);

@@ -4,7 +4,7 @@ use std::fs;
 
 use super::*;
 
-fn frequent_snapshots(directory: &Path) -> Options {
+fn frequent_snapshot_options(directory: &Path) -> Options {
     Options { snapshot_after_bytes: 50_000, ..options(directory) }
 }
 
@@ -30,7 +30,7 @@ fn snapshot_file_names(directory: &Path) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn startup_restores_latest_snapshot_and_replays_log() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     let written = write_until_snapshots(&consensus, 8).await;
     put(&consensus, "last", b"").await;
     let (before, index) = (keys(&consensus.store(), ""), consensus.store().index());
@@ -42,7 +42,7 @@ async fn startup_restores_latest_snapshot_and_replays_log() {
     assert!((600..1500).contains(&written), "snapshots are triggered by size: {written} writes");
     assert!(log < 2_000_000, "the log is purged: {log} bytes");
 
-    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     assert_eq!(keys(&consensus.store(), ""), before);
     assert_eq!(consensus.store().index(), index);
     write_until_snapshots(&consensus, 2).await;
@@ -52,7 +52,7 @@ async fn startup_restores_latest_snapshot_and_replays_log() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     write_until_snapshots(&consensus, 5).await;
     let before = keys(&consensus.store(), "");
     consensus.shutdown().await;
@@ -67,7 +67,7 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&newest, bytes).unwrap();
-    let error = Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err();
+    let error = Consensus::open(frequent_snapshot_options(directory.path())).await.unwrap_err();
     assert_eq!(
         error.to_string(),
         format!(
@@ -77,7 +77,7 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     );
 
     fs::remove_file(&newest).unwrap();
-    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     assert_eq!(keys(&consensus.store(), ""), before);
     consensus.shutdown().await;
 
@@ -86,19 +86,19 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
         fs::remove_file(directory.path().join("raft").join(name)).unwrap();
     }
     let error =
-        Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();
+        Consensus::open(frequent_snapshot_options(directory.path())).await.unwrap_err().to_string();
     assert!(error.contains("raft.db\" cannot be used: it begins after entry "), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_log_is_not_recreated_beside_snapshots() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     write_until_snapshots(&consensus, 1).await;
     consensus.shutdown().await;
     fs::remove_file(directory.path().join("raft/raft.db")).unwrap();
     let error =
-        Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();
+        Consensus::open(frequent_snapshot_options(directory.path())).await.unwrap_err().to_string();
     assert!(
         error.contains(
             "raft.db\" cannot be used: it is missing, but this server has previously written"
@@ -108,7 +108,7 @@ async fn missing_log_is_not_recreated_beside_snapshots() {
     // Simulate the data directory of an earlier release, which had no watermark file.
     fs::remove_file(directory.path().join("raft/raft.db.watermark")).unwrap();
     let error =
-        Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();
+        Consensus::open(frequent_snapshot_options(directory.path())).await.unwrap_err().to_string();
     assert!(error.contains("it is empty, but there is a snapshot"), "{error}");
 }
 

@@ -225,7 +225,7 @@ async fn identify_aws_principal(
         Some(request) => Some(forward_to_sts(request, retry).await?),
         None => None,
     };
-    if let Some(arn) = settings.find_ineffective_principal() {
+    if let Some(arn) = settings.find_unmatchable_principal() {
         tracing::warn!(
             arn,
             "a BoundIAMPrincipalARNs entry can never match: a wildcard is allowed only at the end"

@@ -46,7 +46,7 @@ pub(crate) async fn establish(
     if peerings.replica.is_applied(request)? {
         return Ok(());
     }
-    reject_local_token(peerings, &token).await?;
+    reject_self_peering_token(peerings, &token).await?;
     require_name_available(peerings, &partition, &peer_name)?;
     // The exchange consumes the token, so fail early if the log cannot accept writes.
     if let Some(reason) = peerings.replica.consensus().health().borrow().rejection_reason() {
@@ -62,7 +62,7 @@ pub(crate) async fn establish(
     peerings.replica.commit(request, command).await.map_err(into_non_retryable)?;
     tracing::info!("established the peering with {name}");
     if let Some(before) = before.filter(|before| before.peering.peer_id != peer_id) {
-        peerings.streams.reset_proof(&before.peering.id);
+        peerings.streams.reset_stream_record(&before.peering.id);
         // Close the old stream now. Otherwise it could still deliver the previous peer's final
         // message, which would terminate the new peering and delay its dial.
         peerings.streams.send_control(&before.peering.id, Control::Replaced);
@@ -81,7 +81,7 @@ fn into_non_retryable(error: RpcError) -> RpcError {
     ))
 }
 
-async fn reject_local_token(
+async fn reject_self_peering_token(
     peerings: &PeeringManager,
     token: &PeeringToken,
 ) -> Result<(), RpcError> {

@@ -27,7 +27,7 @@ impl Rules {
             Err(error) => {
                 let error =
                     format!("tokens with this policy are rejected until it is fixed: {error}");
-                return vec![escaped_line(&error)];
+                return vec![escape_line(&error)];
             }
         };
         let defects = parsed.defects.iter().map(|defect| {
@@ -37,7 +37,7 @@ impl Rules {
         let more = parsed
             .is_truncated
             .then(|| "further warnings were omitted; fix these first".to_owned());
-        defects.chain(warnings).chain(more).map(|line| escaped_line(&line)).collect()
+        defects.chain(warnings).chain(more).map(|line| escape_line(&line)).collect()
     }
 
     /// Rewrites a policy from a Consul Community Edition snapshot so that it keeps its meaning in
@@ -73,7 +73,7 @@ impl Rules {
 /// Maximum length of a warning, in characters before escaping.
 const MAX_WARNING_LEN: usize = 400;
 
-fn escaped_line(line: &str) -> String {
+fn escape_line(line: &str) -> String {
     let mut escaped_line = String::with_capacity(line.len().min(MAX_WARNING_LEN));
     for c in line.chars().take(MAX_WARNING_LEN) {
         match c {

@@ -51,7 +51,7 @@ const NON_NAMESPACED_RESOURCES: [Resource; 7] = [
     Resource::Peering,
     Resource::Query,
 ];
-const PREFIX_SUFFIX: &str = "_prefix";
+const PREFIX_KEYWORD_SUFFIX: &str = "_prefix";
 /// Keywords that open a nested rule block. Each also has a `_prefix` form.
 const BLOCK_KEYWORDS: [&str; 2] = ["namespace", "partition"];
 /// Maximum length of a namespace or partition label, in bytes. Valid names have at most 64 bytes.
@@ -148,7 +148,7 @@ impl Parser<'_> {
         }
         for entry in entries {
             let (word, position) = (&*entry.keyword(), entry.position);
-            let keyword = word.strip_suffix(PREFIX_SUFFIX).unwrap_or(word);
+            let keyword = word.strip_suffix(PREFIX_KEYWORD_SUFFIX).unwrap_or(word);
             let is_prefix = keyword != word;
             if word.is_ascii() && !entry.key().chars().take(word.len()).all(|c| c.is_ascii()) {
                 let key = sanitize_name(entry.key());
@@ -313,7 +313,7 @@ impl Parser<'_> {
         entry: Entry<'_>,
         outer: &TenancyPattern,
     ) -> Result<(), RulesError> {
-        let keyword = word.strip_suffix(PREFIX_SUFFIX).unwrap_or(word);
+        let keyword = word.strip_suffix(PREFIX_KEYWORD_SUFFIX).unwrap_or(word);
         for body in expect_bodies(word, entry)? {
             if body.label.is_none() {
                 self.reject(entry.position, missing_label_message(word, keyword != word));
@@ -492,7 +492,8 @@ fn missing_label_message(keyword: &str, is_prefix: bool) -> String {
 /// Returns all keywords that start a rule or block.
 fn rule_keywords() -> Vec<String> {
     let labelled = NAMED_RESOURCES.into_iter().map(|(word, _)| word).chain(BLOCK_KEYWORDS);
-    let labelled = labelled.flat_map(|word| [word.to_owned(), format!("{word}{PREFIX_SUFFIX}")]);
+    let labelled =
+        labelled.flat_map(|word| [word.to_owned(), format!("{word}{PREFIX_KEYWORD_SUFFIX}")]);
     labelled.chain(UNNAMED_RESOURCES.map(|(word, _)| word.to_owned())).collect()
 }
 

@@ -52,7 +52,7 @@ fn compare_with_consul(probes: &[String], case: &Case, rules: &[Rules]) -> bool 
 
 /// Returns `true` if a policy has a name or access level with uppercase letters. Proconsul is
 /// deliberately stricter than Consul for such policies.
-fn has_upper_case(case: &Case) -> bool {
+fn has_uppercase(case: &Case) -> bool {
     let words = ["\"A\"", " A ", "WRITE", "Read", "DENY"];
     case.accepted.iter().any(|text| words.iter().any(|word| text.contains(word)))
 }
@@ -95,7 +95,7 @@ fn stored_policies_grant_no_more_than_in_consul() {
             case.accepted.iter().map(|text| Rules::load(text, &home).expect(text)).collect();
         let is_exact = compare_with_consul(&probes, case, &rules);
         let is_warned = case.accepted.iter().any(|text| !Rules::warnings(text, &home).is_empty());
-        assert!(is_exact || is_warned || has_upper_case(case), "{:#?}", case.accepted);
+        assert!(is_exact || is_warned || has_uppercase(case), "{:#?}", case.accepted);
         exact += usize::from(is_exact);
     }
     assert!(exact > cases.len() / 2, "{exact}");
@@ -111,7 +111,7 @@ fn restored_policies_grant_the_same_as_in_consul() {
         };
         let rules: Vec<Rules> = case.accepted.iter().map(restored).collect();
         assert!(
-            compare_with_consul(&probes, case, &rules) || has_upper_case(case),
+            compare_with_consul(&probes, case, &rules) || has_uppercase(case),
             "{:#?}",
             case.accepted
         );
