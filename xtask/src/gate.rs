@@ -26,7 +26,7 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
     let quick = match arguments::parse(args, &["--quick"], USAGE)?.as_slice() {
         [] => false,
         [("--quick", None)] => true,
-        [(name, _), ..] => return Err(arguments::unexpected_error(name, USAGE)),
+        [(name, _), ..] => return Err(arguments::unexpected_argument_error(name, USAGE)),
     };
     let start = Instant::now();
     curl::require()?;
@@ -109,7 +109,7 @@ pub(crate) fn lint() -> Result<(), String> {
     })
 }
 
-/// Runs the checks that do not modify the sources.
+/// Runs the static checks, without modifying the sources.
 pub(crate) fn verify() -> Result<(), String> {
     check_sources()?;
     let docs = ["doc", "--workspace", "--no-deps"];

@@ -61,11 +61,11 @@ fn parse_binary_argument(args: &[String]) -> Result<Option<PathBuf>, String> {
     match arguments::parse(args, &[], USAGE)?.as_slice() {
         [] => Ok(None),
         [("--binary", Some(path))] => Ok(Some(PathBuf::from(path))),
-        [(name, _), ..] => Err(arguments::unexpected_error(name, USAGE)),
+        [(name, _), ..] => Err(arguments::unexpected_argument_error(name, USAGE)),
     }
 }
 
-/// Returns the manual page, which the binary itself prints.
+/// Generates the man page by running the binary.
 fn generate_manual(binary: &Path) -> Result<Vec<u8>, String> {
     let path = binary.canonicalize().map_err(|e| format!("{}: {e}", binary.display()))?;
     let output = Command::new(path).arg("-manual").output();

@@ -1,5 +1,5 @@
 //! `cargo xtask soak`: runs two peered clusters under churn and checks for resource growth and
-//! leaks. Ctrl-C prints the report so far.
+//! leaks. Ctrl-C stops the run and prints a partial report.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ fn install_interrupt_handler() -> Result<StopSignal, String> {
 fn parse(args: &[String]) -> Result<Options, String> {
     let mut options = Options { minutes: DEFAULT_MINUTES, seed: None, binary: Binary::Optimized };
     for (name, value) in arguments::parse(args, &["--debug"], USAGE)? {
-        let unexpected = || arguments::unexpected_error(name, USAGE);
+        let unexpected = || arguments::unexpected_argument_error(name, USAGE);
         match (name, value) {
             ("--debug", None) => options.binary = Binary::Debug,
             ("--minutes", Some(value)) => {

@@ -132,7 +132,7 @@ fn compare_bodies(
     let parse = |text: &str| serde_json::from_str::<Value>(text).ok();
     match (parse(golden), parse(actual)) {
         (Some(mut golden), Some(mut actual)) => {
-            client_keys::retain_client_keys(request, &mut golden, &mut actual);
+            client_keys::retain_compared_fields(request, &mut golden, &mut actual);
             unordered::sort_tags(request, &mut golden);
             unordered::sort_tags(request, &mut actual);
             json::compare("body", &golden, &actual, normalizer, differences);
@@ -182,7 +182,7 @@ fn compare_texts(
     compare_lines(location, &masked_golden, &masked_actual, differences);
 }
 
-/// Compares line by line after skipping the common prefix and suffix.
+/// Compares two texts line by line, skipping their common leading and trailing lines.
 fn compare_lines(location: &str, golden: &str, actual: &str, differences: &mut Vec<Difference>) {
     let (golden, actual): (Vec<&str>, Vec<&str>) =
         (golden.split('\n').collect(), actual.split('\n').collect());

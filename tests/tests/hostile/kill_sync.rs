@@ -1,5 +1,5 @@
-//! SIGKILL of either side during a sync: acknowledged imports persist, the sync completes, and
-//! other peerings are unaffected.
+//! Tests that kill either side with SIGKILL during a sync. Acknowledged imports must persist, the
+//! sync must complete, and other peerings must be unaffected.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -33,8 +33,7 @@ fn register_services(cluster: &Cluster, names: &[String]) {
     }
 }
 
-/// Starts a real server with the node name "gamma". Each cluster names the peering after the other
-/// cluster's node.
+/// Starts a real server with the node name "gamma" and "alpha" as its peer name.
 fn start_gamma(guarded: &GuardedCluster, binary: &Path) -> Cluster {
     Cluster::start(&guarded.scratch, binary, "gamma", "alpha")
 }
@@ -63,8 +62,8 @@ fn imported_names(cluster: &Cluster, peer: &str) -> BTreeSet<String> {
     services.as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect()
 }
 
-/// Returns the names of the imported services at a moment when the sync is only partly complete. If
-/// the sync completes before it is observed, triggers another sync.
+/// Waits until a sync is partially complete and returns the names of the services imported so far.
+/// Triggers another sync if this one completes before it is observed.
 fn wait_for_partial_sync(
     exporter: &Cluster,
     importer: &Cluster,
@@ -127,7 +126,7 @@ async fn acknowledged_imports_survive_sigkill() {
     assert_eq!(mallory.wait_for_ack("2").await, None);
     assert_eq!(imported_names(&guarded.alpha, "mallory"), BTreeSet::from(["last".to_owned()]));
     guarded.wait_for_state("mallory", "ACTIVE");
-    guarded.assert_untouched(96);
+    guarded.assert_unaffected(96);
 }
 
 /// The remote peer, which is the acceptor, is killed while both clusters are importing.
@@ -154,8 +153,8 @@ fn converges_after_sigkill_of_peer() {
         unexported.iter().find(|name| remaining.contains(*name)).map_or(Ok(()), Err)
     };
     poll::until(WAIT_TIMEOUT, remaining).unwrap_or_else(|name| panic!("{name} is still imported"));
-    guarded.wait_for_trouble("gamma", "ACTIVE", "");
-    guarded.assert_untouched(192);
+    guarded.wait_for_peering_error("gamma", "ACTIVE", "");
+    guarded.assert_unaffected(192);
 }
 
 /// The server under test is killed, and the peer redials it.
@@ -173,6 +172,6 @@ fn converges_after_sigkill_of_local_server() {
     let guarded = guarded.kill_and_restart();
     wait_for_convergence(&gamma, &guarded.alpha, "gamma", &remote_services);
     wait_for_convergence(&guarded.alpha, &gamma, "alpha", &local_services);
-    guarded.wait_for_trouble("gamma", "ACTIVE", "");
-    guarded.assert_untouched(192);
+    guarded.wait_for_peering_error("gamma", "ACTIVE", "");
+    guarded.assert_unaffected(192);
 }

@@ -1,4 +1,4 @@
-//! Endless, malformed and incomplete HTTP request heads.
+//! Tests of unterminated, malformed and incomplete HTTP request heads.
 
 use std::io::Write;
 use std::thread;
@@ -6,8 +6,8 @@ use std::thread;
 use crate::sockets::{connect, flood, send_raw_request};
 use crate::subject::{SeededAgent, probe_read};
 
-/// Maximum number of bytes to send in an endless request head. This is far above the server's size
-/// limit for request heads.
+/// Maximum number of bytes sent when simulating an unterminated request head. This is far above the
+/// server's size limit.
 const FLOOD_BYTES: u64 = 256 << 20;
 
 #[test]
@@ -41,13 +41,13 @@ fn rejects_endless_request_head() {
             sent < FLOOD_BYTES / 8,
             "{description}, repeated endlessly: the server accepted {sent} bytes"
         );
-        // A client that keeps sending may only see the connection close.
+        // A client that is still sending may see the connection close without a response.
         assert!(
             response.is_empty() || response.starts_with("HTTP/1.1 4"),
             "{description}: {response}"
         );
     }
-    subject.assert_untouched();
+    subject.assert_unaffected();
     subject.assert_memory_bounded(24);
 }
 
@@ -79,7 +79,7 @@ fn rejects_oversized_head_with_431() {
     // A long URL within the size limit is served, because filter expressions can be long.
     let long = format!("/v1/kv/{}", "x".repeat(60_000));
     assert_eq!(subject.agent.request("GET", &long, "").unwrap().status, 404);
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn rejects_malformed_request_with_400() {
     }
     // The HTTP/2 preface gets no response, because HTTP/2 is only supported over TLS.
     assert_eq!(send_raw_request(port, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), "");
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }
 
 /// Guards against request smuggling. If the length headers conflict, a proxy and the server could
@@ -136,5 +136,5 @@ fn closes_connection_after_conflicting_length_headers() {
         );
     }
     assert_eq!(subject.agent.request("GET", "/v1/kv/ours/2", "").unwrap().status, 200);
-    subject.assert_untouched();
+    subject.assert_unaffected();
 }

@@ -14,7 +14,8 @@ use crate::{demo, step};
 pub(super) enum Selection {
     /// The test binaries that are not in [`SLOW_SUITES`].
     Quick,
-    /// All test binaries, plus the browser and client tests if their tools are installed.
+    /// All test binaries, plus the browser and client tests if the tools that they require are
+    /// installed.
     Full { browser: bool, clients: bool },
 }
 
@@ -30,16 +31,17 @@ const SLOW_SUITES: &[&str] = &[
     "fuzz growth",
 ];
 
-/// Test threads per core. Many tests wait for a timer or another process most of the time.
+/// Number of test threads per core. Greater than one because many tests mostly wait for timers or
+/// other processes.
 const THREADS_PER_CORE: usize = 2;
 
-fn cores() -> usize {
+fn core_count() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Returns the number of jobs that run at once.
+/// Returns the maximum number of concurrent jobs.
 pub(super) fn concurrency() -> usize {
-    (cores() + 1).min(6)
+    (core_count() + 1).min(6)
 }
 
 /// Returns the jobs in the order in which to start them, and the names of the skipped jobs.
@@ -89,7 +91,7 @@ pub(super) fn plan(
 fn suite_job(root: &Path, Suite { package, target, executable }: &Suite) -> Job {
     let folder = root.join(package);
     let mut command = Command::new(executable);
-    command.arg(format!("--test-threads={}", cores() * THREADS_PER_CORE));
+    command.arg(format!("--test-threads={}", core_count() * THREADS_PER_CORE));
     command.current_dir(&folder).env("CARGO_MANIFEST_DIR", &folder);
     let package = package.rsplit('/').next().unwrap_or(package);
     Job { name: format!("{package} {target}"), command }

@@ -38,7 +38,7 @@ fn is_test_file(path: &str) -> bool {
         || path.split_once("/src/").is_some_and(|(_, rest)| rest.contains("tests/"))
 }
 
-/// Reads one crate's imports between top-level modules.
+/// Collects the imports between a crate's top-level modules.
 fn collect_imports(sources: &[(&str, String)]) -> Imports {
     let modules: BTreeSet<String> =
         sources.iter().filter_map(|(path, _)| top_level_module(path)).collect();
@@ -48,7 +48,7 @@ fn collect_imports(sources: &[(&str, String)]) -> Imports {
     for (path, text) in sources {
         let Some(module) = top_level_module(path) else { continue };
         let targets = imports.entry(module.clone()).or_default();
-        for name in names_from_root(text, module_depth(path)) {
+        for name in root_path_segments(text, module_depth(path)) {
             let target =
                 if modules.contains(&name) { Some(name) } else { reexports.get(&name).cloned() };
             targets.extend(target.filter(|target| *target != module));
@@ -64,7 +64,7 @@ fn top_level_module(path: &str) -> Option<String> {
     (!["lib", "main", "bin"].contains(&first)).then(|| first.to_owned())
 }
 
-/// Returns the module depth of a file below the crate root.
+/// Returns a file's module nesting depth relative to the crate root.
 fn module_depth(path: &str) -> usize {
     path.trim_end_matches(".rs").trim_end_matches("/mod").split('/').count()
 }
@@ -90,7 +90,7 @@ fn collect_reexports(root: &str, modules: &BTreeSet<String>) -> BTreeMap<String,
 
 /// Returns the first segment of each path in `text` that starts at the crate root. Such a path
 /// begins with `crate::`, or with `super::` repeated `depth` times.
-fn names_from_root(text: &str, depth: usize) -> BTreeSet<String> {
+fn root_path_segments(text: &str, depth: usize) -> BTreeSet<String> {
     let super_prefix = "super::".repeat(depth);
     let mut names = BTreeSet::new();
     for (prefix, exact) in [("crate::", true), (super_prefix.as_str(), false)] {

@@ -12,7 +12,7 @@ const MAX_LINES: usize = 600;
 /// Files that may exceed `MAX_LINES`, as pairs of path and reason.
 pub(super) const ALLOWED: &[(&str, &str)] = &[];
 
-/// Line count statistics of the product's files.
+/// Line count statistics of the production source files.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Summary {
     median: usize,
@@ -22,7 +22,7 @@ pub(super) struct Summary {
 
 impl Summary {
     pub(super) fn from_files(files: &[SourceFile]) -> Self {
-        let product = files.iter().filter(|f| f.is_product());
+        let product = files.iter().filter(|f| f.is_production_code());
         let mut lengths: Vec<usize> = product.map(|f| f.text.lines().count()).collect();
         lengths.sort_unstable();
         Self {

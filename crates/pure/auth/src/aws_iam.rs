@@ -103,14 +103,14 @@ impl AwsIamSettings {
     }
 
     /// Returns the first bound ARN with a non-trailing wildcard. Such an ARN matches no principal.
-    pub fn find_ineffective_principal(&self) -> Option<&str> {
+    pub fn find_unmatchable_principal(&self) -> Option<&str> {
         self.principals.iter().map(|arn| &**arn).find(|arn| aws_principal::has_inner_wildcard(arn))
     }
 
     /// Runs the additional validation that applies when the auth method is written. Stored auth
     /// methods skip this validation.
     pub(super) fn validate(&self) -> Result<(), InvalidObject> {
-        if let Some(arn) = self.find_ineffective_principal() {
+        if let Some(arn) = self.find_unmatchable_principal() {
             return InvalidObject::err(format!(
                 "Only one wildcard is allowed at the end of the bound IAM principal ARN: {arn:?}"
             ));
@@ -316,9 +316,9 @@ fn has_prefix_ignoring_case(name: &str, prefix: &str) -> bool {
 fn is_aws_host(service: &str, host: &str) -> bool {
     let Some(rest) = host.strip_suffix(".amazonaws.com") else { return false };
     let (name, region) = rest.split_once('.').unwrap_or((rest, ""));
-    // A region name starts with an area such as `eu-` or `eusc-`. Checking this rejects hosts like
-    // `sts.s3.amazonaws.com` and `sts.s3-us-west-2.amazonaws.com`. Those hosts address an S3 bucket
-    // named `sts`, not the STS service.
+    // A region name starts with a geographic prefix such as `eu-` or `eusc-`. Checking for it
+    // rejects hosts like `sts.s3.amazonaws.com` and `sts.s3-us-west-2.amazonaws.com`, which address
+    // an S3 bucket named `sts` rather than the STS service.
     let is_area =
         |area: &str| (2..=4).contains(&area.len()) && area.chars().all(|c| c.is_ascii_lowercase());
     let is_region = rest == name

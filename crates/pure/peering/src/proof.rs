@@ -11,8 +11,8 @@ use wire::peerstream::replication_message::Proof;
 
 use crate::{PeerList, Resource, pruning::Pruning};
 
-/// Maximum number of services without instances that are tracked. Such services use no storage, so
-/// no other limit bounds how many of them a peer can send.
+/// Maximum number of tracked services that have no instances. Such services use no storage, so no
+/// other limit bounds how many of them a peer can send.
 const MAX_EMPTY_SERVICES: usize = 65_536;
 
 /// Digest of one resource, or the XOR of several.
@@ -105,7 +105,7 @@ pub(crate) fn build_proof(index: u64, digest: Digest, request_number: u64) -> Pr
 pub(crate) enum ProofKey {
     /// A service or synthetic proxy, identified by its lowercased name.
     Service(QualifiedName),
-    /// A resource type of which a stream has only one resource, such as the trust bundle.
+    /// A resource type that has a single instance per stream, such as the trust bundle.
     Singleton(Resource),
 }
 
@@ -155,8 +155,8 @@ impl ImportedDigests {
         }
     }
 
-    /// Records a committed list and drops the digests of services that are neither listed nor
-    /// proxies of a listed service.
+    /// Records a committed service list and drops the digests of all services except the listed
+    /// ones and their proxies.
     pub(crate) fn apply_list(&mut self, list: &PeerList) {
         for name in self.pruning.advance(list).unwrap_or_else(|| self.all_names(list)) {
             let key = ProofKey::Service(name.clone());
@@ -218,7 +218,7 @@ mod tests {
         names.iter().map(|name| QualifiedName::in_default_namespace(name)).collect()
     }
 
-    fn imported_digests(all: &[(&str, &[u8])]) -> ImportedDigests {
+    fn digests_from_payloads(all: &[(&str, &[u8])]) -> ImportedDigests {
         let mut imported = ImportedDigests::default();
         for (id, payload) in all {
             imported.put(service_key(id), service_digest(id, payload));
@@ -230,20 +230,20 @@ mod tests {
     fn digest_detects_differences_and_ignores_order() {
         let all = [service_digest("web", b"1"), service_digest("api", b"2")];
         let proof = build_proof(7, all[1] ^ all[0], 0);
-        assert!(imported_digests(&[("web", b"1"), ("api", b"2")]).matches_proof(&proof));
+        assert!(digests_from_payloads(&[("web", b"1"), ("api", b"2")]).matches_proof(&proof));
         for other in [
             &[("web", b"1".as_slice())][..],
             &[("web", b"2"), ("api", b"1")],
             &[("web", b"1"), ("api", b"2"), ("db", b"3")],
             &[("web", b"1"), ("api", b"3")],
         ] {
-            assert!(!imported_digests(other).matches_proof(&proof), "{other:?}");
+            assert!(!digests_from_payloads(other).matches_proof(&proof), "{other:?}");
         }
     }
 
     #[test]
     fn empty_service_has_zero_digest_but_counts_as_received() {
-        let mut imported = imported_digests(&[("web", b"")]);
+        let mut imported = digests_from_payloads(&[("web", b"")]);
         assert!(imported.matches_proof(&build_proof(1, EMPTY_DIGEST, 0)));
         assert!(!imported.is_complete(), "no list yet");
         imported.apply_list(&list(&["web"]));
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn tracking_of_empty_services_is_bounded() {
-        let mut imported = imported_digests(&[("web", b"1")]);
+        let mut imported = digests_from_payloads(&[("web", b"1")]);
         let empty = |imported: &mut ImportedDigests, name: String| {
             imported.put(service_key(&name), EMPTY_DIGEST);
         };
@@ -283,7 +283,7 @@ mod tests {
     #[test]
     fn unlisting_a_service_drops_its_proxy() {
         let mut imported =
-            imported_digests(&[("web", b"1"), ("web-sidecar-proxy", b"2"), ("api", b"3")]);
+            digests_from_payloads(&[("web", b"1"), ("web-sidecar-proxy", b"2"), ("api", b"3")]);
         imported.apply_list(&list(&["api"]));
         assert!(imported.matches_proof(&build_proof(1, service_digest("api", b"3"), 0)));
     }

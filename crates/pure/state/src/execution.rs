@@ -27,8 +27,7 @@ pub struct ExecuteRequest {
     pub limit: usize,
     /// If `true`, returns mesh-capable instances regardless of the query's setting.
     pub connect: bool,
-    /// Name of the node by whose proximity the results are sorted. If not empty, it overrides the
-    /// query's `Near`.
+    /// Node to sort the results by distance from. If not empty, it overrides the query's `Near`.
     pub near: Str,
     /// Node name of the agent that received the request.
     pub agent: Str,
@@ -141,7 +140,7 @@ impl Reader<'_> {
                 break;
             }
         }
-        // There is always at least the primary target.
+        // The primary target is always tried, so `tried` is never `None`.
         let (Target { scope, namespace, .. }, nodes) = tried.ok_or(QueryLookupError::Unknown)?;
         let (service, ttl) = (query.service.service.clone(), query.dns.ttl.clone());
         Ok(Executed { service, namespace, nodes, ttl, scope, failovers })
@@ -177,7 +176,9 @@ fn sort_by_proximity(
     let near = if execution.near.is_empty() { default_near } else { &execution.near };
     let near = match &**near {
         NEAR_AGENT => Some(execution.agent.clone()),
-        NEAR_IP => execution.address.and_then(|address| node_with_address(reader, scope, address)),
+        NEAR_IP => {
+            execution.address.and_then(|address| find_node_by_address(reader, scope, address))
+        }
         "" => None,
         _ => Some(near.clone()),
     };
@@ -192,7 +193,7 @@ fn sort_by_proximity(
     nodes.sort_by_key(|instance| instance.node.node.to_lowercase() != near.to_lowercase());
 }
 
-fn node_with_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Option<Str> {
+fn find_node_by_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Option<Str> {
     let nodes = reader.query_unfiltered(&NodeList { scope: scope.clone() });
     let matches_address = |text: &str| text.parse() == Ok(address.to_canonical());
     nodes.iter().find(|node| matches_address(&node.address)).map(|node| node.node.clone())

@@ -48,8 +48,8 @@ pub static CONTENT_SECURITY_POLICY: LazyLock<String> = LazyLock::new(|| {
     )
 });
 
-/// The JavaScript modules, in the order in which they are concatenated into `live.js`. A module may
-/// import only functions from a later module, because function declarations are hoisted.
+/// The JavaScript modules, in the order in which they are concatenated into `live.js`. From a later
+/// module, a module may import only functions, because only function declarations are hoisted.
 const SCRIPTS: [&str; 11] = [
     include_str!("../assets/script/elements.js"),
     include_str!("../assets/script/clock.js"),
@@ -65,7 +65,7 @@ const SCRIPTS: [&str; 11] = [
 ];
 
 static SCRIPT: LazyLock<String> = LazyLock::new(|| {
-    SCRIPTS.iter().flat_map(|script| script.lines()).filter_map(bundle_line).collect()
+    SCRIPTS.iter().flat_map(|script| script.lines()).filter_map(strip_module_syntax).collect()
 });
 
 static ASSETS: LazyLock<[Asset; 2]> = LazyLock::new(|| {
@@ -77,7 +77,7 @@ static ASSETS: LazyLock<[Asset; 2]> = LazyLock::new(|| {
 
 /// Converts one line of a JavaScript module for the concatenated bundle. Returns `None` for an
 /// `import` line, and strips a leading `export` keyword.
-fn bundle_line(line: &str) -> Option<String> {
+fn strip_module_syntax(line: &str) -> Option<String> {
     let is_import = line.starts_with("import ");
     (!is_import).then(|| line.strip_prefix("export ").unwrap_or(line).to_owned() + "\n")
 }

@@ -14,7 +14,7 @@ pub struct Line {
     /// Logger name, such as `agent.dns`.
     pub module: String,
     pub message: String,
-    /// Structured fields, in recording order.
+    /// Structured fields, in the order in which they were recorded.
     pub fields: Vec<(&'static str, Value)>,
 }
 
@@ -30,7 +30,7 @@ impl Line {
             text.push_str(name);
             text.push('=');
             match value {
-                Value::String(value) if needs_no_quotes(value) => text.push_str(value),
+                Value::String(value) if can_omit_quotes(value) => text.push_str(value),
                 Value::String(value) => text.push_str(&format!("{value:?}")),
                 value => text.push_str(&value.to_string()),
             }
@@ -57,8 +57,8 @@ impl Line {
     }
 }
 
-/// Returns `true` if a value needs no quoting.
-fn needs_no_quotes(value: &str) -> bool {
+/// Returns `true` if a field value can be printed without quotes in the text format.
+fn can_omit_quotes(value: &str) -> bool {
     !value.is_empty() && value.chars().all(|c| ('-'..='~').contains(&c))
 }
 

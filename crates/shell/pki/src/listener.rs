@@ -1,4 +1,5 @@
-//! TLS for the HTTPS and gRPC listeners, whose certificates the operator may configure.
+//! TLS configuration for the HTTPS and gRPC listeners, optionally with operator-provided
+//! certificates.
 
 use std::{fmt, sync::Arc};
 
@@ -12,7 +13,7 @@ use rustls::{
 
 use crate::{
     client_verifier::CaFileClientVerifier,
-    operator::{ClientAuthority, OperatorIdentity},
+    operator::{ClientCaBundle, OperatorIdentity},
     tls::{self, PeeringCertificate, TlsError},
 };
 
@@ -23,7 +24,7 @@ pub struct ListenerSettings {
     /// by the cluster's CA.
     pub identity: Option<OperatorIdentity>,
     /// CAs that client certificates must chain to. `None` disables client authentication.
-    pub client_ca: Option<ClientAuthority>,
+    pub client_ca: Option<ClientCaBundle>,
     /// Disables TLS 1.2.
     pub tls13_only: bool,
     /// IANA names of the TLS 1.2 cipher suites to enable. An empty list enables all supported

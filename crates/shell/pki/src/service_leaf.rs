@@ -27,10 +27,10 @@ const CSR_LABEL: &str = "CERTIFICATE REQUEST";
 
 /// A new service key and its CSR. The key stays on the agent; the CSR is sent to the leader.
 #[derive(Clone, Debug)]
-pub struct NewServiceKey {
+pub struct ServiceKeyAndCsr {
     /// The certificate signing request, in PKCS#10 PEM format with a trailing newline.
     pub csr_pem: String,
-    /// P-256 key in SEC 1 PEM, as in Consul's responses.
+    /// The P-256 private key, in SEC 1 PEM format as in Consul's responses.
     pub private_key: Secret<String>,
 }
 
@@ -44,7 +44,8 @@ pub struct ServiceCsr {
     public_key_der: Vec<u8>,
 }
 
-/// A service's certificate. The private key stays with the requester.
+/// A signed service leaf certificate. It does not include the private key, which never leaves the
+/// requester.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceLeaf {
     /// The leaf certificate followed by any intermediates, in PEM format with a trailing newline.
@@ -55,12 +56,12 @@ pub struct ServiceLeaf {
     pub root_id: String,
     /// The serial number as hex pairs joined by colons.
     pub serial_hex: String,
-    /// Start of validity, backdated by one minute.
+    /// Start of the validity period, backdated by one minute.
     pub not_before: Timestamp,
     pub not_after: Timestamp,
 }
 
-/// An error in a CSR, always caused by the requester.
+/// An invalid CSR. These errors are always caused by the requester.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CsrError {
     /// The CSR is malformed or its signature is invalid.
@@ -98,14 +99,14 @@ pub enum IssueError {
 ///
 /// # Errors
 /// Fails if the URI is not ASCII or key generation fails.
-pub fn generate_service_csr(uri: &str) -> Result<NewServiceKey, SignError> {
+pub fn generate_service_csr(uri: &str) -> Result<ServiceKeyAndCsr, SignError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.subject_alt_names = vec![SanType::URI(uri.try_into()?)];
     let csr_pem = params.serialize_request(&key)?.pem()?;
     let sec1 = to_sec1_der(&key).ok_or(SignError::Random)?;
-    Ok(NewServiceKey { csr_pem, private_key: Secret::new(pem::encode("EC PRIVATE KEY", sec1)) })
+    Ok(ServiceKeyAndCsr { csr_pem, private_key: Secret::new(pem::encode("EC PRIVATE KEY", sec1)) })
 }
 
 fn to_sec1_der(key: &KeyPair) -> Option<Vec<u8>> {

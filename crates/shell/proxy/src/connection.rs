@@ -10,24 +10,24 @@ use tokio_rustls::TlsStream;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    counters::{Counters, OpenGuard},
+    counters::{Counters, OpenConnectionGuard},
     limits::Limits,
     read_ahead::ReadAhead,
     relay::{ByteCounters, RelayError, relay},
-    socket::{LocalStream, ResetOnDrop, Transmit},
+    socket::{LocalStream, PollTransmitted, ResetOnDrop},
     suspension::Suspension,
 };
 
 /// An authenticated TLS connection to another proxy.
 pub(crate) type MeshStream = TlsStream<ReadAhead>;
 
-impl Transmit for MeshStream {
+impl PollTransmitted for MeshStream {
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.get_ref().0.get_ref().poll_transmitted(cx)
     }
 }
 
-/// The reason why a connection ended.
+/// The reason for closing a connection.
 #[derive(Debug)]
 pub(crate) enum CloseReason {
     /// Both ends of the connection closed cleanly.
@@ -47,7 +47,7 @@ pub(crate) struct ConnectionContext {
     pub(crate) limits: Limits,
     /// Tracks all tasks, so that shutdown can wait for them.
     pub(crate) tasks: TaskTracker,
-    /// Token that is cancelled to terminate all remaining connections.
+    /// Cancellation token that terminates all remaining connections.
     pub(crate) force_close: CancellationToken,
     pub(crate) suspension: Suspension,
 }
@@ -63,7 +63,7 @@ impl ConnectionContext {
         byte_counters: ByteCounters<'_>,
         revoked: impl Future<Output = ()>,
     ) -> CloseReason {
-        let _open = OpenGuard::new(&self.counters);
+        let _open = OpenConnectionGuard::new(&self.counters);
         // Enable reset-on-close (`SO_LINGER` of zero) before relaying, so that the sockets are also
         // reset if this process is killed. Otherwise the kernel would close both sockets cleanly,
         // and a truncated stream would look complete.

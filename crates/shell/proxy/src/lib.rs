@@ -27,7 +27,7 @@
 //! # drop(settings); }
 //! ```
 
-// Inputs.
+// Proxy configuration and authorization.
 mod authorizer;
 mod limits;
 mod settings;
@@ -47,7 +47,7 @@ mod read_ahead;
 
 mod relay;
 
-// Connections.
+// Connection handling.
 mod clients;
 mod connection;
 mod listener;
@@ -59,7 +59,7 @@ mod outbound;
 // Main loop.
 mod run;
 
-pub use authorizer::{Authority, PlanOnly};
+pub use authorizer::{Authority, PlanOnlyAuthority};
 pub use counters::{CounterSnapshot, Counters};
 pub use limits::Limits;
 pub use run::Proxy;

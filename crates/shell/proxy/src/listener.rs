@@ -13,7 +13,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::{
     connection::ConnectionContext,
     socket::{LocalStream, configure_tcp},
-    unix_listener::SocketFile,
+    unix_listener::UnixSocketListener,
 };
 
 /// Delay before retrying when the address is in use or file descriptors are exhausted.
@@ -56,7 +56,7 @@ impl Listener {
             }
             BindAddress::Unix { path, mode } => Self::spawn(connections, async move {
                 let file = bind_with_retry(&path, &description, || {
-                    SocketFile::bind(&path, &mode, BACKLOG)
+                    UnixSocketListener::bind(&path, &mode, BACKLOG)
                 })
                 .await;
                 loop {
@@ -116,7 +116,7 @@ async fn handle_accept_error(error: &io::Error, addr: &impl Display, description
     }
 }
 
-/// Binds the first usable address that the host resolves to.
+/// Binds a TCP listener to the first usable address that the host name resolves to.
 async fn bind_tcp(addr: &HostPort) -> io::Result<TcpListener> {
     let listen = |address: SocketAddr| {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;

@@ -1,4 +1,4 @@
-//! A listening Unix socket that owns its file.
+//! A Unix socket listener that removes its socket file on drop.
 
 use std::{
     fs::{self, Permissions},
@@ -11,12 +11,12 @@ use tokio::net::{UnixListener, UnixSocket, UnixStream};
 
 /// A Unix listener that removes its socket file on drop.
 #[derive(Debug)]
-pub(crate) struct SocketFile {
+pub(crate) struct UnixSocketListener {
     pub(crate) listener: UnixListener,
     path: PathBuf,
 }
 
-impl SocketFile {
+impl UnixSocketListener {
     /// Listens on a Unix socket at `path`. `mode` gives the file permissions in octal. If it is
     /// empty, the umask applies.
     ///
@@ -31,8 +31,8 @@ impl SocketFile {
         }
         let socket = UnixSocket::new_stream()?;
         socket.bind(path)?;
-        // Set the mode before listening, so that no client can connect while the permissions are
-        // wider.
+        // Set the mode before listening, so that no client can connect while the default
+        // permissions still apply.
         if let Some(mode) = mode {
             fs::set_permissions(path, mode)?;
         }
@@ -40,7 +40,7 @@ impl SocketFile {
     }
 }
 
-impl Drop for SocketFile {
+impl Drop for UnixSocketListener {
     fn drop(&mut self) {
         // If removal fails, the next `bind` replaces the file.
         let _ = fs::remove_file(&self.path);

@@ -1,4 +1,4 @@
-//! A connection broken by a killed sidecar must end with a reset, not a clean EOF.
+//! Tests that killing a sidecar ends its connections with a reset rather than a clean EOF.
 
 use std::io::{ErrorKind, Read};
 
@@ -7,7 +7,7 @@ use super::{MeshFixture, start_sidecar};
 #[test]
 fn killed_sidecar_resets_its_connections() {
     let mut mesh = MeshFixture::start("killed-sidecar");
-    mesh.allow_intention();
+    mesh.create_allow_intention();
     for (side, label) in ["the callee's", "the caller's"].into_iter().enumerate() {
         let mut open_connection = mesh.wait_for_successful_call();
         mesh.proxies[side].kill().unwrap();

@@ -16,9 +16,9 @@ const NO_OUTGOING_REASON: &str = "the gRPC listener makes no outgoing connection
 
 /// Defines the ten keys of a `tls` section.
 ///
-/// `$about` is inserted into each description. `$outgoing`, `$hostname` and `$auto` set the support
-/// status of `verify_outgoing`, `verify_server_hostname` and `use_auto_cert` respectively. `$most`
-/// sets the support status of the other seven keys.
+/// `$about` is inserted into each description. `$outgoing`, `$hostname` and `$auto` are functions
+/// that set the support status of `verify_outgoing`, `verify_server_hostname` and `use_auto_cert`
+/// respectively. `$most` does the same for the remaining seven keys.
 macro_rules! section {
     ($name:literal, $about:literal, $most:ident, $outgoing:ident, $hostname:ident, $auto:ident) => {
         [
@@ -113,7 +113,7 @@ const GRPC_KEYS: [Key; 10] = section!(
     "Applies to gRPC, except peering connections, which use a certificate from the cluster's \
          CA",
     supported,
-    reject_outgoing,
+    reject_verify_outgoing,
     reject_outside_internal_rpc,
     auto_cert_no_op
 );
@@ -142,7 +142,7 @@ const fn unimplemented_check_tls(key: Key) -> Key {
     key.reloadable().unimplemented(CHECK_TLS_FEATURE)
 }
 
-const fn reject_outgoing(key: Key) -> Key {
+const fn reject_verify_outgoing(key: Key) -> Key {
     key.reloadable().rejected(NO_OUTGOING_REASON)
 }
 

@@ -44,7 +44,7 @@ pub(super) struct Exporter {
     reported_oversized: Vec<Oversized>,
     /// Highest sequence number among the peer's requests for a freshness proof.
     last_proof_request: u64,
-    /// Store index up to which all changes are queued, in flight or sent.
+    /// Store index up to which every change has been queued or sent.
     index: u64,
     last_nonce: u64,
     queue: Queue,
@@ -231,12 +231,12 @@ impl Exporter {
         status: &mut LinkStatus,
     ) -> Option<Response> {
         self.refresh_stale(source, status);
-        let response = self.next_queued_response(source, peer_name, status);
+        let response = self.dequeue_response(source, peer_name, status);
         self.update_status(status);
         response
     }
 
-    fn next_queued_response(
+    fn dequeue_response(
         &mut self,
         source: &dyn ExportSource,
         peer_name: &str,
@@ -358,11 +358,11 @@ impl Exporter {
         status.too_large.retain(|id, _| {
             id.strip_suffix(SIDECAR_SUFFIX).is_none_or(|name| self.has_proxy(name, source))
         });
-        self.queue_refreshed(refresh, source);
+        self.enqueue_list_changes(refresh, source);
     }
 
-    /// Stops tracking a name that is no longer exported. Nothing is sent for the service itself,
-    /// because the next list removes it.
+    /// Stops tracking a service that is no longer exported. No update is sent for the service
+    /// itself, because the next service list removes it from the peer.
     fn unlist(&mut self, name: &Str) {
         if self.sent.remove(&ResourceKey::Service(name.clone())) {
             // The service may have been sent after the last service list. The next list could then
@@ -394,7 +394,7 @@ impl Exporter {
     /// Queues newly exported resources, then proxy withdrawals, then the service list. A service
     /// must never be sent after a list that omits it, because the peer would keep its instances
     /// indefinitely (`peering/T-13`).
-    fn queue_refreshed(&mut self, refresh: ListRefresh, source: &dyn ExportSource) {
+    fn enqueue_list_changes(&mut self, refresh: ListRefresh, source: &dyn ExportSource) {
         let ListRefresh { listed, has_changed, .. } = refresh;
         let (proxied, unproxied): (Vec<Str>, Vec<Str>) =
             listed.iter().cloned().partition(|name| source.is_proxied(name));
@@ -479,7 +479,7 @@ impl Exporter {
         name: &str,
         mut message: ExportedService,
     ) -> ResourcePayload {
-        use_listed_spelling(&mut message, name);
+        match_listed_case(&mut message, name);
         if !self.supports_namespaces {
             flatten_namespace(&mut message, name);
         }
@@ -502,7 +502,7 @@ impl ResourcePayload {
             nonce: format!("{nonce:08x}"),
             resource_url: url.clone(),
             resource_id: self.id,
-            // An empty message still carries its type URL (`peering/T-32`).
+            // The type URL is set even if the payload is empty (`peering/T-32`).
             resource: Some(Any { type_url: url, value: self.value }),
             operation: Operation::Upsert as i32,
         }
@@ -512,7 +512,7 @@ impl ResourcePayload {
 /// Rewrites the service names in `message` to the letter case used on the exported service list.
 /// Consul compares names case-sensitively, and would remove instances whose service name is not on
 /// the next list.
-fn use_listed_spelling(message: &mut ExportedService, exported: &str) {
+fn match_listed_case(message: &mut ExportedService, exported: &str) {
     let listed_spelling = |name: &str| {
         let suffix = exported.get(exported.len().checked_sub(name.len())?..)?;
         (suffix != name && suffix.eq_ignore_ascii_case(name)).then(|| suffix.to_owned())

@@ -10,7 +10,7 @@ use crate::simulation::Simulation;
 use crate::wire_model::Packet;
 
 impl Simulation {
-    /// Runs one round. Returns `true` if there was progress.
+    /// Runs one simulation step at the current virtual time. Returns `true` if progress was made.
     pub(crate) fn run_round(&mut self) -> bool {
         let mut progressed = self.run_operator();
         for side in [0, 1] {
@@ -101,18 +101,18 @@ impl Simulation {
         }
     }
 
-    /// Flushes one stream and handles one of its events. Returns `true` if there was progress.
+    /// Flushes one stream and handles one of its events. Returns `true` if progress was made.
     fn pump_stream(&mut self, side: usize, wire: u32) -> bool {
         let mut pump = match self.process(side).and_then(|process| process.pumps.remove(&wire)) {
             Some(pump) if !pump.terminating => pump,
             Some(pump) => {
-                self.store_pump(side, wire, pump);
+                self.reinsert_pump(side, wire, pump);
                 return false;
             }
             None => return false,
         };
         let outcome = self.pump_once(side, wire, &mut pump);
-        self.store_pump(side, wire, pump);
+        self.reinsert_pump(side, wire, pump);
         outcome.unwrap_or_else(|end| {
             self.end_stream(side, wire, &end);
             true
@@ -135,7 +135,7 @@ impl Simulation {
         Ok(true)
     }
 
-    fn store_pump(&mut self, side: usize, wire: u32, pump: Pump) {
+    fn reinsert_pump(&mut self, side: usize, wire: u32, pump: Pump) {
         if let Some(process) = self.process(side) {
             process.update_stream_record(&pump);
             process.pumps.insert(wire, pump);

@@ -24,9 +24,10 @@ pub enum AclData {
     Roles(Vec<Arc<Role>>),
     AuthMethods(Vec<Arc<AuthMethod>>),
     Token(Option<TokenRow>, LinkChoices),
-    /// A policy with the tokens and roles that link to it.
+    /// A policy (`None` when creating one), and the tokens and roles that use it.
     Policy(Option<Arc<Policy>>, UsedBy),
-    /// A role with the tokens that link to it.
+    /// A role (`None` when creating one), the objects that it can link to, and the tokens that use
+    /// it.
     Role(Option<Arc<Role>>, LinkChoices, UsedBy),
     /// An auth method with its binding rules.
     AuthMethod(Arc<AuthMethod>, Vec<Arc<BindingRule>>),
@@ -85,13 +86,13 @@ impl AclData {
             (AclKind::Tokens, AclView::List) => {
                 let all =
                     query::TokenList { tenancy: tenancy.clone(), filter: TokenFilter::default() };
-                Self::Tokens(tokens(reader.query(&all), now))
+                Self::Tokens(unexpired_token_rows(reader.query(&all), now))
             }
             (AclKind::Tokens, AclView::New) => {
                 Self::Token(None, LinkChoices::read(reader, tenancy))
             }
             (AclKind::Tokens, AclView::Detail(id)) => {
-                let token = tokens(
+                let token = unexpired_token_rows(
                     reader
                         .query(&query::TokenGet { tenancy: tenancy.clone(), accessor: id.clone() }),
                     now,
@@ -105,7 +106,7 @@ impl AclData {
                 let policy =
                     reader.query(&query::PolicyGet { tenancy: tenancy.clone(), id: id.clone() });
                 let used_by = UsedBy {
-                    roles: links(&roles(reader, tenancy, id)),
+                    roles: role_links(&roles(reader, tenancy, id)),
                     tokens: linked_tokens(reader, tenancy, id, &"".into(), now),
                 };
                 Self::Policy(Some(policy?), used_by)
@@ -144,7 +145,7 @@ impl LinkChoices {
                 .iter()
                 .map(|item| link(&item.id, &item.name))
                 .collect(),
-            roles: links(&roles(reader, tenancy, &"".into())),
+            roles: role_links(&roles(reader, tenancy, &"".into())),
         }
     }
 }
@@ -188,7 +189,10 @@ impl From<&Token> for TokenRow {
     }
 }
 
-fn tokens(tokens: impl IntoIterator<Item = Arc<Token>>, now: Timestamp) -> Vec<TokenRow> {
+fn unexpired_token_rows(
+    tokens: impl IntoIterator<Item = Arc<Token>>,
+    now: Timestamp,
+) -> Vec<TokenRow> {
     let unexpired = tokens.into_iter().filter(|token| !token.is_expired(now));
     unexpired.map(|token| TokenRow::from(&*token)).collect()
 }
@@ -202,7 +206,7 @@ fn roles(reader: &Reader<'_>, tenancy: &Tenancy, policy: &Str) -> Vec<Arc<Role>>
     reader.query(&query::RoleList { tenancy: tenancy.clone(), policy: policy.clone() })
 }
 
-fn links(roles: &[Arc<Role>]) -> Vec<Link> {
+fn role_links(roles: &[Arc<Role>]) -> Vec<Link> {
     roles.iter().map(|role| Link { id: role.id.clone(), name: role.name.clone() }).collect()
 }
 
@@ -216,14 +220,14 @@ fn linked_tokens(
 ) -> Vec<TokenRow> {
     let filter =
         TokenFilter { policy: policy.clone(), role: role.clone(), ..TokenFilter::default() };
-    tokens(reader.query(&query::TokenList { tenancy: tenancy.clone(), filter }), now)
+    unexpired_token_rows(reader.query(&query::TokenList { tenancy: tenancy.clone(), filter }), now)
 }
 
 fn auth_method_query(tenancy: &Tenancy) -> query::AuthMethodList {
     query::AuthMethodList { tenancy: tenancy.clone() }
 }
 
-/// Extracts the auth methods from a query result and redacts their secrets.
+/// Redacts the secrets in the given auth methods.
 fn redact_methods(methods: impl IntoIterator<Item = Arc<AuthMethod>>) -> Vec<Arc<AuthMethod>> {
     methods.into_iter().map(|method| Arc::new(method.redacted())).collect()
 }

@@ -4,16 +4,16 @@ use model::PeeringState;
 
 use crate::data::PeerRow;
 
-/// A peering's problem, as shown on the peer page: a headline, advice, and the server's error
+/// User-facing description of a peering problem: a headline, advice, and the server's error
 /// message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Trouble {
+pub(super) struct PeeringProblem {
     pub(super) headline: String,
     pub(super) advice: String,
     pub(super) message: String,
 }
 
-impl Trouble {
+impl PeeringProblem {
     /// Describes the peer's problem, or returns `None` if it is healthy.
     pub(super) fn for_peer(peer: &PeerRow) -> Option<Self> {
         let name = &peer.name;

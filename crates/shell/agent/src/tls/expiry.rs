@@ -16,7 +16,7 @@ pub(crate) const WARNING_INTERVAL: Duration = Duration::from_secs(3_600);
 /// short-lived certificate, 40% of its lifetime is used instead if that is less.
 const WARNING_THRESHOLD_NANOS: i64 = 28 * 86_400 * 1_000_000_000;
 
-/// A certificate file, and the period in which it is valid.
+/// A certificate file and its validity period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CertificateValidity {
     file: TlsFile,
@@ -64,7 +64,7 @@ impl Certificates {
         *self.0.lock() = certificates;
     }
 
-    /// Returns the earliest expiry time.
+    /// Returns the earliest expiry time among the loaded certificates.
     pub(crate) fn earliest_expiry(&self) -> Option<Timestamp> {
         let certificates = self.0.lock();
         certificates.iter().map(|certificate| certificate.not_after).min()
@@ -85,13 +85,14 @@ impl Certificates {
 mod tests {
     use super::*;
 
-    const DAY: i64 = 86_400 * 1_000_000_000;
+    const NANOS_PER_DAY: i64 = 86_400 * 1_000_000_000;
 
     /// Returns the warning for a certificate valid for `lifetime_days` days, at an age of `age_days` days.
     fn warning(lifetime_days: i64, age_days: i64) -> Option<String> {
         let file = TlsFile { key: "tls.https.cert_file", path: "/c.pem".into() };
-        let (not_before, not_after) = (Timestamp(0), Timestamp(lifetime_days * DAY));
-        CertificateValidity { file, not_before, not_after }.warning(Timestamp(age_days * DAY))
+        let (not_before, not_after) = (Timestamp(0), Timestamp(lifetime_days * NANOS_PER_DAY));
+        CertificateValidity { file, not_before, not_after }
+            .warning(Timestamp(age_days * NANOS_PER_DAY))
     }
 
     #[test]

@@ -32,7 +32,7 @@ prefix, and `telemetry.prefix_filter` does not apply to them.
 | --- | --- | --- |
 ";
 
-const NAMING_AND_SINKS: &str = "
+const NAMING_AND_SINKS_SECTIONS: &str = "
 ## Host name in gauges
 
 By default, gauge names include the agent's host name: `consul.HOST.NAME`. If
@@ -91,7 +91,7 @@ pub(crate) fn page() -> String {
     for (name, kind, description) in PROCESS_METRICS {
         writeln!(page, "| `{name}` | {kind} | {description} |").unwrap();
     }
-    page + NAMING_AND_SINKS
+    page + NAMING_AND_SINKS_SECTIONS
 }
 
 #[test]

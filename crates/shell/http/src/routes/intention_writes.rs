@@ -1,5 +1,5 @@
-//! Reads, writes and deletes single intentions, by source and destination or by UUID. Each is
-//! stored as a source in the destination's `service-intentions` entry.
+//! Reads, writes and deletes individual intentions, addressed by source and destination or by UUID.
+//! Each is stored as a source in the destination's `service-intentions` entry.
 
 use http::Method;
 use model::{
@@ -90,7 +90,8 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
     }
 }
 
-/// Responds with the intention if the caller may read the intentions of its source or destination.
+/// Responds with the intention if the caller has intention read permission on its source or
+/// destination.
 fn intention_reply(
     call: &Call,
     intention: Option<&intention_model::Intention<'_>>,
@@ -165,8 +166,9 @@ async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
 /// Adds a warning that the body's JWT requirement is ignored, if it has one. The body is not
 /// rejected, because responses include the `JWT` field and clients send it back.
 fn with_jwt_warning(reply: Reply, has_jwt: bool) -> Reply {
-    const WARNING: &str = "JWT is ignored here; set it in the service-intentions config entry";
-    if has_jwt { reply.with_warning(WARNING) } else { reply }
+    const JWT_IGNORED_WARNING: &str =
+        "JWT is ignored here; set it in the service-intentions config entry";
+    if has_jwt { reply.with_warning(JWT_IGNORED_WARNING) } else { reply }
 }
 
 async fn apply_change(call: &Call, change: IntentionChange) -> Result<(), HttpError> {

@@ -13,7 +13,8 @@ const VOLATILE_KEYS: [&str; 5] =
 /// structs, and virtual IPs are not compared.
 const IGNORED_KEYS: [&str; 2] = ["Hash", "consul-virtual"];
 
-/// Normalizes a body for comparison. JSON is fully masked; in plain text, only UUIDs are.
+/// Normalizes a body for comparison: masks all volatile values in JSON, and only UUIDs in plain
+/// text.
 pub(crate) fn mask_body(text: &str, sort_lists: bool) -> Value {
     match serde_json::from_str(text) {
         Ok(json) => mask_value(json, sort_lists),
@@ -63,7 +64,7 @@ fn mask_string(text: &str) -> String {
     let colons = text.split(':').all(|pair| pair.len() == 2 && is_hex(pair));
     if text.starts_with("-----BEGIN") || text == "(certificate)" || (colons && text.len() > 30) {
         MASKED.to_owned()
-    } else if is_time(text) {
+    } else if is_timestamp(text) {
         "time".to_owned()
     } else if text.starts_with("1.22.0") {
         "1.22.0".to_owned()
@@ -100,7 +101,7 @@ fn is_uuid(text: &str) -> bool {
     lengths == [8, 4, 4, 4, 12] && text.split('-').all(is_hex)
 }
 
-fn is_time(text: &str) -> bool {
+fn is_timestamp(text: &str) -> bool {
     text.len() >= 20 && text.ends_with('Z') && text.get(10..11) == Some("T")
 }
 

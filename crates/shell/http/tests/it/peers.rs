@@ -7,8 +7,10 @@ use crate::cluster::Cluster;
 
 /// Starts two peered clusters: `beta` imports `web` from `alpha`, under the peer name `east`.
 pub(crate) async fn start_peered_clusters() -> (Cluster, Cluster) {
-    let (alpha, beta) =
-        (Cluster::start_recorded("alpha").await, Cluster::start_recorded("beta").await);
+    let (alpha, beta) = (
+        Cluster::start_matching_fixtures("alpha").await,
+        Cluster::start_matching_fixtures("beta").await,
+    );
     let service =
         r#"{"Name":"web","Port":80,"Tags":["t"],"Check":{"TTL":"10m","Status":"passing"}}"#;
     assert_eq!(alpha.put("/v1/agent/service/register", service).await.status, 200);
@@ -27,8 +29,7 @@ pub(crate) async fn start_peered_clusters() -> (Cluster, Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn all_reads_honor_peer_parameter() {
     let (alpha, beta) = start_peered_clusters().await;
-    // The imported rows arrive shortly before the round trip that verifies that they are current,
-    // so wait for the verification.
+    // Wait for the verification round trip, which completes shortly after the imported rows arrive.
     let peer_health_path = "/v1/health/service/?peer=east";
     beta.poll_until(peer_health_path, |response| {
         response.headers.get("x-consul-peer-freshness").is_some_and(|kind| kind == "verified")
@@ -162,7 +163,8 @@ async fn rejects_external_address_without_port() {
     cluster.agent.shutdown().await;
 }
 
-/// `curl -f` on this path serves as a health check of the peering.
+/// Verifies that `curl -f` on `/v1/health/service/?peer=NAME` works as a health check of the
+/// peering.
 #[tokio::test(flavor = "multi_thread")]
 async fn health_without_service_name_reports_peering_status() {
     let (alpha, beta) = start_peered_clusters().await;
@@ -247,8 +249,10 @@ async fn wan_address_appears_in_token_and_catalog() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn warns_on_loopback_token_and_rejects_self_dial() {
-    let (dialer, acceptor) =
-        (Cluster::start_recorded("alpha").await, Cluster::start_recorded("beta").await);
+    let (dialer, acceptor) = (
+        Cluster::start_matching_fixtures("alpha").await,
+        Cluster::start_matching_fixtures("beta").await,
+    );
     let response = acceptor.call("POST", "/v1/peering/token", r#"{"PeerName":"west"}"#).await;
     let warning = &response.headers["x-consul-warning"];
     assert!(warning.contains("which no other machine can reach"), "{warning}");

@@ -68,7 +68,7 @@ async fn redirects_unclean_kv_path_unless_key_exists() {
     }
     assert_eq!(cluster.get("/v1/kv/?keys").await.json(), json!([]), "nothing was written");
 
-    // Earlier releases did not clean the path, so stored keys may have a leading slash.
+    // Earlier releases did not normalize the path, so stored keys may have a leading slash.
     assert_eq!(cluster.put("/v1/kv/%2Fapp/name", "old").await.json(), json!(true));
     assert_eq!(cluster.get("/v1/kv//app/name?raw").await.body, "old");
     assert_eq!(cluster.get("/v1/kv//app?keys").await.json(), json!(["/app/name"]));
@@ -175,8 +175,9 @@ async fn catalog_register_filter_and_deregister() {
     cluster.agent.shutdown().await;
 }
 
-/// Asserts that each key of Consul's response exists in ours with the same JSON type.
-fn assert_has_keys_of(consul: &Value, actual: &Value, path: &str) {
+/// Asserts that every key in Consul's response is also present in `actual`, with the same JSON
+/// type.
+fn assert_has_consul_keys(consul: &Value, actual: &Value, path: &str) {
     let kind = |value: &Value| match value {
         Value::Null | Value::Object(_) => "object",
         Value::Bool(_) => "bool",
@@ -187,7 +188,7 @@ fn assert_has_keys_of(consul: &Value, actual: &Value, path: &str) {
     assert_eq!(kind(consul), kind(actual), "{path}: {actual}");
     for (name, value) in consul.as_object().into_iter().flatten() {
         let field = actual.get(name).unwrap_or_else(|| panic!("{path}.{name} is missing"));
-        assert_has_keys_of(value, field, &format!("{path}.{name}"));
+        assert_has_consul_keys(value, field, &format!("{path}.{name}"));
     }
 }
 
@@ -207,7 +208,7 @@ async fn debug_config_has_all_consul_keys_and_no_secrets() {
     let recorded = include_str!("../../../../../tests/data/golden/1.22/01-fresh-server.txt");
     let (_, recorded) = recorded.split_once("\"DebugConfig\":").unwrap();
     let consul = serde_json::Deserializer::from_str(recorded).into_iter::<Value>().next();
-    assert_has_keys_of(&consul.unwrap().unwrap(), agent_self, "DebugConfig");
+    assert_has_consul_keys(&consul.unwrap().unwrap(), agent_self, "DebugConfig");
     cluster.agent.shutdown().await;
 }
 

@@ -28,7 +28,7 @@ use crate::RpcError;
 
 /// Timeout for the first message of a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Delay before rejecting an Open, because Consul dialers may retry without backoff
+/// Delay before rejecting an `Open` message, because Consul dialers may retry without backoff
 /// (`peering/T-19`).
 const REJECT_DELAY: Duration = Duration::from_millis(250);
 
@@ -209,7 +209,7 @@ impl PeerStreamHandler {
             Ok(_) => {
                 // Discard the freshness state, because the token may have been used by a cluster
                 // other than the previous peer.
-                self.peerings.streams.reset_proof(id);
+                self.peerings.streams.reset_stream_record(id);
                 Ok(())
             }
             // A concurrent stream may have promoted this secret already.

@@ -27,8 +27,7 @@ pub(crate) enum Control {
         /// Monotonically increasing sequence number.
         number: u64,
     },
-    /// A newer authorized stream of the same peering replaces the stream that receives this
-    /// message.
+    /// The stream has been superseded by a newer authorized stream for the same peering.
     Replaced,
 }
 
@@ -64,7 +63,7 @@ const CONTROL_QUEUE_CAPACITY: usize = 4;
 /// Control queue slots reserved for `Delete` and `Replaced`; `RequestProof` may not use them.
 const RESERVED_CONTROL_SLOTS: usize = 2;
 
-/// This leader's streams, keyed by local peering ID. Not persisted.
+/// Registry of the leader's streams, keyed by local peering ID. Not persisted.
 #[derive(Debug, Default)]
 pub(crate) struct StreamRegistry {
     entries: Mutex<BTreeMap<Str, StreamEntry>>,
@@ -180,7 +179,7 @@ impl StreamRegistry {
         self.notify_readers();
     }
 
-    /// Returns the last failure at each address since the last stream.
+    /// Returns the most recent dial failure for each address since a stream was last open.
     pub(crate) fn dial_failures(&self, id: &str) -> Vec<DialFailure> {
         self.entries().get(id).map(|entry| entry.dial_failures.clone()).unwrap_or_default()
     }
@@ -232,7 +231,7 @@ impl StreamRegistry {
     /// Discards a peering's stream record, including its freshness proofs, and ignores further
     /// status from its running stream. This is needed when the peering may now point to a different
     /// cluster.
-    pub(crate) fn reset_proof(&self, id: &str) {
+    pub(crate) fn reset_stream_record(&self, id: &str) {
         if let Some(entry) = self.entries().get_mut(id) {
             entry.record = StreamRecord::default();
             entry.ignored_epoch = entry.running.as_ref().map(|(epoch, _)| *epoch);
@@ -286,7 +285,7 @@ mod tests {
         let _old = registry.begin(&id, 1);
         registry.update(&id, 1, &status_with_proof(1_000));
         assert!(registry.record("id").unwrap().verified.is_some());
-        registry.reset_proof("id");
+        registry.reset_stream_record("id");
         // The old stream runs until it receives `Replaced`.
         registry.update(&id, 1, &status_with_proof(2_000));
         assert_eq!(registry.record("id"), Some(StreamRecord::default()));

@@ -15,7 +15,7 @@ use crate::LogFile;
 /// under systemd.
 const STDOUT_PATH: &str = "/dev/stdout";
 /// Maximum distance from the end of the file to search for the start of the last line, in bytes.
-const MAX_TORN_BYTES: u64 = 1 << 20;
+const MAX_PARTIAL_LINE_BYTES: u64 = 1 << 20;
 
 trait Output: Write + Send {
     /// Removes the last `length` bytes.
@@ -69,8 +69,8 @@ impl SinkWriter {
         })
     }
 
-    /// Writes `lines`, a text of `count` complete lines. Lines that cannot be written are dropped
-    /// and counted; later calls still try to write.
+    /// Writes `lines`, which contains `count` complete lines. Lines that cannot be written are
+    /// dropped and counted; later calls still try to write.
     pub(super) fn write(&mut self, lines: &str, count: usize) {
         let mut written = 0;
         let Err(error) = self.append(lines.as_bytes(), &mut written) else {
@@ -97,8 +97,8 @@ impl SinkWriter {
         self.dropped += count.saturating_sub(written.iter().filter(|byte| **byte == b'\n').count());
     }
 
-    /// Writes all of `bytes`, keeping count in `written` so that the caller can tell how much was
-    /// written before an error.
+    /// Writes all of `bytes`, updating `written` so that the caller knows how much was written
+    /// before an error.
     fn append(&mut self, bytes: &[u8], written: &mut usize) -> io::Result<()> {
         if self.is_torn {
             self.output.write_all(b"\n")?;
@@ -122,7 +122,7 @@ fn read_unterminated_line(path: &Path) -> io::Result<Vec<u8>> {
     if !metadata.is_file() {
         return Ok(Vec::new());
     }
-    let mut tail = vec![0; metadata.len().min(MAX_TORN_BYTES) as usize];
+    let mut tail = vec![0; metadata.len().min(MAX_PARTIAL_LINE_BYTES) as usize];
     let start = metadata.len() - tail.len() as u64;
     File::open(path)?.read_exact_at(&mut tail, start)?;
     let line = tail.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
@@ -139,10 +139,10 @@ mod tests {
 
     use super::*;
 
-    /// A file on a disk of limited capacity.
+    /// A mock file on a disk with limited capacity.
     #[derive(Clone, Default)]
     struct MockDisk {
-        /// The capacity in bytes, and the content.
+        /// Disk capacity in bytes, and the file's contents.
         state: Arc<Mutex<(usize, Vec<u8>)>>,
         is_append_only: bool,
     }

@@ -17,17 +17,18 @@ use tokio::{
 
 use super::{TOKENS, apply_command, start_default_deny};
 
-/// The response code, and the numbers of answers and of additional records.
+/// Summary of a DNS reply: response code, answer count and additional record count.
 type Reply = (u8, u8, u8);
 const ONE_ANSWER: Reply = (0, 1, 0);
 const ANSWER_WITH_ADDRESS: Reply = (0, 1, 1);
-const EMPTY: Reply = (0, 0, 0);
+const EMPTY_REPLY: Reply = (0, 0, 0);
 const SERVFAIL: Reply = (2, 0, 0);
 const NXDOMAIN: Reply = (3, 0, 0);
 const NOTIMP: Reply = (4, 0, 0);
 const REFUSED: Reply = (5, 0, 0);
 
-/// A question and its expected replies: with permission, without it, and with an unknown token.
+/// A test case: a DNS question and its expected replies with permission, without permission, and
+/// with an unknown token.
 type Case = (&'static str, RecordType, [Reply; 3]);
 const ACL_PROTECTED: [Reply; 3] = [ONE_ANSWER, NXDOMAIN, SERVFAIL];
 
@@ -48,21 +49,21 @@ macro_rules! kinds {
 kinds! {
     Service => ("web.service.consul", A, ACL_PROTECTED),
     Connect => ("web.connect.consul", A, ACL_PROTECTED),
-    Virtual => ("web.virtual.consul", A, [ONE_ANSWER, EMPTY, SERVFAIL]),
+    Virtual => ("web.virtual.consul", A, [ONE_ANSWER, EMPTY_REPLY, SERVFAIL]),
     Ingress => ("web.ingress.consul", A, ACL_PROTECTED),
     Node => ("n2.node.consul", A, ACL_PROTECTED),
     PreparedQuery => ("q.query.consul", A, ACL_PROTECTED),
     Address => ("7f000002.addr.dc1.consul", A, [ONE_ANSWER; 3]),
 }
 
-/// Cases for other name forms and record types, and for names without a lookup kind.
+/// Cases for other name forms and record types, and for names that match no lookup kind.
 const OTHER_CASES: &[Case] = &[
     ("v1.web.service.consul", Any, ACL_PROTECTED),
     ("_web._tcp.service.consul", Srv, [ANSWER_WITH_ADDRESS, NXDOMAIN, SERVFAIL]),
     ("web.service.east.peer.consul", A, ACL_PROTECTED),
-    ("n2.node.consul", Txt, [EMPTY, NXDOMAIN, SERVFAIL]),
+    ("n2.node.consul", Txt, [EMPTY_REPLY, NXDOMAIN, SERVFAIL]),
     ("2.0.0.127.in-addr.arpa", Ptr, [ONE_ANSWER, NXDOMAIN, NXDOMAIN]),
-    ("consul", Ns, [ANSWER_WITH_ADDRESS, EMPTY, EMPTY]),
+    ("consul", Ns, [ANSWER_WITH_ADDRESS, EMPTY_REPLY, EMPTY_REPLY]),
     ("consul", Soa, [ANSWER_WITH_ADDRESS, ONE_ANSWER, ONE_ANSWER]),
     ("consul", Axfr, [NOTIMP; 3]),
     ("elsewhere.test", A, [REFUSED; 3]),
@@ -98,7 +99,7 @@ async fn populate(agent: &Agent) {
         .await;
     // The server registers itself in the catalog shortly after startup.
     let deadline = Instant::now() + WAIT_TIMEOUT;
-    while resolve(agent, "management", "consul", Ns).await == EMPTY {
+    while resolve(agent, "management", "consul", Ns).await == EMPTY_REPLY {
         assert!(Instant::now() < deadline, "timed out waiting for the zone's NS record");
     }
 }

@@ -6,7 +6,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-use auth::{AwsSessionKeys, aws_error_code};
+use auth::{AwsSessionCredentials, aws_error_code};
 use http::Uri;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -23,7 +23,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 const ECS_CREDENTIALS_IP: Ipv4Addr = Ipv4Addr::new(169, 254, 170, 2);
-/// The addresses besides loopback that may serve container credentials over plain HTTP.
+/// Non-loopback addresses that are allowed to serve container credentials over plain HTTP.
 const CONTAINER_HOSTS: [IpAddr; 3] = [
     IpAddr::V4(ECS_CREDENTIALS_IP),
     IpAddr::V4(Ipv4Addr::new(169, 254, 170, 23)),
@@ -63,7 +63,8 @@ pub(super) async fn from_web_identity(
         let code = aws_error_code(&xml).unwrap_or_else(|| "no error code".to_owned());
         return Err(format!("STS responded with status {} ({code})", response.status));
     }
-    let AwsSessionKeys { key_id, secret, session_token } = AwsSessionKeys::from_web_identity(&xml)?;
+    let AwsSessionCredentials { key_id, secret, session_token } =
+        AwsSessionCredentials::from_web_identity(&xml)?;
     Ok(Credentials {
         key_id,
         secret: secret.expose().clone(),

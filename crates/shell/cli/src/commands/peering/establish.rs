@@ -7,7 +7,7 @@ use model::{PeeringState, peering::headers};
 use serde_json::json;
 
 use super::require_flag;
-use super::token_source::TokenSource;
+use super::token_source::PeeringTokenInput;
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -23,7 +23,7 @@ pub(crate) struct Establish {
     meta: BTreeMap<String, String>,
 }
 
-/// Maximum time to wait for the first peering stream.
+/// Maximum time to wait for the peering stream to connect.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between polls of the peering's state.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -92,7 +92,7 @@ impl Subcommand for Establish {
         if !is_indirect {
             require_flag(&self.name, "name")?;
         }
-        let source = TokenSource::read(require_flag(&self.token, "peering-token")?, call)?;
+        let source = PeeringTokenInput::read(require_flag(&self.token, "peering-token")?, call)?;
         let name = if self.name.is_empty() { &source.name } else { &self.name };
         let name = require_flag(name, "name")?;
         let mut body = json!({

@@ -115,7 +115,7 @@ impl Subcommand for CertCreate {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let kind = self.validated_kind()?;
+        let kind = self.validate_cert_type()?;
         let cert_params = self.cert_params(kind)?;
         let base = format!("{}-{kind}-{}", self.datacenter, self.domain);
         let available = (0..MAX_CERT_FILES)
@@ -141,7 +141,7 @@ impl Subcommand for CertCreate {
 }
 
 impl CertCreate {
-    fn validated_kind(&self) -> Result<&'static str, Failure> {
+    fn validate_cert_type(&self) -> Result<&'static str, Failure> {
         let invalid = |text| Err(Failure::new(text));
         for (file, text) in
             [(&self.ca, "Please provide the ca"), (&self.key, "Please provide the key")]
@@ -170,8 +170,8 @@ impl CertCreate {
             let trimmed = list.iter().map(|item| item.trim().to_owned());
             trimmed.filter(|item| !item.is_empty()).collect()
         };
-        // As in Consul, CLI certificates get no additional names, since nothing connects to the
-        // CLI.
+        // As in Consul, CLI certificates get no additional subject alternative names, because the
+        // CLI never acts as a server.
         let for_agents = kind != "cli";
         let (mut dns_names, mut addresses) = (Vec::new(), Vec::new());
         if for_agents {

@@ -28,7 +28,7 @@ const TRACE_HEADER: &str = r#"{"displayTimeUnit":"ms","traceEvents":[
 {"ph":"M","name":"process_name","pid":1,"args":{"name":"consul agent"}},
 {"ph":"M","name":"thread_name","pid":1,"tid":0,"args":{"name":"log"}}"#;
 
-/// Logs a request's duration, for use in traces.
+/// Emits a trace-level event with a request's method, endpoint and duration.
 pub(crate) fn trace_request(method: &str, endpoint: &str, elapsed: Duration) {
     let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
     tracing::trace!(method, endpoint, micros, "{REQUEST_MESSAGE}");
@@ -38,21 +38,21 @@ pub(crate) fn trace_request(method: &str, endpoint: &str, elapsed: Duration) {
 struct TraceStream {
     agent: Agent,
     caller: Caller,
-    /// The log subscription, if the caller may read the log.
+    /// The log subscription; `None` if the caller may not read the log.
     log: Option<LogReader>,
     sampler: ThreadSampler,
     ticks: Interval,
     started: Instant,
     start_time: SystemTime,
     duration: Duration,
-    stage: Stage,
+    stage: TraceStage,
     /// Number of requests traced so far. The current count serves as the ID of a request's begin
     /// and end events.
     request_count: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum TraceStage {
     Header,
     Events,
     Ended,
@@ -72,7 +72,7 @@ pub(super) fn stream(call: &Call, duration: Duration) -> Reply {
         started: Instant::now(),
         start_time: SystemTime::now(),
         duration,
-        stage: Stage::Header,
+        stage: TraceStage::Header,
         request_count: 0,
         agent,
     };
@@ -87,19 +87,19 @@ pub(super) fn stream(call: &Call, duration: Duration) -> Reply {
 impl TraceStream {
     async fn next(&mut self) -> Option<String> {
         match self.stage {
-            Stage::Header => {
-                self.stage = Stage::Events;
+            TraceStage::Header => {
+                self.stage = TraceStage::Events;
                 Some(TRACE_HEADER.to_owned())
             }
-            Stage::Events => {
+            TraceStage::Events => {
                 let events = self.next_events().await;
                 if events.is_empty() {
-                    self.stage = Stage::Ended;
+                    self.stage = TraceStage::Ended;
                     return Some("\n]}\n".to_owned());
                 }
                 Some(events.iter().map(|event| format!(",\n{event}")).collect())
             }
-            Stage::Ended => None,
+            TraceStage::Ended => None,
         }
     }
 

@@ -18,14 +18,14 @@ use crate::cluster::TestResponse;
 pub(super) const MANAGEMENT_TOKEN: &str = "root";
 
 /// A single agent with ACLs enabled.
-pub(super) struct DenyCluster {
+pub(super) struct DefaultDenyCluster {
     pub(super) agent: Agent,
     api: HttpApi,
     /// Token secrets, keyed by the token names used in the permission table.
     secrets: BTreeMap<String, Option<String>>,
 }
 
-impl DenyCluster {
+impl DefaultDenyCluster {
     pub(super) async fn start() -> Self {
         Self::with_config(|_| ()).await
     }
@@ -107,7 +107,7 @@ impl DenyCluster {
         self.api.respond(request.body(Full::<Bytes>::default()).unwrap()).await
     }
 
-    /// Returns the API path of the token with this secret.
+    /// Returns the `/v1/acl/token/ACCESSOR` path of the token that has the given secret.
     pub(super) async fn token_path(&self, secret: &str) -> String {
         let self_token = self.call("GET", "/v1/acl/token/self", String::new(), Some(secret)).await;
         format!("/v1/acl/token/{}", self_token.json()["AccessorID"].as_str().unwrap())

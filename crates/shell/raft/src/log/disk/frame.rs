@@ -16,10 +16,10 @@ const HEADER_LEN: usize = 16;
 /// Minimum read size, in bytes.
 const READ_BLOCK_BYTES: u64 = 256 << 10;
 
-/// A part of a frame's body.
+/// A record within a frame's body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Item<'a> {
-    /// The next log entry.
+    /// An encoded log entry, which directly follows the previous one.
     Entry(&'a [u8]),
     /// A metadata record, replacing any earlier one with the same key.
     Metadata(MetadataKey, &'a [u8]),
@@ -77,7 +77,7 @@ fn checksum(salt: u64, bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Sequential reader of a segment's frames.
+/// Sequential reader for the frames of a segment.
 #[derive(Debug)]
 pub(super) struct FrameReader<'f> {
     file: &'f dyn RandomAccessFile,
@@ -119,7 +119,7 @@ impl<'f> FrameReader<'f> {
     /// written, so the missing frame was once durable.
     pub(super) fn has_later_frame(&mut self) -> io::Result<bool> {
         let (number, end) = (self.number, self.end);
-        if self.has_only_zeros_left()? {
+        if self.is_remainder_zeroed()? {
             return Ok(false);
         }
         for offset in self.offset + 1..end.saturating_sub(HEADER_LEN as u64 - 1) {
@@ -133,7 +133,7 @@ impl<'f> FrameReader<'f> {
     }
 
     /// Returns `true` if the rest of the file is unused preallocated space.
-    fn has_only_zeros_left(&mut self) -> io::Result<bool> {
+    fn is_remainder_zeroed(&mut self) -> io::Result<bool> {
         let left = self.end.saturating_sub(self.offset);
         if left > READ_BLOCK_BYTES {
             return Ok(false);
@@ -183,7 +183,7 @@ impl<'f> FrameReader<'f> {
     }
 }
 
-/// The items of one frame.
+/// Iterator over the items of a frame.
 #[derive(Clone, Debug)]
 pub(super) struct Items<'a>(&'a [u8]);
 

@@ -1,10 +1,10 @@
-//! Size-triggered snapshots and log compaction.
+//! Tests for size-triggered snapshots and log compaction.
 
 use std::fs;
 
 use super::*;
 
-fn frequent_snapshots(directory: &Path) -> Options {
+fn frequent_snapshot_options(directory: &Path) -> Options {
     Options { snapshot_after_bytes: 50_000, ..options(directory) }
 }
 
@@ -30,18 +30,19 @@ fn snapshot_file_names(directory: &Path) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn startup_restores_latest_snapshot_and_replays_log() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     let written = write_until_snapshots(&consensus, 8).await;
     put(&consensus, "last", b"").await;
     let (before, index) = (keys(&consensus.store(), ""), consensus.store().index());
     consensus.shutdown().await;
     assert_eq!(snapshot_file_names(directory.path()).len(), 2, "the newest two");
     let log = log_bytes(directory.path());
-    // An entry is about 600 bytes, and eight snapshots need 50,000 bytes each.
+    // An entry is about 600 bytes, and each of the eight snapshots is triggered by 50,000 bytes of
+    // log.
     assert!((600..1500).contains(&written), "snapshots are triggered by size: {written} writes");
     assert!(log < 2_000_000, "the log is purged: {log} bytes");
 
-    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     assert_eq!(keys(&consensus.store(), ""), before);
     assert_eq!(consensus.store().index(), index);
     write_until_snapshots(&consensus, 2).await;
@@ -51,7 +52,7 @@ async fn startup_restores_latest_snapshot_and_replays_log() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     write_until_snapshots(&consensus, 5).await;
     let before = keys(&consensus.store(), "");
     consensus.shutdown().await;
@@ -66,7 +67,7 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&newest, bytes).unwrap();
-    let error = Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err();
+    let error = Consensus::open(frequent_snapshot_options(directory.path())).await.unwrap_err();
     assert_eq!(
         error.to_string(),
         format!(
@@ -76,28 +77,28 @@ async fn corrupt_snapshot_is_rejected_and_safe_to_remove() {
     );
 
     fs::remove_file(&newest).unwrap();
-    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     assert_eq!(keys(&consensus.store(), ""), before);
     consensus.shutdown().await;
 
-    // Without either snapshot, the log alone is insufficient.
+    // With both snapshots removed, the log alone cannot restore the state.
     for name in snapshot_file_names(directory.path()) {
         fs::remove_file(directory.path().join("raft").join(name)).unwrap();
     }
     let error =
-        Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();
+        Consensus::open(frequent_snapshot_options(directory.path())).await.unwrap_err().to_string();
     assert!(error.contains("raft.db\" cannot be used: it begins after entry "), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_log_is_not_recreated_beside_snapshots() {
     let directory = tempfile::tempdir().unwrap();
-    let consensus = open_ready(frequent_snapshots(directory.path())).await.unwrap();
+    let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     write_until_snapshots(&consensus, 1).await;
     consensus.shutdown().await;
     fs::remove_file(directory.path().join("raft/raft.db")).unwrap();
     let error =
-        Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();
+        Consensus::open(frequent_snapshot_options(directory.path())).await.unwrap_err().to_string();
     assert!(
         error.contains(
             "raft.db\" cannot be used: it is missing, but this server has previously written"
@@ -107,11 +108,11 @@ async fn missing_log_is_not_recreated_beside_snapshots() {
     // Simulate the data directory of an earlier release, which had no watermark file.
     fs::remove_file(directory.path().join("raft/raft.db.watermark")).unwrap();
     let error =
-        Consensus::open(frequent_snapshots(directory.path())).await.unwrap_err().to_string();
+        Consensus::open(frequent_snapshot_options(directory.path())).await.unwrap_err().to_string();
     assert!(error.contains("it is empty, but there is a snapshot"), "{error}");
 }
 
-/// The log holds only the entries since the older of the two snapshots.
+/// Checks that the log retains only the entries since the older of the two snapshots.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_size_on_disk_is_bounded() {
     let directory = tempfile::tempdir().unwrap();

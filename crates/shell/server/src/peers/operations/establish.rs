@@ -46,7 +46,7 @@ pub(crate) async fn establish(
     if peerings.replica.is_applied(request)? {
         return Ok(());
     }
-    reject_local_token(peerings, &token).await?;
+    reject_self_peering_token(peerings, &token).await?;
     require_name_available(peerings, &partition, &peer_name)?;
     // The exchange consumes the token, so fail early if the log cannot accept writes.
     if let Some(reason) = peerings.replica.consensus().health().borrow().rejection_reason() {
@@ -62,8 +62,8 @@ pub(crate) async fn establish(
     peerings.replica.commit(request, command).await.map_err(into_non_retryable)?;
     tracing::info!("established the peering with {name}");
     if let Some(before) = before.filter(|before| before.peering.peer_id != peer_id) {
-        peerings.streams.reset_proof(&before.peering.id);
-        // Close the old stream now. Otherwise it could stay open for the previous peer's last
+        peerings.streams.reset_stream_record(&before.peering.id);
+        // Close the old stream now. Otherwise it could still deliver the previous peer's final
         // message, which would terminate the new peering and delay its dial.
         peerings.streams.send_control(&before.peering.id, Control::Replaced);
     }
@@ -81,7 +81,7 @@ fn into_non_retryable(error: RpcError) -> RpcError {
     ))
 }
 
-async fn reject_local_token(
+async fn reject_self_peering_token(
     peerings: &PeeringManager,
     token: &PeeringToken,
 ) -> Result<(), RpcError> {
@@ -105,7 +105,8 @@ fn stored_peering(
     peerings.replica.store().query(&query)
 }
 
-/// Rejects a name that the store would reject, before the exchange consumes the token.
+/// Checks that the peer name is available, so that a name conflict fails before the secret exchange
+/// consumes the token.
 fn require_name_available(
     peerings: &PeeringManager,
     partition: &Str,

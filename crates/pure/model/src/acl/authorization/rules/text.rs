@@ -51,24 +51,23 @@ const NON_NAMESPACED_RESOURCES: [Resource; 7] = [
     Resource::Peering,
     Resource::Query,
 ];
-const PREFIX_SUFFIX: &str = "_prefix";
+const PREFIX_KEYWORD_SUFFIX: &str = "_prefix";
 /// Keywords that open a nested rule block. Each also has a `_prefix` form.
 const BLOCK_KEYWORDS: [&str; 2] = ["namespace", "partition"];
 /// Maximum length of a namespace or partition label, in bytes. Valid names have at most 64 bytes.
 /// In JSON policies the label is copied for each nested rule, so an unbounded label would take
 /// quadratic memory.
 const MAX_TENANCY_LABEL_LEN: usize = 1_024;
-/// Maximum number of defects kept for one policy text. The same limit applies separately to
-/// warnings.
+/// Maximum number of defects reported per policy. Warnings have a separate limit of the same size.
 const MAX_FINDINGS: usize = 10;
 
-/// The semantics with which a policy is parsed.
+/// The dialect in which a policy is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
-    /// Proconsul's semantics. They extend Consul's with namespace and partition blocks and are
-    /// stricter about ambiguous text.
+    /// Proconsul's dialect, which adds namespace and partition blocks to Consul's and is stricter
+    /// about ambiguous text.
     Native,
-    /// Consul Community Edition's semantics.
+    /// Parses rules as Consul Community Edition does.
     Consul,
 }
 
@@ -76,16 +75,16 @@ pub(super) enum Dialect {
 #[derive(Debug, Default)]
 pub(super) struct Parsed {
     pub(super) statements: Vec<Statement>,
-    /// Mistakes that cause a new policy to be rejected. A stored policy with these mistakes still
+    /// Errors that cause a new policy to be rejected. A stored policy with these errors still
     /// loads.
     pub(super) defects: Vec<HclError>,
     /// Warnings about text that is accepted but probably does not do what the author intended.
     pub(super) warnings: Vec<HclError>,
     /// `true` if defects or warnings were dropped because there were more than [`MAX_FINDINGS`].
     pub(super) is_truncated: bool,
-    /// Set if the text has namespace or partition blocks.
+    /// `true` if the text has namespace or partition blocks.
     pub(super) has_blocks: bool,
-    /// Set if the text has a rule without a label.
+    /// `true` if the text has a rule without a label.
     pub(super) has_unlabelled: bool,
 }
 
@@ -127,12 +126,12 @@ struct RuleKind<'k> {
     position: Position,
 }
 
-/// The value of a setting such as `policy`.
+/// The value of a rule setting such as `policy`, with its source position.
 struct Field<'d> {
     /// The last value assigned to the setting, or an empty string if the setting is absent.
     text: &'d str,
-    /// Upper limit on the access level in `text`. It is the most restrictive level that was
-    /// assigned earlier under another spelling of the key, such as `Policy` for `policy`.
+    /// Upper bound on the access level in `text`: the most restrictive level assigned earlier to a
+    /// case variant of the key, such as `Policy` for `policy`.
     cap: Option<Level>,
     position: Position,
 }
@@ -149,7 +148,7 @@ impl Parser<'_> {
         }
         for entry in entries {
             let (word, position) = (&*entry.keyword(), entry.position);
-            let keyword = word.strip_suffix(PREFIX_SUFFIX).unwrap_or(word);
+            let keyword = word.strip_suffix(PREFIX_KEYWORD_SUFFIX).unwrap_or(word);
             let is_prefix = keyword != word;
             if word.is_ascii() && !entry.key().chars().take(word.len()).all(|c| c.is_ascii()) {
                 let key = sanitize_name(entry.key());
@@ -314,7 +313,7 @@ impl Parser<'_> {
         entry: Entry<'_>,
         outer: &TenancyPattern,
     ) -> Result<(), RulesError> {
-        let keyword = word.strip_suffix(PREFIX_SUFFIX).unwrap_or(word);
+        let keyword = word.strip_suffix(PREFIX_KEYWORD_SUFFIX).unwrap_or(word);
         for body in expect_bodies(word, entry)? {
             if body.label.is_none() {
                 self.reject(entry.position, missing_label_message(word, keyword != word));
@@ -493,7 +492,8 @@ fn missing_label_message(keyword: &str, is_prefix: bool) -> String {
 /// Returns all keywords that start a rule or block.
 fn rule_keywords() -> Vec<String> {
     let labelled = NAMED_RESOURCES.into_iter().map(|(word, _)| word).chain(BLOCK_KEYWORDS);
-    let labelled = labelled.flat_map(|word| [word.to_owned(), format!("{word}{PREFIX_SUFFIX}")]);
+    let labelled =
+        labelled.flat_map(|word| [word.to_owned(), format!("{word}{PREFIX_KEYWORD_SUFFIX}")]);
     labelled.chain(UNNAMED_RESOURCES.map(|(word, _)| word.to_owned())).collect()
 }
 

@@ -1,5 +1,6 @@
-//! Differential tests against Consul 1.22's decisions on generated policies. We may be stricter,
-//! but never more permissive. `tests/tests/it/acl_policies.rs` generates and records the sample.
+//! Differential tests against Consul 1.22's decisions on generated policies. Proconsul may be
+//! stricter, but never more permissive. `tests/tests/it/acl_policies.rs` generates and records the
+//! sample.
 
 use serde::Deserialize;
 
@@ -7,7 +8,7 @@ use super::*;
 
 const SAMPLE: &str = include_str!("../../../../tests/data/consul-policies.jsonl");
 
-/// The policies of one token.
+/// A recorded test case: the policies of one token and Consul's decisions for them.
 #[derive(Debug, Deserialize)]
 struct Case {
     accepted: Vec<String>,
@@ -51,7 +52,7 @@ fn compare_with_consul(probes: &[String], case: &Case, rules: &[Rules]) -> bool 
 
 /// Returns `true` if a policy has a name or access level with uppercase letters. Proconsul is
 /// deliberately stricter than Consul for such policies.
-fn has_upper_case(case: &Case) -> bool {
+fn has_uppercase(case: &Case) -> bool {
     let words = ["\"A\"", " A ", "WRITE", "Read", "DENY"];
     case.accepted.iter().any(|text| words.iter().any(|word| text.contains(word)))
 }
@@ -94,7 +95,7 @@ fn stored_policies_grant_no_more_than_in_consul() {
             case.accepted.iter().map(|text| Rules::load(text, &home).expect(text)).collect();
         let is_exact = compare_with_consul(&probes, case, &rules);
         let is_warned = case.accepted.iter().any(|text| !Rules::warnings(text, &home).is_empty());
-        assert!(is_exact || is_warned || has_upper_case(case), "{:#?}", case.accepted);
+        assert!(is_exact || is_warned || has_uppercase(case), "{:#?}", case.accepted);
         exact += usize::from(is_exact);
     }
     assert!(exact > cases.len() / 2, "{exact}");
@@ -110,7 +111,7 @@ fn restored_policies_grant_the_same_as_in_consul() {
         };
         let rules: Vec<Rules> = case.accepted.iter().map(restored).collect();
         assert!(
-            compare_with_consul(&probes, case, &rules) || has_upper_case(case),
+            compare_with_consul(&probes, case, &rules) || has_uppercase(case),
             "{:#?}",
             case.accepted
         );
