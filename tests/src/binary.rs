@@ -80,8 +80,8 @@ fn cargo_build(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
     stash_binary(&built_binary, name)
 }
 
-/// Copies the binary `built_binary` into the sibling directory `products/<name>`, so that the next build
-/// does not overwrite the binary under test.
+/// Copies the binary `built_binary` into the sibling directory `products/<name>`, so that the next
+/// build does not overwrite the binary under test.
 pub fn stash_binary(built_binary: &Path, name: &str) -> Result<PathBuf, String> {
     let dir = built_binary.with_file_name("products").join(name);
     let target = dir.join("consul");
@@ -98,8 +98,8 @@ fn find_executable(messages: &str) -> Option<PathBuf> {
     paths.rfind(|path| path.file_stem().is_some_and(|stem| stem == "consul"))
 }
 
-/// Copies `built_binary` to `target` unless `target` is already up to date. The copy is needed because
-/// Cargo writes all feature variants to the same path.
+/// Copies `built_binary` to `target` unless `target` is already up to date. The copy is needed
+/// because Cargo writes all feature variants to the same path.
 fn copy_if_stale(built_binary: &Path, dir: &Path, target: &Path) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
     let source = std::fs::metadata(built_binary)?;

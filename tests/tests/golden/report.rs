@@ -17,10 +17,10 @@ pub(crate) struct Report {
     chapters: BTreeMap<String, (usize, usize)>,
     /// Number of steps with only known differences.
     known_differing: usize,
-    /// Steps with differences not listed in `differences.md`, as pairs of step ID and formatted
-    /// differences.
+    /// Steps with differences not listed in `tests/data/golden/differences.md`, as pairs of step ID
+    /// and formatted differences.
     differing: Vec<(String, Vec<String>)>,
-    /// Differences that are listed in `differences.md` but did not occur.
+    /// Differences that are listed in `tests/data/golden/differences.md` but did not occur.
     stale: Vec<String>,
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct KnownDifferences {
 }
 
 impl KnownDifferences {
-    /// Parses the table in `differences.md`. Errors include the line number.
+    /// Parses the table in `tests/data/golden/differences.md`. Errors include the line number.
     pub(crate) fn parse(document: &str) -> Result<Self, String> {
         let mut rows = Vec::new();
         let mut in_table = false;

@@ -92,8 +92,8 @@ fn apply_rule(
     Ok(())
 }
 
-/// Validates a binding rule against the attributes that its auth method can provide. `blank_attributes` holds
-/// those attributes with empty values.
+/// Validates a binding rule against the attributes that its auth method can provide.
+/// `blank_attributes` holds those attributes with empty values.
 pub fn check_binding_rule(
     rule: &BindingRule,
     blank_attributes: Attributes,

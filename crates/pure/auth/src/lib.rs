@@ -4,8 +4,8 @@
 //!
 //! 1. [`Method::parse`] turns the stored configuration of an auth method into typed settings.
 //! 2. The settings validate the caller's credentials and produce its [`Attributes`].
-//! 3. [`apply_binding_rules`] evaluates the binding rules against those attributes, which yields the grants and
-//!    roles of the new token.
+//! 3. [`apply_binding_rules`] evaluates the binding rules against those attributes, which yields
+//!    the grants and roles of the new token.
 //!
 //! This crate does no I/O. It builds requests to identity providers and parses their responses; the
 //! server sends the requests, and the `pki` crate verifies signatures.

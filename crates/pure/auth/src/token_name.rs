@@ -20,8 +20,8 @@ pub fn token_name(method: &AuthMethod, caller: &Attributes) -> Result<Str, Inval
     Ok(name.chars().take(MAX_TOKEN_NAME_LEN).collect::<String>().into())
 }
 
-/// Validates the `TokenNameFormat` of an auth method. `blank_attributes` holds the attributes that the method
-/// can provide, with empty values.
+/// Validates the `TokenNameFormat` of an auth method. `blank_attributes` holds the attributes that
+/// the method can provide, with empty values.
 ///
 /// # Errors
 /// Fails if the format is too long or [`token_name`] would fail.

@@ -7,8 +7,8 @@ const MAX_LABEL_LEN: usize = 63;
 /// Maximum length of a name in wire form, excluding the terminating zero, in bytes.
 const MAX_WIRE_LEN: usize = 254;
 
-/// An absolute domain name. Labels keep their case; [`Self::eq_ignore_case`] compares case-insensitively
-/// (RFC 4343).
+/// An absolute domain name. Labels keep their case; [`Self::eq_ignore_case`] compares
+/// case-insensitively (RFC 4343).
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DomainName {
     /// Length-prefixed labels, without the terminating zero.

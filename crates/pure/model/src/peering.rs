@@ -5,8 +5,8 @@
 //! and opens the replication stream.
 //!
 //! The Raft log holds a [`StoredPeering`]. The stream's status is never stored: the leader overlays
-//! [`StreamStatus`] and [`LiveStatus`], and computes the `ACTIVE` and `FAILING` states, when a peering is
-//! read.
+//! [`StreamStatus`] and [`LiveStatus`], and computes the `ACTIVE` and `FAILING` states, when a
+//! peering is read.
 
 mod diagnosis;
 mod finding;

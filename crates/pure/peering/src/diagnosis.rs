@@ -1,9 +1,9 @@
 //! Diagnosis of a peering, as shown by `consul peering doctor`.
 //!
 //! The caller probes the peer first, so that the result is current, and passes the outcome in as
-//! [`DiagnosisInput`]. [`diagnose`] checks the connection and, only if that is healthy, the imported and
-//! exported services. The resulting findings determine the verdict and are rendered as a summary,
-//! detail lines and suggested commands. This module does no I/O.
+//! [`DiagnosisInput`]. [`diagnose`] checks the connection and, only if that is healthy, the
+//! imported and exported services. The resulting findings determine the verdict and are rendered as
+//! a summary, detail lines and suggested commands. This module does no I/O.
 
 mod rejection;
 mod report;

@@ -10,8 +10,8 @@
 //! Transient failures are retried; rejections are reported to the link, which NACKs them.
 //!
 //! Submodules plan the commands: [`batch`] packs services into log entries, [`list`] removes
-//! unlisted services, and [`narrowing`] omits unchanged nodes. [`trust_domain`] detects trust bundles that
-//! claim another cluster's trust domain, which are rejected.
+//! unlisted services, and [`narrowing`] omits unchanged nodes. [`trust_domain`] detects trust
+//! bundles that claim another cluster's trust domain, which are rejected.
 
 mod batch;
 mod entries;

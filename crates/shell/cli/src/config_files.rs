@@ -20,8 +20,8 @@ impl ConfigFile {
 }
 
 /// Loads the configuration files at `paths`. A directory contributes its files in alphabetical
-/// order; those with an unknown extension are skipped with a warning. `forced_format` overrides the format
-/// implied by the extension.
+/// order; those with an unknown extension are skipped with a warning. `forced_format` overrides the
+/// format implied by the extension.
 ///
 /// # Errors
 /// Fails if a file is unreadable, or if a file named in `paths` has an unknown extension.

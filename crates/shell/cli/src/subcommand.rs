@@ -1,8 +1,9 @@
-//! The [`Subcommand`] trait that every subcommand implements, and its type-erased form for the registry.
+//! The [`Subcommand`] trait that every subcommand implements, and its type-erased form for the
+//! registry.
 //!
 //! A subcommand is a struct whose fields hold its flags. Dispatch creates it with `Default`, binds
-//! and parses the flags, checks the positional arguments, and then calls [`Subcommand::run`]. The same
-//! flag bindings generate the help page, shell completion and the manual.
+//! and parses the flags, checks the positional arguments, and then calls [`Subcommand::run`]. The
+//! same flag bindings generate the help page, shell completion and the manual.
 
 use std::future::Future;
 use std::pin::Pin;

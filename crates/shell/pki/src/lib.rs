@@ -6,8 +6,8 @@
 //!   issues the leaf that servers present through [`PeeringCertificate`]. Dialers verify it with
 //!   [`peering_client_config`]. On rotation, the new root is cross-signed by the old one.
 //! - **Service mesh.** An agent creates a key and CSR with [`generate_service_csr`], and the leader
-//!   signs it with [`issue_service_leaf`]. [`ServiceIdentity`] builds mutual TLS configurations that
-//!   authenticate both ends by SPIFFE URI.
+//!   signs it with [`issue_service_leaf`]. [`ServiceIdentity`] builds mutual TLS configurations
+//!   that authenticate both ends by SPIFFE URI.
 //! - **Operator certificates.** [`ListenerTls`] holds the reloadable configurations of the HTTPS
 //!   and gRPC listeners, and [`issue_agent_certificate`] backs `consul tls`.
 //!

@@ -30,7 +30,8 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Spawns a loop that passes each connection to `on_accept`. Binding is retried until it succeeds.
+    /// Spawns a loop that passes each connection to `on_accept`. Binding is retried until it
+    /// succeeds.
     pub(crate) fn start(
         connections: &ConnectionContext,
         addr: HostPort,

@@ -63,8 +63,8 @@ pub use consensus::{Consensus, Counters};
 pub use error::{NotReady, OpenError, ProposeError};
 pub use failure::Health;
 pub use leadership::Leadership;
+pub use options::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES};
 pub use options::{Options, Storage};
-pub use propose::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES};
 pub use published::{Change, CommittedBatch, Subscription};
 
 #[cfg(test)]

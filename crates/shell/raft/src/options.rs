@@ -4,7 +4,11 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use metrics::Metrics;
 
-use crate::propose::MAX_COMMAND_BYTES;
+/// Default maximum size of an encoded command, in bytes: the maximum KV value (512 KiB) plus
+/// [`COMMAND_OVERHEAD_BYTES`].
+pub const MAX_COMMAND_BYTES: usize = (512 << 10) + COMMAND_OVERHEAD_BYTES;
+/// Allowance for the parts of a command other than the KV value, in bytes.
+pub const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
 
 /// Location of the log and snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -22,12 +22,6 @@ use crate::{
     types::{EncodedCommand, Outcome, TypeConfig},
 };
 
-/// Default maximum size of an encoded command, in bytes: the maximum KV value (512 KiB) plus
-/// [`COMMAND_OVERHEAD_BYTES`].
-pub const MAX_COMMAND_BYTES: usize = (512 << 10) + COMMAND_OVERHEAD_BYTES;
-/// Allowance for the parts of a command other than the KV value, in bytes.
-pub const COMMAND_OVERHEAD_BYTES: usize = 64 << 10;
-
 /// Minimum size charged for a queued proposal, in bytes, to account for the memory of its task and
 /// channel. With the default queue limit of 64 MiB, at most 65,536 proposals can be queued.
 const MIN_QUEUED_BYTES: u32 = 1 << 10;

@@ -16,7 +16,7 @@
 //! | `PeeringManager` | the registry of streams | `CaManager` |
 //! | `QueryEngine` | the result cache, blocked readers | stream status |
 //! | `InitialState` | readiness after the first election | `Membership`, `CaManager` |
-//! | `SnapshotSaver`, `SnapshotRestorer` | limits on concurrency | `InitialState`, `PeeringManager` |
+//! | `SnapshotSaver`, `SnapshotRestorer` | concurrency limits | `InitialState`, `PeeringManager` |
 //!
 //! Two types drive the components: `OperationRouter` for each request, and `LeaderTasks` for the
 //! duration of a term. Components write only through `Replica`, which never forwards. All failures

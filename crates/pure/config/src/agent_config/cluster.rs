@@ -116,7 +116,8 @@ fn reject_wildcard(label: &'static str, address: Option<IpAddr>) -> Result<(), A
     }
 }
 
-/// Detects the address to advertise when bound to the wildcard address `wildcard` (`0.0.0.0` or `::`).
+/// Detects the address to advertise when bound to the wildcard address `wildcard` (`0.0.0.0` or
+/// `::`).
 fn detect_advertise_addr(
     wildcard: IpAddr,
     environment: &Environment,

@@ -1,13 +1,13 @@
 //! ACL permissions and their enforcement.
 //!
-//! A [`Permission`] is an [`Access`] level on some [`Names`] of a [`Resource`]. Every command, query and
-//! operation declares what it needs as a [`Required`] in an exhaustive `requires` method, so a new
-//! one does not compile without a declaration.
+//! A [`Permission`] is an [`Access`] level on some [`Names`] of a [`Resource`]. Every command,
+//! query and operation declares what it needs as a [`Required`] in an exhaustive `requires` method,
+//! so a new one does not compile without a declaration.
 //!
 //! Policy text is parsed into [`Rules`]. The rules of all of a token's policies are merged and
 //! turned into an [`Authorizer`], which decides each permission and falls back to the
-//! [`DefaultPolicy`] where no rule matches. A failed check yields a [`MissingPermission`], which formats
-//! Consul's "Permission denied" message.
+//! [`DefaultPolicy`] where no rule matches. A failed check yields a [`MissingPermission`], which
+//! formats Consul's "Permission denied" message.
 
 mod authorizer;
 mod denial;

@@ -2,8 +2,8 @@
 //!
 //! [`check_change`] runs on every write and delete. It recompiles the discovery chains that the
 //! change can affect and validates them against intentions, exports and gateways, using Consul's
-//! error messages. [`reconcile_gateway_status`] computes the `Status` of API gateways and their routes from the full
-//! set of entries.
+//! error messages. [`reconcile_gateway_status`] computes the `Status` of API gateways and their
+//! routes from the full set of entries.
 
 mod binding;
 mod change;

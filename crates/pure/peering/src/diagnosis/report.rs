@@ -138,7 +138,7 @@ fn join_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
 }
 
 /// Formats a count followed by the singular or plural word: `1 service`, `2 services`.
-fn pluralize(count: usize, noun: &str) -> String {
+fn pluralize(count: usize, unit: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
-    format!("{count} {noun}{plural}")
+    format!("{count} {unit}{plural}")
 }

@@ -7,8 +7,8 @@ use wire::service::{HealthCheck, NodeService};
 
 const OVERALL_CHECK_NAME: &str = "overall-check";
 
-/// Returns the aggregate check for `wire_service`, the wire form of `instance`, or `None` if the instance
-/// has no checks.
+/// Returns the aggregate check for `wire_service`, the wire form of `instance`, or `None` if the
+/// instance has no checks.
 pub(super) fn aggregate(
     instance: &CheckServiceNode,
     wire_service: &NodeService,

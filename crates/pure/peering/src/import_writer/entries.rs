@@ -2,8 +2,8 @@
 
 use state::MAX_IMPORT_BYTES;
 
-/// Splits `items`, in order, into groups of at most [`MAX_IMPORT_BYTES`] as measured by `item_size`.
-/// An oversized item gets a group of its own.
+/// Splits `items`, in order, into groups of at most [`MAX_IMPORT_BYTES`] as measured by
+/// `item_size`. An oversized item gets a group of its own.
 pub(super) fn pack<T>(
     items: impl IntoIterator<Item = T>,
     item_size: impl Fn(&T) -> usize,

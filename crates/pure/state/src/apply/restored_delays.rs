@@ -6,8 +6,8 @@ use crate::{Key, apply_version::WALL_CLOCK_VERSION};
 /// The maximum `LockDelay` of a session, in milliseconds.
 const MAX_LOCK_DELAY_MS: u64 = 60_000;
 
-/// Caps every lock delay at [`MAX_LOCK_DELAY_MS`] from now. Otherwise a snapshot taken while the clock
-/// was days ahead would block its keys for days.
+/// Caps every lock delay at [`MAX_LOCK_DELAY_MS`] from now. Otherwise a snapshot taken while the
+/// clock was days ahead would block its keys for days.
 pub(super) fn limit_lock_delays(tx: &mut Transaction<'_>) {
     if tx.store.apply_version < WALL_CLOCK_VERSION {
         return;

@@ -112,7 +112,7 @@ impl StoreQuery for IntentionsTo {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.intentions_to(&self.services)
+        read_intentions_to(reader, &self.services)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -194,7 +194,7 @@ impl StoreQuery for ServiceExportList {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.service_exports(&self.tenancy, &self.name, self.is_exact)
+        read_service_exports(reader, &self.tenancy, &self.name, self.is_exact)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -279,39 +279,39 @@ impl Reader<'_> {
             .map(|(_, row)| row);
         rows.filter(|row| row.kind() == kind).cloned().collect()
     }
+}
 
-    /// Returns the `service-intentions` entries that can match these destinations, without
-    /// duplicates.
-    pub(super) fn intentions_to(&self, services: &[Service]) -> Vec<Arc<ConfigEntry>> {
-        let mut keys = BTreeSet::new();
-        for Service { name, tenancy } in services {
-            let all_namespaces = Tenancy::all_namespaces(&tenancy.partition);
-            for (tenancy, name) in [(tenancy, &**name), (tenancy, "*"), (&all_namespaces, "*")] {
-                keys.insert(config_key(tenancy, "service-intentions", name));
-            }
+/// Returns the `service-intentions` entries that can match these destinations, without
+/// duplicates.
+fn read_intentions_to(reader: &Reader<'_>, services: &[Service]) -> Vec<Arc<ConfigEntry>> {
+    let mut keys = BTreeSet::new();
+    for Service { name, tenancy } in services {
+        let all_namespaces = Tenancy::all_namespaces(&tenancy.partition);
+        for (tenancy, name) in [(tenancy, &**name), (tenancy, "*"), (&all_namespaces, "*")] {
+            keys.insert(config_key(tenancy, "service-intentions", name));
         }
-        keys.iter().filter_map(|key| self.get(&self.store.config, key).cloned()).collect()
     }
+    keys.iter().filter_map(|key| reader.get(&reader.store.config, key).cloned()).collect()
+}
 
-    pub(super) fn service_exports(
-        &self,
-        tenancy: &Tenancy,
-        name: &str,
-        is_exact: bool,
-    ) -> Vec<Arc<ServiceExport>> {
-        let table = &self.store.service_exports;
-        if is_exact {
-            return self
-                .get(table, &service_export_key(tenancy, name))
-                .cloned()
-                .into_iter()
-                .collect();
-        }
-        let prefix = match &*tenancy.namespace {
-            ALL_NAMESPACES => Key::of(&[&tenancy.partition]),
-            namespace => Key::of(&[&tenancy.partition, namespace]),
-        };
-        let rows = self.range(table, &prefix).into_iter().map(|(_, row)| row.clone());
-        rows.filter(|row| row.name.to_lowercase().starts_with(&name.to_lowercase())).collect()
+fn read_service_exports(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+    name: &str,
+    is_exact: bool,
+) -> Vec<Arc<ServiceExport>> {
+    let table = &reader.store.service_exports;
+    if is_exact {
+        return reader
+            .get(table, &service_export_key(tenancy, name))
+            .cloned()
+            .into_iter()
+            .collect();
     }
+    let prefix = match &*tenancy.namespace {
+        ALL_NAMESPACES => Key::of(&[&tenancy.partition]),
+        namespace => Key::of(&[&tenancy.partition, namespace]),
+    };
+    let rows = reader.range(table, &prefix).into_iter().map(|(_, row)| row.clone());
+    rows.filter(|row| row.name.to_lowercase().starts_with(&name.to_lowercase())).collect()
 }

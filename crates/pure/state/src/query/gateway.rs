@@ -34,7 +34,7 @@ impl StoreQuery for GatewayServices {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.gateway_services(&self.tenancy, &self.gateway)
+        read_gateway_services(reader, &self.tenancy, &self.gateway)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -60,7 +60,7 @@ impl StoreQuery for AllGatewayServices {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.all_gateway_services(&self.partition)
+        read_all_gateway_services(reader, &self.partition)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -87,7 +87,7 @@ impl StoreQuery for IngressInstances {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.gateway_instances_for(INGRESS_GATEWAY, &self.tenancy, &self.service)
+        read_gateway_instances_for(reader, INGRESS_GATEWAY, &self.tenancy, &self.service)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -112,56 +112,6 @@ const SERVICE_KIND: &str = "service";
 const DESTINATION_KIND: &str = "destination";
 
 impl Reader<'_> {
-    /// Returns the services linked to a gateway, sorted by name and port.
-    pub(super) fn gateway_services(&self, tenancy: &Tenancy, gateway: &str) -> Vec<GatewayService> {
-        let kinds = [INGRESS_GATEWAY, TERMINATING_GATEWAY];
-        let entries = kinds.into_iter().filter_map(|kind| self.entry(tenancy, kind, gateway));
-        let named: Vec<GatewayService> = entries
-            .flat_map(|entry: Arc<ConfigEntry>| GatewayService::from_entry(&entry))
-            .collect();
-        let key = |row: &GatewayService| (row.service.clone(), row.port);
-        let (wildcards, explicit): (Vec<_>, Vec<_>) =
-            named.into_iter().partition(GatewayService::is_wildcard);
-        let mut rows: BTreeMap<_, GatewayService> = BTreeMap::new();
-        for mut row in explicit {
-            if &*row.gateway_kind == TERMINATING_GATEWAY {
-                row.service_kind = self.linked_service_kind(&row.service.clone().into()).into();
-            }
-            rows.insert(key(&row), row);
-        }
-        for wildcard in wildcards {
-            for row in expand_wildcard(self, &wildcard) {
-                // An explicit entry takes precedence over the wildcard.
-                rows.entry(key(&row)).or_insert(row);
-            }
-        }
-        rows.into_values().collect()
-    }
-
-    pub(super) fn all_gateway_services(&self, partition: &str) -> Vec<GatewayService> {
-        let mut gateways: Vec<ServiceId> = [INGRESS_GATEWAY, TERMINATING_GATEWAY]
-            .into_iter()
-            .flat_map(|kind| entries_in_partition(self, partition, kind))
-            .map(|entry| {
-                let (partition, namespace) =
-                    (entry.tenancy().partition().clone(), entry.tenancy().namespace().clone());
-                ServiceId { tenancy: Tenancy { partition, namespace }, name: entry.name().clone() }
-            })
-            .collect();
-        gateways.sort();
-        gateways.dedup();
-        gateways.iter().flat_map(|id| self.gateway_services(&id.tenancy, &id.name)).collect()
-    }
-
-    fn linked_service_kind(&self, service: &ServiceId) -> &'static str {
-        let ServiceId { tenancy, name } = service;
-        let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
-        if !self.range(&self.store.services_by_name, &key).is_empty() {
-            return SERVICE_KIND;
-        }
-        if is_external(self, service) { DESTINATION_KIND } else { "" }
-    }
-
     /// Returns the instances of a service. For a mesh lookup in the local catalog, also returns the
     /// terminating gateways that link to the service.
     pub(super) fn instances_with_gateways(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
@@ -169,42 +119,100 @@ impl Reader<'_> {
         if query.connect && query.scope.is_local() {
             let (partition, namespace) = (query.scope.partition.clone(), query.namespace.clone());
             let tenancy = Tenancy { partition, namespace };
-            found.extend(self.gateway_instances_for(TERMINATING_GATEWAY, &tenancy, &query.name));
+            found.extend(read_gateway_instances_for(
+                self,
+                TERMINATING_GATEWAY,
+                &tenancy,
+                &query.name,
+            ));
         }
         found
     }
+}
 
-    /// Returns the instances of all gateways of a kind that route to a service.
-    pub(super) fn gateway_instances_for(
-        &self,
-        kind: &str,
-        tenancy: &Tenancy,
-        service: &Str,
-    ) -> Vec<CheckServiceNode> {
-        let service = ServiceId { tenancy: tenancy.clone(), name: service.clone() };
-        let gateways = entries_in_partition(self, &tenancy.partition, kind);
-        let routes_to_service = |entry: &&Arc<ConfigEntry>| {
-            gateway_service_ids(entry).iter().any(|named| {
-                named.tenancy == service.tenancy
-                    && (named.name.eq_ignore_ascii_case(&service.name)
-                        || &*named.name == ANY_SERVICE
-                            && (matches_wildcard(self, kind, &service)
-                                || is_external(self, &service)))
-            })
-        };
-        let found = gateways.iter().filter(routes_to_service);
-        found
-            .flat_map(|entry| {
-                self.service_instances(&ServiceQuery {
-                    scope: Scope::local(&tenancy.partition),
-                    namespace: entry.tenancy().namespace().clone(),
-                    name: entry.name().clone(),
-                    connect: false,
-                    tags: Vec::new(),
-                })
-            })
-            .collect()
+/// Returns the services linked to a gateway, sorted by name and port.
+fn read_gateway_services(
+    reader: &Reader<'_>,
+    tenancy: &Tenancy,
+    gateway: &str,
+) -> Vec<GatewayService> {
+    let kinds = [INGRESS_GATEWAY, TERMINATING_GATEWAY];
+    let entries = kinds.into_iter().filter_map(|kind| reader.entry(tenancy, kind, gateway));
+    let named: Vec<GatewayService> =
+        entries.flat_map(|entry: Arc<ConfigEntry>| GatewayService::from_entry(&entry)).collect();
+    let key = |row: &GatewayService| (row.service.clone(), row.port);
+    let (wildcards, explicit): (Vec<_>, Vec<_>) =
+        named.into_iter().partition(GatewayService::is_wildcard);
+    let mut rows: BTreeMap<_, GatewayService> = BTreeMap::new();
+    for mut row in explicit {
+        if &*row.gateway_kind == TERMINATING_GATEWAY {
+            row.service_kind = read_linked_service_kind(reader, &row.service.clone().into()).into();
+        }
+        rows.insert(key(&row), row);
     }
+    for wildcard in wildcards {
+        for row in expand_wildcard(reader, &wildcard) {
+            // An explicit entry takes precedence over the wildcard.
+            rows.entry(key(&row)).or_insert(row);
+        }
+    }
+    rows.into_values().collect()
+}
+
+fn read_all_gateway_services(reader: &Reader<'_>, partition: &str) -> Vec<GatewayService> {
+    let mut gateways: Vec<ServiceId> = [INGRESS_GATEWAY, TERMINATING_GATEWAY]
+        .into_iter()
+        .flat_map(|kind| entries_in_partition(reader, partition, kind))
+        .map(|entry| {
+            let (partition, namespace) =
+                (entry.tenancy().partition().clone(), entry.tenancy().namespace().clone());
+            ServiceId { tenancy: Tenancy { partition, namespace }, name: entry.name().clone() }
+        })
+        .collect();
+    gateways.sort();
+    gateways.dedup();
+    gateways.iter().flat_map(|id| read_gateway_services(reader, &id.tenancy, &id.name)).collect()
+}
+
+fn read_linked_service_kind(reader: &Reader<'_>, service: &ServiceId) -> &'static str {
+    let ServiceId { tenancy, name } = service;
+    let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
+    if !reader.range(&reader.store.services_by_name, &key).is_empty() {
+        return SERVICE_KIND;
+    }
+    if is_external(reader, service) { DESTINATION_KIND } else { "" }
+}
+
+/// Returns the instances of all gateways of a kind that route to a service.
+fn read_gateway_instances_for(
+    reader: &Reader<'_>,
+    kind: &str,
+    tenancy: &Tenancy,
+    service: &Str,
+) -> Vec<CheckServiceNode> {
+    let service = ServiceId { tenancy: tenancy.clone(), name: service.clone() };
+    let gateways = entries_in_partition(reader, &tenancy.partition, kind);
+    let routes_to_service = |entry: &&Arc<ConfigEntry>| {
+        gateway_service_ids(entry).iter().any(|named| {
+            named.tenancy == service.tenancy
+                && (named.name.eq_ignore_ascii_case(&service.name)
+                    || &*named.name == ANY_SERVICE
+                        && (matches_wildcard(reader, kind, &service)
+                            || is_external(reader, &service)))
+        })
+    };
+    let found = gateways.iter().filter(routes_to_service);
+    found
+        .flat_map(|entry| {
+            reader.service_instances(&ServiceQuery {
+                scope: Scope::local(&tenancy.partition),
+                namespace: entry.tenancy().namespace().clone(),
+                name: entry.name().clone(),
+                connect: false,
+                tags: Vec::new(),
+            })
+        })
+        .collect()
 }
 
 /// Returns the entries of a kind in all namespaces of a partition.

@@ -187,7 +187,7 @@ impl StoreQuery for CaConfigurationGet {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.ca_configuration()
+        read_ca_configuration(reader)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -218,15 +218,15 @@ impl Reader<'_> {
     pub(super) fn ca(&self) -> Option<Arc<CaState>> {
         self.get(&self.store.ca, &Key::of(&[])).cloned()
     }
+}
 
-    pub(super) fn ca_configuration(&self) -> Option<CaConfiguration> {
-        let ca = self.ca()?;
-        Some(CaConfiguration {
-            config: ca.config.clone(),
-            create_index: ca.create_index,
-            modify_index: self.store.ca_index(),
-        })
-    }
+fn read_ca_configuration(reader: &Reader<'_>) -> Option<CaConfiguration> {
+    let ca = reader.ca()?;
+    Some(CaConfiguration {
+        config: ca.config.clone(),
+        create_index: ca.create_index,
+        modify_index: reader.store.ca_index(),
+    })
 }
 
 /// Read accessors for leader tasks. They record no dependencies for blocking queries, and may

@@ -31,7 +31,7 @@ impl StoreQuery for PreparedQueryGet {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.prepared_query(&self.partition, &self.id)
+        read_prepared_query(reader, &self.partition, &self.id)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -90,7 +90,7 @@ impl StoreQuery for PreparedQueryList {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.prepared_queries(&self.partition)
+        read_prepared_queries(reader, &self.partition)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -163,20 +163,6 @@ impl From<TemplateError> for QueryLookupError {
 }
 
 impl Reader<'_> {
-    pub(super) fn prepared_query(
-        &self,
-        partition: &str,
-        id: &str,
-    ) -> Result<Arc<PreparedQuery>, QueryLookupError> {
-        let row = self.get(&self.store.prepared_queries, &query_key(partition, id));
-        row.cloned().ok_or(QueryLookupError::Unknown)
-    }
-
-    pub(super) fn prepared_queries(&self, partition: &str) -> Vec<Arc<PreparedQuery>> {
-        let rows = self.range(&self.store.prepared_queries, &Key::of(&[partition]));
-        rows.into_iter().map(|(_, row)| row.clone()).collect()
-    }
-
     /// Resolves a name or ID to a query. A template is rendered for the name.
     pub(crate) fn resolve_prepared_query(
         &self,
@@ -189,7 +175,7 @@ impl Reader<'_> {
         // Look up by ID first, so that a query cannot be hijacked by another query whose name
         // equals that ID.
         if is_uuid(name)
-            && let Ok(query) = self.prepared_query(partition, name)
+            && let Ok(query) = read_prepared_query(self, partition, name)
         {
             return if query.is_template() {
                 Err(QueryLookupError::TemplateById)
@@ -204,12 +190,26 @@ impl Reader<'_> {
                 longest_matching_template(self, partition, name).ok_or(QueryLookupError::Unknown)?
             }
         };
-        let query = self.prepared_query(partition, &id)?;
+        let query = read_prepared_query(self, partition, &id)?;
         match query.is_template() {
             true => Ok(Arc::new(query.render(name)?)),
             false => Ok(query),
         }
     }
+}
+
+fn read_prepared_query(
+    reader: &Reader<'_>,
+    partition: &str,
+    id: &str,
+) -> Result<Arc<PreparedQuery>, QueryLookupError> {
+    let row = reader.get(&reader.store.prepared_queries, &query_key(partition, id));
+    row.cloned().ok_or(QueryLookupError::Unknown)
+}
+
+fn read_prepared_queries(reader: &Reader<'_>, partition: &str) -> Vec<Arc<PreparedQuery>> {
+    let rows = reader.range(&reader.store.prepared_queries, &Key::of(&[partition]));
+    rows.into_iter().map(|(_, row)| row.clone()).collect()
 }
 
 /// Returns the ID of the template whose name is the longest prefix of `name`.

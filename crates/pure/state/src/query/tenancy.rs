@@ -24,7 +24,7 @@ impl StoreQuery for PartitionGet {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.partition(&self.name)
+        read_partition(reader, &self.name)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -132,15 +132,8 @@ impl AclFilter<'_> {
 }
 
 impl Reader<'_> {
-    fn partition(&self, name: &str) -> Option<Arc<Partition>> {
-        if name == DEFAULT {
-            return Some(Arc::new(Partition::builtin()));
-        }
-        self.get(&self.store.partitions, &Key::of(&[name])).cloned()
-    }
-
     pub(super) fn namespace(&self, tenancy: &Tenancy) -> Option<Arc<Namespace>> {
-        self.partition(&tenancy.partition)?;
+        read_partition(self, &tenancy.partition)?;
         if &*tenancy.namespace == DEFAULT {
             return Some(Arc::new(Namespace::builtin(&tenancy.partition)));
         }
@@ -149,7 +142,7 @@ impl Reader<'_> {
     }
 
     pub(super) fn namespaces(&self, partition: &str) -> Vec<Arc<Namespace>> {
-        if self.partition(partition).is_none() {
+        if read_partition(self, partition).is_none() {
             return Vec::new();
         }
         let rows = self.range(&self.store.namespaces, &Key::of(&[partition]));
@@ -158,4 +151,11 @@ impl Reader<'_> {
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     }
+}
+
+fn read_partition(reader: &Reader<'_>, name: &str) -> Option<Arc<Partition>> {
+    if name == DEFAULT {
+        return Some(Arc::new(Partition::builtin()));
+    }
+    reader.get(&reader.store.partitions, &Key::of(&[name])).cloned()
 }

@@ -292,8 +292,8 @@ impl Shared {
         })
     }
 
-    /// Runs `respond` with one snapshot of the configuration, so that a concurrent reload cannot affect
-    /// the response.
+    /// Runs `respond` with one snapshot of the configuration, so that a concurrent reload cannot
+    /// affect the response.
     fn with_responder<T>(
         &self,
         context: AnswerContext,

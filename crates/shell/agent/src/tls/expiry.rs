@@ -87,7 +87,8 @@ mod tests {
 
     const NANOS_PER_DAY: i64 = 86_400 * 1_000_000_000;
 
-    /// Returns the warning for a certificate valid for `lifetime_days` days, at an age of `age_days` days.
+    /// Returns the warning for a certificate valid for `lifetime_days` days, at an age of
+    /// `age_days` days.
     fn warning(lifetime_days: i64, age_days: i64) -> Option<String> {
         let file = TlsFile { key: "tls.https.cert_file", path: "/c.pem".into() };
         let (not_before, not_after) = (Timestamp(0), Timestamp(lifetime_days * NANOS_PER_DAY));

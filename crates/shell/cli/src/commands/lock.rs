@@ -216,8 +216,8 @@ impl Lock {
         outcome
     }
 
-    /// Acquires the lock, runs the child and releases the lock. `session_lost` is notified if the session
-    /// is lost.
+    /// Acquires the lock, runs the child and releases the lock. `session_lost` is notified if the
+    /// session is lost.
     async fn run_with_lock(
         &self,
         call: &mut Invocation<'_>,

@@ -47,8 +47,8 @@ impl Call {
         Ok(Some(DistanceSorter { call: self, node, partition: self.partition()? }))
     }
 
-    /// Like [`Self::cached_json_filtered`], but bypasses the cache if `?near` makes the order specific
-    /// to this request.
+    /// Like [`Self::cached_json_filtered`], but bypasses the cache if `?near` makes the order
+    /// specific to this request.
     pub(crate) async fn cached_json_unless_near(
         &self,
         encodings: &Encodings,

@@ -82,8 +82,8 @@ pub(super) async fn filter_rows<T: Serialize + Send + 'static>(
     rows: Vec<T>,
 ) -> Result<Vec<T>, HttpError> {
     let mut rows = FilterRows { pending: rows.into(), matched: Vec::new() };
-    // Errors of the inline attempt are ignored. `run_costly_filter` retries with the full limits and
-    // reports any error.
+    // Errors of the inline attempt are ignored. `run_costly_filter` retries with the full limits
+    // and reports any error.
     let is_simple = expression.len() <= MAX_INLINE_EXPRESSION_LEN
         && Filter::for_listing(expression, fields, MAX_INLINE_PATTERN_BYTES)
             .is_ok_and(|filter| rows.evaluate_slice(&filter, INLINE_SLICE).is_ok());

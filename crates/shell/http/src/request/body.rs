@@ -46,11 +46,11 @@ pub(crate) enum ReceivedBody {
     },
 }
 
-/// Reads a body of at most `limit` bytes. A larger one is drained, up to [`MAX_DISCARD_BYTES`], so that the
-/// client sees the error.
+/// Reads a body of at most `limit` bytes. A larger one is drained, up to [`MAX_DISCARD_BYTES`], so
+/// that the client sees the error.
 ///
-/// `admit` is awaited before more than [`MAX_SMALL_BODY_BYTES`] is buffered, and may reject the request.
-/// Its permit is held until the body has arrived.
+/// `admit` is awaited before more than [`MAX_SMALL_BODY_BYTES`] is buffered, and may reject the
+/// request. Its permit is held until the body has arrived.
 pub(crate) async fn receive<B, Permit>(
     mut body: B,
     limit: usize,

@@ -14,8 +14,8 @@ pub(crate) struct NodeServiceMap {
 }
 
 impl NodeServiceMap {
-    /// Builds the map. IDs can collide across namespaces, so with `all_namespaces` set, keys outside
-    /// `default` are `NAMESPACE/ID`.
+    /// Builds the map. IDs can collide across namespaces, so with `all_namespaces` set, keys
+    /// outside `default` are `NAMESPACE/ID`.
     pub(crate) fn new(
         node: Arc<Node>,
         services: Vec<Arc<NodeService>>,

@@ -179,8 +179,8 @@ mod tests {
         8;x=\"y\"\r\nGET /<> \r\n2\r\n<>\r\n0\r\nX: <\r\n\r\n\
         GET /v1/agent/services?filter=Service==%22web%22 HTTP/1.1\r\nHost: x\r\n\r\n";
 
-    /// Reads `SENT`, split at the offsets `ends`, through the adapter with a buffer of `buffer_size`
-    /// bytes.
+    /// Reads `SENT`, split at the offsets `ends`, through the adapter with a buffer of
+    /// `buffer_size` bytes.
     fn read_through_adapter(ends: &[usize], buffer_size: usize) -> Vec<u8> {
         let mut stream: Box<dyn AsyncRead + Unpin> = Box::new(tokio::io::empty());
         let mut begin = 0;

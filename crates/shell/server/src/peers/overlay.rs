@@ -104,8 +104,8 @@ impl StreamOverlay {
     }
 }
 
-/// Computes freshness and sync status. `index` is the local store's index, and `clock_offset` converts
-/// the stream's clock to wall time, in milliseconds.
+/// Computes freshness and sync status. `index` is the local store's index, and `clock_offset`
+/// converts the stream's clock to wall time, in milliseconds.
 fn live_status(
     record: &StreamRecord,
     dial_failure: Option<DialFailure>,

@@ -104,7 +104,8 @@ impl Authorizer {
         self.decide(&Permission { resource: Resource::Node, access: Access::Read, names, tenancy })
     }
 
-    /// Returns `true` if the service is readable. For imported services, see [`Self::can_read_node`].
+    /// Returns `true` if the service is readable. For imported services, see
+    /// [`Self::can_read_node`].
     pub fn can_read_service(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
         let (partition, namespace) = (scope.partition.clone(), namespace.clone());
         match scope.is_local() {

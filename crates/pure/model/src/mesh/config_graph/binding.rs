@@ -41,7 +41,8 @@ pub(super) fn route_services(entry: &ConfigEntry) -> Vec<ServiceId> {
 }
 
 impl ConfigEntry {
-    /// Returns `true` if the result of [`reconcile_gateway_status`] can depend on entries of this kind.
+    /// Returns `true` if the result of [`reconcile_gateway_status`] can depend on entries of this
+    /// kind.
     pub const fn affects_gateway_status(&self) -> bool {
         match self {
             Self::ApiGateway(_)

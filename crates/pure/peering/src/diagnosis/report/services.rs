@@ -166,9 +166,9 @@ fn with_export_steps(
 }
 
 /// Formats a summary such as `1 of 3 exports has no service`.
-fn format_ratio(affected: usize, total: usize, noun: &str, missing: &str) -> String {
+fn format_ratio(affected: usize, total: usize, unit: &str, missing: &str) -> String {
     let verb = if affected == 1 { "has" } else { "have" };
-    format!("{affected} of {total} {noun}s {verb} no {missing}")
+    format!("{affected} of {total} {unit}s {verb} no {missing}")
 }
 
 /// Returns one line per critical instance, with its failing checks.

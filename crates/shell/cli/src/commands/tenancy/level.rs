@@ -39,9 +39,9 @@ pub(crate) struct Partition;
 #[derive(Default)]
 pub(crate) struct Namespace;
 
-macro_rules! noun {
-    ($noun:ident, $word:literal, $groups:expr, $meta:literal, $what:literal) => {
-        impl TenancyLevel for $noun {
+macro_rules! tenancy_level {
+    ($type:ident, $word:literal, $groups:expr, $meta:literal, $what:literal) => {
+        impl TenancyLevel for $type {
             const LABEL: &'static str = $word;
             const ITEM_PATH: &'static str = concat!("/v1/", $word);
             const LIST_PATH: &'static str = concat!("/v1/", $word, "s");
@@ -122,14 +122,14 @@ macro_rules! noun {
     };
 }
 
-noun!(
+tenancy_level!(
     Partition,
     "partition",
     FlagGroups::SERVER,
     false,
     "which isolate tenants within one cluster"
 );
-noun!(
+tenancy_level!(
     Namespace,
     "namespace",
     FlagGroups::SERVER_PARTITION,

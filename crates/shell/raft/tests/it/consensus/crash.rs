@@ -16,7 +16,7 @@ const WRITERS: u32 = 4;
 /// Entry point of the child process for the tests below. Prints a line for every acknowledged
 /// write.
 #[test]
-fn writing_process() {
+fn crash_test_child() {
     let Ok(directory) = env::var(DATA_DIR_ENV) else { return };
     let _scenario = fail::FailScenario::setup();
     let runtime =
@@ -62,7 +62,7 @@ impl WriterProcess {
     pub(super) fn start(directory: &Path, failpoints: &str) -> Self {
         let mut child = Process::new(env::current_exe().unwrap())
             .args([
-                "consensus::crash::writing_process",
+                "consensus::crash::crash_test_child",
                 "--exact",
                 "--nocapture",
                 "--test-threads=1",

@@ -9,7 +9,7 @@ const CHILD_PROCESS_ENV: &str = "CONSENSUS_TEST_MEMORY";
 /// Entry point of the child process. It writes to an in-memory Raft node and then checks for open
 /// files.
 #[test]
-fn memory_process() {
+fn memory_test_child() {
     if env::var_os(CHILD_PROCESS_ENV).is_none() {
         return;
     }
@@ -37,7 +37,12 @@ fn memory_process() {
 fn nothing_is_written_to_disk() {
     let directory = tempfile::tempdir().unwrap();
     let process = Process::new(env::current_exe().unwrap())
-        .args(["consensus::memory::memory_process", "--exact", "--nocapture", "--test-threads=1"])
+        .args([
+            "consensus::memory::memory_test_child",
+            "--exact",
+            "--nocapture",
+            "--test-threads=1",
+        ])
         .env(CHILD_PROCESS_ENV, "")
         .env("TMPDIR", directory.path())
         .env("HOME", directory.path())
