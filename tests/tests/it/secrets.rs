@@ -48,7 +48,7 @@ fn tokens_are_never_logged() {
 
     let log = agent.process.log();
     assert!(
-        log.contains("has its token in the query string"),
+        log.contains("passed its token in the query string"),
         "the expected query-string warning is missing"
     );
     assert!(!log.contains(VALID_TOKEN) && !log.contains(UNKNOWN_TOKEN), "a token is in the log");

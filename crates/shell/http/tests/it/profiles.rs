@@ -31,7 +31,7 @@ async fn serves_profiles_only_with_enable_debug() {
     assert_eq!(cluster.get("/debug/pprof/symbol").await.body, "num_symbols: 1\n");
     cluster.put("/v1/kv/a", "1").await;
     let heap = cluster.get("/debug/pprof/heap?debug=1").await.body;
-    assert!(heap.contains("bytes  resident memory: data: allocator"), "{heap}");
+    assert!(heap.contains("bytes  resident memory: data: heap and thread stacks"), "{heap}");
     assert!(heap.contains("           1 rows   store: keys\n"), "{heap}");
     for name in ["heap", "allocs", "block", "mutex"] {
         let profile = cluster.get(&format!("/debug/pprof/{name}")).await;

@@ -54,7 +54,7 @@ async fn retries_sts_and_accepts_only_xml() {
     let token = acl.call("POST", "/v1/acl/login", body.clone()).await;
     assert_eq!(token.json()["ServiceIdentities"][0]["ServiceName"], "shop");
     for reason in
-        ["is not text/xml", "answered 307", "403 Forbidden (ExpiredToken)", "answered 503"]
+        ["is not text/xml", "returned 307", "403 Forbidden (ExpiredToken)", "returned 503"]
     {
         let rejected = acl.call("POST", "/v1/acl/login", body.clone()).await;
         assert!(rejected.status == 500 && rejected.body.contains(reason), "{rejected:?}");
