@@ -103,9 +103,9 @@ pub(crate) fn plan_permissions<'w>(
     upstreams: impl Iterator<Item = &'w UpstreamSpec>,
 ) -> Required {
     let write = Permission::named(Resource::Service, Write, tenancy, service);
-    let upstreams = upstreams.filter(|upstreams| upstreams.peer.is_empty() && !upstreams.is_query);
-    let reads = upstreams.map(|upstreams| {
-        Permission::named(Resource::Service, Read, &upstreams.tenancy, &upstreams.name)
+    let upstreams = upstreams.filter(|upstream| upstream.peer.is_empty() && !upstream.is_query);
+    let reads = upstreams.map(|upstream| {
+        Permission::named(Resource::Service, Read, &upstream.tenancy, &upstream.name)
     });
     Required::All([write].into_iter().chain(reads).collect())
 }

@@ -155,8 +155,8 @@ impl ImportedDigests {
         }
     }
 
-    /// Records a committed service list and drops the digests of all services except the listed
-    /// ones and their proxies.
+    /// Records a committed exported-service list: drops the digests of services that are no longer
+    /// listed, and updates the set of listed services that have not arrived yet.
     pub(crate) fn apply_list(&mut self, list: &PeerList) {
         for name in self.pruning.advance(list).unwrap_or_else(|| self.all_names(list)) {
             let key = ProofKey::Service(name.clone());

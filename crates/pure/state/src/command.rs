@@ -423,7 +423,8 @@ impl Reply {
 }
 
 impl Accepted {
-    /// Returns `true` unless the reply is `Bool(false)`.
+    /// Returns `false` only for `Bool(false)`, the reply to a failed check-and-set or lock
+    /// operation.
     pub const fn is_success(&self) -> bool {
         !matches!(self, Self::Bool(false))
     }

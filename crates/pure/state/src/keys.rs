@@ -198,19 +198,19 @@ pub(crate) fn kv_prefix(tenancy: &Tenancy, prefix: &str) -> Key {
 /// Returns a config entry's key. Names are case-insensitive. Partition-wide kinds always use the
 /// default namespace.
 pub(crate) fn config_key(tenancy: &Tenancy, kind: &str, name: &str) -> Key {
-    Key::of(&[&tenancy.partition, namespace_of_kind(tenancy, kind), kind, &fold_case(name)])
+    Key::of(&[&tenancy.partition, key_namespace(tenancy, kind), kind, &fold_case(name)])
 }
 
 /// Returns the key prefix of the config entries of `kind` in a namespace. For [`ALL_NAMESPACES`],
 /// returns the prefix of all config entries in the partition, regardless of kind.
 pub(crate) fn config_prefix(tenancy: &Tenancy, kind: &str) -> Key {
-    match namespace_of_kind(tenancy, kind) {
+    match key_namespace(tenancy, kind) {
         ALL_NAMESPACES => Key::of(&[&tenancy.partition]),
         namespace => Key::of(&[&tenancy.partition, namespace, kind]),
     }
 }
 
-fn namespace_of_kind<'t>(tenancy: &'t Tenancy, kind: &str) -> &'t str {
+fn key_namespace<'t>(tenancy: &'t Tenancy, kind: &str) -> &'t str {
     if ConfigEntry::is_shared_kind(kind) { DEFAULT } else { &tenancy.namespace }
 }
 

@@ -35,11 +35,11 @@ counters! {
     /// Authenticated connections that were denied authorization.
     denials,
     /// Connections closed because their authorization was revoked.
-    cut,
+    revoked_connections,
     /// Failed handshakes, and connections rejected by the per-client limit.
     failed_handshakes,
     /// Failed attempts to connect to the local application.
-    failed_applications,
+    failed_local_connects,
     /// Outbound connections that reached an upstream instance.
     outbound_connections,
     /// Bytes relayed from the application to upstreams.
@@ -49,7 +49,7 @@ counters! {
     /// Failed attempts to connect to an upstream instance.
     failed_dials,
     /// Outbound connections for which no instance was reachable.
-    failed_calls,
+    failed_upstream_connects,
     /// Currently open connections, inbound and outbound.
     open,
 }

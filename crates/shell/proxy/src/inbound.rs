@@ -200,7 +200,7 @@ impl<A: Authority> InboundContext<A> {
         if let CloseReason::Revoked =
             self.connections.proxy_connection(application, tls, byte_counters, revoked).await
         {
-            increment(&counters.cut);
+            increment(&counters.revoked_connections);
             self.denials.warn(format_args!("closed connection from {uri:?}: no longer authorized"));
         }
     }
@@ -258,7 +258,7 @@ impl<A: Authority> InboundContext<A> {
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("timed out after {limit:?}"),
         };
-        increment(&self.connections.counters.failed_applications);
+        increment(&self.connections.counters.failed_local_connects);
         self.failures
             .warn(format_args!("cannot connect to the application at {application}: {reason}"));
         None

@@ -110,7 +110,7 @@ async fn serve_outbound(dialer: &Dialer, local: LocalStream, route: &Route) {
     let connections = &dialer.connections;
     let counters = &connections.counters;
     let Some(tls) = dialer.dial(route).await else {
-        increment(&counters.failed_calls);
+        increment(&counters.failed_upstream_connects);
         // Reset the connection, so that the application does not mistake the close for an empty
         // response.
         return local.enable_reset_on_drop();

@@ -12,9 +12,9 @@ use state::{Command, ImportedService, ServiceQuery, Store};
 
 use crate::import::qualified_name;
 
-/// Bounds the stale rows that partial imports may accumulate. Once they have replaced more than `1
-/// / MAX_REPLACED_DIVISOR` of a service's bytes, the service is written in full again. Until then,
-/// the replaced rows still count against the peer's size budget.
+/// A service is imported in full again once partial imports have replaced more than its size
+/// divided by this value. Until then, the replaced bytes still count against the peer's size
+/// budget.
 const MAX_REPLACED_DIVISOR: usize = 4;
 
 /// Reduces the service updates of one stream to the nodes that changed. The first update of each

@@ -175,7 +175,8 @@ impl Exporter {
         Some(proof::build_proof(self.index, self.sent.sum()?, self.last_proof_request))
     }
 
-    /// Records the peer's request for a freshness proof.
+    /// Records the peer's request to confirm that its imported data is current. `number` is the
+    /// request's sequence number.
     pub(super) fn on_proof_request(&mut self, number: u64) {
         self.proof_due = true;
         self.proof_requested = true;

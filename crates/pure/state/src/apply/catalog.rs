@@ -106,8 +106,8 @@ pub(super) fn ensure_node_name_available(
         return Ok(());
     }
     let serf_health = check_key(scope, &node.node, model::tenancy::DEFAULT, SERF_HEALTH);
-    // The name belongs to a node restored from a snapshot whose agent has not joined, so a new node
-    // may take the name.
+    // The existing node came from a restored snapshot and its agent has not joined yet, so a new
+    // node may take its name.
     if store.awaited_nodes.get(&node_key(scope, &node.node)).is_some() {
         return Ok(());
     }

@@ -121,7 +121,7 @@ pub(super) fn get_or_allocate_local(
     get_or_allocate(tx, &Scope::local(&tenancy.partition), &tenancy.namespace, name)
 }
 
-/// Imports a virtual IP from another cluster's archive. An address outside the virtual IP range is
+/// Imports a virtual IP from another cluster's snapshot. An address outside the virtual IP range is
 /// skipped, and the service is later allocated a new address.
 pub(super) fn import_virtual_address(tx: &mut Transaction<'_>, row: VirtualAddress) {
     let PeeredName { service_name: ServiceName { name, namespace, partition }, peer } =

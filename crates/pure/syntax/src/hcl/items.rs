@@ -46,8 +46,8 @@ pub enum Node {
 pub struct Document {
     /// The items at the top level, in order.
     pub items: Vec<Item>,
-    /// The first recoverable error, such as a duplicate assignment. It causes a new document to be
-    /// rejected, but a stored document still loads.
+    /// The first recoverable error, such as a duplicate assignment. Parsing continues past it, so
+    /// that callers can reject new input and still load text that an earlier release stored.
     pub defect: Option<HclError>,
     /// The first construct that this parser accepts but HashiCorp's HCL parser rejects, such as the
     /// JSON escape `\/`.

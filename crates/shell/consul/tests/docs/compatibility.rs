@@ -26,7 +26,7 @@ and shows how Proconsul supports each of them.
 | **absent** | Not implemented, for the reason given |
 ";
 
-const NEWER_FIELDS: &str = "
+const NEWER_FIELDS_SECTION: &str = "
 ## Fields added in newer versions of the Go API client
 
 Version 1.34.5 of the Go API client, `github.com/hashicorp/consul/api`, includes fields that are not

@@ -81,7 +81,7 @@ async fn peer_upstream_is_verified_against_its_trust_domain() {
     let web = Sidecar::start(web_plan, home.identity("web"));
     assert_eq!(round_trip(&mut connect(local).await, "hello").await.unwrap(), "hello");
     assert!(round_trip(&mut connect(spoofed_local).await, "hello").await.is_err());
-    assert_eq!((backend.accepted_count(), web.counters.read().failed_calls), (1, 1));
+    assert_eq!((backend.accepted_count(), web.counters.read().failed_upstream_connects), (1, 1));
 }
 
 #[tokio::test]
@@ -101,7 +101,7 @@ async fn fails_over_to_next_instance() {
         web.counters.read().failed_dials <= 2,
         "an unreachable instance is temporarily ejected"
     );
-    assert_eq!(web.counters.read().failed_calls, 0);
+    assert_eq!(web.counters.read().failed_upstream_connects, 0);
 }
 
 #[tokio::test]

@@ -80,7 +80,7 @@ async fn denial_applies_immediately_and_closes_connections() {
         "hello"
     );
     let counters = db.counters.read();
-    assert_eq!(counters.cut, 1);
+    assert_eq!(counters.revoked_connections, 1);
     assert!(counters.denials >= 1);
 }
 

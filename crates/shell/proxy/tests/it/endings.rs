@@ -76,7 +76,7 @@ async fn unreachable_application_resets_client() {
     let db = Sidecar::start(allow_all_plan("db", &home, port, closed_port), home.identity("db"));
     let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     assert!(with_timeout("the connection is reset", round_trip(&mut open, "hello")).await.is_err());
-    assert_eq!(db.counters.read().failed_applications, 1);
+    assert_eq!(db.counters.read().failed_local_connects, 1);
 }
 
 #[tokio::test]

@@ -184,7 +184,8 @@ async fn acknowledged_writes_survive_repeated_disk_faults() {
     consensus.shutdown().await;
     let consensus = start_on(&disk).await;
     let stored = keys(&consensus.store());
-    // Unconfirmed writes may have been applied after `before` was read.
+    // Check for a subset, not equality: unconfirmed writes may have been applied after `before` was
+    // read.
     for (key, value) in &before {
         assert_eq!(stored.get(key), Some(value), "{key} existed before the restart");
     }

@@ -160,7 +160,8 @@ impl ResultWatch {
     }
 }
 
-/// The encoded forms of one result, by name. Clones share them.
+/// Cache of the serialized forms of one query result, keyed by the name of the encoding. Clones
+/// share the cache.
 #[derive(Clone, Debug)]
 pub struct Encodings(Option<Arc<EncodingCache>>);
 

@@ -79,7 +79,7 @@ fn lock_is_exclusive_and_lock_index_counts_holders() {
 }
 
 #[test]
-fn rejects_missing_session_node_or_healthy_check() {
+fn rejects_session_with_missing_node_or_unhealthy_check() {
     let mut store = store_with_sessions(json!({}));
     let text = |reply| match reply {
         Reply::Rejected(error) => error.to_string(),

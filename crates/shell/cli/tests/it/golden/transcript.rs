@@ -83,7 +83,7 @@ impl Recording {
     }
 }
 
-/// Splits a chapter (a section of the recording) into steps, dropping comments.
+/// Splits one section of the recording into steps, dropping comments.
 fn split_steps(text: &str) -> Vec<String> {
     let mut blocks: Vec<String> = Vec::new();
     let mut lines = text.lines().peekable();
