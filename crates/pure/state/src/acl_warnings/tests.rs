@@ -46,7 +46,7 @@ fn warns_about_invalid_methods_rules_and_namespaces() {
     }
     let expected = [
         ("the auth method \"aws\": no longer accepted", "Only one wildcard"),
-        ("the auth method \"k8s\": ", "no certificate"),
+        ("the auth method \"k8s\": ", "contains no PEM certificate"),
         ("the binding rule r2 of the auth method \"Good\": ", "Selector is invalid"),
         ("the binding rule r3 of the auth method \"Good\": ", "invalid bind name"),
         ("the namespace \"team\": ", "ACLs.PolicyDefault"),

@@ -87,7 +87,7 @@ fn warns_about_unusable_objects() {
     assert_warnings(
         &restored,
         &[
-            "the policy \"bytes\": tokens with this policy are refused",
+            "the policy \"bytes\": tokens with this policy are rejected",
             "the auth method \"other\": logins fail",
             "the binding rule r of the auth method \"aws\"",
             "the token accessor: no such ACL templated policy",
