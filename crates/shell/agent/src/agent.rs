@@ -178,8 +178,9 @@ impl Agent {
         certificates.replace(tls.certificates.clone());
         certificates.warn_of_expiry();
         let certificate = Arc::clone(server.certificate());
-        let tls_configs =
-            tls.configs(&certificate).map_err(|error| StartError::Tls(error.to_string()))?;
+        let tls_configs = tls
+            .build_listener_configs(&certificate)
+            .map_err(|error| StartError::Tls(error.to_string()))?;
         let tls = Arc::new(ListenerTls::new(certificate, tls_configs));
         let services = Grpc::new(
             server.grpc_routes(),
@@ -408,8 +409,9 @@ impl Agent {
         });
         let (mut next, warnings, tls) = loaded.await.map_err(|_| LoadError::Stopping)??;
         let certificate = self.server().certificate();
-        let tls_configs =
-            tls.configs(certificate).map_err(|error| LoadError::Tls(error.to_string()))?;
+        let tls_configs = tls
+            .build_listener_configs(certificate)
+            .map_err(|error| LoadError::Tls(error.to_string()))?;
         // Keep the current partition until a restart: services are registered in it, so reads must
         // use it too.
         next.node.partition.clone_from(&self.config().node.partition);

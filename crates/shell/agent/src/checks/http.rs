@@ -52,7 +52,7 @@ pub struct HttpProbe {
 }
 
 /// One request in a redirect chain.
-pub(super) struct Attempt {
+pub(super) struct ProbeRequest {
     pub(super) method: Method,
     pub(super) uri: Uri,
     pub(super) headers: HeaderMap,
@@ -140,7 +140,7 @@ impl HttpProbe {
         Err(format!("stopped after {} redirects", redirect::MAX_REDIRECTS))
     }
 
-    fn first_attempt(&self, method: &str) -> Result<Attempt, String> {
+    fn first_attempt(&self, method: &str) -> Result<ProbeRequest, String> {
         let method = Method::from_bytes(method.as_bytes())
             .map_err(|_| format!("invalid method \"{method}\""))?;
         let uri = url::parse(&self.url)?;
@@ -159,11 +159,11 @@ impl HttpProbe {
         if let Some(credentials) = basic_credentials(&uri) {
             headers.entry(header::AUTHORIZATION).or_insert(credentials);
         }
-        Ok(Attempt { method, uri, headers, body: self.body.expose().clone().into() })
+        Ok(ProbeRequest { method, uri, headers, body: self.body.expose().clone().into() })
     }
 }
 
-impl Attempt {
+impl ProbeRequest {
     /// Sends the request on a new connection, so that a broken idle connection cannot fail a check.
     pub(super) async fn send(
         &self,

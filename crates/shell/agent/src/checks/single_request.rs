@@ -6,7 +6,7 @@ use http::{HeaderMap, Method, Response, Uri, header};
 use hyper::body::Incoming;
 
 use super::{
-    http::Attempt,
+    http::ProbeRequest,
     tls::TlsOptions,
     url::{self, basic_credentials},
 };
@@ -38,6 +38,6 @@ impl OutboundRequest {
             headers.entry(header::AUTHORIZATION).or_insert(credentials);
         }
         let tls = TlsOptions { skip_verify: false, server_name: None };
-        Attempt { method, uri, headers, body }.send(&tls, proxy::from_env()).await
+        ProbeRequest { method, uri, headers, body }.send(&tls, proxy::from_env()).await
     }
 }

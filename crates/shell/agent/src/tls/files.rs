@@ -76,7 +76,7 @@ impl TlsFiles {
 
     /// Builds the listeners' TLS configurations. `certificate` is the cluster's own peering
     /// certificate.
-    pub(crate) fn configs(
+    pub(crate) fn build_listener_configs(
         &self,
         certificate: &Arc<PeeringCertificate>,
     ) -> Result<ListenerConfigs, TlsError> {
