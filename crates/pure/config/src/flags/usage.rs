@@ -95,7 +95,10 @@ fn placeholder(kind: Kind) -> &'static str {
 fn help_text(key: &Key) -> String {
     let mut text = match keys::find(key.forwards_to) {
         Some(new) => {
-            format!("Deprecated: use -{}.", new.flags.first().copied().unwrap_or(new.path))
+            format!(
+                "Deprecated alias of -{}, which has no effect in this version.",
+                new.flags.first().copied().unwrap_or(new.path)
+            )
         }
         None => key.doc.to_owned(),
     };

@@ -21,13 +21,14 @@ pub(super) const KEYS: &[Key] = &[
         .flags(&["bind"]),
     address_key(
         "advertise_addr",
-        "Address advertised to other agents. Defaults to `bind_addr`. If `bind_addr` is a \
-         wildcard address, defaults to a private IP address of this host.",
+        "Address advertised to other agents. Defaults to the bind address or, if that is a \
+         wildcard address, to a private IP address of this host.",
     )
     .flags(&["advertise"]),
     address_key(
         "advertise_addr_wan",
-        "Address advertised to other datacenters. Defaults to `advertise_addr`.",
+        "Address advertised to other datacenters. Defaults to the address advertised to other \
+         agents.",
     )
     .flags(&["advertise-wan"]),
     address_key("advertise_addr_ipv4", "IPv4 address for the node's `lan_ipv4` tagged address."),
@@ -40,10 +41,10 @@ pub(super) const KEYS: &[Key] = &[
         "advertise_addr_wan_ipv6",
         "IPv6 address for the node's `wan_ipv6` tagged address.",
     ),
-    address_key("serf_lan", "Address to bind for LAN gossip. Defaults to `bind_addr`.")
+    address_key("serf_lan", "Address to bind for LAN gossip. Has no effect in this version.")
         .flags(&["serf-lan-bind"])
         .no_op(NO_GOSSIP_REASON),
-    address_key("serf_wan", "Address to bind for WAN gossip. Defaults to `bind_addr`.")
+    address_key("serf_wan", "Address to bind for WAN gossip. Has no effect in this version.")
         .flags(&["serf-wan-bind"])
         .no_op(NO_GOSSIP_REASON),
     address_key(
@@ -91,8 +92,7 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "ports.grpc_tls",
         Port,
-        "gRPC TLS port, used for cluster peering. Defaults to 8503 on servers, and is disabled by \
-         default on clients.",
+        "gRPC TLS port, used for cluster peering. Defaults to 8503; -1 disables it.",
     )
     .flags(&["grpc-tls-port"]),
     key("ports.server", Port, "Server RPC port; cannot be disabled.")

@@ -11,7 +11,7 @@ pub(super) const KEYS: &[Key] = &[
         "server",
         Bool,
         "Runs the agent as a server, which stores cluster state and takes part in leader \
-         elections.",
+         elections. Required except with `-dev`, because client agents are not supported yet.",
     )
     .default("false")
     .dev("true")
@@ -22,7 +22,7 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "bootstrap_expect",
         Int,
-        "Expected number of servers in the cluster. A value of 1 is equivalent to `bootstrap`. \
+        "Expected number of servers in the cluster. A value of 1 is equivalent to `-bootstrap`. \
          With a higher value, the server logs a warning and starts without waiting for other \
          servers.",
     )
@@ -56,8 +56,8 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "node_id",
         String,
-        "Node ID, as a UUID. By default, the agent generates a random ID and stores it in \
-         `data_dir`.",
+        "Node ID, as a UUID. By default, the agent generates a random ID and stores it in the data \
+         directory.",
     )
     .flags(&["node-id"]),
     key(
@@ -79,14 +79,12 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "leave_on_terminate",
         Bool,
-        "Makes the agent leave the cluster gracefully on SIGTERM. Defaults to true on clients and \
-         false on servers.",
+        "Makes the agent leave the cluster gracefully on SIGTERM. Defaults to false.",
     ),
     key(
         "skip_leave_on_interrupt",
         Bool,
-        "Makes the agent stop on SIGINT without leaving the cluster. Defaults to false on clients \
-         and true on servers.",
+        "Makes the agent stop on SIGINT without leaving the cluster. Defaults to true.",
     ),
     key("default_query_time", Duration, "Wait time for blocking queries that do not specify one.")
         .default("300s")
@@ -106,7 +104,7 @@ pub(super) const KEYS: &[Key] = &[
     key("version", String, "Consul version for which the configuration file was written.")
         .no_op("only Consul's test harness sets this key"),
     key("tagged_addresses", StringMap, "Additional tagged addresses to register for this node.")
-        .unimplemented("tagged addresses"),
+        .unimplemented("custom node tagged addresses"),
     key("locality.region", String, "Region of this node.").unimplemented("locality-aware routing"),
     key("locality.zone", String, "Availability zone of this node within its region.")
         .unimplemented("locality-aware routing"),
@@ -147,12 +145,8 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("true")
     .unimplemented("client agents"),
-    key(
-        "rpc.enable_streaming",
-        Bool,
-        "Enables the streaming endpoint for client agents. Defaults to true on servers.",
-    )
-    .unimplemented("client agents"),
+    key("rpc.enable_streaming", Bool, "Enables the streaming endpoint for client agents.")
+        .unimplemented("client agents"),
     key("cache.entry_fetch_rate", Float, "Maximum fetches per second for each cache entry.")
         .reloadable()
         .unimplemented("client agents"),

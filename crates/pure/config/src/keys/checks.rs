@@ -38,7 +38,8 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "enable_local_script_checks",
         Bool,
-        "Allows script checks from configuration files. Defaults to `enable_script_checks`.",
+        "Allows script checks from configuration files. By default, they are allowed only if \
+         all script checks are enabled.",
     )
     .flags(&["enable-local-script-checks"]),
     key("discard_check_output", Bool, "Discards health check output instead of storing it.")

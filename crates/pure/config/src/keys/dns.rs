@@ -11,7 +11,7 @@ pub(super) const KEYS: &[Key] = &[
     key("domain", String, "DNS domain that this agent is authoritative for.")
         .default("consul.")
         .flags(&["domain"]),
-    key("alt_domain", String, "Additional DNS domain, served in the same way as `domain`.")
+    key("alt_domain", String, "Additional DNS domain, served in the same way as the main domain.")
         .flags(&["alt-domain"]),
     key("recursors", StringList, "Upstream DNS servers for names outside the Consul domain.")
         .templated()

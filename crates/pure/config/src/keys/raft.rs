@@ -7,7 +7,7 @@ use crate::key::{Key, key};
 const LOG_TUNING_FEATURE: &str = "Raft log tuning";
 
 pub(super) const KEYS: &[Key] = &[
-    key("raft_protocol", Int, "Raft protocol version.")
+    key("raft_protocol", Int, "Raft protocol version. Has no effect; must be 3.")
         .default("3")
         .flags(&["raft-protocol"])
         .no_op("3 is the only valid value"),

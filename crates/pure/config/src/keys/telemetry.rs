@@ -4,7 +4,7 @@ use crate::key::Kind::{Bool, Duration, Secret, String, StringList};
 use crate::key::{Key, key};
 
 /// Name of the unimplemented feature that some telemetry keys depend on.
-const MISSING_FEATURE: &str = "this telemetry option";
+const MISSING_FEATURE: &str = "Circonus, host metrics or disabling per-tenancy metrics";
 
 pub(super) const KEYS: &[Key] = &[
     key(

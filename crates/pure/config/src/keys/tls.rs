@@ -94,7 +94,7 @@ macro_rules! section {
 
 const DEFAULTS_KEYS: [Key; 10] = section!(
     "defaults",
-    "Applies to all interfaces unless overridden",
+    "The `tls.defaults` section provides defaults for the other `tls` sections",
     supported,
     unimplemented_agent_traffic,
     unimplemented_agent_traffic,
@@ -102,7 +102,7 @@ const DEFAULTS_KEYS: [Key; 10] = section!(
 );
 const HTTPS_KEYS: [Key; 10] = section!(
     "https",
-    "Applies to the HTTPS API",
+    "The `tls.https` section configures the HTTPS API",
     supported,
     unimplemented_check_tls,
     reject_outside_internal_rpc,
@@ -110,8 +110,8 @@ const HTTPS_KEYS: [Key; 10] = section!(
 );
 const GRPC_KEYS: [Key; 10] = section!(
     "grpc",
-    "Applies to gRPC, except peering connections, which use a certificate from the cluster's \
-         CA",
+    "The `tls.grpc` section configures gRPC, except peering connections, which use a certificate \
+     from the cluster's CA",
     supported,
     reject_verify_outgoing,
     reject_outside_internal_rpc,
@@ -119,7 +119,7 @@ const GRPC_KEYS: [Key; 10] = section!(
 );
 const INTERNAL_RPC_KEYS: [Key; 10] = section!(
     "internal_rpc",
-    "Applies to RPC between agents",
+    "The `tls.internal_rpc` section configures RPC between agents",
     unimplemented_agent_traffic,
     unimplemented_agent_traffic,
     unimplemented_agent_traffic,

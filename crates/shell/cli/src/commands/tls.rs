@@ -16,7 +16,7 @@ use crate::report::Failure;
 pub(crate) const GROUP: HelpPage = HelpPage {
     path: "tls",
     synopsis: "Create a CA and certificates for agent TLS",
-    usage: &["<subcommand> <subcommand> [options]"],
+    usage: &["<ca|cert> <subcommand> [options]"],
     about: &[
         "Create a certificate authority (CA), and use it to issue TLS certificates for servers, \
          client agents and the CLI. These commands run locally and do not need an agent.",

@@ -143,8 +143,9 @@ impl Subcommand for TemplatedPolicyPreview {
         set.string(
             &mut self.file,
             "file",
-            "Path to a file that specifies one templated policy and its variables, as an \
-             alternative to -name and -var.",
+            "Path to an HCL file that specifies one templated policy and its variables, as an \
+             alternative to -name and -var. For example: TemplatedPolicy \"builtin/service\" \
+             { Name = \"api\" }",
         );
         set.list(
             &mut self.variables,

@@ -29,7 +29,7 @@ impl Subcommand for Put {
             "Set KEY to DATA, or to an empty value if DATA is omitted. Use @FILE to read the \
              value from a file, or - to read it from standard input.",
             "$ consul kv put config/limit 5",
-            "$ consul kv put config/licence @licence.txt",
+            "$ consul kv put config/license @license.txt",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
