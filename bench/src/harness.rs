@@ -68,7 +68,8 @@ pub struct Harness {
     size: usize,
     scratch: Scratch,
     data: PathBuf,
-    // Declared after `scratch` so that processes are killed before their data is removed.
+    // Fields drop in declaration order: `scratch` kills the processes, then this removes their
+    // data.
     _data_reaper: Reaper,
     bench_binary: PathBuf,
     servers_started: Cell<u32>,

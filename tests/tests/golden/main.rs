@@ -34,7 +34,7 @@ use report::Report;
 use step::{Cluster, Request, Response};
 use table::KnownDifferences;
 
-/// Covers peering/I-2 and peering/I-29.
+/// Covers peering/I-2 and peering/I-29 in `docs/internals/peering-tests.md`.
 #[test]
 fn replay_matches_recording() {
     assert_matches_recording(NameSet::A);

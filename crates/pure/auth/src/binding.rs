@@ -150,7 +150,7 @@ mod tests {
         map_claims(&claims, &rules).unwrap()
     }
 
-    /// Covers traps acl/A-52 and acl/A-53.
+    /// Covers acl/A-52 and acl/A-53 in `docs/internals/acl-tests.md`.
     #[test]
     fn applies_every_matching_rule() {
         let rules = [
@@ -168,7 +168,7 @@ mod tests {
         assert_eq!(bound.grants.policies, []);
     }
 
-    /// Covers trap acl/A-53.
+    /// Covers acl/A-53 in `docs/internals/acl-tests.md`.
     #[test]
     fn invalid_bind_name_fails_the_login() {
         let rules = [rule("service", "ok", ""), rule("service", "a b", "")];

@@ -57,7 +57,7 @@ pub(super) fn substitute(
 mod tests {
     use super::*;
 
-    /// Covers trap acl/A-52.
+    /// Covers acl/A-52 in `docs/internals/acl-tests.md`.
     #[test]
     fn interpolates_lowercased_values() {
         let values = BTreeMap::from([("value.name".to_owned(), "Web".to_owned())]);

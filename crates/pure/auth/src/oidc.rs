@@ -362,7 +362,7 @@ mod tests {
         }
     }
 
-    /// Covers trap acl/A-54.
+    /// Covers acl/A-54 in `docs/internals/acl-tests.md`.
     #[test]
     fn accepts_only_allowed_redirect_uris() {
         let settings = settings();

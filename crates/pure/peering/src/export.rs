@@ -58,7 +58,7 @@ pub struct ProxyPlan<'a> {
 
 /// Builds the payload of the synthetic service `<service>-sidecar-proxy`, with one instance per
 /// endpoint. `endpoints` are the mesh gateways, or the service's sidecars if there are no gateways.
-/// Instances are numbered in sorted order (`peering/T-27`).
+/// Instances are numbered in sorted order (`peering/T-27` in `docs/internals/peering-tests.md`).
 pub fn proxy_payload(plan: &ProxyPlan<'_>, endpoints: &[CheckServiceNode]) -> ExportedService {
     let nodes = sorted_exportable(endpoints)
         .into_iter()
@@ -105,8 +105,9 @@ impl ProxyPlan<'_> {
     }
 
     /// Returns the SPIFFE IDs of the discovery chain targets other than `main`. Without these IDs,
-    /// the importer's sidecars would reject failover targets (`peering/T-26`). Targets in other
-    /// peers are skipped, because they have no identity in this cluster.
+    /// the importer's sidecars would reject failover targets (`peering/T-26` in
+    /// `docs/internals/peering-tests.md`). Targets in other peers are skipped, because they have no
+    /// identity in this cluster.
     fn other_spiffe_ids(&self, main: &ServiceName) -> Vec<String> {
         let mut targets: Vec<&ChainTarget> = self
             .other_targets

@@ -57,7 +57,7 @@ impl fmt::Display for ServiceName {
 }
 
 /// Strips the `<partition>/<namespace>/` prefix from a service name. A name without that prefix is
-/// returned unchanged (`peering/T-24`).
+/// returned unchanged (`peering/T-24` in `docs/internals/peering-tests.md`).
 pub fn bare_name(text: &str) -> &str {
     split_qualified(text).map_or(text, |[_, _, name]| name)
 }
@@ -137,7 +137,7 @@ mod tests {
         }
     }
 
-    /// Covers trap `peering/T-24`.
+    /// Covers `peering/T-24` in `docs/internals/peering-tests.md`.
     #[test]
     fn splits_only_three_part_names() {
         assert_eq!(bare_name("web"), "web");

@@ -154,7 +154,7 @@ impl Reader<'_> {
     }
 
     /// Returns a partition's mesh gateways in a stable order, because the peer identifies them by
-    /// position (peering/T-27).
+    /// position (peering/T-27 in `docs/internals/peering-tests.md`).
     pub fn mesh_gateways(&self, partition: &str) -> Vec<CheckServiceNode> {
         self.instances_of_kind(&Scope::local(partition), MESH_GATEWAY)
     }
@@ -194,7 +194,7 @@ fn collect_exports(
     expand: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
 ) -> Vec<QualifiedName> {
     // Consumer names are matched case-sensitively, as in Consul, although peerings are looked up
-    // case-insensitively (peering/T-21).
+    // case-insensitively (peering/T-21 in `docs/internals/peering-tests.md`).
     let is_for_peer = |service: &&ExportedService| {
         service.consumers.iter().any(|consumer| &*consumer.peer == peer)
     };

@@ -163,7 +163,7 @@ fn import_root(
 /// identifiers as Consul.
 ///
 /// Unlike in Consul, the root is backdated by a minute, so that a peer with a slow clock can dial
-/// immediately (trap `peering/T-45`).
+/// immediately (`peering/T-45` in `docs/internals/peering-tests.md`).
 fn root_params(
     cluster_id: &str,
     key: &RootKey,

@@ -49,7 +49,7 @@ pub enum TlsError {
 ///
 /// No certificate is installed initially, and handshakes fail until [`PeeringCertificate::replace`]
 /// is called. There is no fallback, because peers must never be shown a certificate from a CA other
-/// than the cluster's (trap `peering/T-15`).
+/// than the cluster's (`peering/T-15` in `docs/internals/peering-tests.md`).
 #[derive(Default)]
 pub struct PeeringCertificate {
     current: ArcSwapOption<InstalledLeaf>,
@@ -132,10 +132,11 @@ impl ResolvesServerCert for PeeringCertificate {
 /// against these roots.
 ///
 /// A server that negotiates no ALPN protocol is accepted, because Consul servers negotiate none
-/// (trap `peering/T-1`). The caller must therefore use HTTP/2 regardless of `alpn_protocol()`.
+/// (`peering/T-1`). The caller must therefore use HTTP/2 regardless of `alpn_protocol()`.
 ///
 /// The caller must use the token's `ServerName`, parsed with [`crate::parse_server_name`], as the
-/// TLS server name, even when it dials an IP address (trap `peering/T-3`).
+/// TLS server name, even when it dials an IP address (`peering/T-3` in
+/// `docs/internals/peering-tests.md`).
 pub fn peering_client_config(ca_pems: &[String]) -> Result<Arc<ClientConfig>, TlsError> {
     let mut roots = check::build_root_store(ca_pems)?;
     name_constraints::strip_uri_constraints(&mut roots);

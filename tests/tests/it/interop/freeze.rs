@@ -14,7 +14,8 @@ const MAX_HEALTHY_AGE_MS: u64 = 20_000;
 
 for_each_pair!(scenario);
 
-/// Suspends the acceptor with SIGSTOP and checks the dialer's behavior. Covers peering/I-9.
+/// Suspends the acceptor with SIGSTOP and checks the dialer's behavior. Covers peering/I-9 in
+/// `docs/internals/peering-tests.md`.
 fn scenario(pair: Pairing) {
     let Some(clusters) = pair.start("freeze") else { return };
     clusters.connect();

@@ -12,7 +12,7 @@ const INSTANCES_PER_SERVICE: usize = 5;
 
 for_each_pair!(scenario);
 
-/// Covers peering/I-13.
+/// Covers peering/I-13 in `docs/internals/peering-tests.md`.
 fn scenario(pair: Pairing) {
     let Some(clusters) = pair.start("many") else { return };
     let names: Vec<String> =

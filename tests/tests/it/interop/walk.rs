@@ -12,13 +12,14 @@ mod the_dialer_deletes {
     for_each_pair!(super::dialer_deletes_scenario);
 }
 
-/// Covers peering/T-43, peering/I-1, peering/I-2, peering/I-10 and peering/I-21.
+/// Covers peering/T-43, peering/I-1, peering/I-2, peering/I-10 and peering/I-21 in
+/// `docs/internals/peering-tests.md`.
 fn acceptor_deletes_scenario(pair: Pairing) {
     let Some(clusters) = run_lifecycle(pair) else { return };
     check_deletion(&clusters, &clusters.acceptor, &clusters.dialer);
 }
 
-/// Covers peering/I-21.
+/// Covers peering/I-21 in `docs/internals/peering-tests.md`.
 fn dialer_deletes_scenario(pair: Pairing) {
     let Some(clusters) = run_lifecycle(pair) else { return };
     check_deletion(&clusters, &clusters.dialer, &clusters.acceptor);

@@ -216,8 +216,8 @@ impl TlsSection {
     }
 }
 
-/// Returns the path of the key that takes effect. The section's key wins if it is set, even to an
-/// empty value; otherwise the `tls.defaults` key applies.
+/// Returns the name of the setting that applies: the section's own if it is set, even to an empty
+/// value, and otherwise the one in `tls.defaults`.
 fn effective_key(settings: &Settings, paths: KeyPaths) -> &'static str {
     if settings.get(paths.own).is_some() { paths.own } else { paths.default }
 }

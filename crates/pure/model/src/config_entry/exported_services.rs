@@ -62,7 +62,8 @@ pub struct ExportedService {
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Consumer {
-    /// Local name of the peer. Compared case-sensitively, as in Consul (peering/T-21).
+    /// Local name of the peer. Compared case-sensitively, as in Consul (peering/T-21 in
+    /// `docs/internals/peering-tests.md`).
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub peer: Str,
     /// A partition of this cluster.

@@ -394,7 +394,7 @@ impl Exporter {
 
     /// Queues newly exported resources, then proxy withdrawals, then the service list. A service
     /// must never be sent after a list that omits it, because the peer would keep its instances
-    /// indefinitely (`peering/T-13`).
+    /// indefinitely (`peering/T-13` in `docs/internals/peering-tests.md`).
     fn enqueue_list_changes(&mut self, refresh: ListRefresh, source: &dyn ExportSource) {
         let ListRefresh { listed, has_changed, .. } = refresh;
         let (proxied, unproxied): (Vec<Str>, Vec<Str>) =
@@ -503,7 +503,8 @@ impl ResourcePayload {
             nonce: format!("{nonce:08x}"),
             resource_url: url.clone(),
             resource_id: self.id,
-            // The type URL is set even if the payload is empty (`peering/T-32`).
+            // The type URL is set even if the payload is empty (`peering/T-32` in
+            // `docs/internals/peering-tests.md`).
             resource: Some(Any { type_url: url, value: self.value }),
             operation: Operation::Upsert as i32,
         }

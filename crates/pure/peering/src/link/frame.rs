@@ -14,7 +14,8 @@ use crate::identity::wire_tenancy_name;
 
 /// Returns the first frames of a stream: an `Open` message (dialer only), then the subscriptions in
 /// the order that Consul uses. An acceptor must not subscribe to server addresses, because a
-/// peering with stored addresses is treated as a dialer (`peering/T-33`).
+/// peering with stored addresses is treated as a dialer (`peering/T-33` in
+/// `docs/internals/peering-tests.md`).
 pub(super) fn initial_frames(role: &Role, partition: &str) -> VecDeque<ReplicationMessage> {
     let mut resources =
         vec![Resource::ExportedService, Resource::ExportedServiceList, Resource::TrustBundle];

@@ -125,7 +125,8 @@ fn blocked_payload_is_not_rebuilt() {
 }
 
 /// A frame over the peer's size limit would end the stream on every attempt. The oversized service
-/// must be skipped without blocking other services (`peering/I-13`).
+/// must be skipped without blocking other services (`peering/I-13` in
+/// `docs/internals/peering-tests.md`).
 #[test]
 fn oversized_service_is_reported_not_sent() {
     let mut catalog = FakeCatalog::new("west");
@@ -213,7 +214,8 @@ fn a_flapping_service_costs_one_frame_per_round_trip() {
     assert_eq!(sim.dialer.statuses("web"), [("web-1".into(), "warning".into())]);
 }
 
-/// If the peer never ACKs, the send window fills up but heartbeats are still sent (`peering/T-8`).
+/// If the peer never ACKs, the send window fills up but heartbeats are still sent (`peering/T-8` in
+/// `docs/internals/peering-tests.md`).
 #[test]
 fn heartbeats_and_acks_bypass_full_window() {
     let mut catalog = FakeCatalog::new("west");

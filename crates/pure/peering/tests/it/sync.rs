@@ -97,7 +97,7 @@ fn a_change_without_effect_sends_nothing() {
     assert_eq!(sim.acceptor.sent_ids(before), ["exported-service-list"; 0]);
 }
 
-/// Covers trap `peering/T-32`.
+/// Covers `peering/T-32` in `docs/internals/peering-tests.md`.
 #[test]
 fn removing_last_instance_sends_empty_service() {
     let mut sim = synced_simulation();
@@ -112,7 +112,8 @@ fn removing_last_instance_sends_empty_service() {
     assert_eq!(sim.dialer.list.as_deref(), Some(["web".into()].as_slice()));
 }
 
-/// The synthetic proxy is withdrawn before the service list without `web` is sent (`peering/I-11`).
+/// The synthetic proxy is withdrawn before the service list without `web` is sent (`peering/I-11`
+/// in `docs/internals/peering-tests.md`).
 #[test]
 fn unexporting_empties_the_proxy_and_shortens_the_list() {
     let mut sim = synced_simulation();
@@ -126,7 +127,7 @@ fn unexporting_empties_the_proxy_and_shortens_the_list() {
 }
 
 /// A service that changes while being unexported must not be sent after the service list that omits
-/// it (`peering/T-13`).
+/// it (`peering/T-13` in `docs/internals/peering-tests.md`).
 #[test]
 fn service_is_never_sent_after_list_that_omits_it() {
     let mut sim = synced_simulation();
@@ -145,7 +146,7 @@ fn service_is_never_sent_after_list_that_omits_it() {
     assert!(sim.dialer.services.is_empty());
 }
 
-/// Covers trap `peering/I-10`.
+/// Covers `peering/I-10` in `docs/internals/peering-tests.md`.
 #[test]
 fn exporting_again_sends_everything_again() {
     let mut sim = synced_simulation();
@@ -229,7 +230,7 @@ fn a_service_that_leaves_the_mesh_loses_its_proxy() {
     assert!(sim.dialer.services.contains_key("web"));
 }
 
-/// Covers trap `peering/I-8`.
+/// Covers `peering/I-8` in `docs/internals/peering-tests.md`.
 #[test]
 fn replicates_new_roots_and_server_addresses() {
     let mut sim = synced_simulation();
@@ -255,7 +256,7 @@ fn replicates_new_roots_and_server_addresses() {
     assert!(sim.acceptor.sent_ids(before).is_empty());
 }
 
-/// Covers trap `peering/T-35`.
+/// Covers `peering/T-35` in `docs/internals/peering-tests.md`.
 #[test]
 fn rejected_import_is_reported_and_resent_on_change() {
     let mut sim = new_simulation();

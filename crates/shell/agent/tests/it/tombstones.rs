@@ -171,7 +171,7 @@ async fn replaced_peer_also_learns_of_deletion() {
     }
 }
 
-/// Covers trap peering/T-11.
+/// Covers peering/T-11 in `docs/internals/peering-tests.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_token_from_either_side_restores_peering() {
     let (one, two) = (start("dc1").await, start("dc2").await);

@@ -189,7 +189,7 @@ async fn restore_warns_about_services_missing_from_local_agent() {
     old.agent.shutdown().await;
 }
 
-/// Covers acl/A-42.
+/// Covers acl/A-42 in `docs/internals/acl-tests.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_replaces_acl_tokens() {
     let (old, new) = (AclCluster::start().await, AclCluster::start().await);

@@ -47,7 +47,7 @@ fn run_openssl(arguments: &[&str]) -> Option<String> {
     Some(text)
 }
 
-/// Covers trap `peering/T-43`.
+/// Covers `peering/T-43` in `docs/internals/peering-tests.md`.
 #[test]
 fn openssl_verifies_root_and_leaf() {
     let dir = TempDir::new("verify");

@@ -316,7 +316,8 @@ fn token_not_found() -> RpcError {
 mod tests {
     use super::*;
 
-    /// Covers trap acl/A-44: the reset file permits only one additional bootstrap.
+    /// Covers acl/A-44 in `docs/internals/acl-tests.md`: the reset file permits only one additional
+    /// bootstrap.
     #[test]
     fn bootstrap_reset_file_is_consumed_once() {
         let directory = tempfile::tempdir().unwrap();

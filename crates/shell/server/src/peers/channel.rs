@@ -24,7 +24,7 @@ const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) const TIMEOUT_MESSAGE: &str =
     "timed out; check that the address is reachable from this server";
 /// Interval between HTTP/2 pings. Consul acceptors close connections that ping more often than
-/// every 15 s (`peering/T-9`).
+/// every 15 s (`peering/T-9` in `docs/internals/peering-tests.md`).
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Timeout for a ping's acknowledgement.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,7 +33,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub(crate) struct DialTarget {
     /// Address as `host:port`. An IPv6 host may be written with or without brackets
-    /// (`peering/T-17`).
+    /// (`peering/T-17` in `docs/internals/peering-tests.md`).
     pub(crate) address: String,
     /// Server name that is sent in SNI and expected in the peer's certificate.
     pub(crate) server_name: String,
@@ -60,7 +60,8 @@ impl ConnectError {
     }
 }
 
-/// Connects to a peer. Uses HTTP/2 even if the server negotiates no ALPN protocol (`peering/T-1`).
+/// Connects to a peer. Uses HTTP/2 even if the server negotiates no ALPN protocol (`peering/T-1` in
+/// `docs/internals/peering-tests.md`).
 pub(crate) async fn connect(
     target: &DialTarget,
 ) -> Result<PeerStreamServiceClient<Channel>, ConnectError> {
@@ -276,7 +277,8 @@ mod transport {
 mod tests {
     use super::*;
 
-    /// Covers trap peering/T-9: Consul closes connections that ping too often.
+    /// Covers peering/T-9 in `docs/internals/peering-tests.md`: Consul closes connections that ping
+    /// too often.
     #[test]
     fn keepalive_interval_is_accepted_by_consul() {
         assert!(

@@ -45,7 +45,7 @@ async fn populated_cluster() -> (DefaultDenyCluster, String) {
     (fixture, service_token)
 }
 
-/// Covers acl/A-31.
+/// Covers acl/A-31 in `docs/internals/acl-tests.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn cannot_modify_foreign_checks_indirectly() {
     let (fixture, service_token) = populated_cluster().await;
@@ -147,7 +147,8 @@ async fn hidden_rows_are_indistinguishable_from_absent() {
 }
 
 /// Query results and certificates are cached across callers, so each caller's ACLs must still be
-/// applied. Covers acl/A-14, acl/A-20, acl/A-23, acl/A-25 and acl/A-50.
+/// applied. Covers acl/A-14, acl/A-20, acl/A-23, acl/A-25 and acl/A-50 in
+/// `docs/internals/acl-tests.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_results_are_filtered_per_caller() {
     let (fixture, service_token) = populated_cluster().await;
@@ -194,7 +195,8 @@ async fn cached_results_are_filtered_per_caller() {
     fixture.agent.shutdown().await;
 }
 
-/// Covers acl/A-15, acl/A-16, acl/A-18 and peering/I-28.
+/// Covers acl/A-15, acl/A-16, acl/A-18 and peering/I-28 in `docs/internals/acl-tests.md` and
+/// `docs/internals/peering-tests.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn imported_rows_are_filtered_on_all_endpoints() {
     let (fixture, _) = populated_cluster().await;
@@ -229,7 +231,7 @@ async fn imported_rows_are_filtered_on_all_endpoints() {
     fixture.agent.shutdown().await;
 }
 
-/// Covers acl/A-30.
+/// Covers acl/A-30 in `docs/internals/acl-tests.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn ui_pages_use_default_token() {
     let fixture = DefaultDenyCluster::with_config(|config| config.acl.key_list_policy = true).await;

@@ -27,8 +27,8 @@ pub struct RetryPeering {
     pub name: Str,
 }
 
-/// Dials a peer immediately, unless it responds on the existing stream. Returns `false` if the
-/// peering does not exist.
+/// Redials a peer immediately, unless the existing stream is still responsive. Returns `false` if
+/// the peering does not exist.
 ///
 /// # Errors
 /// The reason why no stream could be opened.
