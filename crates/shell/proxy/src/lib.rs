@@ -19,7 +19,7 @@
 //! # async fn run(first: proxy::Settings) {
 //! let (settings, receiver) = tokio::sync::watch::channel(first);
 //! let stop = tokio_util::sync::CancellationToken::new();
-//! let proxy = proxy::Proxy::new(receiver, proxy::PlanOnly);
+//! let proxy = proxy::Proxy::new(receiver, proxy::PlanOnlyAuthority);
 //! let counters = proxy.counters();
 //! // Runs until `stop` is cancelled and the last connection has ended.
 //! proxy.run(stop).await;
