@@ -7,9 +7,10 @@
 //! let body = serde_json::json!({"service_name": "web", "Port": 80});
 //! let read = decode(&body, |fields| (fields.text("ServiceName"), fields.number::<u16>("Port")));
 //! assert_eq!(read, Ok(("web".into(), 80)));
-//! let rejected = decode(&serde_json::json!({"Port": "80"}), |fields|
-//! fields.number::<u16>("Port")); let text = r#""Port" expected a number from 0 to 65535, got a
-//! string"#; assert_eq!(rejected.unwrap_err().to_string(), text);
+//! let body = serde_json::json!({"Port": "80"});
+//! let rejected = decode(&body, |fields| fields.number::<u16>("Port"));
+//! let text = r#""Port" expected a number from 0 to 65535, got a string"#;
+//! assert_eq!(rejected.unwrap_err().to_string(), text);
 //! ```
 
 mod problem;
