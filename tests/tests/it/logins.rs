@@ -2,9 +2,10 @@
 //! and bind names. Proconsul may be stricter in the cases that this module exempts, but must never
 //! be more permissive.
 //!
-//! By default, the test compares with recorded Consul decisions. If `CONSUL_ORACLE` names a Consul
-//! binary, a newly generated corpus is also compared with that binary. `LOGINS_SEED=N` reproduces a
-//! corpus, and `LOGINS_RECORD=1` saves a smaller corpus as the new recording.
+//! The expected decisions come from a golden file recorded from Consul. If `CONSUL_ORACLE` is the
+//! path of a Consul binary, the test also generates a corpus and runs it against that binary.
+//! `LOGINS_SEED=N` reproduces a corpus, and `LOGINS_RECORD=1` regenerates the golden file from a
+//! smaller corpus.
 
 mod grammar;
 mod oracle;
