@@ -17,6 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("mesh", &["model", "state"]),
     ("dns", &["model", "config", "state"]),
     ("ui", &["syntax", "model", "state"]),
+    ("gossip", &["model"]),
     ("log-lines", &["syntax"]),
     ("connector", &[]),
     ("profiles", &[]),
@@ -24,6 +25,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("pki", &["model", "auth"]),
     ("proxy", &["model", "mesh", "pki"]),
     ("metrics", &[]),
+    ("rpc", &["model", "pki", "metrics"]),
+    ("serf", &["model", "gossip", "metrics"]),
     ("raft", &["model", "state", "metrics"]),
     (
         "server",
@@ -39,6 +42,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "connector",
             "metrics",
             "raft",
+            "rpc",
         ],
     ),
     (
@@ -54,6 +58,9 @@ const LAYERS: &[(&str, &[&str])] = &[
             "dns",
             "metrics",
             "raft",
+            "rpc",
+            "gossip",
+            "serf",
             "server",
             "wire-grpc",
             "pki",
@@ -114,6 +121,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("fuzz-libfuzzer", &["fuzz"]),
+    ("sim", &["model", "state", "peering", "metrics", "pki", "raft", "rpc", "server"]),
     ("bench", &["model", "pki", "product-tests"]),
     ("xtask", &["product-tests"]),
 ];

@@ -50,6 +50,7 @@ pub mod event;
 pub mod intention;
 pub mod keyring;
 pub mod kv;
+pub mod member;
 pub mod mesh;
 pub mod peering;
 pub mod prepared_query;

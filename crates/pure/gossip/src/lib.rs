@@ -1,0 +1,1 @@
+//! Consul's gossip protocols, memberlist and Serf, as state machines without I/O.

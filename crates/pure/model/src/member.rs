@@ -1,0 +1,93 @@
+//! Members of the LAN gossip pool, and the tags with which agents describe themselves.
+
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Str, tenancy::DEFAULT};
+
+/// Tag names. All but [`tag::IMPLEMENTATION`] are Consul's.
+pub mod tag {
+    /// [`super::SERVER_ROLE`] or [`super::CLIENT_ROLE`].
+    pub const ROLE: &str = "role";
+    pub const DATACENTER: &str = "dc";
+    pub const NODE_ID: &str = "id";
+    /// The server RPC port.
+    pub const RPC_PORT: &str = "port";
+    /// `VERSION:REVISION`.
+    pub const BUILD: &str = "build";
+    /// The agent's partition; absent for the default partition.
+    pub const PARTITION: &str = "ap";
+    /// `bootstrap_expect`, if above 1.
+    pub const EXPECT: &str = "expect";
+    /// `1` if the server elects itself.
+    pub const BOOTSTRAP: &str = "bootstrap";
+    /// `1` if the server never becomes a voter.
+    pub const READ_REPLICA: &str = "read_replica";
+    pub const GRPC_PORT: &str = "grpc_port";
+    pub const GRPC_TLS_PORT: &str = "grpc_tls_port";
+    /// `1` if the server accepts TLS on its RPC port.
+    pub const USE_TLS: &str = "use_tls";
+    /// [`super::IMPLEMENTATION`] on Proconsul agents; absent on Consul's.
+    pub const IMPLEMENTATION: &str = "impl";
+}
+
+pub const SERVER_ROLE: &str = "consul";
+pub const CLIENT_ROLE: &str = "node";
+pub const IMPLEMENTATION: &str = "proconsul";
+
+/// All known members by node name, including this agent and members that failed or left.
+pub type Members = Arc<BTreeMap<Str, Arc<Member>>>;
+
+/// A member's state in Serf. The discriminants are those of `/v1/agent/members`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MemberStatus {
+    Alive = 1,
+    Leaving = 2,
+    Left = 3,
+    Failed = 4,
+}
+
+/// An agent as seen through gossip. Its tags are unauthenticated claims.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    pub name: Str,
+    /// The advertised gossip address.
+    pub address: SocketAddr,
+    pub tags: BTreeMap<Str, Str>,
+    pub status: MemberStatus,
+    /// Minimum, maximum and current version of the memberlist protocol, then of Serf's.
+    pub versions: [u8; 6],
+}
+
+impl Member {
+    pub fn tag(&self, name: &str) -> Option<&str> {
+        self.tags.get(name).map(|value| &**value)
+    }
+
+    pub fn node_id(&self) -> Option<&str> {
+        self.tag(tag::NODE_ID)
+    }
+
+    pub fn partition(&self) -> &str {
+        self.tag(tag::PARTITION).unwrap_or(DEFAULT)
+    }
+
+    pub fn is_proconsul(&self) -> bool {
+        self.tag(tag::IMPLEMENTATION) == Some(IMPLEMENTATION)
+    }
+
+    /// Returns `true` for a HashiCorp Consul server, which must never be used or added to Raft.
+    pub fn is_consul_server(&self) -> bool {
+        self.tag(tag::ROLE) == Some(SERVER_ROLE) && !self.is_proconsul()
+    }
+
+    /// Returns the RPC address of a Proconsul server, and `None` for any other member.
+    pub fn server_address(&self) -> Option<SocketAddr> {
+        if self.tag(tag::ROLE) != Some(SERVER_ROLE) || !self.is_proconsul() {
+            return None;
+        }
+        let port = self.tag(tag::RPC_PORT)?.parse().ok()?;
+        Some(SocketAddr::new(self.address.ip(), port))
+    }
+}

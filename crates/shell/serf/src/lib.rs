@@ -1,0 +1,1 @@
+//! Runs the gossip state machine on UDP and TCP sockets.
