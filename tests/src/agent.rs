@@ -1,4 +1,4 @@
-//! Runs the binary under test as a loopback server with its own data directory.
+//! Runs the binary under test as a loopback agent with its own data directory.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -12,6 +12,18 @@ use crate::process::Process;
 use crate::scratch::Scratch;
 use crate::{log, ports};
 
+/// The role of a test agent, and how a server gets its first Raft configuration.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// A server with `bootstrap = true`.
+    Bootstrap,
+    /// A server with this `bootstrap_expect`.
+    Expect(usize),
+    /// A server with neither setting.
+    Server,
+    Client,
+}
+
 /// Startup parameters of a test agent.
 #[derive(Debug, Clone)]
 pub struct AgentSpec {
@@ -19,6 +31,9 @@ pub struct AgentSpec {
     /// Node name, also used to name the agent's configuration file, log and data directory.
     pub node: String,
     pub datacenter: String,
+    pub role: Role,
+    /// Loopback gossip ports for `retry_join`.
+    pub join_ports: Vec<u16>,
     pub http_port: u16,
     /// gRPC TLS port, used for peering.
     pub grpc_tls_port: u16,
@@ -41,6 +56,8 @@ impl AgentSpec {
             binary: binary.to_path_buf(),
             node: node.to_owned(),
             datacenter: datacenter.to_owned(),
+            role: Role::Bootstrap,
+            join_ports: Vec::new(),
             http_port: ports::free_port(),
             grpc_tls_port: ports::free_port(),
             serf_lan_port: ports::free_port(),
@@ -65,9 +82,9 @@ impl AgentSpec {
         } = self;
         let dns = self.dns_port.map_or_else(|| "-1".to_owned(), |port| port.to_string());
         let data_dir = data_dir.display();
+        let membership = self.render_membership();
         format!(
-            r#"server = true
-bootstrap = true
+            r#"{membership}
 node_name = "{node}"
 datacenter = "{datacenter}"
 data_dir = "{data_dir}"
@@ -85,6 +102,26 @@ ports {{
 {extra_hcl}
 "#
         )
+    }
+
+    fn render_membership(&self) -> String {
+        let mut hcl = match self.role {
+            Role::Bootstrap => "server = true\nbootstrap = true".to_owned(),
+            Role::Expect(count) => format!("server = true\nbootstrap_expect = {count}"),
+            Role::Server => "server = true".to_owned(),
+            Role::Client => "server = false".to_owned(),
+        };
+        if !self.join_ports.is_empty() {
+            let addresses: Vec<String> =
+                self.join_ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+            hcl.push_str(&format!("\nretry_join = {addresses:?}\nretry_interval = \"1s\""));
+        }
+        hcl
+    }
+
+    /// Returns the address by which `/v1/status/leader` names this server.
+    pub fn server_address(&self) -> String {
+        format!("127.0.0.1:{}", self.server_port)
     }
 
     /// Writes the configuration file to `scratch` and adds the agent's arguments and environment to

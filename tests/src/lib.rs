@@ -4,7 +4,7 @@
 //! DNS, the CLI and its logs.
 //!
 //! - `binary` builds the binary, and `agent` and `peers` run it as single-server clusters on
-//!   loopback `ports`.
+//!   loopback `ports`. `cluster` runs several servers and client agents.
 //! - `scratch` owns a run's temporary directory and child processes, and cleans up both even after
 //!   SIGKILL.
 //! - `http`, `dns` and `dig` are minimal clients; `poll` waits for conditions with a timeout.
@@ -21,6 +21,7 @@ pub mod curl;
 pub mod agent;
 pub mod browser;
 pub mod clients;
+pub mod cluster;
 pub mod dig;
 pub mod dns;
 pub mod http;

@@ -2,6 +2,7 @@
 
 mod acl_policies;
 mod calls;
+mod cluster;
 mod daemon;
 mod differences;
 mod dig;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use product_tests::agent::AgentSpec;
+use product_tests::agent::{AgentSpec, Role};
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::ports::RELEASE_DATA_PORTS;
 use product_tests::scratch::Scratch;
@@ -67,6 +67,8 @@ impl PortLock {
             dns_port: Some(http_port + 4),
             extra_hcl: format!("ports {{ grpc = {} serf_wan = {} }}", http_port + 2, http_port + 6),
             env: Vec::new(),
+            role: Role::Bootstrap,
+            join_ports: Vec::new(),
         }
     }
 

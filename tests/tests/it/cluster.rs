@@ -1,0 +1,3 @@
+//! Clusters of several servers and client agents.
+
+mod peering;

@@ -1,0 +1,1 @@
+//! Peering between clusters of several servers.
