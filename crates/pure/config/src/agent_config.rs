@@ -14,6 +14,7 @@ mod connect;
 mod definitions;
 mod dns;
 mod gossip;
+mod join;
 mod limits;
 mod listeners;
 mod logging;
@@ -49,7 +50,8 @@ pub use self::cluster::ClusterAddresses;
 pub use self::connect::{ConnectConfig, IntentionPolicy};
 pub use self::definitions::{CheckSettings, Definition, Definitions};
 pub use self::dns::{DnsConfig, RecursorStrategy, Soa};
-pub use self::gossip::GossipKeys;
+pub use self::gossip::{GossipConfig, GossipKeys};
+pub use self::join::{JoinConfig, JoinTarget};
 pub use self::limits::{LeaveConfig, Limits, Performance};
 pub use self::listeners::{ListenAddr, Listeners, Ports};
 pub use self::logging::{LogConfig, LogFile, LogLevel};
@@ -124,6 +126,8 @@ pub struct AgentConfig {
     pub autopilot: AutopilotConfig,
     /// `encrypt`: gossip encryption settings.
     pub gossip_keys: GossipKeys,
+    pub gossip: GossipConfig,
+    pub join: JoinConfig,
     /// `disable_remote_exec`: ignores `consul exec` requests.
     pub disable_remote_exec: bool,
     /// `translate_wan_addrs`: returns WAN addresses for nodes in other datacenters.
@@ -212,7 +216,9 @@ impl AgentConfig {
             telemetry: TelemetryConfig::build(&settings, &mut warnings)?,
             audit: audit::build(&settings, &mut warnings)?,
             autopilot: autopilot::build(&settings)?,
-            gossip_keys: GossipKeys::build(&settings, &mut warnings)?,
+            gossip_keys: GossipKeys::build(&settings)?,
+            gossip: GossipConfig::build(&settings, server)?,
+            join: JoinConfig::build(&resolved, &mut warnings)?,
             disable_remote_exec: is_enabled(&settings, "disable_remote_exec"),
             translate_wan_addrs: is_enabled(&settings, "translate_wan_addrs"),
             coordinates: !is_enabled(&settings, "disable_coordinates"),

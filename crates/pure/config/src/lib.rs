@@ -19,6 +19,7 @@
 mod key;
 mod keys;
 
+mod discovery;
 mod format;
 mod setting;
 mod warning;
@@ -60,7 +61,9 @@ pub use agent_config::{
     NodeConfig, NodeId, Performance, Ports, RecursorStrategy, Soa, TelemetryConfig, TlsAuthority,
     TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion, UiConfig,
 };
+pub use agent_config::{GossipConfig, JoinConfig, JoinTarget};
 pub use agent_config::{RequestLimitMode, RequestLimits};
+pub use discovery::{Discovery, DiscoveryError, Provider};
 pub use environment::Environment;
 pub use error::{AddressError, ConfigError, NodeMetaError, RejectedSetting, TlsSettingError};
 pub use file_definitions::FileDefinitions;

@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn skips_keys_without_effect() {
-        assert_eq!(keys_requiring_restart("", "retry_join = [\"a\"]"), [""; 0]);
+        assert_eq!(keys_requiring_restart("", "retry_join_wan = [\"a\"]"), [""; 0]);
     }
 
     #[test]

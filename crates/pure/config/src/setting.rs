@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::Value;
 use syntax::hcl::Position;
 
+use crate::discovery;
 use crate::key::Key;
 
 /// The value of one key.
@@ -17,6 +18,20 @@ pub struct Setting {
     /// The value, normalized to `key.kind`; never null.
     pub value: Value,
     pub origin: Origin,
+}
+
+impl Setting {
+    /// Returns the value without the cloud credentials that a list of join addresses may hold.
+    pub(crate) fn redacted_value(&self) -> Value {
+        let redact = |item: &Value| match item.as_str() {
+            Some(text) => discovery::redact(text).into(),
+            None => item.clone(),
+        };
+        match &self.value {
+            Value::Array(items) => items.iter().map(redact).collect(),
+            other => other.clone(),
+        }
+    }
 }
 
 /// The source of a value.
@@ -75,7 +90,7 @@ impl fmt::Debug for Setting {
         if self.key.is_secret() {
             write!(f, "{} = (hidden)", self.path)
         } else {
-            write!(f, "{} = {}", self.path, self.value)
+            write!(f, "{} = {}", self.path, self.redacted_value())
         }
     }
 }

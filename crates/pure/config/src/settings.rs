@@ -72,7 +72,7 @@ impl Settings {
         if key.is_secret() {
             return "hidden".into();
         }
-        let value = self.get(path).map(|setting| setting.value.clone());
+        let value = self.get(path).map(Setting::redacted_value);
         match (key.kind, value) {
             (Kind::Duration, value) => {
                 let raw = value.as_ref().and_then(Value::as_str).unwrap_or_default();

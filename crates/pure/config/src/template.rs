@@ -6,6 +6,7 @@
 mod functions;
 mod token;
 
+use crate::discovery::Discovery;
 use crate::environment::Environment;
 use crate::error::AddressError;
 use crate::interface::Interface;
@@ -47,6 +48,10 @@ pub(crate) fn resolve(
         let key = setting.key.path;
         let mut resolve_one =
             |text: &str| {
+                // A template error would print the text, which may hold cloud credentials.
+                if Discovery::is_discovery(text) {
+                    return Ok(text.to_owned());
+                }
                 let expanded = expand(text, interfaces).map_err(|cause| {
                     AddressError::Template { key, text: text.to_owned(), cause: cause.to_string() }
                 })?;

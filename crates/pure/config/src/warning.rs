@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::discovery::DiscoveryError;
 use crate::setting::Origin;
 
 /// A configuration warning, logged at startup or on reload.
@@ -90,8 +91,8 @@ pub enum Warning {
     },
     /// The HTTPS API is enabled without an operator-provided certificate.
     HttpsWithoutCertificate,
-    /// `encrypt` is set, but gossip is not implemented.
-    GossipKeyUnused,
+    /// A `provider=...` value of `retry_join` that cannot be used.
+    JoinTargetSkipped { index: usize, cause: DiscoveryError },
     /// A `telemetry.prefix_filter` rule that starts with neither `+` nor `-`.
     PrefixFilter { rule: String },
 }
@@ -185,10 +186,9 @@ impl fmt::Display for Warning {
                 "{section} does not apply to the HTTP API: HTTPS is disabled; set ports.https \
                  to enable it"
             ),
-            Self::GossipKeyUnused => f.write_str(
-                "encrypt: the key is stored but unused, because this version does not support \
-                 gossip",
-            ),
+            Self::JoinTargetSkipped { index, cause } => {
+                write!(f, "retry_join[{index}] is skipped: {cause}")
+            }
             Self::PrefixFilter { rule } => {
                 write!(f, "Filter rule must begin with either '+' or '-': {rule:?}")
             }

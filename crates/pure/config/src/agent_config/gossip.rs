@@ -1,11 +1,14 @@
-//! `encrypt`: the initial gossip encryption key.
+//! Settings of the LAN gossip pool: timers, encryption and allowed networks.
+
+use std::net::IpAddr;
+use std::time::Duration;
 
 use model::GossipKey;
 
 use crate::error::ConfigError;
-use crate::read::is_enabled;
+use crate::network::Network;
+use crate::read::{duration, duration_at_least, is_enabled, non_negative_int};
 use crate::settings::Settings;
-use crate::warning::Warning;
 
 /// Gossip keyring configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,13 +20,75 @@ pub struct GossipKeys {
 }
 
 impl GossipKeys {
-    pub(super) fn build(
-        settings: &Settings,
-        warnings: &mut Vec<Warning>,
-    ) -> Result<Self, ConfigError> {
+    pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
         let initial_key = settings.text("encrypt").map(GossipKey::parse).transpose();
         let initial_key = initial_key.map_err(ConfigError::Encrypt)?;
-        warnings.extend(initial_key.is_some().then_some(Warning::GossipKeyUnused));
         Ok(Self { initial_key, in_memory: is_enabled(settings, "disable_keyring_file") })
     }
+}
+
+/// `gossip_lan` and the other settings of the LAN pool.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GossipConfig {
+    pub gossip_interval: Duration,
+    pub gossip_nodes: u32,
+    pub probe_interval: Duration,
+    pub probe_timeout: Duration,
+    pub suspicion_mult: u32,
+    pub retransmit_mult: u32,
+    /// `encrypt_verify_incoming`: drops plaintext gossip if there is a key.
+    pub verify_incoming: bool,
+    /// `encrypt_verify_outgoing`: encrypts gossip if there is a key.
+    pub verify_outgoing: bool,
+    /// `serf_lan_allowed_cidrs`, as addresses with prefix lengths; empty allows all networks.
+    pub allowed_networks: Vec<(IpAddr, u8)>,
+    /// Time until a failed member is removed.
+    pub reconnect_timeout: Duration,
+    /// Replacement for the other agents' `reconnect_timeout` when this agent fails.
+    pub advertise_reconnect_timeout: Option<Duration>,
+}
+
+impl GossipConfig {
+    /// Replacement for a `reconnect_timeout` of zero, as in Consul.
+    const DEFAULT_RECONNECT_TIMEOUT: Duration = Duration::from_secs(72 * 3600);
+
+    pub(super) fn build(settings: &Settings, server: bool) -> Result<Self, ConfigError> {
+        let timer = |key| duration_at_least(settings, key, Duration::from_millis(1), "1ms");
+        let timeout = |key| duration(settings, key).map(|it| Some(it).filter(|it| !it.is_zero()));
+        let count = |key| match non_negative_int(settings, key)? {
+            0 => Err(ConfigError::InvalidChoice { key, value: "0".into(), choices: "at least 1" }),
+            count => Ok(count),
+        };
+        let advertise_reconnect_timeout = timeout("advertise_reconnect_timeout")?;
+        if server && advertise_reconnect_timeout.is_some() {
+            return Err(ConfigError::AdvertiseReconnectTimeoutOnServer);
+        }
+        Ok(Self {
+            gossip_interval: timer("gossip_lan.gossip_interval")?,
+            gossip_nodes: count("gossip_lan.gossip_nodes")?,
+            probe_interval: timer("gossip_lan.probe_interval")?,
+            probe_timeout: timer("gossip_lan.probe_timeout")?,
+            suspicion_mult: count("gossip_lan.suspicion_mult")?,
+            retransmit_mult: count("gossip_lan.retransmit_mult")?,
+            verify_incoming: is_enabled(settings, "encrypt_verify_incoming"),
+            verify_outgoing: is_enabled(settings, "encrypt_verify_outgoing"),
+            allowed_networks: allowed_networks(settings)?,
+            reconnect_timeout: timeout("reconnect_timeout")?
+                .unwrap_or(Self::DEFAULT_RECONNECT_TIMEOUT),
+            advertise_reconnect_timeout,
+        })
+    }
+}
+
+fn allowed_networks(settings: &Settings) -> Result<Vec<(IpAddr, u8)>, ConfigError> {
+    let key = "serf_lan_allowed_cidrs";
+    let parse = |text: &str| match Network::parse(text.trim()) {
+        Some(network) => Ok((network.ip, network.prefix)),
+        None => Err(ConfigError::InvalidChoice {
+            key,
+            value: text.to_owned(),
+            choices: "a list of networks such as \"10.0.0.0/8\"",
+        }),
+    };
+    settings.strings(key).into_iter().map(parse).collect()
 }

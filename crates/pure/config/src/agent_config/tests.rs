@@ -2,6 +2,7 @@
 
 mod effect;
 mod errors;
+mod gossip;
 mod services;
 mod tls;
 mod warnings;
@@ -303,8 +304,8 @@ fn warns_about_risky_settings() {
 #[test]
 fn warns_once_per_key_without_effect() {
     let (_, warnings) = build(
-        &["-data-dir", "/d", "-retry-join", "a"],
-        "retry_join = [\"b\"]\nsegment = \"x\"\nreporting { license { enabled = true } }\n\
+        &["-data-dir", "/d", "-retry-join-wan", "a"],
+        "retry_join_wan = [\"b\"]\nsegment = \"x\"\nreporting { license { enabled = true } }\n\
          connect { ca_config { csr_max_concurrent = 1 } }\n",
     )
     .unwrap();
@@ -314,8 +315,8 @@ fn warns_once_per_key_without_effect() {
             "\"connect.ca_config.csr_max_concurrent\" (a.hcl line 4) has no effect: this \
              version does not support a concurrency limit for certificate signing",
             "\"reporting.license.enabled\" is a Consul Enterprise configuration and will have no effect",
-            "\"retry_join\" (a.hcl line 1) has no effect: this version does not support \
-             gossip-based cluster membership",
+            "\"retry_join_wan\" (a.hcl line 1) has no effect: this version does not support \
+             WAN gossip; connect datacenters with cluster peering",
             "\"segment\" is a Consul Enterprise configuration and will have no effect",
         ]
     );

@@ -1,6 +1,7 @@
 //! Redaction of secrets in a command line.
 
 use super::Flag;
+use crate::discovery::Discovery;
 
 const HIDDEN: &str = "hidden";
 
@@ -20,7 +21,13 @@ pub fn redact_args(args: impl IntoIterator<Item = String>) -> Vec<String> {
             _ => false,
         };
         next_is_secret = takes_secret && value.is_none();
-        if takes_secret && value.is_some() { format!("-{name}={HIDDEN}") } else { arg }
+        if takes_secret && value.is_some() {
+            format!("-{name}={HIDDEN}")
+        } else if Discovery::is_discovery(&arg) {
+            HIDDEN.to_owned()
+        } else {
+            arg
+        }
     });
     args.collect()
 }

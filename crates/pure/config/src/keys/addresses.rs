@@ -11,8 +11,7 @@ const fn address_key(path: &'static str, doc: &'static str) -> Key {
     key(path, String, doc).templated()
 }
 
-/// Reason why gossip addresses have no effect.
-const NO_GOSSIP_REASON: &str = "clusters have a single server and do not use gossip";
+const NO_WAN_GOSSIP_REASON: &str = "the agent does not listen for WAN gossip";
 
 pub(super) const KEYS: &[Key] = &[
     address_key("bind_addr", "Local address to bind for traffic between agents.")
@@ -41,12 +40,11 @@ pub(super) const KEYS: &[Key] = &[
         "advertise_addr_wan_ipv6",
         "IPv6 address for the node's `wan_ipv6` tagged address.",
     ),
-    address_key("serf_lan", "Address to bind for LAN gossip. Has no effect in this version.")
-        .flags(&["serf-lan-bind"])
-        .no_op(NO_GOSSIP_REASON),
+    address_key("serf_lan", "Address to bind for LAN gossip; defaults to `bind_addr`.")
+        .flags(&["serf-lan-bind"]),
     address_key("serf_wan", "Address to bind for WAN gossip. Has no effect in this version.")
         .flags(&["serf-wan-bind"])
-        .no_op(NO_GOSSIP_REASON),
+        .no_op(NO_WAN_GOSSIP_REASON),
     address_key(
         "client_addr",
         "Space-separated list of bind addresses for the HTTP, HTTPS, DNS and gRPC interfaces.",

@@ -170,7 +170,7 @@ pub(super) const KEYS: &[Key] = &[
         "Maximum time a server may be offline and still rejoin the cluster.",
     )
     .default("168h")
-    .unimplemented("gossip-based cluster membership"),
+    .unimplemented("a limit on the time that a server was offline"),
     key("experiments", StringList, "Experimental features to enable.")
         .unimplemented("experimental features"),
     key("snapshot_agent.*", Any, "Settings of the Enterprise snapshot agent.")

@@ -3,88 +3,73 @@
 use crate::key::Kind::{Bool, Duration, Int, Secret, StringList};
 use crate::key::{Key, key};
 
-/// Name of the unimplemented feature that the gossip keys depend on.
-const MISSING_FEATURE: &str = "gossip-based cluster membership";
-/// Reason why the CIDR allowlists are rejected.
-const UNFILTERED_GOSSIP_REASON: &str = "the agent cannot restrict gossip by source address";
+const WAN_FEATURE: &str = "WAN gossip; connect datacenters with cluster peering";
 
 pub(super) const KEYS: &[Key] = &[
     key(
         "encrypt",
         Secret,
-        "Base64-encoded initial gossip encryption key. Stored, but unused until gossip is \
-         implemented.",
+        "Base64-encoded initial gossip encryption key. Ignored once the keyring file exists.",
     )
     .flags(&["encrypt"]),
-    key("encrypt_verify_incoming", Bool, "Rejects unencrypted incoming gossip.")
-        .default("true")
-        .unimplemented(MISSING_FEATURE),
-    key("encrypt_verify_outgoing", Bool, "Encrypts outgoing gossip.")
-        .default("true")
-        .unimplemented(MISSING_FEATURE),
+    key("encrypt_verify_incoming", Bool, "Rejects unencrypted incoming gossip.").default("true"),
+    key("encrypt_verify_outgoing", Bool, "Encrypts outgoing gossip.").default("true"),
     key("disable_keyring_file", Bool, "Disables persisting the gossip keyring to a file.")
         .default("false")
         .dev("true")
         .flags(&["disable-keyring-file"]),
     key("serf_lan_allowed_cidrs", StringList, "Networks (CIDR) from which LAN gossip is accepted.")
-        .flags(&["serf-lan-allowed-cidrs"])
-        .rejected(UNFILTERED_GOSSIP_REASON),
+        .flags(&["serf-lan-allowed-cidrs"]),
     key("serf_wan_allowed_cidrs", StringList, "Networks (CIDR) from which WAN gossip is accepted.")
         .flags(&["serf-wan-allowed-cidrs"])
-        .rejected(UNFILTERED_GOSSIP_REASON),
+        .no_op("the agent does not listen for WAN gossip, so it accepts none from any network"),
     key("gossip_lan.gossip_interval", Duration, "Interval between LAN gossip messages.")
         .default("200ms")
-        .dev("100ms")
-        .unimplemented(MISSING_FEATURE),
+        .dev("100ms"),
     key(
         "gossip_lan.gossip_nodes",
         Int,
         "Number of LAN members that each gossip message is sent to.",
     )
-    .default("3")
-    .unimplemented(MISSING_FEATURE),
+    .default("3"),
     key("gossip_lan.probe_interval", Duration, "Interval between LAN failure detection probes.")
         .default("1s")
-        .dev("100ms")
-        .unimplemented(MISSING_FEATURE),
+        .dev("100ms"),
     key("gossip_lan.probe_timeout", Duration, "Timeout of a LAN probe.")
         .default("500ms")
-        .dev("100ms")
-        .unimplemented(MISSING_FEATURE),
+        .dev("100ms"),
     key(
         "gossip_lan.suspicion_mult",
         Int,
         "Multiplier for the time until a suspect LAN member is declared failed.",
     )
     .default("4")
-    .dev("3")
-    .unimplemented(MISSING_FEATURE),
+    .dev("3"),
     key(
         "gossip_lan.retransmit_mult",
         Int,
         "Multiplier for the number of LAN gossip retransmissions.",
     )
-    .default("4")
-    .unimplemented(MISSING_FEATURE),
+    .default("4"),
     key("gossip_wan.gossip_interval", Duration, "Interval between WAN gossip messages.")
         .default("500ms")
         .dev("100ms")
-        .unimplemented(MISSING_FEATURE),
+        .unimplemented(WAN_FEATURE),
     key(
         "gossip_wan.gossip_nodes",
         Int,
         "Number of WAN members that each gossip message is sent to.",
     )
     .default("3")
-    .unimplemented(MISSING_FEATURE),
+    .unimplemented(WAN_FEATURE),
     key("gossip_wan.probe_interval", Duration, "Interval between WAN failure detection probes.")
         .default("5s")
         .dev("100ms")
-        .unimplemented(MISSING_FEATURE),
+        .unimplemented(WAN_FEATURE),
     key("gossip_wan.probe_timeout", Duration, "Timeout of a WAN probe.")
         .default("3s")
         .dev("100ms")
-        .unimplemented(MISSING_FEATURE),
+        .unimplemented(WAN_FEATURE),
     key(
         "gossip_wan.suspicion_mult",
         Int,
@@ -92,12 +77,12 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("6")
     .dev("3")
-    .unimplemented(MISSING_FEATURE),
+    .unimplemented(WAN_FEATURE),
     key(
         "gossip_wan.retransmit_mult",
         Int,
         "Multiplier for the number of WAN gossip retransmissions.",
     )
     .default("4")
-    .unimplemented(MISSING_FEATURE),
+    .unimplemented(WAN_FEATURE),
 ];

@@ -3,53 +3,49 @@
 use crate::key::Kind::{Bool, Duration, Int, StringList};
 use crate::key::{Key, key};
 
-/// Name of the unimplemented feature that the join keys depend on.
-const MISSING_FEATURE: &str = "gossip-based cluster membership";
+const WAN_FEATURE: &str = "WAN gossip; connect datacenters with cluster peering";
 
 pub(super) const KEYS: &[Key] = &[
     key(
         "retry_join",
         StringList,
-        "Addresses of agents in this datacenter to join, retrying until successful.",
+        "Agents in this datacenter to join, retrying until successful and again whenever no \
+         server is known: IP addresses, DNS names, `provider=aws ...` or `provider=k8s ...`.",
     )
-    .flags(&["retry-join"])
-    .unimplemented(MISSING_FEATURE),
+    .templated()
+    .flags(&["retry-join"]),
     key(
         "retry_join_wan",
         StringList,
         "Addresses of servers in other datacenters to join, retrying until successful.",
     )
     .flags(&["retry-join-wan"])
-    .unimplemented(MISSING_FEATURE),
+    .unimplemented(WAN_FEATURE),
     key("retry_interval", Duration, "Interval between join attempts.")
         .default("30s")
-        .flags(&["retry-interval"])
-        .unimplemented(MISSING_FEATURE),
+        .flags(&["retry-interval"]),
     key("retry_interval_wan", Duration, "Interval between WAN join attempts.")
         .default("30s")
         .flags(&["retry-interval-wan"])
-        .unimplemented(MISSING_FEATURE),
-    key("retry_max", Int, "Maximum number of join attempts; 0 means unlimited.")
+        .unimplemented(WAN_FEATURE),
+    key("retry_max", Int, "Retries of the first join before the agent exits; 0 means unlimited.")
         .default("0")
-        .flags(&["retry-max"])
-        .unimplemented(MISSING_FEATURE),
+        .flags(&["retry-max"]),
     key("retry_max_wan", Int, "Maximum number of WAN join attempts; 0 means unlimited.")
         .default("0")
         .flags(&["retry-max-wan"])
-        .unimplemented(MISSING_FEATURE),
+        .unimplemented(WAN_FEATURE),
     key("rejoin_after_leave", Bool, "Rejoins the cluster on startup even after a graceful leave.")
         .default("false")
-        .flags(&["rejoin"])
-        .unimplemented(MISSING_FEATURE),
+        .flags(&["rejoin"]),
     key("reconnect_timeout", Duration, "Time until a failed member is removed from the cluster.")
-        .unimplemented(MISSING_FEATURE),
+        .default("72h"),
     key("reconnect_timeout_wan", Duration, "Time until a failed WAN member is removed.")
-        .unimplemented(MISSING_FEATURE),
+        .unimplemented(WAN_FEATURE),
     key(
         "advertise_reconnect_timeout",
         Duration,
         "Time that other agents wait before removing this client after it fails. Overrides their \
          `reconnect_timeout`.",
-    )
-    .unimplemented(MISSING_FEATURE),
+    ),
 ];

@@ -26,6 +26,7 @@ fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
         "connect.ca_config.private_key_type" => json!("rsa"),
         "connect.ca_config.private_key_bits" => json!(384),
         "node_id" => json!("99999999-2222-3333-4444-555555555555"),
+        "serf_lan_allowed_cidrs" => json!(["10.0.0.0/8"]),
         "recursors" => json!(["8.8.8.8"]),
         "ui_config.metrics_proxy.base_url" => json!("http://other"),
         "ui_config.metrics_proxy.path_allowlist" => json!(["/other"]),
@@ -76,11 +77,14 @@ fn effective_config(settings: Settings) -> AgentConfig {
 
 #[test]
 fn every_supported_key_has_an_effect() {
-    let before = effective_config(base_settings());
     for key in
         keys::all().filter(|key| key.support == Support::Supported && key.forwards_to.is_empty())
     {
         let mut changed = base_settings();
+        if key.path == "advertise_reconnect_timeout" {
+            changed.replace("server", json!(false));
+        }
+        let before = effective_config(changed.clone());
         let value = different_value(
             key.path,
             key.kind,

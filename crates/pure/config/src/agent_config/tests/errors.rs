@@ -372,16 +372,13 @@ fn template_must_yield_required_number_of_addresses() {
 
 #[test]
 fn lists_all_unsupported_security_settings_without_values() {
-    assert_eq!(
-        build_error(
-            CLIENT_FLAGS,
-            "serf_lan_allowed_cidrs = [\"c2VjcmV0\"]\nauto_encrypt { tls = true }\n"
-        ),
-        "these security settings are not supported by this version; remove them to start \
-         without that protection: 2 errors occurred:\n\t* auto_encrypt.tls (a.hcl line 2): \
-         the agent does not support TLS between agents\n\t* serf_lan_allowed_cidrs (a.hcl line \
-         1): the agent cannot restrict gossip by source address\n\n"
-    );
+    let hcl = "acl_datacenter = \"c2VjcmV0\"\nauto_config { enabled = true }\n";
+    let error = build_error(CLIENT_FLAGS, hcl);
+    let start = "these security settings are not supported by this version; remove them to start \
+                 without that protection: 2 errors occurred:\n\t* acl_datacenter (a.hcl line 1): ";
+    assert!(error.starts_with(start), "{error}");
+    assert!(error.contains("\n\t* auto_config.enabled (a.hcl line 2): "), "{error}");
+    assert!(!error.contains("c2VjcmV0"), "{error}");
 }
 
 #[test]
@@ -393,7 +390,6 @@ fn rejects_each_unsupported_security_setting() {
         "auto_encrypt { tls = true }",
         "http_config { allow_write_http_from = [\"127.0.0.0/8\"] }",
         "http_config { block_endpoints = [\"/v1/acl\"] }",
-        "serf_lan_allowed_cidrs = [\"127.0.0.0/8\"]",
         "unix_sockets { mode = \"0600\" }",
     ] {
         assert!(
