@@ -73,6 +73,8 @@ impl From<RpcError> for HttpError {
             RpcError::RateLimited(_) => StatusCode::SERVICE_UNAVAILABLE,
             // Consul returns 500 when a server rejects a request that passed HTTP validation.
             RpcError::NoLeader
+            | RpcError::NoServers
+            | RpcError::NotCached
             | RpcError::Rejected(_)
             | RpcError::InvalidRequest(_)
             | RpcError::NotLeader { .. }

@@ -17,6 +17,12 @@ pub enum RpcError {
     /// No leader became ready within `rpc_hold_timeout`. Retry later.
     #[error("No cluster leader")]
     NoLeader,
+    /// This client agent knows of no live server. Retry later.
+    #[error("No known Consul servers")]
+    NoServers,
+    /// A synchronous read on a client agent needs a result that must be fetched first.
+    #[error("the result is not in this agent's cache yet; try again")]
+    NotCached,
     /// This server is a follower. Retry at the leader.
     #[error("this server is not the leader; the leader is {leader}")]
     NotLeader {
@@ -74,6 +80,8 @@ impl RpcError {
     pub const fn is_retry_safe(&self) -> bool {
         match self {
             Self::NoLeader
+            | Self::NoServers
+            | Self::NotCached
             | Self::NotLeader { .. }
             | Self::RateLimited(_)
             | Self::Unavailable(_) => true,

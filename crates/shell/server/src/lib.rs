@@ -59,7 +59,7 @@ pub use acl::{
 };
 pub use archives::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SignLeaf, SignedLeaf};
-pub use cluster_client::{ClusterClient, TxnOutcome};
+pub use cluster_client::{ClientOptions, ClusterClient, TxnOutcome};
 pub use error::RpcError;
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,

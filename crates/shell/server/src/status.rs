@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The leader and servers of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     /// The `ip:port` of the leader, if there is one.
     pub leader: Option<String>,

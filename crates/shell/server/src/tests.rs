@@ -120,7 +120,7 @@ fn assert_usable(server: &Server) {
 #[tokio::test]
 async fn reports_leader_only_after_initial_state() {
     let server = Server::open(options(None)).await.unwrap();
-    wait_until("a leader is reported", || server.cluster().status().leader.is_some()).await;
+    wait_until("a leader is reported", || server.cluster().known_status().leader.is_some()).await;
     assert_usable(&server);
     server.shutdown().await;
 }
@@ -137,7 +137,9 @@ async fn reports_leader_despite_ca_failure() {
     let ca = CaSettings { private_key: Some(Secret::new("x".to_owned())), ..CaSettings::default() };
     let server = Server::open(ServerOptions { ca, ..options(None) }).await.unwrap();
     server.initialized().await;
-    assert!(server.cluster().status().leader.is_some() && server.store().ca_state().is_none());
+    assert!(
+        server.cluster().known_status().leader.is_some() && server.store().ca_state().is_none()
+    );
     server.shutdown().await;
 }
 

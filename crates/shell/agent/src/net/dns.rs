@@ -142,7 +142,9 @@ trait TryLookup<Q: StoreQuery> {
     fn try_lookup(&self, query: &Q) -> Option<Q::Rows>;
 }
 
-impl<Q: StoreQuery> TryLookup<Q> for DnsContext {
+impl<Q: StoreQuery + server::RpcQuery<Output = <Q as StoreQuery>::Rows>> TryLookup<Q>
+    for DnsContext
+{
     fn try_lookup(&self, query: &Q) -> Option<Q::Rows> {
         let Self { cluster, tokens, .. } = self;
         if !cluster.acls_enabled() {

@@ -60,7 +60,7 @@ fn process_gauges() -> Vec<Gauge> {
 }
 
 fn server_gauges(agent: &Agent) -> Vec<Gauge> {
-    let (status, server) = (agent.cluster().status(), agent.server());
+    let (status, server) = (agent.cluster().known_status(), agent.server());
     let is_leader =
         status.servers.iter().any(|member| member.is_leader && &*member.id == agent.node_id());
     let servers = status.servers.len();
@@ -79,9 +79,9 @@ fn server_gauges(agent: &Agent) -> Vec<Gauge> {
 }
 
 fn usage_gauges(agent: &Agent) -> Vec<Gauge> {
-    let usage = agent.cluster().usage();
+    let Some(usage) = agent.cluster().usage() else { return Vec::new() };
     let mut gauges = vec![
-        Gauge::new("members.servers", agent.cluster().status().servers.len()),
+        Gauge::new("members.servers", agent.cluster().known_status().servers.len()),
         Gauge::new("members.clients", 0_u64),
         Gauge::new("state.nodes", usage.nodes),
         Gauge::new("state.services", usage.services),

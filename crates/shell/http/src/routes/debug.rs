@@ -168,7 +168,7 @@ fn task_stacks(agent: &Agent) -> String {
 fn heap_profile(agent: &Agent, name: &str, as_text: bool) -> Result<Reply, HttpError> {
     let resident =
         profiles::resident_memory().map_err(|error| HttpError::internal(error.to_string()))?;
-    let usage = agent.cluster().usage();
+    let usage = agent.cluster().usage().unwrap_or_default();
     let config_entries = usage.config_entries.values().sum();
     let rows = [
         ("nodes", usage.nodes),

@@ -14,7 +14,7 @@ use crate::{
 /// `GET /v1/operator/raft/configuration`
 pub(super) async fn raft_configuration(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    call.json(&RaftConfiguration::from(call.cluster().raft_configuration(&call.caller)?))
+    call.json(&RaftConfiguration::from(call.cluster().raft_configuration(&call.caller).await?))
 }
 
 /// `GET /v1/operator/usage`: returns node and service counts. Imported nodes and services are

@@ -34,7 +34,7 @@ async fn save(call: &Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let request = SaveArchive { is_stale: call.params.has("stale") };
     let saved = call.cluster().save_archive(&call.caller, request).await?;
-    let known_leader = call.cluster().status().leader.is_some();
+    let known_leader = call.cluster().known_status().leader.is_some();
     let download = Some(StreamBody::new(saved.chunks.map_ok(Frame::data)).boxed_unsync());
     // Consul's client requires these three headers.
     let reply = Reply { download, ..Reply::from_content(ARCHIVE_CONTENT_TYPE, "") }

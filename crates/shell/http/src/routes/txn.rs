@@ -44,7 +44,8 @@ pub(super) async fn transact(call: Call) -> Result<Reply, HttpError> {
     let consistency = call.read_options()?.consistency;
     let outcome = call.cluster().transact(&call.caller, valid, consistency).await?;
     let filtered_by_acls = outcome.as_ref().is_ok_and(|applied| applied.filtered_by_acls);
-    let read = is_read_only.then(|| (call.cluster().status().leader.is_some(), filtered_by_acls));
+    let read =
+        is_read_only.then(|| (call.cluster().known_status().leader.is_some(), filtered_by_acls));
     outcome_reply(&call, &outcome.map(|applied| applied.results), read)
 }
 

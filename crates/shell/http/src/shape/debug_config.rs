@@ -185,7 +185,7 @@ fn derived_settings(agent: &Agent) -> Vec<(&'static str, Value)> {
         ("EnableRemoteScriptChecks", json!(config.checks.enable_remote_scripts)),
         ("KVMaxValueSize", json!(config.limits.kv_max_value_size)),
         ("LeaveOnTerm", json!(config.leave.on_terminate)),
-        ("PeeringEnabled", json!(agent.cluster().status().peering)),
+        ("PeeringEnabled", json!(agent.cluster().known_status().peering)),
         ("RequestLimitsMode", json!(config.limits.requests.mode as u8)),
         ("RequestLimitsReadRate", json!(config.limits.requests.read_rate.unwrap_or(f64::MAX))),
         ("RequestLimitsWriteRate", json!(config.limits.requests.write_rate.unwrap_or(f64::MAX))),

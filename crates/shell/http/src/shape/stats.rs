@@ -10,7 +10,7 @@ pub(crate) type Stats = BTreeMap<&'static str, BTreeMap<&'static str, String>>;
 
 /// Collects the stats. `services` and `checks` count the agent's local registrations.
 pub(crate) fn collect_stats(agent: &Agent, services: usize, checks: usize) -> Stats {
-    let (status, node_id) = (agent.cluster().status(), agent.node_id());
+    let (status, node_id) = (agent.cluster().known_status(), agent.node_id());
     let local_server = status.servers.iter().find(|server| &*server.id == node_id);
     let leader = local_server.is_some_and(|server| server.is_leader);
     let address = local_server.map_or("", |server| &server.address);
