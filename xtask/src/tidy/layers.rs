@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("mesh", &["model", "state"]),
     ("dns", &["model", "config", "state"]),
     ("ui", &["syntax", "model", "state"]),
-    ("gossip", &["model"]),
+    ("gossip", &["syntax", "model"]),
     ("log-lines", &["syntax"]),
     ("connector", &[]),
     ("profiles", &[]),

@@ -37,10 +37,19 @@ impl GossipKey {
                 }
             })
         })?;
+        Self::from_bytes(bytes)
+    }
+
+    pub fn from_bytes(bytes: Vec<u8>) -> Result<Self, KeyError> {
         match bytes.len() {
             16 | 24 | 32 => Ok(Self(Secret::new(bytes))),
             _ => Err(KeyError::InvalidSize),
         }
+    }
+
+    /// Returns the unredacted key.
+    pub fn expose_bytes(&self) -> &[u8] {
+        self.0.expose()
     }
 
     /// Returns the unredacted key in base64.

@@ -18,7 +18,7 @@ impl SplitMix64 {
     }
 
     /// Returns a number below `bound`, which must not be 0.
-    const fn next_below(&mut self, bound: usize) -> usize {
+    pub const fn next_below(&mut self, bound: usize) -> usize {
         // The upper 64 bits of the 128-bit product are uniformly distributed below `bound`, with a
         // bias of at most `bound / 2^64`.
         ((self.next() as u128 * bound as u128) >> 64) as usize
