@@ -38,7 +38,7 @@ mod tracker;
 
 mod apply_version;
 mod command;
-mod msgpack;
+pub mod msgpack;
 
 mod apply_error;
 mod envelope;

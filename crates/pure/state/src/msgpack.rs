@@ -18,7 +18,10 @@ use tokens::Tokens;
 const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
 /// Decodes a value from a byte slice.
-pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+///
+/// # Errors
+/// Fails if the bytes are malformed or nested too deeply. Report it with [`describe_error`].
+pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     T::deserialize(&mut Decoder::new(Tokens::from_bytes(bytes)))
 }
 
@@ -28,7 +31,10 @@ pub(crate) fn read_from<T: DeserializeOwned>(from: &mut dyn Read) -> Result<T, E
 }
 
 /// Appends `value` to `buffer`.
-pub(crate) fn write<T: Serialize>(buffer: Vec<u8>, value: &T) -> Result<Vec<u8>, EncodeError> {
+///
+/// # Errors
+/// Fails if the value's `Serialize` implementation fails.
+pub fn write<T: Serialize>(buffer: Vec<u8>, value: &T) -> Result<Vec<u8>, EncodeError> {
     let mut sink = Sink { buffer, stream: None };
     rmp_serde::encode::write_named(&mut sink, value).map(|()| sink.buffer)
 }
@@ -82,7 +88,7 @@ impl Write for Sink<'_> {
 }
 
 /// Describes a decoding error without quoting the input, which may hold secrets.
-pub(crate) fn describe_error(error: &Error) -> String {
+pub fn describe_error(error: &Error) -> String {
     match error {
         // Pass through only "missing field" messages. Other messages may quote input values, which
         // may be secrets.
