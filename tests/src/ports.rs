@@ -1,7 +1,7 @@
 //! Allocates unused loopback ports.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::sync::Mutex;
 
@@ -49,6 +49,14 @@ pub fn free_ports(count: usize) -> Vec<u16> {
 
 pub fn free_port() -> u16 {
     free_ports(1)[0]
+}
+
+/// Moves bind addresses to ports that the system chooses. In-process agents use this for their RPC
+/// and gossip sockets, which no other agent dials, and keep advertising the configured ports.
+pub fn use_ephemeral<const N: usize>(addresses: [&mut SocketAddr; N]) {
+    for address in addresses {
+        address.set_port(0);
+    }
 }
 
 /// Returns the subrange of `CANDIDATE_PORTS` below the system's ephemeral port range, or all of

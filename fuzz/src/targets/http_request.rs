@@ -150,7 +150,9 @@ impl DevAgent {
             ports::free_port(),
         );
         let args = config::parse_args(&["-dev", "-hcl", &hcl]).expect("flags");
-        let (config, _) = agent::load(&args).expect("valid configuration");
+        let (mut config, _) = agent::load(&args).expect("valid configuration");
+        config.cluster.rpc_bind.set_port(0);
+        config.cluster.serf_lan_bind.set_port(0);
         let (agent, _) = runtime.block_on(Agent::start(args, config)).expect("the agent starts");
         let api = HttpApi::new(agent.clone());
         let mut dev_agent = Self { runtime, agent, api, requests_served: 0 };

@@ -29,6 +29,7 @@ struct Shared {
     /// File for tokens set through the API; `None` if persistence is disabled.
     file: Option<PathBuf>,
     tokens: RwLock<Tokens>,
+    is_server: bool,
 }
 
 #[derive(Debug, Default)]
@@ -50,6 +51,7 @@ impl AgentTokens {
     pub(crate) fn open(
         configured: &TokenConfig,
         data_dir: Option<&Path>,
+        is_server: bool,
     ) -> Result<Self, StartError> {
         let file =
             data_dir.filter(|_| configured.persist).map(|directory| directory.join(TOKENS_FILE));
@@ -59,7 +61,7 @@ impl AgentTokens {
         };
         let tokens = Tokens { configured: configured.secrets.clone(), overrides: persisted };
         tokens.warn_of_overrides();
-        Ok(Self { shared: Arc::new(Shared { file, tokens: RwLock::new(tokens) }) })
+        Ok(Self { shared: Arc::new(Shared { file, tokens: RwLock::new(tokens), is_server }) })
     }
 
     /// Applies a reloaded configuration. Tokens set through the API survive only if persistence is
@@ -118,6 +120,11 @@ impl AgentTokens {
         Caller::Client(token.cloned())
     }
 
+    /// Returns the caller for the agent's own work. A server needs no token for it.
+    pub(crate) fn own_caller(&self) -> Caller {
+        if self.shared.is_server { Caller::Agent } else { self.agent_caller() }
+    }
+
     /// Returns the caller for DNS queries.
     pub fn dns_caller(&self) -> Caller {
         let tokens = self.tokens();
@@ -158,7 +165,7 @@ mod tests {
     #[test]
     fn falls_back_to_default_token() {
         let tokens = [(AgentTokenKind::Default, "d"), (AgentTokenKind::AgentRecovery, "r")];
-        let token = AgentTokens::open(&configured(false, &tokens), None).unwrap();
+        let token = AgentTokens::open(&configured(false, &tokens), None, true).unwrap();
         assert_eq!(secret(&token.caller(None)), Some("d"));
         assert_eq!(secret(&token.caller(Some(Secret::new("x".to_owned())))), Some("x"));
         assert_eq!(token.caller(Some(Secret::new("r".to_owned()))), Caller::Recovery);
@@ -176,7 +183,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let open = |persist| {
             let configured = configured(persist, &[(AgentTokenKind::Default, "d")]);
-            AgentTokens::open(&configured, Some(directory.path())).unwrap()
+            AgentTokens::open(&configured, Some(directory.path()), true).unwrap()
         };
         open(true).set(AgentTokenKind::Default, Secret::new("set".to_owned())).unwrap();
         assert_eq!(secret(&open(true).caller(None)), Some("set"));

@@ -128,11 +128,14 @@ fn report_startup_error(error: &dyn std::error::Error, as_json: bool) -> i32 {
 /// Notifies the service manager once the leader has initialized the management token, the Autopilot
 /// configuration and the CA. The listeners are already serving by then.
 fn notify_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
-    let (server, stopping) = (agent.server().clone(), agent.stopping().clone());
+    let (server, stopping) = (agent.server().cloned(), agent.stopping().clone());
     agent.spawn(async move {
-        if stopping.run_until_cancelled(server.initialized()).await.is_some() {
-            manager.notify_ready();
+        if let Some(server) = server
+            && stopping.run_until_cancelled(server.initialized()).await.is_none()
+        {
+            return;
         }
+        manager.notify_ready();
     });
 }
 

@@ -9,7 +9,8 @@ use std::{
 };
 
 use config::{AgentConfig, ListenAddr};
-use tokio::net::{TcpListener, UnixListener};
+use socket2::{Protocol, Type};
+use tokio::net::{TcpListener, UdpSocket as AsyncUdpSocket, UnixListener};
 
 use crate::{
     StartError,
@@ -44,6 +45,32 @@ pub(crate) struct Listeners {
     pub(crate) grpc: Vec<TcpListener>,
     /// Listeners for `ports.grpc_tls`, which accept only TLS.
     pub(crate) grpc_tls: Vec<TcpListener>,
+    pub(crate) cluster: ClusterSockets,
+}
+
+/// The sockets for traffic between agents.
+#[derive(Debug)]
+pub(crate) struct ClusterSockets {
+    /// Listener for `ports.server`; `None` on a client agent.
+    pub(crate) rpc: Option<TcpListener>,
+    pub(crate) gossip_udp: AsyncUdpSocket,
+    pub(crate) gossip_tcp: TcpListener,
+}
+
+impl ClusterSockets {
+    fn bind(config: &AgentConfig) -> Result<Self, StartError> {
+        let failed = |name, setting, address: SocketAddr| {
+            move |cause| StartError::Bind { name, setting, address: address.to_string(), cause }
+        };
+        let (rpc, gossip) = (config.cluster.rpc_bind, config.cluster.serf_lan_bind);
+        let bind_rpc = || bind_tcp(rpc).map_err(failed("server RPC", "ports.server", rpc));
+        let gossip_failed = failed("LAN gossip", "ports.serf_lan", gossip);
+        Ok(Self {
+            rpc: config.server.then(bind_rpc).transpose()?,
+            gossip_tcp: bind_tcp(gossip).map_err(gossip_failed)?,
+            gossip_udp: bind_udp(gossip).map_err(gossip_failed)?,
+        })
+    }
 }
 
 impl Listeners {
@@ -70,6 +97,7 @@ impl Listeners {
             dns,
             grpc: bind_tcp_listeners("gRPC", "ports.grpc", &config.listeners.grpc)?,
             grpc_tls: bind_tcp_listeners("gRPC-TLS", "ports.grpc_tls", &config.listeners.grpc_tls)?,
+            cluster: ClusterSockets::bind(config)?,
         })
     }
 }
@@ -137,6 +165,12 @@ fn bind(
 
 fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::from_std(bind::listen(address)?)
+}
+
+fn bind_udp(address: SocketAddr) -> io::Result<AsyncUdpSocket> {
+    let socket =
+        bind::bind(address, Type::DGRAM, Protocol::UDP, |socket| socket.set_nonblocking(true))?;
+    AsyncUdpSocket::from_std(socket.into())
 }
 
 /// Binds a Unix socket, replacing a stale socket file left by a crash.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{Caller, Timestamp, autopilot::failure_tolerance, release::COMPATIBLE_VERSION};
+use server::Server;
 use state::query;
 use tokio::runtime::Handle;
 
@@ -36,8 +37,10 @@ impl Gauge {
 /// Collects all gauges except those of peerings, without prefix or host name.
 pub(super) fn agent_gauges(agent: &Agent) -> Vec<Gauge> {
     let mut gauges = process_gauges();
-    gauges.extend(server_gauges(agent));
-    gauges.extend(usage_gauges(agent));
+    if let Some(server) = agent.server() {
+        gauges.extend(server_gauges(agent, server));
+        gauges.extend(usage_gauges(agent));
+    }
     gauges.extend(certificate_gauges(agent));
     gauges
 }
@@ -59,8 +62,8 @@ fn process_gauges() -> Vec<Gauge> {
     gauges
 }
 
-fn server_gauges(agent: &Agent) -> Vec<Gauge> {
-    let (status, server) = (agent.cluster().known_status(), agent.server());
+fn server_gauges(agent: &Agent, server: &Server) -> Vec<Gauge> {
+    let status = agent.cluster().known_status();
     let is_leader =
         status.servers.iter().any(|member| member.is_leader && &*member.id == agent.node_id());
     let servers = status.servers.len();

@@ -31,7 +31,7 @@ async fn start_default_deny(granted_rules: &str) -> Agent {
     let agent = start_with("dc1", &["-dns-port", &dns, "-grpc-port", &grpc, "-hcl", acl]).await;
     // The leader creates the two built-in policies shortly after startup.
     let policies = query::PolicyList { tenancy: Tenancy::default() };
-    let stored = || agent.server().store().query(&policies);
+    let stored = || agent.server().unwrap().store().query(&policies);
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while stored().len() != 2 {
         assert!(Instant::now() < deadline, "timed out waiting for the built-in policies");

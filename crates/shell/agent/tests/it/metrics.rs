@@ -17,7 +17,8 @@ async fn start(telemetry: &str) -> Agent {
         ports {{ http = -1 https = -1 dns = -1 grpc = {grpc} grpc_tls = {grpc_tls} }}"
     );
     let args = config::parse_args(&["-dev", "-hcl", &hcl]).unwrap();
-    let (config, _) = agent::load(&args).unwrap();
+    let (mut config, _) = agent::load(&args).unwrap();
+    ports::use_ephemeral([&mut config.cluster.rpc_bind, &mut config.cluster.serf_lan_bind]);
     Agent::start(args, config).await.unwrap().0
 }
 

@@ -96,10 +96,10 @@ async fn create_partitions(agent: &Agent) {
     for name in ["red", "blue"] {
         let partition = Partition { name: name.into(), ..Partition::builtin() };
         let put = Command::PartitionPut { partition, create: true };
-        agent.server().cluster().command(&Caller::Server, put).await.unwrap();
+        agent.server().unwrap().cluster().command(&Caller::Server, put).await.unwrap();
         let namespace = Namespace { name: "dev".into(), ..Namespace::builtin(name) };
         let put = Command::NamespacePut { namespace, create: true };
-        agent.server().cluster().command(&Caller::Server, put).await.unwrap();
+        agent.server().unwrap().cluster().command(&Caller::Server, put).await.unwrap();
     }
 }
 
@@ -120,44 +120,58 @@ async fn same_peer_name_is_isolated_per_partition() {
     for (partition, other) in &remotes {
         // The hub is the acceptor in one partition and the dialer in the other.
         if *partition == "red" {
-            let token = token(hub.server(), partition, PEER_NAME).await;
-            establish(other.server(), "default", "hub", token).await;
+            let token = token(hub.server().unwrap(), partition, PEER_NAME).await;
+            establish(other.server().unwrap(), "default", "hub", token).await;
         } else {
-            let token = token(other.server(), "default", "hub").await;
-            establish(hub.server(), partition, PEER_NAME, token).await;
+            let token = token(other.server().unwrap(), "default", "hub").await;
+            establish(hub.server().unwrap(), partition, PEER_NAME, token).await;
         }
-        register_and_export(other.server(), &Tenancy::default(), &format!("of-{partition}"), "hub")
-            .await;
+        register_and_export(
+            other.server().unwrap(),
+            &Tenancy::default(),
+            &format!("of-{partition}"),
+            "hub",
+        )
+        .await;
         let tenancy = Tenancy { partition: (*partition).into(), namespace: "dev".into() };
-        register_and_export(hub.server(), &tenancy, &format!("hub-{partition}"), PEER_NAME).await;
+        register_and_export(
+            hub.server().unwrap(),
+            &tenancy,
+            &format!("hub-{partition}"),
+            PEER_NAME,
+        )
+        .await;
     }
     for (partition, other) in &remotes {
         assert_eq!(
-            wait_for_imports(hub.server(), partition, PEER_NAME, 1).await,
+            wait_for_imports(hub.server().unwrap(), partition, PEER_NAME, 1).await,
             [format!("default/of-{partition}")]
         );
         // An imported service keeps the namespace that it has in the hub, but is stored in the
         // importing cluster's partition.
         assert_eq!(
-            wait_for_imports(other.server(), "default", "hub", 1).await,
+            wait_for_imports(other.server().unwrap(), "default", "hub", 1).await,
             [format!("dev/hub-{partition}")]
         );
     }
-    assert!(wait_for_imports(hub.server(), "default", PEER_NAME, 0).await.is_empty());
+    assert!(wait_for_imports(hub.server().unwrap(), "default", PEER_NAME, 0).await.is_empty());
 
     let delete = Command::PartitionDelete { name: "red".into() };
-    hub.server().cluster().command(&Caller::Server, delete).await.unwrap();
+    hub.server().unwrap().cluster().command(&Caller::Server, delete).await.unwrap();
     let deadline = Instant::now() + WAIT_TIMEOUT;
-    while hub.server().store().has_partition("red") {
+    while hub.server().unwrap().store().has_partition("red") {
         assert!(
             Instant::now() < deadline,
             "partition red was not deleted: {:?}",
-            peering_states(hub.server())
+            peering_states(hub.server().unwrap())
         );
         tokio::task::yield_now().await;
     }
-    assert_eq!(peering_states(hub.server()).len(), 1);
-    assert_eq!(wait_for_imports(hub.server(), "blue", PEER_NAME, 1).await, ["default/of-blue"]);
+    assert_eq!(peering_states(hub.server().unwrap()).len(), 1);
+    assert_eq!(
+        wait_for_imports(hub.server().unwrap(), "blue", PEER_NAME, 1).await,
+        ["default/of-blue"]
+    );
     hub.shutdown().await;
     for (_, other) in remotes {
         other.shutdown().await;

@@ -44,12 +44,13 @@ pub(super) async fn start_with(datacenter: &str, flags: &[&str]) -> Agent {
     ];
     argv.extend(flags);
     let args = config::parse_args(&argv).unwrap();
-    let (config, _) = agent::load(&args).unwrap();
+    let (mut config, _) = agent::load(&args).unwrap();
+    ports::use_ephemeral([&mut config.cluster.rpc_bind, &mut config.cluster.serf_lan_bind]);
     let (agent, _) = Agent::start(args, config).await.unwrap();
     let deadline = Instant::now() + WAIT_TIMEOUT;
-    while agent.server().wait_ready().await.is_err()
-        || agent.server().store().ca_state().is_none()
-        || !agent.server().certificate().is_ready()
+    while agent.server().unwrap().wait_ready().await.is_err()
+        || agent.server().unwrap().store().ca_state().is_none()
+        || !agent.server().unwrap().certificate().is_ready()
     {
         assert!(Instant::now() < deadline, "timed out waiting for the server to become ready");
         tokio::task::yield_now().await;
@@ -155,7 +156,7 @@ pub(super) async fn peer_clusters(alpha: &Server, beta: &Server) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn services_replicate_both_ways_until_removed() {
     let (one, two) = (start("dc1").await, start("dc2").await);
-    let (alpha, beta) = (one.server(), two.server());
+    let (alpha, beta) = (one.server().unwrap(), two.server().unwrap());
     peer_clusters(alpha, beta).await;
 
     use CheckStatus::{Critical, Passing};
@@ -190,7 +191,7 @@ async fn services_replicate_both_ways_until_removed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn names_can_peer_again_after_acceptor_deletes() {
     let (one, two) = (start("dc1").await, start("dc2").await);
-    let (alpha, beta) = (one.server(), two.server());
+    let (alpha, beta) = (one.server().unwrap(), two.server().unwrap());
     for _ in 0..2 {
         peer_clusters(alpha, beta).await;
         let delete = Command::PeeringDelete { partition: "default".into(), name: "beta".into() };
@@ -205,7 +206,8 @@ async fn names_can_peer_again_after_acceptor_deletes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reestablishing_with_other_cluster_ends_old_stream() {
     let (one, two, three) = (start("dc1").await, start("dc2").await, start("dc3").await);
-    let (alpha, beta, gamma) = (one.server(), two.server(), three.server());
+    let (alpha, beta, gamma) =
+        (one.server().unwrap(), two.server().unwrap(), three.server().unwrap());
     peer_clusters(alpha, beta).await;
     register(alpha, "web-a", CheckStatus::Passing).await;
     export(alpha, web_exported_to("beta")).await;
@@ -229,7 +231,7 @@ async fn reestablishing_with_other_cluster_ends_old_stream() {
 async fn invalid_secrets_never_reach_the_raft_log() {
     let grpc = free_port();
     let agent = start_with_grpc("dc1", &grpc).await;
-    let valid_token = token(agent.server(), "beta").await;
+    let valid_token = token(agent.server().unwrap(), "beta").await;
     let id = model::PeeringToken::decode(&valid_token).unwrap().peer_id;
     let endpoint = tonic::transport::Endpoint::from_shared(format!("http://127.0.0.1:{grpc}"));
     let channel = endpoint.unwrap().connect().await.unwrap();
@@ -237,7 +239,7 @@ async fn invalid_secrets_never_reach_the_raft_log() {
     // A new server's startup writes also advance the index, so repeat the attempts until a round
     // completes without any write.
     for round in 1.. {
-        let before = agent.server().store().index();
+        let before = agent.server().unwrap().store().index();
         for (peer_id, secret, code) in [
             (id.as_str(), "wrong", tonic::Code::PermissionDenied),
             (id.as_str(), "", tonic::Code::PermissionDenied),
@@ -251,7 +253,7 @@ async fn invalid_secrets_never_reach_the_raft_log() {
             let error = client.exchange_secret(request).await.unwrap_err();
             assert_eq!(error.code(), code, "{peer_id}: {}", error.message());
         }
-        if agent.server().store().index() == before {
+        if agent.server().unwrap().store().index() == before {
             break;
         }
         assert!(round < 10, "invalid secrets must not grow the Raft log");
@@ -264,9 +266,9 @@ async fn invalid_secrets_never_reach_the_raft_log() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn active_state_is_reported_but_not_stored() {
     let (one, two) = (start("dc1").await, start("dc2").await);
-    peer_clusters(one.server(), two.server()).await;
+    peer_clusters(one.server().unwrap(), two.server().unwrap()).await;
     for (agent, stored) in [(&one, PeeringState::Pending), (&two, PeeringState::Establishing)] {
-        let rows = agent.server().store().all_peerings();
+        let rows = agent.server().unwrap().store().all_peerings();
         assert_eq!(rows[0].peering.state, stored);
     }
     one.shutdown().await;
@@ -277,9 +279,10 @@ async fn active_state_is_reported_but_not_stored() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn accepting_peering_cannot_become_dialer() {
     let (one, two) = (start("dc1").await, start("dc2").await);
-    peer_clusters(one.server(), two.server()).await;
-    let reverse_token = token(two.server(), "other").await;
-    let error = establish(one.server(), "beta", &reverse_token).await.unwrap_err().to_string();
+    peer_clusters(one.server().unwrap(), two.server().unwrap()).await;
+    let reverse_token = token(two.server().unwrap(), "other").await;
+    let error =
+        establish(one.server().unwrap(), "beta", &reverse_token).await.unwrap_err().to_string();
     assert!(error.contains("there is an existing peering expecting to be dialed"), "{error}");
     one.shutdown().await;
     two.shutdown().await;

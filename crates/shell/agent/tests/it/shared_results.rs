@@ -39,7 +39,7 @@ fn ports(rows: &[model::CheckServiceNode]) -> Vec<u16> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn next_read_includes_acknowledged_write() {
     let agent = start("dc1").await;
-    let server = agent.server();
+    let server = agent.server().unwrap();
     // A concurrent reader keeps the cache populated with a result that could go stale.
     let reader = {
         let (server, request) = (server.clone(), query());
@@ -65,7 +65,7 @@ async fn next_read_includes_acknowledged_write() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn racing_result_is_not_cached_with_stale_dependencies() {
     let agent = start("dc1").await;
-    let server = agent.server();
+    let server = agent.server().unwrap();
     // The background reader runs while this `Arc` is alive, so it also stops if the test panics.
     let running = Arc::new(());
     let reader = {
@@ -97,7 +97,7 @@ async fn racing_result_is_not_cached_with_stale_dependencies() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn result_is_computed_and_encoded_once_per_query() {
     let agent = start("dc1").await;
-    let server = agent.server();
+    let server = agent.server().unwrap();
     register(server, "web-1", 1).await;
     let (first, second) = (server.cached_result(&query()), server.cached_result(&query()));
     assert!(Arc::ptr_eq(&first, &second));

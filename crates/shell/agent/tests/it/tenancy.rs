@@ -18,7 +18,8 @@ fn load(extra: &[&str]) -> Result<(config::AgentArgs, config::AgentConfig), Load
     let ports = hcl_without_listeners();
     let common = ["-dev", "-bind=127.0.0.1", "-node=n", "-partition=ops", "-hcl", &ports];
     let args = config::parse_args(&[&common, extra].concat()).unwrap();
-    let (config, warnings) = agent::load(&args)?;
+    let (mut config, warnings) = agent::load(&args)?;
+    ports::use_ephemeral([&mut config.cluster.rpc_bind, &mut config.cluster.serf_lan_bind]);
     assert!(warnings.is_empty(), "{warnings:?}");
     Ok((args, config))
 }
@@ -27,12 +28,12 @@ fn load(extra: &[&str]) -> Result<(config::AgentArgs, config::AgentConfig), Load
 fn registered_ids(agent: &Agent, partition: &str) -> (Vec<String>, Vec<String>) {
     let (scope, node) = (Scope::local(partition), "n".into());
     let query = query::NodeServices { scope: scope.clone(), namespace: "*".into(), node };
-    let services = match agent.server().store().query(&query) {
+    let services = match agent.server().unwrap().store().query(&query) {
         Some((_, services)) => services,
         None => Vec::new(),
     };
     let query = query::NodeChecks { scope, namespace: "*".into(), node: "n".into() };
-    let checks = agent.server().store().query(&query);
+    let checks = agent.server().unwrap().store().query(&query);
     (
         services.iter().map(|row| row.id.to_string()).collect(),
         checks.iter().map(|row| row.check_id.to_string()).collect(),
@@ -57,7 +58,7 @@ async fn an_agent_registers_when_its_partition_is_created() {
     assert_eq!(registered_ids(&agent, "ops"), (Vec::new(), Vec::new()));
     let partition = Partition { name: "ops".into(), ..Partition::builtin() };
     let create = Command::PartitionPut { partition, create: true };
-    agent.server().cluster().command(&Caller::Server, create).await.unwrap();
+    agent.server().unwrap().cluster().command(&Caller::Server, create).await.unwrap();
     agent.local().flush(Instant::now() + WAIT_TIMEOUT).await.unwrap();
     let all = (vec!["web".to_owned()], vec!["serfHealth".to_owned(), "service:web".to_owned()]);
     wait_until(&agent, |agent| registered_ids(agent, "ops") == all).await;
@@ -92,7 +93,8 @@ async fn start_in_partition(partition: &str, data_dir: &str) -> Agent {
     let ports = hcl_without_listeners();
     let rest = ["-partition", partition, "-hcl", &ports, "-hcl", service];
     let args = config::parse_args(&[&base_args[..], &rest].concat()).unwrap();
-    let (config, _) = agent::load(&args).unwrap();
+    let (mut config, _) = agent::load(&args).unwrap();
+    ports::use_ephemeral([&mut config.cluster.rpc_bind, &mut config.cluster.serf_lan_bind]);
     Agent::start(args, config).await.unwrap().0
 }
 
@@ -107,7 +109,7 @@ async fn moved_agent_deregisters_from_former_partition() {
     for name in ["ops", "dev"] {
         let partition = Partition { name: name.into(), ..Partition::builtin() };
         let create = Command::PartitionPut { partition, create: true };
-        agent.server().cluster().command(&Caller::Server, create).await.unwrap();
+        agent.server().unwrap().cluster().command(&Caller::Server, create).await.unwrap();
     }
     wait_until(&agent, |agent| registered_ids(agent, "ops") == all).await;
     agent.shutdown().await;
@@ -118,7 +120,7 @@ async fn moved_agent_deregisters_from_former_partition() {
     })
     .await;
     let nodes = query::NodeList { scope: Scope::local("ops") };
-    assert!(agent.server().store().query(&nodes).is_empty());
+    assert!(agent.server().unwrap().store().query(&nodes).is_empty());
     agent.shutdown().await;
 
     let agent = start_in_partition("default", data_dir).await;

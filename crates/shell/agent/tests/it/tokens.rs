@@ -12,7 +12,7 @@ use crate::peering::{
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn token_has_roots_and_server_name_despite_plain_port() {
     let agent = start_with_grpc("dc1", &free_port()).await;
-    let token = PeeringToken::decode(&token(agent.server(), "beta").await).unwrap();
+    let token = PeeringToken::decode(&token(agent.server().unwrap(), "beta").await).unwrap();
     let port = agent.config().ports.grpc_tls.unwrap();
     assert_eq!(token.server_addresses, [format!("127.0.0.1:{port}")]);
     assert_eq!(token.ca.len(), 1);
@@ -30,10 +30,16 @@ async fn failed_token_generation_leaves_no_peering() {
         meta: Default::default(),
         server_external_addresses: Vec::new(),
     };
-    let error =
-        agent.server().cluster().operate(&Caller::Server, request).await.unwrap_err().to_string();
+    let error = agent
+        .server()
+        .unwrap()
+        .cluster()
+        .operate(&Caller::Server, request)
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("ports.grpc_tls"), "{error}");
-    wait_for_state(agent.server(), "beta", None).await;
+    wait_for_state(agent.server().unwrap(), "beta", None).await;
     agent.shutdown().await;
 }
 
@@ -48,10 +54,11 @@ async fn dials_external_addresses_by_hostname() {
         meta: Default::default(),
         server_external_addresses: vec![format!("localhost:{port}")],
     };
-    let generated = one.server().cluster().operate(&Caller::Server, request).await.unwrap();
+    let generated =
+        one.server().unwrap().cluster().operate(&Caller::Server, request).await.unwrap();
     assert_eq!(generated.warnings, Vec::<String>::new());
-    establish(two.server(), "alpha", generated.token.expose()).await.unwrap();
-    wait_for_state(two.server(), "alpha", Some(PeeringState::Active)).await;
+    establish(two.server().unwrap(), "alpha", generated.token.expose()).await.unwrap();
+    wait_for_state(two.server().unwrap(), "alpha", Some(PeeringState::Active)).await;
     one.shutdown().await;
     two.shutdown().await;
 }
@@ -60,7 +67,7 @@ async fn dials_external_addresses_by_hostname() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_token_is_usable_without_disrupting_stream() {
     let (one, two) = (start("dc1").await, start("dc2").await);
-    let (alpha, beta) = (one.server(), two.server());
+    let (alpha, beta) = (one.server().unwrap(), two.server().unwrap());
     peer_clusters(alpha, beta).await;
     let second = token(alpha, "beta").await;
     register(alpha, "web-1", CheckStatus::Passing).await;

@@ -42,7 +42,8 @@ impl RestartableCluster {
         let (config, _) = agent::load(&args).unwrap();
         let (agent, _) = Agent::start(args, config).await.unwrap();
         let deadline = Instant::now() + WAIT_TIMEOUT;
-        while agent.server().wait_ready().await.is_err() || !agent.server().certificate().is_ready()
+        while agent.server().unwrap().wait_ready().await.is_err()
+            || !agent.server().unwrap().certificate().is_ready()
         {
             assert!(Instant::now() < deadline, "timed out waiting for the server to become ready");
             tokio::task::yield_now().await;
@@ -71,13 +72,13 @@ async fn wait_for_termination(server: &Server, peer: &str) {
 async fn offline_dialer_learns_of_deletion() {
     let (one, restartable) = (start("dc1").await, RestartableCluster::new());
     let two = restartable.start().await;
-    peer_clusters(one.server(), two.server()).await;
-    export_web(one.server(), two.server(), "beta", "alpha").await;
+    peer_clusters(one.server().unwrap(), two.server().unwrap()).await;
+    export_web(one.server().unwrap(), two.server().unwrap(), "beta", "alpha").await;
     two.shutdown().await;
-    delete_peering(one.server(), "beta").await;
+    delete_peering(one.server().unwrap(), "beta").await;
 
     let two = restartable.start().await;
-    wait_for_termination(two.server(), "alpha").await;
+    wait_for_termination(two.server().unwrap(), "alpha").await;
     one.shutdown().await;
     two.shutdown().await;
 }
@@ -86,15 +87,15 @@ async fn offline_dialer_learns_of_deletion() {
 async fn offline_acceptor_is_dialed_to_learn_of_deletion() {
     let (restartable, two) = (RestartableCluster::new(), start("dc2").await);
     let one = restartable.start().await;
-    peer_clusters(one.server(), two.server()).await;
-    export_web(two.server(), one.server(), "alpha", "beta").await;
+    peer_clusters(one.server().unwrap(), two.server().unwrap()).await;
+    export_web(two.server().unwrap(), one.server().unwrap(), "alpha", "beta").await;
     one.shutdown().await;
-    delete_peering(two.server(), "alpha").await;
-    assert_eq!(state::peering_tombstones::all(&two.server().store()).count(), 1);
+    delete_peering(two.server().unwrap(), "alpha").await;
+    assert_eq!(state::peering_tombstones::all(&two.server().unwrap().store()).count(), 1);
 
     let one = restartable.start().await;
-    wait_for_termination(one.server(), "beta").await;
-    wait_for_no_tombstones(two.server()).await;
+    wait_for_termination(one.server().unwrap(), "beta").await;
+    wait_for_no_tombstones(two.server().unwrap()).await;
     one.shutdown().await;
     two.shutdown().await;
 }
@@ -103,16 +104,16 @@ async fn offline_acceptor_is_dialed_to_learn_of_deletion() {
 async fn stops_dialing_acceptor_that_also_deleted_the_peering() {
     let (acceptor, dialer) = (RestartableCluster::new(), RestartableCluster::new());
     let (one, two) = (acceptor.start().await, dialer.start().await);
-    peer_clusters(one.server(), two.server()).await;
+    peer_clusters(one.server().unwrap(), two.server().unwrap()).await;
     two.shutdown().await;
-    delete_peering(one.server(), "beta").await;
+    delete_peering(one.server().unwrap(), "beta").await;
     one.shutdown().await;
     let two = dialer.start().await;
-    delete_peering(two.server(), "alpha").await;
-    assert_eq!(state::peering_tombstones::all(&two.server().store()).count(), 1);
+    delete_peering(two.server().unwrap(), "alpha").await;
+    assert_eq!(state::peering_tombstones::all(&two.server().unwrap().store()).count(), 1);
 
     let one = acceptor.start().await;
-    wait_for_no_tombstones(two.server()).await;
+    wait_for_no_tombstones(two.server().unwrap()).await;
     one.shutdown().await;
     two.shutdown().await;
 }
@@ -129,14 +130,14 @@ async fn wait_for_no_tombstones(server: &Server) {
 async fn offline_peer_imports_are_counted_after_restart() {
     let (one, restartable) = (start("dc1").await, RestartableCluster::new());
     let two = restartable.start().await;
-    peer_clusters(one.server(), two.server()).await;
-    export_web(one.server(), two.server(), "beta", "alpha").await;
+    peer_clusters(one.server().unwrap(), two.server().unwrap()).await;
+    export_web(one.server().unwrap(), two.server().unwrap(), "beta", "alpha").await;
     one.shutdown().await;
     two.shutdown().await;
 
     let two = restartable.start().await;
     let query = query::PeeringGet { partition: "default".into(), name: "alpha".into() };
-    let client = two.server().cluster();
+    let client = two.server().unwrap().cluster();
     let read = client.query(&Caller::Server, &query, ReadOptions::default()).await.unwrap();
     let Some(row) = read.result.into_value() else { panic!("no peering") };
     assert_eq!(row.peering.stream_status.imported_services, ["web".into()]);
@@ -157,7 +158,8 @@ async fn offline_peer_imports_are_counted_after_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replaced_peer_also_learns_of_deletion() {
     let (one, two, three) = (start("dc1").await, start("dc2").await, start("dc3").await);
-    let (alpha, beta, gamma) = (one.server(), two.server(), three.server());
+    let (alpha, beta, gamma) =
+        (one.server().unwrap(), two.server().unwrap(), three.server().unwrap());
     peer_clusters(alpha, beta).await;
     export_web(alpha, beta, "beta", "alpha").await;
     let new_token = token(alpha, "beta").await;
@@ -175,7 +177,7 @@ async fn replaced_peer_also_learns_of_deletion() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_token_from_either_side_restores_peering() {
     let (one, two) = (start("dc1").await, start("dc2").await);
-    let (alpha, beta) = (one.server(), two.server());
+    let (alpha, beta) = (one.server().unwrap(), two.server().unwrap());
     for _ in 0..2 {
         peer_clusters(alpha, beta).await;
         export_web(beta, alpha, "alpha", "beta").await;
@@ -194,16 +196,17 @@ async fn new_token_from_either_side_restores_peering() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unused_local_token_error_suggests_fix() {
     let (one, two) = (start("dc1").await, start("dc2").await);
-    token(one.server(), "beta").await;
-    let remote_token = token(two.server(), "alpha").await;
-    let error = establish(one.server(), "beta", &remote_token).await.unwrap_err().to_string();
+    token(one.server().unwrap(), "beta").await;
+    let remote_token = token(two.server().unwrap(), "alpha").await;
+    let error =
+        establish(one.server().unwrap(), "beta", &remote_token).await.unwrap_err().to_string();
     assert!(
         error.contains("expecting to be dialed: beta has an unused token here; use that token")
             && error.ends_with("delete it with consul peering delete -name beta"),
         "{error}"
     );
-    delete_peering(one.server(), "beta").await;
-    establish(one.server(), "beta", &remote_token).await.unwrap();
+    delete_peering(one.server().unwrap(), "beta").await;
+    establish(one.server().unwrap(), "beta", &remote_token).await.unwrap();
     one.shutdown().await;
     two.shutdown().await;
 }

@@ -136,6 +136,7 @@ impl Cluster {
     ) -> Self {
         let args = config::parse_args(args).unwrap();
         let (mut config, _) = agent::load(&args).unwrap();
+        ports::use_ephemeral([&mut config.cluster.rpc_bind, &mut config.cluster.serf_lan_bind]);
         if let Some(acl) = acl {
             config.acl = acl;
         }

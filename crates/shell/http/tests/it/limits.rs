@@ -93,7 +93,11 @@ async fn dns_query_counts_as_one_read_and_servfails_over_limit() {
     let ports = format!("ports {{ http = -1 grpc = -1 grpc_tls = -1 dns = {port} }}");
     let args = ["-dev", "-bind=127.0.0.1", "-hcl", &ports, "-config-file", file.to_str().unwrap()];
     let args = config::parse_args(&args).unwrap();
-    let (config, _) = agent::load(&args).unwrap();
+    let (mut config, _) = agent::load(&args).unwrap();
+    product_tests::ports::use_ephemeral([
+        &mut config.cluster.rpc_bind,
+        &mut config.cluster.serf_lan_bind,
+    ]);
     let (agent, _) = agent::Agent::start(args, config).await.unwrap();
     let dns_query = b"\0\x01\0\0\0\x01\0\0\0\0\0\0\x06consul\x07service\x06consul\0\0\x21\0\x01";
     let code = || query_udp(port, dns_query).unwrap()[3] & 0xf;

@@ -118,7 +118,7 @@ async fn streams_page_updates_until_shutdown() {
 async fn open_pages_share_one_fresh_result() {
     let cluster = Cluster::with_config("").await;
     let query = || ui::Page::parse("dc1/kv/", "").unwrap();
-    let server = cluster.agent.server();
+    let server = cluster.agent.server().unwrap();
     let first = server.cached_result(&query());
     for _ in 0..10 {
         assert!(Arc::ptr_eq(&first, &server.cached_result(&query())));

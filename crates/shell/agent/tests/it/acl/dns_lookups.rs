@@ -77,7 +77,7 @@ async fn populate(agent: &Agent) {
     let query = json!({"ID": "4f3e2d1c-0b9a-4887-9665-544332211000", "Name": "q",
         "Service": {"Service": "web"}});
     apply_command(agent, json!({"PreparedQueryPut": {"query": query, "create": true}})).await;
-    crate::peering::token(agent.server(), "east").await;
+    crate::peering::token(agent.server().unwrap(), "east").await;
     for (partition, peer, service) in [
         ("default", "", web("default", "")),
         ("default", "", proxy),

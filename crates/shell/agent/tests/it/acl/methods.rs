@@ -75,7 +75,8 @@ async fn methods_require_peering_secret_not_acl_token() {
     for method in methods {
         for token in TOKENS {
             let generated =
-                PeeringToken::decode(&peering::token(agent.server(), "beta").await).unwrap();
+                PeeringToken::decode(&peering::token(agent.server().unwrap(), "beta").await)
+                    .unwrap();
             let client = PeerStreamServiceClient::new(connect_channel(&agent).await);
             let mut dialer = Dialer { client, peer_id: generated.peer_id, token };
             let secret = generated.establishment_secret.expose();

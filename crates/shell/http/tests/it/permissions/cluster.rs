@@ -41,6 +41,7 @@ impl DefaultDenyCluster {
         );
         let args = config::parse_args(&["-dev", "-hcl", &hcl]).unwrap();
         let (mut config, _) = agent::load(&args).unwrap();
+        ports::use_ephemeral([&mut config.cluster.rpc_bind, &mut config.cluster.serf_lan_bind]);
         change(&mut config);
         let (agent, _) = Agent::start(args, config).await.unwrap();
         let secrets =

@@ -1,0 +1,80 @@
+//! The agent's background tasks. Each ends when the agent stops.
+
+use model::ConfigEntry;
+
+use super::{Agent, coordinate};
+use crate::{
+    configuration::{auto_reload::FileWatcher, bootstrap_entries},
+    leaf_certs,
+    storage::partitions::FormerPartitions,
+    tls::expiry,
+};
+
+fn spawn<F: Future<Output = ()> + Send + 'static>(agent: &Agent, task: impl FnOnce(Agent) -> F) {
+    agent.spawn(task(agent.clone()));
+}
+
+/// Writes the bootstrap config entries that are missing from the store. Cancels writes still
+/// pending from before a reload.
+pub(super) fn write_bootstrap_entries(agent: &Agent, entries: Vec<ConfigEntry>) {
+    let stop = agent.stopping().child_token();
+    let mut previous = agent.shared.bootstrap_cancel.lock();
+    std::mem::replace(&mut *previous, stop.clone()).cancel();
+    spawn(agent, |agent| async move {
+        let writing = Box::pin(bootstrap_entries::write(entries, agent.cluster()));
+        // Entries that are not written before the agent stops are written after the next start.
+        stop.run_until_cancelled(writing).await;
+    });
+}
+
+/// Deregisters this node from its previous partitions.
+pub(super) fn deregister_from_former_partitions(agent: &Agent, former: FormerPartitions) {
+    spawn(agent, |agent| async move {
+        let leaving = Box::pin(former.leave(agent.local().node(), agent.cluster()));
+        // Cleanup that is interrupted by shutdown resumes after the next start.
+        agent.stopping().run_until_cancelled(leaving).await;
+    });
+}
+
+/// Warns periodically about operator-supplied certificates that expire soon.
+pub(super) fn spawn_expiry_warnings(agent: &Agent) {
+    spawn(agent, |agent| async move {
+        let sleep = || tokio::time::sleep(expiry::WARNING_INTERVAL);
+        while agent.stopping().run_until_cancelled(sleep()).await.is_some() {
+            agent.shared.certificates.warn_of_expiry();
+        }
+    });
+}
+
+/// Reloads the configuration whenever `watcher` reports a change. `watcher` is `None` unless
+/// `auto_reload_config` is set.
+pub(super) fn spawn_auto_reload(agent: &Agent, watcher: Option<FileWatcher>) {
+    let Some(mut watcher) = watcher else { return };
+    spawn(agent, |agent| async move {
+        let tls = || agent.config().tls.clone();
+        while let Some(is_due) = agent.stopping().run_until_cancelled(watcher.poll(tls())).await {
+            if is_due && let Err(error) = Box::pin(agent.reload()).await {
+                tracing::error!(%error, "automatic reload failed; keeping the previous configuration");
+            }
+        }
+    });
+}
+
+/// Spawns the leaf certificate renewal task.
+pub(super) fn spawn_leaf_cert_renewal(agent: &Agent) {
+    spawn(agent, |agent| async move {
+        agent.stopping().run_until_cancelled(leaf_certs::run_renewals(agent.leaf_certs())).await;
+    });
+}
+
+/// Spawns the task that publishes this node's network coordinate, unless coordinates are
+/// disabled.
+pub(super) fn spawn_coordinate_updates(agent: &Agent) {
+    if !agent.startup_config().coordinates {
+        return;
+    }
+    spawn(agent, |agent| async move {
+        let publish = coordinate::run(agent.local().node(), agent.cluster());
+        agent.stopping().run_until_cancelled(publish).await;
+    });
+}

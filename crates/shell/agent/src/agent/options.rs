@@ -1,0 +1,97 @@
+//! Derives the options of the agent's components from its configuration.
+
+use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::Arc};
+
+use config::{AgentConfig, ListenAddr};
+use metrics::Metrics;
+use model::{Node, Str, release::COMPATIBLE_VERSION};
+use server::ServerOptions;
+
+use crate::{local, net::dns};
+
+pub(super) fn server_options(
+    config: &AgentConfig,
+    node_id: &str,
+    metrics: Arc<Metrics>,
+) -> ServerOptions {
+    ServerOptions {
+        node_name: config.node.name.as_str().into(),
+        node_id: node_id.into(),
+        node_meta: shared_strings(&config.node.meta),
+        datacenter: config.node.datacenter.as_str().into(),
+        partition: config.node.partition.as_str().into(),
+        advertise: config.cluster.advertise_lan,
+        tagged_addresses: shared_strings(&config.node.tagged_addresses),
+        server_port: config.ports.server,
+        grpc_port: config.ports.grpc,
+        grpc_tls_port: config.ports.grpc_tls,
+        peering_listeners: peering_listeners(config),
+        max_value_bytes: usize::try_from(config.limits.txn_max_req_len).unwrap_or(usize::MAX),
+        session_ttl_min: config.limits.session_ttl_min,
+        data_dir: config.state_dir().map(Path::to_owned),
+        cluster_id: config.connect.cluster_id.clone(),
+        ca: config.connect.ca.clone(),
+        acl: config.acl.clone(),
+        autopilot: config.autopilot.clone(),
+        peering: config.peering,
+        connect: config.connect.enabled,
+        rpc_hold_timeout: config.performance.rpc_hold_timeout,
+        version: COMPATIBLE_VERSION,
+        metrics,
+    }
+}
+
+/// Returns the addresses at which peers can reach this server. The plaintext port also accepts TLS.
+fn peering_listeners(config: &AgentConfig) -> Vec<SocketAddr> {
+    let config::Listeners { grpc, grpc_tls, .. } = &config.listeners;
+    let socket = |listener: &ListenAddr| match listener {
+        ListenAddr::Tcp(address) => Some(*address),
+        ListenAddr::Unix(_) => None,
+    };
+    grpc_tls.iter().chain(grpc).filter_map(socket).collect()
+}
+
+pub(super) fn dns_settings(config: &AgentConfig) -> dns::Settings {
+    dns::Settings {
+        config: Arc::new(config.dns.clone()),
+        datacenter: config.node.datacenter.clone(),
+        node: config.node.name.as_str().into(),
+        partition: config.node.partition.clone(),
+        translate_wan: config.translate_wan_addrs,
+    }
+}
+
+pub(super) fn local_settings(config: &AgentConfig, node_id: &str) -> local::Settings {
+    local::Settings {
+        node: local_node(config, node_id),
+        data_dir: config.data_dir.clone(),
+        checks: config.checks.clone(),
+        sidecar_ports: config.ports.sidecar.clone(),
+        central_config: config.central_service_config,
+    }
+}
+
+/// Returns the catalog node that anti-entropy registers. On a server it must equal the node that
+/// the server registers for itself, or each would overwrite the other.
+fn local_node(config: &AgentConfig, node_id: &str) -> Node {
+    let mut meta = shared_strings(&config.node.meta);
+    meta.insert("consul-network-segment".into(), "".into());
+    meta.insert("consul-version".into(), COMPATIBLE_VERSION.into());
+    Node {
+        id: node_id.into(),
+        node: config.node.name.as_str().into(),
+        address: config.cluster.advertise_lan.to_string().into(),
+        datacenter: config.node.datacenter.as_str().into(),
+        partition: config.node.partition.as_str().into(),
+        peer_name: "".into(),
+        tagged_addresses: shared_strings(&config.node.tagged_addresses).into(),
+        meta: meta.into(),
+        locality: None,
+        create_index: 0,
+        modify_index: 0,
+    }
+}
+
+fn shared_strings(map: &BTreeMap<String, String>) -> BTreeMap<Str, Str> {
+    map.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()
+}

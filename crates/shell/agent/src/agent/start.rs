@@ -1,0 +1,203 @@
+//! Starts an agent. Files are read and ports are bound before the data directory is modified.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Instant,
+};
+
+use config::{AgentArgs, AgentConfig, FileDefinitions};
+use metrics::Metrics;
+use parking_lot::Mutex;
+use pki::ListenerTls;
+use tokio::{
+    net::TcpListener,
+    sync::{Mutex as AsyncMutex, watch},
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::{
+    Agent, Shared, background,
+    cluster_node::ClusterNode,
+    options::{dns_settings, local_settings},
+};
+use crate::{
+    AgentTokens, ApiListeners, AuditLog, Connections, Events, Keyrings, LeafCertCache, StartError,
+    configuration::auto_reload::FileWatcher,
+    local::{Local, LocalError, cluster_catalog::ClusterCatalog},
+    net::{
+        dns::{self, DnsContext, DnsSockets},
+        grpc::Grpc,
+        listeners::Listeners,
+        rate_limiter::RateLimiter,
+        socket_files::SocketFiles,
+    },
+    storage::{
+        data_dir::{DataDir, explain_bind_error},
+        node_id,
+        partitions::FormerPartitions,
+    },
+    tls::{expiry::Certificates, files::TlsFiles},
+};
+
+/// Everything that exists before the [`ClusterNode`] is opened.
+struct Prepared {
+    args: AgentArgs,
+    config: AgentConfig,
+    node_id: String,
+    metrics: Arc<Metrics>,
+    dns: DnsSockets,
+    tls: TlsFiles,
+}
+
+impl Agent {
+    /// Binds all ports, opens the store and starts everything except the HTTP API, whose listeners
+    /// are returned.
+    ///
+    /// # Errors
+    /// See [`StartError`]. Nothing is left running on failure.
+    pub async fn start(
+        args: AgentArgs,
+        config: AgentConfig,
+    ) -> Result<(Self, ApiListeners), StartError> {
+        // Create the watcher before reading the TLS files, so that no change to them is missed.
+        let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
+        let definitions = FileDefinitions::read(&config)?;
+        let tls = TlsFiles::read(&config.tls)?;
+        let data_dir = config.data_dir.clone();
+        let bound = Listeners::bind(&config);
+        let Listeners { api, dns, grpc, grpc_tls, cluster } =
+            bound.map_err(|error| explain_bind_error(error, data_dir.as_deref()))?;
+        let socket_files = SocketFiles::new(&config.listeners);
+        let data_dir_lock = data_dir.as_deref().map(DataDir::acquire).transpose()?;
+        let resolved_id = node_id::resolve(&config.node.id, data_dir.as_deref())?;
+        let node_id = resolved_id.id.clone();
+        let former = FormerPartitions::load(&config.node.partition, data_dir.as_deref())?;
+        let metrics = Arc::default();
+        let node = Box::pin(ClusterNode::open(&config, &node_id, cluster, &metrics)).await?;
+        if let Some(server) = &node.server {
+            resolved_id.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
+        }
+        let agent = match assemble(&node, Prepared { args, config, node_id, metrics, dns, tls }) {
+            Ok(agent) => agent,
+            Err(error) => {
+                node.shutdown().await;
+                return Err(error);
+            }
+        };
+        *agent.shared.data_dir.lock() = data_dir_lock;
+        *agent.shared.socket_files.lock() = Some(socket_files);
+        serve_grpc(&agent, grpc, grpc_tls);
+        if let Err(error) = start_local_state(&agent, definitions).await {
+            agent.shutdown().await;
+            return Err(error);
+        }
+        background::deregister_from_former_partitions(&agent, former);
+        background::spawn_auto_reload(&agent, watcher);
+        background::spawn_expiry_warnings(&agent);
+        background::spawn_leaf_cert_renewal(&agent);
+        background::spawn_coordinate_updates(&agent);
+        agent.spawn_metric_sinks();
+        Ok((agent, api))
+    }
+}
+
+/// Creates the components that depend on the cluster node, and starts DNS.
+fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError> {
+    let Prepared { args, config, node_id, metrics, dns, tls } = prepared;
+    let local = Local::open(local_settings(&config, &node_id))?;
+    let agent_tokens =
+        AgentTokens::open(&config.agent_tokens, config.data_dir.as_deref(), config.server)?;
+    let leaf_certs =
+        LeafCertCache::new(node.cluster.clone(), config.node.datacenter.as_str().into());
+    let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
+    for warning in &tls.warnings {
+        tracing::warn!("{warning}");
+    }
+    let certificates = Certificates::default();
+    certificates.replace(tls.certificates.clone());
+    certificates.warn_of_expiry();
+    let tls_configs = tls
+        .build_listener_configs(&node.certificate)
+        .map_err(|error| StartError::Tls(error.to_string()))?;
+    let tls = Arc::new(ListenerTls::new(Arc::clone(&node.certificate), tls_configs));
+    let keyrings = Keyrings::open(&config.gossip_keys, config.data_dir.as_deref())?;
+    let audit = AuditLog::open(&config.audit)?;
+    let rate_limiter = RateLimiter::new(Arc::clone(&metrics), config.limits.requests);
+    let dns_context = DnsContext {
+        cluster: node.cluster.clone(),
+        tokens: agent_tokens.clone(),
+        limiter: rate_limiter.clone(),
+        metrics: Arc::clone(&metrics),
+    };
+    let dns = dns::serve(dns, dns_context, dns_settings(&config), &tasks, &stopping)
+        .map_err(StartError::Dns)?;
+    let config = Arc::new(config);
+    let shared = Shared {
+        startup_config: Arc::clone(&config),
+        config: watch::Sender::new(config),
+        bootstrap_cancel: Mutex::default(),
+        args,
+        node_id,
+        data_dir: Mutex::default(),
+        socket_files: Mutex::default(),
+        node: node.clone(),
+        metrics,
+        local,
+        leaf_certs,
+        agent_tokens,
+        dns,
+        tls,
+        certificates,
+        tasks,
+        stopping,
+        leaving: CancellationToken::new(),
+        connections: Connections::default(),
+        events: Events::default(),
+        keyrings,
+        rate_limiter,
+        audit,
+        started_at: Instant::now(),
+        log: OnceLock::new(),
+        reload_lock: AsyncMutex::new(()),
+    };
+    Ok(Agent { shared: Arc::new(shared) })
+}
+
+/// Serves the gRPC ports. A client agent has no gRPC service, and answers `UNIMPLEMENTED`.
+fn serve_grpc(agent: &Agent, plaintext: Vec<TcpListener>, tls: Vec<TcpListener>) {
+    let services = Grpc::new(
+        agent.server().map(server::Server::grpc_routes).unwrap_or_default(),
+        Arc::clone(&agent.shared.tls),
+        &agent.startup_config().performance,
+        agent.shared.tasks.clone(),
+        agent.stopping().clone(),
+    );
+    for listener in plaintext {
+        services.serve(listener, false);
+    }
+    for listener in tls {
+        services.serve(listener, true);
+    }
+}
+
+/// Registers the definitions from configuration files, then starts checks and anti-entropy.
+async fn start_local_state(agent: &Agent, definitions: FileDefinitions) -> Result<(), StartError> {
+    let FileDefinitions { services, checks, config_entries, warnings } = definitions;
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    for problem in agent.local().register_file_definitions(services, checks).await {
+        match problem.error {
+            // A storage error, such as a full disk, fails only this registration and does not
+            // prevent startup.
+            LocalError::Store(_) => tracing::error!("{problem}"),
+            _ => return Err(problem.into()),
+        }
+    }
+    let (local, stop) = (agent.local().clone(), agent.stopping().child_token());
+    let partition = local.node().partition.clone();
+    let catalog = Arc::new(ClusterCatalog { cluster: agent.cluster().clone(), partition });
+    agent.spawn(async move { local.run(catalog, stop).await });
+    background::write_bootstrap_entries(agent, config_entries);
+    Ok(())
+}
