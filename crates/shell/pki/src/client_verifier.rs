@@ -23,6 +23,10 @@ pub(crate) struct CaFileClientVerifier {
 }
 
 impl ClientCertVerifier for CaFileClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.inner.client_auth_mandatory()
+    }
+
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.inner.root_hint_subjects()
     }

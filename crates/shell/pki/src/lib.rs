@@ -47,6 +47,7 @@ mod agent_tls;
 mod client_verifier;
 mod listener;
 mod operator;
+mod rpc_tls;
 mod server_verifier;
 
 // HTTPS and JWT support for external identity providers.
@@ -67,6 +68,7 @@ pub use name::{ServerNameError, parse_server_name, peering_server_name, trust_do
 pub use operator::{ClientCaBundle, OperatorChain, OperatorError, OperatorIdentity};
 pub use root::{NewRoot, RootError, new_root};
 pub use root_key::RootKeyError;
+pub use rpc_tls::{RpcRole, RpcSettings, RpcTlsConfig, RpcTlsError};
 pub use server_verifier::{describe_verification_error, trust_certificates};
 pub use service_leaf::{
     CsrError, IssueError, ServiceCsr, ServiceKeyAndCsr, ServiceLeaf, generate_service_csr,

@@ -138,7 +138,7 @@ fn server_config(
 
 /// Returns a crypto provider with all TLS 1.3 cipher suites and the TLS 1.2 suites listed in
 /// `names`. If `names` is empty, all TLS 1.2 suites are enabled.
-fn provider_with_suites(names: &[&str]) -> CryptoProvider {
+pub(crate) fn provider_with_suites(names: &[&str]) -> CryptoProvider {
     let mut provider = tls::provider();
     let is_enabled = |suite: &SupportedCipherSuite| {
         let name = suite.suite().as_str();

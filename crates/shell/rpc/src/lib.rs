@@ -1,1 +1,40 @@
 //! The transport between agents and servers: HTTP/2 on the server RPC port.
+//!
+//! A [`Client`] keeps one connection for each server address and [`Lane`]. An [`Acceptor`] serves
+//! one connection and passes each call to a [`Handler`]. Bodies are opaque bytes.
+//!
+//! A connection starts with the byte `0x40`, or with `0x03`, a TLS handshake and then `0x40`. Both
+//! ends exchange a [`Hello`] and continue with HTTP/2, on which each call is one stream
+//! (docs/internals/rpc.md).
+//!
+//! Invariants:
+//!
+//! - Dropping a call or its response body drops the handler's future or response stream.
+//! - A call to a server that falls silent fails within [`SILENCE_TIMEOUT`].
+//! - [`CallError::NotSent`] means that no handler saw the call.
+//! - A body ends without an error only if its sender finished it.
+//! - The crate opens sockets only through [`Dial`] and uses only Tokio's clock, so that it runs
+//!   under simulation.
+
+mod acceptor;
+mod body;
+mod client;
+mod connection;
+mod consul_agent;
+mod dial;
+mod error;
+mod handler;
+mod handshake;
+mod keep_alive;
+mod log_limiter;
+mod tls;
+
+pub use acceptor::{Acceptor, Limits};
+pub use body::{Body, MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES};
+pub use client::{Client, Lane};
+pub use dial::{Dial, Io, TcpDial};
+pub use error::{BodyError, CallError, Rejection, RejectionKind};
+pub use handler::{AUTO_ENCRYPT_METHOD, Handler, Peer};
+pub use handshake::Hello;
+pub use keep_alive::SILENCE_TIMEOUT;
+pub use tls::Tls;

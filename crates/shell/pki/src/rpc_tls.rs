@@ -1,0 +1,301 @@
+//! TLS for RPC between agents (`tls.internal_rpc`), and the role that a certificate grants.
+//!
+//! Only the operator's CAs can certify a server. The Connect CA certifies client agents
+//! (`auto_encrypt`), which choose their own DNS names, so its certificates never identify a server.
+
+use std::{fmt, sync::Arc};
+
+use rustls::{
+    ClientConfig, DigitallySignedStruct, Error, ServerConfig, SignatureScheme,
+    SupportedProtocolVersion,
+    client::{
+        Resumption,
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_cert_signed_by_trust_anchor, verify_server_name,
+    },
+    crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms},
+    pki_types::{CertificateDer, ServerName, UnixTime},
+    server::{
+        NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier,
+    },
+    version,
+};
+use x509_parser::extensions::GeneralName;
+
+use crate::{
+    cert_info,
+    check::{self, CaError},
+    client_verifier::CaFileClientVerifier,
+    insecure,
+    listener::provider_with_suites,
+    name_constraints,
+    operator::{ClientCaBundle, OperatorIdentity},
+    server_verifier::check_validity,
+};
+
+/// The inputs of [`RpcTlsConfig`].
+#[derive(Clone, Debug, Default)]
+pub struct RpcSettings {
+    /// The certificate to present, as a server and as a client.
+    pub identity: Option<OperatorIdentity>,
+    /// The operator's CAs. Without them, outgoing TLS connections do not verify the server.
+    pub authority: Option<ClientCaBundle>,
+    pub verify_incoming: bool,
+    /// Enables TLS on outgoing connections.
+    pub dial_with_tls: bool,
+    pub verify_server_hostname: bool,
+    /// The name in server certificates: `server.<datacenter>.<domain>`.
+    pub server_name: String,
+    pub tls13_only: bool,
+    /// IANA names of the TLS 1.2 cipher suites to enable. An empty list enables all of them.
+    pub cipher_suites: Vec<&'static str>,
+    /// Admits connections without a certificate, so that client agents can request one.
+    pub allow_auto_encrypt: bool,
+    /// PEM roots of the Connect CA, trusted for the certificates of client agents.
+    pub connect_roots: Vec<String>,
+}
+
+/// The most that the other end of an incoming connection may act as.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RpcRole {
+    /// No agent certificate was presented, although one is required.
+    Anonymous,
+    Client,
+    /// The settings cannot tell a server from a client agent, so the agent's claim is accepted.
+    Unverified,
+    /// A certificate from the operator's CA, with the server name.
+    Server,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RpcTlsError {
+    #[error("verify_incoming requires a CA and a certificate: set ca_file, cert_file and key_file")]
+    Incomplete,
+    #[error("{0:?} is not a valid TLS server name: check datacenter and domain")]
+    ServerName(String),
+    #[error(transparent)]
+    ConnectRoots(#[from] CaError),
+    #[error("cannot set up TLS for RPC: {0}")]
+    Rustls(#[from] Error),
+}
+
+/// The TLS configurations of both ends of RPC connections.
+pub struct RpcTlsConfig {
+    server: Option<Arc<ServerConfig>>,
+    client: Option<Arc<ClientConfig>>,
+    server_name: ServerName<'static>,
+    /// Verifier for the operator's CAs alone, present if `verify_incoming` is set.
+    operator_verifier: Option<Arc<dyn ClientCertVerifier>>,
+    verify_server_hostname: bool,
+    allow_auto_encrypt: bool,
+}
+
+impl RpcTlsConfig {
+    /// # Errors
+    /// Fails if the settings are incomplete, or a CA or the cipher suites are unusable.
+    pub fn new(settings: &RpcSettings) -> Result<Self, RpcTlsError> {
+        let provider = Arc::new(provider_with_suites(&settings.cipher_suites));
+        let operator_verifier = match (&settings.authority, &settings.identity) {
+            _ if !settings.verify_incoming => None,
+            (Some(authority), Some(_)) => Some(client_verifier(authority, false, &provider)?),
+            _ => return Err(RpcTlsError::Incomplete),
+        };
+        let server_name = match ServerName::try_from(settings.server_name.clone()) {
+            Ok(name) => name,
+            Err(_) if settings.verify_server_hostname => {
+                return Err(RpcTlsError::ServerName(settings.server_name.clone()));
+            }
+            // The name is not checked, and an IP address suppresses SNI.
+            Err(_) => std::net::IpAddr::from([0, 0, 0, 0]).into(),
+        };
+        Ok(Self {
+            server: server_config(settings, &provider)?,
+            client: settings
+                .dial_with_tls
+                .then(|| client_config(settings, provider))
+                .transpose()?,
+            server_name,
+            operator_verifier,
+            verify_server_hostname: settings.verify_server_hostname,
+            allow_auto_encrypt: settings.allow_auto_encrypt,
+        })
+    }
+
+    /// Returns the configuration for incoming connections, or `None` without a certificate.
+    pub fn server(&self) -> Option<Arc<ServerConfig>> {
+        self.server.clone()
+    }
+
+    /// Returns the configuration and server name for outgoing connections, or `None` for plaintext.
+    pub fn client(&self) -> Option<(Arc<ClientConfig>, ServerName<'static>)> {
+        Some((self.client.clone()?, self.server_name.clone()))
+    }
+
+    pub fn allows_auto_encrypt(&self) -> bool {
+        self.allow_auto_encrypt
+    }
+
+    /// Returns the role of a connection that presented `chain` in a completed handshake with
+    /// [`Self::server`]. The chain is empty for a plaintext connection.
+    pub fn role(&self, chain: &[CertificateDer<'_>]) -> RpcRole {
+        let Some(verifier) = &self.operator_verifier else { return RpcRole::Unverified };
+        let Some((leaf, intermediates)) = chain.split_first() else { return RpcRole::Anonymous };
+        if verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).is_err() {
+            // The Connect CA also certifies services, which are not agents.
+            return if has_agent_uri(leaf) { RpcRole::Client } else { RpcRole::Anonymous };
+        }
+        let leaf = ParsedCertificate::try_from(leaf);
+        match leaf.and_then(|leaf| verify_server_name(&leaf, &self.server_name)) {
+            Ok(()) => RpcRole::Server,
+            Err(_) if self.verify_server_hostname => RpcRole::Client,
+            Err(_) => RpcRole::Unverified,
+        }
+    }
+}
+
+fn has_agent_uri(leaf: &CertificateDer<'_>) -> bool {
+    let Ok(leaf) = cert_info::parse(leaf) else { return false };
+    let Ok(Some(names)) = leaf.subject_alternative_name() else { return false };
+    names.value.general_names.iter().any(|name| {
+        let GeneralName::URI(uri) = name else { return false };
+        let segments: Vec<&str> = uri.split('/').collect();
+        matches!(
+            segments.as_slice(),
+            ["spiffe:", "", _, "agent", "client", ..]
+                | ["spiffe:", "", _, "ap", _, "agent", "client", ..]
+        )
+    })
+}
+
+fn versions(settings: &RpcSettings) -> &'static [&'static SupportedProtocolVersion] {
+    static ALL: [&SupportedProtocolVersion; 2] = [&version::TLS13, &version::TLS12];
+    if settings.tls13_only { &ALL[..1] } else { &ALL }
+}
+
+fn client_verifier(
+    authority: &ClientCaBundle,
+    is_optional: bool,
+    provider: &Arc<CryptoProvider>,
+) -> Result<Arc<dyn ClientCertVerifier>, RpcTlsError> {
+    let roots = Arc::new(authority.roots.clone());
+    let builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider));
+    let builder = if is_optional { builder.allow_unauthenticated() } else { builder };
+    Ok(Arc::new(CaFileClientVerifier {
+        inner: builder.build().map_err(|_| RpcTlsError::Incomplete)?,
+        pinned: authority.certificates.clone(),
+    }))
+}
+
+fn server_config(
+    settings: &RpcSettings,
+    provider: &Arc<CryptoProvider>,
+) -> Result<Option<Arc<ServerConfig>>, RpcTlsError> {
+    let Some(identity) = &settings.identity else { return Ok(None) };
+    let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
+        .with_protocol_versions(versions(settings))?;
+    let builder = match settings.authority.as_ref().filter(|_| settings.verify_incoming) {
+        None => builder.with_no_client_auth(),
+        Some(authority) => {
+            let mut trusted = authority.clone();
+            let mut connect_roots = check::build_root_store(&settings.connect_roots)?;
+            name_constraints::strip_uri_constraints(&mut connect_roots);
+            trusted.roots.roots.extend(connect_roots.roots);
+            // Connections without a certificate are rejected after the handshake, with a reason.
+            builder.with_client_cert_verifier(client_verifier(&trusted, true, provider)?)
+        }
+    };
+    let mut config = builder.with_cert_resolver(identity.resolver());
+    // Without resumption, every certificate is verified against the current CAs.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(Some(Arc::new(config)))
+}
+
+fn client_config(
+    settings: &RpcSettings,
+    provider: Arc<CryptoProvider>,
+) -> Result<Arc<ClientConfig>, RpcTlsError> {
+    let algorithms = provider.signature_verification_algorithms;
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_protocol_versions(versions(settings))?;
+    let builder = match &settings.authority {
+        None => insecure::accept_any_server(builder),
+        Some(authority) => {
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(RpcServerVerifier {
+                authority: authority.clone(),
+                verify_name: settings.verify_server_hostname,
+                algorithms,
+            }))
+        }
+    };
+    let mut config = match &settings.identity {
+        Some(identity) => builder.with_client_cert_resolver(identity.resolver()),
+        None => builder.with_no_client_auth(),
+    };
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config))
+}
+
+#[derive(Debug)]
+struct RpcServerVerifier {
+    authority: ClientCaBundle,
+    verify_name: bool,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for RpcServerVerifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let leaf = ParsedCertificate::try_from(end_entity)?;
+        if self.authority.certificates.iter().any(|pinned| **pinned == **end_entity) {
+            check_validity(end_entity, now)?;
+        } else {
+            let (roots, algorithms) = (&self.authority.roots, self.algorithms.all);
+            verify_server_cert_signed_by_trust_anchor(
+                &leaf,
+                roots,
+                intermediates,
+                now,
+                algorithms,
+            )?;
+        }
+        if self.verify_name {
+            verify_server_name(&leaf, server_name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+impl fmt::Debug for RpcTlsConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RpcTlsConfig").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,308 @@
+//! The serving end: protocol selection, admission and dispatch for one connection.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    future::poll_fn,
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use h2::{RecvStream, server::SendResponse};
+use http::{Request, Response};
+use parking_lot::Mutex;
+use pki::RpcRole;
+use tokio::{io::AsyncReadExt, task::JoinSet, time::timeout};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    body::{Body, Origin},
+    connection,
+    consul_agent::{self, ConsulProtocol},
+    dial::Io,
+    error::{Rejection, one_line},
+    handler::{AUTO_ENCRYPT_METHOD, Handler, Peer},
+    handshake::{self, Greeting, Hello, RPC_BYTE, Reply, TLS_BYTE},
+    keep_alive::{KeepAlive, LastRead, Monitored},
+    log_limiter::LogLimiter,
+    tls::{self, Tls},
+};
+
+/// Lifetime of a connection without a certificate, which exists only to request one.
+const ANONYMOUS_LIFETIME: Duration = Duration::from_secs(30);
+/// Concurrent calls on a connection without a certificate.
+const MAX_ANONYMOUS_STREAMS: u32 = 2;
+
+const CERTIFICATE_REQUIRED: &str = "the server requires TLS with an agent certificate \
+    (verify_incoming); set verify_outgoing, ca_file, cert_file and key_file in tls.internal_rpc on \
+    the agent, or use auto_encrypt";
+
+/// Limits on incoming connections. Zero disables a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// `limits.rpc_handshake_timeout`: time from the accept to the start of HTTP/2.
+    pub handshake_timeout: Duration,
+    /// `limits.rpc_max_conns_per_client`: concurrent connections from one IP address.
+    pub max_connections_per_client: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self { handshake_timeout: Duration::from_secs(5), max_connections_per_client: 100 }
+    }
+}
+
+/// The server of incoming RPC connections. Clones share limits and connection counts.
+#[derive(Clone)]
+pub struct Acceptor(Arc<Shared>);
+
+struct Shared {
+    hello: Hello,
+    tls: Tls,
+    handler: Arc<dyn Handler>,
+    limits: Mutex<Limits>,
+    connections: Mutex<BTreeMap<IpAddr, usize>>,
+    // One limiter for each cause, so that a frequent cause does not hide the others.
+    limit_warnings: LogLimiter,
+    handshake_warnings: LogLimiter,
+    consul_warnings: LogLimiter,
+}
+
+/// One connection in the count of its IP address.
+struct Permit<'a>(&'a Shared, IpAddr);
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        let mut connections = self.0.connections.lock();
+        match connections.get_mut(&self.1) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(connections.remove(&self.1)),
+        }
+    }
+}
+
+struct Admitted {
+    connection: h2::server::Connection<Monitored, Bytes>,
+    last_read: LastRead,
+    peer: Arc<Peer>,
+    role: RpcRole,
+}
+
+impl Acceptor {
+    /// Creates an acceptor with the default [`Limits`].
+    pub fn new(hello: Hello, tls: Tls, handler: Arc<dyn Handler>) -> Self {
+        Self(Arc::new(Shared {
+            hello,
+            tls,
+            handler,
+            limits: Mutex::default(),
+            connections: Mutex::default(),
+            limit_warnings: LogLimiter::default(),
+            handshake_warnings: LogLimiter::default(),
+            consul_warnings: LogLimiter::default(),
+        }))
+    }
+
+    /// Replaces the limits for future connections.
+    pub fn set_limits(&self, limits: Limits) {
+        *self.0.limits.lock() = limits;
+    }
+
+    /// Serves one connection until it ends or `stop` is cancelled, then cancels and joins its
+    /// calls. Failures are logged at a limited rate.
+    pub fn serve<I: Io>(
+        &self,
+        io: I,
+        remote: SocketAddr,
+        stop: CancellationToken,
+    ) -> impl Future<Output = ()> + Send + use<I> {
+        let shared = Arc::clone(&self.0);
+        async move {
+            let mut calls = JoinSet::new();
+            // A token of its own spares each wake-up a lock that all connections share.
+            let stop = stop.child_token();
+            stop.run_until_cancelled(shared.serve(Box::new(io), remote, &mut calls)).await;
+            calls.shutdown().await;
+        }
+    }
+}
+
+impl Shared {
+    async fn serve(&self, io: Box<dyn Io>, remote: SocketAddr, calls: &mut JoinSet<()>) {
+        let limits = *self.limits.lock();
+        let Some(_permit) = self.acquire(remote.ip(), limits.max_connections_per_client) else {
+            return self.limit_warnings.warn(format_args!(
+                "rejected an RPC connection from {remote}: the address already has {} \
+                 connections; raise limits.rpc_max_conns_per_client",
+                limits.max_connections_per_client
+            ));
+        };
+        let limit = Some(limits.handshake_timeout).filter(|limit| !limit.is_zero());
+        // Boxed, so that an established connection does not retain the memory of the handshake.
+        let admit = Box::pin(self.admit(io, remote));
+        let reason = match timeout(limit.unwrap_or(Duration::MAX), admit).await {
+            Ok(Ok(None)) => return,
+            Ok(Ok(Some(admitted))) if admitted.role == RpcRole::Anonymous => {
+                let dispatch = Box::pin(self.dispatch(admitted, calls));
+                let _ = timeout(ANONYMOUS_LIFETIME, dispatch).await;
+                return;
+            }
+            Ok(Ok(Some(admitted))) => return Box::pin(self.dispatch(admitted, calls)).await,
+            Ok(Err(error)) => tls::describe_setup_error(&error),
+            Err(_) => format!(
+                "no handshake within {:?} (limits.rpc_handshake_timeout)",
+                limits.handshake_timeout
+            ),
+        };
+        self.handshake_warnings
+            .warn(format_args!("rejected an RPC connection from {remote}: {reason}"));
+    }
+
+    fn acquire(&self, address: IpAddr, limit: usize) -> Option<Permit<'_>> {
+        let mut connections = self.connections.lock();
+        let count = connections.entry(address).or_default();
+        if limit != 0 && *count >= limit {
+            return None;
+        }
+        *count += 1;
+        Some(Permit(self, address))
+    }
+
+    /// Runs the handshake. Returns `None` if the connection has ended and needs no further report.
+    async fn admit(
+        &self,
+        mut io: Box<dyn Io>,
+        remote: SocketAddr,
+    ) -> io::Result<Option<Box<Admitted>>> {
+        // TCP health checks connect and close without sending a byte.
+        let Ok(mut first) = io.read_u8().await else { return Ok(None) };
+        let config = self.tls.current();
+        let mut role = config.as_ref().map_or(RpcRole::Unverified, |config| config.role(&[]));
+        let mut may_be_anonymous = false;
+        if first == TLS_BYTE || first == consul_agent::AUTO_ENCRYPT_BYTE {
+            let Some((config, server)) = config.and_then(|c| Some((Arc::clone(&c), c.server()?)))
+            else {
+                return Err(io::Error::other(
+                    "the agent uses TLS, but this server has no certificate; set cert_file and \
+                     key_file in tls.internal_rpc",
+                ));
+            };
+            let stream = TlsAcceptor::from(server).accept(io).await?;
+            role = config.role(stream.get_ref().1.peer_certificates().unwrap_or_default());
+            may_be_anonymous = config.allows_auto_encrypt();
+            io = Box::new(stream);
+            if first == TLS_BYTE {
+                first = io.read_u8().await?;
+            }
+        }
+        if let Some(protocol) = ConsulProtocol::from_byte(first) {
+            let notice = consul_agent::NOTICE;
+            self.consul_warnings
+                .warn(format_args!("rejected an RPC connection from {remote}: {notice}"));
+            protocol.send_notice(io).await;
+            return Ok(None);
+        }
+        if first != RPC_BYTE {
+            return Err(io::Error::other(format!(
+                "unknown first byte {first:#04x}; this port serves only RPC between agents"
+            )));
+        }
+        let greeting: Greeting = handshake::read(&mut io).await?;
+        let decision = match role {
+            RpcRole::Anonymous if !may_be_anonymous => Err(CERTIFICATE_REQUIRED.to_owned()),
+            RpcRole::Anonymous | RpcRole::Client if greeting.hello.is_server => Err(
+                "the agent claims to be a server, but has no server certificate; issue one with \
+                 `consul tls cert create -server`"
+                    .to_owned(),
+            ),
+            _ => greeting.negotiate(&self.hello),
+        };
+        let version = match decision {
+            Ok(version) => version,
+            Err(reason) => {
+                let node = one_line(&greeting.hello.node_name);
+                let error = io::Error::other(format!("node {node:?}: {reason}"));
+                let _ = handshake::write(&mut io, &[], &Reply::Rejected { reason }).await;
+                return Err(error);
+            }
+        };
+        let reply = Reply::Accepted { version, hello: self.hello.clone() };
+        handshake::write(&mut io, &[], &reply).await?;
+        let (io, last_read) = Monitored::new(io);
+        let mut builder = connection::server_builder();
+        if role == RpcRole::Anonymous {
+            builder.max_concurrent_streams(MAX_ANONYMOUS_STREAMS);
+        }
+        let connection = builder.handshake(io).await.map_err(io::Error::other)?;
+        let peer = Arc::new(Peer::with_role(remote, greeting.hello, role));
+        Ok(Some(Box::new(Admitted { connection, last_read, peer, role })))
+    }
+
+    async fn dispatch(&self, mut admitted: Box<Admitted>, calls: &mut JoinSet<()>) {
+        let Admitted { connection, last_read, peer, role } = &mut *admitted;
+        let origin = Origin::of_requests(peer.address);
+        let keep_alive = KeepAlive::SERVER.run(connection.ping_pong(), last_read.clone());
+        let accept = async {
+            while let Some(Ok((request, mut respond))) = connection.accept().await {
+                // Reaping here instead of awaiting the set saves a wake-up for each call.
+                while calls.try_join_next().is_some() {}
+                if *role == RpcRole::Anonymous && method(&request) != AUTO_ENCRYPT_METHOD {
+                    let rejection = Rejection::forbidden(CERTIFICATE_REQUIRED);
+                    let _ = respond.send_response(rejection.to_response(), true);
+                    continue;
+                }
+                let (handler, origin) = (Arc::clone(&self.handler), Arc::clone(&origin));
+                let (head, stream) = request.into_parts();
+                let (uri, body) = (head.uri, Body::remote(stream, origin));
+                calls.spawn(serve_call(handler, Arc::clone(peer), uri, body, respond));
+            }
+        };
+        tokio::select! {
+            biased;
+            () = accept => {}
+            _ = keep_alive => {}
+        }
+    }
+}
+
+fn method(request: &Request<RecvStream>) -> &str {
+    request.uri().path().trim_start_matches('/')
+}
+
+async fn serve_call(
+    handler: Arc<dyn Handler>,
+    peer: Arc<Peer>,
+    uri: http::Uri,
+    request: Body,
+    mut respond: SendResponse<Bytes>,
+) {
+    let call = handler.handle(peer, uri.path().trim_start_matches('/'), request);
+    // The URI may share the connection's read buffer, which a blocked call must not retain.
+    drop(uri);
+    let result = tokio::select! {
+        biased;
+        result = call => result,
+        _ = poll_fn(|context| respond.poll_reset(context)) => return,
+    };
+    // Sending fails only if the caller is gone.
+    match result {
+        Ok(body) => {
+            let Ok(mut stream) = respond.send_response(Response::new(()), false) else { return };
+            match body.into_full() {
+                Ok(bytes) => drop(stream.send_data(bytes, true)),
+                Err(body) => Box::pin(body.send(stream)).await,
+            }
+        }
+        Err(rejection) => drop(respond.send_response(rejection.to_response(), true)),
+    }
+}
+
+impl fmt::Debug for Acceptor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Acceptor").field("hello", &self.0.hello).finish_non_exhaustive()
+    }
+}

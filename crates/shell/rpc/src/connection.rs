@@ -1,0 +1,95 @@
+//! The HTTP/2 settings of both ends, and the setup of an outgoing connection.
+
+use std::{io, net::SocketAddr};
+
+use bytes::Bytes;
+use h2::client::SendRequest;
+use tokio::io::AsyncWriteExt;
+use tokio_rustls::TlsConnector;
+
+use crate::{
+    dial::{Dial, Io},
+    handshake::{self, Greeting, Hello, RPC_BYTE, Reply, TLS_BYTE},
+    keep_alive::{LastRead, Monitored},
+    tls::{self, Tls},
+};
+
+/// Concurrent calls on one connection. Further calls wait for a free stream.
+const MAX_STREAMS: u32 = 65_536;
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+/// Much larger than a stream's window, so that a few stalled readers do not stall other calls.
+const CONNECTION_WINDOW_BYTES: u32 = 32 << 20;
+const MAX_FRAME_BYTES: u32 = 64 << 10;
+const MAX_HEADER_BYTES: u32 = 8 << 10;
+
+/// Applies the settings to either of `h2`'s builders, which share no trait.
+macro_rules! configure {
+    ($builder:expr) => {
+        $builder
+            .initial_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .max_frame_size(MAX_FRAME_BYTES)
+            .max_header_list_size(MAX_HEADER_BYTES)
+            // Cancelling thousands of blocking queries at once is normal, and must not be taken
+            // for a reset flood.
+            .max_pending_accept_reset_streams(MAX_STREAMS as usize)
+            .max_local_error_reset_streams(None)
+    };
+}
+
+pub(crate) fn server_builder() -> h2::server::Builder {
+    let mut builder = h2::server::Builder::new();
+    configure!(builder).max_concurrent_streams(MAX_STREAMS);
+    builder
+}
+
+/// An established outgoing connection. `driver` must be polled for calls to make progress.
+pub(crate) struct Established {
+    pub(crate) sender: SendRequest<Bytes>,
+    pub(crate) driver: h2::client::Connection<Monitored>,
+    pub(crate) last_read: LastRead,
+}
+
+pub(crate) enum ConnectError {
+    /// The server is down or unreachable, which gossip and Raft report already.
+    Unreachable(String),
+    /// The server is reachable, so the cause is probably the configuration.
+    Handshake(String),
+}
+
+pub(crate) async fn connect(
+    dial: &dyn Dial,
+    tls: &Tls,
+    hello: &Hello,
+    address: SocketAddr,
+) -> Result<Established, ConnectError> {
+    let io = dial.connect(address).await.map_err(|e| ConnectError::Unreachable(e.to_string()))?;
+    let (io, reply) = greet(io, tls, hello).await.map_err(|error| {
+        ConnectError::Handshake(match error.kind() {
+            io::ErrorKind::UnexpectedEof
+            | io::ErrorKind::ConnectionReset
+            | io::ErrorKind::BrokenPipe => {
+                "the server closed the connection during the handshake; its log has the reason"
+                    .to_owned()
+            }
+            _ => tls::describe_setup_error(&error),
+        })
+    })?;
+    reply.into_result().map_err(ConnectError::Handshake)?;
+    let (io, last_read) = Monitored::new(io);
+    let mut builder = h2::client::Builder::new();
+    configure!(builder).enable_push(false).initial_max_send_streams(MAX_STREAMS as usize);
+    let (sender, driver) =
+        builder.handshake(io).await.map_err(|e| ConnectError::Unreachable(e.to_string()))?;
+    Ok(Established { sender, driver, last_read })
+}
+
+async fn greet(mut io: Box<dyn Io>, tls: &Tls, hello: &Hello) -> io::Result<(Box<dyn Io>, Reply)> {
+    if let Some((config, name)) = tls.current().and_then(|config| config.client()) {
+        io.write_all(&[TLS_BYTE]).await?;
+        io = Box::new(TlsConnector::from(config).connect(name, io).await?);
+    }
+    handshake::write(&mut io, &[RPC_BYTE], &Greeting::new(hello.clone())).await?;
+    let reply = handshake::read(&mut io).await?;
+    Ok((io, reply))
+}
