@@ -46,6 +46,7 @@ use crate::watch::Watch;
 
 pub use self::agent_tokens::{AgentTokenConfig, AgentTokenKind};
 pub use self::audit::AuditSink;
+pub use self::bootstrap::{BootstrapMode, RaftConfig};
 pub use self::cluster::ClusterAddresses;
 pub use self::connect::{ConnectConfig, IntentionPolicy};
 pub use self::definitions::{CheckSettings, Definition, Definitions};
@@ -76,6 +77,8 @@ pub struct AgentConfig {
     pub bootstrap: bool,
     /// `bootstrap_expect`: number of servers to wait for before the first election; 0 if unused.
     pub bootstrap_expect: u32,
+    /// This server's part in the Raft cluster.
+    pub raft: RaftConfig,
     /// `data_dir`: directory for persistent state; `None` keeps it in memory (dev mode only).
     pub data_dir: Option<PathBuf>,
     /// `pid_file`: file that the process ID is written to.
@@ -178,7 +181,8 @@ impl AgentConfig {
         let tagged = cluster.tagged_addresses(&resolved)?;
         let node = NodeConfig::build(&settings, environment, tagged, &mut warnings)?;
         let data_dir = data_dir(&settings, &mut warnings)?;
-        let (bootstrap, bootstrap_expect) = bootstrap::build(&settings, server, &mut warnings)?;
+        let (bootstrap, bootstrap_expect) = bootstrap::build(&settings, server)?;
+        let raft = RaftConfig::build(&settings, bootstrap, bootstrap_expect, &mut warnings)?;
         unique::check(&listeners, &cluster)?;
         let checks = CheckSettings::build(&settings)?;
         if checks.enable_remote_scripts && !denies_by_default {
@@ -189,6 +193,7 @@ impl AgentConfig {
             server,
             bootstrap,
             bootstrap_expect,
+            raft,
             data_dir,
             pid_file: settings.text("pid_file").map(PathBuf::from),
             auto_reload: is_enabled(&settings, "auto_reload_config"),
@@ -215,7 +220,7 @@ impl AgentConfig {
             leave: LeaveConfig::build(&settings, server),
             telemetry: TelemetryConfig::build(&settings, &mut warnings)?,
             audit: audit::build(&settings, &mut warnings)?,
-            autopilot: autopilot::build(&settings)?,
+            autopilot: autopilot::build(&settings, bootstrap_expect)?,
             gossip_keys: GossipKeys::build(&settings)?,
             gossip: GossipConfig::build(&settings, server)?,
             join: JoinConfig::build(&resolved, &mut warnings)?,

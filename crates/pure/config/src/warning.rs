@@ -61,9 +61,12 @@ pub enum Warning {
     NodeNameNotInDns { name: String },
     /// The node name is longer than a DNS label.
     NodeNameTooLong { name: String },
-    /// `bootstrap_expect` is greater than 1 and is ignored, because multi-server clusters are not
-    /// supported.
-    BootstrapExpectIgnored { servers: u32 },
+    /// `bootstrap_expect` is even, which tolerates no more failures than one server fewer.
+    EvenBootstrapExpect { servers: u32 },
+    /// `bootstrap` and `retry_join` are both set.
+    BootstrapWithJoin,
+    /// `read_replica` is set on a client agent, or on a server that elects itself.
+    ReadReplicaIgnored,
     /// The HTTP API listens on a non-loopback address without access control.
     UnprotectedApi {
         /// The exposed addresses, comma-separated.
@@ -154,10 +157,20 @@ impl fmt::Display for Warning {
                 "Node name {name:?} will not be discoverable via DNS due to it being too long. \
                  Valid lengths are between 1 and 63 bytes."
             ),
-            Self::BootstrapExpectIgnored { servers } => write!(
+            Self::EvenBootstrapExpect { servers } => write!(
                 f,
-                "bootstrap_expect = {servers} is ignored: this version does not support \
-                 multi-server clusters, so this server runs as a single-server cluster"
+                "bootstrap_expect = {servers}: a cluster of {servers} servers tolerates no more \
+                 failures than a cluster of {}; use 3 or 5 servers",
+                servers.saturating_sub(1)
+            ),
+            Self::BootstrapWithJoin => f.write_str(
+                "bootstrap and retry_join are both set: without data, this server starts a new \
+                 cluster and can never enter another; if the cluster has other servers, replace \
+                 bootstrap with bootstrap_expect",
+            ),
+            Self::ReadReplicaIgnored => f.write_str(
+                "read_replica has no effect: it applies only to a server that joins an existing \
+                 cluster; set server and retry_join, and remove bootstrap",
             ),
             Self::UnprotectedApi { addresses, keys } => write!(
                 f,

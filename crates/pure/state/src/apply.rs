@@ -196,6 +196,7 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::Restore { restore, parts, node_grace } => {
             restore::restore(tx, restore, *parts, *node_grace)
         }
+        Command::NodesAwait { nodes, grace } => Ok(awaited_nodes::await_nodes(tx, nodes, *grace)),
         Command::NodesExpire => Ok(awaited_nodes::expire(tx)),
         Command::NodeForceLeave { partition, node } => {
             Ok(awaited_nodes::force_leave(tx, partition, node))

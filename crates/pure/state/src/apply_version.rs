@@ -5,7 +5,7 @@
 use crate::{Command, Store};
 
 /// Highest apply version that this release supports.
-pub const APPLY_VERSION: u32 = 5;
+pub const APPLY_VERSION: u32 = 6;
 
 /// First version in which a deleted peering leaves a tombstone until the peer is notified, and a
 /// terminated peering's name can be reused.
@@ -115,6 +115,7 @@ commands! {
     AutopilotPut since 4,
     NodesExpire since 4,
     NodeForceLeave since 4,
+    NodesAwait since 6,
 }
 
 impl Store {

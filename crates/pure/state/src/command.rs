@@ -314,7 +314,15 @@ pub enum Command {
         #[serde(default = "node_grace")]
         node_grace: u64,
     },
-    /// Removes a batch of restored nodes whose grace period has ended. Replies `Bool(true)` if more
+    /// Starts a grace period for nodes whose agents are unknown to gossip, as after a restart of
+    /// the whole cluster. Skips nodes that have no `serfHealth` check or are already awaited.
+    NodesAwait {
+        /// Partition and name of each node.
+        nodes: Vec<(Str, Str)>,
+        /// Length of the grace period, in milliseconds.
+        grace: u64,
+    },
+    /// Removes a batch of awaited nodes whose grace period has ended. Replies `Bool(true)` if more
     /// remain.
     NodesExpire,
     /// Removes a restored node whose agent has not joined, without waiting for its grace period to

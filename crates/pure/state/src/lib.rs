@@ -63,11 +63,13 @@ pub mod exports;
 pub mod query;
 
 mod acl_warnings;
+mod agent_nodes;
 mod chain_warnings;
 mod permissions;
 mod usage;
 
 pub use acl_warnings::acl_warnings;
+pub use agent_nodes::AgentNode;
 pub use apply::{
     Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, node_ids, peering,
     peering_tombstones, restore, tenancy, tombstones,

@@ -1,17 +1,73 @@
 //! `bootstrap` and `bootstrap_expect`: conditions for the first leader election.
 
+use std::time::Duration;
+
 use crate::error::ConfigError;
-use crate::read::is_enabled;
+use crate::read::{duration, is_enabled, non_negative_int};
 use crate::settings::Settings;
 use crate::warning::Warning;
 
+/// The behaviour of a server whose Raft log is empty. It is irrelevant once the log has an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BootstrapMode {
+    /// The server elects itself as a cluster of one.
+    Alone,
+    /// The server forms a cluster with this many servers, unless it finds an existing cluster.
+    Expect(u32),
+    /// The server waits until the leader of an existing cluster adds it.
+    Join,
+}
+
+/// Settings that determine how a server enters a Raft cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RaftConfig {
+    pub mode: BootstrapMode,
+    /// `read_replica`: the server is not promoted to voter.
+    pub read_replica: bool,
+    /// `server_rejoin_age_max`: maximum downtime after which a server may still start.
+    pub rejoin_age_max: Duration,
+    /// `raft_max_apply_version`; `None` if unset or 0.
+    pub max_apply_version: Option<u32>,
+}
+
+impl RaftConfig {
+    pub(super) fn build(
+        settings: &Settings,
+        bootstrap: bool,
+        expect: u32,
+        warnings: &mut Vec<Warning>,
+    ) -> Result<Self, ConfigError> {
+        let joins = settings.strings("retry_join").iter().any(|value| !value.trim().is_empty());
+        let read_replica = is_enabled(settings, "read_replica");
+        let mode = if bootstrap || settings.is_dev() || (!joins && expect == 0) {
+            BootstrapMode::Alone
+        } else if expect > 0 && !read_replica {
+            BootstrapMode::Expect(expect)
+        } else {
+            BootstrapMode::Join
+        };
+        if bootstrap && joins {
+            warnings.push(Warning::BootstrapWithJoin);
+        }
+        if expect > 0 && expect.is_multiple_of(2) {
+            warnings.push(Warning::EvenBootstrapExpect { servers: expect });
+        }
+        if read_replica && (mode == BootstrapMode::Alone || !is_enabled(settings, "server")) {
+            warnings.push(Warning::ReadReplicaIgnored);
+        }
+        let max_apply_version: u32 = non_negative_int(settings, "raft_max_apply_version")?;
+        Ok(Self {
+            mode,
+            read_replica,
+            rejoin_age_max: duration(settings, "server_rejoin_age_max")?,
+            max_apply_version: Some(max_apply_version).filter(|version| *version > 0),
+        })
+    }
+}
+
 /// Returns the validated `(bootstrap, bootstrap_expect)` pair. `bootstrap_expect = 1` is equivalent
 /// to `bootstrap`.
-pub(super) fn build(
-    settings: &Settings,
-    server: bool,
-    warnings: &mut Vec<Warning>,
-) -> Result<(bool, u32), ConfigError> {
+pub(super) fn build(settings: &Settings, server: bool) -> Result<(bool, u32), ConfigError> {
     const BOOTSTRAP_EXPECT_KEY: &str = "bootstrap_expect";
     let mut bootstrap = is_enabled(settings, "bootstrap");
     let mut expect = settings.int(BOOTSTRAP_EXPECT_KEY).unwrap_or(0);
@@ -35,8 +91,5 @@ pub(super) fn build(
     }
     let servers = u32::try_from(expect)
         .map_err(|_| ConfigError::TooLarge { key: BOOTSTRAP_EXPECT_KEY, value: expect })?;
-    if servers > 0 {
-        warnings.push(Warning::BootstrapExpectIgnored { servers });
-    }
     Ok((bootstrap, servers))
 }

@@ -37,6 +37,10 @@ pub struct Limits {
 /// Timeouts from the `performance` section.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Performance {
+    /// `raft_multiplier`: factor for Raft's heartbeat and election timeouts, from 1 to 10.
+    pub raft_multiplier: u32,
+    /// `leave_drain_time`: maximum time that a leaving server serves the requests in progress.
+    pub leave_drain_time: Duration,
     /// `rpc_hold_timeout`: maximum time a request waits for a leader; 7 s by default.
     pub rpc_hold_timeout: Duration,
     /// `grpc_keepalive_interval`: idle time before a gRPC keepalive ping; at least 1 s, 30 s by
@@ -83,11 +87,13 @@ impl Performance {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
         const SECOND: Duration = Duration::from_secs(1);
         let multiplier = settings.int("performance.raft_multiplier").unwrap_or(0);
-        if !(1..=10).contains(&multiplier) {
+        let Ok(raft_multiplier @ 1..=10) = u32::try_from(multiplier) else {
             return Err(ConfigError::RaftMultiplier(multiplier));
-        }
+        };
         let keepalive = |key| duration_at_least(settings, key, SECOND, "1s");
         Ok(Self {
+            raft_multiplier,
+            leave_drain_time: duration(settings, "performance.leave_drain_time")?,
             rpc_hold_timeout: duration(settings, "performance.rpc_hold_timeout")?,
             grpc_keepalive_interval: keepalive("performance.grpc_keepalive_interval")?,
             grpc_keepalive_timeout: keepalive("performance.grpc_keepalive_timeout")?,

@@ -1,5 +1,6 @@
 //! Tests of the configuration, warnings and errors produced from settings.
 
+mod bootstrap;
 mod effect;
 mod errors;
 mod gossip;
@@ -276,9 +277,6 @@ fn bootstrap_expect_one_is_bootstrap_mode() {
 #[test]
 fn warns_about_risky_settings() {
     let warnings = |hcl: &str| build(&["-data-dir", "/d"], hcl).unwrap().1;
-    assert!(warnings("server = true bootstrap_expect = 3")[0].starts_with(
-        "bootstrap_expect = 3 is ignored: this version does not support multi-server clusters"
-    ));
     let warns_of_exposure = |hcl: &str| {
         let warnings = warnings(&format!("server = true {hcl}"));
         warnings.iter().any(|warning| warning.contains("listens on 0.0.0.0:850"))

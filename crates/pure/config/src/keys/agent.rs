@@ -16,15 +16,18 @@ pub(super) const KEYS: &[Key] = &[
     .default("false")
     .dev("true")
     .flags(&["server"]),
-    key("bootstrap", Bool, "Allows this server to elect itself leader.")
-        .default("false")
-        .flags(&["bootstrap"]),
+    key(
+        "bootstrap",
+        Bool,
+        "Makes a server without data elect itself, even if `retry_join` is set.",
+    )
+    .default("false")
+    .flags(&["bootstrap"]),
     key(
         "bootstrap_expect",
         Int,
-        "Expected number of servers in the cluster. A value of 1 is equivalent to `-bootstrap`. \
-         With a higher value, the server logs a warning and starts without waiting for other \
-         servers.",
+        "Number of servers that must find each other before a new cluster elects its first \
+         leader. A value of 1 is equivalent to `-bootstrap`.",
     )
     .default("0")
     .flags(&["bootstrap-expect"]),
@@ -167,10 +170,10 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "server_rejoin_age_max",
         Duration,
-        "Maximum time a server may be offline and still rejoin the cluster.",
+        "Maximum time a server may be offline and still rejoin the cluster. Does not apply to \
+         the only server of a cluster.",
     )
-    .default("168h")
-    .unimplemented("a limit on the time that a server was offline"),
+    .default("168h"),
     key("experiments", StringList, "Experimental features to enable.")
         .unimplemented("experimental features"),
     key("snapshot_agent.*", Any, "Settings of the Enterprise snapshot agent.")
@@ -191,10 +194,9 @@ pub(super) const KEYS: &[Key] = &[
     key("reporting.license.enabled", Bool, "Enables license utilization reporting.")
         .enterprise("reporting.license.enabled"),
     key("read_replica", Bool, "Runs this server as a non-voting read replica.")
-        .flags(&["read-replica", "non-voting-server"])
-        .enterprise("read_replica (or the deprecated non_voting_server)"),
+        .flags(&["read-replica", "non-voting-server"]),
     key("non_voting_server", Bool, "Deprecated alias of `read_replica`.")
-        .enterprise("read_replica (or the deprecated non_voting_server)"),
+        .deprecated("read_replica"),
     key("segment", String, "Network segment of this agent.")
         .flags(&["segment"])
         .enterprise("segment"),

@@ -87,15 +87,13 @@ pub(super) const KEYS: &[Key] = &[
         "Multiplier for Raft timeouts, from 1 (fastest) to 10.",
     )
     .default("5")
-    .dev("1")
-    .no_op("a single server does not depend on Raft timeouts"),
+    .dev("1"),
     key(
         "performance.leave_drain_time",
         Duration,
-        "Time that a server continues to serve requests during a graceful leave.",
+        "Maximum time that a leaving server continues to serve the requests in progress.",
     )
-    .default("5s")
-    .unimplemented("multi-server clusters"),
+    .default("5s"),
     key(
         "performance.rpc_hold_timeout",
         Duration,

@@ -11,6 +11,13 @@ pub(super) const KEYS: &[Key] = &[
         .default("3")
         .flags(&["raft-protocol"])
         .no_op("3 is the only valid value"),
+    key(
+        "raft_max_apply_version",
+        Int,
+        "Highest apply version that this server agrees to. Set it to the cluster's current \
+         version during a rolling upgrade to keep a downgrade possible. By default, the highest \
+         version that this release supports.",
+    ),
     key("raft_snapshot_threshold", Int, "Minimum number of log entries between snapshots.")
         .default("16384")
         .reloadable()
@@ -69,7 +76,8 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "autopilot.min_quorum",
         Int,
-        "Minimum number of servers that Autopilot keeps when removing dead ones.",
+        "Minimum number of voters that Autopilot keeps when removing dead servers. Defaults to \
+         `bootstrap_expect`.",
     ),
     key(
         "autopilot.server_stabilization_time",

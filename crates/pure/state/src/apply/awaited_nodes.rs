@@ -1,6 +1,6 @@
-//! Tracks awaited nodes: nodes restored from a snapshot whose agents have not yet joined this
-//! cluster. An awaited node is kept for a grace period, together with its services, checks,
-//! sessions and locks.
+//! Tracks awaited nodes: nodes whose agents have not joined this cluster since a snapshot was
+//! restored or the whole cluster restarted. An awaited node is kept for a grace period, together
+//! with its services, checks, sessions and locks.
 
 use model::{
     Scope, Str,
@@ -26,6 +26,22 @@ pub(super) fn start_grace_period(tx: &mut Transaction<'_>, grace: u64) {
     for node in client_agent_nodes(tx.store) {
         tx.put(|store| &mut store.awaited_nodes, node, deadline);
     }
+}
+
+/// Starts a grace period of `grace` milliseconds for each of `nodes` that has an agent and is not
+/// yet awaited.
+pub(super) fn await_nodes(tx: &mut Transaction<'_>, nodes: &[(Str, Str)], grace: u64) -> Reply {
+    let deadline = tx.store.now.saturating_add(grace);
+    for (partition, node) in nodes {
+        let scope = Scope::local(partition);
+        let key = node_key(&scope, node);
+        if tx.store.checks.get(&check_key(&scope, node, DEFAULT, SERF_HEALTH)).is_some()
+            && tx.store.awaited_nodes.get(&key).is_none()
+        {
+            tx.put(|store| &mut store.awaited_nodes, key, deadline);
+        }
+    }
+    Reply::Done
 }
 
 /// Removes a batch of nodes whose grace period has ended. Replies `Bool(true)` if more remain.

@@ -108,6 +108,7 @@ impl Command {
             | Self::ReapTombstones { .. }
             | Self::RestorePart { .. }
             | Self::Restore { .. }
+            | Self::NodesAwait { .. }
             | Self::NodesExpire
             | Self::RaiseApplyVersion { .. } => Required::ServerOnly,
         }

@@ -47,7 +47,7 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("CaInitialise CaReplace PreparedQueryPut RestorePart Restore RaiseApplyVersion", Servers),
     ("PeeringGenerate PeeringExchange PeeringPromote PeeringEstablish PeeringTerminate", Servers),
     ("ImportBegin TrustBundlePut PeeringAddresses ReplaceImported RetainImported", Servers),
-    ("PeeringCleanup TenancyCleanup SessionsExpire NodesExpire ReapGraves", Servers),
+    ("PeeringCleanup TenancyCleanup SessionsExpire NodesAwait NodesExpire ReapGraves", Servers),
 ];
 
 fn senders(command: &Command) -> AllowedCallers {

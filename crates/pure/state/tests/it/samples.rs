@@ -285,6 +285,7 @@ pub(crate) fn commands() -> Vec<Command> {
         }}),
         json!("NodesExpire"),
         json!({"NodeForceLeave": {"partition": "default", "node": "unknown"}}),
+        json!({"NodesAwait": {"nodes": [["default", "unknown"]], "grace": 1000}}),
     ];
     samples.into_iter().map(|sample| command(&sample)).collect()
 }

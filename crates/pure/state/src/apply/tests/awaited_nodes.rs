@@ -185,3 +185,19 @@ fn zero_grace_expires_nodes_immediately_in_batches() {
     assert_eq!(remaining, [24, 8]);
     assert_eq!(nodes(&store).len(), 0);
 }
+
+#[test]
+fn awaiting_a_node_keeps_its_first_deadline_and_skips_external_nodes() {
+    let mut store = Store::default();
+    apply(&mut store, register_member("one", "web", "critical"));
+    apply(&mut store, register("outside", "mail", "mail", "passing"));
+    let nodes = ["ONE", "outside", "absent"].map(|name| ("default".into(), name.into())).to_vec();
+    let command = Command::NodesAwait { nodes, grace: HOUR };
+    assert_eq!(apply_at(&mut store, 100 * HOUR, command.clone()), Reply::Done);
+    assert_eq!(apply_at(&mut store, 101 * HOUR, command), Reply::Done);
+    assert_eq!(crate::awaited_nodes::overdue_nodes(&store, u64::MAX), [Str::from("one")]);
+    assert_eq!(crate::awaited_nodes::next_node_deadline(&store), Some(101 * HOUR));
+    let agents: Vec<_> =
+        store.agent_nodes().map(|row| (row.node.node.clone(), row.is_awaited)).collect();
+    assert_eq!(agents, [("one".into(), true)]);
+}
